@@ -1,6 +1,6 @@
 //! Compatibility with released versions: whatever a release offered, this version offers too.
 //!
-//! The folder of a release (`0.2.0/`) lists its public surface, one item a line. Each test derives the same list from the present sources
+//! The folder of a release (`0.3.0/`) lists its public surface, one item a line. Each test derives the same list from the present sources
 //! and fails if a released line is missing. New items are always allowed. Released lists are never edited.
 //!
 //! `0.2.0/program.rs` is a program that was written for the libraries of 0.2.0. It is compiled with the present ones, and runs.
@@ -8,7 +8,7 @@
 //! A new release gets a folder of its own. This command writes it:
 //!
 //! ```sh
-//! cargo build --bin tickwire && TICKWIRE_COMPAT_WRITE=0.3.0 cargo test -p tickwire-tests --test compat
+//! cargo build --bin tickwire && TICKWIRE_COMPAT_WRITE=1.2.3 cargo test -p tickwire-tests --test compat
 //! ```
 //!
 //! `TICKWIRE_COMPAT_ROOT` names another work tree to read, and `TICKWIRE_BIN` its binary, to list a version that was released before.
@@ -75,7 +75,7 @@ fn released_chart_values_exist() {
 
 #[test]
 fn released_items_of_the_libraries_exist() {
-    let surfaces = libraries::surfaces(release::is_written());
+    let surfaces = libraries::surfaces();
     let missing = surfaces.iter().flat_map(|(library, surface)| {
         missing(&format!("{library}.txt"), &surface.items, |line| surface.has_renamed(line))
     });

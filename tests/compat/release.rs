@@ -41,11 +41,6 @@ pub(crate) fn missing(file: &str, present: &List, is_available: impl Fn(&str) ->
     missing
 }
 
-/// Whether this run writes the lists of a new release.
-pub(crate) fn is_written() -> bool {
-    env::var_os("TICKWIRE_COMPAT_WRITE").is_some()
-}
-
 fn missing_lines<'a>(released: &'a str, present: &List) -> impl Iterator<Item = &'a str> {
     released.lines().filter(|line| !present.contains(*line))
 }

@@ -3,19 +3,19 @@
 //! An item counts as present under each path that leads to it. So an old name may be a type alias or a re-export of the new one, and an
 //! item may move to another library that the old one re-exports. Signatures may use the new names of types.
 //!
+//! Programs can build or match a struct whose fields are all public, and an enum, unless these are `#[non_exhaustive]`. A new field or
+//! variant would break them, so the list has a line with all members of such a type.
+//!
 //! The sources are parsed instead of asking rustdoc for JSON: that format is unstable, changes with the compiler, and would compile all
-//! dependencies once more. Items that a macro generates are not seen.
+//! dependencies once more. Items that a macro generates are not seen. Those of protobuf have their own list.
 
 mod modules;
 mod signature;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem,
-};
+use std::{collections::BTreeMap, fs};
 
 use syn::{
-    Fields, ImplItem, Item, ItemEnum, ItemStruct, ItemTrait, ItemType, Meta, TraitItem, Type, Visibility,
+    Field, Fields, ImplItem, Item, ItemEnum, ItemStruct, ItemTrait, ItemType, Meta, TraitItem, Type, Visibility,
     punctuated::Punctuated, token::Comma,
 };
 
@@ -23,12 +23,7 @@ use self::{
     modules::{Modules, Target, is_optional, is_public, segments},
     signature::{Writer, text},
 };
-use crate::release::List;
-
-/// The libraries whose whole surface is public.
-const LIBRARIES: [&str; 3] = ["tickwire-channels", "tickwire-client", "tickwire-presence"];
-/// Of this one, only what programs need to use the others.
-const SHARED: &str = "tickwire-pubsub";
+use crate::{release::List, sources};
 
 /// The surface of one library.
 #[derive(Default)]
@@ -61,28 +56,18 @@ fn renamed(signature: &str, names: &BTreeMap<String, String>) -> String {
     text
 }
 
-/// The surface of each library, by its name. For a new release, the shared library is limited to what the others need.
-pub(crate) fn surfaces(is_release: bool) -> BTreeMap<&'static str, Surface> {
-    let modules = Modules::read(&LIBRARIES);
-    let mut surfaces = BTreeMap::new();
-    let mut collector = Collector { modules: &modules, surface: Surface::default(), mentioned: BTreeSet::new() };
-    for library in LIBRARIES {
-        surfaces.insert(library, collector.all_of(library));
-    }
-    let mut open = public_items(&modules, SHARED);
-    loop {
-        let is_needed = |(_, item): &(String, String)| !is_release || collector.needs(item);
-        let (needed, rest): (Vec<_>, Vec<_>) = open.into_iter().partition(is_needed);
-        if needed.is_empty() {
-            break;
-        }
-        for (path, item) in needed {
-            collector.add(&path, &item);
-        }
-        open = rest;
-    }
-    surfaces.insert(SHARED, collector.surface);
-    surfaces
+/// The surface of each library of the workspace, by its name.
+pub(crate) fn surfaces() -> BTreeMap<String, Surface> {
+    let libraries = libraries();
+    let modules = Modules::read(&libraries);
+    libraries.into_iter().map(|library| (library.clone(), Collector::surface(&modules, &library))).collect()
+}
+
+/// The names of all crates that are libraries.
+fn libraries() -> Vec<String> {
+    let folders = fs::read_dir(sources::root().join("crates")).unwrap().map(|entry| entry.unwrap());
+    let libraries = folders.filter(|folder| folder.path().join("src/lib.rs").is_file());
+    libraries.map(|folder| format!("tickwire-{}", folder.file_name().display())).collect()
 }
 
 /// The public paths of a library, each with the item that it leads to.
@@ -114,27 +99,16 @@ fn add_module(modules: &Modules, module: &str, path: &str, found: &mut Vec<(Stri
 struct Collector<'a> {
     modules: &'a Modules,
     surface: Surface,
-    /// Items that signatures mention.
-    mentioned: BTreeSet<String>,
 }
 
 impl Collector<'_> {
     /// The surface of a whole library.
-    fn all_of(&mut self, library: &str) -> Surface {
-        for (path, item) in public_items(self.modules, library) {
-            self.add(&path, &item);
+    fn surface(modules: &Modules, library: &str) -> Surface {
+        let mut collector = Collector { modules, surface: Surface::default() };
+        for (path, item) in public_items(modules, library) {
+            collector.add(&path, &item);
         }
-        mem::take(&mut self.surface)
-    }
-
-    /// Whether programs need an item: a signature mentions it, or it implements a trait that one mentions.
-    fn needs(&self, item: &str) -> bool {
-        let mut traits = self.modules.impls(item).iter().filter_map(|(module, item)| {
-            let (path, _) = item.trait_.as_ref()?;
-            self.modules.resolve(module, &segments(path))
-        });
-        self.mentioned.contains(item)
-            || traits.any(|target| matches!(target, Target::Item(name) if self.mentioned.contains(&name)))
+        collector.surface
     }
 
     /// Adds an item that is public under this path.
@@ -165,8 +139,8 @@ impl Collector<'_> {
         self.surface.items.insert(line);
     }
 
-    fn writer<'b>(&'b mut self, module: &'b str, owner: &'b str) -> Writer<'b> {
-        Writer { modules: self.modules, module, owner, mentioned: &mut self.mentioned }
+    fn writer<'b>(&'b self, module: &'b str, owner: &'b str) -> Writer<'b> {
+        Writer { modules: self.modules, module, owner }
     }
 
     fn add_value(&mut self, path: &str, module: &str, owner: &str, kind: &Type) {
@@ -183,12 +157,22 @@ impl Collector<'_> {
         self.line(format!("{path} struct"));
         self.add_derives(path, &item.attrs);
         self.add_fields(path, module, &item.ident.to_string(), &item.fields, false);
+        if item.fields.iter().all(|field| is_public(&field.vis)) {
+            self.add_members(path, &item.attrs, field_names(&item.fields));
+        }
+    }
+
+    /// Adds the line with all fields or variants of a type, unless programs must expect more of them.
+    fn add_members(&mut self, path: &str, attributes: &[syn::Attribute], mut members: Vec<String>) {
+        if !attributes.iter().any(|attribute| attribute.path().is_ident("non_exhaustive")) {
+            members.sort();
+            self.line(format!("{path} has only [{}]", members.join(" ")));
+        }
     }
 
     fn add_fields(&mut self, path: &str, module: &str, owner: &str, fields: &Fields, all_public: bool) {
-        for (place, field) in fields.iter().enumerate() {
+        for (name, field) in field_names(fields).into_iter().zip(fields) {
             if all_public || is_public(&field.vis) {
-                let name = field.ident.as_ref().map_or_else(|| place.to_string(), ToString::to_string);
                 let kind = self.writer(module, owner).kind(&field.ty);
                 self.line(format!("{path}.{name} {kind}"));
             }
@@ -202,7 +186,10 @@ impl Collector<'_> {
             let variant_path = format!("{path}::{}", variant.ident);
             self.add_fields(&variant_path, module, &item.ident.to_string(), &variant.fields, true);
             self.line(format!("{variant_path} variant"));
+            self.add_members(&variant_path, &variant.attrs, field_names(&variant.fields));
         }
+        let variants = item.variants.iter().filter(|variant| !is_optional(&variant.attrs));
+        self.add_members(path, &item.attrs, variants.map(|variant| variant.ident.to_string()).collect());
     }
 
     fn add_trait(&mut self, path: &str, module: &str, item: &ItemTrait) {
@@ -280,6 +267,38 @@ impl Collector<'_> {
     }
 }
 
+/// The names of fields, or their places in a tuple.
+fn field_names(fields: &Fields) -> Vec<String> {
+    let name =
+        |(place, field): (usize, &Field)| field.ident.as_ref().map_or_else(|| place.to_string(), ToString::to_string);
+    fields.iter().enumerate().map(name).collect()
+}
+
+/// The lines of the library `tickwire_a` with the code `released` that the present libraries lack.
+#[cfg(test)]
+fn missing(released: &str, present: &[(&str, &str)]) -> Vec<String> {
+    let before = Collector::surface(&Modules::parse(&[("tickwire_a", released)]), "tickwire-a");
+    let after = Collector::surface(&Modules::parse(present), "tickwire-a");
+    before.items.into_iter().filter(|line| !after.items.contains(line) && !after.has_renamed(line)).collect()
+}
+
+#[test]
+fn new_member_breaks_only_types_that_programs_build_or_match() {
+    let cases = [
+        ("pub struct A { pub x: u8, /*new*/ }", "pub y: u8", Some("tickwire_a::A has only [x]")),
+        ("pub struct A { pub x: u8, /*new*/ }", "y: u8", Some("tickwire_a::A has only [x]")),
+        ("pub enum A { X, /*new*/ }", "Y", Some("tickwire_a::A has only [X]")),
+        ("pub enum A { X { x: u8, /*new*/ } }", "y: u8", Some("tickwire_a::A::X has only [x]")),
+        ("pub struct A { pub x: u8, z: u8, /*new*/ }", "pub y: u8", None),
+        ("#[non_exhaustive] pub struct A { pub x: u8, /*new*/ }", "pub y: u8", None),
+        ("#[non_exhaustive] pub enum A { X, /*new*/ }", "Y", None),
+    ];
+    for (released, member, broken) in cases {
+        let present = released.replace("/*new*/", member);
+        assert_eq!(missing(released, &[("tickwire_a", &present)]), Vec::from_iter(broken), "{present}");
+    }
+}
+
 #[test]
 fn only_whole_names_are_replaced() {
     let names = BTreeMap::from([("Old".to_owned(), "New".to_owned())]);
@@ -294,16 +313,7 @@ fn an_old_name_counts_as_present_if_it_leads_to_the_new_item() {
         pub use inner::{New, Second, Second as Other}; pub type Old = New;";
     let moved = [("tickwire_a", "pub use tickwire_b::*;"), ("tickwire_b", released)];
     let removed = renamed.replace("pub fn go", "fn go");
-    let missing = |libraries: &[(&str, &str)]| {
-        let [before, after] = [&[("tickwire_a", released)][..], libraries].map(|libraries| {
-            let modules = Modules::parse(libraries);
-            Collector { modules: &modules, surface: Surface::default(), mentioned: BTreeSet::new() }
-                .all_of("tickwire-a")
-        });
-        let is_gone = |line: &String| !after.items.contains(line) && !after.has_renamed(line);
-        before.items.into_iter().filter(is_gone).collect::<Vec<_>>()
-    };
-    assert_eq!(missing(&[("tickwire_a", renamed)]), Vec::<String>::new());
-    assert_eq!(missing(&moved), Vec::<String>::new());
-    assert_eq!(missing(&[("tickwire_a", &removed)]), ["tickwire_a::Old::go(&self, Other) -> Old"]);
+    assert_eq!(missing(released, &[("tickwire_a", renamed)]), Vec::<String>::new());
+    assert_eq!(missing(released, &moved), Vec::<String>::new());
+    assert_eq!(missing(released, &[("tickwire_a", &removed)]), ["tickwire_a::Old::go(&self, Other) -> Old"]);
 }

@@ -12,7 +12,7 @@ use syn::{Attribute, Item, ItemImpl, Type, UseTree, Visibility};
 
 use crate::sources;
 
-/// All modules of some libraries and of those that they use.
+/// All modules of some libraries.
 #[derive(Default)]
 pub(crate) struct Modules {
     modules: BTreeMap<String, Module>,
@@ -45,20 +45,12 @@ pub(crate) enum Target {
 }
 
 impl Modules {
-    /// Reads libraries, such as `tickwire-client`, and all libraries of the workspace that they depend on.
-    pub(crate) fn read(libraries: &[&str]) -> Self {
+    /// Reads libraries of the workspace, such as `tickwire-client`.
+    pub(crate) fn read(libraries: &[String]) -> Self {
         let mut modules = Self::default();
-        let mut open: Vec<String> = libraries.iter().map(|name| (*name).to_owned()).collect();
-        while let Some(library) = open.pop() {
-            let name = library.replace('-', "_");
-            if modules.modules.contains_key(&name) {
-                continue;
-            }
-            let folder = format!("crates/{}", library.trim_start_matches("tickwire-"));
-            let manifest: toml::Table = sources::read(&format!("{folder}/Cargo.toml")).parse().unwrap();
-            let dependencies = manifest.get("dependencies").and_then(|table| table.as_table()).into_iter().flatten();
-            open.extend(dependencies.map(|(name, _)| name.clone()).filter(|name| name.starts_with("tickwire-")));
-            modules.add_file(&name, &sources::root().join(folder).join("src/lib.rs"), true);
+        for library in libraries {
+            let root = format!("crates/{}/src/lib.rs", library.trim_start_matches("tickwire-"));
+            modules.add_file(&library.replace('-', "_"), &sources::root().join(root), true);
         }
         modules.index_impls();
         modules

@@ -1,7 +1,5 @@
 //! Signatures as text that does not depend on how they are written: parameters have no names, types no modules, and `Self` is spelt out.
 
-use std::collections::BTreeSet;
-
 use quote::ToTokens;
 use syn::{
     FnArg, GenericArgument, GenericParam, Generics, Path, PathArguments, ReceiverKind, ReturnType, Signature, Type,
@@ -10,13 +8,12 @@ use syn::{
 
 use super::modules::{Modules, Target, segments};
 
-/// Writes types that stand in one module, and notes which items they mention.
+/// Writes types that stand in one module.
 pub(crate) struct Writer<'a> {
     pub(crate) modules: &'a Modules,
     pub(crate) module: &'a str,
     /// The name that `Self` means.
     pub(crate) owner: &'a str,
-    pub(crate) mentioned: &'a mut BTreeSet<String>,
 }
 
 impl Writer<'_> {
@@ -76,7 +73,6 @@ impl VisitMut for Writer<'_> {
         } else if let Some(Target::Item(item)) = self.modules.resolve(self.module, &names) {
             let name = item.rsplit("::").next().expect("a path has a name");
             last.ident = syn::Ident::new(name, last.ident.span());
-            self.mentioned.insert(item);
         }
         *path = last.into();
         visit_mut::visit_path_mut(self, path);
@@ -114,8 +110,7 @@ pub(crate) fn text(code: &impl ToTokens) -> String {
 #[test]
 fn the_same_signature_has_one_text() {
     let modules = Modules::default();
-    let mut mentioned = BTreeSet::new();
-    let mut writer = Writer { modules: &modules, module: "a", owner: "Owner", mentioned: &mut mentioned };
+    let mut writer = Writer { modules: &modules, module: "a", owner: "Owner" };
     let one: Signature =
         syn::parse_quote!(fn f(&mut self, first: std::sync::Arc<str>, all: [u8; 3]) -> Result<Self, Box<dyn E>>);
     let other: Signature = syn::parse_quote!(fn f(&mut self, a: Arc<str>, b: [u8; 3]) -> Result<Owner, Box<dyn a::E>>);
