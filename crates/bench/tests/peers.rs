@@ -31,10 +31,13 @@ impl Drop for Server {
     }
 }
 
+fn target() -> PathBuf {
+    env::current_exe().unwrap().ancestors().nth(3).unwrap().to_owned()
+}
+
 /// The program of a server, if it is installed.
 fn installed(name: &str) -> Option<PathBuf> {
-    let target = env::current_exe().unwrap().ancestors().nth(3).unwrap().to_owned();
-    let path = target.join("peers").join(name);
+    let path = target().join("peers").join(name);
     if !path.exists() {
         println!("skipped: {name} is not installed; run deploy/install-peers");
         return None;
@@ -95,8 +98,10 @@ fn arrived_whole(report: &Report, sockets: u64) {
 }
 
 #[test]
+#[ignore = "needs NATS"]
 fn nats_delivers_all_updates() {
-    let Some(program) = installed("nats") else { return };
+    let program = target().join("tools/nats-server");
+    assert!(program.exists(), "{} is missing: make test-tools installs it", program.display());
     let [socket, clients] = ports();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("nats.conf");
@@ -112,6 +117,7 @@ fn nats_delivers_all_updates() {
 }
 
 #[test]
+#[ignore = "needs Centrifugo"]
 fn centrifugo_delivers_all_updates() {
     let Some(program) = installed("centrifugo") else { return };
     let [socket] = ports();
@@ -132,6 +138,7 @@ fn centrifugo_delivers_all_updates() {
 }
 
 #[test]
+#[ignore = "needs Socket.IO"]
 fn socket_io_delivers_all_updates() {
     let Some(folder) = installed("socketio") else { return };
     let [socket] = ports();
