@@ -16,6 +16,7 @@ import sys
 import tempfile
 import time
 import urllib.request
+from pathlib import Path
 
 import duckdb
 import numpy
@@ -39,9 +40,9 @@ def tickwire(binary, folder, key):
     with open(f"{folder}/log", "w+") as log:
         node = subprocess.Popen([binary, "serve"] + [word for it in settings for word in ("--set", it)], stdout=log, stderr=log)
         try:
-            while not (ready := re.search(r'"http":"([^"]+)".*"admin":"([^"]+)"', open(log.name).read())):
+            while not (ready := re.search(r'"http":"([^"]+)".*"admin":"([^"]+)"', Path(log.name).read_text())):
                 if node.poll() is not None:
-                    sys.exit(open(log.name).read())
+                    sys.exit(Path(log.name).read_text())
                 time.sleep(0.05)
             yield ready[1], {**os.environ, "TICKWIRE_URL": f"http://{ready[1]}", "TICKWIRE_ADMIN_URL": f"http://{ready[2]}", "TICKWIRE_KEY": key}
         finally:
@@ -52,7 +53,7 @@ def tickwire(binary, folder, key):
 @contextlib.contextmanager
 def postgres(folder):
     """A PostgreSQL server with its usual settings. It refuses to run as root."""
-    programs = sorted(glob.glob("/usr/lib/postgresql/*/bin"))[-1]
+    programs = max(glob.glob("/usr/lib/postgresql/*/bin"))
     user = ["runuser", "-u", "postgres", "--"] if os.geteuid() == 0 else []
     data = f"{folder}/postgres"
     os.mkdir(data)
@@ -163,7 +164,7 @@ def main():
                 os.path.getsize(f"{folder}/tickwire/state.redb") / number,
             )
         with duckdb.connect(f"{folder}/bars.duckdb") as database:
-            columns = {name: bars[name] for name in ("start", "open", "high", "low", "close", "count")}
+            columns = {name: bars[name] for name in ("start", "open", "high", "low", "close", "count")}  # noqa: F841 (DuckDB finds it by its name)
             database.execute('CREATE TABLE bars AS SELECT \'BENCH\' AS symbol, * FROM columns ORDER BY "start"')
             database.execute("CHECKPOINT")
             read = 'SELECT "start", open, high, low, close, count FROM bars WHERE symbol = \'BENCH\''

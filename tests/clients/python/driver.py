@@ -21,4 +21,4 @@ def read_command():
 
 def lifecycle(event):
     """Returns whether an event belongs to the protocol. Applications do not see such events."""
-    return event.startswith("phx_") or event.startswith("chan_reply_")
+    return event.startswith(("phx_", "chan_reply_"))

@@ -8,7 +8,11 @@ import asyncio
 from urllib.parse import urlencode
 
 from driver import lifecycle, read_command, tell
-from phoenix_channels_python_client import PHXChannelsClient, PhoenixChannelsProtocolVersion, ReconnectPolicy
+from phoenix_channels_python_client import (
+    PhoenixChannelsProtocolVersion,
+    PHXChannelsClient,
+    ReconnectPolicy,
+)
 from phoenix_channels_python_client.exceptions import PHXTopicError
 
 AT_ONCE = ReconnectPolicy(
