@@ -9,6 +9,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 PAGE := crates/server/page
 CLIENTS := tests/clients
 MONITORING := tests/monitoring
+LINT := tests/lint
 CLIENT_TOOLS := $(TARGET)/client-tools
 PEERS := $(TARGET)/peers
 # Times in messages are usual ones on two cores, from nothing.
@@ -49,11 +50,12 @@ cluster: ## Start three nodes behind HAProxy, with quotes playing. Needs HAProxy
 CRATE ?=
 
 .PHONY: check
-check: ## Format, lint and test one crate: CRATE=market
+check: ## Format, lint and test one crate, and run the suites that tests/suites.toml lists for it: CRATE=market
 	@test -d "crates/$(CRATE)" -a -n "$(CRATE)" || { echo "make check needs a crate: CRATE=$$(ls crates | paste -sd '|')" >&2; exit 2; }
 	$(CARGO) fmt --package tickwire-$(CRATE)
 	$(CARGO) clippy --package tickwire-$(CRATE) --all-targets --all-features --quiet -- --deny warnings
 	$(CARGO) test --package tickwire-$(CRATE) --all-features --quiet
+	@if grep -q '^crates = .*"$(CRATE)"' tests/suites.toml; then $(MAKE) --no-print-directory test SUITES=crate=$(CRATE); fi
 
 .PHONY: build
 build: ## Build the release binary
@@ -83,7 +85,7 @@ image: ## Build the container image and its SBOM with podman, buildah or docker.
 	deploy/sbom "$(TARGET)/image/tickwire.cdx.json"
 
 .PHONY: test-image
-test-image: image $(CLIENTS)/node_modules/.package-lock.json ## Test the image that ships and the files of a release (`make test` uses the release binary)
+test-image: image $(CLIENTS)/node_modules/.package-lock.json ## Test the image that ships and the files of a release (`make test-all` uses a binary that builds sooner)
 	@$(PODMAN)
 	tests/run-image "$(TARGET)/image"
 
@@ -97,9 +99,9 @@ release: ## Make the files of a release in target/files: binaries, SBOM, checksu
 push-image: ## Push the image of a release for all architectures to REPOSITORY=registry/name, with podman
 	deploy/push-image "$(TARGET)/image" "$(REPOSITORY)" "$(VERSION)"
 
-$(PAGE)/node_modules/.package-lock.json: $(PAGE)/package-lock.json
-	@echo "installing the tools of the web page (usually 10 s)"
-	npm ci --prefix $(PAGE) --no-audit --no-fund --loglevel=error
+%/node_modules/.package-lock.json: %/package-lock.json
+	@echo "installing the packages of $* (usually 10 s)"
+	npm ci --prefix $* --no-audit --no-fund --loglevel=error
 	@touch $@
 
 .PHONY: page
@@ -115,24 +117,43 @@ fmt: ## Format the code
 	$(CARGO) fmt --all
 
 .PHONY: lint
-lint: $(PAGE)/node_modules/.package-lock.json ## Check formatting, clippy, the page's types, fuzz targets, Dockerfile, workflows, licences, advisories
+lint: $(PAGE)/node_modules/.package-lock.json $(LINT)/node_modules/.package-lock.json ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
 	$(CARGO) fmt --all --check
-	@echo "checking all crates with clippy (usually 4 minutes the first time)"
+	@echo "checking all crates with clippy (usually 3 minutes the first time)"
 	$(CARGO) clippy --workspace --all-targets --all-features --quiet -- --deny warnings
 	@echo "checking the fuzz targets (usually 1 minute the first time)"
 	$(CARGO) check --manifest-path fuzz/Cargo.toml --target-dir "$(TARGET)" --locked --quiet
 	npm run --prefix $(PAGE) --silent check
 	@tests/install-linters "$(TARGET)/tools"
-	"$(TARGET)/tools/lint/bin/hadolint" deploy/Dockerfile
-	"$(TARGET)/tools/bin/actionlint"
-	tests/run-deny "$(TARGET)/tools/bin/cargo-deny"
+	$(LINT)/run "$(TARGET)/tools"
+	tests/run-deny "$(TARGET)/tools/cargo-deny"
+
+# Names from tests/suites.toml, `without-tools` or `with-tools`.
+SUITES ?=
+# The simulator tries new seeds with each commit. A failure prints the command that repeats it.
+RUNNER = $(if $(COMMIT),TICKWIRE_SIM_SEED=$$((0x$(COMMIT))) TICKWIRE_SIM_RUNS=8) "$(TARGET)/debug/tickwire-runner"
+COMMIT = $(shell git rev-parse --verify --quiet HEAD 2>/dev/null | cut -c 1-8)
 
 .PHONY: test
-test: build test-tools ## Run all tests: Rust, the page, official clients, a browser, the chart, the image, the instruction budget
-	tests/run-all
+test: test-programs ## Run the Rust tests that need no other program, no root and no older version (SUITES="sim compat" for some)
+	@$(RUNNER) $(or $(SUITES),without-tools)
+
+.PHONY: test-all
+test-all: test-tools test-programs guard-binary ## Run all suites, also browser, clients, databases, proxies, older versions, chart, image and budget; installs their tools (SUITES=chart for some)
+	@$(RUNNER) $(or $(SUITES),without-tools with-tools)
+
+.PHONY: test-programs
+test-programs:
+	@test -e "$(TARGET)/debug/tickwire-runner" || echo "building the tests (usually 7 minutes the first time)"
+	$(CARGO) test --workspace --all-features --no-run --quiet
+
+.PHONY: guard-binary
+guard-binary:
+	@test -e "$(TARGET)/guard/tickwire" || echo "building an optimised binary (usually 8 minutes the first time)"
+	$(CARGO) build --profile guard --bin tickwire --quiet
 
 .PHONY: test-tools
-test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.package-lock.json $(MONITORING)/node_modules/.package-lock.json ## Install everything that the tests need
+test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.package-lock.json $(MONITORING)/node_modules/.package-lock.json ## Install everything that `make test-all` needs
 	@$(DEBIAN) chromium chromium "1 minute"
 	@$(MOSQUITTO)
 	@$(VALGRIND)
@@ -147,17 +168,7 @@ test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.pac
 	@tests/install-prometheus "$(TARGET)/tools"
 	@tests/install-databases "$(TARGET)/tools"
 	@tests/install-clients "$(CLIENT_TOOLS)"
-	@deploy/install-peers "$(PEERS)" nats
-
-$(CLIENTS)/node_modules/.package-lock.json: $(CLIENTS)/package-lock.json
-	@echo "installing the JavaScript clients (usually 10 s)"
-	npm ci --prefix $(CLIENTS) --no-audit --no-fund --loglevel=error
-	@touch $@
-
-$(MONITORING)/node_modules/.package-lock.json: $(MONITORING)/package-lock.json
-	@echo "installing the tools of the monitoring tests (usually 10 s)"
-	npm ci --prefix $(MONITORING) --no-audit --no-fund --loglevel=error
-	@touch $@
+	@tests/unpack-package "$(TARGET)/tools" nats-server nats-server
 
 .PHONY: dashboards
 dashboards: ## Regenerate Grafana's dashboards in the chart from deploy/monitoring/dashboards.mjs
@@ -242,7 +253,8 @@ test-kubernetes: ## Test the chart and k8s/ in a real Kubernetes, which is built
 CHART := deploy/helm/tickwire
 
 .PHONY: chart
-chart: ## Regenerate the chart's README and the snapshots of its tests
+chart: ## Regenerate the schema of the chart's `config`, its README and the snapshots of its tests
+	node deploy/helm/config-schema.mjs
 	@tests/install-kube-tools "$(TARGET)/tools"
 	"$(TARGET)/tools/helm-docs" --chart-search-root=$(CHART) --sort-values-order=file --log-level=warning
 	"$(TARGET)/tools/helm-unittest" --strict --update-snapshot --file='tests/*_test.yaml' $(CHART)
@@ -260,11 +272,11 @@ bench-micro: ## Run small benchmarks of codec, registry, outbox, aggregator, dec
 	$(CARGO) bench --quiet --package tickwire-cluster --bench link -- $(ONLY)
 
 .PHONY: guard
-guard: build ## Compare instructions per delivery, join and quote with their budget (ONLY=name; REPEAT=5 shows the spread; REWRITE=1 writes a new budget)
+guard: guard-binary ## Compare instructions per delivery, join and quote with their budget (ONLY=name; REPEAT=5 shows the spread; REWRITE=1 writes a new budget)
 	@$(VALGRIND)
 	$(CARGO) build --quiet --package tickwire-tests --bin tickwire-guard
 	@"$(TARGET)/debug/tickwire-guard" $(if $(REWRITE),--write) $(if $(REPEAT),--repeat $(REPEAT)) $(if $(ONLY),--only '$(ONLY)') \
-	  "$(TARGET)/release/tickwire" tests/budget/instructions.toml
+	  "$(TARGET)/guard/tickwire" tests/budget/instructions.toml
 
 .PHONY: bench-peers
 bench-peers: dist ## Compare with NATS, Centrifugo and Socket.IO under the same load, as ratios (half an hour)
@@ -297,4 +309,4 @@ doc: ## Build the API documentation of the crates
 .PHONY: advisories
 advisories: ## Check the libraries for known vulnerabilities. Unlike `make lint`, fails if the database cannot be reached
 	@tests/install-linters "$(TARGET)/tools"
-	"$(TARGET)/tools/bin/cargo-deny" check advisories
+	"$(TARGET)/tools/cargo-deny" check advisories

@@ -1,6 +1,6 @@
 //! The performance guard: it counts the instructions and the writing system calls that the server needs for one delivery, join or quote.
 //!
-//! Times vary between machines and between runs, but instruction counts do not. The release binary runs unchanged under callgrind. Each scenario runs
+//! Times vary between machines and between runs, but instruction counts do not. An optimised binary runs unchanged under callgrind. Each scenario runs
 //! twice: with little work, and with more. The difference in cost, divided by the difference in work, is the cost of one piece, without the costs of
 //! startup, preparation and shutdown. The clients in this program run natively and are not counted. They do one step after the other, so that nothing
 //! depends on timing.
@@ -60,7 +60,7 @@ impl Arguments {
         }
         let Ok([binary, budget]) = <[PathBuf; 2]>::try_from(paths) else { bail!(USAGE) };
         if !binary.is_file() {
-            bail!("{} is missing; run: cargo build --release --bin tickwire", binary.display());
+            bail!("{} is missing; run: cargo build --profile guard --bin tickwire", binary.display());
         }
         Ok(Self { binary, budget, write, repeat: repeat.max(1), only })
     }
