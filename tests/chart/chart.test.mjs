@@ -149,6 +149,32 @@ test("a value that is set to null is either refused or not needed", () => {
   rmSync(folder, { recursive: true });
 });
 
+test("each alert links to its section of the runbook, and is otherwise unchanged", () => {
+  const url = "https://docs.example.com/runbook.md";
+  const rulesWith = (...args) => render(join(CHART, "ci/ha-values.yaml"), ...args).find(({ kind }) => kind === "PrometheusRule").spec.groups.flatMap(({ rules }) => rules);
+  const headings = readFileSync(join(ROOT, "docs/runbook.md"), "utf8").match(/(?<=^## ).*/gm);
+  const linked = rulesWith(`--set=prometheusRule.runbookUrl=${url}`);
+  const links = new Map(linked.filter(({ alert }) => alert).map(({ annotations }) => [annotations.runbook, annotations.runbook_url]));
+  assert.equal(links.get("Clients are told `slow_consumer`, or updates are merged"), `${url}#clients-are-told-slow_consumer-or-updates-are-merged`);
+  for (const [heading, link] of links) {
+    assert.ok(headings.includes(heading), heading);
+    assert.equal(link, `${url}#${heading.toLowerCase().replaceAll(/[^\w -]/g, "").replaceAll(" ", "-")}`);
+  }
+  for (const { annotations } of linked) delete annotations?.runbook_url;
+  assert.deepEqual(linked, rulesWith());
+});
+
+test("the values for production route sockets and gRPC through a Gateway", () => {
+  const kinds = render(join(CHART, "ci/ha-values.yaml")).map(({ kind }) => kind);
+  assert.deepEqual(kinds.filter((kind) => /Route|Ingress/.test(kind)).sort(), ["GRPCRoute", "HTTPRoute"]);
+});
+
+test("an upgrade with the values of 0.3.0 keeps the probes and the strategy", () => {
+  const added = ["startupProbe", "livenessProbe", "readinessProbe", "updateStrategy", "minReadySeconds", "grpcRoute"];
+  const values = join(CHART, "ci/default-values.yaml");
+  assert.deepEqual(render(values, ...added.map((key) => `--set=${key}=null`)), render(values));
+});
+
 test("the README lists the current values", () => {
   const fresh = tool("helm-docs", `--chart-search-root=${CHART}`, "--dry-run", "--sort-values-order=file", "--log-level=error");
   assert.equal(read("README.md").trim(), fresh.trim(), "run `make chart`");

@@ -5,7 +5,7 @@ import { join } from "node:path";
 const CUSTOM = [
   ["github.com/prometheus-operator/prometheus-operator@v0.93.0", "example/prometheus-operator-crd/monitoring.coreos.com_", ["podmonitors", "servicemonitors", "prometheusrules"]],
   ["github.com/cert-manager/cert-manager@v1.21.3", "deploy/crds/cert-manager.io_", ["certificates", "issuers"]],
-  ["sigs.k8s.io/gateway-api@v1.6.3", "config/crd/standard/gateway.networking.k8s.io_", ["httproutes", "backendtlspolicies"]],
+  ["sigs.k8s.io/gateway-api@v1.6.3", "config/crd/standard/gateway.networking.k8s.io_", ["httproutes", "grpcroutes", "backendtlspolicies"]],
   ["github.com/kedacore/keda/v2@v2.21.0", "config/crd/bases/keda.sh_", ["scaledobjects"]],
 ];
 

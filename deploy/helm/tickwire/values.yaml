@@ -29,7 +29,7 @@ commonLabels: {}
 # -- Annotations of the Deployments, or of the StatefulSets with `store.kind: embedded`.
 deploymentAnnotations: {}
 
-# -- Configuration of the server: all keys that `tickwire config default` lists, in the same tables.
+# -- Configuration of the server: all keys that `tickwire config default` lists, in the same tables. Helm refuses unknown keys and wrong types.
 # For the settings that the values `cluster`, `auth`, `tls`, `store` and `drain` cover, use those values.
 config: {}
 
@@ -98,6 +98,23 @@ drain:
   # -- Time after which the node exits in any case.
   deadlineSeconds: 60
 
+# The fields of a probe are merged over those of the chart. `exec`, `grpc` or `tcpSocket` replaces its `httpGet`, and `enabled: false` removes the probe.
+# -- Changes of the startup probe, for example `{failureThreshold: 300}` for a large store.
+# @default -- `/startupz` every second, for at most 60 s
+startupProbe: {}
+# -- Changes of the liveness probe.
+# @default -- `/livez` every 10 s with a timeout of 5 s; 3 failures restart the node
+livenessProbe: {}
+# -- Changes of the readiness probe.
+# @default -- `/readyz` every 5 s with a timeout of 2 s; 2 failures keep new clients away
+readinessProbe: {}
+
+# -- How a rollout replaces the nodes: the `strategy` of a Deployment, or the `updateStrategy` of a StatefulSet with `store.kind: embedded`.
+# @default -- one node at a time; a Deployment starts the new node first (`maxSurge: 1`, `maxUnavailable: 0`)
+updateStrategy: {}
+# -- How long a new node must be ready before the next old one stops, so that clients reconnect only once in a rollout.
+minReadySeconds: 10
+
 # A second Deployment or StatefulSet with another version, in the same cluster and behind the same Services.
 canary:
   # -- Number of canary nodes. Clients are spread over all nodes: one canary next to 9 other nodes gets a tenth of them.
@@ -107,7 +124,7 @@ canary:
     tag: ""
     # -- Digest of the other version, instead of the tag.
     digest: ""
-  # -- Configuration of the canary nodes only, merged over `config`.
+  # -- Configuration of the canary nodes only, merged over `config`. Helm does not check it, because the other version can have other settings.
   config: {}
 
 service:
@@ -125,7 +142,8 @@ service:
   appProtocol: ""
   # -- Protocol of `grpcPort`, for Gateways. If empty: `kubernetes.io/h2c`, or `https` if the nodes use TLS. GKE then expects `HTTP2`.
   grpcAppProtocol: ""
-  # -- Annotations, for example for the load balancer of a cloud provider.
+  # -- Annotations, for example for the load balancer of a cloud provider. If they switch on the PROXY protocol of AWS, the chart sets
+  # `config.mqtt.proxy_protocol`.
   annotations: {}
   # -- Load balancer class, for type `LoadBalancer`.
   loadBalancerClass: ""
@@ -145,7 +163,7 @@ ipFamilyPolicy: ""
 bindAddress: 0.0.0.0
 
 ingress:
-  # -- Create an Ingress for sockets and the HTTP API.
+  # -- Create an Ingress for sockets and the HTTP API. For a new installation, prefer `httpRoute`.
   enabled: false
   # -- Ingress class.
   className: ""
@@ -172,6 +190,16 @@ httpRoute:
   timeouts:
     request: 0s
     backendRequest: 0s
+  # -- Annotations.
+  annotations: {}
+
+grpcRoute:
+  # -- Create a GRPCRoute of the Gateway API for the gRPC API.
+  enabled: false
+  # -- Gateways to attach the route to: `{name: …, namespace: …, sectionName: …}`.
+  parentRefs: []
+  # -- Host names. Use other names than in `httpRoute`, or another listener: a Gateway may accept only one of two routes for the same name.
+  hostnames: []
   # -- Annotations.
   annotations: {}
 
@@ -263,6 +291,9 @@ prometheusRule:
   enabled: false
   # -- Labels by which Prometheus selects it.
   labels: {}
+  # -- Address at which your operators read docs/runbook.md, for example in your copy of the repository. Each alert then links to its section in the
+  # annotation `runbook_url`.
+  runbookUrl: ""
 
 dashboards:
   # -- Create ConfigMaps with Grafana dashboards. Grafana's sidecar finds them by their label.

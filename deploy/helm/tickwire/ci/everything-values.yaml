@@ -26,6 +26,11 @@ tls:
   existingSecret: public
 store: {kind: postgres, existingSecret: tickwire-store, secretKey: address}
 drain: {preStopSeconds: 30, spreadSeconds: 60, deadlineSeconds: 120}
+startupProbe: {failureThreshold: 300}
+livenessProbe: {tcpSocket: {port: admin}}
+readinessProbe: {httpGet: {path: "/readyz?verbose"}, successThreshold: 2}
+updateStrategy: {rollingUpdate: {maxUnavailable: 1}}
+minReadySeconds: 0
 canary:
   replicas: 1
   image: {tag: 0.3.0}
@@ -43,7 +48,9 @@ service:
   port: 443
   mqttPort: 1883
   mqttsPort: 8883
-  annotations: {service.beta.kubernetes.io/aws-load-balancer-type: external}
+  annotations:
+    service.beta.kubernetes.io/aws-load-balancer-type: external
+    service.beta.kubernetes.io/aws-load-balancer-proxy-protocol: "*"
   externalTrafficPolicy: Local
   trafficDistribution: PreferSameZone
   loadBalancerSourceRanges: [192.0.2.0/24]
@@ -55,7 +62,7 @@ ipFamilyPolicy: PreferDualStack
 bindAddress: "[::]"
 ingress:
   enabled: true
-  className: nginx
+  className: traefik
   hosts: [quotes.example.com]
   tlsSecret: quotes-example-com
 httpRoute:
@@ -64,6 +71,11 @@ httpRoute:
   hostnames: [quotes.example.com]
   annotations: {example.com/team: quotes}
   timeouts: {request: 24h, backendRequest: null}
+grpcRoute:
+  enabled: true
+  parentRefs: [{name: public, namespace: gateways, sectionName: https}]
+  hostnames: [quotes-grpc.example.com]
+  annotations: {example.com/team: quotes}
 autoscaling:
   enabled: true
   metrics:
@@ -81,7 +93,7 @@ serviceMonitor:
   labels: {release: prometheus}
   interval: 15s
   metricRelabelings: [{sourceLabels: [__name__], regex: http_.*, action: drop}]
-prometheusRule: {enabled: true, labels: {release: prometheus}}
+prometheusRule: {enabled: true, labels: {release: prometheus}, runbookUrl: "https://docs.example.com/runbook.md"}
 dashboards: {enabled: true, annotations: {grafana_folder: Tickwire}}
 serviceAccount: {annotations: {example.com/role: quotes}}
 podLabels: {team: quotes}

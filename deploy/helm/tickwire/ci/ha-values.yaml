@@ -2,7 +2,7 @@
 #   kubectl create secret generic tickwire-cluster --from-literal=secret=$(openssl rand -hex 32)
 #   kubectl create secret generic tickwire-keys --from-literal=publisher=$(openssl rand -hex 32) --from-literal=operations=$(openssl rand -hex 32)
 #   kubectl create secret generic tickwire-tokens --from-literal=secret=$(openssl rand -hex 32)
-#   kubectl create secret tls quotes-example-com --cert=… --key=…
+# The routes need a Gateway with a certificate for both host names. docs/kubernetes.md has the policies that some Gateways need for sockets.
 cluster:
   existingSecret: tickwire-cluster
 auth:
@@ -15,7 +15,7 @@ config:
   auth:
     anonymous: {read: false}                # clients need a token or a key
   limits:
-    # The network of your ingress. If it is wrong, all clients have the address of the ingress, and the next line allows only a thousand of them.
+    # The network of your Gateway. If it is wrong, all clients have the address of the Gateway, and the next line allows only a thousand of them.
     trusted_proxies: [10.0.0.0/8]
     connections_per_address: 1000
   channel:
@@ -37,10 +37,14 @@ podMonitor:
   enabled: true
 prometheusRule:
   enabled: true
+  runbookUrl: ""                            # where your operators read docs/runbook.md: each alert then links to its section
 dashboards:
   enabled: true
-ingress:
+httpRoute:
   enabled: true
-  className: nginx
-  hosts: [quotes.example.com]
-  tlsSecret: quotes-example-com
+  parentRefs: [{name: public, namespace: gateways}]
+  hostnames: [quotes.example.com]
+grpcRoute:
+  enabled: true
+  parentRefs: [{name: public, namespace: gateways}]
+  hostnames: [quotes-grpc.example.com]

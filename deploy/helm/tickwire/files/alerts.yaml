@@ -1,5 +1,6 @@
 # A rule file for Prometheus. The chart wraps it in a PrometheusRule. docs/metrics.md explains how to load it. docs/runbook.md has a section for each
-# alert, which the annotation `runbook` names. deploy/monitoring/alerts.test.yaml tests when each alert fires and when it does not.
+# alert, which the annotation `runbook` names. With `prometheusRule.runbookUrl`, the chart adds a link to it as `runbook_url`.
+# deploy/monitoring/alerts.test.yaml tests when each alert fires and when it does not.
 #
 # The labels `cluster`, `namespace` and `job` together identify a Tickwire cluster, `instance` identifies a node. The rules also work if `namespace` is
 # missing, as outside of Kubernetes, or `cluster`, as usual with a single Kubernetes cluster.
@@ -14,7 +15,7 @@ groups:
           or
           0 * rate(tickwire_delivery_lag_seconds_count[2m])
       - record: tickwire:memory_without_caches_bytes
-        expr: sum without (part) (tickwire_memory_part_bytes{part=~"other|presence|sockets"})
+        expr: sum without (part) (tickwire_memory_part_bytes{part=~"other|presence|program|sockets|startup|symbols"})
 
       # No node is ready. The alert fires as long as the cluster has targets. If the targets are gone with their pods, perhaps on purpose, it ends after an hour.
       - alert: TickwireUnavailable

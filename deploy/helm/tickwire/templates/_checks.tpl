@@ -83,6 +83,15 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- if and $values.httpRoute.enabled (not $values.httpRoute.parentRefs) }}
 {{- fail "httpRoute.enabled needs httpRoute.parentRefs, the Gateways to attach the route to, for example [{name: public, namespace: gateways}]." }}
 {{- end }}
+{{- if and ($values.grpcRoute).enabled (not ($values.grpcRoute).parentRefs) }}
+{{- fail "grpcRoute.enabled needs grpcRoute.parentRefs, the Gateways to attach the route to, for example [{name: public, namespace: gateways}]." }}
+{{- end }}
+{{- include "tickwire.checkStrategy" . }}
+{{- range $name := list "startupProbe" "livenessProbe" }}
+{{- if gt (int (get $values $name | default dict).successThreshold) 1 }}
+{{- fail (printf "%s.successThreshold must be 1. Kubernetes allows other values only for readinessProbe." $name) }}
+{{- end }}
+{{- end }}
 {{- if and $values.ingress.enabled (not $values.ingress.hosts) }}
 {{- fail "ingress.enabled needs ingress.hosts, for example [quotes.example.com]." }}
 {{- end }}
@@ -95,6 +104,25 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- fail (printf "config.%s: %s" $key $advice) }}
 {{- end }}
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Deployments and StatefulSets have different strategies. */}}
+{{- define "tickwire.checkStrategy" -}}
+{{- $strategy := .Values.updateStrategy | default dict }}
+{{- $type := $strategy.type | default "RollingUpdate" }}
+{{- $rolling := $strategy.rollingUpdate | default dict }}
+{{- if and $rolling (ne $type "RollingUpdate") }}
+{{- fail (printf "updateStrategy.rollingUpdate is not used with updateStrategy.type=%s. Remove one of the two." $type) }}
+{{- end }}
+{{- if eq "StatefulSet" (include "tickwire.workloadKind" .) }}
+{{- if or (eq $type "Recreate") (hasKey $rolling "maxSurge") }}
+{{- fail "With store.kind=embedded, the nodes are a StatefulSet, whose updateStrategy has neither Recreate nor maxSurge. Use OnDelete or rollingUpdate.partition." }}
+{{- end }}
+{{- else if or (eq $type "OnDelete") (hasKey $rolling "partition") }}
+{{- fail "The nodes are a Deployment, whose updateStrategy has neither OnDelete nor partition. Use Recreate, rollingUpdate.maxSurge or rollingUpdate.maxUnavailable." }}
+{{- else if and (has (toString $rolling.maxSurge) (list "0" "0%")) (has (toString ($rolling.maxUnavailable | default 0)) (list "0" "0%")) }}
+{{- fail "updateStrategy.rollingUpdate.maxSurge is 0, so an old node must stop before a new one starts. Set updateStrategy.rollingUpdate.maxUnavailable to 1." }}
 {{- end }}
 {{- end }}
 

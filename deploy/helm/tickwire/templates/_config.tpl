@@ -39,6 +39,11 @@ limits:
   # Connections last long: without this, a new node would get only new clients.
   max_connection_age: 1h
 {{- end }}
+{{- if and (include "tickwire.hasProxyProtocol" .) (or $values.service.mqttPort $values.service.mqttsPort) }}
+# The other ports recognise the header without a setting.
+mqtt:
+  proxy_protocol: true
+{{- end }}
 {{- if $values.tls.existingSecret }}
 listen:
   tls:
@@ -63,6 +68,15 @@ auth:
     {{- end }}
   {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* Not empty if the annotations of the Service make a load balancer of AWS send the PROXY header. */}}
+{{- define "tickwire.hasProxyProtocol" -}}
+{{- $annotations := .Values.service.annotations | default dict }}
+{{- $prefix := "service.beta.kubernetes.io/aws-load-balancer" }}
+{{- $hasAnnotation := eq "*" (get $annotations (printf "%s-proxy-protocol" $prefix)) }}
+{{- $hasAttribute := contains "proxy_protocol_v2.enabled=true" (get $annotations (printf "%s-target-group-attributes" $prefix)) }}
+{{- if or $hasAnnotation $hasAttribute }}true{{ end }}
 {{- end }}
 
 {{/* The host name in the certificates of all nodes. */}}

@@ -23,7 +23,7 @@ spec:
   replicas: {{ .replicas }}
   {{- end }}
   # A new node must be ready for a while before the next old one stops, so that clients reconnect only once in a rollout.
-  minReadySeconds: 10
+  minReadySeconds: {{ ternary 10 $values.minReadySeconds (kindIs "invalid" $values.minReadySeconds) | int }}
   {{- if $hasVolumes }}
   serviceName: {{ include "tickwire.fullname" .root }}-headless
   # The nodes do not wait for each other. A rollout still replaces them one by one.
@@ -40,12 +40,13 @@ spec:
         {{- end }}
         resources:
           requests: {storage: {{ $values.store.volume.size | quote }}}
+  {{- with $values.updateStrategy }}
+  updateStrategy:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
   {{- else }}
   strategy:
-    type: RollingUpdate
-    rollingUpdate:
-      maxSurge: 1
-      maxUnavailable: 0
+    {{- include "tickwire.strategy" .root | nindent 4 }}
   {{- end }}
   selector:
     matchLabels:
@@ -133,23 +134,9 @@ spec:
             # Gossip uses the same port over UDP. It is not listed, because Helm merges ports by number and would drop one of the two.
             - {name: mesh, containerPort: 4100}
             {{- end }}
-          # Checks every second, so that rollouts are fast, and for at most a minute.
-          startupProbe:
-            httpGet: {path: /startupz, port: admin}
-            periodSeconds: 1
-            failureThreshold: 60
-          # Checks only this process, not the other nodes: a restart would not bring them back.
-          livenessProbe:
-            httpGet: {path: /livez, port: admin}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 3
-          # Decides whether the node gets new clients.
-          readinessProbe:
-            httpGet: {path: /readyz, port: admin}
-            periodSeconds: 5
-            timeoutSeconds: 2
-            failureThreshold: 2
+          {{- with include "tickwire.probes" .root }}
+          {{- . | nindent 10 }}
+          {{- end }}
           {{- if $values.drain.preStopSeconds }}
           lifecycle:
             preStop:
@@ -191,6 +178,47 @@ spec:
         {{- with $values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+{{- end }}
+
+{{/* The strategy of a Deployment. Limits that `updateStrategy` leaves out are those of the chart, not the 25 % of Kubernetes. */}}
+{{- define "tickwire.strategy" -}}
+{{- $strategy := dict "type" "RollingUpdate" "rollingUpdate" (dict "maxSurge" 1 "maxUnavailable" 0) }}
+{{- include "tickwire.lay" (dict "table" $strategy "over" (.Values.updateStrategy | default dict)) }}
+{{- if eq $strategy.type "Recreate" }}{{ $_ := unset $strategy "rollingUpdate" }}{{ end }}
+{{- toYaml $strategy }}
+{{- end }}
+
+{{/* The probes of a node, with the changes of the values. */}}
+{{- define "tickwire.probes" -}}
+{{- $probes := dict }}
+{{- range $name, $probe := include "tickwire.defaultProbes" . | fromYaml }}
+{{- $changes := get $.Values $name | default dict }}
+{{- if or (hasKey $changes "exec") (hasKey $changes "grpc") (hasKey $changes "tcpSocket") }}{{ $_ := unset $probe "httpGet" }}{{ end }}
+{{- include "tickwire.lay" (dict "table" $probe "over" (omit $changes "enabled")) }}
+{{- if dig "enabled" true $changes }}{{ $_ := set $probes $name $probe }}{{ end }}
+{{- end }}
+{{- with $probes }}{{ toYaml . }}{{ end }}
+{{- end }}
+
+{{/* They are not in values.yaml, because `helm upgrade --reuse-values` does not read the defaults of a newer chart. */}}
+{{- define "tickwire.defaultProbes" -}}
+# Checks every second, so that rollouts are fast, and for at most a minute.
+startupProbe:
+  httpGet: {path: /startupz, port: admin}
+  periodSeconds: 1
+  failureThreshold: 60
+# Checks only this process, not the other nodes: a restart would not bring them back.
+livenessProbe:
+  httpGet: {path: /livez, port: admin}
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 3
+# Decides whether the node gets new clients.
+readinessProbe:
+  httpGet: {path: /readyz, port: admin}
+  periodSeconds: 5
+  timeoutSeconds: 2
+  failureThreshold: 2
 {{- end }}
 
 {{- define "tickwire.nodeEnv" -}}

@@ -71,7 +71,11 @@ metadata:
   labels:
     {{- include "tickwire.labelsWith" (dict "root" $ "labels" .labels) | nindent 4 }}
 spec:
+  {{- if .runbookUrl }}
+  {{- include "tickwire.linkedRules" (dict "rules" $rules "runbookUrl" .runbookUrl) | nindent 2 }}
+  {{- else }}
   {{- $rules | nindent 2 }}
+  {{- end }}
 {{- end }}
 {{- end }}
 {{- with .Values.dashboards }}

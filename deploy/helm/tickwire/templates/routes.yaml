@@ -70,3 +70,29 @@ spec:
       {{- end }}
 {{- end }}
 {{- end }}
+{{- with .Values.grpcRoute }}
+{{- if .enabled }}
+---
+apiVersion: gateway.networking.k8s.io/v1
+kind: GRPCRoute
+metadata:
+  name: {{ $name | quote }}
+  namespace: {{ $.Release.Namespace | quote }}
+  labels:
+    {{- include "tickwire.labels" $ | nindent 4 }}
+  {{- with .annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  parentRefs:
+    {{- toYaml .parentRefs | nindent 4 }}
+  {{- with .hostnames }}
+  hostnames: {{ toJson . }}
+  {{- end }}
+  rules:
+    - backendRefs:
+        - name: {{ $name | quote }}
+          port: {{ $.Values.service.grpcPort }}
+{{- end }}
+{{- end }}

@@ -599,3 +599,98 @@ tests:
     asserts:
       - contains: {path: "spec.containers[0].args", content: --symbol=ACME}
       - contains: {path: "spec.containers[0].args", content: --read-only}
+
+  - it: merges the changes of a probe over its defaults
+    template: nodes.yaml
+    documentSelector: {path: kind, value: Deployment}
+    set:
+      startupProbe: {failureThreshold: 300}
+      livenessProbe: {tcpSocket: {port: admin}}
+      readinessProbe: {enabled: false}
+    asserts:
+      - equal: {path: "spec.template.spec.containers[0].startupProbe", value: {httpGet: {path: /startupz, port: admin}, periodSeconds: 1, failureThreshold: 300}}
+      - equal: {path: "spec.template.spec.containers[0].livenessProbe", value: {tcpSocket: {port: admin}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 3}}
+      - notExists: {path: "spec.template.spec.containers[0].readinessProbe"}
+  - it: refuses a threshold that Kubernetes allows only for readiness
+    template: nodes.yaml
+    set: {livenessProbe.successThreshold: 2}
+    asserts:
+      - failedTemplate: {errorPattern: livenessProbe.successThreshold must be 1}
+
+  - it: stops no node early if only the surge is set
+    template: nodes.yaml
+    documentSelector: {path: kind, value: Deployment}
+    set: {updateStrategy.rollingUpdate.maxSurge: 50%, minReadySeconds: 0}
+    asserts:
+      - equal: {path: spec.strategy, value: {type: RollingUpdate, rollingUpdate: {maxSurge: 50%, maxUnavailable: 0}}}
+      - equal: {path: spec.minReadySeconds, value: 0}
+  - it: has no limits of a rolling update with Recreate
+    template: nodes.yaml
+    documentSelector: {path: kind, value: Deployment}
+    set: {updateStrategy.type: Recreate}
+    asserts:
+      - equal: {path: spec.strategy, value: {type: Recreate}}
+  - it: gives a StatefulSet its update strategy
+    template: nodes.yaml
+    documentSelector: {path: kind, value: StatefulSet}
+    set: {store.kind: embedded, updateStrategy.type: OnDelete}
+    asserts:
+      - equal: {path: spec.updateStrategy, value: {type: OnDelete}}
+      - notExists: {path: spec.strategy}
+  - it: refuses a strategy of a Deployment for a StatefulSet
+    template: nodes.yaml
+    set: {store.kind: embedded, updateStrategy.rollingUpdate.maxSurge: 1}
+    asserts:
+      - failedTemplate: {errorPattern: the nodes are a StatefulSet}
+  - it: refuses a strategy of a StatefulSet for a Deployment
+    template: nodes.yaml
+    set: {updateStrategy.type: OnDelete}
+    asserts:
+      - failedTemplate: {errorPattern: The nodes are a Deployment}
+  - it: refuses a rollout that can neither start nor stop a node
+    template: nodes.yaml
+    set: {updateStrategy.rollingUpdate.maxSurge: 0}
+    asserts:
+      - failedTemplate: {errorPattern: Set updateStrategy.rollingUpdate.maxUnavailable to 1}
+
+  - it: routes gRPC to its port
+    template: routes.yaml
+    set: {grpcRoute: {enabled: true, parentRefs: [{name: public}]}, service.grpcPort: 9090}
+    asserts:
+      - isKind: {of: GRPCRoute}
+      - equal: {path: "spec.rules[0].backendRefs", value: [{name: quotes-tickwire, port: 9090}]}
+  - it: refuses a route for gRPC without a Gateway
+    template: nodes.yaml
+    set: {grpcRoute.enabled: true}
+    asserts:
+      - failedTemplate: {errorPattern: grpcRoute.enabled needs grpcRoute.parentRefs}
+  - it: warns of two routes for one host name
+    template: NOTES.txt
+    set:
+      httpRoute: {enabled: true, parentRefs: [{name: public}], hostnames: [quotes.example.com]}
+      grpcRoute: {enabled: true, parentRefs: [{name: public}], hostnames: [quotes.example.com]}
+    asserts:
+      - matchRegexRaw: {pattern: httpRoute and grpcRoute share a host name}
+
+  - it: lets MQTT read the PROXY header that an annotation of AWS switches on
+    template: nodes.yaml
+    documentSelector: {path: kind, value: ConfigMap}
+    set:
+      service: {mqttPort: 1883, annotations: {service.beta.kubernetes.io/aws-load-balancer-proxy-protocol: "*"}}
+    asserts:
+      - matchRegex: {path: "data['tickwire.toml']", pattern: "\\[mqtt\\]\\nproxy_protocol = true"}
+  - it: lets MQTT read the PROXY header that an attribute of the target groups switches on
+    template: nodes.yaml
+    documentSelector: {path: kind, value: ConfigMap}
+    set:
+      service:
+        mqttPort: 1883
+        annotations: {service.beta.kubernetes.io/aws-load-balancer-target-group-attributes: "preserve_client_ip.enabled=true,proxy_protocol_v2.enabled=true"}
+    asserts:
+      - matchRegex: {path: "data['tickwire.toml']", pattern: "proxy_protocol = true"}
+  - it: expects no PROXY header without such an annotation
+    template: nodes.yaml
+    documentSelector: {path: kind, value: ConfigMap}
+    set: {service.mqttPort: 1883}
+    asserts:
+      - notMatchRegex: {path: "data['tickwire.toml']", pattern: proxy_protocol}
