@@ -1,6 +1,6 @@
 //! `tickwire device`
 
-use std::{io::Read as _, time::Duration};
+use std::{io::Read, time::Duration};
 
 use bytes::Bytes;
 use reqwest::Method;
@@ -12,6 +12,9 @@ use crate::{
     output,
     remote::{PublicPort, parse_time},
 };
+
+/// The longest command that any server accepts: half of the highest `mqtt.packet_bytes`.
+const COMMAND_BYTES_MAX: usize = 128 << 20;
 
 /// List the connected devices, or send a command to one
 #[derive(Debug, clap::Args)]
@@ -82,23 +85,33 @@ async fn show_list(List { port, json }: List) -> Outcome {
         return output::print_json(&response);
     }
     let devices = response["devices"].as_array().map(Vec::as_slice).unwrap_or_default();
-    output::print(devices.iter().map(|device| text(device) + "\n").collect::<String>())
+    output::print(devices.iter().map(|device| output::printable(&text(device)) + "\n").collect::<String>())
 }
 
 async fn show_sent(Send { device, message, reply, deadline, port, json }: Send) -> Outcome {
-    let body = if message == "-" { read_input()? } else { message.into() };
+    let body = if message == "-" { read_command(std::io::stdin())? } else { message.into() };
     let response = port.post(&command_path(&device, reply, deadline), body, deadline).await?;
     if json {
         return output::print_json(&response);
     }
-    output::print(sent(&response))
+    match &response["reply"] {
+        reply @ (Value::Object(_) | Value::Array(_)) => output::print_json(reply),
+        _ => output::print(sent(&response)),
+    }
 }
 
-fn read_input() -> Result<Bytes, Failure> {
-    let mut input = Vec::new();
-    let read = std::io::stdin().read_to_end(&mut input);
+fn read_command(input: impl Read) -> Result<Bytes, Failure> {
+    // Unused capacity takes no memory, while a buffer that grows would be copied.
+    let mut command = Vec::with_capacity(COMMAND_BYTES_MAX + 1);
+    let read = input.take(COMMAND_BYTES_MAX as u64 + 1).read_to_end(&mut command);
     read.map_err(|error| Failure::failed(format!("cannot read standard input: {error}")))?;
-    Ok(input.into())
+    if command.len() > COMMAND_BYTES_MAX {
+        return Err(Failure::failed(format!(
+            "standard input has more than {} MiB, which no server accepts; a command may have half of mqtt.packet_bytes, by default 512 KiB",
+            COMMAND_BYTES_MAX >> 20
+        )));
+    }
+    Ok(command.into())
 }
 
 /// The path for a command. The name of a device can have any characters.
@@ -115,7 +128,11 @@ fn command_path(device: &str, reply: bool, deadline: Duration) -> String {
 /// The reply of the device, or the status of the command.
 fn sent(response: &Value) -> String {
     let reply = ["reply", "reply_base64"].into_iter().find_map(|field| response.get(field));
-    text(reply.unwrap_or(&response["status"])) + "\n"
+    match reply.unwrap_or(&response["status"]) {
+        // A reply keeps its lines.
+        Value::String(reply) if !reply.is_empty() => format!("{reply}\n"),
+        other => text(other) + "\n",
+    }
 }
 
 #[cfg(test)]
@@ -135,5 +152,12 @@ mod tests {
         assert_eq!(sent(&json!({"status": "delivered"})), "delivered\n");
         assert_eq!(sent(&json!({"status": "replied", "reply": {"open": true}})), "{\"open\":true}\n");
         assert_eq!(sent(&json!({"status": "replied", "reply": "done"})), "done\n");
+    }
+
+    #[test]
+    fn endless_input_is_refused() {
+        let message = read_command(std::io::repeat(b'y')).unwrap_err().message().unwrap();
+        assert!(message.contains("more than 128 MiB") && message.contains("mqtt.packet_bytes"), "{message}");
+        assert_eq!(read_command(&b"restart"[..]).unwrap(), "restart");
     }
 }

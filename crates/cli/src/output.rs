@@ -1,4 +1,6 @@
 //! Output: data goes to standard output, all other messages to standard error.
+//!
+//! Any of it can contain text from clients, files or other nodes, so control characters are escaped here, for all commands.
 
 use std::{
     fmt::Display,
@@ -6,6 +8,7 @@ use std::{
 };
 
 use anstyle::{AnsiColor, Style};
+pub(crate) use tickwire_server::telemetry::{PrintableJson, printable};
 
 use crate::failure::{Failure, Outcome};
 
@@ -24,37 +27,53 @@ pub(crate) fn stderr_colors() -> bool {
     colors(io::stderr().is_terminal())
 }
 
-/// Prints a message to standard error. Write errors are ignored, because there is nowhere to report them.
-pub(crate) fn print_info(message: impl Display) {
+/// A text with its lines and tabs. All other characters that a terminal would obey are shown as their code.
+fn printable_lines(text: impl Display) -> String {
+    let line = |line: &str| line.split('\t').map(printable).collect::<Vec<_>>().join("\t");
+    text.to_string().replace("\r\n", "\n").split('\n').map(line).collect::<Vec<_>>().join("\n")
+}
+
+/// A message whose further lines are indented, so that they cannot pass for other messages.
+fn indented(message: impl Display) -> String {
+    printable_lines(message).trim_end().replace('\n', "\n  ")
+}
+
+/// Write errors are ignored, because there is nowhere to report them.
+fn write_message(message: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{message}");
 }
 
-/// Prints an error to standard error.
+/// Prints a message to standard error.
+pub(crate) fn print_info(message: impl Display) {
+    write_message(indented(message));
+}
+
+/// Prints the error that ends a command. Its lines are not indented, because editors read the positions in a list of errors.
 pub(crate) fn print_error(message: impl Display) {
-    print_labelled("error", AnsiColor::Red.on_default().bold(), message);
+    print_labelled("error", AnsiColor::Red.on_default().bold(), &printable_lines(message));
 }
 
 /// Prints a warning to standard error.
 pub(crate) fn print_warning(message: impl Display) {
-    print_labelled("warning", AnsiColor::Yellow.on_default().bold(), message);
+    print_labelled("warning", AnsiColor::Yellow.on_default().bold(), &indented(message));
 }
 
-fn print_labelled(label: &str, style: Style, message: impl Display) {
+fn print_labelled(label: &str, style: Style, message: &str) {
     let style = if stderr_colors() { style } else { Style::new() };
-    print_info(format_args!("{style}{label}{style:#}: {message}"));
+    write_message(format_args!("{style}{label}{style:#}: {message}"));
 }
 
-/// Standard output, buffered until [`flush`](Data::flush).
-pub(crate) struct StdoutWriter(BufWriter<StdoutLock<'static>>);
+/// Standard output for lines of JSON, buffered until [`flush`](Self::flush).
+pub(crate) struct StdoutWriter(BufWriter<PrintableJson<StdoutLock<'static>>>);
 
 impl StdoutWriter {
     pub(crate) fn stdout() -> Self {
-        Self(BufWriter::new(io::stdout().lock()))
+        Self(BufWriter::new(PrintableJson::new(io::stdout().lock())))
     }
 
-    /// Writes a line.
-    pub(crate) fn line(&mut self, line: impl Display) -> Outcome {
-        writeln!(self.0, "{line}").map_err(write_failure)
+    /// Writes JSON as one line, even if its sender has spread it over several.
+    pub(crate) fn line(&mut self, json: impl Display) -> Outcome {
+        writeln!(self.0, "{}", json.to_string().replace('\n', " ")).map_err(write_failure)
     }
 
     /// Writes a value as one line of JSON.
@@ -89,9 +108,8 @@ pub(crate) fn count(number: impl Display, noun: &str) -> String {
 
 /// Prints the whole output of a command.
 pub(crate) fn print(text: impl Display) -> Outcome {
-    let mut writer = StdoutWriter::stdout();
-    write!(writer.0, "{text}").map_err(write_failure)?;
-    writer.flush()
+    let mut out = io::stdout().lock();
+    out.write_all(printable_lines(text).as_bytes()).and_then(|()| out.flush()).map_err(write_failure)
 }
 
 /// Prints a JSON value as one line.
@@ -109,5 +127,11 @@ mod tests {
     fn nouns_agree_with_their_number() {
         let counts = [count(1, "node"), count(2, "node"), count(0, "address"), count(1, "address")];
         assert_eq!(counts, ["1 node", "2 nodes", "0 addresses", "1 address"]);
+    }
+
+    #[test]
+    fn text_keeps_only_its_lines_and_tabs() {
+        assert_eq!(printable_lines("a\tb\r\nc\rd\u{1b}[2J\u{9b}\n"), "a\tb\nc\\rd\\u{1b}[2J\\u{9b}\n");
+        assert_eq!(indented("no column \"a\nerror: b\"\n"), "no column \"a\n  error: b\"");
     }
 }

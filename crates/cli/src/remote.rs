@@ -1,6 +1,6 @@
 //! Connections to a server: its address, the API key, TLS, and publishing over HTTP.
 
-use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{fmt, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use reqwest::{StatusCode, header};
@@ -11,7 +11,11 @@ use rustls::{
 use serde::Deserialize;
 use tickwire_server::config::{DevKey, parse_duration};
 
-use crate::{failure::Failure, output::write_failure, plain};
+use crate::{
+    failure::Failure,
+    output::{printable, write_failure},
+    plain,
+};
 
 /// The default address of a server.
 pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:4000";
@@ -81,8 +85,14 @@ impl Url {
         if self.0.scheme().starts_with("grpc") { Protocol::Grpc } else { Protocol::Http }
     }
 
-    fn is_encrypted(&self) -> bool {
+    pub(crate) fn is_encrypted(&self) -> bool {
         ["https", "wss", "grpcs"].contains(&self.0.scheme())
+    }
+
+    /// Whether the host is this machine.
+    pub(crate) fn is_loopback(&self) -> bool {
+        let host = self.0.host_str().unwrap_or_default().trim_matches(['[', ']']);
+        host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
     }
 
     /// The address for a gRPC client. These clients have no TLS and would send quotes and keys in clear text, so `grpcs://` is refused.
@@ -319,7 +329,7 @@ fn refused_request(request: &str, status: StatusCode, detail: &str, with_key: bo
         }
         _ => "",
     };
-    Failure::failed(format!("{request} was refused: {status}: {detail}{hint}"))
+    Failure::failed(format!("{request} was refused: {status}: {}{hint}", printable(detail)))
 }
 
 /// The innermost error. The errors of `reqwest` around it have no details.

@@ -3,6 +3,9 @@
 //! Both are global. The binary calls [`init`] once, before it builds anything else. Tests build many nodes in one process, which share the
 //! recorder that [`recorder`] installs.
 
+mod escape;
+mod labels;
+
 use std::{
     collections::BTreeMap,
     fmt,
@@ -18,10 +21,19 @@ use std::{
 use ::metrics::counter;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use parking_lot::Mutex;
+use tracing::field::Field;
 use tracing_subscriber::{
-    EnvFilter, Registry, filter::filter_fn, layer::SubscriberExt as _, reload, util::SubscriberInitExt as _,
+    EnvFilter, Registry,
+    field::MakeExt as _,
+    filter::filter_fn,
+    fmt::format::{Writer, debug_fn},
+    layer::SubscriberExt as _,
+    reload,
+    util::SubscriberInitExt as _,
 };
 
+pub use self::escape::{PrintableJson, printable};
+use self::labels::ExactLabels;
 use crate::{
     config::{LogConfig, LogFormat},
     metrics,
@@ -59,7 +71,7 @@ pub fn init(config: &LogConfig, color: bool) -> Result<(), TelemetryError> {
         LogFormat::Json => false,
     };
     let (filter, handle) = reload::Layer::new(filter);
-    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let lines = tracing_subscriber::fmt::layer();
     let safe_lines = filter_fn(|line| {
         // Discovery already logs when Kubernetes does not answer. The lines of its client would repeat that as errors.
         let is_duplicate = *line.level() == tracing::Level::ERROR && line.target().starts_with("kube_client");
@@ -68,8 +80,10 @@ pub fn init(config: &LogConfig, color: bool) -> Result<(), TelemetryError> {
     });
     let registry = tracing_subscriber::registry().with(filter).with(safe_lines);
     let started = if text {
+        let lines = lines.with_writer(std::io::stderr).fmt_fields(debug_fn(write_field).delimited(" "));
         registry.with(lines.with_ansi(color && std::io::stderr().is_terminal()).with_target(false)).try_init()
     } else {
+        let lines = lines.with_writer(|| PrintableJson::new(std::io::stderr()));
         registry.with(lines.json().flatten_event(true).with_current_span(true).with_span_list(false)).try_init()
     };
     started.map_err(|_| TelemetryError::Taken)?;
@@ -77,6 +91,19 @@ pub fn init(config: &LogConfig, color: bool) -> Result<(), TelemetryError> {
     recorder();
     std::panic::set_hook(Box::new(log_panic));
     Ok(())
+}
+
+/// Writes the message or another field of a text line. Any of them can contain text from a client.
+fn write_field(line: &mut Writer<'_>, field: &Field, value: &dyn fmt::Debug) -> fmt::Result {
+    let value = format!("{value:?}");
+    match field.name() {
+        "message" => line.write_str(&printable(&value)),
+        // It comes from the program itself, and is readable only with its line ends.
+        "backtrace" => write!(line, "backtrace={value}"),
+        // The bridge from the `log` crate adds the position in the source.
+        name if name.starts_with("log.") => Ok(()),
+        name => write!(line, "{name}={}", printable(&value)),
+    }
 }
 
 /// Whether the DEBUG and TRACE lines of a library contain data from clients, such as credentials. These lines are never logged.
@@ -109,7 +136,7 @@ pub(crate) fn recorder() -> &'static PrometheusHandle {
             .build_recorder();
         let handle = recorder.handle();
         // This only fails in a test that has installed its own recorder. That test does not read this one.
-        let _ = ::metrics::set_global_recorder(recorder);
+        let _ = ::metrics::set_global_recorder(ExactLabels(recorder));
         metrics::describe();
         metrics_process::Collector::default().describe();
         handle

@@ -3,7 +3,7 @@
 use tickwire_market::feed::{FeedState, FeedStatus};
 
 use super::Observer;
-use crate::{cluster::ClusterHealth, lifecycle::Check};
+use crate::{cluster::ClusterHealth, lifecycle::Check, telemetry::printable};
 
 impl Observer {
     /// All checks, in a stable order.
@@ -24,6 +24,12 @@ impl Observer {
         }
         checks.extend(self.persistence.check());
         checks.extend(self.feeds.status().iter().map(feed_check));
+        // `/readyz` has a line for each check, and errors can quote other servers.
+        for text in
+            checks.iter_mut().flat_map(|check| [&mut check.problem, &mut check.note, &mut check.finding]).flatten()
+        {
+            *text = printable(text);
+        }
         checks
     }
 

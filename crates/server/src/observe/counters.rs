@@ -19,6 +19,23 @@ impl Counters {
         value as u64
     }
 
+    /// The values of labels without their escapes: `a b` of `x="a",y="b"`.
+    pub(crate) fn values(labels: &str) -> String {
+        let mut values = String::new();
+        let mut is_in_value = false;
+        let mut characters = labels.chars();
+        while let Some(character) = characters.next() {
+            match character {
+                '"' => is_in_value = !is_in_value,
+                '\\' => values.extend(characters.next().map(|escaped| if escaped == 'n' { '\n' } else { escaped })),
+                _ if is_in_value => values.push(character),
+                ',' => values.push(' '),
+                _ => {}
+            }
+        }
+        values
+    }
+
     /// The sum of a metric over all its labels.
     pub(crate) fn sum(&self, name: &str) -> f64 {
         self.labelled(name).map(|(_, value)| value).sum()
