@@ -5,7 +5,7 @@ import { chromium } from "playwright-core";
 import WebSocket from "ws";
 import { CHROMIUM } from "./browser.mjs";
 import { eventually } from "./eventually.mjs";
-import { mint, PUBLISH_KEY, Server } from "./server.mjs";
+import { freePorts, mint, PUBLISH_KEY, Server } from "./server.mjs";
 
 describe("the admin page in Chromium", () => {
   let server, browser, page, client;
@@ -103,5 +103,48 @@ seed = 7
     await other.keyboard.press("Enter");
     await eventually(() => other.getByTestId("sign-in").isHidden(), { what: "the lists" });
     await other.close();
+  });
+});
+
+describe("the admin page of a cluster in Chromium", () => {
+  const nodes = [];
+  let browser, page;
+  before(async () => {
+    const ports = await freePorts(3);
+    const seeds = JSON.stringify(ports.map((port) => `127.0.0.1:${port}`));
+    for (const [index, port] of ports.entries()) {
+      const settings = `[node]\nid = "n${index + 1}"\n[cluster]\ndiscovery = "static"\nseeds = ${seeds}\n`;
+      nodes.push(await Server.start(settings, ["--set", `listen.mesh=127.0.0.1:${port}`]));
+    }
+    browser = await chromium.launch(CHROMIUM);
+    page = await browser.newPage();
+    await page.goto(`http://127.0.0.1:${nodes[0].admin}/`);
+  });
+  after(async () => {
+    await browser?.close();
+    for (const node of nodes) await node.stop();
+  });
+
+  const shows = (id, pattern) => eventually(async () => pattern.test(await page.getByTestId(id).innerText()), { what: `${pattern}`, within: 60_000 });
+
+  test("a node that was killed stays in the list as lost, and its event says so", async () => {
+    await shows("summary", /^3 nodes/);
+    await page.getByTestId("view-events").click();
+    await shows("table", /node_(joined|changed)\s+n3\s+1\s+ready/);
+    await nodes[2].down("SIGKILL");
+    await shows("table", /node_left\s+n3\s+1\s+lost/);
+    await page.getByTestId("view-nodes").click();
+    await shows("table", /n3\s+lost/);
+    await shows("summary", /^2 of 3 nodes/);
+    await shows("problems", /n3: lost \d+ s ago/);
+    assert.equal(await page.locator("tr.attention", { hasText: "n3" }).count(), 1);
+  });
+
+  test("if the node of the page ends, its values are marked as old, and a link leads to another node", async () => {
+    await nodes[0].down("SIGKILL");
+    await shows("outage", /does not answer/);
+    await page.getByRole("link", { name: "n2" }).click();
+    await shows("table", /n1\s+lost/);
+    assert.ok(await page.getByTestId("outage").isHidden());
   });
 });

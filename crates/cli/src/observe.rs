@@ -2,11 +2,15 @@
 
 mod columns;
 mod model;
+mod ports;
 mod redact;
 mod screen;
-mod text;
+mod summary;
 
-use std::io::{self, IsTerminal as _, Write};
+use std::{
+    io::{self, IsTerminal as _, Write},
+    time::Duration,
+};
 
 use reqwest::Method;
 use serde_json::Value;
@@ -15,14 +19,18 @@ use tokio::sync::mpsc::Sender;
 use self::{
     columns::{View, columns},
     model::Model,
+    ports::{AdminArgs, AdminPorts},
     redact::Redact,
     screen::Screen,
 };
 use crate::{
-    cluster::{Admin, table},
+    cluster::table,
     failure::{Failure, Outcome},
     output,
 };
+
+/// How long the screen waits for a node before it asks another one. A node waits 1.4 s for the others.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Show what a cluster does now: its nodes, slow clients, busy topics, threads and queues
 #[derive(Debug, clap::Args)]
@@ -37,7 +45,7 @@ pub(crate) struct Args {
     #[arg(value_enum, default_value_t = View::Nodes)]
     view: View,
     #[command(flatten)]
-    admin: Admin,
+    admin: AdminArgs,
     /// Print the table once, instead of filling the screen
     #[arg(long)]
     once: bool,
@@ -98,7 +106,7 @@ impl Question {
 /// Asks a node.
 #[derive(Debug)]
 pub(super) struct Source {
-    admin: Admin,
+    admin: AdminPorts,
     redact: Option<Redact>,
 }
 
@@ -109,6 +117,29 @@ impl Source {
             redact.rows(&mut answer["rows"]);
         }
         Ok(answer)
+    }
+
+    /// Asks the ports that the user has named, until one can be reached.
+    async fn ask_first(&self, question: &Question) -> Result<Value, Failure> {
+        for _ in 1..self.admin.named() {
+            match self.ask(question).await {
+                Err(Failure::Unreachable(_)) => self.admin.change(),
+                answer => return answer,
+            }
+        }
+        self.ask(question).await
+    }
+
+    /// Asks for all nodes. Every working node can answer this, so after a failure the next questions go to another one.
+    async fn ask_nodes(&self) -> Result<Value, Failure> {
+        let answer = tokio::time::timeout(ANSWER_TIMEOUT, self.ask(&Question::nodes())).await;
+        let answer =
+            answer.unwrap_or_else(|_| Err(Failure::failed(format!("{} does not answer", self.admin.current()))));
+        match &answer {
+            Ok(answer) => self.admin.learn(&answer["rows"]),
+            Err(_) => self.admin.change(),
+        }
+        answer
     }
 
     /// Passes on the messages of topics for a minute.
@@ -162,19 +193,19 @@ impl<F: FnMut(&[u8])> Write for Lines<F> {
 
 pub(crate) async fn run(args: Args) -> Outcome {
     let Args { view, admin, once, json, sort, reverse, filter, node, limit, redact } = args;
-    let source = Source { admin, redact: redact.then(Redact::default) };
+    let source = Source { admin: AdminPorts::new(admin), redact: redact.then(Redact::default) };
     let question = Question { view, sort, reverse, filter, node, limit };
     if !once && !json {
         if !std::io::stdout().is_terminal() || !std::io::stdin().is_terminal() {
             return Err(Failure::usage("observe fills a terminal, and this is none; use --once or --json"));
         }
         // A wrong address or column is reported before the screen is cleared.
-        let first = source.ask(&question).await?;
+        let first = source.ask_first(&question).await?;
         return Screen::open()?.show(Model::new(question, first), source).await;
     }
-    let answer = source.ask(&question).await?;
+    let answer = source.ask_first(&question).await?;
     if json {
-        return output::print(text::escaped_json(&answer));
+        return output::print_json(&answer);
     }
     let rows = answer["rows"].as_array().map(Vec::as_slice).unwrap_or_default();
     let columns = columns(&answer);
@@ -185,7 +216,48 @@ pub(crate) async fn run(args: Args) -> Outcome {
         output::print_info(format_args!("there may be more than these {limit} rows: use --limit, --filter or --node"));
     }
     for missing in answer["missing"].as_array().into_iter().flatten() {
-        output::print_warning(text::missing(missing));
+        output::print_warning(summary::missing(missing));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{BufRead as _, BufReader},
+        net::{SocketAddr, TcpListener},
+    };
+
+    use clap::Parser as _;
+    use serde_json::json;
+
+    use super::*;
+
+    /// A node that answers once with this row, and then ends.
+    fn node(row: &Value) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let body = json!({"rows": [row]}).to_string();
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            drop(listener);
+            BufReader::new(&stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).for_each(drop);
+            write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+        });
+        address
+    }
+
+    #[tokio::test]
+    async fn questions_go_to_another_node_when_the_first_one_has_ended() {
+        // Another test in this process may have installed it already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let second = node(&json!({"node": "n2"}));
+        let first = node(&json!({"node": "n2", "admin": second}));
+        let cli = crate::Cli::parse_from(["tickwire", "observe", "--key=k", &format!("--admin=http://{first}")]);
+        let crate::Command::Observe(args) = cli.command else { unreachable!("the command is observe") };
+        let source = Source { admin: AdminPorts::new(args.admin), redact: None };
+        source.ask_nodes().await.unwrap();
+        source.ask_nodes().await.unwrap_err();
+        assert_eq!(source.ask_nodes().await.unwrap()["rows"], json!([{"node": "n2"}]));
+    }
 }

@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, VecDeque},
+    net::SocketAddr,
     panic::AssertUnwindSafe,
     sync::Arc,
     time::{Duration, Instant},
@@ -16,7 +17,8 @@ use serde_json::json;
 use tickwire_channels::{JoinRequest, Joining, Kind, Refusal, metrics as channels};
 use tickwire_faults::{Unit, point};
 use tickwire_market::{Moment, feed::metrics as feeds};
-use tickwire_pubsub::{Member, MemberState, Payload, Topic, View};
+use tickwire_pubsub::{Member, MemberState, NodeId, Payload, Topic};
+use tickwire_workers::survey::ClosedSocket;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
@@ -67,7 +69,10 @@ const COUNTED: [(&str, &str); 11] = [
 ];
 
 /// Of the closed sockets, only those of slow clients are events.
-const SLOW: [&str; 2] = ["reason=\"slow_consumer\"", "reason=\"write_timeout\""];
+const SLOW: [&str; 2] = ["slow_consumer", "write_timeout"];
+
+/// How many slow clients of a node get an event with their address within [`REPEAT`]. Further ones are only counted.
+const NAMED_MAX: usize = 10;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Event {
@@ -75,6 +80,26 @@ struct Event {
     node: String,
     detail: String,
     count: u64,
+    client: Option<EventClient>,
+}
+
+/// The client that an event is about.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct EventClient {
+    address: SocketAddr,
+    user: Option<String>,
+}
+
+impl Event {
+    fn message(&self) -> RoomMessage {
+        let mut payload =
+            json!({"at": Moment::now().unix_us, "node": self.node, "detail": self.detail, "count": self.count});
+        if let Some(EventClient { address, user }) = &self.client {
+            payload["address"] = json!(address);
+            payload["user"] = json!(user);
+        }
+        RoomMessage { event: self.name.into(), payload: Payload::Json(payload.to_string().into()) }
+    }
 }
 
 /// The topic for clients of sockets, which have no scope. API keys can follow the events over event streams and gRPC.
@@ -109,14 +134,14 @@ async fn publish_until_panic(observer: &Observer, rooms: &Arc<Rooms>, cancel: &C
     while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
         point(Unit::Upkeep, || "events");
         if looks.is_multiple_of(COUNTERS_EACH) {
-            unsent.extend(watch.count(&Counters::new(telemetry::recorder().render()), Instant::now()));
+            let counters = Counters::new(telemetry::recorder().render());
+            // The list is read after the counters, so it has the sockets that they count.
+            unsent.extend(watch.name_slow_clients(&observer.workers.pool().closed_sockets(), Instant::now()));
+            unsent.extend(watch.count(&counters, Instant::now()));
         }
         looks = looks.wrapping_add(1);
-        unsent.extend(watch.follow(&observer.peers.view()));
-        while let Some(Event { name, node, detail, count }) = unsent.front() {
-            let payload =
-                json!({"at": Moment::now().unix_us, "node": node, "detail": detail, "count": count}).to_string();
-            let message = RoomMessage { event: (*name).into(), payload: Payload::Json(payload.into()) };
+        unsent.extend(watch.follow(observer));
+        while let Some(message) = unsent.front().map(Event::message) {
             let sent = rooms.publish(HISTORY, &topic, message, None, Moment::now()).wait().await;
             if sent == Err(PublishError::Busy) {
                 break;
@@ -146,6 +171,12 @@ struct Watch {
     /// The start of each node, and its state.
     members: BTreeMap<String, (u64, MemberState)>,
     left_to_others: Vec<LeftToOther>,
+    /// The time and address of the socket that was closed last.
+    newest_closed: Option<(i64, SocketAddr)>,
+    /// When slow clients were named, within the last [`REPEAT`].
+    named_at: Vec<Instant>,
+    /// How many slow clients were named, by the reason of the close. The events of the counters leave them out.
+    named: BTreeMap<&'static str, f64>,
 }
 
 /// A change that another node reports, unless it has already crashed.
@@ -164,7 +195,33 @@ struct ReportedCounter {
 
 impl Watch {
     fn new(local: String) -> Self {
-        Self { local, counters: None, members: BTreeMap::new(), left_to_others: Vec::new() }
+        Self {
+            local,
+            counters: None,
+            members: BTreeMap::new(),
+            left_to_others: Vec::new(),
+            newest_closed: None,
+            named_at: Vec::new(),
+            named: BTreeMap::new(),
+        }
+    }
+
+    /// An event for each slow client that was closed since the last look. `closed` has the newest socket first.
+    fn name_slow_clients(&mut self, closed: &[ClosedSocket], now: Instant) -> Vec<Event> {
+        let identity = |socket: &ClosedSocket| (socket.at, socket.client.peer);
+        let seen = std::mem::replace(&mut self.newest_closed, closed.first().map(identity));
+        let new = closed.iter().take_while(|socket| Some(identity(socket)) != seen);
+        let slow = new.filter(|socket| SLOW.contains(&socket.reason.as_str()));
+        self.named_at.retain(|at| now.saturating_duration_since(*at) < REPEAT);
+        let mut events = Vec::new();
+        for ClosedSocket { client, reason, .. } in slow.take(NAMED_MAX - self.named_at.len()) {
+            self.named_at.push(now);
+            *self.named.entry(reason.as_str()).or_default() += 1.0;
+            let client = Some(EventClient { address: client.peer, user: client.user.clone() });
+            let detail = reason.as_str().to_owned();
+            events.push(Event { name: "slow_client", node: self.local.clone(), detail, count: 1, client });
+        }
+        events
     }
 
     /// The events of this node.
@@ -173,16 +230,20 @@ impl Watch {
         let known = self.counters.get_or_insert_default();
         let mut events = Vec::new();
         for (metric, name) in COUNTED {
-            for (labels, value) in counters.labelled(metric) {
-                if metric == channels::DISCONNECTS && !SLOW.contains(&labels) {
-                    continue;
+            for (labels, mut value) in counters.labelled(metric) {
+                let detail = Counters::values(labels);
+                if metric == channels::DISCONNECTS {
+                    if !SLOW.contains(&detail.as_str()) {
+                        continue;
+                    }
+                    value -= self.named.get(detail.as_str()).unwrap_or(&0.0);
                 }
-                let reported = if is_first { value } else { 0.0 };
+                let reported = if is_first { value.max(0.0) } else { 0.0 };
                 let counted = known.entry((name, labels.to_owned())).or_insert(ReportedCounter { reported, next: now });
                 if value > counted.reported && now >= counted.next {
                     let count = Counters::whole(value - counted.reported);
                     *counted = ReportedCounter { reported: value, next: now + REPEAT };
-                    events.push(Event { name, node: self.local.clone(), detail: values(labels), count });
+                    events.push(Event { name, node: self.local.clone(), detail, count, client: None });
                 }
             }
         }
@@ -190,7 +251,14 @@ impl Watch {
     }
 
     /// The nodes that have come, gone or changed their state. Only one node of the cluster reports them: the first one that was ready before.
-    fn follow(&mut self, view: &View) -> Vec<Event> {
+    fn follow(&mut self, observer: &Observer) -> Vec<Event> {
+        let view = observer.peers.view();
+        // A node can drain and leave between two looks.
+        for (name, (started, state)) in &mut self.members {
+            if observer.has_said_goodbye(&NodeId::new(name, *started)) {
+                *state = MemberState::Draining;
+            }
+        }
         let member = |member: &Member| (member.node.name.to_string(), (member.node.incarnation, member.state));
         self.compare(view.members().iter().map(member).collect(), Instant::now())
     }
@@ -202,10 +270,15 @@ impl Watch {
         let mut were_ready = before.iter().filter(was_ready);
         let crashed: Vec<_> = were_ready.clone().filter(|(node, (started, _))| !is_same(node, *started)).collect();
         let reporter = were_ready.find(|(node, (started, _))| is_same(node, *started)).map(|(reporter, _)| reporter);
-        let event =
-            |name, node: &String, detail: &str| Event { name, node: node.clone(), detail: detail.to_owned(), count: 1 };
+        let event = |name, node: &String, detail: &str| Event {
+            name,
+            node: node.clone(),
+            detail: detail.to_owned(),
+            count: 1,
+            client: None,
+        };
         let gone = before.iter().filter(|(node, _)| !self.members.contains_key(*node));
-        let gone = gone.map(|(node, (_, state))| event("node_left", node, state.as_str()));
+        let gone = gone.map(|(node, (_, state))| event("node_left", node, cause_of_leaving(*state)));
         let changed = self.members.iter().filter_map(|(node, (started, state))| match before.get(node) {
             Some((known, _)) if known != started => Some(event("node_restarted", node, state.as_str())),
             None => Some(event("node_joined", node, state.as_str())),
@@ -229,13 +302,15 @@ impl Watch {
     }
 }
 
-/// The values of labels: `a b` of `x="a",y="b"`.
-fn values(labels: &str) -> String {
-    labels.split('"').skip(1).step_by(2).collect::<Vec<_>>().join(" ")
+/// `draining` for a node that was stopped on purpose, `lost` for one that has crashed, hangs or is cut off.
+fn cause_of_leaving(last_state: MemberState) -> &'static str {
+    if last_state == MemberState::Draining { last_state.as_str() } else { "lost" }
 }
 
 #[cfg(test)]
 mod tests {
+    use tickwire_workers::{CloseReason, survey::ClientReport};
+
     use super::*;
 
     #[test]
@@ -279,11 +354,11 @@ mod tests {
         // The first node by name restarts, and another node reports it.
         let restart =
             reports(&["n1", "n2"], &[both, &[("n2", 1, Ready)], &[("n1", 2, Joining), ("n2", 1, Ready)], both]);
-        assert_eq!(restart, ["node_left n1 ready", "node_joined n1 joining", "node_restarted n1 ready"]);
+        assert_eq!(restart, ["node_left n1 lost", "node_joined n1 joining", "node_restarted n1 ready"]);
         // Two of three nodes crash, and the first one is noticed first.
         let three: &[_] = &[("n1", 1, Ready), ("n2", 1, Ready), ("n3", 1, Ready)];
         let crash = reports(&["n3"], &[three, &[("n2", 1, Ready), ("n3", 1, Ready)], &[("n3", 1, Ready)]]);
-        assert_eq!(crash, ["node_left n1 ready", "node_left n2 ready"]);
+        assert_eq!(crash, ["node_left n1 lost", "node_left n2 lost"]);
         // The node that reports leaves as intended, so it has reported everything.
         let leaving: &[_] = &[("n1", 1, Draining), ("n2", 1, Ready), ("n3", 1, Ready)];
         let rest: &[_] = &[("n2", 1, Ready), ("n3", 1, Ready)];
@@ -292,7 +367,7 @@ mod tests {
         let mut steps = vec![three, &three[..2]];
         steps.resize(20, &three[..2]);
         steps.push(&three[1..2]);
-        assert_eq!(reports(&["n2"], &steps), ["node_left n1 ready"]);
+        assert_eq!(reports(&["n2"], &steps), ["node_left n1 lost"]);
         // A node that starts sees only itself at first.
         assert_eq!(reports(&["n1"], &[&[("n1", 1, Joining)], both]), [""; 0]);
     }
@@ -306,7 +381,51 @@ mod tests {
         let events = watch.count(&Counters::new(closed("left", 9) + &closed("slow_consumer", 1)), now);
         assert_eq!(
             events,
-            [Event { name: "slow_client", node: "n1".to_owned(), detail: "slow_consumer".to_owned(), count: 1 }]
+            [Event {
+                name: "slow_client",
+                node: "n1".to_owned(),
+                detail: "slow_consumer".to_owned(),
+                count: 1,
+                client: None
+            }]
         );
+    }
+
+    #[test]
+    fn first_slow_clients_are_named_and_the_others_counted() {
+        let socket = |port: u16| ClosedSocket {
+            client: ClientReport {
+                peer: ([10, 0, 0, 7], port).into(),
+                user: Some("ann".to_owned()),
+                id: None,
+                protocol: "mqtt",
+                transport: "tcp",
+            },
+            reason: if port == 0 { CloseReason::ClientClose } else { CloseReason::SlowConsumer },
+            at: port.into(),
+            age: Duration::ZERO,
+            joins: 0,
+            waiting_bytes: 0,
+            merged: 0,
+        };
+        let mut watch = Watch::new("n1".to_owned());
+        let start = Instant::now();
+        let mut look = |seconds, slow: u16| {
+            let now = start + Duration::from_secs(seconds);
+            let closed: Vec<_> = (0..=slow).rev().map(socket).collect();
+            let counters = Counters::new(format!("{}{{reason=\"slow_consumer\"}} {slow}\n", channels::DISCONNECTS));
+            let mut events = watch.name_slow_clients(&closed, now);
+            events.extend(watch.count(&counters, now));
+            let port = |event: &Event| event.client.as_ref().map(|client| client.address.port());
+            events.iter().map(|event| (port(event), event.count)).collect::<Vec<_>>()
+        };
+        assert_eq!(look(0, 0), []);
+        assert_eq!(look(5, 1), [(Some(1), 1)]);
+        assert_eq!(look(10, 1), []);
+        let flood = look(15, 500);
+        assert_eq!(flood.len(), NAMED_MAX);
+        assert_eq!(flood.last(), Some(&(None, 490)));
+        assert_eq!(look(20, 600), []);
+        assert_eq!(look(80, 601), [(Some(601), 1), (None, 100)]);
     }
 }

@@ -25,9 +25,21 @@ pub(crate) fn peak() -> Option<u64> {
     kibibytes("VmHWM:", &fs::read_to_string("/proc/self/status").ok()?)
 }
 
-/// The process's memory in RAM, for regular measurements. `telemetry::resident_bytes` knows it on more systems, but does not work under valgrind.
-pub(crate) fn resident() -> Option<u64> {
-    kibibytes("VmRSS:", &fs::read_to_string("/proc/self/status").ok()?)
+/// The process's memory in RAM.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct ResidentMemory {
+    /// Pages of the program and its libraries. The kernel can drop them and read them again.
+    pub(crate) files: u64,
+    /// The heap and the stacks.
+    pub(crate) allocated: u64,
+}
+
+/// For regular measurements. `telemetry::resident_bytes` knows the sum on more systems, but does not work under valgrind.
+pub(crate) fn resident() -> Option<ResidentMemory> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    // Some sandboxes report only the sum.
+    let files = kibibytes("RssFile:", &status).unwrap_or_default();
+    Some(ResidentMemory { files, allocated: kibibytes("VmRSS:", &status)?.saturating_sub(files) })
 }
 
 /// The memory of socket buffers in the kernel, in the control group of the process. `None` without version 2 of control groups.

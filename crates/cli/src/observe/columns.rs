@@ -4,7 +4,7 @@ use clap::ValueEnum as _;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::text::printable;
+use crate::output::printable;
 
 /// The lists of a cluster. The names are those of the admin port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -115,7 +115,7 @@ pub(super) fn bytes(number: f64) -> String {
     format!("{number:.1} {}", UNITS[unit])
 }
 
-fn seconds(number: f64) -> String {
+pub(super) fn seconds(number: f64) -> String {
     match number {
         number if number < 10.0 => format!("{number:.1} s"),
         number if number < 120.0 => format!("{number:.0} s"),
@@ -148,6 +148,6 @@ mod tests {
         assert_eq!([0.25, 59.6, 3_600.0, 86_400.0, 1e6].map(seconds), ["0.2 s", "60 s", "60 min", "24 h", "11 d"]);
         assert!(clock(1_714_555_800_000_000).starts_with("09:30:00, "));
         let column = Column { key: "user".to_owned(), title: "USER".to_owned(), unit: Unit::Text };
-        assert_eq!([json!({"user": "a\n"}), json!({})].map(|row| column.text(&row)), ["a\\u{a}", "-"]);
+        assert_eq!([json!({"user": "a\n"}), json!({})].map(|row| column.text(&row)), ["a\\n", "-"]);
     }
 }

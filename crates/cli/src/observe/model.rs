@@ -1,6 +1,6 @@
 //! What the screen shows, and how keys change it. Independent of the terminal.
 
-use std::collections::VecDeque;
+use std::{collections::VecDeque, time::Instant};
 
 use clap::ValueEnum as _;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
@@ -55,6 +55,8 @@ pub(super) struct Model {
     pub(super) rows: Vec<Value>,
     /// The nodes of the cluster, for the summary.
     pub(super) nodes: Vec<Value>,
+    /// Why the last question has failed.
+    pub(super) failure: Option<String>,
     pub(super) missing: Vec<Value>,
     pub(super) selected: usize,
     pub(super) mode: Mode,
@@ -63,8 +65,12 @@ pub(super) struct Model {
     pub(super) is_loading: bool,
     /// The last problem or result, until the next key.
     pub(super) message: Option<String>,
-    /// Whether the last question has failed.
-    is_unreachable: bool,
+    /// When the list of nodes last arrived.
+    pub(super) nodes_at: Instant,
+    /// Why it has not arrived since.
+    pub(super) outage: Option<String>,
+    /// The admin port in use, if it is not the first one.
+    pub(super) other_port: Option<String>,
     /// The newest messages of the selected socket or topic, newest first.
     pub(super) messages: VecDeque<Value>,
     pub(super) columns: Vec<Column>,
@@ -77,13 +83,16 @@ impl Model {
             question: question.clone(),
             rows: Vec::new(),
             nodes: Vec::new(),
+            failure: None,
             missing: Vec::new(),
             selected: 0,
             mode: Mode::List,
             is_paused: false,
             is_loading: true,
             message: None,
-            is_unreachable: false,
+            nodes_at: Instant::now(),
+            outage: None,
+            other_port: None,
             messages: VecDeque::new(),
             columns: Vec::new(),
             sort_columns: Vec::new(),
@@ -94,14 +103,14 @@ impl Model {
 
     /// Takes an answer, or shows why there is none until the next one arrives.
     pub(super) fn arrived(&mut self, question: &Question, answer: Result<Value, String>) {
-        match answer {
-            Ok(answer) => {
-                if std::mem::take(&mut self.is_unreachable) {
-                    self.message = None;
-                }
-                self.answered(question, answer);
-            }
-            Err(problem) => (self.message, self.is_unreachable) = (Some(problem), true),
+        self.failure = answer.map(|answer| self.answered(question, answer)).err();
+    }
+
+    /// Takes the list of all nodes, or the reason for its absence.
+    pub(super) fn nodes_arrived(&mut self, answer: Result<Value, String>) {
+        self.outage = answer.map(|answer| self.answered(&Question::nodes(), answer)).err();
+        if self.outage.is_none() {
+            self.nodes_at = Instant::now();
         }
     }
 
@@ -208,8 +217,8 @@ impl Model {
                 return self.ask();
             }
             KeyCode::Char('n') => {
-                let names: Vec<_> =
-                    self.nodes.iter().filter_map(|node| node["node"].as_str().map(str::to_owned)).collect();
+                let members = self.nodes.iter().filter(|node| node["left_s"].is_null());
+                let names: Vec<_> = members.filter_map(|node| node["node"].as_str().map(str::to_owned)).collect();
                 let is_last = self.question.node.is_some() && self.question.node.as_ref() == names.last();
                 self.question.node = if is_last { None } else { next(&names, self.question.node.as_ref()) };
                 return self.ask();

@@ -2,6 +2,7 @@
 
 use std::{
     io::{Stdout, stdout},
+    ops::Range,
     sync::Arc,
     time::Duration,
 };
@@ -30,13 +31,13 @@ use tokio::{
 
 use super::{
     Question, Source,
-    columns::{Column, View, bytes, clock, grouped},
+    columns::{Column, View, bytes, clock},
     model::{Mode, Model, Request},
-    text::{missing, printable},
+    summary::{needs_attention, problems, shortened, summary},
 };
 use crate::{
     failure::{Failure, Outcome},
-    output,
+    output::{self, printable},
 };
 
 /// How often keys are read and the screen is drawn.
@@ -48,8 +49,11 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// The messages of clients that wait for the screen. The node sends at most 100 a second.
 const MESSAGES_QUEUED: usize = 1_000;
 
-/// The most characters of a text column, except the last one.
+/// The most characters of a text column, unless there is room left.
 const TEXT_MAX: usize = 28;
+
+/// A text column is left out if it would have fewer characters.
+const TEXT_MIN: usize = 12;
 
 const HELP: &str = "\
 0-9, Tab   choose a list            /   show only rows with a text
@@ -82,7 +86,8 @@ impl Screen {
         let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
         let mut frames = tokio::time::interval(FRAME);
         // The nodes are for the summary, and take half a second longer than other lists.
-        let mut nodes = ask(&source, Question::nodes(), Duration::ZERO);
+        let mut nodes = ask_nodes(&source, Duration::ZERO);
+        let first_port = source.admin.current().origin();
         let mut answer = ask(&source, model.question.clone(), Duration::ZERO);
         let mut action: Pending<Result<Value, Failure>> = std::future::pending().boxed();
         let mut following: Pending<Result<(), Failure>> = std::future::pending().boxed();
@@ -123,9 +128,15 @@ impl Screen {
                     model.arrived(&question, answered.map_err(|error| describe(&error)));
                     answer = ask(&source, model.question.clone(), PAUSE);
                 }
-                (question, answered) = &mut nodes => {
-                    model.arrived(&question, answered.map_err(|error| describe(&error)));
-                    nodes = ask(&source, question, PAUSE);
+                answered = &mut nodes => {
+                    if answered.is_ok() {
+                        model.other_port = Some(source.admin.current().origin()).filter(|port| *port != first_port);
+                    } else {
+                        // The open question would wait for the node that has failed.
+                        answer = ask(&source, model.question.clone(), Duration::ZERO);
+                    }
+                    model.nodes_arrived(answered.map_err(|error| describe(&error)));
+                    nodes = ask_nodes(&source, PAUSE);
                 }
                 done = &mut action => {
                     model.message = Some(done.map_or_else(|error| describe(&error), |_| "disconnected".to_owned()));
@@ -168,88 +179,93 @@ fn ask(source: &Arc<Source>, question: Question, pause: Duration) -> Pending<(Qu
     .boxed()
 }
 
+/// Asks for all nodes after a pause.
+fn ask_nodes(source: &Arc<Source>, pause: Duration) -> Pending<Result<Value, Failure>> {
+    let source = Arc::clone(source);
+    async move {
+        tokio::time::sleep(pause).await;
+        source.ask_nodes().await
+    }
+    .boxed()
+}
+
 fn draw(frame: &mut Frame<'_>, model: &Model, colors: bool) {
     let style = |style: Style| if colors { style } else { Style::new() };
-    let problems = problems(model);
-    let height = u16::try_from(problems.len().min(3)).unwrap_or_default();
+    let width = usize::from(frame.area().width);
+    let problems = problems(model, width);
+    let height = u16::try_from(problems.len()).unwrap_or_default();
     let parts = [Constraint::Length(1), Constraint::Length(height), Constraint::Length(1), Constraint::Fill(1)];
     let [top, middle, tabs, rest] = Layout::vertical(parts).areas(frame.area());
     let [body, footer] = Layout::vertical([Constraint::Fill(1), Constraint::Length(1)]).areas(rest);
-    frame.render_widget(Paragraph::new(summary(&model.nodes)), top);
+    frame.render_widget(Paragraph::new(summary(&model.nodes, width)), top);
     let problems: Vec<_> = problems.into_iter().map(Line::from).collect();
     frame.render_widget(Paragraph::new(problems).style(style(Style::new().fg(Color::Yellow))), middle);
     frame.render_widget(Paragraph::new(tab_line(model.question.view, tabs.width)), tabs);
     match &model.mode {
         Mode::Help => frame.render_widget(Paragraph::new(HELP), body),
         Mode::Detail { .. } => draw_detail(frame, model, body),
-        _ => draw_rows(frame, model, body),
+        _ => draw_rows(frame, model, body, style(Style::new().fg(Color::Yellow))),
     }
-    frame.render_widget(Paragraph::new(status(model)).style(style(Style::new().add_modifier(Modifier::DIM))), footer);
-}
-
-/// The whole cluster in one line.
-fn summary(nodes: &[Value]) -> String {
-    if nodes.is_empty() {
-        return "…".to_owned();
+    if model.outage.is_some() {
+        for old in [top, body] {
+            frame.buffer_mut().set_style(old, Style::new().add_modifier(Modifier::DIM));
+        }
     }
-    let sum = |key: &str| nodes.iter().filter_map(|node| node[key].as_f64()).sum::<f64>();
-    let lag = nodes.iter().filter_map(|node| node["lag_p99_ms"].as_f64()).reduce(f64::max);
-    let lag = lag.map(|lag| format!(" · lag p99 {lag:.1} ms")).unwrap_or_default();
-    format!(
-        "{} · {} · {} quotes/s · {} sent/s · {}{lag}",
-        output::count(nodes.len(), "node"),
-        output::count(grouped(sum("sockets")), "socket"),
-        grouped(sum("quotes_per_second")),
-        grouped(sum("messages_per_second")),
-        bytes(sum("memory_bytes")),
-    )
+    frame.render_widget(
+        Paragraph::new(shortened(&status(model), width)).style(style(Style::new().add_modifier(Modifier::DIM))),
+        footer,
+    );
 }
 
-/// What is wrong now.
-fn problems(model: &Model) -> Vec<String> {
-    let of_node = |node: &Value| {
-        let name = printable(node["node"].as_str().unwrap_or_default());
-        let problems = node["problems"].as_array().into_iter().flatten().filter_map(Value::as_str);
-        problems.map(|problem| format!("! {name}: {}", printable(problem))).collect::<Vec<_>>()
-    };
-    let missing = model.missing.iter().map(|missing_node| format!("! {}", missing(missing_node)));
-    missing.chain(model.nodes.iter().flat_map(of_node)).collect()
-}
-
-/// The names of the lists. On a narrow screen, the first ones give way to the open one.
+/// The names of the lists that fit. On a narrow screen, the first ones give way to the open one.
 fn tab_line(open: View, width: u16) -> Line<'static> {
-    let tab = |(number, view): (usize, &View)| (format!(" {} {} ", number % 10, view.name()), *view == open);
-    let mut tabs: Vec<_> = (1..).zip(View::value_variants()).map(tab).collect();
-    let until_open = |tabs: &[(String, bool)]| {
-        let end = tabs.iter().position(|(_, is_open)| *is_open).map_or(0, |index| index + 1);
-        tabs[..end].iter().map(|(text, _)| text.len()).sum::<usize>()
+    let tab = |(number, view): (usize, &View)| {
+        let style = if *view == open { Style::new().add_modifier(Modifier::REVERSED) } else { Style::new() };
+        Span::styled(format!(" {} {} ", number % 10, view.name()), style)
     };
-    while until_open(&tabs) > usize::from(width) && tabs.len() > 1 {
-        tabs.remove(0);
+    let tabs: Vec<_> = (1..).zip(View::value_variants()).map(tab).collect();
+    let open = View::value_variants().iter().position(|view| *view == open).unwrap_or_default();
+    let line = |shown: &Range<usize>| {
+        let mark = |is_hidden: bool| is_hidden.then(|| Span::from("…"));
+        let spans = mark(shown.start > 0).into_iter().chain(tabs[shown.clone()].iter().cloned());
+        Line::from_iter(spans.chain(mark(shown.end < tabs.len())))
+    };
+    let mut shown = 0..tabs.len();
+    while line(&shown).width() > usize::from(width) && shown.len() > 1 {
+        if shown.end > open + 1 {
+            shown.end -= 1;
+        } else {
+            shown.start += 1;
+        }
     }
-    let span = |(text, is_open)| {
-        if is_open { Span::styled(text, Style::new().add_modifier(Modifier::REVERSED)) } else { Span::from(text) }
-    };
-    Line::from(tabs.into_iter().map(span).collect::<Vec<_>>())
+    line(&shown)
 }
 
-/// The columns that fit, with their widths.
-fn fitting<'a>(columns: &'a [Column], rows: &[Vec<String>], width: u16) -> Vec<(&'a Column, u16)> {
-    let mut left = usize::from(width);
+/// The columns that fit, with their widths. Texts may be cut, numbers never.
+fn fitting<'a>(columns: &'a [Column], rows: &[Vec<String>], width: u16) -> Vec<(&'a Column, usize)> {
+    let longest = |index: usize| rows.iter().map(|row| row[index].chars().count()).max().unwrap_or_default();
+    let mut left = usize::from(width) + 1;
     let mut fitting = Vec::new();
     for (index, column) in columns.iter().enumerate() {
-        let cells = rows.iter().map(|row| row[index].chars().count());
-        let needed = cells.max().unwrap_or_default().min(TEXT_MAX).max(column.title.len() + 1);
-        if needed > left {
+        let needed = longest(index).min(TEXT_MAX).max(column.title.len() + 1);
+        let least = if column.is_number() { needed } else { needed.min(TEXT_MIN) };
+        if least >= left {
             break;
         }
-        left = left.saturating_sub(needed + 1);
-        fitting.push((column, u16::try_from(needed).unwrap_or(u16::MAX)));
+        let width = needed.min(left - 1);
+        left -= width + 1;
+        fitting.push((column, width));
+    }
+    for (index, (_, width)) in fitting.iter_mut().enumerate() {
+        let more = longest(index).saturating_sub(*width).min(left);
+        *width += more;
+        left -= more;
     }
     fitting
 }
 
-fn draw_rows(frame: &mut Frame<'_>, model: &Model, area: Rect) {
+/// Rows that need attention are bold and have the style `attention`.
+fn draw_rows(frame: &mut Frame<'_>, model: &Model, area: Rect, attention: Style) {
     let all = &model.columns;
     let texts: Vec<Vec<_>> = model.rows.iter().map(|row| all.iter().map(|column| column.text(row)).collect()).collect();
     let columns = fitting(all, &texts, area.width);
@@ -263,16 +279,13 @@ fn draw_rows(frame: &mut Frame<'_>, model: &Model, area: Rect) {
         format!("{}{}", column.title, if is_sorted { arrow } else { "" })
     };
     let header = Row::new(columns.iter().map(|(column, _)| aligned(column, title(column))));
-    let row = |cells: &Vec<String>| {
-        Row::new(columns.iter().zip(cells).map(|((column, _), cell)| aligned(column, cell.clone())))
+    let row = |(cells, values): (&Vec<String>, &Value)| {
+        let cells = columns.iter().zip(cells).map(|((column, width), cell)| aligned(column, shortened(cell, *width)));
+        let style = if needs_attention(values) { attention.add_modifier(Modifier::BOLD) } else { Style::new() };
+        Row::new(cells).style(style)
     };
-    // The first column whose texts are cut takes the space that is left.
-    let is_cut = |index: usize| texts.iter().any(|row| row[index].chars().count() > TEXT_MAX);
-    let widest = (0..columns.len()).find(|index| is_cut(*index));
-    let width = |(index, (_, width)): (usize, &(&Column, u16))| {
-        if Some(index) == widest { Constraint::Min(*width) } else { Constraint::Length(*width) }
-    };
-    let table = Table::new(texts.iter().map(row), columns.iter().enumerate().map(width))
+    let widths = columns.iter().map(|(_, width)| Constraint::Length(u16::try_from(*width).unwrap_or(u16::MAX)));
+    let table = Table::new(texts.iter().zip(&model.rows).map(row), widths)
         .header(header.style(Style::new().add_modifier(Modifier::BOLD)))
         .row_highlight_style(Style::new().add_modifier(Modifier::REVERSED))
         .column_spacing(1);
@@ -328,7 +341,9 @@ fn message_line(message: &Value) -> String {
 }
 
 fn status(model: &Model) -> String {
-    if let Some(message) = &model.message {
+    // During an outage, the lines with the problems have the cause.
+    let failure = model.failure.as_ref().filter(|_| model.outage.is_none() && model.mode == Mode::List);
+    if let Some(message) = model.message.as_ref().or(failure) {
         return message.clone();
     }
     match &model.mode {
@@ -348,6 +363,7 @@ fn status(model: &Model) -> String {
     if !model.question.filter.is_empty() {
         parts.push(format!("filter {:?}", printable(&model.question.filter)));
     }
+    parts.extend(model.other_port.iter().map(|port| format!("now through {port}")));
     parts.push("? shows the keys".to_owned());
     parts.push("q quits".to_owned());
     parts.join(" · ")
@@ -403,7 +419,7 @@ mod tests {
     #[test]
     fn narrow_screen_has_the_summary_the_problems_and_the_important_columns() {
         let lines = render(&model(), 80);
-        assert!(lines[0].starts_with("2 nodes · 1,501 sockets · 0 quotes/s · 9,000 sent/s"), "{lines:#?}");
+        assert!(lines[0].starts_with("2 nodes · 1,501 sockets · lag p99 2.0 ms · 0 quotes/s"), "{lines:#?}");
         assert!(lines[1].starts_with("! n2: feed fx: reconnecting"), "{lines:#?}");
         assert!(lines[2].contains("2 sockets") && lines[3].contains("WAITING▼"), "{lines:#?}");
         for text in ["10.0.0.7:51234", "ann", "68.4 KiB", "3.5 s", "1,200"] {
@@ -417,7 +433,8 @@ mod tests {
     fn open_list_is_visible_on_a_narrow_screen() {
         let text = |open, width| tab_line(open, width).to_string();
         assert!(text(View::Nodes, 80).starts_with(" 1 nodes  2 sockets "));
-        assert!(text(View::Events, 80).ends_with(" 0 events ") && text(View::Events, 80).len() <= 80);
+        assert!(text(View::Nodes, 80).ends_with(" 7 queues …"), "no name is cut");
+        assert!(text(View::Events, 80).ends_with(" 0 events ") && text(View::Events, 80).chars().count() <= 80);
     }
 
     #[test]
@@ -434,5 +451,36 @@ mod tests {
         );
         let text = render(&model, 80).join("\n");
         assert!(text.contains(" ticker:A update \\u{1b}[2J"), "{text}");
+    }
+
+    #[test]
+    fn slow_client_stands_out() {
+        let mut terminal = Terminal::new(TestBackend::new(80, 24)).unwrap();
+        let mut model = model();
+        model.rows[0]["state"] = json!("slow");
+        terminal.draw(|frame| draw(frame, &model, true)).unwrap();
+        let colour = |line| terminal.backend().buffer()[(0, line)].fg;
+        assert_eq!([colour(4), colour(5)], [Color::Yellow, Color::Reset]);
+    }
+
+    #[test]
+    fn values_are_marked_as_old_until_a_node_answers_again() {
+        let mut model = model();
+        model.nodes_arrived(Err("cannot connect".to_owned()));
+        model.press(KeyEvent::from(KeyCode::Down));
+        let lines = render(&model, 80);
+        assert!(lines[1].starts_with("! no node answers") && lines[2].starts_with("! cannot connect"), "{lines:#?}");
+        model.nodes_arrived(Ok(json!({"rows": [{"node": "n2"}]})));
+        assert!(render(&model, 80)[1].contains("1 nodes  2 sockets"));
+    }
+
+    #[test]
+    fn problems_and_texts_that_do_not_fit_are_marked() {
+        let mut model = model();
+        model.nodes[0]["problems"] = json!(vec!["x".repeat(100); 5]);
+        model.rows[0]["address"] = json!("y".repeat(100));
+        let lines = render(&model, 80);
+        assert!(lines[1].ends_with("x…") && lines[4].starts_with("! 3 more problems"), "{lines:#?}");
+        assert!(lines[7].contains("y… ann") && lines[7].contains("68.4 KiB"), "{lines:#?}");
     }
 }

@@ -1,6 +1,6 @@
 import { expect, it } from "vitest";
 import type { Column, Unit } from "../src/admin/port";
-import { formatBytes, formatClock, formatSeconds, formatValue, problemsOf, summarize } from "../src/admin/values";
+import { countNodes, formatBytes, formatClock, formatSeconds, formatValue, otherPages, problemsOf, summarize } from "../src/admin/values";
 
 it("shows values with their units", () => {
   const shown = (unit: Unit, value: unknown): string => formatValue({ key: "a", title: "A", unit } satisfies Column, { a: value });
@@ -18,4 +18,15 @@ it("adds up the nodes and lists what is wrong", () => {
   ];
   expect(summarize(nodes)).toBe("2 nodes · 1\u202f501 sockets · 0 quotes/s · 9\u202f000 sent/s · 0 B · lag p99 2.0 ms");
   expect(problemsOf(nodes, [{ node: "n3", reason: "unreachable" }])).toEqual(["n3 is missing: there is no link to it", "n2: feed fx: reconnecting"]);
+});
+
+it("counts failed nodes apart, and stopped ones not at all", () => {
+  const nodes = ["ready", "stopped", "lost", "unreachable"].map((state) => ({ state }));
+  expect([countNodes(nodes), countNodes(nodes.slice(0, 2))]).toEqual(["1 of 3 nodes", "1 node"]);
+});
+
+it("links only to the pages that the browser can reach", () => {
+  const nodes = [{ node: "n1", admin: "127.0.0.1:4040" }, { node: "n2", admin: "127.0.0.1:4041" }, { node: "n3", admin: "10.0.0.3:4040" }, { node: "n4" }];
+  const linked = (host: string): string[] => otherPages(nodes, host).map(({ node }) => node);
+  expect([linked("localhost:4040"), linked("10.0.0.1:4040")]).toEqual([["n2", "n3"], ["n3"]]);
 });

@@ -1,17 +1,18 @@
 //! Lists for operators from all nodes.
 
 use std::{
+    net::{IpAddr, SocketAddr},
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tickwire_cluster::MemberReport;
 
 use super::{Answer, CallError, ClusterService, NodeAnswer, Request};
 use crate::{
     events,
-    observe::{Row, View, ViewQuery, matches, merge, sort},
+    observe::{Row, View, ViewQuery, mark_slow, matches, merge, sort},
     topics::room::Entry,
 };
 
@@ -37,6 +38,11 @@ impl ClusterService {
         let filter = if is_short { String::new() } else { query.filter.clone() };
         let limit = if is_short { usize::MAX } else { query.limit };
         let mut observed = self.rows_of(&ViewQuery { filter, limit, ..query.clone() }, node).await;
+        match query.view {
+            View::Nodes => self.add_departed(&mut observed, node),
+            View::Sockets => observed.rows.iter_mut().for_each(mark_slow),
+            _ => {}
+        }
         if is_short {
             observed.rows.retain(|row| matches(row, &query.filter));
         }
@@ -62,6 +68,19 @@ impl ClusterService {
         observed
     }
 
+    /// Adds the nodes that have left a short time ago.
+    fn add_departed(&self, observed: &mut Observed, only: Option<&str>) {
+        for row in self.observer.departures.rows(Instant::now()) {
+            let name = row.get("node").and_then(Value::as_str);
+            if only.is_none() || only == name {
+                // The node may have left while it was asked.
+                observed.rows.retain(|listed| listed.get("node") != row.get("node"));
+                observed.missing.retain(|(missing, _)| Some(missing.as_str()) != name);
+                observed.rows.push(row);
+            }
+        }
+    }
+
     /// The recent events of the cluster.
     async fn event_rows(&self, query: &ViewQuery, node: Option<&str>) -> Vec<Row> {
         let row = |event: Entry| {
@@ -85,6 +104,7 @@ impl ClusterService {
 
     async fn rows_of(self: &Arc<Self>, query: &ViewQuery, node: Option<&str>) -> Observed {
         let members = self.observer.mode.report().members;
+        let local = members.iter().find(|member| member.node == *self.peers.local());
         let mut observed = Observed { rows: Vec::new(), missing: Vec::new() };
         let answers = self.ask_some(Request::Observe(query.clone()), node).await;
         if answers.is_empty() {
@@ -95,10 +115,10 @@ impl ClusterService {
             let rows = match answer {
                 Ok(Answer::Observed(rows)) => rows,
                 answer => {
-                    let reason = answer.err().map_or("not_understood", |error: CallError| error.code());
-                    observed.missing.push((id.name.to_string(), reason));
+                    let error = answer.err().unwrap_or(CallError::NotUnderstood);
+                    observed.missing.push((id.name.to_string(), error.code()));
                     // A node is listed even if it does not answer.
-                    if query.view == View::Nodes { vec![Row::new()] } else { Vec::new() }
+                    if query.view == View::Nodes { vec![unanswered(error)] } else { Vec::new() }
                 }
             };
             for own in rows {
@@ -107,6 +127,9 @@ impl ClusterService {
                 row.insert("node".to_owned(), json!(&*id.name));
                 // A node knows first that it drains.
                 row.extend(own);
+                if let (Some(member), Some(local)) = (member, local) {
+                    locate_admin_port(&mut row, member, local);
+                }
                 observed.rows.push(row);
             }
         }
@@ -135,6 +158,28 @@ impl ClusterService {
     }
 }
 
+/// The row of a node without an answer. Its last reported state may be wrong: a dead node stays a member for some seconds.
+fn unanswered(error: CallError) -> Row {
+    let state = (error != CallError::NotUnderstood).then(|| ("state".to_owned(), json!("unreachable")));
+    Row::from_iter(state)
+}
+
+/// Replaces the address that the admin port of a node is bound to by the one at which operators reach it, or removes it.
+fn locate_admin_port(row: &mut Row, member: &MemberReport, local: &MemberReport) {
+    let bound = row.remove("admin").and_then(|bound| bound.as_str()?.parse().ok());
+    let address = bound.and_then(|bound| admin_address(bound, member.address.ip(), local.address.ip()));
+    row.extend(address.map(|address| ("admin".to_owned(), json!(address))));
+}
+
+/// `host` is the address of that node in the cluster, `local_host` the one of this node. A single node has none.
+fn admin_address(bound: SocketAddr, host: IpAddr, local_host: IpAddr) -> Option<SocketAddr> {
+    if bound.ip().is_unspecified() {
+        return (!host.is_unspecified()).then(|| SocketAddr::new(host, bound.port()));
+    }
+    let is_same_machine = host == local_host || host.is_loopback();
+    (is_same_machine || !bound.ip().is_loopback()).then_some(bound)
+}
+
 /// The columns of a node that this node knows from the membership.
 fn member_columns(member: &MemberReport) -> Row {
     let round_trip = member.link.as_ref().and_then(|link| link.round_trip);
@@ -145,4 +190,34 @@ fn member_columns(member: &MemberReport) -> Row {
         ("round_trip_ms", json!(round_trip.map(|time| time.as_secs_f64() * 1000.0))),
     ];
     columns.into_iter().filter(|(_, value)| !value.is_null()).map(|(name, value)| (name.to_owned(), value)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use tickwire_pubsub::RequestError;
+
+    use super::*;
+
+    #[test]
+    fn node_that_does_not_answer_is_not_shown_as_ready() {
+        for error in [RequestError::Timeout, RequestError::Unreachable] {
+            assert_eq!(unanswered(error.into())["state"], "unreachable");
+        }
+        assert!(unanswered(CallError::NotUnderstood).is_empty());
+    }
+
+    #[test]
+    fn admin_port_is_named_only_with_an_address_that_leads_to_its_node() {
+        for (bound, host, expected) in [
+            ("0.0.0.0:4040", "10.0.0.2", Some("10.0.0.2:4040")),
+            ("[::]:4040", "fd00::2", Some("[fd00::2]:4040")),
+            ("192.168.0.2:4040", "10.0.0.2", Some("192.168.0.2:4040")),
+            ("127.0.0.1:4041", "10.0.0.1", Some("127.0.0.1:4041")),
+            ("127.0.0.1:4040", "10.0.0.2", None),
+            ("0.0.0.0:4040", "0.0.0.0", None),
+        ] {
+            let address = admin_address(bound.parse().unwrap(), host.parse().unwrap(), [10, 0, 0, 1].into());
+            assert_eq!(address.map(|address| address.to_string()).as_deref(), expected, "{bound} at {host}");
+        }
+    }
 }

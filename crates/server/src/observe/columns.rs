@@ -68,8 +68,9 @@ const NODES: [Column; 16] = [
     column("zone", "Zone", Unit::Text),
 ];
 
-const SOCKETS: [Column; 13] = [
+const SOCKETS: [Column; 14] = [
     column("address", "Address", Unit::Text),
+    column("state", "State", Unit::Text),
     column("user", "User", Unit::Text),
     column("waiting_bytes", "Waiting", Unit::Bytes),
     column("blocked_s", "Blocked", Unit::Seconds),
@@ -148,10 +149,12 @@ const FEEDS: [Column; 7] = [
     column("last_error", "Last error", Unit::Text),
 ];
 
-const EVENTS: [Column; 5] = [
+const EVENTS: [Column; 7] = [
     column("at", "At (UTC)", Unit::Time),
     column("event", "Event", Unit::Text),
     column("node", "Node", Unit::Text),
     column("count", "Count", Unit::Count),
     column("detail", "Detail", Unit::Text),
+    column("address", "Address", Unit::Text),
+    column("user", "User", Unit::Text),
 ];

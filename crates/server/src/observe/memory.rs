@@ -2,7 +2,7 @@
 
 use std::{
     collections::VecDeque,
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -12,11 +12,18 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use super::{Counters, Observer};
-use crate::{memory, metrics, telemetry};
+use crate::{
+    memory::{self, ResidentMemory},
+    metrics, mqtt, telemetry,
+};
 
 /// How often the memory is measured, and how many measurements show its growth.
 const INTERVAL: Duration = Duration::from_secs(10);
 const KEPT: usize = 7;
+
+/// An estimate of the memory of a symbol without its bars and updates: its value, its name and its entries in all tables. Nodes with 20,000 and 40,000
+/// symbols need 2.4 to 3.4 KiB for each.
+const SYMBOL_BYTES: u64 = 2_560;
 
 /// A part of the memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,7 +36,11 @@ pub(crate) struct MemoryPart {
 
 /// The measurements of the last minute, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct MemoryHistory(Mutex<VecDeque<Measurement>>);
+pub(crate) struct MemoryHistory {
+    recent: Mutex<VecDeque<Measurement>>,
+    /// The allocated memory that no part explained in the first measurement.
+    startup: OnceLock<u64>,
+}
 
 #[derive(Debug)]
 struct Measurement {
@@ -39,16 +50,25 @@ struct Measurement {
 
 impl MemoryHistory {
     fn add(&self, at: Instant, parts: Vec<(&'static str, u64)>) {
-        let mut history = self.0.lock();
+        let mut history = self.recent.lock();
         history.push_back(Measurement { at, parts });
         if history.len() > KEPT {
             history.pop_front();
         }
     }
 
+    /// Divides the memory that the parts do not count themselves, so that all parts add up to the memory in RAM.
+    fn uncounted(&self, resident: ResidentMemory, counted: u64, symbols: u64) -> [(&'static str, u64); 4] {
+        let rest = resident.allocated.saturating_sub(counted);
+        let of_symbols = (symbols * SYMBOL_BYTES).min(rest);
+        let rest = rest - of_symbols;
+        let startup = (*self.startup.get_or_init(|| rest)).min(rest);
+        [("symbols", of_symbols), ("program", resident.files), ("startup", startup), ("other", rest - startup)]
+    }
+
     /// The newest measurement.
     fn parts(&self) -> Vec<MemoryPart> {
-        let history = self.0.lock();
+        let history = self.recent.lock();
         let (Some(first), Some(last)) = (history.front(), history.back()) else { return Vec::new() };
         let seconds = last.at.saturating_duration_since(first.at).as_secs_f64();
         let part = |(&(name, bytes), &(_, before)): (&(&'static str, u64), &(&'static str, u64))| {
@@ -84,8 +104,10 @@ impl Observer {
 
     async fn measure_memory(&self) -> Vec<(&'static str, u64)> {
         let sockets = self.workers.memory().await;
+        self.hub.sample();
         let counters = Counters::new(telemetry::recorder().render());
         let counted = |name| Counters::whole(counters.sum(name));
+        let of_mqtt = [mqtt::metrics::QUEUED_BYTES, mqtt::metrics::RETAINED_BYTES, mqtt::metrics::MISSED_BYTES];
         let mut parts = vec![
             ("sockets", sockets.sockets as u64),
             // Those that are kept for clients that resume.
@@ -95,11 +117,11 @@ impl Observer {
             ("states", self.states.memory() as u64),
             ("documents", self.documents.memory() as u64),
             ("presence", counted(tickwire_presence::metrics::BYTES)),
+            ("mqtt", of_mqtt.into_iter().map(counted).sum()),
         ];
         let known: u64 = parts.iter().map(|(_, bytes)| bytes).sum();
         let resident = memory::resident().unwrap_or_default();
-        // The program itself, its threads, and free memory of the allocator.
-        parts.push(("other", resident.saturating_sub(known)));
+        parts.extend(self.memory.uncounted(resident, known, self.market.symbols() as u64));
         // Many sockets can wait for the same data, so this is not a part of the sum.
         parts.push(("outboxes", sockets.outboxes as u64));
         parts.extend(memory::socket_buffers().map(|bytes| ("kernel", bytes)));
@@ -122,5 +144,16 @@ mod tests {
         }
         let part = |name, bytes, growth| MemoryPart { name, bytes, growth };
         assert_eq!(history.parts(), [part("bars", 1_450, 300), part("rooms", 910, -60)]);
+    }
+
+    #[test]
+    fn other_is_only_what_was_allocated_since_the_start_without_a_known_cause() {
+        let history = MemoryHistory::default();
+        let sizes = |allocated, counted, symbols| {
+            history.uncounted(ResidentMemory { files: 9_000, allocated }, counted, symbols).map(|(_, bytes)| bytes)
+        };
+        assert_eq!(sizes(5_000, 1_000, 0), [0, 9_000, 4_000, 0]);
+        assert_eq!(sizes(5_300 + 2 * SYMBOL_BYTES, 1_000, 2), [2 * SYMBOL_BYTES, 9_000, 4_000, 300]);
+        assert_eq!(sizes(2_000, 1_000, 2), [1_000, 9_000, 0, 0], "an estimate never exceeds the memory in RAM");
     }
 }

@@ -5,22 +5,26 @@
 mod checks;
 mod columns;
 mod counters;
+mod departures;
 mod memory;
 mod metrics;
 mod rates;
 mod rows;
+mod slow;
 mod table;
 mod threads;
 mod view;
 
-use std::sync::Arc;
+use std::{net::SocketAddr, sync::Arc};
 
 use tickwire_channels::Workers;
 use tickwire_market::{Market, bars::Bars};
 
 pub(crate) use self::{
     counters::Counters,
+    departures::Departures,
     memory::MemoryHistory,
+    slow::mark_slow,
     table::{Row, matches, merge, sort},
     view::{View, ViewQuery},
 };
@@ -48,6 +52,9 @@ pub(crate) struct Observer {
     pub(crate) states: Arc<States>,
     pub(crate) documents: Arc<Documents>,
     pub(crate) memory: MemoryHistory,
+    pub(crate) departures: Departures,
+    /// The address that the admin port is bound to.
+    pub(crate) admin: SocketAddr,
     pub(crate) feeds: Arc<RunningFeeds>,
     pub(crate) persistence: Arc<Persistence>,
     pub(crate) lifecycle: Lifecycle,

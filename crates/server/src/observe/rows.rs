@@ -11,7 +11,7 @@ use tickwire_workers::survey::{
 };
 
 use super::{
-    Observer, Row, View, ViewQuery,
+    Counters, Observer, Row, View, ViewQuery,
     memory::MemoryPart,
     sort,
     table::{matches, number},
@@ -98,12 +98,14 @@ impl Observer {
         let lag = |share| rates.lag(share).map(|lag| number(lag.as_secs_f64() * 1000.0));
         let refused =
             [REFUSED, tickwire_channels::metrics::JOINS_REFUSED, tickwire_channels::metrics::MESSAGES_REFUSED];
-        let problems: Vec<_> = self
+        let mut problems: Vec<_> = self
             .checks()
             .into_iter()
             .filter_map(|check| Some(format!("{}: {}", check.name, check.problem.or(check.note)?)))
             .collect();
+        problems.extend(self.slow_clients().await);
         row(json!({
+            "admin": self.admin,
             "state": self.lifecycle.health.is_draining().then_some(MemberState::Draining.as_str()),
             "cpu_percent": cpu.round(),
             "memory_bytes": telemetry::resident_bytes(),
@@ -123,14 +125,13 @@ impl Observer {
     }
 
     fn queue_rows(&self) -> Vec<Row> {
-        let counters = super::counters::Counters::new(self.metrics());
-        let name = |labels: &str| labels.trim_start_matches("queue=").trim_matches('"').to_owned();
+        let counters = Counters::new(self.metrics());
         let capacities: Vec<_> = counters.labelled(tickwire_pubsub::metrics::QUEUE_CAPACITY).collect();
         let queue = |(labels, depth): (&str, f64)| {
             let capacity = capacities.iter().find(|(other, _)| *other == labels).map(|(_, capacity)| *capacity);
             let full = capacity.filter(|capacity| *capacity > 0.0).map(|capacity| (100.0 * depth / capacity).round());
             row(json!({
-                "queue": name(labels),
+                "queue": Counters::values(labels),
                 "depth": number(depth),
                 "capacity": capacity.map(number),
                 "full_percent": full.map(number),
@@ -140,7 +141,8 @@ impl Observer {
     }
 }
 
-fn row(columns: Value) -> Row {
+/// A row without the columns that are `null`.
+pub(super) fn row(columns: Value) -> Row {
     match columns {
         Value::Object(mut row) => {
             row.retain(|_, value| !value.is_null());

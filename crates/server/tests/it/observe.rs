@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use crate::{
     cluster::nodes,
-    node::{Socket, TestNode},
+    node::{ADMIN, Socket, TestNode, eventually},
 };
 
 async fn rows(node: &TestNode, view: &str) -> Vec<Value> {
@@ -89,5 +89,72 @@ async fn lists_are_not_shown_to_pages_that_rename_this_machine() {
     assert_eq!(ask(Method::DELETE, path, own.clone(), Some(format!("http://{own}"))).await, 404);
     assert_eq!(ask(Method::DELETE, path, own, Some("http://localhost:1".to_owned())).await, 403);
     assert_eq!(ask(Method::DELETE, path, renamed.clone(), Some(format!("http://{renamed}"))).await, 403);
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_that_stops_on_purpose_stays_listed_and_is_not_reported_as_lost() {
+    let mut nodes = nodes(2).await;
+    let listed = rows(&nodes[0], "nodes").await;
+    assert_eq!(listed[1]["admin"], json!(nodes[1].addresses.admin));
+    let has_event = async |node: &TestNode, name: &str| {
+        rows(node, "events").await.into_iter().find(|row| row["event"] == name && row["node"] == "n1")
+    };
+    let stopping = nodes.pop().unwrap();
+    // The first node reports a change only if it has looked at the cluster before. An event of its own shows such a look.
+    eventually("the first node follows the cluster", async || {
+        let refused = nodes[0].client.post(nodes[0].http("/v1/quotes")).bearer_auth("wrong").send().await.unwrap();
+        assert_eq!(refused.status(), 401);
+        rows(&nodes[0], "events?node=n0").await.iter().any(|row| row["event"] == "refused")
+    })
+    .await;
+    stopping.stop.drain();
+    stopping.ended.await.unwrap().unwrap();
+    eventually("the event", async || has_event(&nodes[0], "node_left").await.is_some()).await;
+    assert_eq!(has_event(&nodes[0], "node_left").await.unwrap()["detail"], "draining");
+    let listed = rows(&nodes[0], "nodes?node=n1").await;
+    assert_eq!((listed.len(), &listed[0]["state"], &listed[0]["problems"]), (1, &json!("stopped"), &json!([])));
+    nodes.pop().unwrap().end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_client_is_marked_and_its_event_has_its_address() {
+    let node = TestNode::start(&["limits.outbox_bytes=4MiB"]).await;
+    let mut silent = Socket::open(&node, "").await;
+    silent.join("room:a", json!({})).await;
+    let address = rows(&node, "sockets").await[0]["address"].clone();
+    let message = json!({"event": "news", "payload": {"text": "x".repeat(50_000)}});
+    let send = async || {
+        let request = node.client.post(node.http("/v1/topics/room:a/broadcast")).bearer_auth(ADMIN).json(&message);
+        assert!(request.send().await.unwrap().status().is_success());
+    };
+    while rows(&node, "sockets").await[0]["state"] == "ok" {
+        send().await;
+    }
+    assert_eq!(rows(&node, "sockets").await[0]["state"], "slow");
+    eventually("the node names the problem", async || {
+        let listed: Value = node.client.get(node.admin("/observe/nodes")).send().await.unwrap().json().await.unwrap();
+        listed["rows"][0]["problems"].to_string().contains("1 client reads too slowly")
+    })
+    .await;
+    for _ in 0..100 {
+        send().await;
+    }
+    eventually("an event with the address", async || {
+        rows(&node, "events").await.iter().any(|row| row["event"] == "slow_client" && row["address"] == address)
+    })
+    .await;
+    node.end().await;
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn memory_of_the_program_is_a_part_of_its_own() {
+    let node = TestNode::start(&[]).await;
+    eventually("a measurement", async || !rows(&node, "memory").await.is_empty()).await;
+    let parts = rows(&node, "memory").await;
+    let bytes = |name: &str| parts.iter().find(|part| part["part"] == name).unwrap()["bytes"].as_u64().unwrap();
+    assert!(bytes("program") > 1 << 20 && bytes("startup") > 0, "{parts:#?}");
+    assert_eq!(bytes("symbols"), 0);
     node.end().await;
 }

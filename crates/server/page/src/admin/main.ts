@@ -4,7 +4,7 @@ import { bindTheme } from "../theme";
 import { Detail } from "./detail";
 import { AdminPort, PortError, ROWS_MAX, type Column, type Question, type Row } from "./port";
 import { Table } from "./table";
-import { problemsOf, summarize } from "./values";
+import { countNodes, formatClock, otherPages, problemsOf, summarize } from "./values";
 
 /** The lists, in the order of their keys. */
 const VIEWS = ["nodes", "sockets", "users", "closed", "topics", "threads", "queues", "memory", "feeds", "events"];
@@ -24,6 +24,7 @@ const page = {
   signIn: find("sign-in", HTMLFormElement),
   key: find("key", HTMLInputElement),
   denied: find("denied", HTMLElement),
+  outage: find("outage", HTMLElement),
   problems: find("problems", HTMLElement),
   views: find("views", HTMLElement),
   filter: find("filter", HTMLInputElement),
@@ -37,8 +38,11 @@ const port = new AdminPort();
 let question: Question = { ...NONE, view: VIEWS.find((view) => view === location.hash.slice(1)) ?? "nodes" };
 let columns: readonly Column[] = [];
 let isPaused = false;
-/** Whether the last request has failed, which the page reports. */
-let isUnreachable = false;
+/** Whether the node has refused the last request, which the page reports. */
+let isRefused = false;
+/** The nodes of the last answer, and its time. */
+let lastNodes: readonly Row[] = [];
+let lastAnswerMs = Date.now();
 let asking = new AbortController();
 
 const report = (text: string): void => void (page.note.textContent = text);
@@ -102,6 +106,27 @@ function showProblems(problems: readonly string[]): void {
   page.problems.replaceChildren(...items);
 }
 
+/** Marks all values as old. A page may not ask another node, so it links to their pages. */
+function showOutage(): void {
+  if (!page.outage.hidden) return;
+  const links = otherPages(lastNodes, location.host).map(({ node, url }) => {
+    const link = document.createElement("a");
+    link.href = `${url}${location.hash}`;
+    link.textContent = node;
+    return link;
+  });
+  const text = `This node does not answer. The values are those of ${formatClock(lastAnswerMs * 1000)} UTC. Trying again…`;
+  page.outage.replaceChildren(text, links.length > 0 ? " Continue at another node:" : "", ...links);
+  page.outage.hidden = false;
+  document.body.classList.add("outage");
+}
+
+function endOutage(): void {
+  lastAnswerMs = Date.now();
+  page.outage.hidden = true;
+  document.body.classList.remove("outage");
+}
+
 async function refresh(signal: AbortSignal): Promise<void> {
   const nodes = port.ask(NONE, signal);
   // If the other request fails first, nobody waits for this one.
@@ -109,8 +134,9 @@ async function refresh(signal: AbortSignal): Promise<void> {
   const isNodes = (Object.keys(NONE) as (keyof Question)[]).every((key) => question[key] === NONE[key]);
   const answer = await (isNodes ? nodes : port.ask(question, signal));
   if (signal.aborted) return;
-  if (isUnreachable) report("");
-  isUnreachable = false;
+  if (isRefused) report("");
+  isRefused = false;
+  endOutage();
   page.signIn.hidden = true;
   columns = answer.columns;
   table.show(answer, question.reverse);
@@ -121,8 +147,9 @@ async function refresh(signal: AbortSignal): Promise<void> {
   // The nodes measure for half a second, so the other lists do not wait for them.
   const { rows } = await nodes;
   if (signal.aborted) return;
+  lastNodes = rows;
   page.summary.textContent = summarize(rows);
-  showNodes([...rows].sort((one, other) => String(one.node).localeCompare(String(other.node))));
+  showNodes(rows.filter(({ left_s }) => left_s === undefined).sort((one, other) => String(one.node).localeCompare(String(other.node))));
   showProblems(problemsOf(rows, answer.missing));
 }
 
@@ -131,10 +158,18 @@ async function showDenied(error: PortError, signal: AbortSignal): Promise<void> 
   page.signIn.hidden = false;
   page.denied.textContent = port.key === null ? "" : error.message;
   const nodes = await port.nodes(signal);
-  page.summary.textContent = `${nodes.length} ${nodes.length === 1 ? "node" : "nodes"}`;
+  endOutage();
+  page.summary.textContent = countNodes(nodes);
   const text = (key: string, title: string): Column => ({ key, title, unit: "text" });
   columns = [text("node", "Node"), text("state", "State"), text("zone", "Zone"), text("version", "Version")];
   table.show({ columns, rows: nodes, sort: "node", sortColumns: [], missing: [] }, false);
+}
+
+async function showFailure(error: unknown, signal: AbortSignal): Promise<void> {
+  if (!(error instanceof PortError) || error.isOutage) return showOutage();
+  if (error.isDenied) return showDenied(error, signal).catch(() => {});
+  isRefused = true;
+  report(error.message);
 }
 
 /** Updates the page until another question is asked. */
@@ -148,9 +183,7 @@ async function run(): Promise<void> {
       hasRows = true;
     } catch (error) {
       if (signal.aborted) return;
-      if (error instanceof PortError && error.isDenied) await showDenied(error, signal).catch(() => {});
-      else isUnreachable = true;
-      if (isUnreachable) report(error instanceof PortError ? error.message : "The node cannot be reached. Trying again…");
+      await showFailure(error, signal);
     }
     await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
   }

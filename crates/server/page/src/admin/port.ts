@@ -43,15 +43,23 @@ export interface Passed {
 export class PortError extends Error {
   /** Whether an API key is missing or does not suffice. */
   readonly isDenied: boolean;
+  /** Whether a proxy has answered instead of the node. */
+  readonly isOutage: boolean;
 
   constructor(status: number, code: string, message: string) {
     super(message);
     this.isDenied = status === 401 || code === "forbidden";
+    this.isOutage = status >= 500 && code === "";
   }
 }
 
 /** The most rows of a list. */
 export const ROWS_MAX = 200;
+
+/** How long a node may take. It waits 1.4 s for the other nodes. */
+const ANSWER_TIMEOUT_MS = 5000;
+
+const withTimeout = (signal: AbortSignal): AbortSignal => AbortSignal.any([signal, AbortSignal.timeout(ANSWER_TIMEOUT_MS)]);
 
 export class AdminPort {
   /** The API key. Without one, only nodes on loopback answer. */
@@ -62,14 +70,15 @@ export class AdminPort {
     const params = new URLSearchParams({ limit: String(ROWS_MAX), reverse: String(reverse), filter });
     if (sort !== null) params.set("sort", sort);
     if (node !== "") params.set("node", node);
-    const body = (await (await this.fetch(`/observe/${view}?${params}`, { signal })).json()) as Answer & { sort_columns: string[] };
+    const body = (await (await this.fetch(`/observe/${view}?${params}`, { signal: withTimeout(signal) })).json()) as Answer & { sort_columns: string[] };
     return { ...body, sortColumns: body.sort_columns };
   }
 
   /** The names of all nodes. This needs no key. */
   async nodes(signal: AbortSignal): Promise<Row[]> {
-    const body = (await (await this.fetch("/cluster", { signal })).json()) as { members: Row[] };
-    return body.members;
+    const body = (await (await this.fetch("/cluster", { signal: withTimeout(signal) })).json()) as { members: Row[] };
+    // A node that does not answer has no load. Its last reported state may be wrong.
+    return body.members.map((member) => (member.uptime_s === null ? { ...member, state: "unreachable" } : member));
   }
 
   /** Calls `passed` for each message of the topics, until the node ends the list. */

@@ -1,7 +1,7 @@
 /** The rows of a list. Cells are changed in place, so that the selection and the focus stay. */
 
 import type { Answer, Row } from "./port";
-import { formatValue, identity } from "./values";
+import { formatValue, identity, needsAttention } from "./values";
 
 export interface TableEvents {
   sorted(column: string): void;
@@ -39,7 +39,7 @@ export class Table {
       const head = document.createElement("th");
       head.scope = "col";
       head.dataset.unit = unit;
-      if (key === sort) head.ariaSort = unit === "text" === reverse ? "descending" : "ascending";
+      if (key === sort) head.ariaSort = (unit === "text") === reverse ? "descending" : "ascending";
       if (key === sort && unit !== "text") head.ariaSort = reverse ? "ascending" : "descending";
       if (!sortColumns.includes(key)) {
         head.textContent = title;
@@ -59,7 +59,8 @@ export class Table {
     while (this.body.childElementCount > rows.length) this.body.lastElementChild!.remove();
     while (this.body.childElementCount < rows.length) this.body.append(emptyRow(columns.length));
     rows.forEach((row, index) => {
-      const cells = this.body.children[index]!.children;
+      const { children: cells, classList } = this.body.children[index]!;
+      classList.toggle("attention", needsAttention(row));
       columns.forEach((column, place) => {
         const cell = cells[place] as HTMLElement;
         const text = formatValue(column, row);

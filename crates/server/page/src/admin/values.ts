@@ -55,13 +55,36 @@ export function formatValue(column: Column, row: Row): string {
   }
 }
 
+/** Whether a row is about a failed node or a slow client. */
+export function needsAttention({ state }: Row): boolean {
+  return state === "lost" || state === "unreachable" || state === "slow";
+}
+
+const count = (number: number, name: string): string => `${formatCount(number)} ${name}${number === 1 ? "" : "s"}`;
+
+/** `3 nodes`, or `2 of 3 nodes` if one has failed. Nodes that were stopped on purpose do not count. */
+export function countNodes(nodes: readonly Row[]): string {
+  const expected = nodes.filter(({ state }) => state !== "stopped").length;
+  const failed = nodes.filter(needsAttention).length;
+  return failed === 0 ? count(expected, "node") : `${expected - failed} of ${count(expected, "node")}`;
+}
+
+/** The admin pages of the other nodes, as far as a page from `host` can reach them. */
+export function otherPages(nodes: readonly Row[], host: string): { node: string; url: string }[] {
+  const isLoopback = (address: string): boolean => /^(localhost|127\.[\d.]+|\[::1\])(:\d+)?$/.test(address);
+  const isOwn = (admin: string): boolean => admin === host.replace("localhost", "127.0.0.1");
+  return nodes.flatMap(({ node, admin }) => {
+    if (typeof admin !== "string" || isOwn(admin) || (isLoopback(admin) && !isLoopback(host))) return [];
+    return [{ node: String(node), url: `http://${admin}/` }];
+  });
+}
+
 /** The whole cluster in one line. */
 export function summarize(nodes: readonly Row[]): string {
   const sum = (key: string): number => nodes.reduce((total, node) => total + Number(node[key] ?? 0), 0);
   const lags = nodes.flatMap(({ lag_p99_ms }) => (typeof lag_p99_ms === "number" ? [lag_p99_ms] : []));
-  const count = (number: number, name: string): string => `${formatCount(number)} ${name}${number === 1 ? "" : "s"}`;
   const parts = [
-    count(nodes.length, "node"),
+    countNodes(nodes),
     count(sum("sockets"), "socket"),
     `${formatCount(sum("quotes_per_second"))} quotes/s`,
     `${formatCount(sum("messages_per_second"))} sent/s`,
@@ -73,7 +96,11 @@ export function summarize(nodes: readonly Row[]): string {
 
 /** What is wrong now. */
 export function problemsOf(nodes: readonly Row[], missing: readonly { node: string; reason: string }[]): string[] {
-  const reasons: Readonly<Record<string, string>> = { not_understood: "its version is too old", unreachable: "there is no link to it" };
+  const reasons: Readonly<Record<string, string>> = {
+    not_understood: "its version is too old",
+    unreachable: "there is no link to it",
+    timeout: "it does not answer",
+  };
   const absent = missing.map(({ node, reason }) => `${node} is missing: ${reasons[reason] ?? reason}`);
   const found = nodes.flatMap(({ node, problems }) => (Array.isArray(problems) ? problems.map((problem) => `${node}: ${problem}`) : []));
   return [...absent, ...found];
