@@ -1,7 +1,11 @@
 //! Bars that are older than those in memory.
 
 use serde_json::{Value, json};
-use tickwire_tests::{PUBLISH_KEY, Process, Signal, eventually};
+use tickwire_tests::{
+    PUBLISH_KEY, Process, Signal,
+    cluster::{Cluster, Plan},
+    eventually,
+};
 
 const SECOND_US: i64 = 1_000_000;
 const MINUTE_US: i64 = 60 * SECOND_US;
@@ -174,4 +178,119 @@ async fn impossible_requests_for_bars_are_refused_with_the_reason() {
     // A century of seconds is a possible range. The limit bounds the answer, also if it is filled.
     let century = bars(&server, "interval=1s&from=1970-01-01T00:00Z&to=2070-01-01T00:00Z&fill=true").await;
     assert_eq!(century.len(), 61);
+}
+
+/// A simulated market with few symbols, each of which has quotes in every minute.
+const SIMULATED: &str = r#"feed=[{kind="simulated", count=6}]"#;
+const SIMULATED_SYMBOLS: [&str; 6] = ["EURUSD", "GBPUSD", "USDJPY", "USDCHF", "AUDUSD", "NZDUSD"];
+
+const TWO_DAYS_OF_MINUTES: usize = 2 * 1_440;
+
+async fn read(url: String) -> Option<Value> {
+    reqwest::get(url).await.ok()?.error_for_status().ok()?.json().await.ok()
+}
+
+/// Waits until a symbol has two days of minutes without a hole or a gap, and returns the complete ones.
+async fn two_days(base: &str, symbol: &str) -> Vec<Value> {
+    let mut minutes = eventually("the symbol has two days of minutes", async || {
+        let answer = read(format!("{base}/v1/bars/{symbol}?interval=1m&limit=10000")).await?;
+        answer["bars"].as_array().filter(|bars| bars.len() >= TWO_DAYS_OF_MINUTES).cloned()
+    })
+    .await;
+    minutes.truncate(TWO_DAYS_OF_MINUTES - 1);
+    let starts: Vec<_> = minutes.iter().map(|bar| bar["start"].as_i64().unwrap()).collect();
+    assert!(starts.windows(2).all(|pair| pair[1] - pair[0] == MINUTE_US), "{symbol} lacks minutes");
+    assert_eq!(minutes.iter().find(|bar| bar["gap"] == true), None, "{symbol}");
+    minutes
+}
+
+/// Waits for a quote of the simulated market that is later than this time, and returns it.
+async fn simulated_quote(base: &str, symbol: &str, after_us: i64) -> Value {
+    eventually("the simulated market quotes", async || {
+        let quote = read(format!("{base}/v1/quotes/{symbol}")).await?;
+        (quote["source"] == "simulated" && quote["ts"].as_i64()? > after_us).then_some(quote)
+    })
+    .await
+}
+
+fn bid(quote: &Value) -> f64 {
+    quote["bid"].as_str().unwrap().parse().unwrap()
+}
+
+fn now_us() -> i64 {
+    tickwire_market::Moment::now().unix_us
+}
+
+#[tokio::test]
+async fn simulated_market_fills_two_days_once_and_sends_no_old_price() {
+    let folder = tempfile::tempdir().unwrap();
+    let began = now_us();
+    let mut server = start(&folder, &[SIMULATED]).await;
+    let minutes = two_days(&server.url(""), "EURUSD").await;
+    let quote = simulated_quote(&server.url(""), "EURUSD", began).await;
+    let past_quotes: u64 = minutes.iter().map(|bar| bar["count"].as_u64().unwrap()).sum();
+    assert!(quote["seq"].as_u64().unwrap() < past_quotes / 100, "old prices were published: {quote}");
+    let close: f64 = minutes.last().unwrap()["close"].as_str().unwrap().parse().unwrap();
+    assert!((bid(&quote) / close - 1.0).abs() < 0.01, "{quote} does not continue from {close}");
+    for (interval, count) in [("1s", 290), ("5s", 350), ("5m", 570), ("1h", 48), ("1d", 2)] {
+        assert!(bars(&server, &format!("interval={interval}&limit=1000")).await.len() >= count, "{interval}");
+    }
+    server.restart(Signal::TERM).await;
+    simulated_quote(&server.url(""), "NZDUSD", now_us() + SECOND_US).await;
+    assert_eq!(two_days(&server.url(""), "EURUSD").await, minutes);
+}
+
+#[tokio::test]
+async fn simulated_market_continues_from_saved_prices_and_keeps_existing_bars() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut server = start(&folder, &[]).await;
+    publish(&server, [0, MINUTE_US].into_iter()).await;
+    server.drain().await;
+    let server = start(&folder, &[SIMULATED]).await;
+    let quote = simulated_quote(&server.url(""), "EURUSD", FIRST + DAY_US).await;
+    assert!((bid(&quote) - 2.5).abs() < 0.05, "{quote}");
+    // The symbols get their past in the order of the list.
+    two_days(&server.url(""), "NZDUSD").await;
+    assert_eq!(bars(&server, &format!("interval=1m&to={}", now_us() - DAY_US)).await.len(), 2);
+}
+
+#[tokio::test]
+async fn simulated_market_has_its_past_and_its_prices_on_three_nodes() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut plan = Plan { balancer: None, ..Plan::new(3) }.with(&["store.kind=embedded"]);
+    plan.sets_of_each = (0..3).map(|node| vec![format!("store.path={}/{node}", folder.path().display())]).collect();
+    plan.sets_of_each[0].push(SIMULATED.to_owned());
+    let mut cluster = Cluster::start(plan).await;
+    let urls: Vec<_> = cluster.nodes.iter().map(|node| node.url("")).collect();
+    let mut pasts = Vec::new();
+    for (symbol, url) in SIMULATED_SYMBOLS.into_iter().zip(urls.iter().cycle()) {
+        pasts.push(two_days(url, symbol).await);
+        for url in &urls {
+            eventually("every node finds the symbol with the figures of a whole day", async || {
+                let found = read(format!("{url}/v1/symbols?query={symbol}")).await?;
+                (found["quotes"][0]["stats"]["updates"].as_u64()? > 500_000).then_some(())
+            })
+            .await;
+        }
+    }
+    // The feed ends with its node. Then all prices are doubled, which the market would never do.
+    let mut prices = Vec::new();
+    cluster.nodes[0].drain().await;
+    for symbol in SIMULATED_SYMBOLS {
+        let price = (bid(&simulated_quote(&urls[1], symbol, 0).await) * 200.0).round() / 100.0;
+        let request = reqwest::Client::new().post(format!("{}/v1/quotes", urls[1])).bearer_auth(PUBLISH_KEY);
+        let answer = request.json(&json!({"symbol": symbol, "bid": price, "ask": price})).send().await.unwrap();
+        assert_eq!(answer.json::<Value>().await.unwrap()["accepted"], 1);
+        prices.push(price);
+    }
+    for node in &mut cluster.nodes[1..] {
+        node.drain().await;
+    }
+    let stopped = now_us();
+    cluster.start_all_again().await;
+    for (index, symbol) in SIMULATED_SYMBOLS.into_iter().enumerate() {
+        let quote = simulated_quote(&urls[2], symbol, stopped).await;
+        assert!((bid(&quote) / prices[index] - 1.0).abs() < 0.02, "{quote} does not continue from {}", prices[index]);
+        assert_eq!(two_days(&urls[2], symbol).await, pasts[index]);
+    }
 }

@@ -1,15 +1,29 @@
 //! The running feeds. Each feed has its own group of tasks, so that a reload can replace one feed without touching the others.
 
-use std::{sync::Arc, time::Duration};
+mod past;
 
-use tickwire_market::feed::{FeedConfig, FeedStatus, Feeds};
+use std::{
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
 
-use crate::{lifecycle::Tasks, part_settings::MarketSink};
+use tickwire_market::{
+    Decimal, Quote, Symbol,
+    feed::{FeedConfig, FeedStatus, Feeds, Offered, QuoteSink, SinkError, simulated::SimulatedPast},
+};
+
+use crate::{
+    cluster::ClusterService,
+    lifecycle::Tasks,
+    part_settings::{FeedSink, MarketSink},
+};
 
 /// The feeds of a node.
 #[derive(Debug)]
 pub(crate) struct RunningFeeds {
     sink: MarketSink,
+    /// Weak, because the service shows the status of the feeds.
+    cluster: OnceLock<Weak<ClusterService>>,
     root: Tasks,
     running: parking_lot::Mutex<Vec<Running>>,
 }
@@ -24,7 +38,12 @@ struct Running {
 impl RunningFeeds {
     /// No feeds yet. All later ones end with `root`.
     pub(crate) fn new(sink: MarketSink, root: Tasks) -> Self {
-        Self { sink, root, running: parking_lot::Mutex::default() }
+        Self { sink, cluster: OnceLock::new(), root, running: parking_lot::Mutex::default() }
+    }
+
+    /// Sets the service from which feeds read saved prices and bars. It is built after the feeds.
+    pub(crate) fn read_from(&self, cluster: &Arc<ClusterService>) {
+        self.cluster.get_or_init(|| Arc::downgrade(cluster));
     }
 
     /// Runs exactly these feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
@@ -49,7 +68,8 @@ impl RunningFeeds {
             return before.swap_remove(at);
         }
         let tasks = self.root.branch();
-        let sink = Arc::new(self.sink.of_feed(&config.name));
+        let cluster = self.cluster.get().cloned().unwrap_or_default();
+        let sink = Arc::new(NodeSink { quotes: self.sink.of_feed(&config.name), cluster });
         let feed = Feeds::start(vec![config.clone()], &sink, tasks.tracker(), tasks.cancelled());
         Running { config: config.clone(), feed, tasks }
     }
@@ -63,5 +83,29 @@ impl RunningFeeds {
     pub(crate) async fn end(&self) {
         let ending: Vec<_> = self.running.lock().iter().map(|feed| feed.tasks.clone()).collect();
         futures_util::future::join_all(ending.iter().map(Tasks::end)).await;
+    }
+}
+
+/// This node, as one feed sees it.
+#[derive(Debug)]
+struct NodeSink {
+    quotes: FeedSink,
+    cluster: Weak<ClusterService>,
+}
+
+impl QuoteSink for NodeSink {
+    fn offer(&self, quotes: Vec<Quote>) -> impl Future<Output = Result<Offered, SinkError>> + Send {
+        self.quotes.offer(quotes)
+    }
+
+    async fn last_prices(&self, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
+        let Some(cluster) = self.cluster.upgrade() else { return Vec::new() };
+        past::last_prices(&cluster.market, symbols).await
+    }
+
+    async fn fill_past(&self, past: SimulatedPast) {
+        if let Some(cluster) = self.cluster.upgrade() {
+            past::fill(&cluster, past).await;
+        }
     }
 }

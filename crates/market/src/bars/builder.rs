@@ -161,16 +161,30 @@ impl BarBuilder {
     }
 
     /// Merges the earlier bars of another node.
-    pub(super) fn merge_earlier(&mut self, symbol: &Symbol, earlier: SymbolBars) {
-        let known = self.symbols.len();
-        match self.symbols.entry_ref(symbol) {
-            EntryRef::Occupied(later) => later.into_mut().prepend(earlier),
-            EntryRef::Vacant(_) if known >= self.bounds.symbols => {}
-            EntryRef::Vacant(place) => {
-                let hours = hours_of(&self.calendar, self.since, symbol);
-                place.insert(SymbolBars::new(&self.bounds, hours)).prepend(earlier);
-            }
+    pub(super) fn merge_earlier(&mut self, symbol: &Symbol, mut earlier: SymbolBars) {
+        if let Some(later) = self.bars_of(symbol) {
+            later.prepend(&mut earlier);
         }
+    }
+
+    /// Empty bars with the trading hours of a symbol, and with room for this many bars of each interval.
+    pub(super) fn empty_past(&self, symbol: &Symbol, bars: usize) -> SymbolBars {
+        let bounds = Bounds { bars: [bars; Interval::ALL.len()], symbols: 1, is_saved: false };
+        SymbolBars::new(&bounds, hours_of(&self.calendar, self.since, symbol))
+    }
+
+    /// The bars of a symbol, which are created if there is room for them.
+    pub(super) fn bars_of(&mut self, symbol: &Symbol) -> Option<&mut SymbolBars> {
+        if self.is_full_for(symbol) {
+            return None;
+        }
+        let create = || SymbolBars::new(&self.bounds, hours_of(&self.calendar, self.since, symbol));
+        Some(self.symbols.entry_ref(symbol).or_insert_with(create))
+    }
+
+    /// Whether a symbol gets no bars because the limit of symbols is reached.
+    pub(super) fn is_full_for(&self, symbol: &Symbol) -> bool {
+        self.symbols.len() >= self.bounds.symbols && !self.has(symbol)
     }
 
     /// Adds saved bars of a symbol. Newer bars stay as they are.

@@ -54,6 +54,15 @@ impl Overflow {
         }
     }
 
+    /// Takes bars that are older than all bars which the store has.
+    pub(super) fn take_past(&mut self, mut past: CompactBars) {
+        if self.saved_until < i64::MAX {
+            self.saved_until = i64::MIN;
+        }
+        let count = past.len();
+        self.take_oldest(&mut past, count);
+    }
+
     pub(super) fn bars(&self) -> &CompactBars {
         &self.bars
     }

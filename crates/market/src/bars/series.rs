@@ -285,6 +285,13 @@ impl Series {
         self.restore(earlier.restored.iter().collect());
     }
 
+    /// Keeps those prepended bars for the store that the memory had no place for.
+    pub(super) fn keep_for_store(&mut self, earlier: &Self) {
+        let oldest = self.oldest().unwrap_or(i64::MAX);
+        let left_out = earlier.timed_bars().map(|timed| timed.bar).take_while(|bar| bar.start < oldest);
+        self.overflow.take_past(left_out.collect());
+    }
+
     fn prepend_bars(&mut self, earlier: &Self) {
         let Some(newest) = earlier.newest_start() else {
             self.missing_history &= earlier.missing_history;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use super::{
-    Interval,
+    Bar, Interval,
     builder::{Applied, Bounds},
     saved::Saving,
     series::Series,
-    timed::{TimedBar, merge_bars},
+    timed::{Edges, TimedBar, merge_bars},
 };
 use crate::{
     Decimal,
@@ -89,10 +89,7 @@ impl SymbolBars {
             open.add(ts, mid);
             return Applied::Added;
         }
-        if !self.period.contains(ts) {
-            self.period = self.hours.as_ref().map_or_else(|| Period::utc_day(ts), |hours| hours.market.period_at(ts));
-        }
-        let Some(day) = self.period.trading_day else { return Applied::OutsideSessions };
+        let Some(day) = self.trading_day_at(ts) else { return Applied::OutsideSessions };
         if day < self.newest_day.saturating_sub(Interval::Day.micros()) {
             return Applied::Late;
         }
@@ -108,6 +105,27 @@ impl SymbolBars {
         let is_old = self.series[0].newest_known().is_some_and(|newest| ts < newest.saturating_sub(LATE_MAX_US));
         self.collect(0, TimedBar::new(ts, ts, mid));
         if is_old { Applied::ToLongBars } else { Applied::Added }
+    }
+
+    /// Adds a complete bar that is later than all prices so far, unless the market is closed at its start.
+    pub(super) fn apply_bar(&mut self, interval: Interval, bar: Bar) {
+        let Some(day) = self.trading_day_at(bar.start) else { return };
+        if day != self.day {
+            // This passes on the prices of the day before.
+            self.series();
+            self.day = day;
+        }
+        let edges = Edges { first: bar.start, last: bar.start.saturating_add(interval.micros() - 1) };
+        self.collect(interval.index(), TimedBar { bar, edges: Some(edges) });
+    }
+
+    /// The trading day of a time. `None`: the market is closed.
+    #[inline]
+    fn trading_day_at(&mut self, ts: i64) -> Option<i64> {
+        if !self.period.contains(ts) {
+            self.period = self.hours.as_ref().map_or_else(|| Period::utc_day(ts), |hours| hours.market.period_at(ts));
+        }
+        self.period.trading_day
     }
 
     /// When the last session of a day ends, or the day itself without a calendar.
@@ -191,8 +209,17 @@ impl SymbolBars {
         }
     }
 
+    /// Puts bars in front that no node and no store has. The store also gets those that the memory has no place for.
+    pub(super) fn prepend_past(&mut self, past: &mut Self) {
+        let history_merged = self.history_merged;
+        self.prepend(past);
+        self.history_merged = history_merged;
+        self.series.iter_mut().zip(&past.series).for_each(|(series, past)| series.keep_for_store(past));
+        self.saving.is_restored = true;
+    }
+
     /// Puts earlier bars from another node in front.
-    pub(super) fn prepend(&mut self, mut earlier: Self) {
+    pub(super) fn prepend(&mut self, earlier: &mut Self) {
         let (later, earlier) = (self.series(), earlier.series());
         let is_history = later[0].is_empty() && !earlier[0].is_empty();
         later.iter_mut().zip(earlier).for_each(|(series, earlier)| series.prepend(earlier));

@@ -18,7 +18,7 @@ use crate::metrics::gauge_value;
 use crate::{Moment, Symbol, TapUpdate, UpdateTap, calendar::Calendar, panic_message::panic_message};
 
 use super::STATE_NAME;
-use super::bar::Interval;
+use super::bar::{Bar, Interval};
 use super::builder::{Applied, BarBuilder, Bounds};
 use super::metrics as names;
 use super::query::{BarsAnswer, BarsQuery};
@@ -67,6 +67,8 @@ const HEALTHY_AFTER: Duration = Duration::from_secs(30);
 const PANICS_WITH_HISTORY: u32 = 2;
 /// The most panics of a worker in ten minutes before the node stops accepting new clients. The worker itself continues.
 const CRASHES_MAX: u32 = 10;
+/// How often a worker logs that it has no room for the bars of further symbols.
+const FULL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of updates that a worker processes before it lets queries read.
 const CHUNK: usize = 256;
 
@@ -96,6 +98,8 @@ struct Lane {
     bounds: Bounds,
     builder: Mutex<BarBuilder>,
     crashes: CrashBudget,
+    /// When the worker last logged that it has no room for further symbols.
+    full_logged_at: Mutex<Option<Instant>>,
 }
 
 /// The running threads. Dropping this lets them finish the waiting updates, and joins them.
@@ -182,6 +186,26 @@ impl Bars {
     #[must_use]
     pub fn has(&self, symbol: &Symbol) -> bool {
         self.lanes[self.lane_of(symbol)].builder.lock().has(symbol)
+    }
+
+    /// Whether a symbol gets no bars because too many other symbols have some.
+    #[must_use]
+    pub fn is_full_for(&self, symbol: &Symbol) -> bool {
+        self.lanes[self.lane_of(symbol)].builder.lock().is_full_for(symbol)
+    }
+
+    /// Puts bars in front of those of a symbol, as if their quotes had arrived here. They must be in the order of time and must not overlap, and no
+    /// store may have earlier bars of the symbol. Bars outside of its trading hours are left out.
+    pub fn add_past(&self, symbol: &Symbol, bars: &[(Interval, Bar)]) {
+        let builder = &self.lanes[self.lane_of(symbol)].builder;
+        // The worker does not wait while the longer bars are merged.
+        let mut past = builder.lock().empty_past(symbol, bars.len());
+        for (interval, bar) in bars {
+            past.apply_bar(*interval, *bar);
+        }
+        if let Some(later) = builder.lock().bars_of(symbol) {
+            later.prepend_past(&mut past);
+        }
     }
 
     /// Those of the given symbols whose saved bars are not restored.
@@ -311,6 +335,7 @@ impl Lane {
             bounds,
             builder: Mutex::new(BarBuilder::new(bounds).with_calendar(calendar, Moment::now().unix_us)),
             crashes: CrashBudget::new(CRASHES_MAX),
+            full_logged_at: Mutex::default(),
         }
     }
 
@@ -342,6 +367,17 @@ impl Lane {
         }
     }
 
+    fn log_full(&self) {
+        let mut logged_at = self.full_logged_at.lock();
+        if logged_at.is_none_or(|at| at.elapsed() >= FULL_LOG_INTERVAL) {
+            *logged_at = Some(Instant::now());
+            tracing::warn!(
+                symbols_per_thread = self.bounds.symbols,
+                "the memory for bars is full, so further symbols get none; give the node more memory, or add nodes"
+            );
+        }
+    }
+
     fn add_to_bars(&self, updates: &[BarInput]) {
         let (mut added, mut late, mut outside, mut refused) = (0, 0, 0, 0);
         let mut builder = self.builder.lock();
@@ -368,6 +404,9 @@ impl Lane {
             }
         }
         drop(builder);
+        if refused > 0 {
+            self.log_full();
+        }
         let counts = [
             (names::UPDATES, added),
             (names::LATE, late),

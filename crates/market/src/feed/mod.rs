@@ -49,7 +49,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub use pace::{Speed, SpeedError};
 pub use supervisor::{FeedConfig, FeedKind, FeedState, FeedStatus, Feeds, RestartPolicy};
 
-use crate::Quote;
+use self::simulated::SimulatedPast;
+use crate::{Decimal, Quote, Symbol};
 
 /// A quote with its time in a playback.
 #[derive(Debug, Clone)]
@@ -84,6 +85,16 @@ pub struct SinkError(#[from] Box<dyn std::error::Error + Send + Sync>);
 pub trait QuoteSink: Send + Sync + 'static {
     /// Offers quotes in order, at most a few hundred at a time. The sink must apply the quotes of a symbol in this order.
     fn offer(&self, quotes: Vec<Quote>) -> impl Future<Output = Result<Offered, SinkError>> + Send;
+
+    /// The newest mid prices of those symbols that have one. A simulated market continues from them.
+    fn last_prices(&self, _symbols: Vec<Symbol>) -> impl Future<Output = Vec<(Symbol, Decimal)>> + Send {
+        async { Vec::new() }
+    }
+
+    /// Adds the past of a simulated market to the bars of the symbols that have none. Quotes are offered in the meantime.
+    fn fill_past(&self, _past: SimulatedPast) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 }
 
 /// The wall clock in microseconds since the Unix epoch. Only the playback loops read it; pure code gets the time as an argument.

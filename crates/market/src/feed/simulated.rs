@@ -9,15 +9,21 @@
 //! - A weak force keeps prices near their start for months.
 //!
 //! Every quote has the source [`Source::Simulated`], so that clients can tell it from real data. The same seed produces the same quotes.
+//!
+//! A market continues from the prices that its sink still has, and offers it a [`SimulatedPast`] for the bars.
+
+mod past;
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BinaryHeap, HashMap};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
 use tickwire_faults::{Unit, point};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+pub use self::past::SimulatedPast;
 use super::delivery::{Delivery, RetryLimit};
 use super::pace::{Pacer, Speed};
 use super::{QuoteSink, SinkError, Tick, unix_us};
@@ -144,8 +150,11 @@ const COMMON_SHARE: f64 = 0.5;
 /// Shocks make symbols quote more often. This is the average factor, which the configured rate must be divided by.
 const ACTIVITY_MEAN: f64 = 1.2;
 const DAY_S: f64 = 86_400.0;
+/// A price stays within this factor of its listed price.
+const PRICE_RANGE: f64 = 10.0;
 
 /// The current state of a symbol.
+#[derive(Debug, Clone)]
 struct Instrument {
     symbol: Symbol,
     listing: Listing,
@@ -195,6 +204,17 @@ impl Simulation {
         self.instruments.iter().map(|instrument| &instrument.symbol)
     }
 
+    /// Continues from these mid prices. A price far from the listed one belongs to another instrument of the same name, and is ignored.
+    fn continue_from(&mut self, prices: &HashMap<Symbol, Decimal>) {
+        for instrument in &mut self.instruments {
+            let listed = instrument.listing.price;
+            let is_near = |price: &f64| (listed / PRICE_RANGE..=listed * PRICE_RANGE).contains(price);
+            if let Some(price) = prices.get(&instrument.symbol).map(|price| price.to_f64()).filter(is_near) {
+                instrument.mid = price;
+            }
+        }
+    }
+
     /// The next quote. `None` only if the market has no symbols.
     pub fn next_tick(&mut self) -> Option<Tick> {
         let Reverse((at, index)) = self.order.pop()?;
@@ -204,9 +224,8 @@ impl Simulation {
         *moved_at = at;
         instrument.step(at, *common, &mut self.rng);
         let quote = instrument.quote(&mut self.rng);
-        // The times between quotes have an exponential distribution. Quotes come more often if volatility is high.
-        let rate = instrument.listing.rate * instrument.volatility.clamp(0.4, 4.0);
-        let wait = -(1.0 - self.rng.f64()).ln() / rate;
+        // The times between quotes have an exponential distribution.
+        let wait = -(1.0 - self.rng.f64()).ln() / instrument.rate();
         self.order.push(Reverse((at + Duration::from_secs_f64(wait.clamp(1e-6, 3600.0)), index)));
         Some(Tick { at, event: at, quote })
     }
@@ -231,6 +250,11 @@ impl Instrument {
         }
     }
 
+    /// The quotes per second. They come more often if volatility is high.
+    fn rate(&self) -> f64 {
+        self.listing.rate * self.volatility.clamp(0.4, 4.0)
+    }
+
     /// Advances price, volatility and spread to this time.
     fn step(&mut self, at: Duration, common: f64, rng: &mut fastrand::Rng) {
         let seconds = seconds_between(self.quoted_at, at);
@@ -249,7 +273,7 @@ impl Instrument {
         let pull = (self.listing.price / self.mid - 1.0) * reversion(seconds, PRICE_RETURNS_S);
         self.mid *= 1.0 + self.listing.daily_volatility * self.volatility * moved + pull;
         // Prices never get near these limits. They guarantee a positive price for every seed.
-        self.mid = self.mid.clamp(self.listing.price / 10.0, self.listing.price * 10.0);
+        self.mid = self.mid.clamp(self.listing.price / PRICE_RANGE, self.listing.price * PRICE_RANGE);
 
         let usual = 0.5 + 0.5 * self.volatility;
         self.spread += (usual - self.spread) * reversion(seconds, SPREAD_RETURNS_S) + 0.15 * normal(rng);
@@ -310,29 +334,42 @@ pub(super) async fn run<S: QuoteSink>(
     sink: &S,
     cancel: &CancellationToken,
 ) -> Result<(), SinkError> {
-    let mut market = Simulation::new(*config);
-    let delivery = Delivery::new(name, sink, RetryLimit::Unlimited);
-    let mut pacer = Pacer::new(Speed::RECORDED, Instant::now(), unix_us());
     let played = cancel.run_until_cancelled(async {
-        let Some(mut tick) = market.next_tick() else { return Ok(()) };
-        loop {
-            if let Some(due) = pacer.due(tick.at) {
-                tokio::time::sleep_until(due + OFFER_INTERVAL).await;
-                pacer.shift_start(due, Instant::now());
-            }
-            point(Unit::Feed, || name);
-            let now = Instant::now();
-            let mut quotes = Vec::new();
-            while quotes.len() < OFFER_MAX && pacer.due(tick.at).is_none_or(|due| due <= now) {
-                let quote = tick.quote.with_ts(pacer.stamp(tick.event, now));
-                quotes.push(quote);
-                let Some(next) = market.next_tick() else { return Ok(()) };
-                tick = next;
-            }
-            delivery.deliver(quotes).await?;
+        let mut market = Simulation::new(*config);
+        let prices = sink.last_prices(market.symbols().cloned().collect()).await;
+        market.continue_from(&prices.into_iter().collect());
+        if config.count > SimulatedPast::SYMBOLS_MAX {
+            let symbols = SimulatedPast::SYMBOLS_MAX;
+            tracing::info!(feed = name, symbols, "only the first symbols of a simulated market get bars of the past");
         }
+        let past = SimulatedPast::new(config.seed, &market.instruments, unix_us());
+        let filled = sink.fill_past(past).map(Ok);
+        tokio::try_join!(play(market, name, sink), filled).map(drop)
     });
     played.await.unwrap_or(Ok(()))
+}
+
+/// Offers each quote when it is due.
+async fn play<S: QuoteSink>(mut market: Simulation, name: &str, sink: &S) -> Result<(), SinkError> {
+    let delivery = Delivery::new(name, sink, RetryLimit::Unlimited);
+    let mut pacer = Pacer::new(Speed::RECORDED, Instant::now(), unix_us());
+    let Some(mut tick) = market.next_tick() else { return Ok(()) };
+    loop {
+        if let Some(due) = pacer.due(tick.at) {
+            tokio::time::sleep_until(due + OFFER_INTERVAL).await;
+            pacer.shift_start(due, Instant::now());
+        }
+        point(Unit::Feed, || name);
+        let now = Instant::now();
+        let mut quotes = Vec::new();
+        while quotes.len() < OFFER_MAX && pacer.due(tick.at).is_none_or(|due| due <= now) {
+            let quote = tick.quote.with_ts(pacer.stamp(tick.event, now));
+            quotes.push(quote);
+            let Some(next) = market.next_tick() else { return Ok(()) };
+            tick = next;
+        }
+        delivery.deliver(quotes).await?;
+    }
 }
 
 /// The most quotes in one offer.
@@ -340,7 +377,7 @@ const OFFER_MAX: usize = 256;
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{HashMap, HashSet};
+    use std::collections::HashSet;
 
     use super::*;
     use crate::feed::testing::TestSink;
@@ -394,6 +431,18 @@ mod tests {
             let (low, high): (f64, f64) = (low.to_string().parse().unwrap(), high.to_string().parse().unwrap());
             let moved = high / low - 1.0;
             assert!(moved > 0.0001 && moved < 0.2, "{} moved by {moved} in an hour", listing.symbol);
+        }
+    }
+
+    #[test]
+    fn market_continues_from_saved_prices_that_are_plausible() {
+        let mut market = Simulation::new(SimulatedConfig { count: 2, ..SimulatedConfig::default() });
+        let saved = [("EURUSD", "1.5"), ("GBPUSD", "999999999999999999")];
+        market.continue_from(&saved.map(|(name, price)| (Symbol::new(name).unwrap(), price.parse().unwrap())).into());
+        for tick in std::iter::from_fn(|| market.next_tick()).take(200) {
+            let expected = if tick.quote.symbol().as_str() == "EURUSD" { 1.5 } else { 1.264 };
+            let bid = tick.quote.sides().unwrap().bid.unwrap().to_f64();
+            assert!((bid - expected).abs() < 0.01, "{} is at {bid}", tick.quote.symbol());
         }
     }
 

@@ -1,0 +1,89 @@
+//! What a simulated market needs of the time before its start: the saved prices, and bars for symbols that have none.
+
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures_util::{StreamExt as _, stream};
+use tickwire_market::{
+    Decimal, Market, Symbol,
+    bars::{BarsQuery, Interval},
+    feed::simulated::SimulatedPast,
+};
+
+use crate::{cluster::ClusterService, http::Prices};
+
+/// How many prices are read from their owners at the same time.
+const READS_MAX: usize = 64;
+
+/// How long the first quotes may wait for the saved prices.
+const PRICES_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The pause after a store or an owner was not ready.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// The most pauses, which are half a minute together.
+const RETRIES_MAX: usize = 150;
+
+/// The newest mid prices of those symbols that have one.
+pub(super) async fn last_prices(market: &Market, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
+    let read = |symbol: Symbol| async move {
+        let latest = market.latest(&symbol).wait().await.ok()?;
+        Some((symbol, Prices::of(&latest).mid()?))
+    };
+    let prices = stream::iter(symbols).map(read).buffer_unordered(READS_MAX).filter_map(std::future::ready);
+    prices.take_until(tokio::time::sleep(PRICES_TIMEOUT)).collect().await
+}
+
+/// Adds the past to the bars of each symbol that has no earlier ones, and brings these bars to the owner of the symbol.
+pub(super) async fn fill(cluster: &ClusterService, past: SimulatedPast) {
+    let past = Arc::new(past);
+    let is_accepted = |symbol: &&Symbol| cluster.market.config().symbols.take(symbol);
+    let mut waiting: VecDeque<_> = past.symbols().filter(is_accepted).cloned().collect();
+    let mut unsent = BTreeSet::new();
+    let mut retries = 0;
+    while retries < RETRIES_MAX && !(waiting.is_empty() && unsent.is_empty()) {
+        let symbol = waiting.pop_front();
+        let has_bars = match &symbol {
+            Some(symbol) => has_bars_before(cluster, symbol, past.until()).await,
+            None => None,
+        };
+        match (symbol, has_bars) {
+            (Some(_), Some(true)) => {}
+            (Some(symbol), Some(false)) => {
+                add_bars(cluster, &past, symbol.clone()).await;
+                unsent.insert(symbol);
+            }
+            (undecided, _) => {
+                waiting.extend(undecided);
+                retries += 1;
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        }
+        unsent = cluster.market.send_loaded_state(unsent, false);
+    }
+    if !waiting.is_empty() {
+        tracing::warn!(symbols = waiting.len(), "simulated symbols get no past: a store or a node does not answer");
+    }
+}
+
+/// Whether a symbol has bars before the minute of this time. `None` while a store or a node that may have some does not answer.
+async fn has_bars_before(cluster: &ClusterService, symbol: &Symbol, time: i64) -> Option<bool> {
+    let interval = Interval::Minute;
+    let to = time - time.rem_euclid(interval.micros());
+    let history = cluster.bar_history(symbol, BarsQuery { interval, from: None, to: Some(to), limit: 1 }).await.ok()?;
+    let has_bars = !history.bars.is_empty();
+    (has_bars || history.missing.is_empty()).then_some(has_bars)
+}
+
+async fn add_bars(cluster: &ClusterService, past: &Arc<SimulatedPast>, symbol: Symbol) {
+    let bars = cluster.bars.clone();
+    let past = Arc::clone(past);
+    let began = Instant::now();
+    // A panic is logged by its hook, and leaves the symbol without a past.
+    let _ = tokio::task::spawn_blocking(move || bars.add_past(&symbol, &past.bars(&symbol))).await;
+    // Clients get at least half of the time of a core.
+    tokio::time::sleep(began.elapsed()).await;
+}
