@@ -3,6 +3,7 @@
 //! A [`Calendar`] has an entry for each market, and for symbols with other hours than their market. [`MarketHours`] is one entry. It finds the
 //! [`Period`] of a time, in which the market is either open or closed. Callers keep the period, so that they need the time zone only when it ends.
 
+mod chart_zones;
 mod file;
 mod hours;
 mod sessions;

@@ -16,7 +16,7 @@ pub(super) fn describe(hours: &MarketHours, now: i64, symbol: &mut Value) {
     let correction = |SessionChange { date, sessions }: &SessionChange| format!("{}:{date}", text(sessions));
     let corrections: Vec<_> = corrections.iter().map(correction).collect();
     symbol["session"] = json!(if hours.is_always_open() { ALWAYS.to_owned() } else { weekly(hours) });
-    symbol["timezone"] = json!(hours.time_zone());
+    symbol["timezone"] = json!(hours.chart_time_zone(now).unwrap_or_else(|| hours.time_zone()));
     symbol["session_holidays"] = json!(holidays.join(","));
     symbol["corrections"] = json!(corrections.join(";"));
     // The library computes the other intervals from these. Then its bars begin with the session, such as at 9:30.
