@@ -82,8 +82,7 @@ fn asset_of(folder: &str, name: &str, headers: &HeaderMap) -> Response {
 
 fn answer(headers: &HeaderMap, file: EmbeddedFile, content_type: &'static str, cache: &'static str) -> Response {
     let etag = etag(&file);
-    let known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == etag.as_bytes());
-    let mut response = if known {
+    let mut response = if is_cached(headers, &etag) {
         StatusCode::NOT_MODIFIED.into_response()
     } else {
         let body = match file.data {
@@ -100,6 +99,13 @@ fn answer(headers: &HeaderMap, file: EmbeddedFile, content_type: &'static str, c
     fields.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     fields.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     response
+}
+
+/// Whether `If-None-Match` lists this tag. The comparison is weak (RFC 9110, 13.1.2), because proxies that compress a file put `W/` before its tag.
+fn is_cached(headers: &HeaderMap, etag: &HeaderValue) -> bool {
+    let lists = headers.get_all(header::IF_NONE_MATCH).into_iter();
+    let mut tags = lists.flat_map(|list| list.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii);
+    tags.any(|tag| tag == b"*" || tag.strip_prefix(b"W/").unwrap_or(tag) == etag.as_bytes())
 }
 
 fn etag(file: &EmbeddedFile) -> HeaderValue {
@@ -132,6 +138,20 @@ fn not_built() -> Response {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn cached_tags_are_compared_weakly_and_can_be_lists() {
+        let is_listed = |lines: &[&'static str]| {
+            let headers = lines.iter().map(|line| (header::IF_NONE_MATCH, HeaderValue::from_static(line))).collect();
+            is_cached(&headers, &HeaderValue::from_static(r#""ab""#))
+        };
+        for line in [r#""ab""#, r#"W/"ab""#, r#""x", W/"ab""#, r#""ab","x""#, "*"] {
+            assert!(is_listed(&[line]) && is_listed(&[r#""y""#, line]), "{line}");
+        }
+        for line in ["", "ab", r#""abc""#, r#"W/"x", "a""#, r#""*""#] {
+            assert!(!is_listed(&[line]), "{line}");
+        }
+    }
 
     #[tokio::test]
     async fn files_outside_the_page_are_not_served() {
