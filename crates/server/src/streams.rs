@@ -83,6 +83,17 @@ impl SubscribeError {
             Self::Denied { cause, .. } => cause.code(),
         }
     }
+
+    /// The topic, if the cause is that no client can follow a topic of this name.
+    pub(crate) fn wrong_name(&self) -> Option<&str> {
+        match self {
+            Self::Unmatched { topic }
+            | Self::Document { topic }
+            | Self::NotDerived { topic, .. }
+            | Self::UnknownSymbol { topic } => Some(topic),
+            _ => None,
+        }
+    }
 }
 
 /// Why the server closes a stream.
@@ -198,14 +209,37 @@ impl StreamRegistry {
         principal: &Principal,
         topics: impl Iterator<Item = &'a str>,
     ) -> Result<Vec<ReadableTopic>, SubscribeError> {
+        let (topics, wrong_names) = self.existing_topics(principal, topics)?;
+        wrong_names.into_iter().next().map_or(Ok(topics), Err)
+    }
+
+    /// Like [`readable_topics`](Self::readable_topics), but returns the errors of [wrong names](SubscribeError::wrong_name) beside the other topics.
+    ///
+    /// # Errors
+    /// If there is no existing topic or too many, or one of them may not be read.
+    pub(crate) fn existing_topics<'a>(
+        &self,
+        principal: &Principal,
+        topics: impl Iterator<Item = &'a str>,
+    ) -> Result<(Vec<ReadableTopic>, Vec<SubscribeError>), SubscribeError> {
         let live = self.live.load();
         let (names, seen) = distinct(topics);
         if seen > TOPICS_MAX {
             return Err(SubscribeError::TooMany { seen });
         }
-        let readable = |text| self.readable_topic(&live, Some(principal), text);
-        let topics: Vec<_> = names.into_iter().map(readable).collect::<Result<_, _>>()?;
-        if topics.is_empty() { Err(SubscribeError::NoTopic) } else { Ok(topics) }
+        let mut topics = Vec::new();
+        let mut wrong_names = Vec::new();
+        for name in names {
+            match self.readable_topic(&live, Some(principal), name) {
+                Ok(topic) => topics.push(topic),
+                Err(error) if error.wrong_name().is_some() => wrong_names.push(error),
+                Err(error) => return Err(error),
+            }
+        }
+        if topics.is_empty() {
+            return Err(wrong_names.into_iter().next().unwrap_or(SubscribeError::NoTopic));
+        }
+        Ok((topics, wrong_names))
     }
 
     /// A topic for an operator, who may read all of them.

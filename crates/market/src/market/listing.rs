@@ -70,6 +70,19 @@ impl Market {
         }
     }
 
+    /// The symbols of the whole cluster in no order: those of this node, and those that other nodes have claimed. A symbol that is moving can be in
+    /// the list twice.
+    #[must_use]
+    pub fn known_symbols(&self) -> Vec<Symbol> {
+        let mut symbols = Vec::new();
+        for shard in &self.0.shards {
+            let shard = shard.lock();
+            symbols.extend(shard.quoted_after(None).chain(shard.claimed()).cloned());
+        }
+        symbols.extend(self.0.peer_state.moved_symbols.names(None, usize::MAX));
+        symbols
+    }
+
     fn names(&self, after: Option<&str>, limit: usize) -> Vec<Symbol> {
         let mut names = Vec::new();
         for shard in &self.0.shards {

@@ -1,6 +1,6 @@
 //! `GET /v1/bars/{symbol}`: open, high, low and close of the mid price.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     body::Body,
@@ -11,21 +11,21 @@ use axum::{
 use serde::Deserialize;
 use serde_json::json;
 use tickwire_market::{
-    Symbol,
-    bars::{BarsQuery, Interval},
+    Moment, Symbol,
+    bars::{BarsConfig, BarsQuery, Interval},
     parse_ts,
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{
-    Client, HttpState, PathText,
+    Client, HttpState, PathText, Prices,
     large_body::LargeBody,
     limit, may_read,
     quotes::{json_answer, owner_unreachable},
     symbol,
 };
 use crate::{
-    cluster::BarHistory,
+    cluster::{Answer, BarHistory, Request},
     problem::{HttpProblem, truncated},
     telemetry,
     topics::derived::payload,
@@ -75,6 +75,7 @@ pub(super) async fn read(
     })?;
     let mut history = state.cluster.bar_history(&symbol, query).await.map_err(|error| owner_unreachable(&error))?;
     if history.bars.is_empty() && history.day.is_none() && history.missing.is_empty() {
+        check_room(&state, &symbol).await?;
         let detail = format!(
             "{symbol} has no bars yet; they begin with its first quote that has bid and ask while its market is open."
         );
@@ -89,6 +90,34 @@ pub(super) async fn read(
     } else {
         Ok(json_answer(json_body(&symbol, query.interval, &history)))
     }
+}
+
+/// For a symbol without bars: refuses it if the cause is that the memory for bars is full on its owner.
+pub(super) async fn check_room(state: &HttpState, symbol: &Symbol) -> Result<(), HttpProblem> {
+    let latest = state.market.latest(symbol).wait().await.ok();
+    if latest.and_then(|latest| Prices::of(&latest).mid()).is_none() || !is_owner_full(state, symbol).await {
+        return Ok(());
+    }
+    let detail = format!(
+        "{symbol} has no bars because the memory for bars is full: a node uses a quarter of its memory for them, and keeps those of at least {} \
+         symbols. Give the node more memory, add nodes, or remove symbols.",
+        BarsConfig::default().symbols
+    );
+    telemetry::refused("bars_full", "a request for bars is refused", &detail);
+    Err(HttpProblem::not_found("bars_full", detail))
+}
+
+/// Whether the owner of a symbol without bars has no room for them. Other nodes do not report this. It follows from an open market and more symbols than
+/// every node has room for.
+async fn is_owner_full(state: &HttpState, symbol: &Symbol) -> bool {
+    const DEADLINE: Duration = Duration::from_secs(2);
+    let Some(owner) = state.market.owner_elsewhere(symbol) else { return state.cluster.bars.is_full_for(symbol) };
+    let hours = state.live.load().config.bars.hours(symbol);
+    if hours.is_some_and(|hours| hours.period_at(Moment::now().unix_us).trading_day.is_none()) {
+        return false;
+    }
+    let load = state.cluster.peers.ask(&owner, &Request::Load, DEADLINE).await;
+    matches!(load, Ok(Answer::Load(load)) if load.symbols > BarsConfig::default().symbols as u64)
 }
 
 fn query(params: &BarsParams, limit_max: usize) -> Result<BarsQuery, HttpProblem> {

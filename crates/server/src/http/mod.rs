@@ -16,7 +16,9 @@ mod openapi;
 pub(crate) mod page;
 pub(crate) mod path;
 mod presence;
+mod prices;
 mod quotes;
+mod search;
 mod state;
 mod stream;
 mod udf;
@@ -48,6 +50,7 @@ use tickwire_pubsub::PubSub;
 
 use self::browser::PageRead;
 pub(crate) use self::gateway::{SocketGateway, identify_token};
+pub(crate) use self::prices::Prices;
 use crate::{
     auth::Principal,
     cluster::ClusterService,
@@ -111,6 +114,7 @@ fn routes() -> Router<Arc<HttpState>> {
         .route("/v1/openapi.json", get(openapi::document))
         .route("/v1/quotes", get(quotes::list).post(quotes::publish))
         .route("/v1/quotes/{*symbol}", get(quotes::one).delete(control::remove))
+        .route("/v1/symbols", get(search::symbols))
         .route("/v1/bars/{*symbol}", get(bars::read))
         .route("/v1/stream", get(stream::follow))
         .route("/v1/topics/{*rest}", post(broadcast::publish))
@@ -270,6 +274,11 @@ pub(crate) fn limit(asked: Option<usize>, default: usize, max: usize) -> Result<
         return Ok(limit);
     }
     Err(HttpProblem::bad_request("invalid_params", format!("limit is {limit}, expected 1 to {max}.")))
+}
+
+/// The names in a list with commas. Blanks around a name and empty entries are ignored.
+fn listed_names(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|name| !name.is_empty())
 }
 
 /// Parses a symbol in a path.

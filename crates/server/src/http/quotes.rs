@@ -218,7 +218,7 @@ pub(super) async fn one(
 }
 
 /// Writes a quote with its last 24 hours, if these are known.
-fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: Option<&Statistics>) {
+pub(super) fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: Option<&Statistics>) {
     let quote = latest.to_json();
     match statistics {
         None => out.extend_from_slice(&quote),

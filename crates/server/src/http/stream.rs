@@ -29,6 +29,7 @@ use super::{Client, HttpState};
 use crate::{
     problem::{HttpProblem, event_source},
     streams::{ReadableTopic, ReaderEvent, StreamSubscription, SubscribeError, TopicSnapshot},
+    telemetry,
     topics::{state::event_position, ticker::read_max_rate},
 };
 
@@ -56,7 +57,8 @@ pub(crate) async fn follow(
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
-    let topics = state.streams.readable_topics(&client.principal, params.topics.split(',')).map_err(refusal)?;
+    let (topics, wrong_names) =
+        state.streams.existing_topics(&client.principal, params.topics.split(',')).map_err(refusal)?;
     let min_interval = match params.max_rate.as_deref() {
         Some(text) => read_max_rate(text).map_err(|message| HttpProblem::bad_request("invalid_params", message))?,
         None => None,
@@ -65,6 +67,10 @@ pub(crate) async fn follow(
     let subscription = StreamSubscription::new(&state.streams, &client.principal, "sse", min_interval);
     let mut subscription = subscription.map_err(refusal)?.with_keep_alive(KEEP_ALIVE);
     let mut events = Vec::from(&b"retry: 1000\n\n"[..]);
+    for error in &wrong_names {
+        telemetry::refused(error.code(), "a topic of a stream is refused", error);
+        write_refused(&mut events, error);
+    }
     for topic in &topics {
         let snapshot = subscription.add(topic, since.as_ref()).await.map_err(refusal)?;
         match snapshot {
@@ -286,6 +292,13 @@ fn write_state_event(out: &mut Vec<u8>, topic: &Topic, payload: &[u8]) {
     }
     out.extend_from_slice(b"data: ");
     write_with_topic(out, topic, payload);
+}
+
+/// Writes the event for a topic that the stream leaves out. It is not named `error`, because browsers use that name for a lost connection.
+fn write_refused(out: &mut Vec<u8>, error: &SubscribeError) {
+    let data = serde_json::json!({"topic": error.wrong_name(), "code": error.code(), "detail": error.to_string()});
+    out.extend_from_slice(format!("event: refused\ndata: {data}").as_bytes());
+    out.extend_from_slice(END);
 }
 
 fn write_snapshot(out: &mut Vec<u8>, topic: &Topic, snapshot: &JoinSnapshot) {

@@ -7,6 +7,7 @@ use axum::{
 };
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
+use tickwire_market::Symbol;
 use tower::ServiceExt as _;
 
 use crate::{
@@ -18,6 +19,10 @@ const KEY: &str = "publisher-key-0123456789";
 
 /// A node whose parts work, but which accepts no connections.
 async fn app() -> App {
+    app_with(&[]).await
+}
+
+async fn app_with(more: &[&str]) -> App {
     let sets = [
         "listen.http=127.0.0.1:0",
         "listen.grpc=127.0.0.1:0",
@@ -25,7 +30,7 @@ async fn app() -> App {
         r#"auth.key=[{"name":"publisher","secret":"publisher-key-0123456789","scopes":["publish"]}]"#,
         r#"channel=[{"pattern":"ticker:*","kind":"ticker"},{"pattern":"room:*","kind":"room"}]"#,
     ];
-    let sets = sets.map(str::to_owned).to_vec();
+    let sets = sets.iter().chain(more).map(|set| (*set).to_owned()).collect();
     let config = Config::load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));
     App::build(config).await.unwrap()
 }
@@ -144,4 +149,30 @@ async fn panic_in_a_handler_becomes_a_500() {
         (answer.status().as_u16(), &answer.headers()["content-type"]),
         (500, &"application/problem+json".parse().unwrap())
     );
+}
+
+#[tokio::test]
+async fn symbol_beyond_the_memory_for_bars_is_answered_with_the_limit() {
+    // The limit for bars is at its minimum if the market has few symbols.
+    let app = app_with(&["market.symbols_max=10"]).await;
+    let router = app.node().http_router();
+    let bars = &app.node().cluster.bars;
+    let [late, trades] = ["LATE", "TRADES"].map(|name| Symbol::new(name).unwrap());
+    for number in (0..).take_while(|_| !(bars.is_full_for(&late) && bars.is_full_for(&trades))) {
+        bars.set_symbol_restored(&Symbol::new(&format!("S{number}")).unwrap());
+    }
+    let quotes = json!([{"symbol": "LATE", "bid": "1", "ask": "2"}, {"symbol": "TRADES", "last": "1"}]);
+    assert_eq!(post(&router, "/v1/quotes", quotes).await.2["accepted"], 2);
+    for (path, code, cause) in [
+        ("/v1/bars/LATE", "bars_full", "the memory for bars is full"),
+        ("/udf/history?symbol=LATE&resolution=1&from=0&to=9", "bars_full", "the memory for bars is full"),
+        ("/v1/bars/TRADES", "unknown_symbol", "no bars yet"),
+        ("/v1/bars/NOSUCH", "unknown_symbol", "no bars yet"),
+    ] {
+        let answer = router.clone().oneshot(Request::get(path).body(Body::empty()).unwrap()).await.unwrap();
+        assert_eq!(answer.status(), 404, "{path}");
+        let body: Value = serde_json::from_slice(&answer.into_body().collect().await.unwrap().to_bytes()).unwrap();
+        assert_eq!(body["code"], code, "{path}");
+        assert!(body["detail"].as_str().unwrap().contains(cause), "{body}");
+    }
 }

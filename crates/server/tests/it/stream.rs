@@ -113,3 +113,20 @@ async fn stream_of_several_topics_ends_on_drain() {
     assert!(events.next().await.is_none());
     tokio::time::timeout(Duration::from_secs(10), node.ended).await.unwrap().unwrap().unwrap();
 }
+
+#[tokio::test]
+async fn wrong_name_in_a_list_is_reported_and_the_other_topics_are_streamed() {
+    let node = TestNode::start(&[]).await;
+    let mut events = Events::open(&node, "topics=ticker:A%20B,ticker:A,bars:A:7m,nosuch,", None).await;
+    for (topic, code) in
+        [("ticker:A B", "unknown_symbol"), ("bars:A:7m", "unknown_interval"), ("nosuch", "unmatched_topic")]
+    {
+        let Event { name, data, .. } = events.next().await.unwrap();
+        assert_eq!((&*name, &data["topic"], &data["code"]), ("refused", &json!(topic), &json!(code)));
+    }
+    assert_eq!(events.next().await.unwrap().name, "snapshot");
+    node.publish(json!({"symbol": "A", "bid": "1"})).await;
+    while events.next().await.unwrap().name != "update" {}
+    assert_eq!(node.get("/v1/stream?topics=ticker:A%20B,nosuch").await.0, 404, "no topic is left");
+    node.end().await;
+}

@@ -137,8 +137,80 @@ async fn udf_needs_the_right_to_read_the_symbol() {
     }
     let (_, found) = get(&node, "/udf/search?query=", Some(&token)).await;
     assert_eq!(found.as_array().unwrap().len(), 1);
+    let (_, found) = get(&node, "/v1/symbols?limit=1", Some(&token)).await;
+    assert_eq!((&found["quotes"][0]["symbol"], &found["more"]), (&json!("EURUSD"), &json!(false)));
+    assert_eq!(get(&node, "/v1/symbols", None).await.0, 401);
     let (_, quotes) = get(&node, "/udf/quotes?symbols=EURUSD,CHFEUR", Some(&token)).await;
     assert_eq!((&quotes["d"][0]["s"], &quotes["d"][1]["s"]), (&json!("ok"), &json!("error")));
     assert_eq!(get(&node, "/udf/config", None).await.0, 200);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn change_and_range_of_a_quote_belong_to_its_price() {
+    let node = TestNode::start(&[]).await;
+    node.publish(json!({"symbol": "ACME", "bid": 100, "ask": 101, "last": 100.5})).await;
+    node.publish(json!([{"symbol": "ACME", "bid": 102, "ask": 103}, {"symbol": "ACME", "last": 125}])).await;
+    let values = async || node.get("/udf/quotes?symbols=ACME").await.1["d"][0]["v"].clone();
+    eventually("the change is known", async || values().await["ch"] == json!(2.0)).await;
+    let values = values().await;
+    assert_eq!([&values["lp"], &values["open_price"], &values["high_price"]], [102.5, 100.5, 102.5]);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn wrong_name_in_a_list_of_quotes_has_its_own_error() {
+    let node = TestNode::start(&[]).await;
+    node.publish(json!({"symbol": "A", "bid": "1"})).await;
+    let (status, answer) = node.get("/udf/quotes?symbols=NO%20NAME,%20A,,B,").await;
+    let entries = answer["d"].as_array().unwrap().iter().map(|entry| json!([entry["n"], entry["s"], entry["code"]]));
+    let expected = json!([["NO NAME", "error", "invalid_symbol"], ["A", "ok", null], ["B", "error", "unknown_symbol"]]);
+    assert_eq!((status, entries.collect::<Value>()), (200, expected));
+    assert_eq!(node.get("/udf/quotes?symbols=,").await.0, 400);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn price_with_floating_point_noise_adds_no_digits_to_a_chart() {
+    let node = TestNode::start(&[]).await;
+    let scale = async || node.get("/udf/symbols?symbol=A").await.1["pricescale"].clone();
+    node.publish(json!({"symbol": "A", "bid": "1.0830412499999998", "ask": "1.08311"})).await;
+    eventually("the price is in a bar", async || node.get("/v1/bars/A").await.0 == 200).await;
+    assert_eq!(scale().await, 100_000);
+    node.publish(json!({"symbol": "A", "bid": "1.08301", "ask": "1.08304"})).await;
+    assert_eq!(scale().await, 100_000);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn time_zone_of_a_symbol_is_one_that_the_library_lists() {
+    let mut calendar = tempfile::NamedTempFile::new().unwrap();
+    let hours = |zone| json!({"exchangeTimeZone": zone, "weekdays": "09:00-17:30"});
+    write!(calendar, "{}", json!({"entries": {"OMV": hours("Europe/Vienna"), "NF": hours("America/St_Johns")}}))
+        .unwrap();
+    let node = TestNode::start(&[&format!("bars.calendar={}", calendar.path().display())]).await;
+    node.publish(json!([{"symbol": "OMV", "bid": "1"}, {"symbol": "NF", "bid": "1"}])).await;
+    assert_eq!(node.get("/udf/symbols?symbol=OMV").await.1["timezone"], "Europe/Berlin");
+    assert_eq!(node.get("/udf/symbols?symbol=NF").await.1["timezone"], "America/St_Johns", "no zone has its rules");
+    node.end().await;
+}
+
+#[tokio::test]
+async fn search_finds_the_last_of_60_000_symbols() {
+    let node = TestNode::start(&[]).await;
+    for first in (0..60_000).step_by(10_000) {
+        let quotes = (first..first + 10_000).map(|number| json!({"symbol": format!("S{number:05}"), "last": 1}));
+        assert_eq!(node.publish(quotes.collect()).await["accepted"], 10_000);
+    }
+    assert_eq!(node.get("/udf/search?query=s59999").await.1[0]["symbol"], "S59999");
+    let found = async |query: &str| {
+        let (_, answer) = node.get(&format!("/v1/symbols?{query}")).await;
+        let names: Value = answer["quotes"].as_array().unwrap().iter().map(|quote| quote["symbol"].clone()).collect();
+        json!([names, answer["more"]])
+    };
+    assert_eq!(found("query=59999").await, json!([["S59999"], false]));
+    assert_eq!(found("query=0001,s59999&limit=2").await, json!([["S59999", "S00001"], true]));
+    assert_eq!(found("names=S59999,NO%20SUCH,S00007,").await, json!([["S00007", "S59999"], false]));
+    assert_eq!(found("query=nothing").await, json!([[], false]));
     node.end().await;
 }

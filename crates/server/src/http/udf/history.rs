@@ -17,7 +17,9 @@ use tickwire_pubsub::RequestError;
 
 use super::{
     super::{
-        Client, HttpState, may_read,
+        Client, HttpState,
+        bars::check_room,
+        may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
         symbol,
     },
@@ -75,11 +77,14 @@ pub(in super::super) async fn history(
 
 async fn read(state: &HttpState, symbol: &Symbol, query: BarsQuery) -> Result<Vec<Bar>, HttpProblem> {
     let history = state.cluster.bar_history(symbol, query).await.map_err(|error| owner_unreachable(&error))?;
-    let BarHistory { bars, missing, .. } = history;
+    let BarHistory { bars, day, missing } = history;
     // Charts take an empty answer for the end of the history. So it must not come from a present node whose store fails.
     let view = state.cluster.peers.view();
     if bars.is_empty() && view.members().iter().any(|member| missing.contains(&*member.node.name)) {
         return Err(owner_unreachable(&CallError::Request(RequestError::Timeout)));
+    }
+    if bars.is_empty() && day.is_none() {
+        check_room(state, symbol).await?;
     }
     Ok(bars.iter().collect())
 }

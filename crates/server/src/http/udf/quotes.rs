@@ -9,10 +9,14 @@ use axum::{
 use futures_util::{StreamExt as _, stream};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use tickwire_market::{Decimal, Latest, Symbol, statistics::Statistics};
+use tickwire_market::{LatestError, Symbol, statistics::Statistics};
 
 use super::{
-    super::{Client, HttpState, may_read, quotes::json_answer, symbol},
+    super::{
+        Client, HttpState, Prices, listed_names, may_read,
+        quotes::{json_answer, owner_unreachable, unknown_symbol},
+        symbol,
+    },
     UdfError, invalid, params, required,
 };
 use crate::{auth::Principal, problem::HttpProblem};
@@ -36,25 +40,48 @@ pub(in super::super) async fn quotes(
 ) -> Result<Response, UdfError> {
     let principal = client?.principal;
     let params = params(query)?;
-    let names = required("symbols", params.symbols.as_deref())?.split(',');
-    let symbols = names.map(symbol).collect::<Result<Vec<_>, _>>()?;
-    if symbols.len() > SYMBOLS_MAX {
-        return Err(invalid(format!("symbols has {} names, expected at most {SYMBOLS_MAX}.", symbols.len())).into());
+    let names: Vec<_> = listed_names(required("symbols", params.symbols.as_deref())?).collect();
+    if !(1..=SYMBOLS_MAX).contains(&names.len()) {
+        return Err(invalid(format!("symbols has {} names, expected 1 to {SYMBOLS_MAX}.", names.len())).into());
     }
-    let reads: Vec<_> = symbols.iter().map(|symbol| entry(&state, &principal, symbol)).collect();
+    let reads: Vec<_> = names.into_iter().map(|name| entry(&state, &principal, name)).collect();
     let entries: Vec<_> = stream::iter(reads).buffered(AT_ONCE).collect().await;
     Ok(json_answer(json!({"s": "ok", "d": entries}).to_string()))
 }
 
-async fn entry(state: &HttpState, principal: &Principal, symbol: &Symbol) -> Value {
-    let may_read = may_read(&state.live.load(), principal, symbol).is_ok();
-    let latest = if may_read { state.market.latest(symbol).wait().await.ok() } else { None };
-    let Some(latest) = latest else { return json!({"s": "error", "n": symbol.as_str(), "v": {}}) };
-    let mut values = Prices::of(&latest).values(symbol);
-    if let Some(statistics) = state.cluster.statistics_of(symbol).await {
-        values.extend(day(&statistics));
+async fn entry(state: &HttpState, principal: &Principal, name: &str) -> Value {
+    match read(state, principal, name).await {
+        Ok(values) => json!({"s": "ok", "n": name, "v": values}),
+        Err(problem) => json!({"s": "error", "n": name, "v": {}, "code": problem.code(), "errmsg": problem.detail()}),
     }
-    json!({"s": "ok", "n": symbol.as_str(), "v": values})
+}
+
+async fn read(state: &HttpState, principal: &Principal, name: &str) -> Result<Map<String, Value>, HttpProblem> {
+    let symbol = symbol(name)?;
+    may_read(&state.live.load(), principal, &symbol)?;
+    let latest = state.market.latest(&symbol).wait().await.map_err(|error| match error {
+        LatestError::UnknownSymbol => unknown_symbol(&symbol),
+        LatestError::OwnerUnreachable => owner_unreachable(&error),
+    })?;
+    let statistics = state.cluster.statistics_of(&symbol).await;
+    Ok(values(&symbol, Prices::of(&latest), statistics.as_ref()))
+}
+
+/// The members that the protocol has for a symbol. Its price is that of the chart, to which change and range belong. Only a symbol without a mid
+/// price shows its last trade.
+fn values(symbol: &Symbol, prices: Prices, statistics: Option<&Statistics>) -> Map<String, Value> {
+    let Prices { bid, ask, last } = prices;
+    let price = statistics.map(|statistics| statistics.close).or(prices.mid()).or(last).or(bid).or(ask);
+    let mut values = Map::new();
+    for name in ["short_name", "description"] {
+        values.insert(name.to_owned(), json!(symbol.as_str()));
+    }
+    values.insert("exchange".to_owned(), json!(""));
+    for (name, price) in [("lp", price), ("bid", bid), ("ask", ask)] {
+        values.extend(price.map(|price| (name.to_owned(), number(&price.to_string()))));
+    }
+    values.extend(statistics.into_iter().flat_map(day));
+    values
 }
 
 /// The members that the protocol has for the last 24 hours.
@@ -71,46 +98,6 @@ fn day(statistics: &Statistics) -> [(String, Value); 6] {
     .map(|(name, value)| (name.to_owned(), value))
 }
 
-/// The prices of a quote.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Prices {
-    pub(super) bid: Option<Decimal>,
-    pub(super) ask: Option<Decimal>,
-    pub(super) last: Option<Decimal>,
-}
-
-impl Prices {
-    pub(super) fn of(latest: &Latest) -> Self {
-        #[derive(Deserialize)]
-        struct Payload<'a> {
-            bid: Option<&'a str>,
-            ask: Option<&'a str>,
-            last: Option<&'a str>,
-        }
-        let price = |text: Option<&str>| text.and_then(|text| Decimal::parse(text.as_bytes()).ok());
-        let payload = serde_json::from_slice::<Payload<'_>>(&latest.quote);
-        payload.map_or_else(
-            |_| Self::default(),
-            |Payload { bid, ask, last }| Self { bid: price(bid), ask: price(ask), last: price(last) },
-        )
-    }
-
-    /// The members that the protocol has for these prices. The price of a symbol without trades is its mid price, as in the bars.
-    fn values(self, symbol: &Symbol) -> Map<String, Value> {
-        let mid = self.bid.zip(self.ask).map(|(bid, ask)| bid.midpoint(ask));
-        let price = self.last.or(mid).or(self.bid).or(self.ask);
-        let mut values = Map::new();
-        for name in ["short_name", "description"] {
-            values.insert(name.to_owned(), json!(symbol.as_str()));
-        }
-        values.insert("exchange".to_owned(), json!(""));
-        for (name, price) in [("lp", price), ("bid", self.bid), ("ask", self.ask)] {
-            values.extend(price.map(|price| (name.to_owned(), number(&price.to_string()))));
-        }
-        values
-    }
-}
-
 /// A decimal text as a number with the same digits, which a sum of floating-point numbers would not have.
 fn number(text: &str) -> Value {
     json!(text.parse::<f64>().ok())
@@ -121,12 +108,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn price_without_trades_is_the_mid_price() {
-        let price = |text: &str| Decimal::parse(text.as_bytes()).ok();
-        let symbol = Symbol::new("A").unwrap();
-        let quote = Prices { bid: price("1.0"), ask: price("1.1"), last: None };
-        assert_eq!(quote.values(&symbol)["lp"], 1.05);
-        assert_eq!(Prices { last: price("1.2"), ..quote }.values(&symbol)["lp"], 1.2);
-        assert!(!Prices::default().values(&symbol).contains_key("lp"));
+    fn price_is_the_mid_price_if_there_is_one() {
+        let price = |text: &str| text.parse().ok();
+        let shown = |prices| values(&Symbol::new("A").unwrap(), prices, None).remove("lp");
+        let quote = Prices { bid: price("1.0"), ask: price("1.1"), last: price("1.2") };
+        assert_eq!(shown(quote), Some(json!(1.05)));
+        assert_eq!(shown(Prices { ask: None, ..quote }), Some(json!(1.2)));
+        assert_eq!(shown(Prices::default()), None);
     }
 }

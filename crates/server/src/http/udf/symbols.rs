@@ -1,6 +1,6 @@
 //! `GET /udf/symbols` and `GET /udf/search`.
 
-use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
@@ -9,33 +9,36 @@ use axum::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tickwire_market::{
-    Decimal, LatestError, Market, Moment, Symbol,
+    Decimal, LatestError, Moment, Symbol,
     bars::{BarsQuery, Interval},
 };
 
 use super::{
     super::{
-        Client, HttpState, limit, may_read,
+        Client, HttpState, Prices, limit, may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
+        search::Search,
         symbol as parse_symbol,
     },
-    UdfError, params,
-    quotes::Prices,
-    required,
+    UdfError, params, required,
     resolution::{self, Unit},
     session,
 };
-use crate::{auth::Principal, problem::HttpProblem};
+use crate::problem::HttpProblem;
 
 /// The default and the maximum number of results of a search.
 const RESULTS: usize = 30;
 const RESULTS_MAX: usize = 500;
 
-/// The most symbols that a search looks at.
-const SEARCHED_MAX: usize = 50_000;
-
 /// The most digits after the point that a chart shows. A number of JavaScript has about as many digits.
 const PLACES_MAX: u8 = 15;
+
+/// A price with this many significant digits, or digits after the point, is the result of floating-point arithmetic: `1.0830412499999998`.
+const NOISY_DIGITS: u32 = 15;
+
+/// The significant digits that a chart needs for such a price, and the digits after the point that it keeps in any case.
+const ROUNDED_DIGITS: u32 = 6;
+const ROUNDED_PLACES_MIN: u32 = 2;
 
 /// The number of bars from which the digits of a symbol are known.
 const BARS_READ: usize = 100;
@@ -97,9 +100,26 @@ async fn places(state: &HttpState, symbol: &Symbol, prices: Prices) -> Result<u3
     let query = BarsQuery { interval: Interval::Hour, from: None, to: None, limit: BARS_READ };
     let answer = state.cluster.bars(symbol, query).await.map_err(|error| owner_unreachable(&error))?;
     let mid_prices = answer.bars.iter().flat_map(|bar| [bar.open, bar.high, bar.low, bar.close]);
-    let from_bars = mid_prices.map(|price| significant_places(price).saturating_sub(1));
-    let from_quote = [prices.bid, prices.ask, prices.last].into_iter().flatten().map(significant_places);
+    let from_bars =
+        mid_prices.map(|price| rounded_places(price).unwrap_or_else(|| significant_places(price).saturating_sub(1)));
+    let from_quote = [prices.bid, prices.ask, prices.last]
+        .into_iter()
+        .flatten()
+        .map(|price| rounded_places(price).unwrap_or_else(|| significant_places(price)));
     Ok(from_quote.chain(from_bars).max().unwrap_or(0).min(PLACES_MAX).into())
+}
+
+/// The digits after the point of a price with floating-point noise, after rounding the noise away. `None` for other prices.
+fn rounded_places(price: Decimal) -> Option<u8> {
+    let places = u32::from(significant_places(price));
+    let mantissa = price.mantissa() / 10_u128.pow(u32::from(price.scale()) - places);
+    let digits = mantissa.checked_ilog10()? + 1;
+    if digits.max(places) < NOISY_DIGITS {
+        return None;
+    }
+    let cut = digits.saturating_sub(ROUNDED_DIGITS).min(places.saturating_sub(ROUNDED_PLACES_MIN));
+    let unit = 10_u128.pow(cut);
+    Decimal::from_parts((mantissa + unit / 2) / unit, u8::try_from(places - cut).ok()?).map(significant_places)
 }
 
 /// The number of digits after the point without zeros at the end.
@@ -128,52 +148,14 @@ pub(in super::super) async fn search(
     principal.may_read().map_err(HttpProblem::from)?;
     let params = params(query)?;
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
-    let part = params.query.unwrap_or_default().to_ascii_uppercase();
-    let found = find(&state, &principal, &part, limit).await;
+    let search = Search::new(&params.query.unwrap_or_default())?;
+    let found = search.best(&state, &principal, state.market.known_symbols(), limit);
     let results: Vec<_> = found.iter().map(|symbol| result(symbol.as_str())).collect();
     Ok(json_answer(Value::Array(results).to_string()))
 }
 
 fn result(name: &str) -> Value {
     json!({"symbol": name, "ticker": name, "full_name": name, "description": name, "exchange": "", "type": ""})
-}
-
-async fn find(state: &HttpState, principal: &Principal, part: &str, limit: usize) -> Vec<Symbol> {
-    let mut found = Vec::new();
-    let mut missing = BTreeSet::new();
-    let mut after = None;
-    for _ in 0..SEARCHED_MAX / Market::LIST_MAX {
-        let page = Box::pin(state.cluster.quotes(after.take(), Market::LIST_MAX, &mut missing)).await;
-        let last = page.quotes.last().map(|last| last.latest.symbol.to_string());
-        let live = state.live.load();
-        let symbols = page.quotes.into_iter().map(|quote| quote.latest.symbol);
-        let symbols = symbols.filter(|symbol| may_read(&live, principal, symbol).is_ok());
-        found.extend(symbols.filter_map(|symbol| Some((Reverse(rank(symbol.as_str(), part)?), symbol))));
-        found.sort_unstable();
-        found.truncate(limit);
-        after = last;
-        if page.is_last || after.is_none() {
-            break;
-        }
-    }
-    found.into_iter().map(|(_, symbol)| symbol).collect()
-}
-
-/// How well a name matches a text in upper case.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
-    Contains,
-    BeginsWith,
-    Equals,
-}
-
-fn rank(name: &str, part: &str) -> Option<Rank> {
-    let name = name.to_ascii_uppercase();
-    match name.find(part)? {
-        0 if name.len() == part.len() => Some(Rank::Equals),
-        0 => Some(Rank::BeginsWith),
-        _ => Some(Rank::Contains),
-    }
 }
 
 #[cfg(test)]
@@ -188,10 +170,21 @@ mod tests {
     }
 
     #[test]
-    fn best_matches_are_the_ones_at_the_beginning() {
-        assert_eq!(rank("eur", "EUR"), Some(Rank::Equals));
-        assert_eq!(rank("EURUSD", "EUR"), Some(Rank::BeginsWith));
-        assert!(rank("EURUSD", "EUR") > rank("CHFEUR", "EUR"));
-        assert_eq!(rank("GBPUSD", "EUR"), None);
+    fn floating_point_noise_does_not_count_as_places() {
+        for (price, expected) in [
+            ("1.0830412499999998", Some(5)),
+            ("0.30000000000000004", Some(1)),
+            ("189.52000427246094", Some(2)),
+            ("104123.45000000001", Some(2)),
+            ("0.000012339999999999", Some(8)),
+            ("0.000000000000001234", Some(18)),
+            ("0.001233999999999999", Some(6)),
+            ("67123.450000000000", None),
+            ("123456789012345678", Some(0)),
+            ("1.08304125", None),
+            ("0", None),
+        ] {
+            assert_eq!(rounded_places(Decimal::parse(price.as_bytes()).unwrap()), expected, "{price}");
+        }
     }
 }
