@@ -4,7 +4,8 @@ import { after, before, describe, test } from "node:test";
 import { chromium } from "playwright-core";
 import { CHROMIUM } from "./browser.mjs";
 import { eventually } from "./eventually.mjs";
-import { Server } from "./server.mjs";
+import { Nginx } from "./nginx.mjs";
+import { mint, Server } from "./server.mjs";
 
 describe("the page in Chromium", () => {
   let server, browser, page;
@@ -59,6 +60,14 @@ seed = 7
     await eventually(async () => (await legend()) !== before, { what: "the newest candle moves" });
     assert.equal(await chunks(), 1);
     assert.equal(new URL(page.url()).search, "?symbol=EURUSD&interval=1s");
+  });
+
+  test("the first chart has a past", async () => {
+    await eventually(async () => (await (await fetch(server.url("/v1/bars/XOM?limit=500"))).json()).bars.length === 500, { what: "the past of the last symbol", within: 60_000 });
+    const first = await browser.newPage();
+    await first.goto(server.url("/?symbol=BTCUSDT"));
+    await eventually(async () => Number(await first.getByTestId("plot").getAttribute("data-bars")) >= 500, { what: "500 candles of a minute" });
+    await first.close();
   });
 
   test("scrolling back loads older candles", async () => {
@@ -123,6 +132,55 @@ seed = 7
     await page.getByTestId("filter").fill("");
   });
 
+  test("the keys of the legend work wherever the focus is", async () => {
+    const keys = await browser.newPage();
+    await keys.goto(server.url("/"));
+    await eventually(async () => (await keys.locator("[data-symbol]").count()) >= 40, { what: "rows" });
+    const focus = () => keys.evaluate(() => document.activeElement.dataset.testid);
+    const clickNowhere = () => keys.getByRole("heading", { name: "Tickwire" }).click();
+    await keys.keyboard.press("ArrowDown");
+    assert.equal(await focus(), "row-AAPL");
+    await keys.getByTestId("theme").click();
+    await keys.keyboard.press("ArrowDown");
+    assert.equal(await focus(), "row-ADAUSDT");
+    await keys.getByTestId("row-EURJPY").click();
+    await keys.getByTestId("interval-5m").click();
+    await keys.keyboard.press("ArrowDown");
+    assert.equal(await focus(), "row-EURUSD");
+    await clickNowhere();
+    await keys.keyboard.press("w");
+    assert.equal(await keys.getByRole("button", { name: "Watch EURUSD" }).getAttribute("aria-pressed"), "true");
+    await keys.keyboard.press("Enter");
+    assert.equal(await keys.getByTestId("chart-title").textContent(), "EURUSD");
+    await eventually(async () => (await keys.getByTestId("legend").textContent()).includes("UTC"), { what: "candles" });
+    await clickNowhere();
+    await keys.keyboard.press("ArrowLeft");
+    assert.equal(await focus(), "plot");
+    await keys.keyboard.press("/");
+    await keys.keyboard.type("w-");
+    assert.equal(await keys.getByTestId("filter").inputValue(), "w-", "keys in a field are text");
+    await keys.close();
+  });
+
+  test("the page notices that the browser is offline", async () => {
+    await page.context().setOffline(true);
+    await eventually(async () => (await state()) === "offline", { what: "offline" });
+    await page.context().setOffline(false);
+    await eventually(async () => (await state()) === "live", { what: "live again", within: 30_000 });
+  });
+
+  test("nginx with gzip does not make the browser load the page again", async (t) => {
+    const nginx = await Nginx.before(server.http, "gzip on; gzip_proxied any;");
+    t.after(() => nginx.stop());
+    const first = await fetch(nginx.url("/"));
+    const tag = first.headers.get("etag");
+    assert.deepEqual([first.headers.get("content-encoding"), tag.slice(0, 2)], ["gzip", "W/"]);
+    const again = await fetch(nginx.url("/"), { headers: { "if-none-match": tag } });
+    assert.equal(again.status, 304);
+    const other = await fetch(nginx.url("/"), { headers: { "if-none-match": 'W/"other"' } });
+    assert.equal(other.status, 200);
+  });
+
   test("the watchlist survives a reload", async () => {
     await page.getByTestId("row-EURUSD").getByRole("button", { name: "Watch EURUSD" }).click();
     assert.ok(await chart().isHidden(), "the star does not open the chart");
@@ -162,5 +220,113 @@ seed = 7
     await page.getByTestId("chart-close").click();
     assert.ok(await chart().isHidden());
     assert.deepEqual(problems, []);
+  });
+});
+
+describe("the page in Chromium, with published quotes", () => {
+  let browser;
+  before(async () => { browser = await chromium.launch(CHROMIUM); });
+  after(() => browser?.close());
+
+  /** Starts a server and opens an empty tab. Both end with the test, which fails if a script of the page does. */
+  async function start(t, config = "") {
+    const server = await Server.start(config);
+    const page = await browser.newPage();
+    const problems = [];
+    page.on("pageerror", (error) => problems.push(String(error)));
+    t.after(async () => {
+      await page.close();
+      await server.stop();
+      assert.deepEqual(problems, []);
+    });
+    return { server, page };
+  }
+
+  const quote = (symbol, bid = "1.1") => ({ symbol, bid, ask: "2.5" });
+  const rows = (page) => page.locator("[data-symbol]:visible").evaluateAll((shown) => shown.map((row) => row.dataset.symbol));
+  const hasRows = (page, expected) => eventually(async () => String(await rows(page)) === String(expected), { what: `the rows ${expected}`, within: 30_000 });
+  const hasState = (page, expected) => page.locator(`#connection[data-state="${expected}"]`).waitFor();
+  const hasBid = (page, symbol, bid) => page.getByTestId(`row-${symbol}`).locator('[data-cell="bid"]', { hasText: bid }).waitFor();
+
+  test("prices that have stopped are not live, and the page says for how long", async (t) => {
+    const { server, page } = await start(t);
+    await page.goto(server.url("/"));
+    await hasState(page, "connected");
+    await server.publish(quote("A"));
+    await hasState(page, "quiet");
+    assert.equal(await page.getByTestId("connection").textContent(), "no new prices");
+    await page.reload();
+    await hasState(page, "quiet");
+    assert.ok(Number(/^for (\d+) s$/.exec(await page.getByTestId("age").textContent())[1]) >= 5, "the age counts from the quote");
+    await eventually(async () => {
+      await server.publish(quote("A", "1.2"));
+      return /^prices [\d.]+ s old$/.test(await page.getByTestId("age").textContent());
+    }, { what: "the age of live prices" });
+    await hasState(page, "live");
+  });
+
+  test("the search finds the last of 20,000 symbols, which can be watched", async (t) => {
+    const { server, page } = await start(t);
+    const names = Array.from({ length: 20_000 }, (_, number) => `S${String(number).padStart(5, "0")}`);
+    for (const at of [0, 10_000]) await server.publish(...names.slice(at, at + 10_000).map((name) => quote(name)));
+    await page.goto(server.url("/"));
+    await page.getByTestId("truncated").waitFor();
+    await page.getByTestId("filter").fill("s1");
+    await hasRows(page, names.slice(10_000, 10_100));
+    assert.match(await page.getByTestId("truncated").textContent(), /More symbols match/);
+    await page.getByTestId("filter").fill("19999");
+    await hasRows(page, ["S19999"]);
+    await page.getByTestId("row-S10000").waitFor({ state: "detached" });
+    await server.publish(quote("S19999", "1.7"));
+    await hasBid(page, "S19999", "1.7");
+    await page.getByRole("button", { name: "Watch S19999" }).click();
+    await page.getByTestId("watched").click();
+    await page.reload();
+    await hasRows(page, ["S19999"]);
+  });
+
+  test("without anonymous reading, the page asks for a token", async (t) => {
+    const { server, page } = await start(t, "[auth.anonymous]\nread = false");
+    await server.publish(...Array.from({ length: 600 }, (_, number) => quote(`A${number}`)), quote("ZINC"));
+    const signIn = async (token) => {
+      await page.getByTestId("token").fill(token);
+      await page.keyboard.press("Enter");
+    };
+    await page.goto(server.url("/"));
+    await hasState(page, "signed-out");
+    await signIn("not.a.token");
+    await page.getByText("The token was refused").waitFor();
+    await signIn(`Bearer ${mint({ sub: "ann", allow: ["ticker:ZINC"], exp: Date.now() / 1000 + 600 })}`);
+    await hasRows(page, ["ZINC"]);
+    assert.equal(new URL(page.url()).search, "", "the token is not in the address");
+    await server.publish(quote("ZINC", "1.7"));
+    await hasBid(page, "ZINC", "1.7");
+    await page.getByTestId("row-ZINC").click();
+    await page.getByTestId("legend").getByText("UTC").waitFor();
+    await page.getByTestId("account").click();
+    await hasState(page, "signed-out");
+    assert.ok(await page.getByTestId("token").isVisible());
+  });
+
+  test("symbols with ^, = and & have rows, charts and links", async (t) => {
+    const { server, page } = await start(t);
+    const names = ["EURUSD=X", "M&M", "^GSPC"];
+    await server.publish(...names.map((name) => quote(name)));
+    await page.goto(server.url("/"));
+    for (const name of names) {
+      await page.getByTestId("filter").fill(name.toLowerCase());
+      await hasRows(page, [name]);
+      await page.getByTestId(`row-${name}`).click();
+      await page.reload();
+      await page.getByTestId("legend").getByText("UTC").waitFor();
+      assert.equal(await page.getByTestId("chart-title").textContent(), name);
+      await server.publish(quote(name, "1.7"));
+      await hasBid(page, name, "1.7");
+      await page.getByTestId("legend").getByText("2.1").first().waitFor();
+      const read = async (path) => (await fetch(server.url(path + encodeURIComponent(name)))).json();
+      assert.equal((await read("/udf/search?query="))[0].symbol, name);
+      assert.equal((await read("/udf/quotes?symbols=")).d[0].v.bid, 1.7);
+      assert.equal((await read("/v1/symbols?names=")).quotes[0].symbol, name);
+    }
   });
 });

@@ -68,6 +68,14 @@ export function significantScale(text: string): number {
   return significant;
 }
 
+/** A price with this many digits is the result of floating-point arithmetic, such as `1.0830412499999998`. */
+const NOISY_DIGITS = 15;
+
+/** The number of digits after the decimal point that a price demands of the later prices of its symbol. Noise demands none. */
+export function shownScale(text: string): number {
+  return withScale(text, 0).replace(/\D/g, "").length >= NOISY_DIGITS ? 0 : significantScale(text);
+}
+
 /** The same value with at least `scale` digits after the decimal point. It gets more digits only if it needs them. */
 export function withScale(text: string, scale: number): string {
   const wanted = Math.max(scale, significantScale(text));

@@ -32,6 +32,11 @@ export class Dock {
     return this.selection !== null;
   }
 
+  /** The symbol whose chart is open. */
+  get symbol(): string | null {
+    return this.selection?.symbol ?? null;
+  }
+
   /** Opens the chart of a symbol with the interval of the last one, and moves the focus to it. */
   open(symbol: string): void {
     const selection = { symbol, interval: this.selection?.interval ?? DEFAULT_INTERVAL };

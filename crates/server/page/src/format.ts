@@ -21,3 +21,8 @@ export function formatPercent(percent: number): string {
 export function formatCount(count: number): string {
   return Math.round(count).toString().replace(/\B(?=(\d{3})+$)/g, "\u202f");
 }
+
+/** Writes a topic as one argument of a command. Topics have no quotation marks. */
+export function quoteForShell(topic: string): string {
+  return /^[\w.:/-]+$/.test(topic) ? topic : `'${topic}'`;
+}

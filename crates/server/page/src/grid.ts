@@ -4,6 +4,7 @@
  * Rows are repainted at most ten times per second, even if updates arrive faster.
  */
 
+import { isShortcut } from "./keys";
 import type { Ticker } from "./quotes";
 import { Row } from "./row";
 import type { Watchlist } from "./watchlist";
@@ -27,6 +28,7 @@ export class Grid {
   private paintedAtMs = Number.NEGATIVE_INFINITY;
   private terms: readonly string[] = [];
   private focusable: Row | null = null;
+  private wasFocused = false;
   /** The symbol whose chart is open. Its row may appear later. */
   private openSymbol: string | null = null;
 
@@ -42,10 +44,14 @@ export class Grid {
     this.watchlist = watchlist;
     this.open = open;
     body.addEventListener("click", (event) => this.onClick(event));
-    body.addEventListener("keydown", (event) => this.onKey(event));
+    document.addEventListener("keydown", (event) => {
+      if (isShortcut(event)) this.onKey(event);
+    });
     body.addEventListener("focusin", (event) => {
       const row = this.rowAt(event.target);
-      if (row !== undefined) this.makeFocusable(row);
+      if (row === undefined) return;
+      this.makeFocusable(row);
+      this.wasFocused = true;
     });
   }
 
@@ -59,6 +65,14 @@ export class Grid {
     if (this.focusable === null) this.makeFocusable(row);
     if (symbol === this.openSymbol) this.markOpen(symbol);
     return row;
+  }
+
+  remove(symbol: string): void {
+    const row = this.rows.get(symbol);
+    if (row === undefined) return;
+    row.element.remove();
+    this.rows.delete(symbol);
+    if (this.focusable === row) this.focusable = null;
   }
 
   row(symbol: string): Row | undefined {
@@ -79,6 +93,13 @@ export class Grid {
       const ticker = this.tickers.get(row.symbol);
       if (ticker !== undefined && !row.element.hidden) row.paintAge(ticker, nowMs);
     }
+  }
+
+  /** When the newest price of the rows that are shown was accepted. `null` without one. */
+  newestPriceAtMs(): number | null {
+    const shown = [...this.rows.values()].filter((row) => !row.element.hidden);
+    const times = shown.flatMap((row) => this.tickers.get(row.symbol)?.acceptedAtMs ?? []);
+    return times.length === 0 ? null : Math.max(...times);
   }
 
   /** Marks the row of the symbol whose chart is open. The focus returns to it. */
@@ -108,7 +129,7 @@ export class Grid {
       // Hidden rows are not repainted, so this row is out of date.
       if (!hidden) this.invalidate(row.symbol);
     }
-    if (this.focusable?.element.hidden !== false) {
+    if (!this.hasPlace || this.focusable?.element.hidden !== false) {
       const first = this.visible()[0];
       if (first !== undefined) this.makeFocusable(first);
     }
@@ -117,6 +138,11 @@ export class Grid {
 
   focus(): void {
     this.focusable?.element.focus();
+  }
+
+  /** Whether the user has chosen a row, from which the arrow keys continue. */
+  private get hasPlace(): boolean {
+    return this.wasFocused || this.openSymbol !== null;
   }
 
   private rowAt(target: EventTarget | null): Row | undefined {
@@ -131,9 +157,14 @@ export class Grid {
   private onClick(event: MouseEvent): void {
     const row = this.rowAt(event.target);
     if (row === undefined) return;
-    if ((event.target as Element).closest(".star") !== null) this.toggleWatched(row);
-    // A click at the end of a selection of text does not open a chart. Text in other rows may be selected.
-    else if (!hasSelectionIn(row.element)) this.open(row.symbol);
+    if ((event.target as Element).closest(".star") !== null) {
+      this.toggleWatched(row);
+      // Otherwise Enter would press the star again.
+      row.element.focus();
+    } else if (!hasSelectionIn(row.element)) {
+      // A click at the end of a selection of text does not open a chart. Text in other rows may be selected.
+      this.open(row.symbol);
+    }
   }
 
   private matches(symbol: string): boolean {
@@ -182,22 +213,18 @@ export class Grid {
   }
 
   private onKey(event: KeyboardEvent): void {
-    if (event.altKey || event.ctrlKey || event.metaKey) return;
-    if (event.target === this.focusable?.element) {
-      const { focusable } = this;
-      if (event.key === "Enter") this.open(focusable.symbol);
-      if (event.key === "w") this.toggleWatched(focusable);
-    }
+    const { focusable } = this;
+    if (focusable === null || focusable.element.hidden) return;
+    const isControl = event.target instanceof HTMLButtonElement || event.target instanceof HTMLAnchorElement;
+    if (event.key === "Enter" && !isControl) this.open(focusable.symbol);
+    if (event.key === "w") this.toggleWatched(focusable);
     const rows = this.visible();
-    const at = rows.findIndex((row) => row === this.focusable);
-    const target = {
-      ArrowDown: at + 1,
-      ArrowUp: at - 1,
-      PageDown: at + PAGE_ROWS,
-      PageUp: at - PAGE_ROWS,
-      Home: 0,
-      End: rows.length - 1,
-    }[event.key];
+    const at = this.hasPlace ? rows.indexOf(focusable) : -1;
+    // An open chart has the same keys for its candles.
+    const hasJumps = this.openSymbol === null || this.rowAt(event.target) !== undefined;
+    const jumps = { PageDown: at + PAGE_ROWS, PageUp: at - PAGE_ROWS, Home: 0, End: rows.length - 1 };
+    const targets: Partial<Record<string, number>> = { ArrowDown: at + 1, ArrowUp: at - 1, ...(hasJumps && jumps) };
+    const target = targets[event.key];
     if (target === undefined) return;
     event.preventDefault();
     rows[Math.max(0, Math.min(target, rows.length - 1))]?.element.focus();

@@ -14,6 +14,8 @@ export class IntervalButtons {
       button.dataset.testid = `interval-${interval}`;
       button.setAttribute("role", "radio");
       button.addEventListener("click", () => chosen(interval));
+      // A click leaves the focus where it is. On this button, the arrow keys would stop moving through rows and candles.
+      button.addEventListener("mousedown", (event) => event.preventDefault());
       return button;
     });
     group.append(...this.buttons);

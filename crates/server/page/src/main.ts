@@ -3,20 +3,28 @@
  * them.
  */
 
-import { CatalogError, readCatalog, type Catalog } from "./catalog";
+import { CatalogError, CatalogReader, type Catalog } from "./catalog";
 import { Dock } from "./dock";
-import { formatCount } from "./format";
+import { formatCount, quoteForShell } from "./format";
 import { Grid } from "./grid";
+import { isShortcut } from "./keys";
 import { RateMeter } from "./meter";
 import type { Listing } from "./protocol";
 import { applySnapshot, applyState, applyUpdate, tickerFromListing, withListing, type TickerChange, type Ticker } from "./quotes";
 import { describe, EMPTY_SUMMARY, isRecovered, withReply } from "./resume";
 import { Session, type Connection, type Rate } from "./session";
+import { SignIn } from "./signin";
+import { describeStatus, isFresh, SIGNED_OUT } from "./status";
 import { bindTheme } from "./theme";
 import { browserStorage, Watchlist } from "./watchlist";
 
-/** The largest number of rows. It is well below the number of channels that a socket may have. */
+/** The most rows: of the list, of a search, and of watched symbols beyond both. Together they are below the number of channels that a socket may have. */
 const SYMBOLS_MAX = 500;
+const RESULTS_MAX = 100;
+const WATCHED_MAX = 300;
+
+/** How long after the last key the server is asked for the symbols that match. */
+const SEARCH_DELAY_MS = 150;
 
 /** How often to look for new symbols. */
 const CATALOG_MS = 5000;
@@ -29,6 +37,7 @@ function find<T extends HTMLElement>(id: string, kind: new () => T): T {
 
 const page = {
   connection: find("connection", HTMLElement),
+  age: find("age", HTMLElement),
   resume: find("resume", HTMLElement),
   simulated: find("simulated", HTMLElement),
   problem: find("problem", HTMLElement),
@@ -52,13 +61,28 @@ const page = {
 const urlOption = location.origin === "http://127.0.0.1:4000" || location.origin === "http://localhost:4000" ? "" : ` --url ${location.origin}`;
 for (const part of document.querySelectorAll(".url-option")) part.textContent = urlOption;
 
-const token = new URLSearchParams(location.search).get("token");
+const signIn = new SignIn({
+  button: find("account", HTMLButtonElement),
+  form: find("signin", HTMLFormElement),
+  reason: find("signin-reason", HTMLElement),
+  field: find("token", HTMLInputElement),
+});
+const { token } = signIn;
+const catalog = new CatalogReader(token);
 const tickers = new Map<string, Ticker>();
 const watchlist = new Watchlist(browserStorage());
 const grid = new Grid(find("rows", HTMLElement), tickers, watchlist, (symbol) => dock.open(symbol));
 const meter = new RateMeter();
 const totals = { received: 0, conflated: 0, lost: 0 };
 let rejoins = EMPTY_SUMMARY;
+let connection: Connection = "connecting";
+let needsToken = false;
+/** The first symbols by name. If the server has more, the filter is also a search on the server. */
+let firstSymbols: Catalog = { listings: [], truncated: false };
+/** The number of the newest search. Answers to earlier ones are ignored. */
+let searches = 0;
+let isSearching = false;
+let searchTimer: ReturnType<typeof setTimeout> | undefined;
 
 function store(ticker: Ticker): void {
   tickers.set(ticker.symbol, ticker);
@@ -92,19 +116,27 @@ function showRejoins(): void {
   }
 }
 
-function showConnection(state: Connection): void {
-  page.connection.textContent = state;
+function showStatus(): void {
+  const newestAtMs = grid.newestPriceAtMs();
+  const ageMs = newestAtMs === null ? null : performance.now() - newestAtMs;
+  const { state, label, age } = needsToken ? SIGNED_OUT : describeStatus(connection, ageMs);
+  // Screen readers announce every write.
+  if (page.connection.dataset.state !== state) page.connection.textContent = label;
   page.connection.dataset.state = state;
-  // Without a connection, all prices are marked as old.
-  page.grid.dataset.live = String(state === "live");
-  page.drop.disabled = state !== "live";
+  page.age.textContent = age;
+  // Without a connection, all prices are marked as old. An offline browser still reaches a server on its own machine.
+  page.grid.dataset.live = String(connection === "connected" || (connection === "offline" && isFresh(ageMs)));
+  page.drop.disabled = connection !== "connected";
 }
 
 const session = new Session(
   { endpoint: "/socket", token, rate: page.rate.value as Rate },
   {
     position: (symbol) => tickers.get(symbol)?.position ?? null,
-    connection: showConnection,
+    connection(state) {
+      connection = state;
+      showStatus();
+    },
     interrupted() {
       rejoins = EMPTY_SUMMARY;
       showRejoins();
@@ -156,14 +188,23 @@ function list(listing: Listing, nowMs: number): void {
     store(withListing(known, listing, nowMs));
     return;
   }
-  if (tickers.size >= SYMBOLS_MAX) return;
   const ticker = tickerFromListing(listing, nowMs);
   grid.add(ticker.symbol).remember(ticker, nowMs);
   store(ticker);
   session.add(ticker.symbol);
 }
 
-function showCatalog({ listings, truncated }: Catalog): void {
+/** Removes the rows of all other symbols, and leaves their channels. */
+function keepOnly(symbols: ReadonlySet<string>): void {
+  for (const symbol of tickers.keys()) {
+    if (symbols.has(symbol)) continue;
+    session.remove(symbol);
+    grid.remove(symbol);
+    tickers.delete(symbol);
+  }
+}
+
+function showListings(listings: readonly Listing[]): void {
   const now = performance.now();
   for (const listing of listings) list(listing, now);
   const all = [...tickers.values()];
@@ -177,33 +218,78 @@ function showCatalog({ listings, truncated }: Catalog): void {
   const isFirst = page.card.hidden && all.length > 0;
   page.card.hidden = all.length === 0;
   page.empty.hidden = all.length > 0;
-  page.truncated.hidden = !truncated;
-  page.truncated.textContent = `The first ${SYMBOLS_MAX} symbols are shown; the server has more.`;
-  page.example.textContent = `ticker:${all[0]?.symbol ?? "EURUSD"}${urlOption}`;
+  page.example.textContent = `${quoteForShell(`ticker:${all[0]?.symbol ?? "EURUSD"}`)}${urlOption}`;
   applyFilter();
   if (isFirst) grid.revealOpen();
 }
 
+/** Shows the symbols beyond the first ones that the user wants: those that match the filter, are watched or have the chart. */
+async function showFurtherSymbols(): Promise<void> {
+  const search = ++searches;
+  const query = page.filter.value.trim();
+  const first = new Set(firstSymbols.listings.map(({ symbol }) => symbol));
+  const wanted = [dock.symbol ?? [], watchlist.all].flat().filter((symbol) => !first.has(symbol));
+  const [found, named] = await Promise.all([
+    query === "" ? null : catalog.search(query, RESULTS_MAX),
+    catalog.named(wanted.slice(0, WATCHED_MAX)),
+  ]);
+  if (search !== searches) return;
+  isSearching = false;
+  const further = [...(found?.listings ?? []), ...named];
+  keepOnly(new Set([...first, ...further.map(({ symbol }) => symbol)]));
+  page.truncated.hidden = found?.truncated === false || watchlist.only;
+  page.truncated.textContent =
+    found === null ? `The first ${SYMBOLS_MAX} symbols are shown. The search finds all others.` : "More symbols match. Type more of the name.";
+  showListings(further);
+}
+
 async function refreshCatalog(): Promise<void> {
-  try {
-    showCatalog(await readCatalog(token, SYMBOLS_MAX));
-    page.problem.hidden = true;
-  } catch (error) {
-    // If the server cannot be reached, the connection state says so. Show only errors that the server sent.
-    page.problem.hidden = !(error instanceof CatalogError);
-    page.problem.textContent = error instanceof CatalogError ? error.message : "";
+  firstSymbols = await catalog.first(SYMBOLS_MAX);
+  showListings(firstSymbols.listings);
+  if (firstSymbols.truncated) return showFurtherSymbols();
+  // A server that has just started may not have all symbols yet. Their rows stay as long as there is room.
+  if (tickers.size > SYMBOLS_MAX) keepOnly(new Set(firstSymbols.listings.map(({ symbol }) => symbol)));
+  page.truncated.hidden = true;
+}
+
+/** Shows why a request for symbols has failed, or removes the last reason. */
+async function reporting(request: Promise<void>): Promise<void> {
+  // If the server cannot be reached, the connection state says so. Show only errors that the server sent.
+  const error: unknown = await request.catch((error: unknown) => error);
+  if (error !== undefined && !(error instanceof CatalogError)) return;
+  const neededToken = needsToken;
+  needsToken = error?.needsToken ?? false;
+  page.problem.hidden = error === undefined || needsToken;
+  page.problem.textContent = error?.message ?? "";
+  document.documentElement.toggleAttribute("data-signed-out", needsToken);
+  if (error?.needsToken === true) {
+    signIn.demand(error.message);
+    session.disconnect();
+  } else if (neededToken) {
+    signIn.withdraw();
+    session.connect();
   }
+  showStatus();
 }
 
 async function pollCatalog(): Promise<void> {
-  if (!document.hidden) await refreshCatalog();
+  if (!document.hidden) await reporting(refreshCatalog());
   setTimeout(() => void pollCatalog(), CATALOG_MS);
+}
+
+function filterChanged(): void {
+  clearTimeout(searchTimer);
+  isSearching = firstSymbols.truncated;
+  if (isSearching) searchTimer = setTimeout(() => void reporting(showFurtherSymbols()), SEARCH_DELAY_MS);
+  applyFilter();
 }
 
 function applyFilter(): void {
   page.nomatch.hidden = grid.filter(page.filter.value) > 0 || tickers.size === 0;
-  page.nomatch.textContent = watchlist.only ? "No watched symbol matches. The star of a row adds it to the watchlist." : "No symbol matches the filter.";
+  const nothing = watchlist.only ? "No watched symbol matches. The star of a row adds it to the watchlist." : "No symbol matches the search.";
+  page.nomatch.textContent = isSearching ? "Searching…" : nothing;
   page.watched.setAttribute("aria-pressed", String(watchlist.only));
+  showStatus();
 }
 
 function showTotals(elapsedMs: number): void {
@@ -217,8 +303,7 @@ function showTotals(elapsedMs: number): void {
 }
 
 function onKey(event: KeyboardEvent): void {
-  const typing = event.target instanceof HTMLInputElement || event.target instanceof HTMLSelectElement;
-  if (event.key === "/" && !typing && !event.ctrlKey && !event.metaKey && !event.altKey) {
+  if (event.key === "/" && isShortcut(event)) {
     event.preventDefault();
     page.filter.select();
     page.filter.focus();
@@ -228,7 +313,7 @@ function onKey(event: KeyboardEvent): void {
     dock.close();
   } else if (event.target === page.filter || page.filter.value !== "") {
     page.filter.value = "";
-    applyFilter();
+    filterChanged();
     grid.focus();
   }
 }
@@ -237,9 +322,9 @@ page.rate.addEventListener("change", () => session.setRate(page.rate.value as Ra
 page.drop.addEventListener("click", () => session.drop());
 page.watched.addEventListener("click", () => {
   watchlist.only = !watchlist.only;
-  applyFilter();
+  filterChanged();
 });
-page.filter.addEventListener("input", applyFilter);
+page.filter.addEventListener("input", filterChanged);
 page.filter.addEventListener("keydown", (event) => {
   if (event.key !== "ArrowDown" && event.key !== "Enter") return;
   event.preventDefault();
@@ -254,6 +339,7 @@ setInterval(() => {
   showTotals(now - tickedAtMs);
   tickedAtMs = now;
   grid.paintAges(now);
+  showStatus();
 }, 1000);
 
 session.connect();

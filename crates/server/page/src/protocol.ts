@@ -1,5 +1,5 @@
 /**
- * Parses the payloads of `ticker` channels and of `GET /v1/quotes`.
+ * Parses the payloads of `ticker` channels and of the lists of quotes.
  *
  * A parser returns `null` for invalid data and ignores unknown fields, because the server can be newer than the page.
  */
@@ -35,6 +35,8 @@ export interface Snapshot {
   readonly quote: Quote | null;
   readonly recovered: boolean;
   readonly missed: readonly Update[];
+  /** The time since the newest quote was accepted. Older servers do not send it. */
+  readonly ageMs?: number;
   readonly state: FeedState | null;
 }
 
@@ -62,7 +64,10 @@ export interface Listing {
 
 export interface ListingPage {
   readonly quotes: readonly Listing[];
+  /** The place after which a list continues. */
   readonly next: string | null;
+  /** Whether a search has more results. */
+  readonly more: boolean;
 }
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -108,6 +113,7 @@ export function parseSnapshot(payload: unknown): Snapshot | null {
     recovered: from.recovered === true,
     missed: missed.filter((update) => update !== null),
     state: parseFeedState(from.status),
+    ...(typeof from.age_us === "number" && { ageMs: from.age_us / 1000 }),
   };
 }
 
@@ -139,5 +145,6 @@ export function parseListingPage(body: unknown): ListingPage | null {
   return {
     quotes: from.quotes.map(parseListing).filter((listing) => listing !== null),
     next: typeof from.next === "string" ? from.next : null,
+    more: from.more === true,
   };
 }

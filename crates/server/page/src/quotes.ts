@@ -119,10 +119,11 @@ export function applyUpdate(ticker: Ticker, update: Update, nowMs: number): Tick
 
 export function applySnapshot(ticker: Ticker, snapshot: Snapshot, nowMs: number): TickerChange {
   const current = { ...ticker, state: snapshot.state ?? ticker.state };
+  const newestAtMs = snapshot.ageMs === undefined ? null : nowMs - snapshot.ageMs;
   if (snapshot.recovered) {
     return snapshot.missed.reduce<TickerChange>(
       (step, update) => {
-        const next = applyUpdate(step.ticker, update, nowMs);
+        const next = applyUpdate(step.ticker, update, newestAtMs ?? nowMs);
         return { ticker: next.ticker, tally: add(step.tally, next.tally) };
       },
       { ticker: current, tally: EMPTY_TALLY },
@@ -135,9 +136,9 @@ export function applySnapshot(ticker: Ticker, snapshot: Snapshot, nowMs: number)
     return { ticker: { ...current, position: null, orphaned: middle(ticker.quote) !== null }, tally: EMPTY_TALLY };
   }
   const known = ticker.position?.epoch === position.epoch && ticker.position.seq === position.seq;
-  // The first snapshot usually has the same quote as the list, and the list also has its age.
-  const seeded = ticker.position === null && ticker.acceptedAtMs !== null && middle(ticker.quote) === middle(quote);
-  const acceptedAtMs = known || seeded ? (ticker.acceptedAtMs ?? nowMs) : nowMs;
+  // Without an age, the same price as in the list, or as before a restart of the server, is not a new one.
+  const isSame = middle(ticker.quote) === middle(quote);
+  const acceptedAtMs = newestAtMs ?? (known || isSame ? (ticker.acceptedAtMs ?? nowMs) : nowMs);
   return { ticker: withQuote(current, quote, position, acceptedAtMs), tally: EMPTY_TALLY };
 }
 

@@ -1,6 +1,6 @@
 /** One row of the grid. It creates its cells once, and then writes only changed values. */
 
-import { compare, significantScale, subtract, withScale } from "./decimal";
+import { compare, shownScale, subtract, withScale } from "./decimal";
 import { formatAge, formatPercent } from "./format";
 import { changePercent, explainChange, middle, shownState, type Ticker } from "./quotes";
 import { History, Sparkline } from "./sparkline";
@@ -120,7 +120,7 @@ export class Row {
     const { quote, position } = ticker;
     const state = shownState(ticker);
     for (const price of [quote?.bid, quote?.ask]) {
-      if (price !== undefined) this.priceScale = Math.max(this.priceScale, significantScale(price));
+      if (price !== undefined) this.priceScale = Math.max(this.priceScale, shownScale(price));
     }
     this.paintPrice("bid", quote?.bid, nowMs);
     this.paintPrice("ask", quote?.ask, nowMs);

@@ -9,7 +9,7 @@ import { Socket, type Channel, type SocketConnectOption } from "phoenix";
 import { parseFeedState, parseSnapshot, parseUpdate } from "./protocol";
 import type { FeedState, Position, Snapshot, Update } from "./protocol";
 
-export type Connection = "connecting" | "live" | "reconnecting" | "offline";
+export type Connection = "connecting" | "connected" | "reconnecting" | "offline";
 
 /** At most one update per interval and symbol. `raw` means all updates. */
 export type Rate = "raw" | "100ms" | "250ms" | "1s";
@@ -59,7 +59,7 @@ export class Session {
   private readonly channels = new Map<string, Channel>();
   private readonly events: SessionEvents;
   private rate: Rate;
-  private wasLive = false;
+  private wasConnected = false;
   private dropping = false;
 
   constructor(options: SessionOptions, events: SessionEvents) {
@@ -88,6 +88,11 @@ export class Session {
 
   add(symbol: string): void {
     if (!this.channels.has(symbol)) this.join(symbol);
+  }
+
+  remove(symbol: string): void {
+    this.channels.get(symbol)?.leave();
+    this.channels.delete(symbol);
   }
 
   /** A channel for another topic. The caller joins and leaves it. */
@@ -119,13 +124,14 @@ export class Session {
   }
 
   private state(): Connection {
-    if (this.socket.isConnected()) return "live";
+    // A socket stays open for a minute after the network is gone.
     if (globalThis.navigator?.onLine === false) return "offline";
-    return this.wasLive ? "reconnecting" : "connecting";
+    if (this.socket.isConnected()) return "connected";
+    return this.wasConnected ? "reconnecting" : "connecting";
   }
 
   private opened(): void {
-    this.wasLive = true;
+    this.wasConnected = true;
     this.dropping = false;
     this.events.interrupted();
     this.report();

@@ -41,6 +41,10 @@ export class Watchlist {
     this.save();
   }
 
+  get all(): string[] {
+    return [...this.symbols];
+  }
+
   has(symbol: string): boolean {
     return this.symbols.has(symbol);
   }

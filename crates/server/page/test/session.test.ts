@@ -68,7 +68,7 @@ function publish(count: number): void {
 it("receives a snapshot and then updates", async () => {
   expect(node.seen).toEqual([{ symbol: SYMBOL, params: {} }]);
   expect(replies).toEqual([{ recovered: false, missed: 0, resuming: false }]);
-  expect(connection).toBe("live");
+  expect(connection).toBe("connected");
   publish(5);
   await vi.waitFor(() => expect(ticker.position).toEqual({ epoch: "e1", seq: 6 }), WITHIN);
   expect(total).toEqual({ received: 5, conflated: 0, lost: 0 });

@@ -4,6 +4,7 @@
  */
 
 import type { Channel } from "phoenix";
+import { isShortcut } from "../keys";
 import { SECONDS, type Bar, type Interval } from "./bars";
 import { Candles } from "./candles";
 import { BarHistory } from "./history";
@@ -77,9 +78,9 @@ export class ChartPanel {
       elements.plot.focus({ preventScroll: true });
       void this.goToNewest();
     });
-    // The focus is on the section when the chart opens.
-    elements.section.addEventListener("keydown", (event) => {
-      if (event.target === elements.section || event.target === elements.plot) this.onKey(event);
+    // This comes after the handlers of the document, so that a focused row gets the keys that both have.
+    addEventListener("keydown", (event) => {
+      if (!elements.section.hidden && isShortcut(event)) this.onKey(event);
     });
     elements.plot.addEventListener("focus", () => this.announce());
     elements.plot.addEventListener("blur", () => this.candles.clearPointer());
@@ -319,7 +320,6 @@ export class ChartPanel {
   }
 
   private onKey(event: KeyboardEvent): void {
-    if (event.altKey || event.ctrlKey || event.metaKey) return;
     const zoom = { "+": 1.25, "=": 1.25, "-": 0.8 }[event.key];
     if (zoom !== undefined) this.candles.zoom(zoom);
     if (event.key === "End" && this.shown?.history.hasNewer === true) {

@@ -1,0 +1,31 @@
+/** The status in the header. An open socket alone is not "live": prices must arrive too. */
+
+import { formatAge } from "./format";
+import type { Connection } from "./session";
+
+/** The prices count as stopped when the newest one is this old. */
+const QUIET_MS = 5000;
+
+export interface Status {
+  readonly state: Connection | "live" | "quiet" | "signed-out";
+  /** The state in words. */
+  readonly label: string;
+  /** How old the prices are. It changes every second, so screen readers do not announce it. */
+  readonly age: string;
+}
+
+export const SIGNED_OUT: Status = { state: "signed-out", label: "not signed in", age: "" };
+
+/** Whether a price of this age shows that prices arrive. */
+export function isFresh(ageMs: number | null): boolean {
+  return ageMs !== null && ageMs < QUIET_MS;
+}
+
+/** `ageMs` is the age of the newest price that is shown, or `null` without one. */
+export function describeStatus(connection: Connection, ageMs: number | null): Status {
+  if (ageMs === null) return { state: connection, label: connection, age: "" };
+  const age = ageMs < 1000 ? `${(Math.floor(Math.max(0, ageMs) / 100) / 10).toFixed(1)} s` : formatAge(ageMs);
+  if (connection !== "connected") return { state: connection, label: connection, age: `prices ${age} old` };
+  if (!isFresh(ageMs)) return { state: "quiet", label: "no new prices", age: `for ${age}` };
+  return { state: "live", label: "live", age: `prices ${age} old` };
+}
