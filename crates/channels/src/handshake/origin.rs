@@ -1,6 +1,6 @@
 //! Checks the origin of web pages. Without this check, a foreign page could connect with the credentials of its visitor.
 
-use std::{fmt, str::FromStr};
+use std::{fmt, net::IpAddr, str::FromStr};
 
 /// The origins that may connect. Requests without an `Origin` header do not come from a browser and are always accepted.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -16,8 +16,22 @@ pub enum Origins {
 
 /// Allows some origins: `https://host[:port]` (by default the scheme's standard port), `//host` (any scheme and port), or `//*.host` (the host
 /// itself and all its subdomains).
+///
+/// Two rules depend on the `Host` header of the request. `same-host` allows the pages of this host. `loopback` allows the pages of every loopback
+/// host, such as `localhost` and `[::1]`, if the request names a loopback host too. Scheme and port do not matter for both.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OriginRule {
+pub struct OriginRule(Allowed);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Allowed {
+    SameHost,
+    Loopback,
+    Named(NamedOrigin),
+}
+
+/// The origins of a host that a rule names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct NamedOrigin {
     scheme: Option<String>,
     /// In lower case, without the `*.`.
     host: String,
@@ -27,7 +41,9 @@ pub struct OriginRule {
 
 /// The text is not a valid [`OriginRule`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{seen:?} is not an origin: expected https://host, https://host:port, //host or //*.host, without a path")]
+#[error(
+    "{seen:?} is not an origin: expected https://host, https://host:port, //host or //*.host, without a path, or same-host or loopback"
+)]
 pub struct OriginRuleError {
     /// The text.
     pub seen: String,
@@ -58,18 +74,15 @@ impl Origins {
         let allowed = match (self, &seen) {
             (Self::Any, _) => true,
             (_, None) => false,
-            (Self::SameHost, Some(seen)) => own_host.is_some_and(|own| own.eq_ignore_ascii_case(seen.host)),
-            (Self::List(rules), Some(seen)) => rules.iter().any(|rule| rule.allows(seen)),
+            (Self::SameHost, Some(seen)) => Allowed::SameHost.allows(seen, own_host),
+            (Self::List(rules), Some(seen)) => rules.iter().any(|rule| rule.0.allows(seen, own_host)),
         };
         if allowed {
             return Ok(());
         }
         let expected = match self {
-            Self::List(rules) => rules.iter().map(ToString::to_string).collect::<Vec<_>>().join(" or "),
-            _ => match own_host {
-                Some(own) => format!("the request's own host {:?}", truncated(own)),
-                None => "the request's own host, but it has no valid Host header".to_owned(),
-            },
+            Self::List(rules) => rules.iter().map(|rule| rule.0.describe(own_host)).collect::<Vec<_>>().join(" or "),
+            _ => Allowed::SameHost.describe(own_host),
         };
         Err(OriginMismatch { seen: truncated(&String::from_utf8_lossy(origin)), expected })
     }
@@ -133,7 +146,38 @@ fn split_port(authority: &str) -> Option<(&str, Option<u16>)> {
     Some((host, port))
 }
 
-impl OriginRule {
+/// Whether a host always means this machine. Browsers resolve all names below `localhost` to it (RFC 6761 §6.3).
+fn is_loopback(host: &str) -> bool {
+    let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    if let Ok(address) = address.parse::<IpAddr>() {
+        return address.to_canonical().is_loopback();
+    }
+    let name = host.strip_suffix('.').unwrap_or(host);
+    name.rsplit('.').next().is_some_and(|last| last.eq_ignore_ascii_case("localhost"))
+}
+
+impl Allowed {
+    fn allows(&self, origin: &Origin<'_>, own_host: Option<&str>) -> bool {
+        match self {
+            Self::SameHost => own_host.is_some_and(|own| own.eq_ignore_ascii_case(origin.host)),
+            // A request for a public name has come through a proxy, so its page runs on another machine.
+            Self::Loopback => own_host.is_some_and(is_loopback) && is_loopback(origin.host),
+            Self::Named(named) => named.allows(origin),
+        }
+    }
+
+    /// Describes the allowed origins in an error message.
+    fn describe(&self, own_host: Option<&str>) -> String {
+        match (self, own_host) {
+            (Self::SameHost, Some(own)) => format!("the request's own host {:?}", truncated(own)),
+            (Self::SameHost, None) => "the request's own host, but it has no valid Host header".to_owned(),
+            (Self::Loopback, _) => "a loopback host in both Origin and Host".to_owned(),
+            (Self::Named(named), _) => named.to_string(),
+        }
+    }
+}
+
+impl NamedOrigin {
     fn allows(&self, origin: &Origin<'_>) -> bool {
         let scheme = self.scheme.as_deref().is_none_or(|scheme| scheme.eq_ignore_ascii_case(origin.scheme));
         let port = if self.scheme.is_some() {
@@ -158,6 +202,16 @@ impl FromStr for OriginRule {
     type Err = OriginRuleError;
 
     fn from_str(text: &str) -> Result<Self, OriginRuleError> {
+        match text {
+            "same-host" => Ok(Self(Allowed::SameHost)),
+            "loopback" => Ok(Self(Allowed::Loopback)),
+            _ => NamedOrigin::parse(text).map(Allowed::Named).map(Self),
+        }
+    }
+}
+
+impl NamedOrigin {
+    fn parse(text: &str) -> Result<Self, OriginRuleError> {
         let error = || OriginRuleError { seen: text.to_owned() };
         let origin = Origin::parse(text.strip_suffix('/').unwrap_or(text)).ok_or_else(error)?;
         let any_scheme = origin.scheme.is_empty();
@@ -178,6 +232,16 @@ impl FromStr for OriginRule {
 }
 
 impl fmt::Display for OriginRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.0 {
+            Allowed::SameHost => f.write_str("same-host"),
+            Allowed::Loopback => f.write_str("loopback"),
+            Allowed::Named(named) => named.fmt(f),
+        }
+    }
+}
+
+impl fmt::Display for NamedOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = self.scheme.as_ref().map_or(String::new(), |scheme| format!("{scheme}:"));
         let below = if self.subdomains { "*." } else { "" };
