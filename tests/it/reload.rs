@@ -148,3 +148,29 @@ async fn reload_adds_and_removes_feeds_without_restarting_others() {
     assert!(names(&node).await.is_empty());
     assert_eq!(node.server.admin("/readyz").await.0, 200);
 }
+
+/// The pipe is empty after the first reading, and an empty configuration would allow anonymous clients.
+#[tokio::test]
+async fn configuration_from_a_pipe_stays_in_force_after_sighup() {
+    let directory = tempfile::tempdir().unwrap();
+    let pipe = directory.path().join("pipe");
+    assert!(tickwire_tests::command("mkfifo").arg(&pipe).status().await.unwrap().success());
+    let write = tokio::task::spawn_blocking({
+        let pipe = pipe.clone();
+        move || fs::write(pipe, "auth.anonymous.read = false")
+    });
+    let server = Process::start_file(&pipe, &[]).await;
+    write.await.unwrap().unwrap();
+    server.signal(Signal::HUP);
+    eventually("the reload is refused", async || {
+        server.log().contains("is a pipe, so it cannot be read again").then_some(())
+    })
+    .await;
+    assert_eq!(server.get("/v1/quotes").await.0, 401);
+}
+
+#[tokio::test]
+async fn empty_file_causes_a_warning() {
+    let log = Reloaded::start("").await.server.log();
+    assert!(log.contains("tickwire.toml is empty"), "{log}");
+}

@@ -175,3 +175,13 @@ async fn credentials_never_leak() {
     }
     assert!(!log.contains(&session), "the token of a long-polling session is in the log");
 }
+
+#[tokio::test]
+async fn file_without_an_end_signs_no_token() {
+    for flag in ["--key", "--secret-file"] {
+        let mut token = tickwire_tests::command(tickwire_tests::binary());
+        let output = token.args(["token", "--sub", "ann", flag, "/dev/zero"]).output().await.unwrap();
+        let error = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && error.contains("/dev/zero: it has more than 262144 bytes"), "{error}");
+    }
+}

@@ -1,6 +1,6 @@
 //! `tickwire config`
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde_json::json;
 use tickwire_server::config::{Config, ConfigErrors, Origin, Problem, Sources, default_text};
@@ -84,7 +84,10 @@ impl ConfigArgs {
             }
         }
         let sources = Sources { file: self.file.as_deref().map(crate::plain::path), env, sets: self.sets };
-        let loaded = Config::load(sources.clone()).map(|config| (config, sources));
+        let loaded = Config::load(sources.clone()).map(|mut config| {
+            config.warnings.extend(sources.file.as_deref().and_then(warning_if_empty));
+            (config, sources)
+        });
         if unreadable.is_empty() {
             return loaded;
         }
@@ -92,6 +95,12 @@ impl ConfigArgs {
         unreadable.extend(loaded.err().into_iter().flat_map(|errors| errors.0));
         Err(ConfigErrors(unreadable))
     }
+}
+
+/// An empty file is valid, but usually the result of a failed copy or template.
+fn warning_if_empty(file: &Path) -> Option<String> {
+    let is_empty = file.metadata().is_ok_and(|metadata| metadata.is_file() && metadata.len() == 0);
+    is_empty.then(|| format!("{} is empty, so it changes no setting", file.display()))
 }
 
 impl From<ConfigErrors> for Failure {

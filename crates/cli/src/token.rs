@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use serde_json::json;
 use tickwire_server::{
     auth::{Grant, Pattern, Signer, SigningKey, TokenAlgorithm, mint_with, unix_now},
-    config::{DevKey, JwtConfig, Secret},
+    config::{DevKey, JwtConfig, Secret, read_bounded},
 };
 
 use crate::{
@@ -14,6 +14,9 @@ use crate::{
     output,
     remote::{self, Url},
 };
+
+/// A key or a secret has a few lines. This limit keeps a wrong path from filling the memory.
+const FILE_BYTES_MAX: u64 = 256 * 1024;
 
 /// Create a client token for development
 ///
@@ -84,7 +87,8 @@ fn algorithm(text: &str) -> Result<TokenAlgorithm, String> {
 
 fn private_key(path: &std::path::Path, algorithm: Option<TokenAlgorithm>) -> Result<SigningKey, Failure> {
     let wrong = |why: String| Failure::usage(format!("--key: {why}"));
-    let text = std::fs::read(path).map_err(|error| wrong(format!("cannot read {}: {error}", path.display())))?;
+    let text = read_bounded(path, FILE_BYTES_MAX)
+        .map_err(|error| wrong(format!("cannot read {}: {error}", path.display())))?;
     let key = SigningKey::from_pem(&text).map_err(|fault| wrong(format!("{} {fault}", path.display())))?;
     match algorithm {
         Some(expected) if expected != key.algorithm() => Err(wrong(format!(
@@ -100,7 +104,8 @@ fn private_key(path: &std::path::Path, algorithm: Option<TokenAlgorithm>) -> Res
 fn secret(args: &Args) -> Result<JwtConfig, Failure> {
     let mut jwt = args.layers.clone().load()?.auth.jwt;
     if let Some(path) = &args.secret_file {
-        let text = std::fs::read_to_string(path)
+        let text = read_bounded(path, FILE_BYTES_MAX)
+            .and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other))
             .map_err(|error| Failure::usage(format!("--secret-file: cannot read {}: {error}", path.display())))?;
         jwt.hs256_secret = Some(Secret::new(text.trim_end_matches(['\n', '\r'])));
     }

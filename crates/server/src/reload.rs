@@ -3,7 +3,13 @@
 //! [`plan`] is pure. It decides which changes apply at once and which ones need a restart. The settings that need one are marked where
 //! `config` reads them.
 
-use std::{fmt, sync::Arc};
+use std::{
+    collections::{HashMap, HashSet},
+    fmt,
+    os::unix::fs::FileTypeExt as _,
+    path::PathBuf,
+    sync::Arc,
+};
 
 use ::metrics::{counter, gauge};
 use tickwire_channels::{Router, Workers};
@@ -13,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     admission::ConnectionLimiter,
-    config::{Config, ConfigErrors, DevKey, Entry, Sources},
+    config::{Config, ConfigErrors, DevKey, Entry, Origin, Problem, Sources},
     feeds::RunningFeeds,
     lifecycle::Stop,
     live::{self, ChannelParts, LiveSettings, Snapshot},
@@ -92,11 +98,10 @@ impl fmt::Display for Setting<'_> {
 
 /// All settings of both configurations, in the order of the new one.
 fn merge<'a>(old: &'a [Entry], new: &'a [Entry]) -> Vec<Setting<'a>> {
-    fn find<'a>(entries: &'a [Entry], key: &str) -> Option<&'a Entry> {
-        entries.iter().find(|entry| entry.key == key)
-    }
-    let present = new.iter().map(|entry| Setting { old: find(old, &entry.key), new: Some(entry) });
-    let removed = old.iter().filter(|entry| find(new, &entry.key).is_none());
+    let old_by_key: HashMap<_, _> = old.iter().map(|entry| (&entry.key, entry)).collect();
+    let new_keys: HashSet<_> = new.iter().map(|entry| &entry.key).collect();
+    let present = new.iter().map(|entry| Setting { old: old_by_key.get(&entry.key).copied(), new: Some(entry) });
+    let removed = old.iter().filter(|entry| !new_keys.contains(&entry.key));
     present.chain(removed.map(|entry| Setting { old: Some(entry), new: None })).collect()
 }
 
@@ -160,6 +165,7 @@ impl Reloader {
 
     /// Does everything that can fail, before anything is changed. Blocks, because it reads files.
     fn prepare(&self) -> Result<Prepared, ConfigErrors> {
+        check_rereadable(&self.sources)?;
         let new = Config::load(self.sources.clone())?;
         let old = self.live.load();
         let Plan { config, applied, waiting } = plan(&old.config, new);
@@ -192,6 +198,14 @@ impl Reloader {
         }
         Ok(Prepared { snapshot, router, level_changed, applied, waiting })
     }
+}
+
+/// Refuses a configuration that came from a pipe. The pipe is empty by now, so a reload would reset all its settings, rights included.
+fn check_rereadable(sources: &Sources) -> Result<(), ConfigErrors> {
+    let is_pipe = |path: &&PathBuf| path.metadata().is_ok_and(|metadata| metadata.file_type().is_fifo());
+    let Some(path) = sources.file.as_ref().filter(is_pipe) else { return Ok(()) };
+    let message = format!("{} is a pipe, so it cannot be read again; restart the node instead", path.display());
+    Err(ConfigErrors(vec![Problem { key: String::new(), origin: Origin::Default, message }]))
 }
 
 fn count_reload(is_ok: bool) {

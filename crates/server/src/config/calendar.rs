@@ -1,34 +1,71 @@
 //! Reads a calendar file.
 
-use std::{fs::File, io::Read as _, path::Path};
+use std::{io::Read as _, path::Path};
 
 use flate2::read::MultiGzDecoder;
 use tickwire_market::calendar::{Calendar, CalendarError};
 
-use super::layers::{BYTE_ORDER_MARK, decode_text, unreadable};
+use super::file::FENCE_HINT;
+use super::layers::{BYTE_ORDER_MARK, decode_text, read_file_of, unreadable};
 
 /// LEAN's calendar of more than 500 markets and symbols has 4 MB. A larger file is probably a mistake.
 const CALENDAR_BYTES_MAX: u64 = 64 << 20;
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
-/// Reads a file, which can be compressed with gzip. The error message is meant to follow the name of a setting.
-pub(super) fn read_calendar(path: &Path, extended_hours: bool) -> Result<Calendar, String> {
-    let text = read_text(path).map_err(|error| unreadable(path, &error))?;
-    let text = text.ok_or_else(|| {
-        format!("{} has more than {CALENDAR_BYTES_MAX} bytes; name a file with trading hours", path.display())
+/// Reads a file, which can be compressed with gzip. The error message and the warning are meant to follow the name of a setting.
+pub(super) fn read_calendar(path: &Path, extended_hours: bool, warn: impl FnOnce(String)) -> Result<Calendar, String> {
+    let text = read_text(path)?;
+    let text = text.trim_start_matches(BYTE_ORDER_MARK);
+    let calendar = Calendar::parse(text, extended_hours).map_err(|CalendarError { line, column, message }| {
+        format!("{}:{line}:{column}: {message}{}", path.display(), hint(text, line))
     })?;
-    Calendar::parse(text.trim_start_matches(BYTE_ORDER_MARK), extended_hours)
-        .map_err(|CalendarError { line, column, message }| format!("{}:{line}:{column}: {message}", path.display()))
+    if let Some(date) = ambiguous_date(text) {
+        let cure = "write dates as 2026-12-25 if the day comes first";
+        warn(format!("{} has dates such as {date}, which are read as month/day/year; {cure}", path.display()));
+    }
+    Ok(calendar)
 }
 
-/// Returns `None` if the text is too long.
-fn read_text(path: &Path) -> std::io::Result<Option<String>> {
-    let mut bytes = Vec::new();
-    File::open(path)?.take(CALENDAR_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+fn read_text(path: &Path) -> Result<String, String> {
+    const EXPECTED: &str = "a file with trading hours";
+    let mut bytes = read_file_of(path, CALENDAR_BYTES_MAX, EXPECTED)?;
     if bytes.starts_with(&GZIP_MAGIC) {
         let compressed = std::mem::take(&mut bytes);
-        MultiGzDecoder::new(&compressed[..]).take(CALENDAR_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+        let unpacked = MultiGzDecoder::new(&compressed[..]).take(CALENDAR_BYTES_MAX + 1).read_to_end(&mut bytes);
+        if unpacked.map_err(|error| unreadable(path, &error))? as u64 > CALENDAR_BYTES_MAX {
+            return Err(format!(
+                "{} has more than {CALENDAR_BYTES_MAX} bytes when unpacked; name {EXPECTED}",
+                path.display()
+            ));
+        }
     }
-    if bytes.len() as u64 > CALENDAR_BYTES_MAX { Ok(None) } else { decode_text(bytes).map(Some) }
+    decode_text(bytes).map_err(|error| unreadable(path, &error))
+}
+
+/// Names a usual cause of an error in a line, counted from 1. Empty if there is none.
+fn hint(text: &str, line: usize) -> &'static str {
+    let Some(line) = text.lines().skip(line.saturating_sub(1)).map(str::trim).find(|line| !line.is_empty()) else {
+        return if text.trim().is_empty() { "; the file is empty" } else { "" };
+    };
+    if line.starts_with("```") {
+        FENCE_HINT
+    } else if line.starts_with('#') || line.contains("//") || line.contains("/*") {
+        "; remove the comment, because JSON has none"
+    } else {
+        ""
+    }
+}
+
+/// A date such as `03/04/2026` in a valid calendar, unless another one such as `12/25/2026` shows that the month comes first.
+fn ambiguous_date(text: &str) -> Option<&str> {
+    let month_and_day = |string: &str| {
+        let (month, rest) = string.trim().split_once('/')?;
+        Some((month.parse::<u8>().ok()?, rest.split_once('/')?.0.parse::<u8>().ok()?))
+    };
+    let mut dates = text.split('"').filter_map(|string| Some((string, month_and_day(string)?)));
+    if dates.clone().any(|(_, (_, day))| day > 12) {
+        return None;
+    }
+    dates.find(|(_, (month, day))| month != day).map(|(date, _)| date)
 }

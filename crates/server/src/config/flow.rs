@@ -7,7 +7,7 @@ use super::layers::{Item, LINE_ENDS, TreeNode};
 use super::problem::Origin;
 
 /// Settings have at most four levels. This limit keeps a long row of brackets from using the whole stack.
-const DEPTH_MAX: usize = 16;
+pub(super) const DEPTH_MAX: usize = 16;
 
 /// Parses a text that is a list in brackets or a table in braces, and nothing else. Words without quotes stay unparsed text.
 pub(super) fn parse(text: &str, origin: &Origin) -> Option<Item> {

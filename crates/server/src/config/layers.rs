@@ -1,10 +1,12 @@
 //! Merges the sources of a configuration into one tree, in which each value has its source.
 
 use std::borrow::Cow;
+use std::collections::HashMap;
 use std::path::Path;
 
 use tickwire_market::text::to_utf8;
 
+use super::bounded_file::read_bounded;
 use super::flow;
 use super::problem::Origin;
 
@@ -86,10 +88,19 @@ impl TreeNode {
             Item::Int(value) => value.to_string(),
             Item::Float(value) => value.to_string(),
             Item::Bool(value) => value.to_string(),
-            Item::Other(text) => text.clone(),
+            Item::Other(text) => excerpt(text).into_owned(),
             Item::List(_) => "a list".to_owned(),
             Item::Table(_) => "a table".to_owned(),
         }
+    }
+}
+
+/// The beginning of a text from a source, for an error message.
+pub(super) fn excerpt(text: &str) -> Cow<'_, str> {
+    const CHARS_MAX: usize = 80;
+    match text.char_indices().nth(CHARS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]).into(),
+        None => text.into(),
     }
 }
 
@@ -102,8 +113,10 @@ pub(super) fn merge(lower: &mut TreeNode, mut upper: TreeNode) {
     }
     match (&mut lower.item, upper.item) {
         (Item::Table(below), Item::Table(above)) => {
+            let mut places: HashMap<_, _> = below.iter().map(|(name, _)| name.clone()).zip(0..).collect();
             for (key, node) in above {
-                match below.iter_mut().find(|(name, _)| *name == key) {
+                let place = *places.entry(key.clone()).or_insert(below.len());
+                match below.get_mut(place) {
                     Some((_, existing)) => merge(existing, node),
                     None => below.push((key, node)),
                 }
@@ -120,6 +133,8 @@ pub(super) fn merge(lower: &mut TreeNode, mut upper: TreeNode) {
 
 /// Wraps a value in the tables of a dotted path.
 pub(super) fn at_path(path: &[String], leaf: TreeNode) -> TreeNode {
+    // No setting is this deep, so the shortened path is refused too. The functions on trees are recursive.
+    let path = &path[..path.len().min(flow::DEPTH_MAX)];
     let wrap =
         |node: TreeNode, key: &String| TreeNode::new(node.origin.clone(), Item::Table(vec![(key.clone(), node)]));
     path.iter().rev().fold(leaf, wrap)
@@ -128,14 +143,8 @@ pub(super) fn at_path(path: &[String], leaf: TreeNode) -> TreeNode {
 /// Reads a secret from a file, without the newline that editors and `echo` add at the end.
 pub(super) fn read_secret(path: &str) -> Result<String, String> {
     let path = Path::new(path);
-    let length = std::fs::metadata(path).map_err(|error| unreadable(path, &error))?.len();
-    if length > SECRET_FILE_BYTES_MAX {
-        return Err(format!(
-            "{} has {length} bytes, expected a secret of at most {SECRET_FILE_BYTES_MAX}",
-            path.display()
-        ));
-    }
-    let text = std::fs::read(path).and_then(decode_text).map_err(|error| unreadable(path, &error))?;
+    let bytes = read_file_of(path, SECRET_FILE_BYTES_MAX, "a file with a secret")?;
+    let text = decode_text(bytes).map_err(|error| unreadable(path, &error))?;
     Ok(text.trim_end_matches(['\n', '\r']).to_owned())
 }
 
@@ -151,16 +160,17 @@ pub(super) fn decode_text(bytes: Vec<u8>) -> std::io::Result<String> {
 
 /// Reads a file with public keys. The error message is meant to follow the name of a setting.
 pub(crate) fn read_key_file(path: &Path) -> Result<Vec<u8>, String> {
-    use std::io::Read as _;
-    let mut contents = Vec::new();
-    let opened = std::fs::File::open(path);
-    // The size is checked while reading, because some paths, such as pipes, have no size.
-    let read = opened.and_then(|file| file.take(KEY_FILE_BYTES_MAX + 1).read_to_end(&mut contents));
-    read.map_err(|error| unreadable(path, &error))?;
-    if contents.len() as u64 > KEY_FILE_BYTES_MAX {
-        return Err(format!("{} has more than {KEY_FILE_BYTES_MAX} bytes; name a file with keys", path.display()));
-    }
-    Ok(to_utf8(&contents).into_owned())
+    Ok(to_utf8(&read_file_of(path, KEY_FILE_BYTES_MAX, "a file with keys")?).into_owned())
+}
+
+/// Reads a file of at most `bytes_max` bytes. `expected` describes the right file in the error message for a larger one.
+pub(super) fn read_file_of(path: &Path, bytes_max: u64, expected: &str) -> Result<Vec<u8>, String> {
+    read_bounded(path, bytes_max).map_err(|error| match error.kind() {
+        std::io::ErrorKind::FileTooLarge => {
+            format!("{} has more than {bytes_max} bytes; name {expected}", path.display())
+        }
+        _ => unreadable(path, &error),
+    })
 }
 
 /// Describes why a file cannot be read, and what to do.

@@ -2,14 +2,17 @@
 //! all of them, reports all errors at once, and records the source of each value. No other module of this crate reads the environment or the
 //! arguments.
 //!
-//! A new setting needs a field in `settings`, a line in `read`, and an explanation in `default.toml`.
+//! A new setting needs a method in `added`, a line in `read`, and an explanation in `default.toml`.
 
+mod added;
+mod bounded_file;
 mod calendar;
 mod dev_key;
 mod file;
 mod flow;
 mod interfaces;
 mod layers;
+mod otlp;
 mod overrides;
 mod problem;
 mod read;
@@ -23,8 +26,10 @@ mod values;
 
 use std::path::PathBuf;
 
+pub use self::bounded_file::read_bounded;
 pub use self::dev_key::{DevKey, DevPort};
 pub(crate) use self::layers::read_key_file;
+pub(crate) use self::otlp::OtlpVariables;
 pub use self::overrides::inside_quotes;
 pub use self::problem::{ConfigErrors, Origin, Problem};
 pub(crate) use self::read::STRONG_SECRET_BYTES;
@@ -35,12 +40,15 @@ pub use self::settings::*;
 pub use self::units::{parse_duration, parse_size, show_duration, show_size};
 
 use self::file::parse_file;
-use self::layers::{TreeNode, decode_text, merge, unreadable};
+use self::layers::{TreeNode, decode_text, merge, read_file_of, unreadable};
 use self::overrides::{from_env, from_set};
 use self::reader::Reader;
 
-/// Configuration files are written by hand. A larger file is probably a mistake.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// Enough for 60,000 API keys. A larger file is probably a mistake.
+const FILE_BYTES_MAX: u64 = 8 * 1024 * 1024;
+
+/// The most errors that are listed. Nobody reads more, and a wrong file can have one in each line.
+const PROBLEMS_MAX: usize = 100;
 
 /// All settings. Settings that no source contains have their defaults.
 #[derive(Clone, Debug)]
@@ -161,6 +169,12 @@ impl Config {
                 Origin::File { line, column, .. } => (line, column),
                 _ => (usize::MAX, 0),
             });
+            if problems.len() > PROBLEMS_MAX {
+                problems.truncate(PROBLEMS_MAX);
+                let message =
+                    format!("only the first {PROBLEMS_MAX} errors are listed; check that this is the right file");
+                problems.push(Problem { key: String::new(), origin: Origin::Default, message });
+            }
             return Err(ConfigErrors(problems));
         }
         config.entries = findings.entries;
@@ -168,7 +182,7 @@ impl Config {
         config.defects = findings.defects;
         let place =
             |entry: &Entry| read::SECTIONS.iter().position(|name| entry.key.split(['.', '[']).next() == Some(name));
-        config.entries.sort_by_key(place);
+        config.entries.sort_by_cached_key(place);
         Ok(config)
     }
 }
@@ -198,17 +212,8 @@ fn follows_from(syntax: &[Problem], problem: &Problem) -> bool {
 }
 
 fn read_file(path: &std::path::Path, problems: &mut Vec<Problem>) -> TreeNode {
-    let read = || {
-        let length = std::fs::metadata(path)?.len();
-        if length > FILE_BYTES_MAX {
-            return Ok(Err(format!(
-                "{} has {length} bytes, expected at most {FILE_BYTES_MAX}; name a configuration file",
-                path.display()
-            )));
-        }
-        decode_text(std::fs::read(path)?).map(Ok)
-    };
-    match read().unwrap_or_else(|error| Err(unreadable(path, &error))) {
+    let bytes = read_file_of(path, FILE_BYTES_MAX, "a configuration file");
+    match bytes.and_then(|bytes| decode_text(bytes).map_err(|error| unreadable(path, &error))) {
         Ok(text) => parse_file(&path.display().to_string(), &text, problems),
         Err(message) => {
             problems.push(Problem { key: String::new(), origin: Origin::Default, message });

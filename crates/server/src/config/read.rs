@@ -54,7 +54,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     let drain = root.section("drain", |s| drain(s, cluster.discovery.is_some()));
     let demo = root.section("demo", |s| DemoConfig { enabled: s.value("enabled", false) });
     let examples = root.section("examples", |s| ExamplesConfig { enabled: s.value("enabled", false) });
-    let mut sockets = socket::sockets(root);
+    let mut sockets = socket::sockets(root, listen.http);
     if let Some(first) = sockets.first_mut().filter(|_| examples.enabled) {
         // The text editor among the examples connects there.
         first.y_websocket.get_or_insert_with(|| "/yjs".to_owned());

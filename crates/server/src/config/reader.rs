@@ -4,8 +4,10 @@
 mod secret;
 
 use std::cell::{Cell, RefCell};
+use std::collections::HashSet;
 
-use super::layers::{Item, TreeNode};
+use super::PROBLEMS_MAX;
+use super::layers::{Item, TreeNode, excerpt};
 use super::problem::{Origin, Problem};
 use super::values::Setting;
 
@@ -26,6 +28,8 @@ pub struct Entry {
 #[derive(Debug, Default)]
 pub(super) struct Reader {
     problems: RefCell<Vec<Problem>>,
+    /// The keys of the problems.
+    invalid: RefCell<HashSet<String>>,
     warnings: RefCell<Vec<Problem>>,
     defects: RefCell<Vec<Problem>>,
     entries: RefCell<Vec<Entry>>,
@@ -57,7 +61,9 @@ pub(super) struct Findings {
 impl Reader {
     /// Reports a problem with a setting.
     pub(super) fn problem(&self, key: impl Into<String>, origin: Origin, message: impl Into<String>) {
-        self.problems.borrow_mut().push(Problem { key: key.into(), origin, message: message.into() });
+        let key = key.into();
+        self.invalid.borrow_mut().insert(key.clone());
+        self.problems.borrow_mut().push(Problem { key, origin, message: message.into() });
     }
 
     /// Reads the whole tree.
@@ -79,7 +85,8 @@ impl Reader {
             }
         };
         let origin = node.map(|node| node.origin.clone()).unwrap_or_default();
-        let section = Section { reader: self, path, nodes, origin, known_keys: RefCell::default() };
+        let section =
+            Section { reader: self, path, nodes, origin, known_keys: RefCell::default(), lacks_kind: Cell::new(false) };
         let value = read(&section);
         section.report_unknown();
         value
@@ -106,7 +113,7 @@ impl Reader {
 impl Unknown {
     fn problem(self, known: &[String]) -> Problem {
         let Self { section, key, origin, siblings } = self;
-        let full = join(&section, &key);
+        let full = join(&section, &excerpt(&key).escape_debug().to_string());
         let hint = if let Some(near) = nearest(&key, &siblings) {
             format!("did you mean {}?", join(&section, near))
         } else if let Some(elsewhere) = known.iter().find(|path| path.rsplit('.').next() == Some(key.as_str())) {
@@ -122,6 +129,8 @@ impl Unknown {
 
 /// The existing key that is most similar to an unknown one.
 pub(super) fn nearest<'a>(key: &str, known: &'a [String]) -> Option<&'a str> {
+    // The effort grows with the length of the key.
+    let key = &*excerpt(key);
     let score =
         |name: &String| strsim::normalized_damerau_levenshtein(key, name).max(strsim::jaro_winkler(key, name) - 0.25);
     let best = known.iter().max_by(|a, b| score(a).total_cmp(&score(b)))?;
@@ -152,6 +161,8 @@ pub(super) struct Section<'r> {
     nodes: &'r [(String, TreeNode)],
     origin: Origin,
     known_keys: RefCell<Vec<String>>,
+    /// Whether the other keys depend on a `kind` that is missing or wrong.
+    lacks_kind: Cell<bool>,
 }
 
 impl<'r> Section<'r> {
@@ -199,8 +210,7 @@ impl<'r> Section<'r> {
     /// Whether no problem with this key has been reported so far. An invalid value is replaced by the default, so checks that compare it with other
     /// keys would report a problem that the user does not have.
     pub(super) fn is_valid(&self, key: &str) -> bool {
-        let key = self.key(key);
-        !self.reader.problems.borrow().iter().any(|problem| problem.key == key)
+        !self.reader.invalid.borrow().contains(&self.key(key))
     }
 
     /// Whether the value of a key is a table.
@@ -217,7 +227,8 @@ impl<'r> Section<'r> {
         self.known_keys.borrow_mut().push(key.to_owned());
         let path = without_indices(&self.key(key));
         let mut known = self.reader.known.borrow_mut();
-        if !known.contains(&path) {
+        // The entries of a list repeat the keys that were added last.
+        if !known.iter().rev().any(|known| *known == path) {
             known.push(path);
         }
         self.nodes.iter().find(|(name, _)| name == key).map(|(_, node)| node)
@@ -230,8 +241,13 @@ impl<'r> Section<'r> {
 
     fn report_unknown(&self) {
         let known_keys = self.known_keys.borrow();
-        for (key, node) in self.nodes.iter().filter(|(key, _)| !known_keys.contains(key)) {
-            self.reader.unknown.borrow_mut().push(Unknown {
+        let mut unknown = self.reader.unknown.borrow_mut();
+        // Each one costs a search for a similar key, and only the first errors are listed.
+        let wanted = (PROBLEMS_MAX + 1).saturating_sub(unknown.len());
+        let unread = self.nodes.iter().filter(|(key, _)| !known_keys.contains(key)).take(wanted);
+        // Without a kind, a key may be valid although it was not read. Then only misspellings are certain.
+        for (key, node) in unread.filter(|(key, _)| !self.lacks_kind.get() || nearest(key, &known_keys).is_some()) {
+            unknown.push(Unknown {
                 section: self.path.clone(),
                 key: key.clone(),
                 origin: node.key_origin.clone(),
@@ -266,10 +282,15 @@ impl<'r> Section<'r> {
             self.problem(key, format!("{} is not a list of tables; {cure}", node.describe()));
             return None;
         };
-        let entry = |(i, node): (usize, &TreeNode)| {
-            self.reader.within(format!("{}[{i}]", self.key(key)), Some(node), &mut read)
-        };
-        Some(entries.iter().enumerate().map(entry).collect())
+        let mut values = Vec::new();
+        for (i, node) in entries.iter().enumerate() {
+            values.push(self.reader.within(format!("{}[{i}]", self.key(key)), Some(node), &mut read));
+            // Further errors would not be listed.
+            if self.reader.problems.borrow().len() > PROBLEMS_MAX {
+                break;
+            }
+        }
+        Some(values)
     }
 
     /// Reads an entry of a list that is not set, so that all its settings have their defaults.
@@ -402,6 +423,17 @@ impl<'r> Section<'r> {
             },
         };
         self.value_by(key, None, read, |value| value.as_ref().map_or_else(|| "\"none\"".to_owned(), T::to_toml))
+    }
+
+    /// Reads the key `kind`, which decides about the other keys of an entry. It is returned in small letters.
+    pub(super) fn kind(&self) -> Option<String> {
+        self.option_by("kind", |node| Ok(String::read(node)?.trim().to_ascii_lowercase()), String::to_toml)
+    }
+
+    /// Gives up on an entry whose `kind` is missing or wrong, so that its valid keys are not reported as unknown.
+    pub(super) fn without_kind<T>(&self) -> Option<T> {
+        self.lacks_kind.set(true);
+        None
     }
 
     /// Reads one of a few named values.

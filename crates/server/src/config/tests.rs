@@ -11,6 +11,7 @@ use tickwire_market::{Symbol, Symbols};
 use super::*;
 
 mod calendar;
+mod sizes;
 mod spellings;
 mod store;
 
@@ -339,7 +340,7 @@ fn unsupported_features_are_rejected() {
         &[],
         &[
             "channel[0].pattern: must begin with \"occupancy:\"",
-            "channel[1].kind: \"bars\" is not supported by this version",
+            "channel[1].kind: \"bars\" needs no [[channel]]: bars:, stats: and top:movers are built in",
             "otel.endpoint: \"x\" is not a URL",
         ],
     );
@@ -677,4 +678,47 @@ fn every_code_is_documented() {
     let auth = crate::auth::AuthError::CODES.iter().copied();
     let missing: Vec<_> = closes.chain(auth).filter(|code| !page.contains(&format!("`{code}`"))).collect();
     assert!(missing.is_empty(), "not in docs/codes.md: {missing:?}");
+}
+
+#[test]
+fn only_a_server_on_loopback_accepts_other_loopback_pages_by_default() {
+    let origins = |http: &str| {
+        let config = load("", &[], &[&format!("listen.http={http}")]).unwrap();
+        assert_eq!(load(&config.to_toml(), &[], &[]).unwrap().sockets, config.sockets);
+        entry(&config, "socket[0].origins").value.clone().unwrap()
+    };
+    for http in ["127.0.0.1:4000", "[::1]:4000"] {
+        assert_eq!(origins(http), r#"["same-host", "loopback"]"#);
+    }
+    for http in ["0.0.0.0:4000", "[::]:4000", "192.0.2.1:4000"] {
+        assert_eq!(origins(http), r#""same-host""#);
+    }
+}
+
+#[test]
+fn channel_behind_a_wider_one_causes_a_warning() {
+    let channels = "channel = [{pattern = 'ticker:A', kind = 'ticker'}, {pattern = '*', kind = 'room'}, {pattern = 'ticker:*', kind = 'ticker'}]";
+    let warnings = load(channels, &[], &[]).unwrap().warnings;
+    let [warning] = &warnings[..] else { panic!("{warnings:?}") };
+    assert!(warning.contains(r#"channel[2].pattern: "ticker:*" has no effect, because the earlier "*""#), "{warning}");
+}
+
+#[test]
+fn issuer_is_one_text_or_a_list_in_every_source() {
+    let issuers = |value: &str| {
+        let config = load("", &[("TICKWIRE_AUTH__JWT__ISSUER", value)], &[]).unwrap();
+        assert_eq!(load(&config.to_toml(), &[], &[]).unwrap().auth, config.auth);
+        config.auth.jwt.issuers().map(str::to_owned).collect::<Vec<_>>()
+    };
+    assert_eq!(issuers("Shop, Inc."), ["Shop, Inc."]);
+    assert_eq!(issuers("[https://a.example, b.example]"), ["https://a.example", "b.example"]);
+    check_problems("auth.jwt.issuer = []", &[], &[], &["auth.jwt.issuer: a list is empty"]);
+}
+
+#[test]
+fn history_of_a_room_must_fit_into_the_outbox() {
+    assert_eq!(Config::default().room_history_bytes(), Some(512 << 10));
+    assert_eq!(load("limits.outbox_bytes = '8MiB'", &[], &[]).unwrap().room_history_bytes(), Some(4 << 20));
+    assert_eq!(load("limits.room_history_bytes = 5001", &[], &[]).unwrap().room_history_bytes(), Some(5001));
+    check_problems("limits.room_history_bytes = '2MiB'", &[], &[], &["is more than limits.outbox_bytes"]);
 }

@@ -2,9 +2,12 @@
 
 mod jwt;
 
+use std::collections::HashSet;
+
 use tickwire_market::parse_ts;
 
 use crate::config::reader::Section;
+use crate::config::secret::digest_of;
 use crate::config::settings::{AnonymousRights, ApiKeyConfig, AuthConfig, PublishMode, Scope};
 use crate::config::units::{UNIX_SECONDS_MAX, show_time};
 use crate::config::values::Setting;
@@ -18,12 +21,14 @@ pub(super) fn auth(s: &Section<'_>) -> AuthConfig {
         s.section("anonymous", |a| AnonymousRights { read: a.value("read", true), write: a.value("write", false) });
     let jwt = s.section("jwt", jwt::jwt);
     let mut keys: Vec<ApiKeyConfig> = Vec::new();
+    let mut names = HashSet::new();
+    let mut secrets = HashSet::new();
     s.sections("key", |k| {
         let key = api_key(k)?;
-        if keys.iter().any(|earlier| earlier.name == key.name) {
+        if !names.insert(key.name.clone()) {
             k.problem("name", format!("{} is also the name of an earlier key; use a unique name", key.name.to_toml()));
         }
-        if keys.iter().any(|earlier| earlier.secret == key.secret) {
+        if !secrets.insert(key.secret.accepted().map(digest_of).collect::<Vec<_>>()) {
             k.problem("secret", "is the same as that of an earlier key; create a new one with: openssl rand -hex 32");
         }
         keys.push(key);

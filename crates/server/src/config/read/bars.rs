@@ -32,7 +32,8 @@ fn calendar(s: &Section<'_>) -> Option<Calendar> {
         }
         return None;
     };
-    let calendar = read_calendar(&path, extended_hours).map_err(|message| s.problem("calendar", message)).ok()?;
+    let calendar = read_calendar(&path, extended_hours, |warning| s.warn("calendar", warning));
+    let calendar = calendar.map_err(|message| s.problem("calendar", message)).ok()?;
     if let [first, ..] = calendar.unknown_fields() {
         s.warn("calendar", format!("{} has unknown fields, which are ignored, such as {first:?}", path.display()));
     }

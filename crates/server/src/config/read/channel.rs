@@ -1,5 +1,6 @@
 //! `[[channel]]`: which channel serves which topics.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use tickwire_channels::Pattern;
@@ -103,10 +104,11 @@ pub(super) fn example_channels() -> Vec<ChannelRule> {
 }
 
 pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, has_mqtt: bool) -> Vec<ChannelRule> {
-    let mut patterns: Vec<Pattern> = Vec::new();
+    let mut patterns = HashSet::new();
     let entries = root.sections("channel", |s| {
         let rule = channel(s, rights)?;
-        if patterns.contains(&rule.pattern) {
+        let pattern = rule.pattern.to_string();
+        if patterns.contains(&pattern) {
             s.problem(
                 "pattern",
                 format!(
@@ -114,8 +116,14 @@ pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, has_mqtt: bo
                     rule.pattern.to_toml()
                 ),
             );
+        } else if let Some(wider) = wider_patterns(&pattern).find(|wider| patterns.contains(wider)) {
+            let cure = "move this entry above that one";
+            s.warn(
+                "pattern",
+                format!("{pattern:?} has no effect, because the earlier {wider:?} matches all its topics; {cure}"),
+            );
         }
-        patterns.push(rule.pattern.clone());
+        patterns.insert(pattern);
         Some(rule)
     });
     match entries {
@@ -126,6 +134,12 @@ pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, has_mqtt: bo
             rules
         }
     }
+}
+
+/// The patterns that match all topics of a pattern: `*`, `a*` and `ab*` for `ab`.
+fn wider_patterns(pattern: &str) -> impl Iterator<Item = String> {
+    let text = pattern.trim_end_matches('*');
+    (0..=text.len()).filter_map(|end| text.get(..end)).map(|prefix| format!("{prefix}*"))
 }
 
 /// The largest state or document. Nodes send it to each other in one message, which can have 64 MiB.
@@ -189,7 +203,7 @@ fn channel(s: &Section<'_>, rights: AnonymousRights) -> Option<ChannelRule> {
     if !s.has("pattern") {
         s.problem("pattern", "is missing, for example \"room:*\"");
     }
-    let kind = s.option_by("kind", String::read, String::to_toml);
+    let kind = s.kind();
     let (join, write) = default_access(rights);
     // Occupancy reveals the names of topics, so it needs a token by default.
     let join = if kind.as_deref() == Some("occupancy") { Access::Token } else { join };
@@ -209,21 +223,17 @@ fn channel(s: &Section<'_>, rights: AnonymousRights) -> Option<ChannelRule> {
         Some("state") => ChannelKind::State(state(s)),
         Some("doc") => ChannelKind::Doc(doc(s)),
         Some("topic") => ChannelKind::Topic { offline_messages: s.between("offline_messages", 0, 0, 1_000_000) },
-        Some(later @ ("trades" | "bars" | "book" | "watch")) => {
-            s.problem(
-                "kind",
-                format!(
-                    "{later:?} is not supported by this version; use \"ticker\", \"room\", \"state\", \"doc\", \"topic\" or \"occupancy\""
-                ),
-            );
-            return None;
+        Some(built_in @ ("bars" | "stats" | "top" | "movers")) => {
+            let cure = "bars:, stats: and top:movers are built in, with the rights of their ticker; remove this entry";
+            s.problem("kind", format!("{built_in:?} needs no [[channel]]: {cure}"));
+            return s.without_kind();
         }
         Some(other) => {
             s.problem(
                 "kind",
                 format!("{other:?} is not one of \"ticker\", \"room\", \"state\", \"doc\", \"topic\", \"occupancy\""),
             );
-            return None;
+            return s.without_kind();
         }
         None => {
             if !s.has("kind") {
@@ -232,7 +242,7 @@ fn channel(s: &Section<'_>, rights: AnonymousRights) -> Option<ChannelRule> {
                     "is missing; set it to \"ticker\", \"room\", \"state\", \"doc\", \"topic\" or \"occupancy\"",
                 );
             }
-            return None;
+            return s.without_kind();
         }
     };
     let can_send = matches!(

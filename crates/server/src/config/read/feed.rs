@@ -1,6 +1,6 @@
 //! `[[feed]]`: sources of quotes other than publishers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -17,23 +17,22 @@ use crate::config::reader::Section;
 use crate::config::values::Setting;
 
 pub(super) fn feeds(root: &Section<'_>) -> Vec<FeedConfig> {
-    let mut names: Vec<String> = Vec::new();
+    let mut names = HashSet::new();
     let entries = root.sections("feed", |s| {
         let feed = feed(s)?;
-        if names.contains(&feed.name) {
+        if !names.insert(feed.name.clone()) {
             s.problem(
                 "name",
                 format!("{} is also the name of an earlier [[feed]]; set a unique name", feed.name.to_toml()),
             );
         }
-        names.push(feed.name.clone());
         Some(feed)
     });
     entries.unwrap_or_default().into_iter().flatten().collect()
 }
 
 fn feed(s: &Section<'_>) -> Option<FeedConfig> {
-    let kind = s.option::<String>("kind");
+    let kind = s.kind();
     let name = s.value("name", kind.clone().unwrap_or_default());
     let kind = match kind.as_deref() {
         Some("replay") => FeedKind::Replay(replay(s)?),
@@ -45,13 +44,13 @@ fn feed(s: &Section<'_>) -> Option<FeedConfig> {
         }),
         Some(other) => {
             s.problem("kind", format!("{other:?} is not one of \"replay\", \"binance\", \"simulated\""));
-            return None;
+            return s.without_kind();
         }
         None => {
             if !s.has("kind") {
                 s.problem("kind", "is missing; set it to \"replay\", \"binance\" or \"simulated\"");
             }
-            return None;
+            return s.without_kind();
         }
     };
     Some(FeedConfig { name, kind, restart: RestartPolicy::default() })

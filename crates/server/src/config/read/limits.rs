@@ -12,11 +12,12 @@ use crate::config::layers::{Item, TreeNode};
 use crate::config::settings::{LimitsConfig, TlsFiles};
 use crate::config::values::{Setting, Size};
 use crate::tls::{Identity, check_authority};
+use crate::topics::room::RoomBounds;
 
 pub(super) fn limits(s: &Section<'_>) -> LimitsConfig {
     let rate_max = 10_000_000;
     let outbox_bytes = Size(WorkersConfig::default().outbox_bytes_max);
-    LimitsConfig {
+    let limits = LimitsConfig {
         connections: s.auto("connections", 1, 10_000_000),
         connections_per_address: s.optional_limit("connections_per_address", 1, 10_000_000),
         connections_per_user: s.optional_limit("connections_per_user", 1, 10_000_000),
@@ -38,7 +39,28 @@ pub(super) fn limits(s: &Section<'_>) -> LimitsConfig {
             read_header,
             |header| header.as_str().to_owned().to_toml(),
         ),
+    };
+    s.until_restart(|s| room_limits(s, limits.outbox_bytes));
+    limits
+}
+
+/// Checks and records the limits of room histories. `config::added` returns them.
+fn room_limits(s: &Section<'_>, outbox_bytes: usize) {
+    /// Nodes send a history to each other in one message, which can have 64 MiB.
+    const HISTORY_BYTES_MAX: usize = 32 << 20;
+    let default = RoomBounds::default();
+    s.between("rooms", default.rooms_max, 1, 10_000_000);
+    let half_outbox = Size((outbox_bytes / 2).min(HISTORY_BYTES_MAX));
+    let history = s.between("room_history_bytes", half_outbox, Size(1 << 10), Size(HISTORY_BYTES_MAX));
+    if history.0 > outbox_bytes && s.is_valid("outbox_bytes") {
+        let outbox = s.key("outbox_bytes");
+        let message = format!(
+            "{} is more than {outbox}, which must hold a history for a joining client; raise that too",
+            history.to_toml()
+        );
+        s.problem("room_history_bytes", message);
     }
+    s.between("rooms_bytes", Size(default.bytes_max), Size(1 << 10), Size(1 << 40));
 }
 
 impl Setting for Network {

@@ -1,5 +1,8 @@
 //! `[[socket]]`: endpoints for Phoenix Channels clients.
 
+use std::collections::HashSet;
+use std::net::SocketAddr;
+
 use tickwire_channels::handshake::{OriginRule, Origins};
 
 use super::{DAY, millis, secs};
@@ -8,17 +11,17 @@ use crate::config::reader::Section;
 use crate::config::settings::SocketMount;
 use crate::config::values::{Setting, Size};
 
-pub(super) fn sockets(root: &Section<'_>) -> Vec<SocketMount> {
-    let mut paths: Vec<String> = Vec::new();
+pub(super) fn sockets(root: &Section<'_>, http: SocketAddr) -> Vec<SocketMount> {
+    let socket = |s: &Section<'_>| socket(s, default_origins(http));
+    let mut paths = HashSet::new();
     let entries = root.sections("socket", |s| {
         let mount = socket(s);
         let (y_websocket, hocuspocus) = (mount.y_websocket.as_ref(), mount.hocuspocus.as_ref());
         for (key, path) in [("path", Some(&mount.path)), ("y_websocket", y_websocket), ("hocuspocus", hocuspocus)] {
             let Some(path) = path.filter(|_| s.is_valid(key)) else { continue };
-            if paths.contains(path) {
+            if !paths.insert(path.clone()) {
                 s.problem(key, format!("{} is also another path of a [[socket]]; set another one", path.to_toml()));
             }
-            paths.push(path.clone());
         }
         mount
     });
@@ -32,7 +35,15 @@ pub(super) fn sockets(root: &Section<'_>) -> Vec<SocketMount> {
     }
 }
 
-fn socket(s: &Section<'_>) -> SocketMount {
+/// A server on loopback is used for development, where the page has a server of its own, such as `localhost:5173`.
+fn default_origins(http: SocketAddr) -> Origins {
+    if !http.ip().to_canonical().is_loopback() {
+        return Origins::SameHost;
+    }
+    Origins::List(["same-host", "loopback"].map(|word| word.parse().expect("both words are rules")).into())
+}
+
+fn socket(s: &Section<'_>, default_origins: Origins) -> SocketMount {
     let read_path = |node: &TreeNode| match String::read(node)? {
         path if ["v1", "assets"].contains(&path.trim_start_matches('/').split('/').next().unwrap_or_default()) => {
             Err("is reserved for the HTTP API or the web page; use another path, for example \"/socket\"".to_owned())
@@ -67,7 +78,7 @@ fn socket(s: &Section<'_>) -> SocketMount {
         max_frame,
         max_message: s.between("max_message", max_message, Size(1 << 10), frame_max).0,
         max_channels: s.between("max_channels", 1_000, 1, 1_000_000),
-        origins: s.value("origins", Origins::SameHost),
+        origins: s.value("origins", default_origins),
         compress: s.value("compress", false),
         // `auth_token` also accepts the subprotocol `phoenix`. An application with its own subprotocols has to enable that explicitly.
         auth_token: s.value("auth_token", subprotocols.is_empty()),

@@ -59,3 +59,29 @@ fn calendar_without_an_effect_causes_a_warning() {
     let config = load_calendar(typo.as_bytes(), "{ EURUSD = 'Forex-oanda' }").unwrap();
     assert!(config.warnings.iter().any(|warning| warning.contains("\"holydays\"")), "{:?}", config.warnings);
 }
+
+#[test]
+fn text_around_the_json_is_named() {
+    for (text, hint) in [
+        (format!("```json\n{CALENDAR}```\n"), "code fence"),
+        (format!("{CALENDAR}```\n"), "code fence"),
+        (format!("\n// Our markets\n{CALENDAR}"), "remove the comment"),
+        (CALENDAR.replacen("\r\n", " // Our markets\n", 1), "remove the comment"),
+        (String::new(), "the file is empty"),
+    ] {
+        let problems = load_calendar(text.as_bytes(), "{}").unwrap_err();
+        assert!(problems[0].contains(hint), "{problems:?}");
+    }
+}
+
+#[test]
+fn dates_that_could_begin_with_the_day_cause_a_warning() {
+    let warnings = |holidays: &str| {
+        let text = CALENDAR.replace("\"weekdays\": \"9:00", &format!("\"holidays\": {holidays}, \"weekdays\": \"9:00"));
+        load_calendar(text.as_bytes(), "{ EURUSD = 'Forex-oanda' }").unwrap().warnings.concat()
+    };
+    assert!(warnings(r#"["01/01/2026", "01/05/2026"]"#).contains("01/05/2026, which are read as month/day/year"));
+    for certain in [r#"["01/05/2026", "12/25/2026"]"#, r#"["2026/01/05", "01.05.2026", "01/01/2026"]"#] {
+        assert_eq!(warnings(certain), "", "{certain}");
+    }
+}

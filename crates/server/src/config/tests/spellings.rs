@@ -238,3 +238,27 @@ fn unreachable_advertised_address_is_a_defect_or_a_warning() {
     let address: SocketAddr = "10.255.255.6:4100".parse().unwrap();
     assert_eq!(both.cluster.advertise, Some(address));
 }
+
+#[test]
+fn kind_can_have_capital_letters() {
+    let config = load("feed = [{kind = 'Simulated'}]\nchannel = [{pattern = 'a', kind = 'ROOM'}]", &[], &[]).unwrap();
+    assert_eq!(config.feeds[0].name, "simulated");
+    assert!(matches!(config.channels[0].kind, ChannelKind::Room { .. }));
+}
+
+#[test]
+fn wrong_kind_does_not_make_valid_keys_unknown() {
+    check_problems(
+        "feed = [{kind = 'simulated.', rate = 5}]",
+        &[],
+        &[],
+        &["feed[0].kind: \"simulated.\" is not one of"],
+    );
+    let channel = "channel = [{pattern = 'a', kidn = 'room', history = 5}]";
+    check_problems(channel, &[], &[], &["channel[0].kind: is missing", "did you mean channel[0].kind?"]);
+}
+
+#[test]
+fn code_fence_is_named() {
+    check_problems("```toml\n[log]\nlevel = 'info'\n```\n", &[], &[], &["code fence", "code fence"]);
+}

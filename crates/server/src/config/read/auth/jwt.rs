@@ -6,7 +6,7 @@ use std::time::Duration;
 use http::Uri;
 
 use crate::auth::{KeyError, TokenAlgorithm, check_jwks_file, check_pem};
-use crate::config::layers::{TreeNode, read_key_file};
+use crate::config::layers::{Item, TreeNode, read_key_file};
 use crate::config::read::{DAY, STRONG_SECRET_BYTES, secs};
 use crate::config::reader::Section;
 use crate::config::settings::{JwtConfig, PemConfig};
@@ -33,8 +33,8 @@ pub(super) fn jwt(s: &Section<'_>) -> JwtConfig {
         jwks_url: s.option_by("jwks_url", url, String::to_toml),
         jwks_refresh: s.between("jwks_refresh", secs(600), secs(1), DAY),
         jwks_cooldown: s.between("jwks_cooldown", secs(30), Duration::ZERO, DAY),
-        issuer: s.option("issuer"),
-        audience: s.option("audience"),
+        issuer: claim_values(s, "issuer"),
+        audience: claim_values(s, "audience"),
         leeway: s.between("leeway", secs(5), Duration::ZERO, secs(300)),
     };
     // Must be read last: in a TOML file, all keys after a list of tables belong to its last entry.
@@ -46,6 +46,29 @@ pub(super) fn jwt(s: &Section<'_>) -> JwtConfig {
         );
     }
     config
+}
+
+/// Reads one value of a claim or a list of them, and returns them on one line each.
+fn claim_values(s: &Section<'_>, key: &str) -> Option<String> {
+    let read = |node: &TreeNode| {
+        // A single value can contain commas and spaces, so only brackets make a list.
+        let values = match node.as_structure().item {
+            Item::List(_) => Vec::<String>::read(node)?,
+            _ => vec![String::read(node)?],
+        };
+        if values.is_empty() {
+            return Err("is empty; add a value, or remove the key".to_owned());
+        }
+        if values.iter().any(|value| value.contains('\n')) {
+            return Err("contains a line break; write several values as a list".to_owned());
+        }
+        Ok(values)
+    };
+    let show = |values: &Vec<String>| match &values[..] {
+        [only] => only.to_toml(),
+        _ => values.to_toml(),
+    };
+    s.option_by(key, read, show).map(|values| values.join("\n"))
 }
 
 fn pem_key(s: &Section<'_>) -> Option<PemConfig> {

@@ -1,0 +1,39 @@
+//! Settings that were added after version 0.3.0.
+//!
+//! [`Config`] and its sections have only public fields, so a new field would break programs that construct them. A new setting is read and checked
+//! in `read` like all others, which records it in [`Config::entries`]. A method here returns its value from there.
+
+use serde::de::DeserializeOwned;
+
+use super::{Config, parse_size};
+
+impl Config {
+    /// `limits.rooms`: the number of rooms whose history a node keeps.
+    pub(crate) fn rooms_max(&self) -> Option<usize> {
+        self.added("limits.rooms")
+    }
+
+    /// `limits.room_history_bytes`: the size of the history of one room.
+    pub(crate) fn room_history_bytes(&self) -> Option<usize> {
+        self.added_size("limits.room_history_bytes")
+    }
+
+    /// `limits.rooms_bytes`: the size of the histories of all rooms.
+    pub(crate) fn rooms_bytes(&self) -> Option<usize> {
+        self.added_size("limits.rooms_bytes")
+    }
+
+    /// The value of a setting, or its default. `None` if it has neither, or if it is a secret. This searches all entries, so it is not for hot paths.
+    fn added<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+        let value = self.entries.iter().find(|entry| entry.key == key)?.value.as_deref()?;
+        if value == super::render::MASK {
+            return None;
+        }
+        T::deserialize(toml::de::ValueDeserializer::parse(value).ok()?).ok()
+    }
+
+    /// The same for a size, which is recorded with its unit.
+    fn added_size(&self, key: &str) -> Option<usize> {
+        parse_size(&self.added::<String>(key)?)?.try_into().ok()
+    }
+}
