@@ -14,6 +14,7 @@ use crate::{
     config::{Config, SocketMount},
     layout::Layout,
     memory,
+    topics::room::RoomBounds,
     traces::{self, Traces},
 };
 
@@ -60,6 +61,16 @@ pub(crate) fn workers(config: &Config, layout: &Layout) -> WorkersConfig {
         joins_per_second: NonZeroU32::new(config.limits.joins_per_second),
         on_thread_start: layout.on_worker_start(),
         ..WorkersConfig::default()
+    }
+}
+
+/// The limits of the histories of rooms.
+pub(crate) fn room_bounds(config: &Config) -> RoomBounds {
+    let default = RoomBounds::default();
+    RoomBounds {
+        rooms_max: config.rooms_max().unwrap_or(default.rooms_max),
+        bytes_max: config.rooms_bytes().unwrap_or(default.bytes_max),
+        room_bytes_max: config.room_history_bytes().unwrap_or(default.room_bytes_max),
     }
 }
 

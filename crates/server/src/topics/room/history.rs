@@ -11,6 +11,8 @@ use tickwire_channels::json;
 use tickwire_market::Moment;
 use tickwire_pubsub::{Payload, Stamp, Topic};
 
+use super::limit::HistoryLimit;
+
 /// A message in the history of a room.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Entry {
@@ -48,6 +50,8 @@ pub(super) struct History {
     pub(super) bytes: usize,
     /// Number of messages to keep, from the configuration.
     pub(super) entries_max: usize,
+    /// The limit of memory that has removed a message last.
+    pub(super) limited_by: Option<HistoryLimit>,
     pub(super) used: Instant,
     /// The generation of the cluster in which the history was found to be complete, or 0. See `ClusterRooms`.
     pub(super) complete_in: u64,
@@ -69,6 +73,7 @@ impl History {
             entries: VecDeque::new(),
             bytes: 0,
             entries_max,
+            limited_by: None,
             used: now,
             complete_in: 0,
         }
@@ -137,26 +142,41 @@ impl History {
         self.entries.len()
     }
 
+    /// Whether the room had messages before the oldest one here.
+    pub(super) fn lacks_older_messages(&self) -> bool {
+        self.entries.front().is_some_and(|oldest| oldest.entry.stamp.seq > 1)
+    }
+
+    /// Whether another message as large as the largest one would fit.
+    pub(super) fn has_room_within(&self, bytes_max: usize) -> bool {
+        self.bytes + self.entries.iter().map(|known| known.entry.cost()).max().unwrap_or(0) <= bytes_max
+    }
+
     /// The newest messages, oldest first.
     pub(super) fn newest(&self, entries_max: usize) -> impl Iterator<Item = &Entry> {
         self.entries.iter().skip(self.entries.len().saturating_sub(entries_max)).map(|known| &known.entry)
     }
+}
 
-    /// The reply to a join.
-    pub(super) fn to_json(&self, entries_max: usize) -> Payload {
-        let mut out = b"{\"history\":[".to_vec();
-        for (index, entry) in self.newest(entries_max).enumerate() {
-            out.extend_from_slice(if index == 0 { b"{\"event\":" } else { b",{\"event\":" });
-            json::write_string(&mut out, &entry.event);
-            out.extend_from_slice(b",\"payload\":");
-            out.extend_from_slice(&entry.payload);
-            out.extend_from_slice(b",\"ts\":");
-            out.extend_from_slice(entry.ts.to_string().as_bytes());
-            out.push(b'}');
-        }
-        out.extend_from_slice(b"]}");
-        Payload::Json(out.into())
+/// The reply to a join: the messages, and the limit that has kept older ones out.
+pub(super) fn join_reply<'a>(entries: impl Iterator<Item = &'a Entry>, limit: Option<HistoryLimit>) -> Payload {
+    let mut out = b"{\"history\":[".to_vec();
+    for (index, entry) in entries.enumerate() {
+        out.extend_from_slice(if index == 0 { b"{\"event\":" } else { b",{\"event\":" });
+        json::write_string(&mut out, &entry.event);
+        out.extend_from_slice(b",\"payload\":");
+        out.extend_from_slice(&entry.payload);
+        out.extend_from_slice(b",\"ts\":");
+        out.extend_from_slice(entry.ts.to_string().as_bytes());
+        out.push(b'}');
     }
+    out.push(b']');
+    if let Some(limit) = limit {
+        out.extend_from_slice(b",\"limited_by\":");
+        json::write_string(&mut out, limit.setting());
+    }
+    out.push(b'}');
+    Payload::Json(out.into())
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 mod cluster;
 mod guard;
 mod history;
+mod limit;
 mod message;
 mod relay;
 mod rooms;
@@ -26,7 +27,7 @@ pub(crate) use self::{
     guard::RoomGuard,
     history::Entry,
     message::{Origin, PublishError, RoomMessage},
-    relay::is_internal,
+    relay::INTERNAL_PREFIX,
     rooms::Rooms,
     saved::{ReadSaved, SavedIn, UnsavedMessages},
     store::RoomBounds,
@@ -62,9 +63,6 @@ pub(crate) struct RoomKind {
 
 impl Kind for RoomKind {
     fn join(&self, request: JoinRequest) -> Joining {
-        if is_internal(&request.topic) {
-            return Refusal::reason("unmatched topic").into();
-        }
         if !self.gate.may_join(&request.socket, &request.topic) {
             return Refusal::reason("unauthorized").into();
         }

@@ -11,24 +11,19 @@ use tokio::sync::mpsc;
 use crate::metrics;
 
 /// The first character of internal topics. Topics of clients cannot begin with it.
-const PREFIX: char = '\u{1}';
+pub(crate) const INTERNAL_PREFIX: &str = "\u{1}";
 
 /// Maximum number of relayed messages that wait to be delivered on this node.
 pub(super) const QUEUE_MAX: usize = 8_192;
 
-/// Whether a topic is internal, so that clients cannot join it.
-pub(crate) fn is_internal(topic: &str) -> bool {
-    topic.starts_with(PREFIX)
-}
-
 /// The internal topic that relays the messages of a room. `None` if it would be longer than a topic may be.
 pub(super) fn topic_for(room: &Topic) -> Option<Topic> {
-    Topic::new(&format!("{PREFIX}{room}")).ok()
+    Topic::new(&format!("{INTERNAL_PREFIX}{room}")).ok()
 }
 
 /// The room whose messages an internal topic relays.
 pub(super) fn room_of(topic: &Topic) -> Option<Topic> {
-    Topic::new(topic.strip_prefix(PREFIX)?).ok()
+    Topic::new(topic.strip_prefix(INTERNAL_PREFIX)?).ok()
 }
 
 /// Queues relayed messages, because a [`Sink`] must not publish.

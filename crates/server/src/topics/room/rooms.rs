@@ -9,7 +9,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tickwire_market::{Answer, Moment};
 use tickwire_pubsub::{Broadcast, Busy, EpochClock, NodeId, OriginId, Payload, PubSub, RequestError, Stamp, Topic};
@@ -17,7 +16,8 @@ use tickwire_pubsub::{Broadcast, Busy, EpochClock, NodeId, OriginId, Payload, Pu
 use super::{
     cluster::ClusterRooms,
     guard::RoomGuard,
-    history::{Entry, History},
+    history::{Entry, History, join_reply},
+    limit::HistoryLimit,
     message::{Origin, PublishError, RoomMessage},
     relay::{self, is_stamped_by},
     saved::SavedIn,
@@ -168,24 +168,26 @@ impl Rooms {
     /// Lets a client join.
     pub(super) fn join(self: &Arc<Self>, history: usize, topic: &Topic, now: Instant) -> Answer<JoinedRoom> {
         let Some(guard) = self.subscribe(history, topic, now) else {
-            let reply =
-                if history == 0 { Payload::empty() } else { Payload::Json(Bytes::from_static(b"{\"history\":[]}")) };
+            let reply = if history == 0 { Payload::empty() } else { join_reply([].iter(), Some(HistoryLimit::Rooms)) };
             return Answer::Ready(JoinedRoom { reply, floor: None, guard: None });
         };
-        let joined = move |guard: RoomGuard| {
+        let joined = move |rooms: &Self, guard: RoomGuard| {
             let known = guard.room.history.lock();
-            let reply = known.to_json(history);
+            let reply = join_reply(known.newest(history), rooms.store.limit_of(&known, history));
             // In a room without messages, there is nothing that could be sent twice.
             let floor = (known.last.seq > 0).then_some(known.last);
             drop(known);
             JoinedRoom { reply, floor, guard: Some(guard) }
         };
         match self.load_history(&guard.room, topic, history) {
-            None => Answer::Ready(joined(guard)),
-            Some(loading) => Answer::Waiting(Box::pin(async move {
-                loading.await;
-                joined(guard)
-            })),
+            None => Answer::Ready(joined(self, guard)),
+            Some(loading) => {
+                let rooms = Arc::clone(self);
+                Answer::Waiting(Box::pin(async move {
+                    loading.await;
+                    joined(&rooms, guard)
+                }))
+            }
         }
     }
 
@@ -296,6 +298,25 @@ mod tests {
         // A history has no gaps, so a message that is too large to be kept also removes all messages before it.
         publish(&rooms, "room:1", "too large", 5000);
         assert_eq!(history(&rooms, "room:1"), [""; 0]);
+    }
+
+    #[test]
+    fn history_that_another_node_has_shortened_names_the_limit() {
+        let topic = Topic::new("room:1").unwrap();
+        let home = rooms(1 << 20, 4096);
+        for event in ["a", "b", "c"] {
+            publish(&home, "room:1", event, 1500);
+        }
+        let entries: Vec<_> = home.store.get(&topic).unwrap().history.lock().newest(HISTORY).cloned().collect();
+        let limit_of_copy = |room_bytes_max| {
+            let copy = rooms(1 << 20, room_bytes_max);
+            let room = copy.store.get_or_create(HISTORY, &topic, Instant::now()).unwrap();
+            let mut history = room.history.lock();
+            copy.store.merge(&mut history, entries.clone());
+            copy.store.limit_of(&history, HISTORY)
+        };
+        assert_eq!(limit_of_copy(4096), Some(HistoryLimit::RoomBytes));
+        assert_eq!(limit_of_copy(1 << 20), None);
     }
 
     #[test]

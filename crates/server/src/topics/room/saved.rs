@@ -90,7 +90,7 @@ impl Rooms {
             tickwire_pubsub::metrics::dropped(metrics::ROOM_HISTORY, missing as u64);
             tracing::warn!(
                 messages = missing,
-                "the saved room histories do not fit into memory; the oldest rooms are missing"
+                "the saved room histories exceed limits.rooms or limits.rooms_bytes; the oldest rooms are missing"
             );
         }
     }

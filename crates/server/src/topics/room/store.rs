@@ -20,6 +20,7 @@ use super::{
     HISTORY_KEEP,
     guard::Listeners,
     history::{Entry, History},
+    limit::HistoryLimit,
     saved::{SavedIn, UnsavedMessages, UnsavedRooms},
 };
 use crate::metrics;
@@ -37,7 +38,7 @@ pub(crate) struct RoomBounds {
 
 impl Default for RoomBounds {
     fn default() -> Self {
-        Self { rooms_max: 10_000, bytes_max: 64 << 20, room_bytes_max: 256 << 10 }
+        Self { rooms_max: 100_000, bytes_max: 256 << 20, room_bytes_max: 512 << 10 }
     }
 }
 
@@ -109,7 +110,7 @@ impl RoomStore {
             self.evict_oldest(&mut rooms);
         }
         if rooms.len() >= self.bounds.rooms_max {
-            tickwire_pubsub::metrics::dropped(metrics::ROOM_HISTORY, 1);
+            HistoryLimit::Rooms.report(topic, 1);
             return None;
         }
         let room = Room::new(History::new(topic.clone(), history, now));
@@ -127,10 +128,6 @@ impl RoomStore {
         let entry = Entry { stamp, event: Arc::clone(event), payload: Bytes::copy_from_slice(payload), ts };
         self.insert(history, entry, false);
         self.trim(history);
-        // A message that is too large for the history is delivered, but not kept.
-        if history.len() == 0 {
-            tickwire_pubsub::metrics::dropped(metrics::ROOM_HISTORY, 1);
-        }
     }
 
     /// Adds the entries of another node that this history does not have.
@@ -209,19 +206,40 @@ impl RoomStore {
 
     /// Removes the oldest messages until the history is within all limits.
     pub(super) fn trim(&self, history: &mut History) {
-        let is_over = |history: &History| {
-            history.len() > history.entries_max
-                || history.bytes > self.bounds.room_bytes_max
-                || self.bytes.load(Ordering::Relaxed) > self.bounds.bytes_max
-        };
-        while is_over(history)
-            && let Some((cost, saved)) = history.remove_oldest()
-        {
-            self.bytes.fetch_sub(cost, Ordering::Relaxed);
-            if saved.is_some() {
-                self.delete_saved(&history.topic, saved);
-            }
+        while history.len() > history.entries_max {
+            self.remove_oldest(history);
         }
+        while let Some(limit) = self.exceeded_limit(history) {
+            self.remove_oldest(history);
+            history.limited_by = Some(limit);
+            limit.report(&history.topic, 1);
+        }
+    }
+
+    /// The limit of memory for which a history must give up a message.
+    fn exceeded_limit(&self, history: &History) -> Option<HistoryLimit> {
+        if history.bytes > self.bounds.room_bytes_max {
+            return Some(HistoryLimit::RoomBytes);
+        }
+        (history.len() > 0 && self.bytes() > self.bounds.bytes_max).then_some(HistoryLimit::NodeBytes)
+    }
+
+    fn remove_oldest(&self, history: &mut History) {
+        let Some((cost, saved)) = history.remove_oldest() else { return };
+        self.bytes.fetch_sub(cost, Ordering::Relaxed);
+        if saved.is_some() {
+            self.delete_saved(&history.topic, saved);
+        }
+    }
+
+    /// The limit because of which a history has fewer than `wanted` messages.
+    pub(super) fn limit_of(&self, history: &History, wanted: usize) -> Option<HistoryLimit> {
+        if history.len() >= wanted {
+            return None;
+        }
+        // A history from another node or from the store was shortened before it came here.
+        let arrived_full = || history.lacks_older_messages() && !history.has_room_within(self.bounds.room_bytes_max);
+        history.limited_by.or_else(|| arrived_full().then_some(HistoryLimit::RoomBytes))
     }
 
     /// Forgets empty rooms that have had no new message for the time that `keep` returns. Without such a time, their messages stay in the store.
@@ -243,7 +261,14 @@ impl RoomStore {
         }
         let (_, &mut limit, _) = used.select_nth_unstable(count - 1);
         // In a database that the nodes share, rooms can outlast the lack of memory on one node.
-        self.evict(rooms, |history| history.used <= limit, self.saved_in != SavedIn::SharedStore);
+        let is_oldest = |history: &History| {
+            let is_oldest = history.used <= limit;
+            if is_oldest && history.len() > 0 {
+                HistoryLimit::Rooms.report(&history.topic, history.len());
+            }
+            is_oldest
+        };
+        self.evict(rooms, is_oldest, self.saved_in != SavedIn::SharedStore);
     }
 
     /// Forgets the empty rooms for which `is_expired` returns true. `is_deleted` means that the store forgets them, too.
