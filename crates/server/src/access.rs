@@ -25,9 +25,9 @@ pub(crate) struct Gate {
     has_owners: bool,
 }
 
-/// The gates of all `[[channel]]` entries, in their order. Clones share them.
+/// The gates of all routes, in their order. Routes that are not `[[channel]]` entries have none. Clones share them.
 #[derive(Debug, Clone)]
-pub(crate) struct Gates(Arc<[(Pattern, Gate)]>);
+pub(crate) struct Gates(Arc<[(Pattern, Option<Gate>)]>);
 
 /// A socket may send five new tokens at once and then one a second, because verifying a token costs as much as a hundred messages.
 const TOKEN_LIMIT: RateLimit = RateLimit::every(Duration::from_secs(1), 5);
@@ -182,14 +182,14 @@ impl<'a> TopicOwner<'a> {
 }
 
 impl Gates {
-    /// The gate of a topic. `None` if no entry matches it.
+    /// The gate of a topic. `None` if no `[[channel]]` entry serves it.
     pub(crate) fn find(&self, topic: &str) -> Option<&Gate> {
-        self.0.iter().find(|(pattern, _)| pattern.matches(topic)).map(|(_, gate)| gate)
+        self.0.iter().find(|(pattern, _)| pattern.matches(topic)).and_then(|(_, gate)| gate.as_ref())
     }
 }
 
-impl FromIterator<(Pattern, Gate)> for Gates {
-    fn from_iter<I: IntoIterator<Item = (Pattern, Gate)>>(gates: I) -> Self {
+impl FromIterator<(Pattern, Option<Gate>)> for Gates {
+    fn from_iter<I: IntoIterator<Item = (Pattern, Option<Gate>)>>(gates: I) -> Self {
         Self(gates.into_iter().collect())
     }
 }

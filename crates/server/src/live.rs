@@ -1,19 +1,22 @@
 //! The settings that a reload can change, with everything derived from them.
 
+mod routes;
+
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use tickwire_channels::{Kind, Pattern, Router};
+use tickwire_channels::{JoinRequest, Joining, Kind, Refusal, Router};
 use tickwire_market::{Market, Symbol};
 use tickwire_presence::Presence;
 
+use self::routes::{Route, Routes};
 use crate::{
     access::{Gate, Gates},
     auth::Auth,
     config::{AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig},
     demo, events,
     mount::{Mount, Transport},
-    mqtt::{Hub, devices},
+    mqtt::Hub,
     renewal::Renewer,
     topics::{
         derived::{DerivedKind, DerivedTopic, DerivedTopics},
@@ -21,7 +24,7 @@ use crate::{
         messages::MessagesKind,
         occupancy::OccupancyKind,
         presence::TrackedKind,
-        room::{RoomKind, RoomRule, Rooms, is_internal},
+        room::{RoomKind, RoomRule, Rooms},
         state::{StateKind, States},
         ticker::TickerKind,
     },
@@ -52,8 +55,9 @@ pub(crate) struct Snapshot {
     pub(crate) config: Config,
     pub(crate) auth: Arc<Auth>,
     pub(crate) mounts: Vec<Arc<Mount>>,
-    /// The first entry whose pattern matches a topic applies.
+    /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the one of a topic.
     pub(crate) channels: Vec<ChannelSetting>,
+    routes: Routes,
     /// The rule of the room with the events of the cluster.
     events: Arc<RoomRule>,
 }
@@ -84,15 +88,31 @@ impl Snapshot {
     pub(crate) fn new(config: Config, auth: Arc<Auth>) -> Self {
         let mounts = Mount::all(&config);
         let channels = config.channels.iter().map(ChannelSetting::new).collect();
-        Self { config, auth, mounts, channels, events: Arc::new(events::room_rule()) }
+        let routes = Routes::new(&config);
+        Self { config, auth, mounts, channels, routes, events: Arc::new(events::room_rule()) }
     }
 
-    /// The `[[channel]]` entry of a topic. Topics that only servers use have none.
+    /// The `[[channel]]` entry of a topic. Topics that the server serves itself have none.
     pub(crate) fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
-        if is_internal(topic) || is_for_operators(topic) {
-            return None;
+        match self.routes.find(topic)? {
+            Route::Channel(index) => Some(&self.channels[index]),
+            Route::Derived | Route::Occupancy | Route::Operators | Route::Internal => None,
         }
-        self.channels.iter().find(|setting| setting.rule.pattern.matches(topic))
+    }
+
+    /// The `[[channel]]` entry of a topic for MQTT clients.
+    ///
+    /// MQTT has no derived topics and no occupancy, and devices use names such as `stats/cpu` for their messages. So a catch-all of the kind `topic`
+    /// covers these names here. Their messages must stay among MQTT clients.
+    pub(crate) fn mqtt_channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
+        match self.routes.find(topic)? {
+            Route::Channel(index) => Some(&self.channels[index]),
+            Route::Derived | Route::Occupancy => {
+                let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
+                catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
+            }
+            Route::Operators | Route::Internal => None,
+        }
     }
 
     /// Whether every client that may read all tickers may also read this one. An entry for some symbols can have another rule.
@@ -103,7 +123,11 @@ impl Snapshot {
 
     /// The settings of a room. `None` if the topic is not a room.
     pub(crate) fn room_rule(&self, topic: &str) -> Option<&Arc<RoomRule>> {
-        if is_for_operators(topic) { Some(&self.events) } else { self.channel_of(topic)?.room.as_ref() }
+        match self.routes.find(topic)? {
+            Route::Channel(index) => self.channels[index].room.as_ref(),
+            Route::Operators => Some(&self.events),
+            Route::Derived | Route::Occupancy | Route::Internal => None,
+        }
     }
 
     /// The settings of a state. `None` if the topic is not a state.
@@ -129,42 +153,35 @@ impl Snapshot {
 
     /// The routes from topics to channels, for the socket workers.
     pub(crate) fn router(&self, parts: &ChannelParts<'_>) -> Router {
-        let ChannelParts { market, derived, rooms, states, documents, presence, hub } = *parts;
-        let demo = demo::routes(&self.config, presence);
-        let gates: Gates = self.channels.iter().map(|setting| (setting.rule.pattern.clone(), setting.gate)).collect();
+        let demo = demo::routes(&self.config, parts.presence);
+        let gate_of = |route| match route {
+            Route::Channel(index) => Some(self.channels[index].gate),
+            Route::Derived | Route::Occupancy | Route::Operators | Route::Internal => None,
+        };
+        let gates: Gates = self.routes.iter().map(|(pattern, route)| (pattern, gate_of(route))).collect();
         let renewer = Renewer::new(Arc::clone(&self.auth), gates.clone(), demo.clone());
-        let common =
-            demo.common(Arc::new(renewer)).route(Pattern::Exact(events::TOPIC.into()), Arc::new(events::EventsKind));
-        let common = common.route(Pattern::Exact(devices::TOPIC.into()), Arc::new(events::EventsKind));
-        let router = self.channels.iter().fold(common, |router, setting| {
-            let gate = setting.gate;
-            let kind: Arc<dyn Kind> = match (&setting.room, &setting.rule.kind) {
-                (Some(rule), _) => Arc::new(RoomKind { rooms: Arc::clone(rooms), rule: Arc::clone(rule), gate }),
-                (None, ChannelKind::Occupancy) => Arc::new(OccupancyKind { presence: presence.clone(), gate }),
-                (None, ChannelKind::State(rule)) => {
-                    Arc::new(StateKind { states: Arc::clone(states), rule: Arc::new(rule.clone()), gate })
-                }
-                (None, ChannelKind::Doc(rule)) => {
-                    Arc::new(DocKind { documents: Arc::clone(documents), rule: Arc::new(*rule), gate })
-                }
-                (None, ChannelKind::Topic { .. }) => Arc::new(MessagesKind { hub: Arc::clone(hub) }),
-                (None, _) => Arc::new(TickerKind { market: market.clone(), gate }),
-            };
-            let kind = match setting.rule.presence {
-                true => Arc::new(TrackedKind::new(kind, presence.clone(), gate)),
-                false => kind,
-            };
-            router.route(setting.rule.pattern.clone(), kind)
-        });
         let derived: Arc<dyn Kind> =
-            Arc::new(DerivedKind { topics: Arc::clone(derived), market: market.clone(), gates });
-        DerivedTopic::patterns().fold(router, |router, pattern| router.route(pattern, Arc::clone(&derived)))
+            Arc::new(DerivedKind { topics: Arc::clone(parts.derived), market: parts.market.clone(), gates });
+        self.routes.iter().fold(demo.common(Arc::new(renewer)), |router, (pattern, route)| {
+            let kind: Arc<dyn Kind> = match route {
+                Route::Channel(index) => self.channels[index].kind(parts),
+                Route::Derived => Arc::clone(&derived),
+                Route::Operators => Arc::new(events::EventsKind),
+                Route::Occupancy | Route::Internal => Arc::new(UnmatchedKind),
+            };
+            router.route(pattern, kind)
+        })
     }
 }
 
-/// Whether a topic has events that only API keys can follow.
-fn is_for_operators(topic: &str) -> bool {
-    topic == events::TOPIC || topic == devices::TOPIC
+/// Refuses every join as if the topic did not exist.
+#[derive(Debug)]
+struct UnmatchedKind;
+
+impl Kind for UnmatchedKind {
+    fn join(&self, _: JoinRequest) -> Joining {
+        Refusal::reason("unmatched topic").into()
+    }
 }
 
 impl ChannelSetting {
@@ -183,6 +200,25 @@ impl ChannelSetting {
             })),
         };
         Self { gate: Gate::new(rule), rule: rule.clone(), room }
+    }
+
+    /// The kind of channel that serves the topics of this entry.
+    fn kind(&self, parts: &ChannelParts<'_>) -> Arc<dyn Kind> {
+        let ChannelParts { market, rooms, states, documents, presence, hub, .. } = *parts;
+        let gate = self.gate;
+        let kind: Arc<dyn Kind> = match (&self.room, &self.rule.kind) {
+            (Some(rule), _) => Arc::new(RoomKind { rooms: Arc::clone(rooms), rule: Arc::clone(rule), gate }),
+            (None, ChannelKind::Occupancy) => Arc::new(OccupancyKind { presence: presence.clone(), gate }),
+            (None, ChannelKind::State(rule)) => {
+                Arc::new(StateKind { states: Arc::clone(states), rule: Arc::new(rule.clone()), gate })
+            }
+            (None, ChannelKind::Doc(rule)) => {
+                Arc::new(DocKind { documents: Arc::clone(documents), rule: Arc::new(*rule), gate })
+            }
+            (None, ChannelKind::Topic { .. }) => Arc::new(MessagesKind { hub: Arc::clone(hub) }),
+            (None, _) => Arc::new(TickerKind { market: market.clone(), gate }),
+        };
+        if self.rule.presence { Arc::new(TrackedKind::new(kind, presence.clone(), gate)) } else { kind }
     }
 }
 

@@ -4,6 +4,7 @@
 mod admin;
 mod admission;
 mod api;
+mod catch_all;
 mod cluster;
 mod derived;
 mod docs;
@@ -12,6 +13,8 @@ mod http;
 mod limits;
 mod node;
 mod observe;
+mod origins;
+mod room_limits;
 mod sockets;
 mod stock_clients;
 mod stream;

@@ -1,0 +1,121 @@
+//! Decides what serves a topic: a `[[channel]]` entry or a part of the server. All transports use this one table, so they cannot disagree.
+
+use tickwire_channels::Pattern;
+use tickwire_presence::OCCUPANCY_PREFIX;
+
+use crate::{
+    config::Config,
+    events,
+    mqtt::devices,
+    topics::{derived::DerivedTopic, room::INTERNAL_PREFIX},
+};
+
+/// What serves a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Route {
+    /// The `[[channel]]` entry with this index.
+    Channel(usize),
+    /// Bars, statistics and movers, which have the rights of their ticker.
+    Derived,
+    /// Events of presence that no entry of the kind `occupancy` offers to clients.
+    Occupancy,
+    /// Events that only API keys can follow.
+    Operators,
+    /// Messages of the server that no client may read or send.
+    Internal,
+}
+
+/// The routes of all topics. The first one that matches a topic applies.
+#[derive(Debug)]
+pub(super) struct Routes(Vec<(Pattern, Route)>);
+
+impl Routes {
+    pub(super) fn new(config: &Config) -> Self {
+        let mut routes = vec![
+            (Pattern::Prefix(INTERNAL_PREFIX.into()), Route::Internal),
+            (Pattern::Exact(events::TOPIC.into()), Route::Operators),
+            (Pattern::Exact(devices::TOPIC.into()), Route::Operators),
+        ];
+        let mut built_in: Vec<_> = DerivedTopic::patterns().map(|pattern| (pattern, Route::Derived)).collect();
+        // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
+        if config.channels.iter().any(|rule| rule.presence) {
+            built_in.push((Pattern::Prefix(OCCUPANCY_PREFIX.into()), Route::Occupancy));
+        }
+        for (index, rule) in config.channels.iter().enumerate() {
+            routes.extend(built_in.extract_if(.., |(names, _)| is_catch_all_for(&rule.pattern, names)));
+            routes.push((rule.pattern.clone(), Route::Channel(index)));
+        }
+        routes.extend(built_in);
+        Self(routes)
+    }
+
+    pub(super) fn find(&self, topic: &str) -> Option<Route> {
+        self.0.iter().find(|(pattern, _)| pattern.matches(topic)).map(|(_, route)| *route)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Pattern, Route)> {
+        self.0.iter().cloned()
+    }
+}
+
+/// Whether an entry matches built-in names only by accident, as `*` and `s*` match `stats:`. An entry that spells out their first word is meant
+/// for them.
+fn is_catch_all_for(entry: &Pattern, built_in: &Pattern) -> bool {
+    let Pattern::Prefix(prefix) = entry else { return false };
+    let (Pattern::Exact(names) | Pattern::Prefix(names)) = built_in;
+    let first_word = names.split(':').next().unwrap_or_default();
+    first_word.starts_with(&**prefix) && first_word.len() > prefix.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn routes(channels: &str) -> Routes {
+        Routes::new(&Config::parse("t.toml", &format!("channel = [{channels}]")).unwrap())
+    }
+
+    #[test]
+    fn built_in_names_match_before_a_catch_all() {
+        let routes = routes("{pattern = 's*', kind = 'room'}, {pattern = '*', kind = 'state'}");
+        for (topic, expected) in [
+            ("stats:EURUSD", Route::Derived),
+            ("bars:EURUSD:1m", Route::Derived),
+            ("top:movers", Route::Derived),
+            ("events:cluster", Route::Operators),
+            ("events:devices", Route::Operators),
+            ("\u{1}room:1", Route::Internal),
+            ("stats", Route::Channel(0)),
+            ("top:scores", Route::Channel(1)),
+            ("occupancy:kitchen", Route::Channel(1)),
+        ] {
+            assert_eq!(routes.find(topic), Some(expected), "{topic}");
+        }
+    }
+
+    #[test]
+    fn entry_that_names_a_built_in_topic_keeps_it() {
+        let routes = routes(
+            "{pattern = 'stats:cpu*', kind = 'room'}, {pattern = 'top*', kind = 'room'}, {pattern = '*', kind = 'doc'}",
+        );
+        assert_eq!(routes.find("stats:cpu0"), Some(Route::Channel(0)));
+        assert_eq!(routes.find("top:movers"), Some(Route::Channel(1)));
+        assert_eq!(routes.find("stats:EURUSD"), Some(Route::Derived));
+    }
+
+    #[test]
+    fn occupancy_needs_its_own_entry() {
+        let catch_all = "{pattern = '*', kind = 'room', presence = true}";
+        assert_eq!(routes(catch_all).find("occupancy:room:*"), Some(Route::Occupancy));
+        let both = routes(&format!("{{pattern = 'occupancy:room:*', kind = 'occupancy'}}, {catch_all}"));
+        assert_eq!(both.find("occupancy:room:1"), Some(Route::Channel(0)));
+        assert_eq!(both.find("occupancy:*"), Some(Route::Occupancy));
+    }
+
+    #[test]
+    fn no_entry_opens_internal_topics() {
+        let routes = routes(r#"{pattern = "\u0001*", kind = 'state'}, {pattern = 'events:*', kind = 'room'}"#);
+        assert_eq!(routes.find("\u{1}mqtt"), Some(Route::Internal));
+        assert_eq!(routes.find("events:cluster"), Some(Route::Operators));
+    }
+}
