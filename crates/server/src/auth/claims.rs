@@ -14,6 +14,9 @@ pub(super) const PATTERNS_MAX: usize = 256;
 /// The user is stored for each socket.
 pub(super) const USER_BYTES_MAX: usize = 256;
 
+/// In a configured issuer, this stands for the claim `tid`. Microsoft Entra publishes the issuer of applications for all tenants in this form.
+pub(super) const TENANT_PLACEHOLDER: &str = "{tenantid}";
+
 /// The permissions of a verified token.
 #[derive(Clone, Debug)]
 pub(super) struct TokenRights {
@@ -32,6 +35,10 @@ struct Claims {
     nbf: Option<f64>,
     iss: Option<String>,
     aud: Option<Value>,
+    /// The application that the token was issued to. Other signers may use this name and the next one for values of any type.
+    client_id: Option<Value>,
+    /// The tenant in Microsoft Entra.
+    tid: Option<Value>,
     allow: Option<Vec<String>>,
     publish: Option<Vec<String>>,
 }
@@ -39,14 +46,18 @@ struct Claims {
 /// The required values of claims.
 #[derive(Clone, Debug)]
 pub(super) struct ClaimRules {
-    issuer: Option<String>,
-    audience: Option<String>,
+    issuers: Vec<String>,
+    audiences: Vec<String>,
     leeway: u64,
 }
 
 impl ClaimRules {
     pub(super) fn new(config: &JwtConfig) -> Self {
-        Self { issuer: config.issuer.clone(), audience: config.audience.clone(), leeway: config.leeway.as_secs() }
+        Self {
+            issuers: config.issuers().map(str::to_owned).collect(),
+            audiences: config.audiences().map(str::to_owned).collect(),
+            leeway: config.leeway.as_secs(),
+        }
     }
 
     /// Checks the claims of a token whose signature is valid.
@@ -66,8 +77,8 @@ impl ClaimRules {
         if claims.nbf.is_some_and(|nbf| unix_seconds(nbf) > now.saturating_add(self.leeway)) {
             return Err(TokenError::TooEarly.into());
         }
-        self.check_issuer(claims.iss.as_deref())?;
-        self.check_audience(claims.aud.as_ref())?;
+        self.check_issuer(&claims)?;
+        self.check_audience(&claims)?;
         let user = match claims.sub {
             Some(sub) if sub.len() > USER_BYTES_MAX => {
                 return Err(TokenError::Claim { claim: "sub", expected: "is longer than 256 bytes" }.into());
@@ -85,35 +96,49 @@ impl ClaimRules {
         Ok(TokenRights { user, allow, publish, expires_at })
     }
 
-    fn check_issuer(&self, seen: Option<&str>) -> Result<(), TokenError> {
-        match (&self.issuer, seen) {
-            (None, _) => Ok(()),
-            (Some(_), None) => Err(TokenError::ClaimMissing("iss")),
-            (Some(expected), Some(seen)) if expected == seen => Ok(()),
-            (Some(_), Some(_)) => {
-                Err(TokenError::Claim { claim: "iss", expected: "does not match auth.jwt.issuer of the server" })
-            }
+    fn check_issuer(&self, claims: &Claims) -> Result<(), TokenError> {
+        if self.issuers.is_empty() {
+            return Ok(());
         }
+        let seen = claims.iss.as_deref().ok_or(TokenError::ClaimMissing("iss"))?;
+        let tenant = claims.tid.as_ref().and_then(Value::as_str);
+        if self.issuers.iter().any(|expected| is_issuer(expected, seen, tenant)) {
+            return Ok(());
+        }
+        Err(TokenError::Claim { claim: "iss", expected: "does not match auth.jwt.issuer of the server" })
     }
 
     /// RFC 7519 §4.1.3: `aud` is one name or a list of names, and a server must refuse tokens that do not contain its name. A server without a
     /// configured audience has no name, so it refuses all tokens with an `aud`.
-    fn check_audience(&self, seen: Option<&Value>) -> Result<(), TokenError> {
-        let foreign = TokenError::Claim { claim: "aud", expected: "does not match auth.jwt.audience of the server" };
-        let names: Vec<&str> = match seen {
-            None | Some(Value::Null) if self.audience.is_some() => return Err(TokenError::ClaimMissing("aud")),
-            None | Some(Value::Null) => return Ok(()),
-            Some(Value::String(name)) => vec![name],
+    ///
+    /// The access tokens of Amazon Cognito have no `aud`. They name the application in `client_id`.
+    fn check_audience(&self, claims: &Claims) -> Result<(), TokenError> {
+        let (claim, names): (_, Vec<&str>) = match &claims.aud {
+            None if self.audiences.is_empty() => return Ok(()),
+            None => {
+                let client = claims.client_id.as_ref().and_then(Value::as_str);
+                ("client_id", vec![client.ok_or(TokenError::ClaimMissing("aud"))?])
+            }
+            Some(Value::String(name)) => ("aud", vec![name]),
             Some(Value::Array(names)) => {
-                names.iter().map(Value::as_str).collect::<Option<_>>().ok_or(TokenError::Claims)?
+                ("aud", names.iter().map(Value::as_str).collect::<Option<_>>().ok_or(TokenError::Claims)?)
             }
             Some(_) => return Err(TokenError::Claims),
         };
-        match &self.audience {
-            Some(expected) if names.contains(&expected.as_str()) => Ok(()),
-            _ => Err(foreign),
+        if self.audiences.iter().any(|expected| names.contains(&expected.as_str())) {
+            return Ok(());
         }
+        Err(TokenError::Claim { claim, expected: "does not match auth.jwt.audience of the server" })
     }
+}
+
+/// Whether the claim `iss` is a configured issuer, for the tenant of the token.
+fn is_issuer(expected: &str, seen: &str, tenant: Option<&str>) -> bool {
+    let Some((before, after)) = expected.split_once(TENANT_PLACEHOLDER) else { return expected == seen };
+    let named = seen.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));
+    // A tenant with other characters could turn the issuer into another host or path.
+    let is_id = |id: &str| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    named.is_some_and(is_id) && named == tenant
 }
 
 /// Cuts off fractions. Times before 1970 become 0, and times that are too large become the maximum.

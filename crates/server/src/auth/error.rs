@@ -63,7 +63,9 @@ pub enum TokenError {
     #[error("it is not a signed JSON Web Token")]
     Malformed,
     /// The token is too long.
-    #[error("it has {seen} bytes, expected at most {max}; use fewer or shorter topic patterns")]
+    #[error(
+        "it has {seen} bytes, expected at most {max}; shorten its largest claims, such as lists of groups, roles or topic patterns"
+    )]
     TooLong {
         /// The length of the token in bytes.
         seen: usize,

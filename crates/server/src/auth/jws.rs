@@ -8,8 +8,9 @@ use serde_json::Value;
 
 use super::error::TokenError;
 
-/// Tokens are sent in headers and URLs, which most servers and proxies limit to 8 KiB.
-pub(super) const BYTES_MAX: usize = 8 * 1024;
+/// A token of Microsoft Entra with its maximum of 200 groups has about 13 KiB. As a subprotocol, a token grows by a third and must still fit into the
+/// 64 KiB of a request's headers.
+pub(super) const BYTES_MAX: usize = 32 * 1024;
 
 /// A parsed token. Its contents must not be trusted before the signature has been verified.
 pub(super) struct Jws<'a> {

@@ -8,10 +8,13 @@ use ring::hmac;
 use serde_json::{Value, json};
 use tickwire_channels::Pattern;
 
-use super::claims::{PATTERNS_MAX, USER_BYTES_MAX};
+use super::claims::{PATTERNS_MAX, TENANT_PLACEHOLDER, USER_BYTES_MAX};
 use super::key::TokenAlgorithm;
 use super::pem::SigningKey;
 use crate::config::{JwtConfig, STRONG_SECRET_BYTES};
+
+/// The tenant of new tokens, if the issuer needs one.
+const TENANT: &str = "development";
 
 /// The permissions of a new token.
 #[derive(Clone, Debug)]
@@ -111,10 +114,14 @@ fn claims(config: &JwtConfig, grant: &Grant, now: u64) -> Value {
     if let Some(publish) = &grant.publish {
         claims["publish"] = texts(publish).into();
     }
-    for (claim, value) in [("iss", &config.issuer), ("aud", &config.audience)] {
-        if let Some(value) = value {
-            claims[claim] = value.as_str().into();
+    if let Some(issuer) = config.issuers().next() {
+        claims["iss"] = issuer.replace(TENANT_PLACEHOLDER, TENANT).into();
+        if issuer.contains(TENANT_PLACEHOLDER) {
+            claims["tid"] = TENANT.into();
         }
+    }
+    if let Some(audience) = config.audiences().next() {
+        claims["aud"] = audience.into();
     }
     claims
 }

@@ -16,6 +16,7 @@ mod pem;
 mod principal;
 mod refresh;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use http::HeaderMap;
@@ -35,7 +36,7 @@ use self::claims::ClaimRules;
 use self::jws::Jws;
 use self::key_sources::TokenKeys;
 use self::keyring::VerifyError;
-use crate::config::{AnonymousRights, AuthConfig, PublishMode, Scope, digest_of, digests_equal};
+use crate::config::{AnonymousRights, AuthConfig, PublishMode, Scope, digest_of};
 
 /// The header for clients that cannot set `Authorization`.
 const API_KEY_HEADER: &str = "x-api-key";
@@ -43,7 +44,8 @@ const API_KEY_HEADER: &str = "x-api-key";
 /// All configured keys and secrets.
 #[derive(Debug)]
 pub struct Auth {
-    keys: Vec<Key>,
+    /// The API keys by the digests of their secrets.
+    keys: HashMap<[u8; 32], Key>,
     token_keys: TokenKeys,
     claims: ClaimRules,
     anonymous: AnonymousRights,
@@ -54,7 +56,6 @@ pub struct Auth {
 #[derive(Debug)]
 struct Key {
     name: Arc<str>,
-    digest: [u8; 32],
     scopes: Vec<Scope>,
     expires: Option<u64>,
 }
@@ -72,11 +73,9 @@ impl Auth {
     }
 
     fn with_previous(config: &AuthConfig, before: Option<&Self>) -> Self {
-        let key = |config: &crate::config::ApiKeyConfig, secret: &[u8]| Key {
-            name: config.name.as_str().into(),
-            digest: digest_of(secret),
-            scopes: config.scopes.clone(),
-            expires: config.expires,
+        let key = |config: &crate::config::ApiKeyConfig, secret: &[u8]| {
+            let key = Key { name: config.name.as_str().into(), scopes: config.scopes.clone(), expires: config.expires };
+            (digest_of(secret), key)
         };
         let keys =
             config.keys.iter().flat_map(|config| config.secret.accepted().map(move |secret| key(config, secret)));
@@ -179,11 +178,8 @@ impl Auth {
     ///
     /// The key is unknown, or has expired at the time `now`.
     pub fn api_key(&self, presented: &str, now: u64) -> Result<Principal, AuthError> {
-        let presented = digest_of(presented.as_bytes());
-        // All keys are compared, so that the duration does not reveal which key was similar.
-        let matches = |key: &&Key| digests_equal(&key.digest, &presented);
-        let found = self.keys.iter().fold(None, |found, key| if matches(&key) { Some(key) } else { found });
-        let key = found.ok_or(AuthError::KeyUnknown)?;
+        // The duration of the search depends on the digest only, and a part of a digest reveals nothing about a key.
+        let key = self.keys.get(&digest_of(presented.as_bytes())).ok_or(AuthError::KeyUnknown)?;
         if key.expires.is_some_and(|expires| now >= expires) {
             return Err(AuthError::KeyExpired);
         }

@@ -2,6 +2,7 @@
 
 mod asymmetric;
 mod newline;
+mod providers;
 mod sources;
 
 use std::time::Duration;
@@ -91,7 +92,7 @@ fn claims_decide_whether_token_is_valid() {
             Err(("token_invalid", "claim \"publish\" has more than 256")),
         ),
         (json!({"exp": later, "sub": "x".repeat(257)}), Err(("token_invalid", "claim \"sub\""))),
-        (json!({"exp": later, "x": "x".repeat(8192)}), Err(("token_invalid", "bytes, expected at most 8192"))),
+        (json!({"exp": later, "x": "x".repeat(32_768)}), Err(("token_invalid", "bytes, expected at most 32768"))),
         (json!({"exp": later, "aud": "someone else"}), Err(("token_invalid", "claim \"aud\""))),
         (json!([1]), Err(("token_invalid", "wrong types"))),
         (json!(["ada", later, null, null, null, null, null]), Err(("token_invalid", "wrong types"))),

@@ -20,7 +20,7 @@ use tokio_util::task::TaskTracker;
 pub(crate) const PUBLISHER: &str = "publisher-key-0123456789";
 /// An API key with the scopes `publish` and `admin`.
 pub(crate) const ADMIN: &str = "admin-key-0123456789abcd";
-const TOKEN_SECRET: &str = "0123456789abcdef0123456789abcdef";
+pub(crate) const TOKEN_SECRET: &str = "0123456789abcdef0123456789abcdef";
 
 /// How long a test waits for a condition.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);

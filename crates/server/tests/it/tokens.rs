@@ -9,15 +9,23 @@ use std::{
     time::Duration,
 };
 
+use base64::{
+    Engine as _,
+    engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD},
+};
 use serde_json::{Value, json};
 use tickwire_proto::v1::{self as pb, market_service_client::MarketServiceClient};
 use tickwire_server::{
     auth::{Grant, Signer, SigningKey, mint_with, unix_now},
     config::Config,
 };
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_util::task::TaskTracker;
 
-use crate::node::{ADMIN, PATIENCE, PUBLISHER, Socket, TestNode, eventually};
+use crate::{
+    catch_all::MqttClient,
+    node::{ADMIN, PATIENCE, PUBLISHER, Socket, TOKEN_SECRET, TestNode, eventually},
+};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -307,5 +315,49 @@ async fn writes_from_pages_of_other_hosts_are_refused() {
         assert_ne!(own.status(), 403, "{path}");
     }
     assert_eq!(node.publish(json!({"symbol": "A", "bid": "1"})).await["accepted"], 1, "{PUBLISHER}");
+    node.end().await;
+}
+
+/// A token with a list of groups, as Microsoft Entra writes it.
+fn token_with_groups(groups: usize) -> String {
+    let claims =
+        json!({"sub": "ann", "exp": unix_now() + 600, "groups": vec!["11111111-2222-3333-4444-555555555555"; groups]});
+    let parts = [json!({"alg": "HS256"}), claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string()));
+    let message = parts.join(".");
+    let key = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, TOKEN_SECRET.as_bytes());
+    format!("{message}.{}", URL_SAFE_NO_PAD.encode(ring::hmac::sign(&key, message.as_bytes())))
+}
+
+#[tokio::test]
+async fn token_with_many_groups_is_accepted_at_every_entry_point() {
+    let yjs = r#"socket=[{path="/socket", y_websocket="/yjs"}]"#;
+    let node = TestNode::start(&["auth.anonymous.read=false", "mqtt.websocket=true", yjs]).await;
+    // The second token is just below the limit.
+    for groups in [200, 620] {
+        let token = token_with_groups(groups);
+        let mut socket = Socket::open(&node, &format!("&token={token}")).await;
+        assert_eq!(socket.join("ticker:A", json!({})).await.0, "ok");
+        let newer = json!({"access_token": token_with_groups(groups + 1)});
+        assert_eq!(show(&mut socket, "ticker:A", newer).await.0, "ok");
+
+        let url = |path: &str| format!("ws://{}{path}", node.addresses.http);
+        let mut request = url("/socket/websocket?vsn=2.0.0").into_client_request().unwrap();
+        let protocols = format!("phoenix, base64url.bearer.phx.{}", STANDARD_NO_PAD.encode(&token));
+        request.headers_mut().insert("sec-websocket-protocol", protocols.parse().unwrap());
+        let mut socket = Socket::on(tokio_tungstenite::connect_async(request).await.unwrap().0);
+        assert_eq!(socket.join("ticker:A", json!({})).await.0, "ok");
+
+        tokio_tungstenite::connect_async(url(&format!("/yjs/notes?token={token}"))).await.unwrap();
+        assert_eq!(node.get(&format!("/socket/longpoll?token={token}")).await.1["status"], 410);
+        for path in ["/v1/quotes", "/v1/stream?topics=ticker:A"] {
+            assert_eq!(node.client.get(node.http(path)).bearer_auth(&token).send().await.unwrap().status(), 200);
+        }
+        let mut request =
+            tonic::Request::new(pb::SubscribeRequest { topics: vec!["ticker:A".to_owned()], max_rate_ms: 0 });
+        request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
+        let mut updates = crate::grpc::client(&node).await.subscribe(request).await.unwrap().into_inner();
+        assert!(updates.message().await.unwrap().is_some());
+        MqttClient::connect(&node, &token).await;
+    }
     node.end().await;
 }
