@@ -3,6 +3,8 @@
 //! The node that receives a request decides whether it is traced. The messages that follow from its first quote carry the trace to the other nodes. There
 //! is a span for the request, and one for each worker that passes the update on to its sockets. Without `otel.endpoint`, none of this exists.
 
+mod exporter;
+
 use std::{
     sync::Arc,
     time::{Duration, Instant, SystemTime},
@@ -17,15 +19,11 @@ use opentelemetry::{
         TraceState, Tracer as _, TracerProvider as _,
     },
 };
-use opentelemetry_otlp::{
-    ExporterBuildError, WithExportConfig as _, WithTonicConfig as _, tonic_types::transport::ClientTlsConfig,
-};
+use opentelemetry_otlp::ExporterBuildError;
 use opentelemetry_sdk::{
     Resource,
-    error::OTelSdkResult,
-    trace::{
-        BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracer, SdkTracerProvider, Span, SpanData, SpanExporter,
-    },
+    resource::SdkProvidedResourceDetector,
+    trace::{BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracer, SdkTracerProvider, Span},
 };
 use parking_lot::Mutex;
 use tickwire_market::{Batch, IngestReport, Market};
@@ -33,11 +31,11 @@ use tickwire_pubsub::{NodeId, TraceContext, TracedDelivery, Tracer};
 use tickwire_timing::RateLimit;
 use tracing::Instrument as _;
 
+use self::exporter::Exporter;
 use crate::{
     auth::{Identity, Principal},
     config::OtelConfig,
     metrics,
-    telemetry::Throttle,
 };
 
 /// The most spans that wait for the collector, about 16 MB. Further ones are dropped.
@@ -72,22 +70,11 @@ impl Traces {
     /// If the endpoint cannot be used.
     pub(crate) fn start(config: &OtelConfig, node: &NodeId) -> Result<Option<Arc<Self>>, ExporterBuildError> {
         let Some(endpoint) = &config.endpoint else { return Ok(None) };
-        let exporter = opentelemetry_otlp::SpanExporter::builder().with_tonic().with_endpoint(endpoint);
-        let exporter = match endpoint.starts_with("https:") {
-            true => exporter.with_tls_config(ClientTlsConfig::new().with_native_roots()),
-            false => exporter,
-        };
         let batches = BatchConfigBuilder::default().with_max_queue_size(QUEUE).with_scheduled_delay(INTERVAL).build();
-        let processor =
-            BatchSpanProcessor::builder(CountingExporter(exporter.build()?)).with_batch_config(batches).build();
-        let attributes = [
-            KeyValue::new("service.instance.id", node.name.to_string()),
-            KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
-        ];
-        let resource = Resource::builder().with_service_name("tickwire").with_attributes(attributes).build();
+        let processor = BatchSpanProcessor::builder(Exporter::new(endpoint)?).with_batch_config(batches).build();
         // `request` has already chosen.
         let provider = SdkTracerProvider::builder().with_sampler(Sampler::AlwaysOn);
-        let provider = provider.with_span_processor(processor).with_resource(resource).build();
+        let provider = provider.with_span_processor(processor).with_resource(resource(node)).build();
         Ok(Some(Arc::new(Self {
             tracer: provider.tracer("tickwire"),
             provider,
@@ -97,11 +84,15 @@ impl Traces {
         })))
     }
 
-    /// Begins the span of a request with quotes, if the request is traced. The caller's decision counts only if it has an API key.
+    /// Begins the span of a request with quotes, if the request is traced. Every caller can decline a trace, but only one with an API key can
+    /// ask for it.
     pub(crate) fn request(&self, name: &'static str, headers: &HeaderMap, caller: &Principal) -> Option<TracedRequest> {
-        let parent = headers.get("traceparent").and_then(|text| read_parent(text.to_str().ok()?));
+        let parent = parent_of(headers);
+        if parent.as_ref().is_some_and(|parent| !parent.is_sampled()) {
+            return None;
+        }
         let has_key = matches!(caller.identity(), Identity::ApiKey(_));
-        let is_wanted = has_key && parent.as_ref().is_some_and(SpanContext::is_sampled);
+        let is_wanted = has_key && parent.is_some();
         (is_wanted || fastrand::f64() < self.sample).then(|| self.begin(name, parent)).flatten()
     }
 
@@ -178,42 +169,42 @@ pub(crate) async fn ingest(market: &Market, batch: Batch, traced: Option<TracedR
     report
 }
 
-/// Reads the header of W3C's Trace Context: `00-TRACE-SPAN-FLAGS`. Later versions may have more parts.
-fn read_parent(text: &str) -> Option<SpanContext> {
-    let mut parts = text.trim().split('-');
-    let (version, trace, span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
-    let is_valid = version.len() == 2 && version != "ff" && trace.len() == 32 && span.len() == 16 && flags.len() == 2;
-    let flags = TraceFlags::new(u8::from_str_radix(flags, 16).ok()?);
-    let (trace, span) = (TraceId::from_hex(trace).ok()?, SpanId::from_hex(span).ok()?);
-    let parent = SpanContext::new(trace, span, flags, true, TraceState::default());
-    (is_valid && parent.is_valid()).then_some(parent)
+/// Describes this node in its spans. `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` override the defaults.
+fn resource(node: &NodeId) -> Resource {
+    let defaults = [
+        KeyValue::new("service.name", "tickwire"),
+        KeyValue::new("service.instance.id", node.name.to_string()),
+        KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
+    ];
+    // The SDK reads both variables. It lets the attributes override the name, although the specification says the opposite.
+    let detected = Resource::builder().with_detector(Box::new(SdkProvidedResourceDetector)).build();
+    let detected = detected.iter().map(|(key, value)| KeyValue::new(key.clone(), value.clone()));
+    // The SDK uses this name if the environment has none.
+    let is_unnamed =
+        |it: &KeyValue| it.key.as_str() == "service.name" && it.value.as_str().starts_with("unknown_service");
+    Resource::builder_empty().with_attributes(defaults).with_attributes(detected.filter(|it| !is_unnamed(it))).build()
 }
 
-/// Counts the spans that the collector has accepted.
-#[derive(Debug)]
-struct CountingExporter<E>(E);
+/// The span of the caller. A request with several headers has none.
+fn parent_of(headers: &HeaderMap) -> Option<SpanContext> {
+    let mut values = headers.get_all("traceparent").iter();
+    let only = values.next().filter(|_| values.next().is_none())?;
+    read_parent(only.to_str().ok()?)
+}
 
-impl<E: SpanExporter> SpanExporter for CountingExporter<E> {
-    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        let spans = batch.len() as u64;
-        static LOGGED: Throttle = Throttle::new(Duration::from_mins(1));
-        let sent = self.0.export(batch).await;
-        if let Err(error) = &sent
-            && LOGGED.pass(Instant::now()).is_some()
-        {
-            tracing::warn!(%error, "traces cannot be sent to otel.endpoint");
-        }
-        counter!(metrics::SPANS, "outcome" => if sent.is_ok() { "sent" } else { "failed" }).increment(spans);
-        sent
+/// Reads the header of W3C's Trace Context: `00-TRACE-SPAN-FLAGS`, in hexadecimal digits of lower case. Only later versions may have more parts.
+fn read_parent(text: &str) -> Option<SpanContext> {
+    let mut parts = text.trim().split('-');
+    let is_digit = |byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
+    let mut digits = |count| parts.next().filter(|part| part.len() == count && part.bytes().all(is_digit));
+    let version = digits(2)?;
+    let trace = TraceId::from_hex(digits(32)?).ok()?;
+    let span = SpanId::from_hex(digits(16)?).ok()?;
+    let flags = TraceFlags::new(u8::from_str_radix(digits(2)?, 16).ok()?);
+    if version == "ff" || (version == "00" && parts.next().is_some()) {
+        return None;
     }
-
-    fn shutdown_with_timeout(&self, timeout: Duration) -> OTelSdkResult {
-        self.0.shutdown_with_timeout(timeout)
-    }
-
-    fn set_resource(&mut self, resource: &Resource) {
-        self.0.set_resource(resource);
-    }
+    Some(SpanContext::new(trace, span, flags, true, TraceState::default())).filter(SpanContext::is_valid)
 }
 
 #[cfg(test)]
@@ -232,5 +223,25 @@ mod tests {
         for wrong in ["", "00", &PARENT[..54], &PARENT.replacen("00", "ff", 1), &PARENT.replace('a', "g"), zero] {
             assert!(read_parent(wrong).is_none(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn parent_in_a_form_that_w3c_forbids_is_ignored() {
+        for wrong in [
+            PARENT.to_uppercase(),
+            PARENT.replace("b7ad", "B7AD"),
+            PARENT.replace("-01", "-0B"),
+            PARENT.replace("-01", "-+1"),
+            PARENT.replace("-0af", "-+af"),
+            PARENT.replacen("00", "zz", 1),
+            format!("{PARENT}-later"),
+        ] {
+            assert!(read_parent(&wrong).is_none(), "{wrong}");
+        }
+        let mut headers = HeaderMap::new();
+        headers.append("traceparent", PARENT.parse().unwrap());
+        assert!(parent_of(&headers).is_some());
+        headers.append("traceparent", PARENT.parse().unwrap());
+        assert!(parent_of(&headers).is_none());
     }
 }
