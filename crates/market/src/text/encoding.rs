@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::io::{self, BufRead, Read};
 
 use super::unpack::peek;
-use super::{ReadError, buffered};
+use super::{ReadError, Usage};
 
 pub(super) const UTF8_MARK: &[u8] = &[0xef, 0xbb, 0xbf];
 
@@ -54,8 +54,26 @@ pub fn to_utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
     }
 }
 
+/// Whether a byte marks the end of a text: the zero after a string of C, or the Ctrl-Z of DOS.
+#[must_use]
+pub const fn is_padding(byte: u8) -> bool {
+    matches!(byte, 0 | 0x1a)
+}
+
+/// A text in UTF-8 without the bytes at its end that are [padding](is_padding), and without white space between them.
+#[must_use]
+pub fn without_padding(text: &[u8]) -> &[u8] {
+    let mut text = text;
+    while let [rest @ .., last] = text.trim_ascii_end()
+        && is_padding(*last)
+    {
+        text = rest;
+    }
+    text
+}
+
 /// Converts a stream to UTF-8 without a byte order mark.
-pub(super) fn decode(source: Box<dyn BufRead + Send>) -> Result<Box<dyn BufRead + Send>, ReadError> {
+pub(super) fn decode(source: Box<dyn BufRead + Send>, usage: Usage) -> Result<Box<dyn BufRead + Send>, ReadError> {
     let (head, mut source) = peek(source)?;
     let (encoding, mark) = Encoding::detect(&head);
     source.consume(mark);
@@ -63,7 +81,7 @@ pub(super) fn decode(source: Box<dyn BufRead + Send>) -> Result<Box<dyn BufRead 
         Encoding::Utf8 => Box::new(source),
         Encoding::Utf16 { big_endian } => {
             let decoder = Utf16Decoder { big_endian, ..Utf16Decoder::default() };
-            Box::new(buffered(Utf16Reader { source, decoder, converted: Vec::new(), taken: 0 }))
+            Box::new(usage.buffered(Utf16Reader { source, decoder, converted: Vec::new(), taken: 0 }))
         }
     })
 }

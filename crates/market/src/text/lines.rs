@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use super::encoding::UTF8_MARK;
+use super::encoding::{UTF8_MARK, without_padding};
 use super::{ReadError, Text};
 
 /// The longest line. The longest recorded lines are order book snapshots with about 60 kB.
@@ -32,6 +32,8 @@ pub struct Lines {
     number: u64,
     /// Whether the last line ended with `\r`, so that a following `\n` belongs to it. Looking for it at once would hold up a live pipe.
     after_return: bool,
+    /// Whether the rest of a line that is too long still has to be skipped. Skipping it at once would never end for an endless line.
+    in_long_line: bool,
 }
 
 impl Lines {
@@ -54,7 +56,7 @@ impl Lines {
     /// The lines of a text.
     #[must_use]
     pub fn of(text: Text) -> Self {
-        Self { text, buffer: Vec::new(), number: 0, after_return: false }
+        Self { text, buffer: Vec::new(), number: 0, after_return: false, in_long_line: false }
     }
 
     /// The number of the last line that was read, from 1.
@@ -78,7 +80,7 @@ impl Lines {
         self.number += 1;
         let mut ended = false;
         let mut too_long = false;
-        while !ended {
+        while !ended && !too_long {
             let chunk = match self.text.fill_buf() {
                 Ok(chunk) => chunk,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
@@ -93,18 +95,22 @@ impl Lines {
             }
             let end = memchr::memchr2(b'\n', b'\r', chunk);
             let taken = &chunk[..end.unwrap_or(chunk.len())];
-            let room = LINE_MAX.saturating_sub(self.buffer.len());
-            self.buffer.extend_from_slice(&taken[..taken.len().min(room)]);
-            too_long |= taken.len() > room;
+            if !self.in_long_line {
+                let room = LINE_MAX.saturating_sub(self.buffer.len());
+                self.buffer.extend_from_slice(&taken[..taken.len().min(room)]);
+                too_long = taken.len() > room;
+                ended = end.is_some();
+            }
+            self.in_long_line = (self.in_long_line || too_long) && end.is_none();
             self.after_return = end.is_some_and(|end| chunk[end] == b'\r');
-            ended = end.is_some();
-            let consumed = taken.len() + usize::from(ended);
+            let consumed = taken.len() + usize::from(end.is_some());
             self.text.consume(consumed);
         }
         if !ended && self.buffer.is_empty() {
             return Ok(None);
         }
         let bytes = self.buffer.strip_prefix(UTF8_MARK).unwrap_or(&self.buffer);
+        let bytes = if too_long { bytes } else { without_padding(bytes) };
         Ok(Some(Line { number: self.number, bytes, ended, too_long }))
     }
 }

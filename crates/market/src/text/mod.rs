@@ -8,6 +8,7 @@
 //! | a byte order mark | removed, also at the start of later lines, because joined files have several |
 //! | UTF-16, with or without a mark | converted |
 //! | line ends `\n`, `\r\n`, `\r` | each ends a line, also mixed in one file |
+//! | zero bytes or Ctrl-Z at the end of a line | removed |
 //! | gzip, with one or several members | unpacked |
 //! | zip with one data file | unpacked, if it is a file. A zip archive cannot be read from a pipe, because its table of contents is at its end |
 //! | bzip2, zstd, xz, 7z, rar, tar, Excel, Parquet | [`ReadError::Unsupported`], which says what to do |
@@ -20,22 +21,21 @@
 //! one line of at most [`LINE_MAX`] bytes. [`Text::read_all`] takes the limit for the whole text as an argument.
 
 mod encoding;
+mod file;
 mod lines;
 mod unpack;
 mod zip;
 
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, Read};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
-pub use encoding::to_utf8;
+pub use encoding::{is_padding, to_utf8, without_padding};
+use file::CountedFile;
+pub(crate) use file::Usage;
 pub use lines::{LINE_MAX, Line, Lines, split_lines};
 pub use unpack::unsupported_format;
-
-/// The size of the buffers for reading, unpacking and converting.
-const BUFFER: usize = 64 << 10;
 
 /// The reason why a text cannot be read, or not to its end.
 #[derive(Debug, thiserror::Error)]
@@ -88,14 +88,19 @@ impl Text {
     /// # Errors
     /// If the file cannot be opened, or its format is not supported.
     pub fn open_counted(path: &Path, bytes_read: Arc<AtomicU64>) -> Result<Self, ReadError> {
-        let file = CountedFile::open(path, bytes_read.clone())?;
-        let is_file = file.file.metadata()?.is_file();
+        Self::open_for(Usage::Few, path, bytes_read)
+    }
+
+    /// As [`Self::open_counted`], for a file that may be one of many.
+    pub(crate) fn open_for(usage: Usage, path: &Path, bytes_read: Arc<AtomicU64>) -> Result<Self, ReadError> {
+        let file = CountedFile::open(path, bytes_read.clone(), usage)?;
+        let is_file = file.is_regular();
         let (head, file) = unpack::peek(file)?;
         if is_file && zip::is_zip(&head) {
-            let (member, content) = zip::open_data_file(path, bytes_read)?;
-            return Ok(Self { reader: encoding::decode(unpack::unpack(content)?)?, member: Some(member) });
+            let (member, content) = zip::open_data_file(path, bytes_read, usage)?;
+            return Ok(Self { member: Some(member), ..Self::decoded(content, usage)? });
         }
-        Self::new(file)
+        Self::decoded(file, usage)
     }
 
     /// Reads from a pipe, standard input or bytes in memory. It waits for the first few bytes.
@@ -103,7 +108,11 @@ impl Text {
     /// # Errors
     /// If the source cannot be read, or its format is not supported.
     pub fn new(source: impl Read + Send + 'static) -> Result<Self, ReadError> {
-        Ok(Self { reader: encoding::decode(unpack::unpack(source)?)?, member: None })
+        Self::decoded(source, Usage::Few)
+    }
+
+    fn decoded(source: impl Read + Send + 'static, usage: Usage) -> Result<Self, ReadError> {
+        Ok(Self { reader: encoding::decode(unpack::unpack(source, usage)?, usage)?, member: None })
     }
 
     /// The name of the file in a zip archive.
@@ -142,29 +151,6 @@ impl BufRead for Text {
 
     fn consume(&mut self, amount: usize) {
         self.reader.consume(amount);
-    }
-}
-
-fn buffered<R: Read>(source: R) -> BufReader<R> {
-    BufReader::with_capacity(BUFFER, source)
-}
-
-struct CountedFile {
-    file: File,
-    bytes_read: Arc<AtomicU64>,
-}
-
-impl CountedFile {
-    fn open(path: &Path, bytes_read: Arc<AtomicU64>) -> io::Result<Self> {
-        Ok(Self { file: File::open(path)?, bytes_read })
-    }
-}
-
-impl Read for CountedFile {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.file.read(buffer)?;
-        self.bytes_read.fetch_add(count as u64, Ordering::Relaxed);
-        Ok(count)
     }
 }
 

@@ -185,6 +185,28 @@ fn line_length_is_limited() {
 }
 
 #[test]
+fn endless_line_is_returned_at_its_limit() {
+    let mut lines = Lines::new(std::io::repeat(b'x')).unwrap();
+    assert!(lines.next_line().unwrap().unwrap().too_long);
+}
+
+#[test]
+fn one_of_many_files_is_read_whole_unless_it_is_replaced() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("a");
+    let content: Vec<u8> = (0..20_000).flat_map(|number| format!("{number}\n").into_bytes()).collect();
+    let open = || Text::open_for(Usage::Many, &path, Arc::default()).unwrap();
+    for stored in [zip(&[("a.csv", &content)]), gzip(&content), content.clone()] {
+        std::fs::write(&path, stored).unwrap();
+        assert!(open().read_all(usize::MAX).unwrap() == content);
+    }
+    let text = open();
+    std::fs::write(folder.path().join("b"), &content).unwrap();
+    std::fs::rename(folder.path().join("b"), &path).unwrap();
+    assert_eq!(text.read_all(usize::MAX).unwrap_err().to_string(), "the file was replaced while it was read");
+}
+
+#[test]
 fn whole_text_is_limited() {
     let text = |max| Text::new(Cursor::new(gzip(&vec![b'x'; 100_000]))).unwrap().read_all(max);
     assert_eq!(text(100_000).unwrap().len(), 100_000);

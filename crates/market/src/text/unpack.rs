@@ -4,7 +4,7 @@ use std::io::{self, BufRead, Cursor, Read};
 
 use flate2::bufread::MultiGzDecoder;
 
-use super::{ReadError, buffered, zip};
+use super::{ReadError, Usage, zip};
 
 /// The first bytes of every gzip file (RFC 1952, 2.3.1).
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
@@ -43,9 +43,9 @@ pub fn unsupported_format(head: &[u8]) -> Option<String> {
 }
 
 /// Unpacks a source until it is text.
-pub(super) fn unpack(source: impl Read + Send + 'static) -> Result<Box<dyn BufRead + Send>, ReadError> {
+pub(super) fn unpack(source: impl Read + Send + 'static, usage: Usage) -> Result<Box<dyn BufRead + Send>, ReadError> {
     let (mut head, source) = peek(source)?;
-    let mut reader: Box<dyn BufRead + Send> = Box::new(buffered(source));
+    let mut reader: Box<dyn BufRead + Send> = Box::new(usage.buffered(source));
     for _ in 0..LEVELS_MAX {
         if zip::is_zip(&head) {
             let what =
@@ -61,7 +61,7 @@ pub(super) fn unpack(source: impl Read + Send + 'static) -> Result<Box<dyn BufRe
         // A file can have several gzip members in a row, for example a log that was appended to.
         let (inner_head, unpacked) = peek(MultiGzDecoder::new(reader))?;
         head = inner_head;
-        reader = Box::new(buffered(unpacked));
+        reader = Box::new(usage.buffered(unpacked));
     }
     Err(ReadError::Unsupported(format!("it is packed more than {} times; {UNPACK}", LEVELS_MAX - 1)))
 }

@@ -1,7 +1,7 @@
 //! Reads the data file in a zip archive.
 
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicU64;
 use flate2::bufread::DeflateDecoder;
 use rawzip::{CompressionMethod, ErrorKind, RECOMMENDED_BUFFER_SIZE, ZipArchive, ZipArchiveEntryWayfinder};
 
-use super::{CountedFile, ReadError, buffered};
+use super::{CountedFile, ReadError, Usage};
 
 /// The extensions of texts about the data. Archives of data sellers often have one beside the data file.
 const NOTES: [&str; 8] = ["txt", "md", "pdf", "html", "htm", "xml", "checksum", "sha256"];
@@ -33,6 +33,7 @@ struct Member {
 pub(super) fn open_data_file(
     path: &Path,
     bytes_read: Arc<AtomicU64>,
+    usage: Usage,
 ) -> Result<(String, Box<dyn Read + Send>), ReadError> {
     let mut buffer = vec![0; RECOMMENDED_BUFFER_SIZE];
     let archive = ZipArchive::from_file(File::open(path)?, &mut buffer).map_err(damaged)?;
@@ -42,9 +43,9 @@ pub(super) fn open_data_file(
     }
     let entry = archive.get_entry(member.place).map_err(damaged)?;
     let (start, end) = entry.compressed_data_range();
-    let mut file = CountedFile::open(path, bytes_read)?;
-    file.file.seek(SeekFrom::Start(start))?;
-    let packed = buffered(file.take(end.saturating_sub(start)));
+    let mut file = CountedFile::open(path, bytes_read, usage)?;
+    file.seek(start)?;
+    let packed = usage.buffered(file.take(end.saturating_sub(start)));
     // Both readers also compare the checksum and the size at the end.
     let content: Box<dyn Read + Send> = match member.method {
         CompressionMethod::STORE => Box::new(entry.verifying_reader(packed)),

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufRead};
 
-use crate::text::{LINE_MAX, Line, ReadError, Text};
+use crate::text::{LINE_MAX, Line, ReadError, Text, is_padding};
 
 /// Reads the elements of lists and the objects between them, one after the other, in constant memory.
 ///
@@ -85,6 +85,7 @@ impl JsonValues {
             if self.value.is_empty() {
                 match byte {
                     b',' | b']' | b'\n' | b'\r' | b' ' | b'\t' => continue,
+                    _ if is_padding(byte) => continue,
                     b'[' => {
                         opened = true;
                         continue;

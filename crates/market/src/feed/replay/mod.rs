@@ -17,7 +17,7 @@
 //! [`ReplayConfig::keep_times`], event times stay as they are.
 //!
 //! Invalid lines, truncated gzip files and incomplete last lines are counted and reported with file and line ([`Observer::problem`]). The
-//! rest is played. The needed memory does not depend on the size of the files.
+//! rest is played. The needed memory does not depend on the size of the files, and the number of open files does not depend on their number.
 
 mod file_name;
 mod json_values;
@@ -45,6 +45,7 @@ use super::delivery::{Delivery, RetryLimit};
 use super::pace::{Pacer, Speed};
 use super::{QuoteSink, SinkError, Tick, unix_us};
 use crate::table::Columns;
+use crate::text::Usage;
 use crate::{Quote, Symbol};
 
 pub use naming::{MapOrigin, SymbolMap, UnnamedSource};
@@ -80,6 +81,8 @@ pub(crate) fn quote_of_line(format: Format, bytes: &[u8], ended: bool, symbol: S
 const BATCH: usize = 256;
 /// The number of batches that the reader may be ahead of the playback.
 const BATCHES_AHEAD: usize = 4;
+/// The most tracks that keep their files open.
+const OPEN_TRACKS_MAX: usize = 32;
 
 /// The settings of a replay.
 #[derive(Debug, Clone, PartialEq)]
@@ -259,6 +262,7 @@ impl Replay {
             TableOptions { columns: config.columns.as_ref(), origin: config.symbols.origin() },
         )?;
         let bytes_read = Arc::<AtomicU64>::default();
+        let sources = by_source(recordings);
         let options = TrackOptions {
             symbols: Arc::new(config.symbols),
             only: config.only.into(),
@@ -266,6 +270,7 @@ impl Replay {
             repeat: config.repeat,
             keep_times: config.keep_times,
             bytes_read: bytes_read.clone(),
+            usage: if sources.len() > OPEN_TRACKS_MAX { Usage::Many } else { Usage::Few },
         };
         let mut replay = Self {
             tracks: Vec::new(),
@@ -277,7 +282,7 @@ impl Replay {
             bytes_total: 0,
         };
         let mut unnamed = None;
-        for recordings in by_source(recordings) {
+        for recordings in sources {
             let files = recordings.len();
             let size: u64 = recordings.iter().map(|recording| recording.size).sum();
             let shown = recordings.first().map(|recording| recording.shown.clone()).unwrap_or_default();

@@ -7,7 +7,7 @@ use smol_str::SmolStr;
 
 use crate::feed::book_ticker::BookTicker;
 use crate::table::{RowTime, Table, TableRow};
-use crate::text::{LINE_MAX, Line, Lines, ReadError, Text};
+use crate::text::{LINE_MAX, Line, Lines, ReadError, Text, Usage};
 use crate::{Field, Quote, QuoteFields, Rejection, Symbol};
 
 use super::json_values::JsonValues;
@@ -88,8 +88,8 @@ pub(super) enum Parser {
 
 impl Reader {
     /// Opens a recording. `bytes_read` counts the bytes from the disk.
-    pub(super) fn open(recording: &Recording, bytes_read: Arc<AtomicU64>) -> Result<Self, ReadError> {
-        Ok(Self::new(&recording.layout, Text::open_counted(&recording.path, bytes_read)?))
+    pub(super) fn open(recording: &Recording, bytes_read: Arc<AtomicU64>, usage: Usage) -> Result<Self, ReadError> {
+        Ok(Self::new(&recording.layout, Text::open_for(usage, &recording.path, bytes_read)?))
     }
 
     /// Reads a text with this layout.

@@ -1,5 +1,6 @@
 //! Finds recorded files and detects their layouts.
 
+use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use super::naming::MapOrigin;
 use super::reader::Reader;
 use super::stream;
 
-/// The deepest level of folders that is searched. Deeper levels mean a cycle of links.
+/// The deepest level of folders that is searched. Each level is a call on the stack.
 const DEPTH_MAX: usize = 16;
 /// The most bytes of first lines that are kept to detect the layout.
 const FIRST_BYTES_MAX: usize = 1 << 20;
@@ -25,6 +26,9 @@ const SEARCHED_MAX: u64 = 100_000;
 const SEARCHED_BYTES_MAX: u64 = 64 << 20;
 const COARSE_OFFSETS: &str = "its receive times count from the start of the recording, and not in nanoseconds; write the time since 1970 \
      before each message, in seconds, milliseconds, microseconds or nanoseconds";
+
+const NOT_A_FILE: &str = "it is a pipe or a device, and a replay reads the start of a recording twice; save it as a file, or send it with \
+     tickwire publish";
 
 /// The reason why a path cannot be played.
 #[derive(Debug, thiserror::Error)]
@@ -154,7 +158,7 @@ pub(super) fn discover(paths: &[PathBuf], options: TableOptions<'_>) -> Result<F
 
 fn discover_folder(folder: &Path, options: TableOptions<'_>) -> Result<Found, RecordingError> {
     let mut files = Vec::new();
-    list_files(folder, DEPTH_MAX, &mut files)
+    list_files(folder, DEPTH_MAX, &mut HashSet::new(), &mut files)
         .map_err(|error| RecordingError::Open { path: folder.to_owned(), source: error.into() })?;
     let mut found = Found::default();
     for file in &files {
@@ -187,8 +191,12 @@ fn is_data(path: &Path) -> bool {
     extension.is_some_and(|extension| EXTENSIONS.contains(&extension.as_str()))
 }
 
-/// Lists the files in a folder. They are sorted by name on each level, so that every machine plays the same order.
-fn list_files(folder: &Path, depth: usize, files: &mut Vec<PathBuf>) -> io::Result<()> {
+/// Lists the files in a folder. They are sorted by name on each level, so that every machine plays the same order. Links can lead to
+/// a folder again, so `listed` has the folders that are done.
+fn list_files(folder: &Path, depth: usize, listed: &mut HashSet<PathBuf>, files: &mut Vec<PathBuf>) -> io::Result<()> {
+    if !listed.insert(folder.canonicalize()?) {
+        return Ok(());
+    }
     let mut entries: Vec<PathBuf> =
         std::fs::read_dir(folder)?.map(|entry| entry.map(|entry| entry.path())).collect::<io::Result<_>>()?;
     entries.sort();
@@ -199,7 +207,7 @@ fn list_files(folder: &Path, depth: usize, files: &mut Vec<PathBuf>) -> io::Resu
         }
         // A broken link does not make the folder invalid.
         match std::fs::metadata(&path) {
-            Ok(metadata) if metadata.is_dir() && depth > 0 => list_files(&path, depth - 1, files)?,
+            Ok(metadata) if metadata.is_dir() && depth > 0 => list_files(&path, depth - 1, listed, files)?,
             Ok(metadata) if metadata.is_file() => files.push(path),
             _ => {}
         }
@@ -210,7 +218,10 @@ fn list_files(folder: &Path, depth: usize, files: &mut Vec<PathBuf>) -> io::Resu
 /// Detects the layout of a file from its first lines.
 fn examine(path: &Path, options: TableOptions<'_>) -> Result<Recording, RecordingError> {
     let opened = |source| RecordingError::Open { path: path.to_owned(), source };
-    let size = std::fs::metadata(path).map_err(|error| opened(error.into()))?.len();
+    let metadata = std::fs::metadata(path).map_err(|error| opened(error.into()))?;
+    if !metadata.is_file() {
+        return Err(opened(ReadError::Unsupported(NOT_A_FILE.to_owned())));
+    }
     let mut lines = Lines::open(path, Arc::default()).map_err(opened)?;
     let member = lines.member().map(str::to_owned);
     let first_lines = first_lines(&mut lines).map_err(opened)?;
@@ -224,7 +235,7 @@ fn examine(path: &Path, options: TableOptions<'_>) -> Result<Recording, Recordin
         shown: path.display().to_string().into(),
         layout: Layout::StreamLines,
         name: FileName::parse(path, member.as_deref()),
-        size,
+        size: metadata.len(),
     };
     let is_timed = first_lines.iter().any(|line| stream::is_timed_message(line));
     let has_objects = first_lines.iter().any(|line| line.contains(&b'{'));
@@ -378,6 +389,20 @@ mod tests {
             "{nothing}"
         );
         assert!(matches!(discover(&[], TableOptions::default()), Err(RecordingError::NoPath)));
+    }
+
+    #[test]
+    fn links_to_a_folder_do_not_repeat_its_files() {
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("a.csv"), CSV).unwrap();
+        std::os::unix::fs::symlink(folder.path(), folder.path().join("latest")).unwrap();
+        assert_eq!(discover(&[folder.path().to_owned()], TableOptions::default()).unwrap().recordings.len(), 1);
+    }
+
+    #[test]
+    fn pipe_or_device_is_refused() {
+        let error = examine(Path::new("/dev/zero"), TableOptions::default()).unwrap_err().to_string();
+        assert!(error.contains("it is a pipe or a device"), "{error}");
     }
 
     #[test]

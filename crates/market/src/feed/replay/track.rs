@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::Symbol;
 use crate::feed::Tick;
-use crate::text::ReadError;
+use crate::text::{ReadError, Usage};
 
 use super::naming::{SymbolMap, UnnamedSource};
 use super::reader::{Instrument, Reader, Row};
@@ -25,6 +25,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
 const PAUSE_SHORTENED: Duration = Duration::from_secs(1);
 /// The most problems of a file that are reported. Further ones are only counted.
 const PROBLEMS_REPORTED_MAX: u64 = 20;
+/// The most names of instruments whose symbols a track remembers. A wrong file can have another name in each row.
+const NAMES_MAX: usize = 100_000;
 const HOUR_NS: i64 = 3_600_000_000_000;
 const DAY_NS: i64 = 24 * HOUR_NS;
 
@@ -39,6 +41,7 @@ pub(super) struct TrackOptions {
     pub(super) repeat: bool,
     pub(super) keep_times: bool,
     pub(super) bytes_read: Arc<AtomicU64>,
+    pub(super) usage: Usage,
 }
 
 /// The input that could not be read since the last call.
@@ -139,7 +142,7 @@ impl Track {
         self.quotes_in_file = 0;
         self.pause_reported = false;
         self.skipped_start = false;
-        match Reader::open(recording, self.options.bytes_read.clone()) {
+        match Reader::open(recording, self.options.bytes_read.clone(), self.options.usage) {
             Ok(reader) => {
                 self.reader = Some(reader);
                 true
@@ -274,7 +277,9 @@ impl Track {
         }
         let named = find(&self.options, &self.recordings[self.file], instrument);
         let wanted = named.as_ref().ok().filter(|symbol| is_wanted(&self.options, symbol)).cloned();
-        self.named_symbols.insert(instrument.into(), wanted.clone());
+        if self.named_symbols.len() < NAMES_MAX && instrument.len() <= 2 * Symbol::MAX_BYTES {
+            self.named_symbols.insert(instrument.into(), wanted.clone());
+        }
         // This error is reported once per instrument. Its further quotes are skipped.
         named.map(|_| wanted).map_err(|error| error.to_string())
     }
