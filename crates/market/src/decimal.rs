@@ -142,6 +142,18 @@ impl Decimal {
         self.whole == 0 && self.fraction == 0
     }
 
+    /// Whether all digits after the point are zero.
+    pub(crate) fn is_whole(self) -> bool {
+        self.mantissa().is_multiple_of(10_u128.pow(self.scale().into()))
+    }
+
+    /// The product with a whole number, rounded down.
+    pub(crate) fn times(self, factor: u64) -> u128 {
+        let unit = 10_u128.pow(self.scale().into());
+        let factor = u128::from(factor);
+        self.mantissa() / unit * factor + self.mantissa() % unit * factor / unit
+    }
+
     /// The midpoint of two numbers. It has as many digits after the point as the longer of the two, and one more if needed. It is exact,
     /// except that a nineteenth digit is cut off.
     #[must_use]

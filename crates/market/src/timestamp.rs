@@ -1,9 +1,29 @@
 //! The publisher's time: a number since the Unix epoch, whose unit is recognised by its magnitude, or a date with a time zone.
 
+use std::ops::Range;
+
 use crate::{Rejection, decimal::Written};
 
 const RULE: &str = "must be the time since 1970 in seconds, milliseconds, microseconds or nanoseconds, or a date and time with a time zone \
      such as 2024-05-01T09:30:00.250Z";
+
+const SERIAL_RULE: &str = "looks like the date of a spreadsheet or like seconds since midnight; write a date and time with a time zone, such as \
+     2024-05-01T09:30:00.250Z, or the time since 1970";
+
+const DIGITS_RULE: &str = "looks like the digits of a date and a time, but a number counts from 1970; write it with a time zone, such as \
+     2024-05-01T09:30:00.250Z";
+
+const TICKS_RULE: &str = "looks like the Ticks of .NET, which count from the year 1, but a number counts from 1970; send \
+     ToUnixTimeMilliseconds()";
+
+/// The days from 1970 to 2100 as spreadsheets count them.
+pub(crate) const SERIAL_DAYS: Range<u128> = 25_569..73_051;
+
+/// The years 2000 to 2050 in the Ticks of .NET. As nanoseconds, they are the first half of 1990.
+const DOTNET_TICKS: Range<u64> = 630_822_816_000_000_000..646_602_048_000_000_000;
+
+/// The microseconds from 2001 to 2500. No number that is misread gives a time in this range.
+const USUAL_US: Range<i64> = 1_000_000_000_000_000..17_000_000_000_000_000;
 
 /// The unit of a number that counts the time since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +88,58 @@ pub const fn unix_us_of(number: i64) -> i64 {
 pub fn parse_ts(text: &[u8]) -> Result<i64, Rejection> {
     let number = std::str::from_utf8(text).ok().and_then(|text| text.parse().ok());
     let parsed = number.map(unix_us_of).or_else(|| written_number(text)).or_else(|| date_time(text.trim_ascii()));
-    parsed.ok_or_else(|| Rejection::ts(RULE, text))
+    parsed.ok_or_else(|| invalid_ts(RULE, text))
+}
+
+/// The rejection of a text that breaks a rule for times. The serial number of a spreadsheet gets an explanation instead.
+#[cold]
+pub(crate) fn invalid_ts(rule: &'static str, text: &[u8]) -> Rejection {
+    let first = text.split(|byte| matches!(byte, b' ' | b',')).next().unwrap_or_default();
+    let is_serial = whole_of(first).is_some_and(|whole| SERIAL_DAYS.contains(&whole.into()));
+    Rejection::ts(if is_serial { SERIAL_RULE } else { rule }, text)
+}
+
+/// Parses the time of a quote as [`parse_ts`] does, and rejects numbers that are not meant as a time since 1970.
+pub(crate) fn parse_quote_ts(text: &[u8]) -> Result<i64, Rejection> {
+    let micros = parse_ts(text)?;
+    if USUAL_US.contains(&micros) {
+        return Ok(micros);
+    }
+    misreading(whole_of(text), micros).map_or(Ok(micros), |rule| Err(Rejection::ts(rule, text)))
+}
+
+/// As [`parse_quote_ts`], for a number.
+pub(crate) fn quote_ts(number: i64) -> Result<i64, Rejection> {
+    let micros = unix_us_of(number);
+    if USUAL_US.contains(&micros) {
+        return Ok(micros);
+    }
+    misreading(u64::try_from(number).ok(), micros)
+        .map_or(Ok(micros), |rule| Err(Rejection::ts(rule, number.to_string().as_bytes())))
+}
+
+/// The rule that a time breaks if its number has another meaning. `micros` is the number as a time since 1970.
+#[cold]
+fn misreading(number: Option<u64>, micros: i64) -> Option<&'static str> {
+    let number = number.unwrap_or_default();
+    // Digits with seconds give the same microseconds, however many places the fraction has. Digits without seconds have 12 places.
+    if is_date_in_digits(micros.unsigned_abs() / 1_000) || is_date_in_digits(number.saturating_mul(100)) {
+        return Some(DIGITS_RULE);
+    }
+    // Real prices of 1990 have no fractions of a second.
+    (DOTNET_TICKS.contains(&number) && !number.is_multiple_of(1_000_000_000)).then_some(TICKS_RULE)
+}
+
+/// Whether a number is a date and a time from 1990 to 2099 in 14 digits, such as `20240501093000`.
+pub(crate) fn is_date_in_digits(number: u64) -> bool {
+    let pair = |place: u32| number / 100_u64.pow(place) % 100;
+    let is_date = (1990..2100).contains(&(number / 10_u64.pow(10))) && (1..=12).contains(&pair(4));
+    is_date && (1..=31).contains(&pair(3)) && pair(2) < 24 && pair(1) < 60 && pair(0) < 60
+}
+
+/// The digits of a number before its point.
+fn whole_of(text: &[u8]) -> Option<u64> {
+    Written::read(text).filter(|written| !written.is_negative())?.whole()?.try_into().ok()
 }
 
 /// Parses a number with a fraction or an exponent, such as `1714555800.25` or `1.71455580025E9`.

@@ -8,7 +8,7 @@ use super::{BodyError, push};
 use crate::{
     Batch, Quote, Rejection, Symbol,
     table::{FIRST_LINES, Table, TableRow},
-    text::{split_lines, to_utf8},
+    text::{split_lines, to_utf8, without_padding},
 };
 
 /// Decodes one quote from each row, at most `quotes_max`. A header names the columns in any order; `symbol` is required. An empty cell is an
@@ -19,7 +19,8 @@ use crate::{
 /// If no header names the symbol and a price, if a column is repeated, or if there are too many rows.
 pub fn decode_csv(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
     let body = to_utf8(body);
-    let first_lines: Vec<_> = split_lines(&body).take(FIRST_LINES).collect();
+    let body = without_padding(&body);
+    let first_lines: Vec<_> = split_lines(body).take(FIRST_LINES).collect();
     let mut table = Table::with_header(&first_lines).map_err(|error| BodyError::Malformed(error.to_string()))?;
     warn_about(table.ignored());
     let mut batch = Batch::with_capacity(quotes_max.min(body.len() / ROW_BYTES_USUAL + 1));
@@ -29,11 +30,12 @@ pub fn decode_csv(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
         Ok(true) => push(&mut batch, quotes_max, || quote(&mut row)),
         Err(rejection) => push(&mut batch, quotes_max, || Err(in_line(number, rejection))),
     };
-    if memchr::memchr(b'"', &body).is_none() {
-        (1..).zip(split_lines(&body)).try_for_each(|(number, line)| read(&mut table, number, line))?;
+    if memchr::memchr(b'"', body).is_none() {
+        (1..).zip(split_lines(body)).try_for_each(|(number, line)| read(&mut table, number, line))?;
         return Ok(batch);
     }
-    let (mut number, mut rest) = (1, &*body);
+    let mut number = 1;
+    let mut rest = body;
     while !rest.is_empty() {
         let record = table.record(rest);
         read(&mut table, number, record)?;
@@ -110,6 +112,13 @@ mod tests {
         ] {
             assert_eq!(decode(body), expected, "{body}");
         }
+    }
+
+    #[test]
+    fn body_can_have_dashes_a_second_time_and_fixed_point_prices() {
+        let body =
+            "symbol,ts_recv,ts_event,bid_px_00\n--,--,--,--\nACME,1714555800,,1250000000.0\nACME,,1714555801,1.5e9\n";
+        assert_eq!(decode(body), ["ACME 1.25 - 1714555800000000", "ACME 1.5 - 1714555801000000"]);
     }
 
     #[test]

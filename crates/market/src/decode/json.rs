@@ -14,8 +14,10 @@ use serde_json::value::RawValue;
 pub(super) use self::numbers::quote_numbers;
 use super::{BodyError, is_nan, mark, number, push};
 use crate::{
-    Batch, Decimal, Field, Quote, QuoteFields, Rejection, Symbol, parse_ts, parse_whole, rejection::excerpt,
-    text::to_utf8,
+    Batch, Decimal, Field, Quote, QuoteFields, Rejection, Symbol, parse_whole,
+    rejection::excerpt,
+    text::{to_utf8, without_padding},
+    timestamp::parse_quote_ts,
 };
 
 /// A record with the original text of each value, so that no number is converted to a float. Unknown keys are ignored. Values that are `null`
@@ -69,7 +71,7 @@ const PROBLEM_CHARS_MAX: usize = 120;
 /// If the body is not valid JSON, is neither an object nor an array, or has too many quotes.
 pub fn decode_json(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
     let body = to_utf8(body);
-    let text = std::str::from_utf8(&body)
+    let text = std::str::from_utf8(without_padding(&body))
         .map_err(|error| BodyError::Malformed(format!("the body is not UTF-8 from byte {}", error.valid_up_to())))?;
     decode_text(text, quotes_max).or_else(|error| {
         let quoted = matches!(error, BodyError::Malformed(_)).then(|| quote_numbers(text)).flatten();
@@ -198,8 +200,8 @@ fn quote(record: &Record<'_>) -> Result<Quote, Rejection> {
         // A publisher that writes a missing side as `null` or `NaN` writes a market without orders like this.
         (fields.bid, fields.ask) = (Some(Decimal::ZERO), Some(Decimal::ZERO));
     }
-    let ts = record.ts.map(unquoted).filter(|ts| !ts.is_empty());
-    fields.ts = ts.map(|ts| parse_ts(ts.as_bytes())).transpose()?;
+    let ts = record.ts.map(unquoted).filter(|ts| !ts.is_empty() && !is_nan(ts.as_bytes()));
+    fields.ts = ts.map(|ts| parse_quote_ts(ts.as_bytes())).transpose()?;
     fields.id = record.id.map(|id| string("id", id)).transpose()?.map(|id| id.as_ref().into());
     let publisher = record.publisher.map(|publisher| string("publisher", publisher)).transpose()?;
     fields.mark = mark(publisher.as_deref().map(Into::into), record.pseq.map(pseq).transpose()?)?;

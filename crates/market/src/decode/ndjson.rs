@@ -7,7 +7,10 @@ use super::{
     json::{RECORD_BYTES_USUAL, decode_record, quote_numbers},
     push,
 };
-use crate::{Batch, Rejection, text::to_utf8};
+use crate::{
+    Batch, Rejection,
+    text::{to_utf8, without_padding},
+};
 
 /// Decodes one quote from each line that is not blank, at most `quotes_max`. An invalid line is rejected with its number, and the others
 /// are accepted.
@@ -21,7 +24,7 @@ pub fn decode_ndjson(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError>
     // Some programs end lines with a carriage return alone.
     let line_end = if memchr(b'\n', body).is_some() { b'\n' } else { b'\r' };
     for (end, line_number) in memchr_iter(line_end, body).chain([body.len()]).zip(1_u64..) {
-        let line = body[start..end].trim_ascii();
+        let line = without_padding(&body[start..end]).trim_ascii();
         start = end + 1;
         if !line.is_empty() {
             push(&mut batch, quotes_max, || decode_line(line, line_number))?;

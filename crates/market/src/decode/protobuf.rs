@@ -12,7 +12,7 @@ use serde::Deserialize;
 use tickwire_proto::v1 as pb;
 
 use super::{BodyError, number, push};
-use crate::{Batch, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, unix_us_of};
+use crate::{Batch, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts};
 
 /// Decodes a `PublishRequest` with at most `quotes_max` quotes. Four megabytes can hold two million empty quotes, so decoding stops at the
 /// first excess one.
@@ -96,7 +96,7 @@ impl<'a> Fields<'a> {
                 *fields.number_mut(field) = number(field, text)?;
             }
         }
-        fields.ts = (self.ts != 0).then(|| unix_us_of(self.ts));
+        fields.ts = (self.ts != 0).then(|| quote_ts(self.ts)).transpose()?;
         fields.id = Some(text(ID)).filter(|id| !id.is_empty()).map(Into::into);
         // In proto3 an absent `pseq` is the same as 0. If there is a publisher, 0 is its first number.
         fields.mark = match (text(PUBLISHER), self.pseq) {

@@ -44,6 +44,62 @@ fn json_may_be_utf_16_and_have_bare_carriage_returns() {
     }
 }
 
+/// The same time in JSON, NDJSON and two tables, and in protobuf if it is a whole number.
+fn batches_with_ts(ts: &str) -> Vec<Batch> {
+    use prost::Message as _;
+    use tickwire_proto::v1 as pb;
+
+    let object = format!(r#"{{"symbol":"A","bid":1,"ts":{ts}}}"#);
+    let mut batches = vec![decode_json(object.as_bytes(), 1).unwrap(), decode_ndjson(object.as_bytes(), 1).unwrap()];
+    for name in ["ts", "date"] {
+        batches.push(decode_csv(format!("symbol,bid,{name}\nA,1,{ts}").as_bytes(), 1).unwrap());
+    }
+    if let Ok(ts) = ts.parse() {
+        let quote = pb::Quote { symbol: "A".to_owned(), bid: "1".to_owned(), ts, ..pb::Quote::default() };
+        batches.push(decode_publish(&pb::PublishRequest { quotes: vec![quote] }.encode_to_vec(), 1).unwrap());
+    }
+    batches
+}
+
+#[test]
+fn numbers_that_do_not_count_from_1970_are_rejected_with_their_cause() {
+    for (ts, cause) in [
+        ("45293.395833", "date of a spreadsheet"),
+        ("202401020930", "time zone"),
+        ("20240102093000", "time zone"),
+        ("20240102093000250", "time zone"),
+        ("638397846002500000", "Ticks of .NET"),
+    ] {
+        for batch in batches_with_ts(ts) {
+            let rejection = &batch.rejected().first().unwrap_or_else(|| panic!("{ts}: {batch:?}")).rejection;
+            assert!(rejection.code() == "invalid_ts" && rejection.to_string().contains(cause), "{rejection}");
+        }
+    }
+    // Prices of March 1990 are no mistake.
+    for ts in ["638397846", "638397846000", "638397846000000000"] {
+        for batch in batches_with_ts(ts) {
+            assert_eq!(batch.quotes().next().unwrap().ts(), Some(638_397_846_000_000), "{ts}");
+        }
+    }
+}
+
+#[test]
+fn zero_bytes_after_a_body_are_ignored() {
+    let object = r#"{"symbol":"A","bid":1}"#;
+    for end in ["\0", "\n\0", "\0\0\0\r\n", "\r\n\x1a"] {
+        let body = |text: &str| format!("{text}{end}").into_bytes();
+        for batch in [
+            decode_json(&body(object), 9),
+            decode_json(&body(&format!("[{object}]")), 9),
+            decode_ndjson(&body(object), 9),
+            decode_csv(&body("symbol,bid\nA,1"), 9),
+        ] {
+            assert_eq!(outcomes(&batch.unwrap()), json(object), "{end:?}");
+        }
+    }
+    assert!(decode_json(format!("{object}\0x").as_bytes(), 9).is_err());
+}
+
 #[test]
 fn rejections_quote_only_the_start_of_long_input() {
     let long = "x".repeat(1_000_000);

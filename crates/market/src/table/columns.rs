@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use super::{TableError, header, numbers::Decimals, times::DateOrder};
+use super::{TableError, header, numbers::Decimals, small_times::SmallTime, times::DateOrder};
 use crate::Field;
 
 /// The content of a column.
@@ -26,6 +26,11 @@ pub(super) enum Column {
 }
 
 impl Column {
+    /// Whether the column has a time or a part of one.
+    pub(super) const fn is_time(self) -> bool {
+        matches!(self, Self::Time | Self::Ts | Self::Date | Self::Clock)
+    }
+
     /// Whether a row without this last cell is probably cut off.
     pub(super) const fn is_essential(self) -> bool {
         match self {
@@ -38,8 +43,8 @@ impl Column {
 
 /// The names of the columns for a table that does not name them, such as `time,bid,ask`.
 ///
-/// `-` stands for a column to skip. Settings can follow or stand alone: `decimal=comma`, `date=dmy` or `date=mdy`, `zone=+02:00`, and
-/// `scale=10000` for prices that were multiplied by 10000.
+/// `-` stands for a column to skip. Settings can follow or stand alone: `decimal=comma`, `date=dmy` or `date=mdy`, `zone=+02:00`,
+/// `scale=10000` for prices that were multiplied by 10000, and `time=days`, `time=s`, `time=ms` or `time=hhmmss` for times that are small numbers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Columns {
     /// Empty if there are only settings.
@@ -50,6 +55,7 @@ pub struct Columns {
     pub(super) zone: Option<i64>,
     /// The number of decimal places by which prices are too large.
     pub(super) shift: Option<u8>,
+    pub(super) small_times: Option<SmallTime>,
 }
 
 /// The names that an error lists.
@@ -91,6 +97,7 @@ impl Columns {
             ("date", "mdy") => self.dates.replace(DateOrder::MonthFirst).is_none(),
             ("zone", zone) => zone_minutes(zone).is_some_and(|zone| self.zone.replace(zone).is_none()),
             ("scale", scale) => power_of_ten(scale).is_some_and(|shift| self.shift.replace(shift).is_none()),
+            ("time", unit) => SmallTime::named(unit).is_some_and(|unit| self.small_times.replace(unit).is_none()),
             _ => false,
         };
         if known {
@@ -98,7 +105,7 @@ impl Columns {
         }
         Err(TableError::new(format!(
             "--columns: {name}={value} is not a setting, or occurs twice; the settings are decimal=comma, date=dmy, date=mdy, \
-             zone=+02:00, scale=10000"
+             zone=+02:00, scale=10000, time=days, time=s, time=ms, time=hhmmss"
         )))
     }
 }

@@ -9,10 +9,12 @@ use super::{
     header::{self, Header},
     keep::KeptSides,
     numbers::{self, Decimals, Notation},
+    scale::FixedPoint,
     shape,
+    small_times::SmallTime,
     times::{self, Calendar, DateOrder, OrderHint},
 };
-use crate::{Field, rejection::excerpt};
+use crate::{Decimal, Field, rejection::excerpt};
 
 /// A comma comes late, because it can also be a decimal comma. Blanks come last, because they can be part of a time.
 const DELIMITERS: [Delimiter; 5] =
@@ -21,8 +23,8 @@ const DELIMITERS: [Delimiter; 5] =
 /// Prices that are farther apart are probably a price and a quantity.
 const SPREAD_MAX: f64 = 2.0;
 
-/// The smallest integer that can be a price in units of 1e-9.
-const FIXED_DIGITS_MIN: usize = 7;
+/// The most rows of units and types below a header.
+const UNIT_ROWS_MAX: usize = 2;
 
 type Row<'a> = SmallVec<[&'a [u8]; 16]>;
 
@@ -55,34 +57,38 @@ impl<'a> Preview<'a> {
     pub(super) fn with_header(&self) -> Result<Option<Table>, TableError> {
         let Some((at, delimiter)) = self.find_header() else { return Ok(None) };
         let names: Row<'_> = Cells::new(self.lines[at], delimiter).collect();
-        let rows = || self.rows(at + 1, delimiter);
-        let first_row = rows().next();
-        let first = first_row.as_ref().map(|row| row.cells.clone()).unwrap_or_default();
-        let Header { columns, ignored, zone, may_be_fixed, keeps_sides, side } = Header::new(&names, &first)?;
+        let preamble = self.end_of_header(at, delimiter, &names);
+        let rows = || self.rows(preamble, delimiter);
+        let first_value = |at: usize, is_value: fn(&[u8]) -> bool| {
+            let mut cells = rows().filter_map(|row| row.cells.get(at).copied());
+            cells.find(|cell| is_value(cell))
+        };
+        let Header { columns, ignored, spare_times, zone, may_be_fixed, keeps_sides, side } =
+            Header::new(&names, &first_value)?;
         if let Some(side) = side.filter(|&side| has_orders(rows().filter_map(|row| row.cells.get(side).copied()))) {
             return Err(header::order_book(names[side]));
         }
-        let is_fixed = may_be_fixed && {
-            let is_integer = |price: &[u8]| price.len() >= FIXED_DIGITS_MIN && price.iter().all(u8::is_ascii_digit);
-            let mut prices = rows().flat_map(|row| numbers_of(&columns, &row.cells, Field::is_price)).peekable();
-            prices.peek().is_some() && prices.all(is_integer)
-        };
-        // Some tables have a row of units below the names. It has neither a number nor a symbol.
-        let symbol = columns.iter().position(|column| *column == Column::Symbol);
-        let has_symbol = symbol.and_then(|at| first.get(at)).is_some_and(|cell| !cell.is_empty());
-        let has_digit = first.iter().any(|cell| cell.iter().any(u8::is_ascii_digit));
-        let is_units = first.len() == names.len() && !has_symbol && !has_digit;
-        let units = first_row.filter(|_| is_units).map(|row| row.number);
         Ok(Some(Table {
-            delimiter,
-            columns,
-            preamble: units.unwrap_or(at + 1),
             header: self.lines[at].trim_ascii().to_vec(),
-            notation: Notation { shift: if is_fixed { 9 } else { 0 }, ..Notation::default() },
+            fixed_point: may_be_fixed.then_some(FixedPoint::DATABENTO),
             calendar: Calendar { zone, ..Calendar::default() },
+            spare_times,
             ignored,
             kept: keeps_sides.then(KeptSides::default),
+            ..Table::new(delimiter, columns, preamble)
         }))
+    }
+
+    /// The number of the header's last line. Some tables have rows of units or types below the names, which are at index `at`.
+    fn end_of_header(&self, at: usize, delimiter: Delimiter, names: &Row<'_>) -> usize {
+        let is_units = |row: &Data<'_>| {
+            let has_symbol = || names.iter().zip(&row.cells).any(|(name, cell)| is_symbol_cell(name, cell));
+            let has_value =
+                row.cells.iter().any(|cell| cell.first().is_some_and(u8::is_ascii_digit) || numbers::is_number(cell));
+            (2..=names.len()).contains(&row.cells.len()) && !has_value && !has_symbol()
+        };
+        let units = self.rows(at + 1, delimiter).take(UNIT_ROWS_MAX).take_while(is_units);
+        units.last().map_or(at + 1, |row| row.number)
     }
 
     /// The line with the names, and its delimiter: the one that shows most known names. Blanks count only if there is no other.
@@ -146,7 +152,7 @@ impl<'a> Preview<'a> {
             return Err(self.unknown());
         }
         let mut table = Table::new(delimiter, shape.columns, number - 1);
-        table.notation.shift = shape.shift;
+        table.fixed_point = shape.fixed_point;
         table.calendar.zone = shape.zone;
         table.kept = shape.keeps_sides.then(KeptSides::default);
         if shape.is_default { self.check_prices(table) } else { Ok(table) }
@@ -218,15 +224,13 @@ impl<'a> Preview<'a> {
         Some((best, line))
     }
 
-    /// Finds the decimal sign and the order of day and month.
+    /// Finds the decimal sign, the order of day and month, the unit of prices, and the meaning of small times.
     ///
     /// # Errors
     /// If the table shows them in neither its first lines nor the options.
     pub(super) fn settle(&self, table: &mut Table, options: &Columns) -> Result<(), TableError> {
-        if let Some(shift) = options.shift {
-            table.notation.shift = shift;
-        }
         table.calendar.zone = options.zone.or(table.calendar.zone);
+        table.spare_times.iter_mut().for_each(|spare| spare.zone = spare.zone.or(options.zone));
         let (decimals, open_number) = self.decimals(table);
         let (order, open_date) = self.date_order(table)?;
         table.notation.decimals = options.decimals.or(decimals).unwrap_or_default();
@@ -244,13 +248,52 @@ impl<'a> Preview<'a> {
                  2024-12-31"
             )));
         }
+        table.notation.shift = options.shift.map_or_else(|| self.shift(table), Ok)?;
+        table.calendar.small = options.small_times.map_or_else(|| self.small_times(table), Ok)?;
+        if options.small_times.is_some() {
+            // With a unit, small numbers are no logical clocks.
+            table.columns.iter_mut().filter(|column| **column == Column::Ts).for_each(|column| *column = Column::Time);
+        }
         Ok(())
     }
 
+    /// The number of decimal places by which the prices are too large.
+    fn shift(&self, table: &Table) -> Result<u8, TableError> {
+        let Some(fixed_point) = table.fixed_point else { return Ok(0) };
+        let notation = Notation { shift: 0, ..table.notation };
+        let rows = self.rows(table.preamble, table.delimiter);
+        let cells = rows.flat_map(|row| numbers_of(&table.columns, &row.cells, Field::is_price));
+        let prices = cells.filter_map(|cell| notation.parse(Field::Bid, cell).ok()?);
+        fixed_point.shift_of(&prices.filter(|price| !price.is_zero()).collect::<Vec<_>>())
+    }
+
+    /// The meaning of times that are small numbers.
+    fn small_times(&self, table: &Table) -> Result<SmallTime, TableError> {
+        let mut meaning = SmallTime::default();
+        for (at, &column) in table.columns.iter().enumerate().filter(|(_, column)| column.is_time()) {
+            let time = |row: Data<'_>| Some((row.number, numbers::value(row.cells.get(at)?)?));
+            let (lines, times): (Vec<usize>, Vec<Decimal>) =
+                self.rows(table.preamble, table.delimiter).filter_map(time).unzip();
+            meaning = SmallTime::of(column, &times).ok_or_else(|| {
+                TableError::new(format!(
+                    "line {}: times such as {} are unlikely as milliseconds since midnight; add their unit to --columns: time=days for \
+                     dates of a spreadsheet, time=s for seconds since midnight, time=hhmmss for the digits of a clock, or time=ms",
+                    lines[0], times[0]
+                ))
+            })?;
+        }
+        Ok(meaning)
+    }
+
     /// As [`Self::settle`], but each row with an ambiguous number or date is rejected for itself.
-    pub(super) fn settle_rows(&self, table: &mut Table) {
+    ///
+    /// # Errors
+    /// If the unit of the prices is unclear.
+    pub(super) fn settle_rows(&self, table: &mut Table) -> Result<(), TableError> {
         table.notation.decimals = self.decimals(table).0.unwrap_or_default();
         table.calendar.order = self.date_order(table).ok().and_then(|(order, _)| order);
+        table.notation.shift = self.shift(table)?;
+        Ok(())
     }
 
     /// The first name that is unknown, in a table without a header.
@@ -319,9 +362,23 @@ impl<'a> Preview<'a> {
         let lines = (1..).zip(self.lines).skip(from);
         lines.filter(|(_, line)| !super::is_filler(line)).filter_map(move |(number, line)| {
             let cells: Row<'a> = Cells::new(line, delimiter).collect();
-            cells.iter().any(|cell| !cell.is_empty()).then_some(Data { number, cells })
+            let has_content = cells.iter().any(|cell| !cell.is_empty()) && !(number == 1 && are_column_numbers(&cells));
+            has_content.then_some(Data { number, cells })
         })
     }
+}
+
+/// Whether a row is `0,1,2`: the header that pandas writes for columns without names.
+fn are_column_numbers(cells: &Row<'_>) -> bool {
+    cells.len() > 2 && cells.iter().zip(0_u32..).all(|(cell, number)| *cell == number.to_string().as_bytes())
+}
+
+/// Whether a cell below this name has a symbol, and not a word that describes the column.
+fn is_symbol_cell(name: &[u8], cell: &[u8]) -> bool {
+    const WORDS: [&[u8]; 7] = [b"text", b"string", b"str", b"object", b"name", b"code", b"symbol"];
+    let column = std::str::from_utf8(name).ok().and_then(header::column);
+    let is_word = WORDS.iter().any(|word| cell.eq_ignore_ascii_case(word)) || numbers::is_missing(cell);
+    column == Some(Column::Symbol) && !is_word && !matches!(cell.first(), Some(b'(' | b'['))
 }
 
 /// Whether a row above the data names the columns, although the names are unknown.

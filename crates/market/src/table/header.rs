@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{TableError, columns::Column, times};
+use super::{TableError, columns::Column, numbers, times};
 use crate::{Field, rejection::excerpt};
 
 /// The meaning of a name.
@@ -239,11 +239,25 @@ pub(super) fn known_names(cells: &[&[u8]]) -> Option<usize> {
     (known > 1 && meanings.clone().any(Meaning::is_price)).then_some(known)
 }
 
+/// A further column with times.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SpareTime {
+    /// The index of the column.
+    pub(super) at: usize,
+    /// Its time zone in minutes from UTC.
+    pub(super) zone: Option<i64>,
+}
+
+/// Finds the first cell that passes a test in the column with this index.
+pub(super) type FirstValue<'a> = &'a dyn Fn(usize, fn(&[u8]) -> bool) -> Option<&'a [u8]>;
+
 /// The columns of a header.
 pub(super) struct Header {
     pub(super) columns: Vec<Column>,
     /// The names of unknown columns.
     pub(super) ignored: Vec<String>,
+    /// The columns with times that are read if the best one is empty, best first.
+    pub(super) spare_times: Vec<SpareTime>,
     /// The time zone that the name of the time column says, in minutes from UTC.
     pub(super) zone: Option<i64>,
     /// Whether prices may be integers in units of 1e-9, as databento writes them.
@@ -262,27 +276,26 @@ fn has_own_names(names: &[&[u8]]) -> bool {
 }
 
 impl Header {
-    /// Finds the meaning of each name. `row` is the first row with data, if there is one.
-    pub(super) fn new(names: &[&[u8]], row: &[&[u8]]) -> Result<Self, TableError> {
+    /// Finds the meaning of each name.
+    pub(super) fn new(names: &[&[u8]], first_value: FirstValue<'_>) -> Result<Self, TableError> {
         let mut meanings: SmallVec<[Meaning; 16]> = names.iter().map(|name| Meaning::of(name)).collect();
         settle_levels(&mut meanings);
         let has = |wanted: Column| meanings.contains(&Meaning::Column(wanted));
         let has_quote = has(Column::Number(Field::Bid)) || has(Column::Number(Field::Ask));
         let is_trade = !has_quote && !has(Column::Number(Field::Last));
         if is_trade {
-            refuse_other_tables(names, &meanings, row)?;
+            refuse_other_tables(names, &meanings, first_value)?;
         }
         let is_metatrader = names.iter().any(|name| name.starts_with(b"<") && name.ends_with(b">"));
-        let time =
-            meanings.iter().filter_map(|meaning| if let Meaning::Time(rank) = meaning { Some(*rank) } else { None });
-        let time = time.min();
-        let clock = time.filter(|_| has(Column::Date)).is_some_and(|rank| {
-            let at = meanings.iter().position(|meaning| *meaning == Meaning::Time(rank));
-            at.and_then(|at| row.get(at)).is_none_or(|cell| times::is_clock(cell))
-        });
+        let times = times_by_rank(&meanings, first_value);
+        let time = times.first().map(|(rank, _)| *rank);
+        let clock = has(Column::Date)
+            && times.first().is_some_and(|(_, at)| first_value(*at, has_digit).is_none_or(is_time_of_day));
+        let spare = |&(_, at): &(u8, usize)| SpareTime { at, zone: zone_of(names[at]) };
         let mut header = Self {
             columns: Vec::with_capacity(names.len()),
             ignored: Vec::new(),
+            spare_times: times.iter().skip(1).map(spare).collect(),
             zone: None,
             may_be_fixed: false,
             keeps_sides: is_metatrader,
@@ -344,6 +357,28 @@ impl Header {
     }
 }
 
+/// The rank and index of each column with times, best first. A column that is empty in the first rows is not the best one.
+fn times_by_rank(meanings: &[Meaning], first_value: FirstValue<'_>) -> SmallVec<[(u8, usize); 4]> {
+    let time =
+        |(at, meaning): (usize, &Meaning)| if let Meaning::Time(rank) = meaning { Some((*rank, at)) } else { None };
+    let mut times: SmallVec<[(u8, usize); 4]> = meanings.iter().enumerate().filter_map(time).collect();
+    if times.len() > 1 {
+        times.sort_unstable();
+        let filled = times.iter().position(|(_, at)| first_value(*at, has_digit).is_some()).unwrap_or_default();
+        times[..=filled].rotate_right(1);
+    }
+    times
+}
+
+fn has_digit(cell: &[u8]) -> bool {
+    cell.iter().any(u8::is_ascii_digit)
+}
+
+/// Whether a cell beside a date is a clock, or the fraction of a day that spreadsheets have for it.
+fn is_time_of_day(cell: &[u8]) -> bool {
+    times::is_clock(cell) || numbers::value(cell).is_some_and(|value| value.times(1) == 0 && !value.is_zero())
+}
+
 /// Decides whether the first level of an order book is its best price.
 fn settle_levels(meanings: &mut [Meaning]) {
     for at in 0..meanings.len() {
@@ -355,7 +390,7 @@ fn settle_levels(meanings: &mut [Meaning]) {
 }
 
 /// Refuses tables whose prices are neither quotes nor trades.
-fn refuse_other_tables(names: &[&[u8]], meanings: &[Meaning], row: &[&[u8]]) -> Result<(), TableError> {
+fn refuse_other_tables(names: &[&[u8]], meanings: &[Meaning], first_value: FirstValue<'_>) -> Result<(), TableError> {
     if meanings.contains(&Meaning::Bar) {
         return Err(TableError::new(
             "the table has bars (open, high, low, close), not quotes; use a file with bid and ask, or with trades"
@@ -364,7 +399,8 @@ fn refuse_other_tables(names: &[&[u8]], meanings: &[Meaning], row: &[&[u8]]) -> 
     }
     let is_order = |(at, meaning): &(usize, &Meaning)| {
         // databento marks its trades with the action T.
-        let is_trade = normalized(names[*at]).as_slice() == b"action" && row.get(*at).is_none_or(|cell| *cell == b"T");
+        let is_trade = normalized(names[*at]).as_slice() == b"action"
+            && first_value(*at, |cell| !cell.is_empty()).is_none_or(|cell| cell == b"T");
         **meaning == Meaning::Order && !is_trade
     };
     match meanings.iter().enumerate().find(is_order) {

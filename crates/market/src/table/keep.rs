@@ -5,7 +5,10 @@ use std::collections::HashMap;
 use smol_str::SmolStr;
 
 use super::TableRow;
-use crate::{Decimal, Field};
+use crate::{Decimal, Field, Rejection, Symbol};
+
+/// The most symbols whose sides are kept: as many as a node has by default.
+const SYMBOLS_MAX: usize = 100_000;
 
 /// The newest bid and ask of each symbol, for tables whose rows contain only changes, as MetaTrader writes them. In such tables, an
 /// empty price and a price of zero mean "unchanged".
@@ -19,7 +22,10 @@ const SIDES: [(Field, Field); 2] = [(Field::Bid, Field::BidSize), (Field::Ask, F
 
 impl KeptSides {
     /// Adds the unchanged side to a row that changes the other one.
-    pub(super) fn complete(&mut self, row: &mut TableRow) {
+    ///
+    /// # Errors
+    /// If the table has too many symbols.
+    pub(super) fn complete(&mut self, row: &mut TableRow) -> Result<(), Rejection> {
         let mut numbers = row.numbers;
         for (price, size) in [SIDES[0], SIDES[1], (Field::Last, Field::LastSize)] {
             if numbers[price as usize].is_none_or(Decimal::is_zero) {
@@ -27,7 +33,13 @@ impl KeptSides {
             }
         }
         let has_side = SIDES.iter().any(|(price, _)| numbers[*price as usize].is_some());
-        if has_side {
+        let is_too_long = row.symbol.as_ref().is_some_and(|symbol| symbol.len() > Symbol::MAX_BYTES);
+        if has_side && !is_too_long {
+            if self.0.len() >= SYMBOLS_MAX && !self.0.contains_key(&row.symbol) {
+                return Err(Rejection::malformed(format!(
+                    "a table whose rows have only the changed side can have {SYMBOLS_MAX} symbols; split the file"
+                )));
+            }
             let kept = self.0.entry(row.symbol.clone()).or_default();
             for ((price, size), kept) in SIDES.into_iter().zip(kept) {
                 match numbers[price as usize] {
@@ -40,5 +52,6 @@ impl KeptSides {
             }
         }
         row.numbers = numbers;
+        Ok(())
     }
 }

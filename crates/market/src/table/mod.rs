@@ -19,7 +19,9 @@ mod header;
 mod keep;
 mod numbers;
 mod row;
+mod scale;
 mod shape;
+mod small_times;
 mod times;
 
 use smol_str::SmolStr;
@@ -28,8 +30,10 @@ use self::{
     cells::{Cells, Delimiter},
     columns::Column,
     detect::Preview,
+    header::SpareTime,
     keep::KeptSides,
     numbers::Notation,
+    scale::FixedPoint,
     times::Calendar,
 };
 pub use self::{
@@ -64,7 +68,11 @@ pub struct Table {
     /// The line with the names of the columns. Joined files repeat it. Empty if there is none.
     header: Vec<u8>,
     notation: Notation,
+    /// The unit in which the layout can count its prices. `notation` says whether the table does.
+    fixed_point: Option<FixedPoint>,
     calendar: Calendar,
+    /// The columns that are read if the column of the time is empty.
+    spare_times: Vec<SpareTime>,
     /// The first names of unknown columns, and the number of the others.
     ignored: Vec<String>,
     /// `None` if an empty price means that there is none.
@@ -127,7 +135,7 @@ impl Table {
         table.calendar.needs_zone = true;
         // A publisher that leaves out a side has no orders there. Other rows of the body say nothing about it.
         table.kept = None;
-        preview.settle_rows(&mut table);
+        preview.settle_rows(&mut table)?;
         Ok(table)
     }
 
@@ -138,7 +146,9 @@ impl Table {
             preamble,
             header: Vec::new(),
             notation: Notation::default(),
+            fixed_point: None,
             calendar: Calendar::default(),
+            spare_times: Vec::new(),
             ignored: Vec::new(),
             kept: None,
         }
@@ -214,14 +224,14 @@ impl Table {
         }
         *row = TableRow::default();
         match self.read(line, row) {
-            Ok(()) if row.is_blank() => Ok(false),
+            Ok(()) if row.is_blank() || (row.numbers.iter().all(Option::is_none) && is_ruler(line)) => Ok(false),
             Ok(()) if (row.time.is_none() || row.symbol.is_some()) && self.is_total(line) => Ok(false),
             Ok(()) if row.time.is_none() && self.needs_time(row) => {
                 Err(Rejection::MissingField("the cell of the time is empty, as in a row with sums"))
             }
             Ok(()) => {
                 if let Some(kept) = &mut self.kept {
-                    kept.complete(row);
+                    kept.complete(row)?;
                 }
                 Ok(true)
             }
@@ -260,7 +270,8 @@ impl Table {
     fn read(&self, line: &[u8], row: &mut TableRow) -> Result<(), Rejection> {
         let mut cells = Cells::new(line, self.delimiter);
         let mut is_empty = true;
-        let (mut date, mut clock) = (None, None);
+        let mut date = None;
+        let mut clock = None;
         for (at, &column) in self.columns.iter().enumerate() {
             let Some(cell) = cells.next() else {
                 let is_cut = !is_empty && self.columns[at..].iter().any(|column| column.is_essential());
@@ -274,6 +285,7 @@ impl Table {
                 Column::Skipped => {}
                 Column::Symbol => row.symbol = Some(text(cell).ok_or_else(|| SymbolError::new(cell))?),
                 Column::Number(field) => row.numbers[field as usize] = self.notation.parse(field, cell)?,
+                Column::Time | Column::Ts if !self.spare_times.is_empty() && numbers::is_missing(cell) => {}
                 Column::Time => row.time = Some(self.time(cell)?),
                 Column::Ts => row.time = Some(self.calendar.parse_ts(cell)?),
                 Column::Date => date = Some(cell),
@@ -291,10 +303,22 @@ impl Table {
         if cells.any(|cell| !cell.is_empty()) {
             return Err(self.wrong_length(line));
         }
-        if let (Some(date), Some(clock)) = (date, clock) {
-            row.time = Some(self.calendar.join(date, clock)?);
+        match (date, clock) {
+            (Some(date), Some(clock)) => row.time = Some(self.calendar.join(date, clock)?),
+            (Some(date), None) if date.contains(&b':') => row.time = Some(self.time(date)?),
+            _ if row.time.is_none() => row.time = self.spare_time(line),
+            _ => {}
         }
         Ok(())
+    }
+
+    /// The time in the best other column that has one with a date.
+    fn spare_time(&self, line: &[u8]) -> Option<RowTime> {
+        self.spare_times.iter().find_map(|spare| {
+            let cell = Cells::new(line, self.delimiter).nth(spare.at).filter(|cell| !cell.is_empty())?;
+            let time = Calendar { zone: spare.zone, ..self.calendar }.parse(cell).ok();
+            time.filter(|time| !matches!(time, RowTime::OfDay(_)))
+        })
     }
 
     /// Parses a time in any spelling. The body of a request needs a date, so a small number such as `20240501` or `93000` is refused there.
@@ -341,12 +365,25 @@ fn check_width(lines: &[&[u8]]) -> Result<(), TableError> {
 /// Whether a line never has data: an empty line, a comment, a line for Excel, or a ruler.
 fn is_filler(line: &[u8]) -> bool {
     let line = line.trim_ascii();
-    let is_ruler = |byte: &u8| matches!(byte, b'-' | b'=' | b'+' | b'|' | b':' | b' ' | b'_');
     line.starts_with(b"#")
         || line.starts_with(b"```")
         || line.starts_with(b"//")
         || detect::separator(line).is_some()
-        || line.iter().all(is_ruler)
+        || is_ruler(line)
+        || is_row_count(line)
+}
+
+/// Whether a line has only dashes and similar signs, with any delimiter between them.
+fn is_ruler(line: &[u8]) -> bool {
+    let is_sign = |sign: char| "-=+|:_*~,;\" \t–—".contains(sign) || ('\u{2500}'..='\u{257f}').contains(&sign);
+    !line.iter().any(u8::is_ascii_alphanumeric) && std::str::from_utf8(line).is_ok_and(|line| line.chars().all(is_sign))
+}
+
+/// Whether a line is `(3 rows)` or `(3 rows affected)`, which the shells of databases print below a table.
+fn is_row_count(line: &[u8]) -> bool {
+    let Some(inner) = line.strip_prefix(b"(").and_then(|rest| rest.strip_suffix(b")")) else { return false };
+    let digits = inner.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    digits > 0 && inner[digits..].starts_with(b" row")
 }
 
 /// The text of a cell, if it is UTF-8. A quote within quotes is written twice.

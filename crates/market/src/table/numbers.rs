@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use crate::{Decimal, DecimalError, Field, Rejection, decode, rejection::excerpt};
+use crate::{Decimal, DecimalError, Field, Rejection, decode, parse_whole, rejection::excerpt};
 
 /// The decimal sign of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -47,12 +47,17 @@ pub(super) fn is_missing(cell: &[u8]) -> bool {
 }
 
 /// Whether a program wrote this cell for a missing number. Databento and CTP write large numbers for undefined
-/// prices. The number of CTP is the largest float.
+/// prices. The number of CTP is the largest float, and that of Databento has often been a float on its way.
 fn is_no_number(cell: &[u8]) -> bool {
-    [&b"nan"[..], b"null", b"none", b"na", b"n/a", b"#n/a", b"\\n", b"-", b"--", b"9223372036854775807"]
+    [&b"nan"[..], b"null", b"none", b"na", b"n/a", b"#n/a", b"\\n", b"-", b"--", b"nat"]
         .iter()
         .any(|word| cell.eq_ignore_ascii_case(word))
         || (cell.starts_with(b"1.7976931348623") && cell.ends_with(b"308"))
+        || ((cell.starts_with(b"9.22337") || cell.starts_with(b"922337")) && is_near_i64_max(cell))
+}
+
+fn is_near_i64_max(cell: &[u8]) -> bool {
+    parse_whole(cell).is_some_and(|number| number / 10_u64.pow(13) == i64::MAX.unsigned_abs() / 10_u64.pow(13))
 }
 
 fn ambiguous(field: Field, cell: &[u8]) -> Rejection {
@@ -132,12 +137,17 @@ fn is_digits(text: &[u8]) -> bool {
 /// The digits of a number in plain notation or with an exponent. `written` takes them if the cell has another notation. `None` if the cell
 /// is not a number, or is ambiguous.
 pub(super) fn plain<'a>(cell: &'a [u8], written: &'a mut Vec<u8>) -> Option<&'a [u8]> {
-    if is_digits(cell) || Decimal::parse(cell).is_ok() {
+    if is_digits(cell) || Decimal::parse(cell).is_ok() || parse_whole(cell).is_some() {
         return Some(cell);
     }
     let Separated::Number(number) = separated(cell, Decimals::Point) else { return None };
     number.write(written);
     Some(written)
+}
+
+/// The value of a cell in any notation that can mean only one thing.
+pub(super) fn value(cell: &[u8]) -> Option<Decimal> {
+    Decimal::parse(plain(cell, &mut Vec::new())?).ok()
 }
 
 /// Whether `whole,end` can be a whole number with a thousands separator.
@@ -169,7 +179,10 @@ fn joined(whole: &[u8], fraction: Option<&[u8]>) -> Separated {
 
 /// Whether a cell looks like a number in any notation.
 pub(super) fn is_number(cell: &[u8]) -> bool {
-    Decimal::parse(cell).is_ok() || is_digits(cell) || !matches!(separated(cell, Decimals::Point), Separated::No)
+    Decimal::parse(cell).is_ok()
+        || is_digits(cell)
+        || parse_whole(cell).is_some()
+        || !matches!(separated(cell, Decimals::Point), Separated::No)
 }
 
 /// Whether a cell such as `1,234` can have a decimal comma or a thousands separator.

@@ -1,7 +1,7 @@
 //! Layouts without a header. A table is recognised by a shape that can mean only one thing, or by its shape and the name of its file.
 
-use super::{columns::Column, numbers, times};
-use crate::Field;
+use super::{columns::Column, numbers, scale::FixedPoint, times};
+use crate::{Field, parse_whole};
 
 /// A layout without a header.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -9,8 +9,8 @@ pub(super) struct Shape {
     pub(super) columns: Vec<Column>,
     /// The time zone in minutes from UTC.
     pub(super) zone: Option<i64>,
-    /// The number of decimal places by which prices are too large.
-    pub(super) shift: u8,
+    /// The unit in which the layout can count its prices.
+    pub(super) fixed_point: Option<FixedPoint>,
     /// Whether a row changes only the sides that it has.
     pub(super) keeps_sides: bool,
     /// Whether the layout is the documented one for three numbers, so that its prices must be checked.
@@ -40,16 +40,17 @@ pub(super) enum Kind {
 
 impl Kind {
     pub(super) fn of(cell: &[u8]) -> Self {
-        const DAY_MS: f64 = 86_400_000.0;
+        const DAY_MS: u128 = 86_400_000;
         if cell.is_empty() {
             return Self::Empty;
         }
         if numbers::is_number(cell) {
-            let value: f64 = std::str::from_utf8(cell).ok().and_then(|text| text.parse().ok()).unwrap_or_default();
-            let whole = cell.iter().position(|byte| *byte == b'.').unwrap_or(cell.len());
+            // Nanoseconds have too many digits for a decimal.
+            let whole = numbers::value(cell).map(|value| value.times(1)).or_else(|| parse_whole(cell).map(u128::from));
             return match whole {
-                _ if value < DAY_MS => Self::Small,
-                10 | 13 | 16 | 19 => Self::Epoch,
+                Some(..DAY_MS) => Self::Small,
+                Some(whole) if matches!(whole.ilog10() + 1, 10 | 13 | 16 | 19) => Self::Epoch,
+                None if numbers::is_ambiguous(cell) => Self::Small,
                 _ => Self::Number,
             };
         }
@@ -156,16 +157,20 @@ fn lean(cells: &[&[u8]], kinds: &[Kind], file_name: &str) -> Option<Shape> {
     };
     // Ticks of stocks and options have the exchange after the numbers. Their prices are multiplied by 10,000, unlike the prices of futures.
     let has_exchange = kinds.iter().any(|kind| !kind.is_number());
-    let is_future =
-        file_name.split('_').count() > 4 && !["american", "european"].iter().any(|style| file_name.contains(style));
-    let is_scaled = has_exchange && !is_future && !cells[1].contains(&b'.');
+    let is_future = has_contract(file_name) && !["american", "european"].iter().any(|style| file_name.contains(style));
     Some(Shape {
         columns: columns[..cells.len()].to_vec(),
-        shift: if is_scaled { 4 } else { 0 },
+        fixed_point: (has_exchange && !is_future).then_some(FixedPoint::LEAN),
         keeps_sides: content == Content::Quotes && has_exchange,
         is_default: content == Content::Unknown,
         ..Shape::default()
     })
+}
+
+/// Whether a name ends with the month or day on which a contract expires. Other endings, such as `_copy` or `_2`, say nothing about prices.
+fn has_contract(file_name: &str) -> bool {
+    let is_expiry = |part: &str| matches!(part.bytes().take_while(u8::is_ascii_digit).count(), 6 | 8);
+    file_name.split('_').skip(4).any(is_expiry)
 }
 
 /// The value of `--columns` that probably reads this row. `None` if it has too many similar prices for a quote, as bars and order books have.
@@ -256,7 +261,7 @@ mod tests {
         assert_eq!(columns(quotes, "btcusd.csv"), None);
         assert_eq!(columns(quotes, "20240102_btcusd_minute_quote.csv"), None);
         let shape = columns(quotes, "20240102_btcusd_tick_quote.csv").unwrap();
-        assert_eq!((shape.columns.as_slice(), shape.shift), (&[TIME, BID, BID_SIZE, ASK, ASK_SIZE][..], 0));
+        assert_eq!((shape.columns.as_slice(), shape.fixed_point), (&[TIME, BID, BID_SIZE, ASK, ASK_SIZE][..], None));
         let shape = columns("28800780,42000.1,2", "20240102_BTCUSD_TICK_TRADE.csv").unwrap();
         assert_eq!(shape.columns, [TIME, LAST, LAST_SIZE]);
     }
@@ -265,10 +270,16 @@ mod tests {
     fn prices_of_stocks_are_scaled_and_those_of_futures_are_not() {
         let quote = "34200009.367,137450,100,0,0,D,1,0";
         let shape = columns(quote, "20240102_bac_Quote_Tick.csv").unwrap();
-        assert_eq!((shape.columns.len(), shape.shift, shape.keeps_sides), (8, 4, true));
-        assert_eq!(columns("34200009.367,137450,100,D,1,0", "20240102_bac_Trade_Tick.csv").unwrap().shift, 4);
-        assert_eq!(columns("34200009,4780.25,1,CME,0,0", "20240102_es_tick_trade_202403.csv").unwrap().shift, 0);
-        assert_eq!(columns("34200009,4780,1,CME,0,0", "20240102_es_tick_trade_202403.csv").unwrap().shift, 0);
+        assert_eq!((shape.columns.len(), shape.fixed_point, shape.keeps_sides), (8, Some(FixedPoint::LEAN), true));
+        assert_eq!(
+            columns("34200009.367,137450,100,D,1,0", "20240102_bac_Trade_Tick.csv").unwrap().fixed_point,
+            Some(FixedPoint::LEAN)
+        );
+        assert_eq!(
+            columns("34200009,4780.25,1,CME,0,0", "20240102_es_tick_trade_202403.csv").unwrap().fixed_point,
+            None
+        );
+        assert_eq!(columns("34200009,4780,1,CME,0,0", "20240102_es_tick_trade_202403.csv").unwrap().fixed_point, None);
     }
 
     #[test]

@@ -249,6 +249,98 @@ fn lean_stock_quotes_change_one_side_and_have_scaled_prices() {
 }
 
 #[test]
+fn scale_of_prices_does_not_depend_on_their_spelling() {
+    let expected = ["- OfDay(34200000000000) - 13.75 - 200 - -", "- OfDay(34200001000000) 13.745 13.75 100 200 - -"];
+    for text in [
+        "34200000,0.0,0.0,137500.0,200,D,1,0\n34200001,137450.0,100,0.0,0.0,D,1,0\n",
+        "34200000,0,0,1.375e5,200,D,1,0\n34200001,1.3745E+05,100,0,0,D,1,0\n",
+        "34200000;0,00;0;137.500,00;200;D;1;0\n34200001;137450,00;100;0;0;D;1;0\n",
+        "0,1,2,3,4,5,6,7\n34200000,0,0,137500,200,D,1,0\n34200001,137450,100,0,0,D,1,0\n",
+        // These prices have been converted.
+        "34200000,0,0,13.75,200,D,1,0\n34200001,13.745,100,0,0,D,1,0\n",
+    ] {
+        for name in ["20240102_bac_Quote_Tick.csv", "20240102_bac_Quote_Tick_clean.csv"] {
+            assert_eq!(read(text, name, ""), expected, "{name}: {text}");
+        }
+    }
+    for prices in ["10010000000.0,9.223372036854776e+18", "1.001e10,0", "10.01,"] {
+        let text = format!("ts_recv,bid_px_00,ask_px_00,symbol\n1.7041878e+18,{prices},ACME\n");
+        let rows = read(&text, "x.csv", "");
+        assert!(rows[0].starts_with(&format!("ACME Utc({TIME}) 10.01 ")), "{rows:?}");
+    }
+}
+
+#[test]
+fn unclear_scale_is_refused() {
+    let text = format!("{}34200001,137450.5,100,D,1,0\n", "34200000,137450,100,D,1,0\n".repeat(9));
+    let name = "20240102_bac_Trade_Tick.csv";
+    let error = detect(&text, name, "").unwrap_err().to_string();
+    assert!(error.contains("but 137450.5 is not; add scale=10000 to --columns, or scale=1"), "{error}");
+    assert!(read(&text, name, "scale=10000")[9].ends_with(" 13.74505 100"));
+    assert!(read(&text, name, "scale=1")[9].ends_with(" 137450.5 100"));
+}
+
+#[test]
+fn small_times_that_make_no_sense_as_milliseconds_need_their_unit() {
+    let local = format!("Local({TIME})");
+    let of_day = "OfDay(34200000000000)";
+    for (header, first, second, unit, expected) in [
+        ("time", "45293.3958333333", "45293.3958449074", "time=days", local.as_str()),
+        ("ts", "45293.3958333333", "45293.3958449074", "time=days,zone=Z", &format!("Utc({TIME})")),
+        ("date", "45293", "45294", "time=days", "Local(1704153600000000000)"),
+        ("date,time", "45293,0.3958333333", "45293,0.3958449074", "time=days", &local),
+        ("date,time", "45293,09:30:00", "45293,09:30:01", "time=days", &local),
+        ("date,time", "2024-01-02,0.3958333333", "2024-01-02,0.3958449074", "time=days", &local),
+        ("time", "0.3958333333", "0.3958449074", "time=days", of_day),
+        ("time", "34200.000", "34200.189", "time=s", of_day),
+        ("time", "93000", "93001", "time=hhmmss", of_day),
+        ("time", "93000000", "93000250", "time=hhmmss", of_day),
+        ("time", "45293.5", "45294", "time=ms", "OfDay(45293500000)"),
+    ] {
+        let text = format!("{header},bid,ask\n{first},1.5,1.6\n{second},1.5,1.6\n");
+        let error = detect(&text, "x.csv", "").unwrap_err().to_string();
+        assert!(error.starts_with("line 2: times such as") && error.contains("time=days"), "{error}");
+        assert_eq!(read(&text, "x.csv", unit)[0], format!("- {expected} 1.5 1.6 - - - -"), "{text}");
+    }
+    assert!(detect("45293.395833,1.5,1.6\n", "x.csv", "").is_err());
+    // A market with few quotes.
+    assert_eq!(read("45293.5,1.5,1.6\n47012.5,1.5,1.6\n", "x.csv", "")[0], "- OfDay(45293500000) 1.5 1.6 - - - -");
+    assert_eq!(read("date,bid\n20240102,1.5\n", "x.csv", ""), ["- Local(1704153600000000000) 1.5 - - - - -"]);
+    let late = read("time,bid\n34200000,1.5\n93000250,1.5\n", "x.csv", "");
+    assert!(late[1].contains("is out of range for its unit"), "{late:?}");
+}
+
+#[test]
+fn lines_below_the_header_do_not_change_the_layout() {
+    let expected = [format!("ACME Local({TIME}) 1.5 1.6 - - - -")];
+    for below in [
+        "------,----,----,---,---",
+        "--,--,--,--,--",
+        "======",
+        "──────,────,────,───,───",
+        ",yyyy-mm-dd,hh:mm:ss,USD,USD",
+        "text,date,time,number,number\n(code),(ISO 8601),(UTC+1),[$],[$]",
+    ] {
+        let text =
+            format!("symbol,date,time,bid,ask\n{below}\nACME,2024-01-02,09:30:00,1.5,1.6\n\n(1 rows affected)\n");
+        assert_eq!(read(&text, "x.csv", ""), expected, "{text}");
+    }
+    let bad_row = read("symbol,bid,ask\nACME,x,y\n", "x.csv", "");
+    assert!(bad_row[0].starts_with("bid is not a number"), "{bad_row:?}");
+}
+
+#[test]
+fn second_time_column_is_read_where_the_first_is_empty() {
+    let row = |nanoseconds: i64| format!("- Utc({}) 1.5 - - - - -", TIME + nanoseconds);
+    let text = "local_timestamp,timestamp,bid\n1704187801,1704187800,1.5\n1704187801,,1.5\n1704187801,NaT,1.5\n";
+    assert_eq!(read(text, "x.csv", ""), [row(0), row(1_000_000_000), row(1_000_000_000)]);
+    assert_eq!(read("ts,date,time,bid\n,2024-01-02,09:30:00Z,1.5\n", "x.csv", ""), [row(0)]);
+    // Each column has the time zone of its name.
+    let zones = read("Gmt time,Local time,bid\n2024-01-02 09:30,,1.5\n,2024-01-02 09:30,1.5\n", "x.csv", "");
+    assert_eq!(zones, [row(0), format!("- Local({TIME}) 1.5 - - - - -")]);
+}
+
+#[test]
 fn best_prices_have_the_lowest_level_of_the_header() {
     let time = "- OfDay(34200000000000)";
     for (header, expected) in [

@@ -2,8 +2,17 @@
 
 use smallvec::SmallVec;
 
-use super::{RowTime, columns::zone_minutes, numbers};
-use crate::{Decimal, Rejection, parse_ts, rejection::excerpt};
+use super::{
+    RowTime,
+    columns::zone_minutes,
+    numbers,
+    small_times::{SmallTime, UNIX_TIMES_START},
+};
+use crate::{
+    Decimal, Rejection, parse_ts, parse_whole,
+    rejection::excerpt,
+    timestamp::{self, invalid_ts, parse_quote_ts},
+};
 
 /// The order of day and month in dates such as `01/02/2024`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,26 +30,48 @@ pub(super) struct Calendar {
     pub(super) zone: Option<i64>,
     /// Whether a time without a time zone is an error.
     pub(super) needs_zone: bool,
+    pub(super) small: SmallTime,
 }
 
 const MICROSECONDS: i64 = 1_000;
-const DAY_MS: u128 = 86_400_000;
-const DAY_MS_DIGITS: usize = 8;
+const MINUTE_NS: i64 = 60_000_000_000;
 
 const RULE: &str = "is not a time such as 2024-05-01T09:30:00.250Z, 01.05.2024 09:30:00.250, or seconds since 1970";
+
+const RANGE_RULE: &str = "is out of range for its unit, and too small for the time since 1970";
 
 const ZONE_RULE: &str = "needs a date and a time zone, such as 2024-05-01T09:30:00.250Z or +02:00 at the end";
 
 impl Calendar {
     /// Parses a time in any spelling.
     pub(super) fn parse(&self, cell: &[u8]) -> Result<RowTime, Rejection> {
-        number(cell).map_or_else(|| self.calendar(cell), Ok)
+        let mut written = Vec::new();
+        let Some(digits) = numbers::plain(cell, &mut written) else { return self.calendar(cell) };
+        let number = Decimal::parse(digits).ok();
+        if let Some(time) = number.and_then(|number| self.small.time(number)) {
+            return Ok(self.in_zone(time));
+        }
+        if self.small == SmallTime::DateDigits {
+            return self.calendar(digits.strip_suffix(b".0").unwrap_or(digits));
+        }
+        // Other programs write Unix times, so a small number is no logical clock here.
+        if number.is_some_and(|number| number.times(1) < UNIX_TIMES_START) {
+            return Err(Rejection::ts(RANGE_RULE, cell));
+        }
+        self.parse_ts(digits)
+    }
+
+    fn in_zone(&self, time: RowTime) -> RowTime {
+        match (time, self.zone) {
+            (RowTime::Local(time), Some(zone)) => RowTime::Utc(time.saturating_sub(zone * MINUTE_NS)),
+            _ => time,
+        }
     }
 
     /// Parses the publisher's time. Numbers mean the same as in all other formats.
     pub(super) fn parse_ts(&self, cell: &[u8]) -> Result<RowTime, Rejection> {
-        match parse_ts(cell) {
-            Ok(_) if is_date_in_digits(cell) => self.calendar(cell),
+        match parse_quote_ts(cell) {
+            _ if is_date_in_digits(cell) => self.calendar(cell),
             Ok(micros) => Ok(utc(micros)),
             // A number that is not a time is not a date either.
             Err(rejection) if Decimal::parse(cell).is_ok() => Err(rejection),
@@ -50,20 +81,33 @@ impl Calendar {
 
     /// Parses a date and a time of day from two cells.
     pub(super) fn join(&self, date: &[u8], clock: &[u8]) -> Result<RowTime, Rejection> {
+        if self.small == SmallTime::Days {
+            return self.add(date, clock);
+        }
         let mut cell = SmallVec::<[u8; 64]>::from_slice(date);
         cell.push(b' ');
         cell.extend_from_slice(clock);
         self.calendar(&cell)
     }
 
+    /// Adds a time of day to a date. A spreadsheet can write each of them as a number of days.
+    fn add(&self, date: &[u8], clock: &[u8]) -> Result<RowTime, Rejection> {
+        match (self.parse(date)?, self.parse(clock)?) {
+            (RowTime::Utc(day), RowTime::OfDay(time)) => Ok(RowTime::Utc(day.saturating_add(time))),
+            (RowTime::Local(day), RowTime::OfDay(time)) => Ok(RowTime::Local(day.saturating_add(time))),
+            (RowTime::OfDay(_), _) => Err(Rejection::ts(RULE, date)),
+            _ => Err(Rejection::ts(RULE, clock)),
+        }
+    }
+
     fn calendar(&self, cell: &[u8]) -> Result<RowTime, Rejection> {
-        let invalid = || Rejection::ts(RULE, cell);
+        let invalid = || invalid_ts(RULE, cell);
         let text = std::str::from_utf8(cell).map_err(|_| invalid())?;
         let (date, clock) = split_date(text).ok_or_else(invalid)?;
         let clock = Clock::parse(clock).ok_or_else(invalid)?;
         let zone = clock.zone.or(self.zone);
         if self.needs_zone && (zone.is_none() || date.is_none()) {
-            return Err(Rejection::ts(ZONE_RULE, cell));
+            return Err(invalid_ts(ZONE_RULE, cell));
         }
         let Some(date) = date else { return clock.of_day().ok_or_else(invalid) };
         let date = Date::parse(date).ok_or_else(invalid)?.in_order(self.order).ok_or_else(|| ambiguous(date))?;
@@ -83,34 +127,21 @@ pub(super) fn ambiguous(date: &str) -> Rejection {
     ))
 }
 
-/// Parses a time without a calendar: milliseconds since midnight, or a Unix time. `None` for the digits of a date and a time in a row.
-fn number(cell: &[u8]) -> Option<RowTime> {
-    let mut written = Vec::new();
-    let cell = if cell.iter().all(|byte| byte.is_ascii_digit() || *byte == b'.') && Decimal::parse(cell).is_ok() {
-        cell
-    } else {
-        numbers::plain(cell, &mut written)?
-    };
-    let whole = cell.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    if whole <= DAY_MS_DIGITS {
-        let time = Decimal::parse(cell).ok().filter(|time| time.mantissa() < DAY_MS * 10_u128.pow(time.scale().into()));
-        if let Some(time) = time {
-            let nanoseconds = time.mantissa() * 1_000_000 / 10_u128.pow(time.scale().into());
-            return i64::try_from(nanoseconds).ok().map(RowTime::OfDay);
-        }
-    }
-    if is_date_in_digits(cell) { None } else { parse_ts(cell).ok().map(utc) }
-}
-
-/// Whether these are the digits of a date and a time in a row. As a Unix time, they would be centuries ahead.
+/// Whether these are the digits of a date and a time in a row. As a Unix time, they would be decades or centuries away.
 fn is_date_in_digits(cell: &[u8]) -> bool {
-    let whole = cell.iter().take_while(|byte| byte.is_ascii_digit()).count();
-    matches!(whole, 14 | 17 | 20) && (cell.starts_with(b"19") || cell.starts_with(b"20"))
+    if !cell.starts_with(b"19") && !cell.starts_with(b"20") {
+        return false;
+    }
+    match cell.iter().take_while(|byte| byte.is_ascii_digit()).count() {
+        14 | 17 | 20 => true,
+        12 => parse_whole(cell).is_some_and(|minute| timestamp::is_date_in_digits(minute.saturating_mul(100))),
+        _ => false,
+    }
 }
 
 /// Splits a text into date and time of day. The date is `None` if there is only a time of day.
 fn split_date(text: &str) -> Option<(Option<&str>, &str)> {
-    if text.len() >= 14 && text.bytes().take(14).all(|byte| byte.is_ascii_digit()) {
+    if text.len() >= 12 && text.bytes().take(12).all(|byte| byte.is_ascii_digit()) {
         return Some((Some(text.get(..8)?), text.get(8..)?));
     }
     if let Some(end) = end_of_words(text) {
@@ -360,6 +391,7 @@ mod tests {
             "2024/02/01 9:30:00 AM",
             "20240201 093000",
             "20240201 09:30:00",
+            "202402010930",
             "20240201093000",
             "20240201093000000",
             "1.2.2024 09:30:00:000",
@@ -391,7 +423,7 @@ mod tests {
 
     #[test]
     fn day_and_month_are_not_guessed() {
-        let time = |order, cell: &str| Calendar { order, zone: Some(0), needs_zone: false }.parse(cell.as_bytes());
+        let time = |order, cell: &str| Calendar { order, zone: Some(0), ..Calendar::default() }.parse(cell.as_bytes());
         assert_eq!(time(Some(DateOrder::DayFirst), "01/02/2024 09:30:00"), Ok(RowTime::Utc(TIME * SECOND)));
         assert_eq!(time(Some(DateOrder::MonthFirst), "02/01/2024 09:30:00"), Ok(RowTime::Utc(TIME * SECOND)));
         let error = time(None, "01/02/2024 09:30:00").unwrap_err().to_string();

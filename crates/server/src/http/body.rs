@@ -9,7 +9,7 @@ use axum::{
 use bytes::Bytes;
 use flate2::bufread::MultiGzDecoder;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
-use tickwire_market::text::to_utf8;
+use tickwire_market::text::{to_utf8, without_padding};
 
 use crate::{
     problem::{HttpProblem, truncated},
@@ -113,11 +113,12 @@ fn unsupported_encoding(seen: &str) -> HttpProblem {
     .header(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip, identity"))
 }
 
-/// A text in UTF-8 without a byte order mark. Editors write such a mark, and PowerShell writes UTF-16.
+/// A text in UTF-8 without a byte order mark. Editors write such a mark, and PowerShell writes UTF-16. Programs in C often send the
+/// zero byte after a string.
 pub(super) fn utf8(body: &Bytes) -> Bytes {
     match to_utf8(body) {
-        Cow::Borrowed(text) => body.slice_ref(text),
-        Cow::Owned(text) => text.into(),
+        Cow::Borrowed(text) => body.slice_ref(without_padding(text)),
+        Cow::Owned(text) => Bytes::copy_from_slice(without_padding(&text)),
     }
 }
 
@@ -212,6 +213,8 @@ mod tests {
             (&b"\xef\xbb\xbf{}"[..], "{}"),
             (b"{}", "{}"),
             (b"", ""),
+            (b"{}\0", "{}"),
+            (b"{}\0\r\n\0\0", "{}"),
             (b"\xff\xfe{\0}\0", "{}"),
             (b"\xfe\xff\0{\0}", "{}"),
         ] {

@@ -15,7 +15,7 @@ fn quote_from_proto(quote: pb::Quote) -> Result<Quote, Rejection> {
     for (field, text) in Field::ALL.into_iter().zip(numbers).filter(|(_, text)| !text.is_empty()) {
         *fields.number_mut(field) = number(field, text.as_bytes())?;
     }
-    fields.ts = (quote.ts != 0).then(|| unix_us_of(quote.ts));
+    fields.ts = (quote.ts != 0).then(|| quote_ts(quote.ts)).transpose()?;
     fields.id = (!quote.id.is_empty()).then(|| quote.id.into());
     fields.mark = match (quote.publisher, quote.pseq) {
         (publisher, 0) if publisher.is_empty() => None,

@@ -14,7 +14,8 @@ use serde_json::value::RawValue;
 
 use crate::feed::book_ticker::{self, BookTicker, BookTickerError};
 use crate::rejection::excerpt;
-use crate::{TimeUnit, parse_ts, unix_us_of};
+use crate::timestamp::quote_ts;
+use crate::{TimeUnit, parse_ts};
 
 /// The reason why a record is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -211,7 +212,7 @@ fn unix_number(text: &str) -> Option<i64> {
     let is_number =
         !whole.is_empty() && [whole, fraction].iter().all(|part| part.bytes().all(|byte| byte.is_ascii_digit()));
     let number: i64 = whole.parse().ok().filter(|_| is_number)?;
-    if unix_us_of(number) < FIRST_DATE_NS / 1_000 {
+    if quote_ts(number).ok()? < FIRST_DATE_NS / 1_000 {
         return fraction.is_empty().then_some(number);
     }
     let unit = i64::from(TimeUnit::of(number.unsigned_abs()).nanoseconds());
@@ -394,6 +395,7 @@ mod tests {
         for (record, word) in [
             (format!("abc {COMBINED}"), "receive time is \"abc \""),
             (format!("12.5 {COMBINED}"), "receive time is \"12.5 \""),
+            (format!("20240102093000 {COMBINED}"), "receive time is \"20240102093000 \""),
             ("12 {\"stream\":\"x@bookT".to_owned(), "not a JSON object"),
             ("rubbish".to_owned(), "not a JSON object"),
             (format!("5 {}", &COMBINED[..COMBINED.len() - 1]), "not a bookTicker message"),
