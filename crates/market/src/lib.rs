@@ -18,6 +18,7 @@ pub mod feed;
 mod fixtures;
 mod market;
 pub mod metrics;
+mod older_nodes;
 mod ownership;
 mod panic_message;
 mod publication;
@@ -44,6 +45,7 @@ pub use decimal::{Decimal, DecimalError, parse_whole};
 pub use market::{
     JoinRefusal, JoinRequest, LatestError, Market, MarketSeams, SavedSymbol, UnsavedValues, saved_at, saved_to_json,
 };
+pub use older_nodes::OlderNodeError;
 pub use quote::{LastTrade, PublisherMark, Quote, QuoteFields, Sides, Source};
 pub use rejection::{Field, Rejection};
 pub use snapshot::{JoinSnapshot, Latest, Resume, Since, SinceError, State, Status};

@@ -28,6 +28,7 @@ use crate::{
     aggregator::{Aggregator, SymbolBudget},
     batch::{Indexed, ShardBatches},
     metrics,
+    older_nodes::{OlderNodeError, SymbolCheck, knows},
     ownership::{Directory, Owner},
     shard::{Outcome, Shard, ShardPublisher, open_epoch},
 };
@@ -61,7 +62,7 @@ pub struct JoinRequest {
 /// The reason why a join is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JoinRefusal {
-    /// The symbol is not in the configured list.
+    /// The symbol is not in the configured list, or [an older node](Market::check_symbol) does not know its characters.
     #[error("unknown symbol")]
     UnknownSymbol,
 }
@@ -138,7 +139,10 @@ impl Market {
     /// Like [`ingest`](Self::ingest), but does not wait. When this returns, the quotes of this node are published and the others are sent,
     /// in the order of the calls.
     pub fn offer(&self, batch: Batch) -> Answer<IngestReport> {
-        let Batch { quotes, rejected, publisher, .. } = batch;
+        let Batch { mut quotes, mut rejected, publisher, .. } = batch;
+        if !self.0.members.is_lone() {
+            self.reject_for_older_nodes(&mut quotes, &mut rejected);
+        }
         count_rejected(&rejected);
         let mut report = IngestReport { rejected, ..IngestReport::default() };
         if self.0.publisher.pubsub.admit().is_err() || self.0.peer_state.is_resyncing() {
@@ -167,6 +171,23 @@ impl Market {
         }))
     }
 
+    fn reject_for_older_nodes(&self, quotes: &mut Vec<Indexed>, rejected: &mut Vec<Rejected>) {
+        let symbols = SymbolCheck::new(&*self.0.publisher.peers);
+        quotes.retain(|Indexed { index, quote }| {
+            let Err(error) = symbols.check(quote.symbol()) else { return true };
+            rejected.push(Rejected { index: *index, rejection: error.into() });
+            false
+        });
+    }
+
+    /// Checks that all nodes of the cluster know the characters of a symbol. Otherwise its quotes and joins are refused.
+    ///
+    /// # Errors
+    /// If the symbol has `^`, `=` or `&`, and a linked node has version 0.3.0 or older.
+    pub fn check_symbol(&self, symbol: &Symbol) -> Result<(), OlderNodeError> {
+        SymbolCheck::new(&*self.0.publisher.peers).check(symbol)
+    }
+
     /// Applies the quotes of symbols that this node owns.
     fn ingest_local(&self, quotes: &[Indexed]) -> Outcome {
         let mut shard_batches = ShardBatches::new(self.0.shards.len(), quotes.len());
@@ -189,7 +210,7 @@ impl Market {
     /// If the owner does not answer in time, the result is the last value known to this node, marked stale.
     pub fn join(&self, request: JoinRequest) -> Answer<Result<JoinSnapshot, JoinRefusal>> {
         let JoinRequest { symbol, since, merge_missed } = request;
-        if !self.0.config.symbols.take(&symbol) {
+        if !self.0.config.symbols.take(&symbol) || self.check_symbol(&symbol).is_err() {
             return Answer::Ready(Err(JoinRefusal::UnknownSymbol));
         }
         let finish = move |mut snapshot: JoinSnapshot| {
@@ -227,6 +248,12 @@ impl Market {
             if shard.owner(symbol) == Owner::This {
                 let latest = shard.latest(symbol.as_str(), self.0.publisher.clock.now());
                 return Answer::Ready(latest.ok_or(LatestError::UnknownSymbol));
+            }
+            // An older node owns no symbol that it cannot read, and gives no answer about it.
+            if matches!(shard.owner(symbol), Owner::Other(owner) if !knows(&*self.0.publisher.peers, &owner, symbol))
+                && !shard.is_claimed(symbol)
+            {
+                return Answer::Ready(Err(LatestError::UnknownSymbol));
             }
         }
         let (market, symbol) = (self.clone(), symbol.clone());

@@ -96,11 +96,13 @@ impl MapOrigin {
 }
 
 fn advice(source: &str, origin: MapOrigin) -> String {
+    let proposal = Symbol::without_blanks(&source.to_uppercase());
+    let symbol = proposal.as_ref().map_or("BTCUSDT", Symbol::as_str);
     match origin {
         MapOrigin::Setting => {
-            format!("in the feed's symbols, for example symbols = {{ {source:?} = \"BTCUSDT\" }}")
+            format!("in the feed's symbols, for example symbols = {{ {source:?} = \"{symbol}\" }}")
         }
-        MapOrigin::Option => format!("with --map, for example --map '{source}=BTCUSDT'"),
+        MapOrigin::Option => format!("with --map, for example --map '{source}={symbol}'"),
     }
 }
 
@@ -134,7 +136,9 @@ impl SymbolMap {
     }
 
     fn unnamed(&self, source: &str) -> UnnamedSource {
-        UnnamedSource { source_name: source.to_owned(), origin: self.origin }
+        // A cell of a wrong file can have megabytes, and no file name is longer than this.
+        const CHARS_MAX: usize = 255;
+        UnnamedSource { source_name: source.chars().take(CHARS_MAX).collect(), origin: self.origin }
     }
 
     /// The symbol of a source such as `oanda-eurusd`.
@@ -175,6 +179,10 @@ mod tests {
             ("usdm-ethusdt_20240808.jsonl.gz", "ETHUSDT.P"),
             ("cm-btcusd_perp_20240809.jsonl.gz", "BTCUSD.P"),
             ("gbpjpy.csv", "GBPJPY"),
+            ("^GSPC.csv", "^GSPC"),
+            ("EURUSD=X_2024-01-02.csv.gz", "EURUSD=X"),
+            ("ES=F (1).csv", "ES=F"),
+            ("M&M.NS.csv", "M&M.NS"),
             ("EURUSD-2014-05-07.csv", "EURUSD"),
         ] {
             assert_eq!(symbol_of_file(file), symbol, "{file}");
@@ -203,7 +211,7 @@ mod tests {
         assert!(setting.contains("symbols = { \"my prices\""), "{setting}");
         let option =
             SymbolMap::default().from_origin(MapOrigin::Option).symbol_of("my prices").unwrap_err().to_string();
-        assert!(option.contains("--map 'my prices=BTCUSDT'"), "{option}");
+        assert!(option.contains("--map 'my prices=MYPRICES'"), "{option}");
         assert!(SymbolMap::default().symbol_of("").is_err());
     }
 
