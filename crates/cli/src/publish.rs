@@ -53,8 +53,8 @@ pub(crate) struct Args {
     #[arg(long, value_enum)]
     format: Option<Format>,
     /// The columns of a table that does not name them, such as time,bid,ask. - is a column to skip. Settings can follow: decimal=comma,
-    /// date=dmy, zone=+02:00, scale=10000
-    #[arg(long, value_name = "COLUMNS")]
+    /// date=dmy, zone=+02:00, scale=10000, time=days
+    #[arg(long, value_name = "COLUMNS", allow_hyphen_values = true)]
     columns: Option<Columns>,
     /// The URL of the server
     #[arg(long, env = "TICKWIRE_URL", default_value = remote::DEFAULT_URL, value_parser = Url::parse_http)]
@@ -249,6 +249,10 @@ impl Tally {
         } else {
             for (location, rejection) in &self.rejections {
                 output::print_info(format_args!("{location}: {}", rejection.error));
+            }
+            let unlisted = self.rejected - self.rejections.len() as u64;
+            if unlisted > 0 {
+                output::print_info(format_args!("and {unlisted} more; only the first {REPORTED_MAX} are listed"));
             }
             if let Some(first) = &self.first_crossed {
                 let count = output::count(self.crossed, "quote");

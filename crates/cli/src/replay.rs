@@ -28,6 +28,9 @@ use crate::{
 /// Largest number of problems that are listed. More are only counted.
 const REPORTED_MAX: usize = 100;
 
+/// Largest number of sources that an error names.
+const SOURCES_SHOWN_MAX: usize = 30;
+
 /// Publish recorded quotes at their recorded speed
 ///
 /// PATH is a table of quotes or trades, or a recorded Binance stream, also in a gzip or zip file, or a folder of such files. All recordings
@@ -65,8 +68,9 @@ pub(crate) struct Args {
     /// Publish a recording under another symbol, such as oanda-eurusd=EUR/USD; may be repeated
     #[arg(long = "map", value_name = "SOURCE=SYMBOL", value_parser = parse_mapping)]
     mappings: Vec<(String, Symbol)>,
-    /// The columns of a table that does not name them, such as time,bid,ask or time,last,last_size. - skips a column
-    #[arg(long, value_name = "NAMES")]
+    /// The columns of a table that does not name them, such as time,bid,ask or time,last,last_size. - skips a column. Settings can follow:
+    /// decimal=comma, date=dmy, zone=+02:00, scale=10000, time=days
+    #[arg(long, value_name = "NAMES", allow_hyphen_values = true)]
     columns: Option<Columns>,
     /// Start quote CSV at its first quote. By default it starts at 12:30 UTC, when the market is active
     #[arg(long)]
@@ -80,11 +84,18 @@ pub(crate) struct Args {
 }
 
 fn parse_mapping(text: &str) -> Result<(String, Symbol), String> {
-    let (source, symbol) = text
-        .split_once('=')
+    let (source, symbol) = split_mapping(text)
         .ok_or_else(|| format!("{text:?} is not SOURCE=SYMBOL, for example oanda-eurusd=EUR/USD"))?;
     let symbol = symbol.parse().map_err(|error| format!("{symbol:?}: {error}"))?;
     Ok((source.to_owned(), symbol))
+}
+
+/// Splits at the first `=` that does not belong to the source. Names such as `ES=F` and `EUR=` end with a `=` and at most one letter.
+fn split_mapping(text: &str) -> Option<(&str, &str)> {
+    let (source, symbol) = text.split_once('=')?;
+    let suffix = symbol.find('=').filter(|length| *length <= 1 && length + 1 < symbol.len());
+    let end = suffix.map_or(source.len(), |length| source.len() + 1 + length);
+    Some((&text[..end], &text[end + 1..]))
 }
 
 impl From<ReplayError> for Failure {
@@ -158,9 +169,14 @@ fn open(args: &Args) -> Result<Replay, Failure> {
 fn check_mappings(mappings: &[(String, Symbol)], replay: &Replay) -> Outcome {
     let unknown = mappings.iter().find(|(source, _)| !replay.has_source(&source.to_lowercase()));
     unknown.map_or(Ok(()), |(source, symbol)| {
+        let mut sources = replay.sources().unwrap_or_default();
+        if sources.len() > SOURCES_SHOWN_MAX {
+            sources.truncate(SOURCES_SHOWN_MAX);
+            sources.push("…");
+        }
         Err(Failure::usage(format!(
             "--map {source}={symbol}: no recording has the source {source:?}; the sources are {}",
-            replay.sources().unwrap_or_default().join(", ")
+            sources.join(", ")
         )))
     })
 }
@@ -256,6 +272,20 @@ mod tests {
         assert_eq!((source.as_str(), symbol.as_str()), ("oanda-eurusd", "EUR/USD"));
         for bad in ["oanda-eurusd", "a=b c"] {
             assert!(parse_mapping(bad).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn both_sides_of_a_mapping_can_have_an_equals_sign() {
+        for (source, symbol) in [
+            ("gold", "GC=F"),
+            ("es=f", "ES"),
+            ("eurusd=x", "EUR=X"),
+            ("eur=", "EURUSD"),
+            ("euro", "EUR="),
+            ("ford", "F"),
+        ] {
+            assert_eq!(parse_mapping(&format!("{source}={symbol}")), Ok((source.to_owned(), symbol.parse().unwrap())));
         }
     }
 }

@@ -421,6 +421,54 @@ fn publish_reads_files_as_programs_and_people_write_them() {
 }
 
 #[test]
+fn columns_that_a_refusal_proposes_are_accepted() {
+    let server = Server::start();
+    let file = server.home.path().join("acme.csv");
+    std::fs::write(&file, "7,1704187800000,1.0954,1.0955\n").unwrap();
+    for command in [&["publish", "ACME", "--file"][..], &["replay"]] {
+        let args = [command, &[file.to_str().unwrap()]].concat();
+        let refusal = stderr(&server.run(&args));
+        assert!(refusal.contains("--columns -,time,bid,ask"), "{refusal}");
+        let output = server.run(&[&args[..], &["--columns", "-,time,bid,ask"]].concat());
+        assert!(stdout(&output).starts_with("accepted 1, rejected 0"), "{}", stderr(&output));
+    }
+}
+
+#[test]
+fn replay_plays_more_files_than_a_process_may_open() {
+    let server = Server::start();
+    let folder = tempfile::tempdir().unwrap();
+    for number in 0..1_200 {
+        std::fs::write(folder.path().join(format!("s{number}x.csv")), "45000000,1.1,1.2\n45000100,1.2,1.3\n").unwrap();
+    }
+    let mut command = Command::new("sh");
+    command.args(["-c", r#"ulimit -n 128 && exec "$@""#, "sh", BIN, "replay", "--speed", "max", "--to", &server.http]);
+    command.arg(folder.path()).env("XDG_RUNTIME_DIR", server.home.path()).env("TMPDIR", server.home.path());
+    let output = command.output().unwrap();
+    assert!(stdout(&output).starts_with("accepted 2400, rejected 0, unreadable 0"), "{}", stderr(&output));
+}
+
+#[test]
+fn symbols_of_indices_and_futures_work_in_all_commands() {
+    let server = Server::start();
+    let folder = tempfile::tempdir().unwrap();
+    for name in ["^GSPC.csv", "ES=F.csv", "gold.csv"] {
+        std::fs::write(folder.path().join(name), "45000000,1.1,1.2\n").unwrap();
+    }
+    let replayed = server.run(&["replay", folder.path().to_str().unwrap(), "--map", "gold=GC=F"]);
+    assert_eq!(replayed.status.code(), Some(0), "{}", stderr(&replayed));
+    assert_eq!(server.run(&["publish", "M&M", "--bid", "1.1"]).status.code(), Some(0));
+    for symbol in ["^GSPC", "ES=F", "GC=F", "M&M"] {
+        let line: serde_json::Value =
+            serde_json::from_slice(&server.run(&["watch", symbol, "--count", "1"]).stdout).unwrap();
+        assert_eq!(line["payload"]["quote"]["symbol"], symbol, "{line}");
+        assert!(line["payload"]["age_us"].is_u64(), "{line}");
+    }
+    let refusal = stderr(&server.run(&["publish", "AAPL  240119C00190000", "--bid", "1"]));
+    assert!(refusal.contains("without blanks: AAPL240119C00190000"), "{refusal}");
+}
+
+#[test]
 fn node_lists_all_ports_that_are_taken() {
     let server = Server::start();
     let sets = [("http", &server.http), ("grpc", &server.grpc), ("admin", &server.admin)];

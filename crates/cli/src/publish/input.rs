@@ -20,12 +20,12 @@ use crate::{
     remote::{ContentType, RejectedQuote},
 };
 
-/// Largest number of quotes in a request.
+/// Largest number of quotes in a request, and of unreadable rows between them.
 const BATCH_ITEMS: usize = 500;
 /// Largest size of a request, well below the default limit of the server.
 const BATCH_BYTES: usize = 1 << 20;
 /// Largest number of quotes that wait during a request. Then the reader pauses.
-const WAITING_MAX: usize = 4 * BATCH_ITEMS;
+const WAITING_MAX: usize = BATCH_ITEMS;
 
 /// The format of the input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -156,7 +156,7 @@ impl Source {
     pub(super) async fn next(&mut self) -> Result<Option<Batch>, Failure> {
         let mut batch = Batch::default();
         let mut bytes = 0;
-        while batch.items.is_empty() || (batch.items.len() < BATCH_ITEMS && bytes < BATCH_BYTES) {
+        while batch.items.len().max(batch.unreadable.len()) < BATCH_ITEMS && bytes < BATCH_BYTES {
             // Wait for the first quote. After that, take only quotes that have already arrived, so that they are sent without delay.
             let found = match batch.items.is_empty() {
                 true => self.receiver.recv().await,
@@ -313,6 +313,36 @@ mod tests {
         assert_eq!((unreadable.len(), unreadable[0].0.as_str()), (1, "line 3"));
         let crossed: Vec<_> = batches.iter().flat_map(|batch| &batch.items).map(|item| item.is_crossed).collect();
         assert_eq!(crossed, [false, true]);
+    }
+
+    #[tokio::test]
+    async fn unreadable_rows_are_passed_on_in_small_batches() {
+        let text = format!("symbol,bid\n{}", "A,x\n".repeat(10 * BATCH_ITEMS));
+        let sizes: Vec<_> =
+            batches(&text, ReadOptions::default()).await.iter().map(|batch| batch.unreadable.len()).collect();
+        assert_eq!(sizes, [BATCH_ITEMS; 10]);
+    }
+
+    #[tokio::test]
+    async fn long_row_is_unreadable_and_an_endless_one_ends_the_input() {
+        let text = format!("symbol,bid\n{}{},1\nB,2\n", "A,1\n".repeat(FIRST_LINES), "A".repeat(100_000));
+        let batches = batches(&text, ReadOptions::default()).await;
+        let (location, rejection) = batches.iter().find_map(|batch| batch.unreadable.first()).unwrap();
+        assert_eq!((location.as_str(), rejection.error.as_str()), ("line 52", "the row is longer than 65536 bytes"));
+        assert_eq!(batches.iter().map(|batch| batch.items.len()).sum::<usize>(), FIRST_LINES + 1);
+
+        let mut source = Source::read(Text::new(io::repeat(b'x')).unwrap(), ReadOptions::default()).unwrap();
+        let error = source.next().await.unwrap_err().message().unwrap();
+        assert!(error.contains("line 1 is too long"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn zero_byte_at_the_end_is_no_quote() {
+        for text in ["{\"symbol\":\"A\",\"bid\":1}\0", "symbol,bid\nA,1\0", "symbol,bid\r\nA,1\r\n\x1a"] {
+            let batches = batches(text, ReadOptions::default()).await;
+            let count = |count: fn(&Batch) -> usize| batches.iter().map(count).sum::<usize>();
+            assert_eq!((count(|batch| batch.items.len()), count(|batch| batch.unreadable.len())), (1, 0), "{text:?}");
+        }
     }
 
     #[test]

@@ -7,7 +7,10 @@ use std::io::{self, BufRead};
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tickwire_market::{Decimal, text::Text};
+use tickwire_market::{
+    Decimal,
+    text::{Text, is_padding},
+};
 
 use super::input::{Found, InputQuote, ReadOptions, Receiver, shown};
 use crate::failure::Failure;
@@ -136,7 +139,7 @@ impl Splitter {
             b']' if self.arrays > 0 => self.arrays -= 1,
             // Some writers put a record separator (RFC 7464) before each text.
             b',' | b'\x1e' => {}
-            byte if byte.is_ascii_whitespace() => {}
+            byte if byte.is_ascii_whitespace() || is_padding(byte) => {}
             first => self.begin(first),
         }
     }

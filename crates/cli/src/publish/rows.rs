@@ -3,7 +3,7 @@
 use std::{path::Path, sync::mpsc, time::Duration};
 
 use tickwire_market::{
-    Field,
+    Field, Rejection,
     feed::replay::{Replay, ReplayConfig, SymbolMap},
     table::{FIRST_LINES, RowTime, Table, TableRow},
     text::{LINE_MAX, Lines, ReadError, Text},
@@ -14,6 +14,8 @@ use crate::failure::Failure;
 
 /// Largest number of lines that wait for the table.
 const LINES_MAX: usize = 256;
+/// Largest row. Only the start of a longer line is kept, so that the lines that wait need little memory.
+const ROW_BYTES_MAX: usize = 64 << 10;
 /// How long to wait for more lines of a slow pipe before the layout is decided.
 const PREVIEW_PAUSE: Duration = Duration::from_millis(200);
 
@@ -39,11 +41,14 @@ fn lines(text: Text) -> mpsc::Receiver<Result<Line, ReadError>> {
         let mut lines = Lines::of(text);
         loop {
             let line = match lines.next_line() {
-                Ok(Some(line)) => Ok(Line { number: line.number, text: line.bytes.to_vec(), too_long: line.too_long }),
+                Ok(Some(line)) => {
+                    let text = line.bytes[..line.bytes.len().min(ROW_BYTES_MAX + 1)].to_vec();
+                    Ok(Line { number: line.number, text, too_long: line.too_long })
+                }
                 Ok(None) => return,
                 Err(error) => Err(error),
             };
-            let is_last = line.is_err();
+            let is_last = line.as_ref().map_or(true, |line| line.too_long);
             if sender.send(line).is_err() || is_last {
                 return;
             }
@@ -89,7 +94,7 @@ fn read_lines(
             let message = format!("{}: {location} is longer than {LINE_MAX} bytes", shown(options));
             return Err(Failure::failed(message));
         }
-        let found = match table.parse(&line.text) {
+        let found = match parse(&mut table, &line.text) {
             Ok(None) => continue,
             Ok(Some(row)) => {
                 if let Some(note) = lost_time(&row).filter(|_| !has_lost_time) {
@@ -107,6 +112,13 @@ fn read_lines(
         }
     }
     Ok(())
+}
+
+fn parse(table: &mut Table, line: &[u8]) -> Result<Option<TableRow>, Rejection> {
+    if line.len() > ROW_BYTES_MAX {
+        return Err(Rejection::malformed(format!("the row is longer than {ROW_BYTES_MAX} bytes")));
+    }
+    table.parse(line)
 }
 
 /// The first lines, which show the layout. A pipe may be slow, so it waits for more lines only a moment once there is a header with a row.
