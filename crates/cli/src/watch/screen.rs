@@ -267,4 +267,15 @@ mod tests {
         assert!(lines[2].starts_with("offline, reconnecting in 1.5 s · q quits · cannot connect"), "{lines:?}");
         assert!(lines[3].contains("(os error 111)"), "{lines:?}");
     }
+
+    #[test]
+    fn text_of_others_reaches_the_terminal_without_control_characters() {
+        let text = "\u{1b}]0;x\u{7}\u{9b}2J\r";
+        let mut row = Row::new("room:a");
+        let payload = Payload::Binary(text.as_bytes().into());
+        row.apply(TopicEvent::Channel(Event::Message { event: format!("say{text}"), payload }), Instant::now());
+        let link = Link::Closed(tickwire_client::Disconnect::Refused(text.to_owned()));
+        let screen = render(&[row], &link, 100).concat();
+        assert!(screen.contains("say") && !screen.contains(char::is_control), "{screen:?}");
+    }
 }

@@ -1,6 +1,6 @@
 //! The content of the live table, independent of the terminal.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tickwire_client::{Change, Event, Fault, FeedState, Quote};
 use tickwire_market::Decimal;
@@ -12,6 +12,9 @@ pub(super) const FLASH: Duration = Duration::from_millis(300);
 
 /// The half-life of the average update rate, in seconds.
 const RATE_HALF_LIFE: f64 = 2.0;
+
+/// A smaller `ts` is the counter of a publisher, and not a time.
+const FIRST_TIME_US: u64 = 100_000_000;
 
 /// The direction of a price change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +64,8 @@ pub(super) struct Row {
     interrupted: bool,
     simulated: bool,
     updated_at: Option<Instant>,
+    /// How old the value was when it arrived.
+    age_on_arrival: Duration,
     rate: f64,
     rate_at: Option<Instant>,
 }
@@ -94,8 +99,7 @@ impl Row {
                 self.feed = snapshot.status.map(|feed| feed.state);
                 if let Some(quote) = &snapshot.quote {
                     self.set_quote(quote, now);
-                    // A snapshot does not contain its age, so the age is counted from its arrival.
-                    self.updated_at = Some(now);
+                    self.age_on_arrival = self.age_on_arrival.max(snapshot.age().unwrap_or_default());
                 }
             }
             Change::Resumed { status, .. } => {
@@ -124,6 +128,8 @@ impl Row {
         self.bid.set(quote.bid.as_deref(), now);
         self.ask.set(quote.ask.as_deref(), now);
         self.last.set(quote.last.as_deref(), now);
+        self.updated_at = Some(now);
+        self.age_on_arrival = quote.ts.and_then(time_since).unwrap_or_default();
         self.simulated = quote.source.as_deref() == Some("simulated");
         self.spread = match (self.bid.value, self.ask.value) {
             (Some(bid), Some(ask)) => difference(ask, bid),
@@ -145,9 +151,9 @@ impl Row {
         self.rate * (-idle / RATE_HALF_LIFE).exp2()
     }
 
-    /// The time since the last value arrived.
+    /// The age of the value: the time since its `ts`, or since the server accepted it if that is longer.
     pub(super) fn age(&self, now: Instant) -> Option<Duration> {
-        self.updated_at.map(|at| now.duration_since(at))
+        self.updated_at.map(|at| self.age_on_arrival.saturating_add(now.duration_since(at)))
     }
 
     /// Whether the value is current.
@@ -173,6 +179,12 @@ impl Row {
     }
 }
 
+/// The time since the `ts` of a quote. `None` if it is a counter or lies ahead.
+fn time_since(ts: i64) -> Option<Duration> {
+    let micros = u64::try_from(ts).ok().filter(|micros| *micros >= FIRST_TIME_US)?;
+    SystemTime::now().duration_since(UNIX_EPOCH).ok()?.checked_sub(Duration::from_micros(micros))
+}
+
 /// `a - b`, without rounding.
 fn difference(a: Decimal, b: Decimal) -> String {
     let scale = a.scale().max(b.scale());
@@ -195,7 +207,8 @@ pub(super) fn show_age(age: Duration) -> String {
         0 => format!("{} ms", age.as_millis() / 100 * 100),
         seconds @ 1..60 => format!("{seconds} s"),
         seconds @ 60..3600 => format!("{} min", seconds / 60),
-        seconds => format!("{} h", seconds / 3600),
+        seconds @ 3600..172_800 => format!("{} h", seconds / 3600),
+        seconds => format!("{} d", seconds / 86_400),
     }
 }
 
@@ -259,6 +272,28 @@ mod tests {
         let (mut row, mut follower, now) = (Row::new("ticker:EURUDS"), Follower::default(), Instant::now());
         apply(&mut row, &mut follower, "reply", r#"{"quote":null,"epoch":"a","seq":0,"status":"stale"}"#, now);
         assert_eq!((row.is_live(), row.state(), row.age(now)), (false, "no quote", None));
+    }
+
+    #[test]
+    fn age_counts_from_the_quote_and_not_from_the_join() {
+        const MINUTE_US: u128 = 60_000_000;
+        let now_us = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros();
+        let with_ts = |ts: u128| format!(r#"{{"bid":"1","ts":{ts}}}"#);
+        for (quote, age, expected) in [
+            (r#"{"bid":"1"}"#.to_owned(), r#","age_us":300000000"#, "5 min"),
+            (with_ts(now_us - 150 * MINUTE_US), r#","age_us":1000"#, "2 h"),
+            (with_ts(now_us - 5_000 * MINUTE_US), "", "3 d"),
+            (with_ts(now_us + 150 * MINUTE_US), r#","age_us":7000000"#, "7 s"),
+            (with_ts(17), r#","age_us":7000000"#, "7 s"),
+        ] {
+            let mut row = Row::new("ticker:A");
+            let mut follower = Follower::default();
+            let now = Instant::now();
+            apply(&mut row, &mut follower, "reply", &format!(r#"{{"quote":{quote},"epoch":"a","seq":1{age}}}"#), now);
+            assert_eq!(row.age(now).map(show_age).as_deref(), Some(expected), "{quote}");
+            apply(&mut row, &mut follower, "update", r#"{"bid":"2","epoch":"a","seq":2}"#, now);
+            assert_eq!(row.age(now), Some(Duration::ZERO));
+        }
     }
 
     #[test]

@@ -1,5 +1,7 @@
 //! The payloads of a `ticker` channel.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::value::RawValue;
@@ -122,6 +124,16 @@ impl Snapshot {
         let update = |text: &RawValue| Update::parse(&json.slice_ref(text.get().as_bytes()));
         let missed = missed.into_iter().map(update).collect::<Result<_, _>>()?;
         Ok(Self { quote, mark: Mark { epoch, seq }, recovered, missed, status, json: json.clone() })
+    }
+
+    /// The time from the acceptance of the quote to this snapshot. `None` if there is no quote, or the server has version 0.3.0 or older.
+    #[must_use]
+    pub fn age(&self) -> Option<Duration> {
+        #[derive(Deserialize)]
+        struct Age {
+            age_us: u64,
+        }
+        serde_json::from_slice(&self.json).ok().map(|Age { age_us }| Duration::from_micros(age_us))
     }
 }
 
