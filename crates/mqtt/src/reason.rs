@@ -82,6 +82,48 @@ impl Reason {
     pub const fn is_error(self) -> bool {
         self.code() >= 0x80
     }
+
+    /// The code for a packet. Clients take a code that the packet may not carry for a malformed packet, so the nearest allowed one replaces it.
+    pub(crate) fn code_in(self, packet: ReasonPacket) -> u8 {
+        let similar = match self {
+            Self::InvalidTopic => Self::InvalidFilter,
+            Self::InvalidFilter => Self::InvalidTopic,
+            Self::ServerShuttingDown => Self::ServerUnavailable,
+            Self::ServerUnavailable => Self::ServerBusy,
+            Self::BadCredentials | Self::BadAuthenticationMethod => Self::NotAuthorized,
+            _ if self.is_error() => Self::Unspecified,
+            _ => Self::Success,
+        };
+        let mut codes = [self, similar, Self::Unspecified].into_iter().map(Self::code);
+        codes.find(|code| packet.may_carry(*code)).unwrap_or(Self::PacketIdNotFound.code())
+    }
+}
+
+/// The packets of servers that carry a reason code.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ReasonPacket {
+    ConnAck,
+    /// Also PUBREC.
+    PubAck,
+    /// Also PUBCOMP.
+    PubRel,
+    SubAck,
+    UnsubAck,
+    Disconnect,
+}
+
+impl ReasonPacket {
+    /// Sections 3.2.2.2, 3.4.2.1, 3.6.2.1, 3.9.3, 3.11.3 and 3.14.2.1.
+    const fn may_carry(self, code: u8) -> bool {
+        match self {
+            Self::ConnAck => matches!(code, 0 | 0x80..=0x8a | 0x8c | 0x90 | 0x95 | 0x97 | 0x99..=0x9d | 0x9f),
+            Self::PubAck => matches!(code, 0 | 0x10 | 0x80 | 0x83 | 0x87 | 0x90 | 0x91 | 0x97 | 0x99),
+            Self::PubRel => matches!(code, 0 | 0x92),
+            Self::SubAck => matches!(code, 0..=2 | 0x80 | 0x83 | 0x87 | 0x8f | 0x91 | 0x97 | 0x9e | 0xa1 | 0xa2),
+            Self::UnsubAck => matches!(code, 0 | 0x11 | 0x80 | 0x83 | 0x87 | 0x8f | 0x91),
+            Self::Disconnect => matches!(code, 0 | 0x80..=0x83 | 0x87 | 0x89 | 0x8b | 0x8d..=0x90 | 0x93..=0xa2),
+        }
+    }
 }
 
 /// The answer to a CONNECT of version 3.1.1.
@@ -109,7 +151,8 @@ impl From<Reason> for ReturnCode {
             Reason::UnsupportedProtocolVersion => Self::UnacceptableVersion,
             Reason::InvalidClientId => Self::IdentifierRejected,
             Reason::BadCredentials | Reason::BadAuthenticationMethod => Self::BadCredentials,
-            Reason::NotAuthorized => Self::NotAuthorized,
+            // Clients try again after "unavailable", but the topic of their will would stay wrong.
+            Reason::NotAuthorized | Reason::InvalidTopic => Self::NotAuthorized,
             _ => Self::ServerUnavailable,
         }
     }

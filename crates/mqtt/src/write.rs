@@ -2,7 +2,7 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 
-use crate::{Message, Qos, Reason, ReturnCode, Version, properties::id};
+use crate::{Message, Qos, Reason, ReturnCode, Version, properties::id, reason::ReasonPacket};
 
 /// The answer to a CONNECT that was accepted.
 #[derive(Debug, Default, Clone, Copy)]
@@ -91,7 +91,7 @@ pub fn accepted(version: Version, accepted: Accepted<'_>) -> Bytes {
 pub fn refused(version: Version, reason: Reason) -> Bytes {
     match version {
         Version::V3 => Bytes::copy_from_slice(&[0x20, 2, 0, ReturnCode::from(reason) as u8]),
-        Version::V5 => packet(0x20, &[0, reason.code()], Some(&[]), &[]),
+        Version::V5 => packet(0x20, &[0, reason.code_in(ReasonPacket::ConnAck)], Some(&[]), &[]),
     }
 }
 
@@ -142,7 +142,13 @@ pub fn ack(version: Version, kind: AckKind, packet_id: u16, reason: Reason) -> B
     let [high, low] = packet_id.to_be_bytes();
     match (version, reason) {
         (Version::V3, _) | (_, Reason::Success) => Bytes::copy_from_slice(&[kind as u8, 2, high, low]),
-        (Version::V5, reason) => Bytes::copy_from_slice(&[kind as u8, 3, high, low, reason.code()]),
+        (Version::V5, reason) => {
+            let code = reason.code_in(match kind {
+                AckKind::PubAck | AckKind::PubRec => ReasonPacket::PubAck,
+                AckKind::PubRel | AckKind::PubComp => ReasonPacket::PubRel,
+            });
+            Bytes::copy_from_slice(&[kind as u8, 3, high, low, code])
+        }
     }
 }
 
@@ -152,7 +158,7 @@ pub fn suback(version: Version, packet_id: u16, results: &[Result<Qos, Reason>])
     let code = |result: &Result<Qos, Reason>| match (result, version) {
         (Ok(qos), _) => *qos as u8,
         (Err(_), Version::V3) => 0x80,
-        (Err(reason), Version::V5) => reason.code(),
+        (Err(reason), Version::V5) => reason.code_in(ReasonPacket::SubAck),
     };
     let codes: Vec<u8> = results.iter().map(code).collect();
     packet(0x90, &packet_id.to_be_bytes(), (version == Version::V5).then_some(&[]), &codes)
@@ -161,7 +167,7 @@ pub fn suback(version: Version, packet_id: u16, results: &[Result<Qos, Reason>])
 /// Answers an UNSUBSCRIBE.
 #[must_use]
 pub fn unsuback(version: Version, packet_id: u16, reasons: &[Reason]) -> Bytes {
-    let codes: Vec<u8> = reasons.iter().map(|reason| reason.code()).collect();
+    let codes: Vec<u8> = reasons.iter().map(|reason| reason.code_in(ReasonPacket::UnsubAck)).collect();
     match version {
         Version::V3 => packet(0xb0, &packet_id.to_be_bytes(), None, &[]),
         Version::V5 => packet(0xb0, &packet_id.to_be_bytes(), Some(&[]), &codes),
@@ -173,7 +179,7 @@ pub fn unsuback(version: Version, packet_id: u16, reasons: &[Reason]) -> Bytes {
 pub fn disconnect(version: Version, reason: Reason) -> Bytes {
     match version {
         Version::V3 => Bytes::new(),
-        Version::V5 => Bytes::copy_from_slice(&[0xe0, 1, reason.code()]),
+        Version::V5 => Bytes::copy_from_slice(&[0xe0, 1, reason.code_in(ReasonPacket::Disconnect)]),
     }
 }
 
@@ -215,5 +221,48 @@ const fn variable_len(value: usize) -> usize {
         0x80..0x4000 => 2,
         0x4000..0x20_0000 => 3,
         _ => 4,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The code in a CONNACK, PUBACK, PUBCOMP, SUBACK, UNSUBACK and DISCONNECT.
+    fn codes(reason: Reason) -> [u8; 6] {
+        [
+            refused(Version::V5, reason)[3],
+            ack(Version::V5, AckKind::PubAck, 1, reason)[4],
+            ack(Version::V5, AckKind::PubComp, 1, reason)[4],
+            suback(Version::V5, 1, &[Err(reason)])[5],
+            unsuback(Version::V5, 1, &[reason])[5],
+            disconnect(Version::V5, reason)[2],
+        ]
+    }
+
+    #[test]
+    fn packets_carry_only_the_codes_that_the_specification_allows_them() {
+        for (reason, expected) in [
+            (Reason::InvalidTopic, [0x90, 0x90, 0x92, 0x8f, 0x8f, 0x90]),
+            (Reason::InvalidFilter, [0x90, 0x90, 0x92, 0x8f, 0x8f, 0x8f]),
+            (Reason::ServerShuttingDown, [0x88, 0x80, 0x92, 0x80, 0x80, 0x8b]),
+            (Reason::ServerUnavailable, [0x88, 0x80, 0x92, 0x80, 0x80, 0x89]),
+            (Reason::ServerBusy, [0x89, 0x80, 0x92, 0x80, 0x80, 0x89]),
+            (Reason::SessionTakenOver, [0x80, 0x80, 0x92, 0x80, 0x80, 0x8e]),
+            (Reason::BadCredentials, [0x86, 0x87, 0x92, 0x87, 0x87, 0x87]),
+            (Reason::NotAuthorized, [0x87, 0x87, 0x92, 0x87, 0x87, 0x87]),
+            (Reason::QuotaExceeded, [0x97, 0x97, 0x92, 0x97, 0x80, 0x97]),
+            (Reason::InvalidPayload, [0x99, 0x99, 0x92, 0x80, 0x80, 0x99]),
+            (Reason::SharedSubscriptionsNotSupported, [0x80, 0x80, 0x92, 0x9e, 0x80, 0x9e]),
+            (Reason::NoMatchingSubscribers, [0, 0x10, 0, 0, 0, 0]),
+            (Reason::NoSubscriptionExisted, [0, 0, 0, 0, 0x11, 0]),
+        ] {
+            assert_eq!(codes(reason), expected, "{reason:?}");
+        }
+    }
+
+    #[test]
+    fn invalid_will_topic_is_a_final_refusal_in_version_3() {
+        assert_eq!(refused(Version::V3, Reason::InvalidTopic)[3], ReturnCode::NotAuthorized as u8);
     }
 }
