@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
-    DecodeError, ErrorKind, Message, Properties, Qos, Version, is_valid_topic, packet::forwarded, properties::id,
-    reader::Reader,
+    DecodeError, Dialect, ErrorKind, Message, Properties, Qos, Version, is_valid_topic, packet::forwarded,
+    properties::id, reader::Reader,
 };
 
 /// A client asks for a connection (section 3.1).
@@ -74,7 +74,7 @@ const WILL: [u8; 7] = [
 /// The beginning of a CONNECT packet. Servers need it before they read the rest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConnectStart {
-    /// The version of the protocol: 4 for 3.1.1, and 5.
+    /// The version of the protocol: 3 for 3.1, 4 for 3.1.1, and 5. Bridges add 0x80.
     pub level: u8,
     /// Whether the client has a password.
     pub has_password: bool,
@@ -88,7 +88,7 @@ impl ConnectStart {
         if reader.u8().ok()? >> 4 != 1 {
             return None;
         }
-        reader.variable().ok()?;
+        reader.remaining_length(Version::V3).ok()?;
         reader.text().ok()?;
         let (level, flags) = (reader.u8().ok()?, reader.u8().ok()?);
         Some(Self { level, has_password: flags & 0x40 != 0 })
@@ -99,7 +99,8 @@ impl<'a> Connect<'a> {
     pub(crate) fn read(mut reader: Reader<'a>) -> Result<Self, DecodeError> {
         let reader = &mut reader;
         let name = reader.binary()?;
-        let version = match (name, reader.u8()?) {
+        let dialect = Dialect::of_level(reader.u8()?);
+        let version = match (name, dialect.level()) {
             (b"MQTT", 4) | (b"MQIsdp", 3) => Version::V3,
             (b"MQTT", 5) => Version::V5,
             (b"MQTT" | b"MQIsdp", _) => {
@@ -107,7 +108,7 @@ impl<'a> Connect<'a> {
             }
             _ => return Err(DecodeError::malformed("the protocol is not MQTT")),
         };
-        let flags = reader.u8()?;
+        let flags = if dialect.is_3_1() { used_flags_of_3_1(reader.u8()?) } else { reader.u8()? };
         let has = |bit: u8| flags & (1 << bit) != 0;
         let will_qos = Qos::new(flags >> 3 & 3).ok_or(DecodeError::malformed("the QoS of the will is 3"))?;
         if has(0) {
@@ -123,8 +124,10 @@ impl<'a> Connect<'a> {
         let properties = read_properties(version, reader, &CONNECT)?;
         let client_id = reader.text()?;
         let will = if has(2) { Some(read_will(version, reader, will_qos, has(5))?) } else { None };
-        let user_name = if has(7) { Some(reader.text()?) } else { None };
-        let password = if has(6) { Some(reader.binary()?) } else { None };
+        // In version 3.1 the packet may end in front of a user name or a password that its flags announce.
+        let is_left_out = |reader: &Reader<'_>| dialect.is_3_1() && reader.is_empty();
+        let user_name = if has(7) && !is_left_out(reader) { Some(reader.text()?) } else { None };
+        let password = if has(6) && !is_left_out(reader) { Some(reader.binary()?) } else { None };
         if !reader.is_empty() {
             return Err(DecodeError::malformed("the packet is longer than its fields"));
         }
@@ -159,6 +162,12 @@ impl<'a> Connect<'a> {
             has_auth_method,
         })
     }
+}
+
+/// Version 3.1 ignores the lowest flag, and the QoS and the retain flag of a will that does not exist.
+const fn used_flags_of_3_1(flags: u8) -> u8 {
+    let has_will = flags & 0x04 != 0;
+    if has_will { flags & 0xfe } else { flags & 0xc2 }
 }
 
 fn read_properties<'a>(

@@ -2,6 +2,9 @@
 
 use std::{fmt, sync::Arc};
 
+/// How many levels the topics and filters of clients may have. Each level of a filter costs memory, and time for each message.
+pub const LEVELS_MAX: usize = 128;
+
 /// A valid filter, such as `device/7/#`, `+/state`, or `$share/workers/jobs/#` for a shared subscription. Cloning is cheap.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Filter(Arc<str>);
@@ -21,7 +24,8 @@ pub enum FilterError {
 }
 
 impl Filter {
-    /// Checks a filter (MQTT-4.7.1-1, MQTT-4.7.1-2, MQTT-4.8.2-1, MQTT-4.8.2-2).
+    /// Checks a filter (MQTT-4.7.1-1, MQTT-4.7.1-2, MQTT-4.8.2-1, MQTT-4.8.2-2). It may have any number of levels, because sessions that version 0.3.0
+    /// has stored may have such filters. Servers check new ones with [`has_too_many_levels`].
     ///
     /// # Errors
     /// If the text is not a valid filter.
@@ -96,18 +100,23 @@ impl Filter {
     /// Whether it selects a topic. Wildcards at the beginning do not select topics that begin with `$` (MQTT-4.7.2-1).
     #[must_use]
     pub fn matches(&self, topic: &str) -> bool {
-        let levels = self.levels();
-        if topic.starts_with('$') && levels.starts_with(['+', '#']) {
-            return false;
-        }
-        let (mut levels, mut topic) = (levels.split('/'), topic.split('/'));
-        loop {
-            match (levels.next(), topic.next()) {
-                (Some("#"), _) | (None, None) => return true,
-                (Some("+"), Some(_)) => {}
-                (Some(wanted), Some(level)) if wanted == level => {}
-                _ => return false,
-            }
+        selects(self.levels(), topic)
+    }
+}
+
+/// Whether the levels of a valid filter select a topic.
+pub(crate) fn selects(levels: &str, topic: &str) -> bool {
+    if topic.starts_with('$') && levels.starts_with(['+', '#']) {
+        return false;
+    }
+    let mut levels = levels.split('/');
+    let mut topic = topic.split('/');
+    loop {
+        match (levels.next(), topic.next()) {
+            (Some("#"), _) | (None, None) => return true,
+            (Some("+"), Some(_)) => {}
+            (Some(wanted), Some(level)) if wanted == level => {}
+            _ => return false,
         }
     }
 }
@@ -122,6 +131,12 @@ impl fmt::Display for Filter {
 #[must_use]
 pub fn is_valid_topic(topic: &str) -> bool {
     !topic.is_empty() && !topic.contains(['+', '#'])
+}
+
+/// Whether a topic, or a filter without its group, has more than [`LEVELS_MAX`] levels.
+#[must_use]
+pub fn has_too_many_levels(levels: &str) -> bool {
+    levels.len() >= LEVELS_MAX && levels.split('/').nth(LEVELS_MAX).is_some()
 }
 
 #[cfg(test)]
@@ -161,6 +176,13 @@ mod tests {
         {
             assert!(!matches(filter, topic), "{filter} {topic}");
         }
+    }
+
+    #[test]
+    fn empty_levels_count_towards_the_limit() {
+        assert!(!has_too_many_levels(&"/".repeat(LEVELS_MAX - 1)));
+        assert!(has_too_many_levels(&"/".repeat(LEVELS_MAX)));
+        assert!(!has_too_many_levels(&"a".repeat(60_000)));
     }
 
     #[test]

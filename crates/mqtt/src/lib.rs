@@ -5,6 +5,7 @@
 //! `MQTT-3.1.2-1` are the statements of the specifications.
 
 mod connect;
+mod dialect;
 mod error;
 mod filter;
 mod message;
@@ -18,8 +19,9 @@ mod tree;
 pub mod write;
 
 pub use connect::{Connect, ConnectStart, Will};
+pub use dialect::Dialect;
 pub use error::{DecodeError, ErrorKind};
-pub use filter::{Filter, FilterError, is_valid_topic};
+pub use filter::{Filter, FilterError, LEVELS_MAX, has_too_many_levels, is_valid_topic};
 pub use message::{Message, MessageId, fingerprint};
 pub use packet::{Ack, Disconnect, Packet, PacketLength, Publish, RetainHandling, Subscribe, SubscribeOptions};
 pub use properties::{Properties, Property};
@@ -31,7 +33,7 @@ pub use tree::FilterTree;
 /// The version of the protocol that a client has chosen.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Version {
-    /// 3.1.1, and 3.1 of old clients, which differs only in its name.
+    /// 3.1.1, and 3.1 of old clients. [`Dialect`] tells them apart.
     V3,
     /// 5.
     V5,

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use crate::{
-    Connect, DecodeError, ErrorKind, Properties, Qos, Version, is_valid_topic,
+    Connect, DecodeError, Dialect, ErrorKind, Properties, Qos, Version, is_valid_topic,
     properties::id,
     reader::{Reader, variable},
 };
@@ -164,31 +164,43 @@ const PUBLISH: [u8; 7] = [
 const ACK: [u8; 2] = [id::REASON_STRING, id::USER_PROPERTY];
 
 impl<'a> Packet<'a> {
-    /// Reads one whole packet.
+    /// Reads one whole packet of version 3.1.1 or 5.
     ///
     /// # Errors
     /// If the packet is malformed or not allowed.
     pub fn read(version: Version, bytes: &'a [u8]) -> Result<Self, DecodeError> {
+        Self::read_dialect(version.into(), bytes)
+    }
+
+    /// Reads one whole packet by the rules of a client's dialect. A CONNECT names its dialect itself.
+    ///
+    /// # Errors
+    /// If the packet is malformed or not allowed.
+    pub fn read_dialect(dialect: Dialect, bytes: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader(bytes);
         let header = reader.u8()?;
-        reader.variable()?;
-        let (kind, flags) = (header >> 4, header & 0x0f);
+        let kind = header >> 4;
+        let flags = header & 0x0f;
+        let dialect = if kind == 1 { Dialect::of_connect(bytes) } else { dialect };
+        let version = dialect.version();
+        reader.remaining_length(version)?;
         let expected = match kind {
             3 => flags,
             6 | 8 | 10 => 2,
             _ => 0,
         };
-        if flags != expected {
+        // Clients of version 3.1 mark any packet that they repeat, and the other flags are unused there.
+        if flags != expected && !dialect.is_3_1() {
             return Err(DecodeError::malformed("the flags of the header are not those of the packet"));
         }
         let packet = match kind {
             1 => return Ok(Self::Connect(Box::new(Connect::read(reader)?))),
-            3 => return Publish::read(version, flags, reader).map(Self::Publish),
+            3 => return Publish::read(dialect, flags, reader).map(Self::Publish),
             4 => Self::PubAck(Ack::read(version, &mut reader, &[0x10, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99])?),
             5 => Self::PubRec(Ack::read(version, &mut reader, &[0x10, 0x80, 0x83, 0x87, 0x90, 0x91, 0x97, 0x99])?),
             6 => Self::PubRel(Ack::read(version, &mut reader, &[0x92])?),
             7 => Self::PubComp(Ack::read(version, &mut reader, &[0x92])?),
-            8 => Self::Subscribe(Subscribe::read(version, &mut reader)?),
+            8 => Self::Subscribe(Subscribe::read(dialect, &mut reader)?),
             10 => read_unsubscribe(version, &mut reader)?,
             12 => Self::PingReq,
             14 => Self::Disconnect(Disconnect::read(version, &mut reader)?),
@@ -201,15 +213,15 @@ impl<'a> Packet<'a> {
 }
 
 impl<'a> Publish<'a> {
-    fn read(version: Version, flags: u8, mut reader: Reader<'a>) -> Result<Self, DecodeError> {
+    fn read(dialect: Dialect, flags: u8, mut reader: Reader<'a>) -> Result<Self, DecodeError> {
         let qos = Qos::new(flags >> 1 & 3).ok_or(DecodeError::malformed("the QoS is 3"))?;
         let dup = flags & 8 != 0;
-        if dup && qos == Qos::AtMostOnce {
+        if dup && qos == Qos::AtMostOnce && !dialect.is_3_1() {
             return Err(DecodeError::malformed("a message with QoS 0 is marked as sent before"));
         }
         let topic = reader.text()?;
         let packet_id = if qos == Qos::AtMostOnce { None } else { Some(reader.packet_id()?) };
-        let properties = match version {
+        let properties = match dialect.version() {
             Version::V3 => Properties::default(),
             Version::V5 => Properties::read(&mut reader, &PUBLISH)?,
         };
@@ -250,16 +262,16 @@ impl Ack {
 }
 
 impl<'a> Subscribe<'a> {
-    fn read(version: Version, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
+    fn read(dialect: Dialect, reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
         let packet_id = reader.packet_id()?;
-        let properties = match version {
+        let properties = match dialect.version() {
             Version::V3 => Properties::default(),
             Version::V5 => Properties::read(reader, &[id::SUBSCRIPTION_ID, id::USER_PROPERTY])?,
         };
         let mut filters = SmallVec::new();
         while !reader.is_empty() {
             let filter = reader.text()?;
-            let options = SubscribeOptions::read(version, reader.u8()?)?;
+            let options = SubscribeOptions::read_dialect(dialect, filter, reader.u8()?)?;
             if options.no_local && filter.starts_with("$share/") {
                 return Err(DecodeError::protocol("a shared subscription has the option no local"));
             }
@@ -282,6 +294,19 @@ impl SubscribeOptions {
             RetainHandling::Never => 2,
         };
         self.qos as u8 | (self.no_local as u8) << 2 | (self.retain_as_published as u8) << 3 | handling << 4
+    }
+
+    /// Bridges before version 5 cannot name the options that they need: their own messages must not return, or they would circle for ever, and the
+    /// other broker must learn which messages to retain.
+    fn read_dialect(dialect: Dialect, filter: &str, byte: u8) -> Result<Self, DecodeError> {
+        // Version 3.1 uses only the bits of the QoS.
+        let byte = if dialect.is_3_1() { byte & 3 } else { byte };
+        let mut options = Self::read(dialect.version(), byte)?;
+        if dialect.is_bridge() && dialect.version() == Version::V3 {
+            options.no_local = !filter.starts_with("$share/");
+            options.retain_as_published = true;
+        }
+        Ok(options)
     }
 
     /// Reads the options of a subscription.

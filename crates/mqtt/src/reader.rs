@@ -1,6 +1,6 @@
 //! Reads the fields of packets.
 
-use crate::DecodeError;
+use crate::{DecodeError, Version};
 
 const SHORT: DecodeError = DecodeError::malformed("a field is longer than its packet");
 
@@ -52,15 +52,19 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A number of one to four bytes.
-    pub(crate) fn variable(&mut self) -> Result<u32, DecodeError> {
-        match variable(self.0)? {
-            Some((value, len)) => {
-                self.0 = &self.0[len..];
-                Ok(value)
-            }
-            None => Err(SHORT),
+    /// The length in the header of a packet. Before version 5 it may have more bytes than necessary.
+    pub(crate) fn remaining_length(&mut self, version: Version) -> Result<u32, DecodeError> {
+        let (value, len) = variable(self.0)?.ok_or(SHORT)?;
+        let bytes = self.take(len)?;
+        if version == Version::V5 && matches!(bytes, [_, .., 0]) {
+            return Err(DecodeError::malformed("a length has more bytes than necessary"));
         }
+        Ok(value)
+    }
+
+    /// A number of one to four bytes in a packet of version 5 (MQTT-1.5.5-1).
+    pub(crate) fn variable(&mut self) -> Result<u32, DecodeError> {
+        self.remaining_length(Version::V5)
     }
 }
 
@@ -70,12 +74,7 @@ pub(crate) fn variable(bytes: &[u8]) -> Result<Option<(u32, usize)>, DecodeError
     for (index, byte) in bytes.iter().take(4).enumerate() {
         value |= u32::from(byte & 0x7f) << (7 * index);
         if byte & 0x80 == 0 {
-            let is_shortest = index == 0 || *byte != 0;
-            return if is_shortest {
-                Ok(Some((value, index + 1)))
-            } else {
-                Err(DecodeError::malformed("a length has more bytes than necessary"))
-            };
+            return Ok(Some((value, index + 1)));
         }
     }
     if bytes.len() < 4 { Ok(None) } else { Err(DecodeError::malformed("a length has more than four bytes")) }

@@ -2,7 +2,7 @@
 
 use hashbrown::HashMap;
 
-use crate::Filter;
+use crate::{Filter, filter::selects, has_too_many_levels};
 
 /// Subscribers by their filters. The time to find those of a topic depends on its levels, not on the number of filters.
 ///
@@ -13,6 +13,8 @@ pub struct FilterTree<T> {
     names: HashMap<Box<str>, Vec<T>>,
     /// Filters whose only wildcard is a `#` after other levels, without their end.
     beginnings: HashMap<Box<str>, Vec<T>>,
+    /// Other filters with too many levels. They are compared one by one, so that the depth of the tree and of its recursions has a limit.
+    deep: HashMap<Box<str>, Vec<T>>,
     /// All other filters.
     root: Node<T>,
     len: usize,
@@ -36,7 +38,7 @@ impl<T> Default for Node<T> {
 
 impl<T> Default for FilterTree<T> {
     fn default() -> Self {
-        Self { names: HashMap::new(), beginnings: HashMap::new(), root: Node::default(), len: 0 }
+        Self { names: HashMap::new(), beginnings: HashMap::new(), deep: HashMap::new(), root: Node::default(), len: 0 }
     }
 }
 
@@ -44,6 +46,7 @@ impl<T> Default for FilterTree<T> {
 enum Place<'f> {
     Name(&'f str),
     Beginning(&'f str),
+    Deep(&'f str),
     Tree,
 }
 
@@ -54,6 +57,7 @@ fn place(filter: &Filter) -> Place<'_> {
     }
     match levels.strip_suffix("/#") {
         Some(beginning) if !beginning.contains('+') => Place::Beginning(beginning),
+        _ if has_too_many_levels(levels) => Place::Deep(levels),
         _ => Place::Tree,
     }
 }
@@ -77,6 +81,7 @@ impl<T> FilterTree<T> {
         let subscribers = match place(filter) {
             Place::Name(name) => self.names.entry(name.into()).or_default(),
             Place::Beginning(beginning) => self.beginnings.entry(beginning.into()).or_default(),
+            Place::Deep(levels) => self.deep.entry(levels.into()).or_default(),
             Place::Tree => self.root.entry(filter.levels()),
         };
         if subscribers.is_empty() {
@@ -92,6 +97,7 @@ impl<T> FilterTree<T> {
         let subscribers = match place(filter) {
             Place::Name(name) => self.names.get_mut(name)?,
             Place::Beginning(beginning) => self.beginnings.get_mut(beginning)?,
+            Place::Deep(levels) => self.deep.get_mut(levels)?,
             Place::Tree => self.root.find_mut(filter.levels())?,
         };
         subscribers.get_mut(position)
@@ -99,10 +105,11 @@ impl<T> FilterTree<T> {
 
     /// Removes the subscriber of a filter at a position. Returns the subscriber that has this position now.
     pub fn remove(&mut self, filter: &Filter, position: usize) -> Option<&mut T> {
-        let Self { names, beginnings, root, len } = self;
+        let Self { names, beginnings, deep, root, len } = self;
         let by_name = match place(filter) {
             Place::Name(name) => (names, name),
             Place::Beginning(beginning) => (beginnings, beginning),
+            Place::Deep(levels) => (deep, levels),
             Place::Tree => {
                 *len -= usize::from(root.remove(filter.levels().split('/'), position));
                 return root.find_mut(filter.levels())?.get_mut(position);
@@ -134,6 +141,10 @@ impl<T> FilterTree<T> {
         if !self.beginnings.is_empty() {
             let ends = topic.match_indices('/').map(|(end, _)| end).chain([topic.len()]);
             ends.filter_map(|end| self.beginnings.get(&topic[..end])).for_each(|subscribers| found(subscribers));
+        }
+        if !self.deep.is_empty() {
+            let selecting = self.deep.iter().filter(|(levels, _)| selects(levels, topic));
+            selecting.for_each(|(_, subscribers)| found(subscribers));
         }
         if !self.root.is_empty() {
             self.root.find(Some(topic), !topic.starts_with('$'), &mut found);
@@ -250,6 +261,27 @@ mod tests {
             levels.extend(open.then_some("#"));
             Filter::new(&levels.join("/")).ok()
         })
+    }
+
+    #[test]
+    fn filters_of_any_depth_need_little_stack() {
+        let use_filters = || {
+            for levels in [crate::LEVELS_MAX, crate::LEVELS_MAX + 1, 32_000] {
+                let filter = Filter::new(&format!("a{}", "/+".repeat(levels - 1))).unwrap();
+                let topic = format!("a{}", "/b".repeat(levels - 1));
+                let mut tree = FilterTree::default();
+                tree.insert(&filter, 1);
+                let mut found = Vec::new();
+                tree.find(&topic, |subscribers| found.extend_from_slice(subscribers));
+                tree.find(&format!("{topic}/c"), |subscribers| found.extend_from_slice(subscribers));
+                assert_eq!(found, [1], "{levels}");
+                tree.remove(&filter, 0);
+                assert!(tree.is_empty() && tree.deep.is_empty() && tree.root.is_empty());
+                // The tree is dropped with this filter.
+                tree.insert(&filter, 2);
+            }
+        };
+        std::thread::Builder::new().stack_size(256 * 1024).spawn(use_filters).unwrap().join().unwrap();
     }
 
     proptest! {

@@ -137,7 +137,68 @@ fn length_is_known_as_soon_as_possible() {
     let kind = |bytes| PacketLength::read(bytes, 1_000).unwrap_err().reason();
     assert_eq!(kind(b"\x30\xff\x7f"), Reason::PacketTooLarge);
     assert_eq!(kind(b"\x30\xff\xff\xff\xff\x01"), Reason::MalformedPacket);
-    assert_eq!(kind(b"\x30\x80\0"), Reason::MalformedPacket);
+}
+
+#[test]
+fn length_with_more_bytes_than_necessary_is_refused_only_in_version_5() {
+    let ping = b"\xc0\x80\x80\0";
+    assert!(matches!(read(Version::V3, ping), Ok(Packet::PingReq)));
+    assert_eq!(error(Version::V5, ping), ErrorKind::Malformed);
+    let connect = b"\x10\x8c\0\0\x04MQTT\x04\x02\0\0\0\0";
+    assert!(matches!(read(Version::V5, connect), Ok(Packet::Connect(_))));
+    assert_eq!(error(Version::V3, b"\x10\x8d\0\0\x04MQTT\x05\x02\0\0\0\0\0"), ErrorKind::Malformed);
+    assert_eq!(error(Version::V5, b"\x30\x05\0\x01t\x80\0"), ErrorKind::Malformed, "the length of the properties");
+}
+
+#[test]
+fn bits_that_version_3_1_leaves_unused_are_checked_only_in_later_versions() {
+    for packet in [
+        &b"\x8a\x06\0\x01\0\x01a\x01"[..], // a repeated SUBSCRIBE
+        b"\xaa\x05\0\x01\0\x01a",          // a repeated UNSUBSCRIBE
+        b"\x6a\x02\0\x01",                 // a repeated PUBREL
+        b"\x60\x02\0\x01",                 // a PUBREL without a QoS
+        b"\x42\x02\0\x01",                 // a PUBACK with a QoS
+        b"\x38\x03\0\x01t",                // a repeated message with QoS 0
+        b"\x82\x06\0\x01\0\x01a\x41",      // more bits than those of the QoS
+        b"\xc8\0",
+        b"\xe2\0",
+    ] {
+        assert!(Packet::read_dialect(Dialect::of_level(3), packet).is_ok(), "{packet:x?}");
+        assert_eq!(error(Version::V3, packet), ErrorKind::Malformed, "{packet:x?}");
+    }
+}
+
+#[test]
+fn connect_of_version_3_1_may_have_unused_flags_and_leave_out_credentials() {
+    for (header, flags, rest, user_name) in [
+        (0x18, 0x02, &b""[..], None),
+        (0x10, 0x03, b"", None),
+        (0x10, 0x2a, b"", None),
+        (0x10, 0xc2, b"", None),
+        (0x10, 0xc2, b"\0\x01u", Some("u")),
+    ] {
+        let connect = |name: &[u8]| {
+            let body = [name, &[flags], b"\0\0\0\x01c", rest].concat();
+            [&[header, u8::try_from(body.len()).unwrap()], &body[..]].concat()
+        };
+        let old = connect(b"\0\x06MQIsdp\x03");
+        let Ok(Packet::Connect(read)) = read(Version::V3, &old) else { panic!("{old:x?}") };
+        assert_eq!((read.user_name, read.password, read.will.is_some()), (user_name, None, false));
+        assert_eq!(error(Version::V3, &connect(b"\0\x04MQTT\x04")), ErrorKind::Malformed, "{flags:#x}");
+    }
+}
+
+#[test]
+fn bridge_gets_no_echo_and_keeps_retain_flags() {
+    for connect in [&b"\x10\x0d\0\x04MQTT\x84\x02\0\0\0\x01b"[..], b"\x10\x0f\0\x06MQIsdp\x83\x02\0\0\0\x01b"] {
+        let dialect = Dialect::of_connect(connect);
+        assert!(matches!(Packet::read_dialect(dialect, connect), Ok(Packet::Connect(_))));
+        assert_eq!(dialect.version(), Version::V3);
+        let packet = Packet::read_dialect(dialect, b"\x82\x13\0\x01\0\x01a\x01\0\x0a$share/g/a\x01");
+        let Ok(Packet::Subscribe(subscribe)) = packet else { panic!("{packet:?}") };
+        let options = subscribe.filters.iter().map(|(_, options)| (options.no_local, options.retain_as_published));
+        assert_eq!(options.collect::<Vec<_>>(), [(true, true), (false, true)]);
+    }
 }
 
 proptest! {
