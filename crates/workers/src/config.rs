@@ -12,7 +12,8 @@ pub struct PoolConfig {
     /// If the oldest message in the inbox is older than this, only the newest update of each topic is sent.
     pub conflate_after: Duration,
     /// The maximum number of unwritten bytes of a socket, not counting the frame that is being written. Beyond this, only the newest update per
-    /// subscription is kept. If that is not enough, the socket is closed as a slow consumer.
+    /// subscription is kept. If that is not enough, the socket is closed as a slow consumer. A socket with more than 1,000 subscriptions gets 1 KiB
+    /// more for each further one.
     pub outbox_bytes_max: usize,
     /// A socket that accepts no data for this long is disconnected.
     pub write_timeout: Duration,

@@ -32,10 +32,13 @@ pub(crate) use self::{
     burst::{BurstId, Bursts},
     write::Tally,
 };
-use crate::encoding::Encoding;
+use crate::{encoding::Encoding, socket::ensure_slot};
 
 /// The maximum number of messages that may wait for the reply of one join, without messages that may be conflated.
 const BEFORE_REPLY_MAX: usize = 1_024;
+
+/// A snapshot searches a queue of at most this length for the messages that it replaces. When a node fails, thousands of snapshots arrive at once.
+const SEARCHED_ENTRIES_MAX: usize = 4_096;
 
 /// Entries can also be inserted at the front, which decreases the number.
 const FRONT_NUMBER_START: u64 = 1 << 62;
@@ -164,10 +167,7 @@ impl Outbox {
     /// Starts to collect published messages for a pending join.
     pub(crate) fn open_join(&mut self, slot: u32, origin: OriginId) {
         let slot = slot as usize;
-        if self.joins.len() <= slot {
-            self.joins.reserve_exact(slot + 1 - self.joins.len());
-            self.joins.resize_with(slot + 1, || None);
-        }
+        ensure_slot(&mut self.joins, slot);
         self.joins[slot] = Some(Box::new(Join::new(origin)));
     }
 
@@ -196,11 +196,20 @@ impl Outbox {
         result
     }
 
-    /// Removes a join and its messages that may be conflated. Frames that were queued for it stay.
-    pub(crate) fn close_join(&mut self, slot: u32, bursts: &Bursts) {
+    /// Removes joins and their messages that may be conflated. Frames that were queued for them stay.
+    pub(crate) fn close_joins(&mut self, slots: &[u32], bursts: &Bursts) {
+        let is_open = |joins: &[Option<Box<Join>>], slot: u32| matches!(joins.get(slot as usize), Some(Some(_)));
+        if !slots.iter().any(|slot| is_open(&self.joins, *slot)) {
+            return;
+        }
         self.flush_to_queue(bursts);
-        if self.joins.get_mut(slot as usize).and_then(Option::take).is_some() {
-            self.remove_latest(slot);
+        for slot in slots {
+            self.joins.get_mut(*slot as usize).and_then(Option::take);
+        }
+        for entry in &mut self.entries {
+            if matches!(entry, Entry::Latest { slot, .. } if !is_open(&self.joins, *slot)) {
+                self.bytes -= entry.remove(self.encoding);
+            }
         }
     }
 
@@ -304,9 +313,9 @@ impl Outbox {
         let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
         let entry = Entry::Latest { message: Arc::clone(message), slot, number };
         if role == Role::Snapshot {
-            (join.newest_update, join.newest_status) = (None, None);
+            let newest = [join.newest_update.take(), join.newest_status.take()];
             if self.blocked {
-                self.remove_latest(slot);
+                self.remove_before_snapshot(slot, newest);
             }
             return self.append(entry);
         }
@@ -345,8 +354,7 @@ impl Outbox {
                 _ => continue,
             };
             if newest.is_some_and(|entry_number| index_of(entry_number, *front_number) > index) {
-                *bytes -= entry.len(encoding);
-                *entry = Entry::Removed;
+                *bytes -= entry.remove(encoding);
             }
         }
     }
@@ -364,17 +372,29 @@ impl Outbox {
         }
     }
 
-    fn remove_latest(&mut self, removed_slot: u32) {
-        for entry in &mut self.entries {
-            if matches!(entry, Entry::Latest { slot, .. } if *slot == removed_slot) {
-                self.bytes -= entry.len(self.encoding);
-                *entry = Entry::Removed;
+    /// Removes the messages that a snapshot replaces. In a long queue these are only the join's `newest` entries, and older ones are still written.
+    fn remove_before_snapshot(&mut self, slot: u32, newest: [Option<u64>; 2]) {
+        let is_replaced = |entry: &Entry| matches!(entry, Entry::Latest { slot: of, .. } if *of == slot);
+        if self.entries.len() <= SEARCHED_ENTRIES_MAX {
+            for entry in self.entries.iter_mut().filter(|entry| is_replaced(entry)) {
+                self.bytes -= entry.remove(self.encoding);
+            }
+            return;
+        }
+        for number in newest.into_iter().flatten() {
+            if let Some(entry) = self.entries.get_mut(index_of(number, self.front_number)) {
+                self.bytes -= entry.remove(self.encoding);
             }
         }
     }
 }
 
 impl Entry {
+    /// Leaves an empty entry in its place. Returns the length that it had.
+    fn remove(&mut self, encoding: &Encoding) -> usize {
+        std::mem::replace(self, Self::Removed).len(encoding)
+    }
+
     fn len(&self, encoding: &Encoding) -> usize {
         match self {
             Self::Frame(frame) | Self::Control(frame) | Self::Lossless(frame) | Self::Remainder(frame) => frame.len(),

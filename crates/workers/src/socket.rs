@@ -18,6 +18,22 @@ use crate::{
     traffic::Traffic,
 };
 
+/// The limit of an outbox has room for the newest values of this many subscriptions. Only few sockets have more.
+const USUAL_SUBSCRIPTIONS: usize = 1_000;
+
+/// The room for each further subscription: its first value, an update and a status, which cannot be merged any further.
+const BYTES_PER_FURTHER_SUBSCRIPTION: usize = 1_024;
+
+/// Makes sure that a list has a slot. Short lists get no spare room, because most sockets keep their few subscriptions.
+pub(crate) fn ensure_slot<T>(slots: &mut Vec<Option<T>>, slot: usize) {
+    if slots.len() <= slot {
+        if slot < USUAL_SUBSCRIPTIONS {
+            slots.reserve_exact(slot + 1 - slots.len());
+        }
+        slots.resize_with(slot + 1, || None);
+    }
+}
+
 /// A connection and its state.
 pub(crate) struct Socket {
     /// Unique within the worker, and never reused.
@@ -159,7 +175,18 @@ impl Socket {
     /// The maximum number of bytes that may wait behind the first frame. The client of a custom link may receive no replies while it sends, so the
     /// limit must have room for the reply to its largest message.
     pub(crate) fn outbox_bytes_max(&self, default_max: usize) -> usize {
-        if self.link.is_custom() { default_max + self.client.message_max() } else { default_max }
+        let max = default_max + self.room_for_further_subscriptions();
+        if self.link.is_custom() { max + self.client.message_max() } else { max }
+    }
+
+    /// Whether so much data waits that the client must accept some before its next requests are read.
+    pub(crate) fn is_outbox_half_full(&self, default_max: usize) -> bool {
+        self.outbox.bytes() > default_max / 2 + self.room_for_further_subscriptions()
+    }
+
+    /// A client that follows a whole market is not too slow as long as only the newest value of each symbol waits for it.
+    fn room_for_further_subscriptions(&self) -> usize {
+        self.subscriptions.len().saturating_sub(USUAL_SUBSCRIPTIONS) * BYTES_PER_FURTHER_SUBSCRIPTION
     }
 
     /// The time at which the socket must be closed independent of its client's behaviour, and the reason.

@@ -120,7 +120,9 @@ impl Sockets {
     /// Schedules a write after data was queued. If the socket is blocked, the write happens when it accepts data again.
     pub(crate) fn schedule_write(&mut self, key: usize) {
         let Some(socket) = self.slab.get_mut(key) else { return };
-        if socket.outbox.backlog_bytes() > socket.outbox_bytes_max(self.outbox_bytes_max) {
+        let backlog = socket.outbox.backlog_bytes();
+        // The limit of a socket is never lower than the general one, which is quicker to compare.
+        if backlog > self.outbox_bytes_max && backlog > socket.outbox_bytes_max(self.outbox_bytes_max) {
             return self.reduce_backlog(key);
         }
         if !socket.dirty && !socket.outbox.is_empty() && !socket.outbox.is_blocked() {
@@ -218,14 +220,14 @@ impl Sockets {
     pub(crate) fn may_read(&mut self, key: usize) -> bool {
         let Some(socket) = self.slab.get_mut(key) else { return false };
         socket.read_paused =
-            socket.is_open() && socket.outbox.is_blocked() && socket.outbox.bytes() > self.outbox_bytes_max / 2;
+            socket.is_open() && socket.outbox.is_blocked() && socket.is_outbox_half_full(self.outbox_bytes_max);
         !socket.read_paused && socket.state != State::CloseScheduled
     }
 
-    /// Removes a join from the outbox of its socket.
-    pub(crate) fn close_slot(&mut self, key: usize, slot: u32) {
+    /// Removes joins from the outbox of their socket.
+    pub(crate) fn close_slots(&mut self, key: usize, slots: &[u32]) {
         if let Some(socket) = self.slab.get_mut(key) {
-            socket.outbox.close_join(slot, &self.bursts);
+            socket.outbox.close_joins(slots, &self.bursts);
         }
     }
 
@@ -291,7 +293,7 @@ impl Sockets {
         // Reading continues as soon as the client has accepted enough data, not only when it has accepted everything. Otherwise, a client that
         // is always slightly behind would never be read from, and its pings and heartbeats would be ignored.
         if let Some(socket) = self.slab.get_mut(key).filter(|socket| socket.read_paused)
-            && socket.outbox.bytes() <= self.outbox_bytes_max / 2
+            && !socket.is_outbox_half_full(self.outbox_bytes_max)
         {
             socket.read_paused = false;
             self.mark_ready(key);

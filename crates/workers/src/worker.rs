@@ -10,6 +10,7 @@ use std::{
 use bytes::Bytes;
 use metrics::{Counter, Gauge, counter, gauge};
 use mio::Poll;
+use smallvec::SmallVec;
 use tickwire_pubsub::{Broadcast, OriginId, PubSub, Stamp, Topic};
 
 use crate::{
@@ -22,7 +23,7 @@ use crate::{
     metrics as names,
     pacer::WritePacer,
     shared::Shared,
-    socket::Subscribed,
+    socket::{Subscribed, ensure_slot},
     sockets::Sockets,
     surveying::Survey,
     topics::{Subscriber, Topics},
@@ -189,10 +190,7 @@ impl Worker {
         let Some(socket) = self.sockets.get_mut(key) else { return };
         socket.outbox.open_join(slot, origin);
         let slot_index = slot as usize;
-        if socket.subscriptions.len() <= slot_index {
-            socket.subscriptions.reserve_exact(slot_index + 1 - socket.subscriptions.len());
-            socket.subscriptions.resize_with(slot_index + 1, || None);
-        }
+        ensure_slot(&mut socket.subscriptions, slot_index);
         let index = self.topics.subscribe(topic, Subscriber { socket: key, slot });
         socket.subscriptions[slot_index] = Some(Subscribed { topic: topic.clone(), index });
     }
@@ -211,12 +209,23 @@ impl Worker {
 
     /// Ends a subscription. Merged updates that wait are dropped, other messages are still written.
     pub fn unsubscribe(&mut self, key: usize, slot: u32) {
+        self.unsubscribe_slots(key, &[slot]);
+    }
+
+    /// Ends several subscriptions. The waiting data is searched once for all of them.
+    pub fn unsubscribe_slots(&mut self, key: usize, slots: &[u32]) {
+        self.sockets.close_slots(key, slots);
+        for slot in slots {
+            self.leave_topic(key, *slot);
+        }
+    }
+
+    fn leave_topic(&mut self, key: usize, slot: u32) {
         let Some(socket) = self.sockets.get_mut(key) else { return };
         let Some(Subscribed { topic, index }) = socket.subscriptions.get_mut(slot as usize).and_then(Option::take)
         else {
             return;
         };
-        self.sockets.close_slot(key, slot);
         if let Some(Subscriber { socket, slot }) = self.topics.unsubscribe(&topic, index)
             && let Some(moved) = self.sockets.get_mut(socket).and_then(|socket| socket.subscribed(slot))
         {
@@ -226,9 +235,8 @@ impl Worker {
 
     pub(crate) fn unsubscribe_all(&mut self, key: usize) {
         let count = self.sockets.get_mut(key).map_or(0, |socket| socket.subscriptions.len());
-        for slot in 0..u32::try_from(count).unwrap_or(u32::MAX) {
-            self.unsubscribe(key, slot);
-        }
+        let slots: SmallVec<[u32; 16]> = (0..u32::try_from(count).unwrap_or(u32::MAX)).collect();
+        self.unsubscribe_slots(key, &slots);
         if let Some(socket) = self.sockets.get_mut(key) {
             socket.subscriptions = Vec::new();
         }

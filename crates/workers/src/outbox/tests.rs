@@ -165,6 +165,16 @@ fn snapshot_replaces_queued_messages_and_n_never_spans_epochs() {
 }
 
 #[test]
+fn snapshot_replaces_the_waiting_update_in_a_long_queue() {
+    let mut fixture = Fixture::new(None);
+    fixture.block();
+    fixture.update(1);
+    (0..SEARCHED_ENTRIES_MAX).for_each(|_| fixture.outbox.push(Bytes::new()));
+    fixture.other(Role::Snapshot, stamp(2, 0));
+    assert_eq!(Pipe::all(&mut fixture.outbox), ["x".into(), text("a", "s", 0, 1)]);
+}
+
+#[test]
 fn updates_in_the_reply_are_omitted_but_their_status_is_sent() {
     let (mut outbox, mut track, now) = (Outbox::new(&TEXT), Track::default(), Instant::now());
     outbox.open_join(0, OriginId(1));
@@ -312,7 +322,7 @@ fn closing_a_join_removes_its_queued_updates() {
     let mut fixture = Fixture::new(None);
     fixture.update(1);
     fixture.outbox.push(Bytes::from_static(b"\x81\x01r"));
-    fixture.outbox.close_join(0, &Bursts::default());
+    fixture.outbox.close_joins(&[0], &Bursts::default());
     assert_eq!(fixture.update(2), OfferResult::Accepted);
     assert_eq!(Pipe::all(&mut fixture.outbox), ["r"]);
 }
@@ -457,7 +467,7 @@ proptest! {
                 }
                 Step::Rejoin(topic) => {
                     let (slot, index) = (u32::from(topic), usize::from(topic));
-                    outbox.close_join(slot, &bursts);
+                    outbox.close_joins(&[slot], &bursts);
                     outbox.open_join(slot, OriginId(1));
                     // The floor covers only received updates. The track decides whether the snapshot contains lost ones.
                     let floor = Some(stamp(1, arrived[index]));
