@@ -117,11 +117,17 @@ impl ConnectionLimiter {
     /// # Errors
     /// If the node or the address has too many connections, or the address opens them too fast.
     pub(crate) fn admit_connection(&self, peer: SocketAddr, now: Instant) -> Result<Connection, LimitExceeded> {
+        let connection = self.admit_address(peer, now)?;
+        let permit = take(&self.open, self.open_max()).ok_or_else(|| LimitExceeded::now(Limit::Connections))?;
+        Ok(Connection { permit: Some(Arc::new(permit)), ..connection })
+    }
+
+    /// Counts a connection for its address, unless that is a trusted proxy.
+    fn admit_address(&self, peer: SocketAddr, now: Instant) -> Result<Connection, LimitExceeded> {
         let direct = self.admission.is_direct(peer.ip());
         let address = if direct { self.admission.connect(peer.ip(), now)? } else { None };
         let via = if direct { Via::Direct } else { Via::ProxyItself };
-        let permit = take(&self.open, self.open_max()).ok_or_else(|| LimitExceeded::now(Limit::Connections))?;
-        Ok(Connection { peer, via, permit: Some(Arc::new(permit)), address: address.map(Arc::new) })
+        Ok(Connection { peer, via, permit: None, address: address.map(Arc::new) })
     }
 
     /// The connection as the handlers of a request see it. A request over the connection of a trusted proxy belongs to the client that the proxy
@@ -148,7 +154,20 @@ impl ConnectionLimiter {
         Ok(Connection { peer, via, permit: connection.permit.clone(), address: address.map(Arc::new) })
     }
 
-    /// The connection of a client that a trusted proxy has named with the PROXY protocol.
+    /// The connection of an HTTP client that a trusted proxy has named with the PROXY protocol. It counts as if the client had connected itself, so
+    /// its headers name another client only if it is a trusted proxy too.
+    ///
+    /// # Errors
+    /// If the address has too many connections, or opens them too fast.
+    pub(crate) fn admit_passed_on(
+        &self,
+        connection: &Connection,
+        client: SocketAddr,
+    ) -> Result<Connection, LimitExceeded> {
+        Ok(Connection { permit: connection.permit.clone(), ..self.admit_address(client, Instant::now())? })
+    }
+
+    /// The connection of an MQTT client that a trusted proxy has named with the PROXY protocol.
     ///
     /// # Errors
     /// If the address has too many connections.

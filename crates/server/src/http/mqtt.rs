@@ -13,20 +13,22 @@ use tickwire_channels::handshake::{self, Policy, Protocols, UpgradeRequest};
 use super::{HttpState, gateway, ws};
 use crate::{admission::Connection, problem::HttpProblem};
 
-/// The path of the endpoint.
-pub(super) const PATH: &str = "/mqtt";
+/// The subprotocols in the order of preference. Clients name the first (MQTT-6.0.0-3), and those of version 3.1 the second.
+const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 
-/// The subprotocol that all clients name (MQTT-6.0.0-3).
-const SUBPROTOCOL: &str = "mqtt";
+/// Whether a path is that of the endpoint. Empty segments are ignored, as in all other paths.
+pub(super) fn is_path(path: &str) -> bool {
+    path.trim_matches('/') == "mqtt"
+}
 
-/// Answers a request to [`PATH`]. The origins of the first `[[socket]]` may connect.
+/// Answers a request to the endpoint. The origins of the first `[[socket]]` may connect.
 pub(super) fn upgrade(state: &Arc<HttpState>, mut request: Request) -> Response {
     let on_upgrade = request.extensions_mut().remove::<OnUpgrade>();
     let connection = request.extensions().get::<Connection>().cloned();
     let (head, _) = request.into_parts();
     let live = state.live.load();
     let origins = live.mounts.first().map(|mount| mount.rules.origins.clone()).unwrap_or_default();
-    let protocols = Protocols { auth_token: false, own: vec![SUBPROTOCOL.to_owned()] };
+    let protocols = Protocols { auth_token: false, own: SUBPROTOCOLS.map(str::to_owned).into() };
     let headers: Vec<_> = head.headers.iter().map(|(name, value)| (name.as_str(), value.as_bytes())).collect();
     // Parameters belong to Phoenix clients.
     let upgrade = UpgradeRequest { method: head.method.as_str(), query: None, headers: &headers };
@@ -42,8 +44,8 @@ pub(super) fn upgrade(state: &Arc<HttpState>, mut request: Request) -> Response 
         let detail = "MQTT over WebSocket needs HTTP/1.1.";
         return HttpProblem::bad_request("not_an_upgrade", detail).into_response();
     };
-    if upgrade.protocol.as_deref() != Some(SUBPROTOCOL) {
-        let detail = "The client must offer the subprotocol \"mqtt\".";
+    if upgrade.protocol.is_none() {
+        let detail = "The client must offer the subprotocol \"mqtt\" or \"mqttv3.1\".";
         return HttpProblem::bad_request("subprotocol", detail).into_response();
     }
     let gateway = Arc::clone(&state.mqtt);

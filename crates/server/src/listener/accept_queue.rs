@@ -26,8 +26,8 @@ use tokio::{
 };
 
 use super::{
-    PendingUpgrade, Port, SocketUpgrades, UpgradeDecision, adopt, prefixed::PrefixedStream, serve::Server,
-    timeouts::TimeoutKind, upgrade::encode_head,
+    PendingUpgrade, Port, SocketUpgrades, UpgradeDecision, adopt, prefixed::PrefixedStream, proxy_protocol,
+    serve::Server, timeouts::TimeoutKind, upgrade::encode_head,
 };
 use crate::{
     admission::{Connection, Via},
@@ -257,7 +257,7 @@ impl AcceptQueue {
                 }
             };
             let silent = match &mut devices {
-                Some((mqtt, adopting)) if !mqtt.expects_header_of(&pending.connection) => {
+                Some((mqtt, adopting)) if !self.server.needs_proxy_header(&pending.connection) => {
                     self.read_connect(mqtt, adopting, pending)
                 }
                 _ => self.read_request(port, adopting.as_mut(), pending),
@@ -281,6 +281,7 @@ impl AcceptQueue {
         let Some(read) = first_data(pending.stream.read(&mut self.buffer)).ok()? else { return Some(pending) };
         let bytes = &self.buffer[..read];
         match sockets.accept(bytes, &pending.connection) {
+            None if proxy_protocol::may_begin(bytes) => self.serve_from_start(pending, bytes.to_vec()),
             None => self.serve_http(pending, Bytes::copy_from_slice(bytes), None),
             Some((upgrade, len)) => self.answer_upgrade(sockets, adopting, pending, upgrade, read, len),
         }
@@ -296,18 +297,13 @@ impl AcceptQueue {
     ) -> Option<PendingConnection> {
         let Some(read) = first_data(pending.stream.read(&mut self.buffer)).ok()? else { return Some(pending) };
         let bytes = &self.buffer[..read];
-        let PendingConnection { stream, connection, since, counted } = pending;
-        let mqtt = Arc::clone(mqtt);
-        let Some((mut opening, len)) = mqtt.open_plain(bytes, &connection) else {
-            let (bytes, until) = (bytes.to_vec(), since + self.server.header_timeout());
-            self.tasks.spawn("connection", async move {
-                let _counted = counted;
-                if let Ok(stream) = TcpStream::from_std(stream.into()) {
-                    mqtt.serve(stream, bytes, connection, until.into()).await;
-                }
-            });
+        let opening = if proxy_protocol::may_begin(bytes) { None } else { mqtt.open_plain(bytes, &pending.connection) };
+        let Some((mut opening, len)) = opening else {
+            self.serve_from_start(pending, bytes.to_vec());
             return None;
         };
+        let PendingConnection { stream, counted, .. } = pending;
+        let mqtt = Arc::clone(mqtt);
         let leftover = Bytes::copy_from_slice(&bytes[len..]);
         // To verify a signature takes long.
         let is_costly = ConnectStart::read(bytes).is_some_and(|start| start.has_password);
@@ -334,15 +330,20 @@ impl AcceptQueue {
         if first_data(pending.stream.peek(&mut [0])).ok()?.is_none() {
             return Some(pending);
         }
+        self.serve_from_start(pending, Vec::new());
+        None
+    }
+
+    /// Has the server serve a connection, which may begin with a PROXY header. `read` are its first bytes.
+    fn serve_from_start(&self, pending: PendingConnection, read: Vec<u8>) {
         let PendingConnection { stream, connection, since, counted } = pending;
         let server = Arc::clone(&self.server);
         self.tasks.spawn("connection", async move {
             let _counted = counted;
             if let Ok(stream) = TcpStream::from_std(stream.into()) {
-                server.serve(stream, connection, since.into()).await;
+                server.serve(stream, read, connection, since.into()).await;
             }
         });
-        None
     }
 
     /// Has the HTTP server serve a connection. `read` are its first bytes, `answer` is the response to its first request if there is one

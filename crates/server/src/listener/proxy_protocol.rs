@@ -6,64 +6,103 @@ use std::{
 };
 
 use ppp::{HeaderResult, v1, v2};
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _},
+    net::TcpStream,
+};
 
-/// The first bytes of version 2. Any header of version 1 is longer.
-const SIGNATURE: [u8; 12] = *b"\r\n\r\n\0\r\nQUIT\n";
+/// The first bytes of version 1.
+const TEXT_SIGNATURE: &[u8] = b"PROXY ";
+/// The first bytes of version 2.
+const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
+/// The signature of version 2, a command, an address family and the length of the rest.
+const BINARY_START: usize = SIGNATURE.len() + 4;
 /// The longest header of version 1, with the end of its line.
 const TEXT_MAX: usize = 107;
 /// The longest header of version 2. Proxies add facts about the client's certificate, for example.
 const BINARY_MAX: usize = 4 * 1024;
 
-/// Reads the header. Returns the client, or `None` if the proxy speaks for itself, as in a health check.
+/// The beginning of a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProxyHeader {
+    /// There is no header.
+    Absent,
+    /// The proxy speaks for itself, as in a health check.
+    Local,
+    /// The proxy names this client.
+    Client(SocketAddr),
+}
+
+/// Whether the first bytes of a connection may be a header or a part of one. TLS, MQTT and valid HTTP differ from it after a few bytes.
+pub(super) fn may_begin(bytes: &[u8]) -> bool {
+    [TEXT_SIGNATURE, SIGNATURE]
+        .into_iter()
+        .any(|signature| signature.iter().zip(bytes).all(|(one, other)| one == other))
+}
+
+/// Reads the header if there is one. `read` has the bytes that were read before, and afterwards those that are not part of a header. Nothing is read
+/// after a header or from a TLS handshake, which needs the connection from its first byte.
 ///
 /// # Errors
-/// If there is none, or the connection ends.
-pub(super) async fn read_client(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<SocketAddr>> {
-    let mut header = vec![0; SIGNATURE.len()];
-    stream.read_exact(&mut header).await?;
-    if header == SIGNATURE {
-        header.extend([0; 4]);
-        stream.read_exact(&mut header[SIGNATURE.len()..]).await?;
-        let rest = usize::from(u16::from_be_bytes([header[14], header[15]]));
-        let len = header.len() + rest;
-        if len > BINARY_MAX {
-            return Err(malformed("the PROXY header is too long"));
-        }
-        header.resize(len, 0);
-        stream.read_exact(&mut header[len - rest..]).await?;
-    } else {
-        while !header.ends_with(b"\r\n") {
-            if !header.starts_with(b"PROXY ") || header.len() == TEXT_MAX {
-                return Err(malformed("the connection does not begin with a PROXY header"));
-            }
-            header.push(stream.read_u8().await?);
-        }
+/// If the header is malformed, or the connection ends.
+pub(super) async fn read(stream: &mut TcpStream, read: &mut Vec<u8>) -> io::Result<ProxyHeader> {
+    let mut first = [0];
+    if read.is_empty() && stream.peek(&mut first).await? == 1 && !may_begin(&first) {
+        return Ok(ProxyHeader::Absent);
     }
-    client(&header).ok_or_else(|| malformed("the PROXY header is malformed"))
+    read_from(stream, read).await
+}
+
+async fn read_from(stream: &mut (impl AsyncRead + Unpin), read: &mut Vec<u8>) -> io::Result<ProxyHeader> {
+    while may_begin(read) {
+        let len = length_at_least(read)?;
+        let known = read.len();
+        if len <= known {
+            let header = parse(&read[..len]).ok_or_else(|| malformed("the PROXY header is malformed"));
+            read.drain(..len);
+            return header;
+        }
+        read.resize(len, 0);
+        stream.read_exact(&mut read[known..]).await?;
+    }
+    Ok(ProxyHeader::Absent)
+}
+
+/// The length of the header that begins with these bytes, as far as they show it.
+fn length_at_least(bytes: &[u8]) -> io::Result<usize> {
+    let (len, max) = match bytes.get(BINARY_START - 2..BINARY_START) {
+        Some(&[high, low]) if bytes.starts_with(SIGNATURE) => {
+            (BINARY_START + usize::from(u16::from_be_bytes([high, low])), BINARY_MAX)
+        }
+        _ if bytes.starts_with(SIGNATURE) => (BINARY_START, BINARY_MAX),
+        _ if bytes.starts_with(TEXT_SIGNATURE) => {
+            (bytes.iter().position(|byte| *byte == b'\n').unwrap_or(bytes.len()) + 1, TEXT_MAX)
+        }
+        _ => return Ok(bytes.len() + 1),
+    };
+    if len > max { Err(malformed("the PROXY header is too long")) } else { Ok(len) }
 }
 
 fn malformed(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what)
 }
 
-/// The client in a complete header. The outer `None`: it is malformed.
-#[expect(clippy::option_option, reason = "a malformed header and one without a client are different")]
-fn client(header: &[u8]) -> Option<Option<SocketAddr>> {
-    let address = |ip: IpAddr, port| Some(SocketAddr::new(ip, port));
+/// Parses a complete header. `None` if it is malformed.
+fn parse(header: &[u8]) -> Option<ProxyHeader> {
+    let address = |ip: IpAddr, port| ProxyHeader::Client(SocketAddr::new(ip.to_canonical(), port));
     Some(match HeaderResult::parse(header) {
         HeaderResult::V1(header) => match header.ok()?.addresses {
             v1::Addresses::Tcp4(client) => address(client.source_address.into(), client.source_port),
             v1::Addresses::Tcp6(client) => address(client.source_address.into(), client.source_port),
-            v1::Addresses::Unknown => None,
+            v1::Addresses::Unknown => ProxyHeader::Local,
         },
         HeaderResult::V2(header) => {
             let header = header.ok()?;
             match header.addresses {
-                _ if header.command == v2::Command::Local => None,
+                _ if header.command == v2::Command::Local => ProxyHeader::Local,
                 v2::Addresses::IPv4(client) => address(client.source_address.into(), client.source_port),
                 v2::Addresses::IPv6(client) => address(client.source_address.into(), client.source_port),
-                v2::Addresses::Unix(_) | v2::Addresses::Unspecified => None,
+                v2::Addresses::Unix(_) | v2::Addresses::Unspecified => ProxyHeader::Local,
             }
         }
     })
@@ -73,41 +112,58 @@ fn client(header: &[u8]) -> Option<Option<SocketAddr>> {
 mod tests {
     use super::*;
 
-    /// The result for a header and data after it, and how much of the data is left.
-    async fn read(header: &[u8]) -> (Result<Option<String>, io::ErrorKind>, usize) {
-        let sent = [header, b"data"].concat();
-        let mut stream = &sent[..];
-        let client = read_client(&mut stream).await.map(|client| client.map(|client| client.to_string()));
-        (client.map_err(|error| error.kind()), stream.len())
+    /// The header at the beginning of some data, and the data after it. The result must not depend on how much was read before.
+    async fn header_of(sent: &[u8]) -> Result<(ProxyHeader, Vec<u8>), io::ErrorKind> {
+        let mut results = Vec::new();
+        for known in 0..=sent.len() {
+            let mut read = sent[..known].to_vec();
+            let mut stream = &sent[known..];
+            let header = read_from(&mut stream, &mut read).await.map_err(|error| error.kind());
+            if known == 0 && header.is_ok_and(|header| header != ProxyHeader::Absent) {
+                assert_eq!(read, b"", "nothing is read after a header");
+            }
+            results.push(header.map(|header| (header, [&read, stream].concat())));
+        }
+        results.dedup();
+        assert_eq!(results.len(), 1, "{results:?}");
+        results.remove(0)
     }
 
     #[tokio::test]
     async fn header_names_the_client_and_leaves_what_follows() {
         let binary = |command: u8, family: u8, rest: &[u8]| {
-            [&SIGNATURE[..], &[0x20 | command, family, 0, u8::try_from(rest.len()).unwrap()], rest].concat()
+            [SIGNATURE, &[0x20 | command, family, 0, u8::try_from(rest.len()).unwrap()], rest].concat()
         };
+        let client = |address: &str| ProxyHeader::Client(address.parse().unwrap());
         let ipv4 = [203, 0, 113, 9, 10, 0, 0, 1, 0x10, 0, 0x07, 0x5b];
-        for (header, client) in [
-            (b"PROXY TCP4 203.0.113.9 10.0.0.1 4096 1883\r\n".to_vec(), Some("203.0.113.9:4096")),
-            (b"PROXY TCP6 2001:db8::9 2001:db8::1 4096 1883\r\n".to_vec(), Some("[2001:db8::9]:4096")),
-            (b"PROXY UNKNOWN\r\n".to_vec(), None),
-            (binary(1, 0x11, &ipv4), Some("203.0.113.9:4096")),
-            (binary(1, 0x11, &[&ipv4[..], &[4, 0, 1, 0]].concat()), Some("203.0.113.9:4096")),
-            (binary(0, 0, &[]), None),
+        for (header, expected) in [
+            (b"PROXY TCP4 203.0.113.9 10.0.0.1 4096 1883\r\n".to_vec(), client("203.0.113.9:4096")),
+            (b"PROXY TCP6 2001:db8::9 2001:db8::1 4096 1883\r\n".to_vec(), client("[2001:db8::9]:4096")),
+            (b"PROXY UNKNOWN\r\n".to_vec(), ProxyHeader::Local),
+            (binary(1, 0x11, &ipv4), client("203.0.113.9:4096")),
+            (binary(1, 0x11, &[&ipv4[..], &[4, 0, 1, 0]].concat()), client("203.0.113.9:4096")),
+            (binary(0, 0, &[]), ProxyHeader::Local),
         ] {
-            assert_eq!(read(&header).await, (Ok(client.map(str::to_owned)), 4), "{header:?}");
+            let sent = [&header[..], b"data\r\n"].concat();
+            assert_eq!(header_of(&sent).await, Ok((expected, b"data\r\n".to_vec())), "{header:?}");
         }
     }
 
     #[tokio::test]
-    async fn connection_without_a_header_is_refused() {
+    async fn connection_without_a_header_loses_no_byte() {
+        for sent in [&b"\x10\x0c\0\x04MQTT"[..], b"POST / HTTP/1.1", b"PRI * HTTP/2.0", b"PROPFIND /", b"\r\nGET /"] {
+            assert_eq!(header_of(sent).await, Ok((ProxyHeader::Absent, sent.to_vec())));
+        }
+    }
+
+    #[tokio::test]
+    async fn malformed_header_is_refused() {
         for header in [
-            &b"\x10\x0c\0\x04MQTT\x04\x02\0\x0a\0\0"[..],
-            b"PROXY TCP4 203.0.113.9 10.0.0.1 4096\r\n",
+            &b"PROXY TCP4 203.0.113.9 10.0.0.1 4096\r\n"[..],
             &[b"PROXY TCP4 ", &[b'1'; 200][..]].concat(),
-            &[&SIGNATURE[..], &[0x21, 0x11, 0xff, 0xff]].concat(),
+            &[SIGNATURE, &[0x21, 0x11, 0xff, 0xff]].concat(),
         ] {
-            assert_eq!(read(header).await.0, Err(io::ErrorKind::InvalidData), "{header:?}");
+            assert_eq!(header_of(header).await, Err(io::ErrorKind::InvalidData), "{header:?}");
         }
     }
 }

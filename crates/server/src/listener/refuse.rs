@@ -10,7 +10,7 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use super::{PortKind, upgrade::encode_head};
+use super::{PortKind, prefixed::PrefixedStream, proxy_protocol, upgrade::encode_head};
 use crate::{
     admission::{ConnectionLimiter, LimitExceeded},
     lifecycle::Tasks,
@@ -19,11 +19,12 @@ use crate::{
     tls::{Alpn, Tls},
 };
 
-/// Refuses a connection that was just accepted. The client gets an explanation, unless too many explanations are being sent at the moment.
+/// Refuses a connection, of which `read` was read. The client gets an explanation, unless too many explanations are being sent at the moment.
 pub(super) fn connection(
     tls: Option<&Tls>,
     limiter: &ConnectionLimiter,
-    stream: TcpStream,
+    mut stream: TcpStream,
+    mut read: Vec<u8>,
     peer: SocketAddr,
     exceeded: LimitExceeded,
     tasks: &Tasks,
@@ -35,8 +36,9 @@ pub(super) fn connection(
     tasks.spawn("refusal", async move {
         let _permit = permit;
         let explained = async {
+            proxy_protocol::read(&mut stream, &mut read).await?;
             match tls {
-                None => explain(stream, exceeded).await,
+                None => explain(PrefixedStream::new(read.into(), stream), exceeded).await,
                 Some(tls) => explain(tls.accept(stream).await?, exceeded).await,
             }
         };
@@ -48,7 +50,11 @@ pub(super) fn connection(
 async fn explain(mut stream: impl AsyncRead + AsyncWrite + Unpin, mut exceeded: LimitExceeded) -> io::Result<()> {
     // Closing a connection with unread bytes resets it, and the client loses the response. So the request is read first.
     let mut head = [0; 2048];
-    let read = stream.read(&mut head).await?;
+    let mut read = stream.read(&mut head).await?;
+    if !head[..read].contains(&b'\n') {
+        // The search for a PROXY header may have taken only the first letters.
+        read += stream.read(&mut head[read..]).await?;
+    }
     exceeded.for_event_source = event_source::is_client(&headers(&head[..read]));
     let mut response = PortKind::Http.refusal(exceeded);
     let body = std::mem::take(response.body_mut()).collect().await.map_err(io::Error::other)?.to_bytes();

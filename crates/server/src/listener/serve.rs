@@ -30,12 +30,13 @@ use tower::Service as _;
 use super::{
     Port, PortKind,
     prefixed::PrefixedStream,
-    proxy_protocol, refuse,
+    proxy_protocol::{self, ProxyHeader},
+    refuse,
     room::HttpConnections,
     timeouts::{ConnectionTimeouts, TimedBody, TimedStream, TimeoutKind, TimeoutLimits},
 };
 use crate::{
-    admission::{Connection, ConnectionLimiter, LimitExceeded},
+    admission::{Connection, ConnectionLimiter, LimitExceeded, Via},
     lifecycle::Tasks,
     metrics::{self, Counted},
     mqtt::Gateway,
@@ -102,13 +103,12 @@ impl Server {
         open: &Gauge,
     ) {
         let Some(limiter) = self.limiter.clone() else { return };
-        if let Some(mqtt) = self.mqtt.clone() {
-            exceeded.report(peer);
-            return self.refuse_mqtt(mqtt, &limiter, stream);
+        if self.mqtt.is_some() {
+            return self.refuse(&limiter, stream, Vec::new(), peer, exceeded);
         }
         let started = Instant::now();
         let Some(waiting) = self.connections.replace_idle(peer, exceeded, started) else {
-            return refuse::connection(self.tls.as_deref(), &limiter, stream, peer, exceeded, &self.tasks);
+            return self.refuse(&limiter, stream, Vec::new(), peer, exceeded);
         };
         let (server, open) = (Arc::clone(self), open.clone());
         self.tasks.spawn("connection", async move {
@@ -117,23 +117,25 @@ impl Server {
             match admitted {
                 Ok(connection) => {
                     let _counted = Counted::of(&open);
-                    server.serve(stream, connection, started).await;
+                    server.serve(stream, Vec::new(), connection, started).await;
                 }
-                Err(exceeded) => {
-                    refuse::connection(server.tls.as_deref(), &limiter, stream, peer, exceeded, &server.tasks);
-                }
+                Err(exceeded) => server.refuse(&limiter, stream, Vec::new(), peer, exceeded),
             }
         });
     }
 
-    /// Serves a connection from which nothing has been read yet.
-    pub(super) async fn serve(&self, stream: TcpStream, connection: Connection, started: Instant) {
+    /// Serves a connection. `read` are its first bytes if any were read, which happens only on ports without TLS.
+    pub(super) async fn serve(&self, stream: TcpStream, read: Vec<u8>, connection: Connection, started: Instant) {
+        let Some((stream, read, connection)) = Box::pin(self.pass_proxy(stream, read, connection, started)).await
+        else {
+            return;
+        };
         if let Some(mqtt) = &self.mqtt {
-            return Box::pin(self.serve_mqtt(mqtt, stream, connection, started)).await;
+            return Box::pin(self.serve_mqtt(mqtt, stream, read, connection, started)).await;
         }
         let peer = connection.peer;
         let first = tokio::select! {
-            first = tokio::time::timeout_at(started + self.limits.header, first_byte(&stream)) => first,
+            first = tokio::time::timeout_at(started + self.limits.header, first_byte(&read, &stream)) => first,
             () = self.tasks.cancelled().cancelled() => return,
         };
         let refused = match (first, &self.tls) {
@@ -145,7 +147,7 @@ impl Server {
             }
             (Ok(Some(_)), Some(_)) => send_refusal(refuse::plain_on_tls(stream, self.kind.label(), peer)).await,
             (Ok(Some(first)), None) => {
-                let stream = PrefixedStream::new(Bytes::new(), stream);
+                let stream = PrefixedStream::new(read.into(), stream);
                 return Box::pin(self.serve_plain(first, stream, connection, started, None)).await;
             }
         };
@@ -153,15 +155,27 @@ impl Server {
     }
 
     /// Tells a client that there are too many connections, unless too many clients are being told at the moment.
-    fn refuse_mqtt(&self, mqtt: Arc<Gateway>, limiter: &ConnectionLimiter, stream: TcpStream) {
+    fn refuse(
+        &self,
+        limiter: &ConnectionLimiter,
+        mut stream: TcpStream,
+        mut read: Vec<u8>,
+        peer: SocketAddr,
+        exceeded: LimitExceeded,
+    ) {
         const TIMEOUT: Duration = Duration::from_secs(1);
+        let Some(mqtt) = self.mqtt.clone() else {
+            return refuse::connection(self.tls.as_deref(), limiter, stream, read, peer, exceeded, &self.tasks);
+        };
+        exceeded.report(peer);
         let Ok(permit) = Arc::clone(&limiter.refusals).try_acquire_owned() else { return };
         let tls = self.tls.as_ref().map(|tls| TlsAcceptor::from(tls.config(self.kind.alpn())));
         self.tasks.spawn("refusal", async move {
             let _permit = permit;
             let told = async {
+                proxy_protocol::read(&mut stream, &mut read).await?;
                 match tls {
-                    None => mqtt.refuse(stream).await,
+                    None => mqtt.refuse(PrefixedStream::new(read.into(), stream)).await,
                     Some(tls) => mqtt.refuse(tls.accept(stream).await?).await,
                 }
             };
@@ -170,47 +184,82 @@ impl Server {
         });
     }
 
-    /// The connection of the client behind a trusted proxy, if proxies name their clients. `None` if it is refused.
-    async fn client_of_proxy(
+    /// Whether a connection must begin with a PROXY header. On the other ports, a trusted proxy may name its clients in its requests instead.
+    pub(super) fn needs_proxy_header(&self, connection: &Connection) -> bool {
+        connection.via == Via::ProxyItself && self.mqtt.as_ref().is_some_and(|mqtt| mqtt.has_proxy_protocol())
+    }
+
+    /// Reads the PROXY header of a connection, if it has one. Returns what follows it, and the connection of the client. `None` if it is refused.
+    ///
+    /// Only trusted proxies are believed. Other headers are skipped: a load balancer that preserves the addresses of its clients sends them too,
+    /// and then the connection has the right address already.
+    async fn pass_proxy(
         &self,
-        mqtt: &Arc<Gateway>,
         mut stream: TcpStream,
+        mut read: Vec<u8>,
         connection: Connection,
-        until: Instant,
-    ) -> Option<(TcpStream, Connection)> {
-        if !mqtt.expects_header_of(&connection) {
-            return Some((stream, connection));
-        }
-        let proxy = connection.peer;
-        let client = match tokio::time::timeout_at(until, proxy_protocol::read_client(&mut stream)).await {
-            Ok(Ok(client)) => client,
-            // Health checks of load balancers close the connection.
-            Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => return None,
-            Ok(Err(error)) => {
-                refuse::log("proxy_header", self.kind.label(), proxy, &error.to_string());
-                return None;
-            }
-            Err(_) => {
-                refuse::log("proxy_header", self.kind.label(), proxy, "no PROXY header in limits.header_timeout");
-                return None;
-            }
+        started: Instant,
+    ) -> Option<(TcpStream, Vec<u8>, Connection)> {
+        let header = self.read_proxy_header(&mut stream, &mut read, &connection, started).await?;
+        let (ProxyHeader::Client(client), Via::ProxyItself, Some(limiter)) = (header, connection.via, &self.limiter)
+        else {
+            return Some((stream, read, connection));
         };
-        let Some(client) = client else { return Some((stream, connection)) };
-        match mqtt.limiter.admit_proxied(&connection, client) {
-            Ok(connection) => Some((stream, connection)),
+        let admitted = match &self.mqtt {
+            Some(_) => limiter.admit_proxied(&connection, client),
+            None => limiter.admit_passed_on(&connection, client),
+        };
+        match admitted {
+            Ok(connection) => Some((stream, read, connection)),
             Err(exceeded) => {
-                exceeded.report(client);
-                self.refuse_mqtt(Arc::clone(mqtt), &mqtt.limiter, stream);
+                self.refuse(limiter, stream, read, client, exceeded);
                 None
             }
         }
     }
 
-    async fn serve_mqtt(&self, mqtt: &Arc<Gateway>, stream: TcpStream, connection: Connection, started: Instant) {
-        let until = started + self.limits.header;
-        let Some((stream, connection)) = self.client_of_proxy(mqtt, stream, connection, until).await else { return };
+    /// `None` if the connection has ended or is refused.
+    async fn read_proxy_header(
+        &self,
+        stream: &mut TcpStream,
+        read: &mut Vec<u8>,
+        connection: &Connection,
+        started: Instant,
+    ) -> Option<ProxyHeader> {
+        let reading = tokio::time::timeout_at(started + self.limits.header, proxy_protocol::read(stream, read));
+        let header = tokio::select! {
+            header = reading => header,
+            () = self.tasks.cancelled().cancelled() => return None,
+        };
+        let is_needed = self.needs_proxy_header(connection);
+        let is_allowed = self.mqtt.as_ref().is_none_or(|mqtt| mqtt.has_proxy_protocol());
+        let cause = match header {
+            Ok(Ok(ProxyHeader::Absent)) if is_needed => "the connection does not begin with a PROXY header",
+            Ok(Ok(header)) if is_allowed || header == ProxyHeader::Absent => return Some(header),
+            Ok(Ok(_)) => "the connection begins with a PROXY header, but mqtt.proxy_protocol is not set",
+            Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => &error.to_string(),
+            // Health checks of load balancers close the connection.
+            Ok(Err(_)) => return None,
+            Err(_) if is_needed => "no PROXY header in limits.header_timeout",
+            Err(_) => {
+                self.report_timeout(TimeoutKind::Header, connection.peer);
+                return None;
+            }
+        };
+        refuse::log("proxy_header", self.kind.label(), connection.peer, cause);
+        None
+    }
+
+    async fn serve_mqtt(
+        &self,
+        mqtt: &Gateway,
+        stream: TcpStream,
+        read: Vec<u8>,
+        connection: Connection,
+        started: Instant,
+    ) {
         let Some(tls) = &self.tls else {
-            return mqtt.serve(stream, Vec::new(), connection, started + self.limits.header).await;
+            return mqtt.serve(stream, read, connection, started + self.limits.header).await;
         };
         match handshake(stream, tls.config(self.kind.alpn()), started, self.limits.header).await {
             Ok(stream) => mqtt.serve(stream, Vec::new(), connection, Instant::now() + self.limits.header).await,
@@ -426,8 +475,11 @@ async fn handshake(
     }
 }
 
-/// Peeks at the first byte of a connection. `None` if the client closes it before.
-async fn first_byte(stream: &TcpStream) -> Option<u8> {
+/// The first byte of a connection, which is peeked at unless it was read. `None` if the client closes the connection before.
+async fn first_byte(read: &[u8], stream: &TcpStream) -> Option<u8> {
+    if let Some(first) = read.first() {
+        return Some(*first);
+    }
     let mut first = [0];
     let peeked = stream.peek(&mut first).await;
     matches!(peeked, Ok(1)).then_some(first[0])
@@ -444,8 +496,17 @@ fn builder(tasks: &Tasks, http2_only: bool) -> auto::Builder<Tasks> {
     const LATE_FRAMES_MAX: usize = 1_000_000;
     /// Buffered bytes of one response. With the number of streams this bounds the memory of a connection.
     const SEND_BUFFER: usize = 64 * 1024;
+    /// The head of a request. The address of an event stream may name a thousand topics.
+    const HEAD_BYTES: u32 = 64 * 1024;
+    /// HTTP/2 counts 32 bytes more for each header, and HTTP/1.1 allows 100 headers.
+    const HEADER_LIST_BYTES: u32 = HEAD_BYTES + 100 * 32;
     let mut builder = auto::Builder::new(tasks.clone());
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(None).max_buf_size(64 * 1024).half_close(false);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(None)
+        .max_buf_size(HEAD_BYTES as usize)
+        .half_close(false);
     builder
         .http2()
         .timer(TokioTimer::new())
@@ -456,7 +517,7 @@ fn builder(tasks: &Tasks, http2_only: bool) -> auto::Builder<Tasks> {
         .max_local_error_reset_streams(LATE_FRAMES_MAX)
         .max_send_buf_size(SEND_BUFFER)
         // This also limits CONTINUATION frames (CVE-2024-27316).
-        .max_header_list_size(16 * 1024);
+        .max_header_list_size(HEADER_LIST_BYTES);
     if http2_only { builder.http2_only() } else { builder }
 }
 

@@ -7,11 +7,10 @@ use futures_util::future::BoxFuture;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use tickwire_channels::{
-    CloseCode, Workers,
-    websocket::{Decoder, Incoming, Limits, close_frame},
+use tickwire_channels::{CloseCode, Workers, websocket::close_frame};
+use tickwire_mqtt::{
+    Connect, DecodeError, Dialect, Packet, PacketLength, Reason, Version, Will, has_too_many_levels, write,
 };
-use tickwire_mqtt::{Connect, ConnectStart, DecodeError, Packet, PacketLength, Reason, Version, Will, write};
 use tickwire_workers::{Adopting, Transport};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -27,15 +26,15 @@ use super::{
     metrics,
     moves::FoundSession,
     publish::{ALIAS_MAX, RECEIVE_MAXIMUM},
-    rights::{Place, Topics, name_of},
+    rights::{Place, ShownTopic, Topics, name_of},
     session::SessionId,
     sessions::Attached,
     user_messages::is_to_user,
-    websocket,
+    websocket::{self, FramedStart},
 };
 use crate::{
     access,
-    admission::{Connection, ConnectionLimiter, LimitExceeded, Via},
+    admission::{Connection, ConnectionLimiter, LimitExceeded},
     auth::{AuthError, Identity, Principal, is_credential},
     http::identify_token,
     lifecycle::Lifecycle,
@@ -46,6 +45,10 @@ use crate::{
 
 /// The longest first packet. It has at most a will, a user name and a password, each shorter than 64 KiB.
 const CONNECT_BYTES_MAX: usize = 512 * 1024;
+
+/// Bridges of Mosquitto report their state below this topic unless they are told not to, with a will among others. Clients cannot publish there, so
+/// the will is ignored. To refuse it would keep the bridge out.
+const BRIDGE_STATES: &str = "$SYS/broker/connection/";
 
 /// How long a refused client may take to read why.
 const GOODBYE: Duration = Duration::from_secs(1);
@@ -97,9 +100,8 @@ struct Arrival {
     connection: Connection,
     /// The name in its certificate.
     certificate: Option<String>,
-    is_websocket: bool,
-    /// The data after its first packet in the same WebSocket message.
-    first: Bytes,
+    /// What follows its first packet, if it uses WebSocket.
+    framed: Option<Box<FramedStart>>,
 }
 
 /// Why a client may not connect.
@@ -133,9 +135,9 @@ impl From<LimitExceeded> for Refused {
 }
 
 impl Gateway {
-    /// Whether a connection comes from a trusted proxy that names its client with the PROXY protocol.
-    pub(crate) fn expects_header_of(&self, connection: &Connection) -> bool {
-        self.hub.limits.proxy_protocol && connection.via == Via::ProxyItself
+    /// Whether connections may begin with a header of the PROXY protocol.
+    pub(crate) fn has_proxy_protocol(&self) -> bool {
+        self.hub.limits.proxy_protocol
     }
 
     /// Tells a client that there are too many connections.
@@ -143,7 +145,7 @@ impl Gateway {
         let mut bytes = Vec::new();
         // Closing a connection with unread bytes resets it, and the client loses the answer.
         read_packet(&mut stream, &mut bytes).await?;
-        refuse(&mut stream, &write::refused(version_of(&bytes), Reason::QuotaExceeded)).await
+        refuse(&mut stream, &write::refused(Dialect::of_connect(&bytes).version(), Reason::QuotaExceeded)).await
     }
 
     /// Serves a connection until a worker has it, or it is refused. `bytes` were read already.
@@ -157,7 +159,7 @@ impl Gateway {
         let read = tokio::time::timeout_at(until, read_packet(&mut stream, &mut bytes)).await;
         let Some(len) = first_packet(read) else { return };
         let (packet, rest) = bytes.split_at(len);
-        let how = Arrival { connection, certificate: stream.certificate(), is_websocket: false, first: Bytes::new() };
+        let how = Arrival { connection, certificate: stream.certificate(), framed: None };
         let opened = self.open(packet, how).await;
         self.answer(stream, opened, Bytes::copy_from_slice(rest)).await;
     }
@@ -166,8 +168,7 @@ impl Gateway {
     pub(crate) fn open_plain(self: &Arc<Self>, bytes: &[u8], connection: &Connection) -> Option<(Opening, usize)> {
         let Ok(PacketLength::Known(len)) = PacketLength::read(bytes, CONNECT_BYTES_MAX) else { return None };
         let packet = Bytes::copy_from_slice(bytes.get(..len)?);
-        let how =
-            Arrival { connection: connection.clone(), certificate: None, is_websocket: false, first: Bytes::new() };
+        let how = Arrival { connection: connection.clone(), certificate: None, framed: None };
         let gateway = Arc::clone(self);
         Some((Box::pin(async move { gateway.open(&packet, how).await }), len))
     }
@@ -191,14 +192,13 @@ impl Gateway {
     pub(crate) async fn serve_websocket(&self, upgraded: Upgraded, connection: Connection) {
         let mut stream = TokioIo::new(upgraded);
         let until = Instant::now() + self.hub.live().config.limits.header_timeout;
-        let mut framed = FramedStart::default();
-        let read = tokio::time::timeout_at(until, framed.read(&mut stream)).await;
+        let mut framed = Box::<FramedStart>::default();
+        let mut unread = Vec::new();
+        let read = tokio::time::timeout_at(until, framed.read(&mut stream, &mut unread, CONNECT_BYTES_MAX)).await;
         let Some(len) = first_packet(read) else { return };
-        let FramedStart { packets, unread } = framed;
-        let (packet, rest) = packets.split_at(len);
-        let first = Bytes::copy_from_slice(rest);
-        let how = Arrival { connection, certificate: None, is_websocket: true, first };
-        match self.open(packet, how).await {
+        let packet: Vec<u8> = framed.packets.drain(..len).collect();
+        let how = Arrival { connection, certificate: None, framed: Some(framed) };
+        match self.open(&packet, how).await {
             Ok(client) => {
                 let Some(transport) = into_transport(stream.into_inner()) else {
                     return tracing::error!("upgraded connection has an unknown type; this is a bug");
@@ -227,9 +227,9 @@ impl Gateway {
             telemetry::refused("tls_unexpected", "MQTT connection refused", &format_args!("{peer}: {cause}"));
             return Err(Bytes::new());
         }
-        let version = version_of(packet);
-        let Refused { reason, cause } = match Packet::read(version, packet) {
-            Ok(Packet::Connect(connect)) => match self.accept(*connect, how).await {
+        let dialect = Dialect::of_connect(packet);
+        let Refused { reason, cause } = match Packet::read_dialect(dialect, packet) {
+            Ok(Packet::Connect(connect)) => match self.accept(*connect, dialect, how).await {
                 Ok(client) => return Ok(client),
                 Err(refused) => refused,
             },
@@ -240,14 +240,15 @@ impl Gateway {
         telemetry::refused(code, "MQTT connection refused", &format_args!("{peer}: {cause}"));
         // Clients that do not speak MQTT would not understand an answer.
         let is_understood = !matches!(reason, Reason::MalformedPacket | Reason::ProtocolError);
-        Err(if is_understood { write::refused(version, reason) } else { Bytes::new() })
+        Err(if is_understood { write::refused(dialect.version(), reason) } else { Bytes::new() })
     }
 
     /// Identifies a client and attaches it to its session.
     async fn accept(
         &self,
         mut connect: Connect<'_>,
-        Arrival { connection, certificate, is_websocket, first }: Arrival,
+        dialect: Dialect,
+        Arrival { connection, certificate, framed }: Arrival,
     ) -> Result<MqttClient, Refused> {
         if !self.hub.is_alone() {
             self.hub.has_joined.wait().await;
@@ -266,11 +267,11 @@ impl Gateway {
         if *principal.identity() == Identity::User(None) {
             connect.session_expiry = 0;
         }
-        let will = connect.will.take().map(Arc::new);
+        let will = connect.will.take().filter(|will| !will.message.topic.starts_with(BRIDGE_STATES)).map(Arc::new);
         if let Some(will) = &will {
             self.check_will(&principal, will).map_err(|reason| Refused {
                 reason,
-                cause: format!("the client may not publish its will on {:?}", will.message.topic),
+                cause: format!("the client may not publish its will on {}", ShownTopic(&will.message.topic)),
             })?;
         }
         let permit = self.limiter.admit_socket(&connection, principal.user().map(|user| &**user))?;
@@ -292,7 +293,8 @@ impl Gateway {
         let keep_alive = if connect.keep_alive == 0 { keep_alive_max } else { connect.keep_alive.min(keep_alive_max) };
         let expiry = self.hub.session_expiry(connect.session_expiry);
         let accepted = write::Accepted {
-            session_present: is_present,
+            // Version 3.1 reserves this byte, and its clients may take any value for an error.
+            session_present: is_present && !dialect.is_3_1(),
             session_expiry: (expiry != connect.session_expiry).then_some(expiry),
             keep_alive: (keep_alive != connect.keep_alive).then_some(keep_alive),
             client_id: chosen.as_deref(),
@@ -303,11 +305,12 @@ impl Gateway {
         Ok(MqttClient {
             peer: connection.peer,
             version: connect.version,
-            is_websocket,
+            dialect,
+            is_websocket: framed.is_some(),
             session,
             number,
             accepted: write::accepted(connect.version, accepted),
-            first,
+            framed: Mutex::new(framed),
             will: Mutex::new(will),
             receive_maximum: connect.receive_maximum,
             alias_max: connect.alias_max,
@@ -325,7 +328,8 @@ impl Gateway {
     /// A client may only have a will that it could also publish itself.
     fn check_will(&self, principal: &Principal, will: &Will) -> Result<(), Reason> {
         let live = self.hub.live();
-        let name = name_of(&will.message.topic).ok_or(Reason::InvalidTopic)?;
+        let name = name_of(&will.message.topic).filter(|_| !has_too_many_levels(&will.message.topic));
+        let name = name.ok_or(Reason::InvalidTopic)?;
         match Topics(&live).may_send(principal, &name) {
             Ok(Place::Messages) if !is_to_user(&name) => Ok(()),
             Ok(_) => Err(Reason::InvalidTopic),
@@ -375,11 +379,6 @@ impl From<DecodeError> for Refused {
     }
 }
 
-/// The version in the first packet of a client. Versions after 5 would understand a refusal of version 5.
-fn version_of(packet: &[u8]) -> Version {
-    if ConnectStart::read(packet).is_some_and(|start| start.level >= 5) { Version::V5 } else { Version::V3 }
-}
-
 /// Reads until the first packet is complete. Returns its length, or `None` at the end of the connection.
 async fn read_packet(stream: &mut (impl AsyncRead + Unpin), bytes: &mut Vec<u8>) -> io::Result<Option<usize>> {
     loop {
@@ -403,42 +402,6 @@ fn first_packet(read: Result<io::Result<Option<usize>>, Elapsed>) -> Option<usiz
         Err(_) => {
             telemetry::refused("mqtt_timeout", "MQTT connection refused", &"no CONNECT in limits.header_timeout");
             None
-        }
-    }
-}
-
-/// The beginning of a connection whose packets are in WebSocket messages.
-#[derive(Default)]
-struct FramedStart {
-    /// The content of the messages.
-    packets: Vec<u8>,
-    /// The data after the messages that were read.
-    unread: Vec<u8>,
-}
-
-impl FramedStart {
-    /// Reads until the first packet is complete. Returns its length, or `None` if the client does something else.
-    async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<usize>> {
-        let limits = Limits { frame_max: CONNECT_BYTES_MAX, message_max: CONNECT_BYTES_MAX };
-        loop {
-            // A new decoder reads the unfinished message again, so that nothing of it is lost with the decoder.
-            loop {
-                let mut rest = &self.unread[..];
-                match Decoder::default().decode(&mut rest, &limits) {
-                    Ok(None) => break,
-                    Ok(Some(Incoming::Binary(content))) => self.packets.extend_from_slice(&content),
-                    Ok(Some(_)) | Err(_) => return Ok(None),
-                }
-                self.unread = rest.to_vec();
-                match PacketLength::read(&self.packets, CONNECT_BYTES_MAX) {
-                    Ok(PacketLength::Known(len)) if len <= self.packets.len() => return Ok(Some(len)),
-                    Ok(_) => {}
-                    Err(_) => return Ok(Some(self.packets.len())),
-                }
-            }
-            if self.unread.len() > 2 * CONNECT_BYTES_MAX || stream.read_buf(&mut self.unread).await? == 0 {
-                return Ok(None);
-            }
         }
     }
 }

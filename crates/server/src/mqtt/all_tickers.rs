@@ -14,7 +14,7 @@ use tokio::{sync::Notify, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    command::Command,
+    command::{Command, ConnectionAddress},
     directory::SESSION_TIMEOUT,
     hub::Hub,
     protocol::Turn,
@@ -25,8 +25,19 @@ use super::{
 
 /// How often new symbols are looked for.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// How many symbols a client begins to follow in one go. Others have their turn in between.
+/// How many symbols a client begins to follow in one go. Other clients have their turn in between, and other nodes get no more requests than
+/// they can answer in time.
 const SYMBOLS_AT_ONCE: usize = 500;
+
+/// The symbols that the wildcards of a connection may select, until it follows them.
+#[derive(Debug, Default)]
+pub(super) struct SymbolQueue {
+    symbols: HashSet<Symbol>,
+    /// How many first values other nodes have not sent yet.
+    unanswered: usize,
+    /// Whether the command to follow the next symbols is on its way.
+    is_due: bool,
+}
 
 /// The symbols of all nodes, while a client wants to know them.
 #[derive(Debug, Default)]
@@ -71,10 +82,7 @@ impl Hub {
     }
 
     fn send_symbols(&self, session: &ClientSession, symbols: Vec<Symbol>) {
-        let state = session.state.lock();
-        for symbols in symbols.chunks(SYMBOLS_AT_ONCE) {
-            self.command(&state, Command::Symbols(symbols.to_vec()));
-        }
+        self.command(&session.state.lock(), Command::Symbols(symbols));
     }
 
     /// Looks for new symbols until cancelled, while any client wants to know them.
@@ -139,9 +147,45 @@ fn has_tickers(session: &ClientSession) -> bool {
 }
 
 impl Turn<'_> {
-    /// Follows the symbols that the client's wildcards select, if it may read them.
-    pub(super) fn follow_symbols(&mut self, key: usize, symbols: &[Symbol]) {
-        let Some(client) = self.mqtt.socket(key).map(|socket| Arc::clone(&socket.client)) else { return };
+    /// Notes symbols that the client's wildcards may select.
+    pub(super) fn add_symbols(&mut self, key: usize, symbols: Vec<Symbol>) {
+        let Some(socket) = self.mqtt.socket(key) else { return };
+        socket.followed.symbols().symbols.extend(symbols);
+        self.schedule_symbols(key);
+    }
+
+    /// Another node was asked for the first value of a ticker.
+    pub(super) fn owner_asked(&mut self, key: usize) {
+        let Some(socket) = self.mqtt.socket(key) else { return };
+        socket.followed.symbols().unanswered += 1;
+    }
+
+    /// That node has answered, or its time is over.
+    pub(super) fn owner_answered(&mut self, key: usize) {
+        let Some(socket) = self.mqtt.socket(key) else { return };
+        socket.followed.symbols().unanswered -= 1;
+        self.schedule_symbols(key);
+    }
+
+    /// Follows the next symbols in a later turn, once the ones before have their first values.
+    fn schedule_symbols(&mut self, key: usize) {
+        let Some(socket) = self.mqtt.socket(key) else { return };
+        let address = ConnectionAddress { key, number: socket.client.number };
+        let queue = socket.followed.symbols();
+        if queue.symbols.is_empty() {
+            queue.symbols.shrink_to_fit();
+        } else if queue.unanswered == 0 && !std::mem::replace(&mut queue.is_due, true) {
+            self.mqtt.queue.send((address, Command::FollowSymbols));
+        }
+    }
+
+    /// Follows the next symbols that the client's wildcards select, if it may read them.
+    pub(super) fn follow_symbols(&mut self, key: usize) {
+        let Some(socket) = self.mqtt.socket(key) else { return };
+        let client = Arc::clone(&socket.client);
+        let queue = socket.followed.symbols();
+        queue.is_due = false;
+        let symbols: Vec<Symbol> = queue.symbols.extract_if(|_| true).take(SYMBOLS_AT_ONCE).collect();
         let filters: Vec<Filter> = {
             let state = client.session.state.lock();
             state.subscriptions.routed().filter(|filter| selects_tickers(filter)).cloned().collect()
@@ -158,6 +202,7 @@ impl Turn<'_> {
                 self.follow_unless_known(key, &filter, place);
             }
         }
+        self.schedule_symbols(key);
     }
 
     /// Ends the tickers that no subscription of the client selects any more.
@@ -175,6 +220,6 @@ impl Turn<'_> {
         };
         let unselected: Vec<_> = socket.followed.filters().filter(|topic| !is_selected(topic)).cloned().collect();
         drop(state);
-        unselected.iter().for_each(|topic| self.unfollow(key, topic));
+        self.unfollow(key, &unselected);
     }
 }

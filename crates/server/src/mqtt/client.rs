@@ -9,17 +9,24 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tickwire_mqtt::{Reason, Version, Will, write};
+use tickwire_mqtt::{Dialect, Reason, Version, Will, write};
 use tickwire_pubsub::Topic;
 use tickwire_workers::{Client, CloseReason, Encoding};
 
-use super::{encoding, protocol::socket_memory, rights::name_of, session::ClientSession, websocket};
+use super::{
+    encoding,
+    protocol::socket_memory,
+    rights::name_of,
+    session::ClientSession,
+    websocket::{self, FramedStart},
+};
 use crate::{admission::SocketPermit, auth::Principal};
 
 /// A connection whose first packet was accepted.
 pub(crate) struct MqttClient {
     pub(super) peer: SocketAddr,
     pub(super) version: Version,
+    pub(super) dialect: Dialect,
     pub(super) is_websocket: bool,
     pub(super) principal: Arc<Principal>,
     pub(super) session: Arc<ClientSession>,
@@ -27,8 +34,8 @@ pub(crate) struct MqttClient {
     pub(super) number: u64,
     /// The answer to the first packet.
     pub(super) accepted: Bytes,
-    /// The data after its first packet in the same WebSocket message.
-    pub(super) first: Bytes,
+    /// What follows its first packet over WebSocket, until a worker takes it.
+    pub(super) framed: Mutex<Option<Box<FramedStart>>>,
     pub(super) will: Mutex<Option<Arc<Will>>>,
     pub(super) receive_maximum: u16,
     /// How many topics may be replaced by numbers.
@@ -85,6 +92,7 @@ impl Client for MqttClient {
 
     fn protocol(&self) -> &'static str {
         match self.version {
+            Version::V3 if self.dialect.is_3_1() => "mqtt 3.1",
             Version::V3 => "mqtt 3.1.1",
             Version::V5 => "mqtt 5",
         }

@@ -25,6 +25,8 @@ pub(super) enum Command {
     Subscribed { answer: Bytes, next: Vec<FirstMessages> },
     /// These symbols exist. Wildcards of the client may select them.
     Symbols(Vec<Symbol>),
+    /// Follow the next ones of these symbols.
+    FollowSymbols,
     /// A ticker has answered.
     Joined { slot: u32, filter: Filter, answer: Box<Result<JoinSnapshot, JoinRefusal>> },
 }

@@ -9,6 +9,7 @@ use tickwire_mqtt::{Filter, Message, Qos, write};
 use tickwire_pubsub::{OriginId, Topic};
 
 use super::{
+    all_tickers::SymbolQueue,
     command::{Command, ConnectionAddress},
     protocol::Turn,
     rights::{Place, Topics, name_of},
@@ -26,6 +27,7 @@ struct Slots {
     by_filter: HashMap<Filter, u32>,
     filters: Vec<Option<Filter>>,
     free: Vec<u32>,
+    symbols: SymbolQueue,
 }
 
 impl FollowedTopics {
@@ -35,6 +37,11 @@ impl FollowedTopics {
 
     pub(super) fn filters(&self) -> impl Iterator<Item = &Filter> {
         self.0.iter().flat_map(|slots| slots.by_filter.keys())
+    }
+
+    /// The symbols that the connection does not follow yet.
+    pub(super) fn symbols(&mut self) -> &mut SymbolQueue {
+        &mut self.0.get_or_insert_default().symbols
     }
 
     /// The filter in a slot.
@@ -87,6 +94,7 @@ impl Turn<'_> {
         match self.mqtt.hub.parts.market.join(JoinRequest { symbol, since: None, merge_missed: false }) {
             Answer::Ready(answer) => self.joined(key, slot, filter, answer),
             Answer::Waiting(answer) => {
+                self.owner_asked(key);
                 let (queue, address) = (Arc::clone(&self.mqtt.queue), ConnectionAddress { key, number });
                 let filter = filter.clone();
                 self.mqtt.handle.spawn(async move {
@@ -115,12 +123,11 @@ impl Turn<'_> {
         self.worker.start(key, slot, floor, None);
     }
 
-    /// Ends the subscription to a ticker or a room, if it is one.
-    pub(super) fn unfollow(&mut self, key: usize, filter: &Filter) {
+    /// Ends those subscriptions that are to tickers or rooms.
+    pub(super) fn unfollow(&mut self, key: usize, filters: &[Filter]) {
         let Some(socket) = self.mqtt.socket(key) else { return };
-        if let Some(slot) = socket.followed.remove(filter) {
-            self.worker.unsubscribe(key, slot);
-        }
+        let slots: Vec<u32> = filters.iter().filter_map(|filter| socket.followed.remove(filter)).collect();
+        self.worker.unsubscribe_slots(key, &slots);
     }
 
     /// Follows the tickers and rooms of a session that continues on this connection.

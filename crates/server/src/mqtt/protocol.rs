@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use ::metrics::{Gauge, gauge};
 use bytes::Bytes;
-use tickwire_channels::websocket::{Decoder, Incoming, Limits, close_frame, pong_frame};
+use tickwire_channels::websocket::{Decoder, Incoming, close_frame, pong_frame};
 use tickwire_mqtt::{Ack, DecodeError, Disconnect, Packet, PacketLength, Reason, Version, write};
 use tickwire_workers::{CloseReason, Protocol, Worker, WorkerHandle, catch_panic};
 
@@ -15,7 +15,9 @@ use super::{
     live_topics::FollowedTopics,
     metrics,
     publish::{PendingAck, SentTopic},
+    rights::ShownTopic,
     session::ConnectionPlace,
+    websocket,
 };
 
 /// The MQTT connections of one worker.
@@ -83,10 +85,8 @@ impl Turn<'_> {
     fn handle_bytes(&mut self, key: usize, mut bytes: &[u8]) {
         let Some(socket) = self.mqtt.socket(key) else { return };
         let Some(mut decoder) = socket.messages.take() else { return self.handle_packets(key, bytes) };
-        let max = socket.client.own_packet_max;
-        let limits = Limits { frame_max: max, message_max: max };
         while self.worker.is_open(key) {
-            match decoder.decode(&mut bytes, &limits) {
+            match websocket::decode(&mut decoder, &mut bytes) {
                 Ok(None) => break,
                 Ok(Some(Incoming::Binary(packets))) => self.handle_packets(key, &packets),
                 // MQTT-6.0.0-1
@@ -140,7 +140,7 @@ impl Turn<'_> {
         if !self.worker.take_messages(key, 1) {
             return;
         }
-        match Packet::read(client.version, bytes) {
+        match Packet::read_dialect(client.dialect, bytes) {
             Ok(Packet::Publish(publish)) => self.publish(key, client, publish),
             Ok(Packet::PubAck(ack)) => self.finished(key, client, ack),
             Ok(Packet::PubRec(ack)) => self.received(key, client, ack),
@@ -239,7 +239,8 @@ impl Turn<'_> {
         let Some(client) = self.mqtt.socket(key).map(|socket| Arc::clone(&socket.client)) else { return };
         let code = metrics::refused(reason);
         let client_id = &client.session.id.client_id;
-        crate::telemetry::refused(code, what, &format_args!("{topic:?} from {client_id:?} at {}", client.peer));
+        let topic = ShownTopic(topic);
+        crate::telemetry::refused(code, what, &format_args!("{topic} from {client_id:?} at {}", client.peer));
     }
 
     fn run_command(&mut self, address: ConnectionAddress, command: Command) {
@@ -253,8 +254,12 @@ impl Turn<'_> {
             Command::Close(reason) => self.close(key, reason),
             Command::Published { packet_id, reason } => self.published_later(key, packet_id, reason),
             Command::Subscribed { answer, next } => self.subscribed(key, answer, next),
-            Command::Symbols(symbols) => self.follow_symbols(key, &symbols),
-            Command::Joined { slot, filter, answer } => self.joined(key, slot, &filter, *answer),
+            Command::Symbols(symbols) => self.add_symbols(key, symbols),
+            Command::FollowSymbols => self.follow_symbols(key),
+            Command::Joined { slot, filter, answer } => {
+                self.joined(key, slot, &filter, *answer);
+                self.owner_answered(key);
+            }
         }
     }
 }
@@ -265,7 +270,8 @@ impl Protocol for MqttWorker {
         if self.sockets.len() <= key {
             self.sockets.resize_with(key + 1, || None);
         }
-        let messages = client.is_websocket.then(Box::default);
+        let (messages, first) =
+            client.framed.lock().take().map(|framed| (Box::new(framed.decoder), framed.packets)).unzip();
         self.sockets[key] = Some(Box::new(Socket {
             client: Arc::clone(&client),
             messages,
@@ -295,8 +301,8 @@ impl Protocol for MqttWorker {
         turn.mqtt.hub.device_connected(&client.session);
         turn.follow_again(key);
         turn.flush(key);
-        if !client.first.is_empty() {
-            turn.handle_packets(key, &client.first);
+        if let Some(packets) = first {
+            turn.handle_packets(key, &packets);
         }
     }
 

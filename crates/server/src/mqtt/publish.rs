@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tickwire_channels::json::canonical;
 use tickwire_market::{Answer, Moment};
-use tickwire_mqtt::{Ack, Message, Publish, Qos, Reason, Version, write};
+use tickwire_mqtt::{Ack, Message, Publish, Qos, Reason, Version, has_too_many_levels, write};
 use tickwire_pubsub::{Payload, Topic};
 
 use super::{
@@ -114,7 +114,7 @@ impl Turn<'_> {
         if let Some(channel) = sent.map(|sent| sent.channel.clone()) {
             return self.publish_message(key, client, topic, Some(&channel), properties, publish);
         }
-        let Some(name) = name_of(&topic).filter(|_| !topic.starts_with('$')) else {
+        let Some(name) = name_of(&topic).filter(|_| !topic.starts_with('$') && !has_too_many_levels(&topic)) else {
             return Some(Err(Reason::InvalidTopic));
         };
         match Topics(&live).may_send(&client.principal, &name) {

@@ -1,9 +1,9 @@
 //! The kinds of topics, and the rights of clients to use them.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, fmt, sync::Arc};
 
 use tickwire_market::{Symbol, TICKER_PREFIX};
-use tickwire_mqtt::{Filter, Reason};
+use tickwire_mqtt::{Filter, LEVELS_MAX, Reason, has_too_many_levels};
 
 use crate::{
     access::{Gate, TopicOwner},
@@ -42,6 +42,22 @@ fn is_name(text: &str) -> bool {
 /// The MQTT topic of a name.
 pub(crate) fn topic_of(name: &str) -> String {
     name.replacen(':', "/", 1)
+}
+
+/// A refused topic or filter in the log: its beginning, and the limit if it has too many levels.
+pub(super) struct ShownTopic<'a>(pub(super) &'a str);
+
+impl fmt::Display for ShownTopic<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const BYTES_MAX: usize = 200;
+        let Self(topic) = *self;
+        let beginning = &topic[..topic.floor_char_boundary(BYTES_MAX)];
+        write!(f, "{beginning:?}{}", if beginning.len() < topic.len() { "…" } else { "" })?;
+        if has_too_many_levels(topic) {
+            write!(f, " (it has {} levels, but at most {LEVELS_MAX} are allowed)", topic.split('/').count())?;
+        }
+        Ok(())
+    }
 }
 
 /// The rules for topics at one time.

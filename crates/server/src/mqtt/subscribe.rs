@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use smallvec::SmallVec;
-use tickwire_mqtt::{Filter, Qos, Reason, Subscribe, SubscribeOptions, write};
+use tickwire_mqtt::{Filter, Qos, Reason, Subscribe, SubscribeOptions, has_too_many_levels, write};
 
 use super::{
     client::MqttClient,
@@ -108,6 +108,9 @@ impl Turn<'_> {
         number: Option<u32>,
     ) -> Result<NewSubscription, Reason> {
         let filter = Filter::new(filter).map_err(|_| Reason::InvalidFilter)?;
+        if has_too_many_levels(filter.levels()) {
+            return Err(Reason::InvalidFilter);
+        }
         let hub = Arc::clone(&self.mqtt.hub);
         let live = hub.parts.live.load();
         let place = Topics(&live).may_subscribe(&client.principal, &filter)?;
@@ -145,7 +148,7 @@ impl Turn<'_> {
         if !self.mqtt.hub.unsubscribe(&client.session, filter.as_str()) {
             return Reason::NoSubscriptionExisted;
         }
-        self.unfollow(key, &filter);
+        self.unfollow(key, std::slice::from_ref(&filter));
         self.unfollow_unselected(key, &filter);
         Reason::Success
     }

@@ -1,6 +1,6 @@
 //! Tests the limits per client address and per user, with and without a proxy, and the timeouts of connections.
 
-use std::time::Duration;
+use std::{net::SocketAddr, time::Duration};
 
 use serde_json::{Value, json};
 use tokio::{
@@ -9,7 +9,10 @@ use tokio::{
 };
 use tokio_tungstenite::tungstenite::{self, client::IntoClientRequest as _};
 
-use crate::node::{Socket, TestNode, eventually, rest};
+use crate::{
+    mqtt,
+    node::{Socket, TestNode, eventually, rest},
+};
 
 const PROXY: &str = r#"limits.trusted_proxies=["127.0.0.0/8"]"#;
 
@@ -192,5 +195,78 @@ async fn event_stream_without_events_is_not_closed() {
         while stream.read(&mut bytes).await.is_ok_and(|read| read > 0) {}
     };
     assert!(tokio::time::timeout(Duration::from_secs(3), ended).await.is_err(), "the stream was closed");
+    node.end().await;
+}
+
+fn proxy_header(client: &str) -> String {
+    format!("PROXY TCP4 {client} 10.0.0.1 5555 4000\r\n")
+}
+
+/// Opens a socket behind a PROXY header. The client claims another address in its request.
+async fn open_behind_header(node: &TestNode, client: &str) -> Result<Socket, u16> {
+    let mut stream = TcpStream::connect(node.addresses.http).await.unwrap();
+    stream.write_all(proxy_header(client).as_bytes()).await.unwrap();
+    let mut request = format!("ws://{}/socket/websocket?vsn=2.0.0", node.addresses.http).into_client_request().unwrap();
+    request.headers_mut().insert("x-forwarded-for", "198.51.100.1".parse().unwrap());
+    match tokio_tungstenite::client_async(request, tokio_tungstenite::MaybeTlsStream::Plain(stream)).await {
+        Ok((stream, _)) => Ok(Socket::on(stream)),
+        Err(tungstenite::Error::Http(answer)) => Err(answer.status().as_u16()),
+        Err(other) => panic!("expected a refusal, seen {other:?}"),
+    }
+}
+
+#[tokio::test]
+async fn proxy_header_of_a_trusted_proxy_names_the_http_client() {
+    let node = TestNode::start(&[PROXY, "limits.connections_per_address=1"]).await;
+    let mut first = open_behind_header(&node, "203.0.113.1").await.unwrap();
+    assert_eq!(first.join("ticker:A", json!({})).await.0, "ok");
+    let _second = open_behind_header(&node, "203.0.113.2").await.unwrap();
+    assert_eq!(open_behind_header(&node, "203.0.113.1").await.err(), Some(429));
+    assert_eq!(node.get("/v1/quotes").await.0, 200, "clients in the same network need no header");
+    drop(first);
+    eventually("the permit is released", async || open_behind_header(&node, "203.0.113.1").await.is_ok()).await;
+    node.end().await;
+}
+
+/// A load balancer that preserves the addresses of its clients sends the header from these addresses.
+#[tokio::test]
+async fn proxy_header_of_another_peer_is_skipped_and_not_believed() {
+    let node =
+        TestNode::start(&["limits.connections_per_address=2", "listen.mqtt=127.0.0.1:0", "mqtt.proxy_protocol=true"])
+            .await;
+    let device = async |client| {
+        let bytes = [proxy_header(client).into_bytes(), mqtt::connect(mqtt::V3_1_1, client, None)].concat();
+        mqtt::Client::begin(node.addresses.mqtt.unwrap(), mqtt::V3_1_1, &bytes).await
+    };
+    let _socket = open_behind_header(&node, "203.0.113.1").await.unwrap();
+    let (_device, accepted) = device("203.0.113.2").await;
+    assert_eq!(accepted, [0, 0]);
+    assert_eq!(open_behind_header(&node, "203.0.113.3").await.err(), Some(429));
+    assert_eq!(device("203.0.113.4").await.1, [0, 3]);
+    node.end().await;
+}
+
+async fn answer_to(address: SocketAddr, bytes: &[u8]) -> String {
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(bytes).await.unwrap();
+    rest(&mut stream).await
+}
+
+#[tokio::test]
+async fn health_check_may_begin_with_a_proxy_header() {
+    let node = TestNode::start(&[]).await;
+    let request = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0GET /readyz HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+    let answer = answer_to(node.addresses.admin, request).await;
+    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    node.end().await;
+}
+
+/// Otherwise clients behind a trusted proxy that only passes on TCP could choose their address.
+#[tokio::test]
+async fn proxy_header_on_an_mqtt_port_needs_the_setting() {
+    let node = TestNode::start(&[PROXY, "listen.mqtt=127.0.0.1:0"]).await;
+    let bytes = [proxy_header("203.0.113.1").into_bytes(), mqtt::connect(mqtt::V3_1_1, "device", None)].concat();
+    assert_eq!(answer_to(node.addresses.mqtt.unwrap(), &bytes).await, "");
+    assert!(node.metrics().await.contains(r#"tickwire_refused_total{reason="proxy_header"}"#));
     node.end().await;
 }

@@ -174,3 +174,15 @@ async fn old_connections_are_asked_to_reconnect() {
     assert_eq!(answer["status"], 200, "{answer}");
     node.end().await;
 }
+
+#[tokio::test]
+async fn stream_of_a_thousand_topics_works_over_both_versions_of_http() {
+    let node = TestNode::start(&[]).await;
+    let topics: Vec<_> = (0..1_000).map(|number| format!("ticker:{number:050}")).collect();
+    let url = node.http(&format!("/v1/stream?topics={}", topics.join(",")));
+    for client in [reqwest::Client::builder().http1_only(), reqwest::Client::builder().http2_prior_knowledge()] {
+        let answer = client.build().unwrap().get(&url).send().await.unwrap();
+        assert_eq!(answer.status(), 200, "{:?}", answer.version());
+    }
+    node.end().await;
+}

@@ -360,3 +360,18 @@ async fn tls_handshake_on_plain_port_gets_alert() {
     assert!(node.metrics().await.contains(r#"tickwire_refused_total{reason="tls_unexpected"}"#));
     node.end().await;
 }
+
+#[tokio::test]
+async fn proxy_header_precedes_the_tls_handshake() {
+    let authority = Authority::new();
+    let node = authority.node(&[r#"limits.trusted_proxies=["127.0.0.0/8"]"#, "limits.connections_per_address=1"]).await;
+    let open = async || {
+        let mut stream = TcpStream::connect(node.addresses.http).await.unwrap();
+        stream.write_all(b"PROXY TCP4 203.0.113.1 10.0.0.1 5555 443\r\n").await.unwrap();
+        authority.try_open(node.addresses.http, stream).await
+    };
+    let mut socket = open().await.unwrap();
+    assert_eq!(socket.join("ticker:A", json!({})).await.0, "ok");
+    assert!(matches!(open().await, Err(tungstenite::Error::Http(answer)) if answer.status() == 429));
+    node.end().await;
+}
