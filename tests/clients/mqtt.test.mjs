@@ -1,10 +1,17 @@
 // MQTT clients in several languages exchange messages with each other, with Phoenix clients and with other nodes, and follow quotes.
 import assert from "node:assert/strict";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { writeFileSync } from "node:fs";
+import { connect as connectHttp2 } from "node:http2";
+import { connect } from "node:net";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { libraries, PhoenixClient } from "./adapters/phoenix.mjs";
 import { mqttClients, MqttJs } from "./adapters/mqtt.mjs";
+import { missing, python } from "./clients.mjs";
 import { eventually } from "./eventually.mjs";
-import { freePorts, mint, Server } from "./server.mjs";
+import { freePorts, mint, PUBLISH_KEY, Server } from "./server.mjs";
 
 const DEVICES_KEY = "a-key-for-the-tests-that-send-commands";
 const CONFIG = `
@@ -59,9 +66,9 @@ async function publishQuote() {
   return String(bid);
 }
 
-for (const [i, [name, { missing, open }]] of Object.entries(mqttClients).entries()) {
-  if (missing) {
-    test(name, { skip: missing });
+for (const [i, [name, { missing: skip, open }]] of Object.entries(mqttClients).entries()) {
+  if (skip) {
+    test(name, { skip });
     continue;
   }
   describe(name, () => {
@@ -233,3 +240,100 @@ test("a message reaches the subscribers on another node", async (t) => {
   assert.deepEqual(subscriber.received[0], { topic: "far/away", payload: "hello", qos: 1, retain: false });
   await Promise.all([publisher.close(), subscriber.close()]);
 });
+
+test("Paho is told that a symbol is invalid, and stays connected", { skip: missing([python]) }, async (t) => {
+  const client = await mqttClients["paho-mqtt (Python)"].open(server, "wrong-symbol", ["ticker/EUR USD", "wrong-symbol/in"]);
+  t.after(() => client.close());
+  assert.match(client.log, /subscribed: Topic filter invalid, Granted QoS 1/);
+  await peer.publish({ topic: "wrong-symbol/in", payload: "still here", qos: 1 });
+  await client.get("wrong-symbol/in");
+});
+
+/** Runs a server program with a configuration file until the test ends, and waits until it listens on a port. */
+async function runListening(t, [command, ...args], configuration, port) {
+  const file = join(server.folder, `${command}-${port}.conf`);
+  writeFileSync(file, configuration);
+  const program = spawn(command, [...args, file], { stdio: ["ignore", "ignore", "pipe"] });
+  const exited = once(program, "exit");
+  t.after(() => program.kill() && exited);
+  let log = "";
+  program.stderr.on("data", (chunk) => { log += chunk; });
+  await eventually(async () => {
+    const probe = connect(port, "127.0.0.1");
+    await once(probe, "connect");
+    return probe.destroy();
+  }, { what: `${command} listens`, detail: () => log });
+}
+
+/** Starts Mosquitto as a bridge to a node, and returns one of its clients. */
+async function behindBridge(t, node, settings, topics) {
+  const [port] = await freePorts(1);
+  const configuration = `listener ${port} 127.0.0.1
+allow_anonymous true
+connection bridge-${port}
+address 127.0.0.1:${node.mqtt}
+${settings}
+`;
+  await runListening(t, ["mosquitto", "-c"], configuration, port);
+  const client = await MqttJs.open(`mqtt://127.0.0.1:${port}`, "behind-bridge", topics);
+  t.after(() => client.connection.end(true));
+  return client;
+}
+
+for (const version of ["mqttv31", "mqttv311", "mqttv50"]) {
+  test(`Mosquitto as a bridge with ${version} passes messages on in both directions, without an echo`, { skip: missing(["mosquitto"]) }, async (t) => {
+    const site = `to-peer/${version}`;
+    await peer.publish({ topic: `${site}/first`, payload: "1", qos: 1, retain: true });
+    const client = await behindBridge(t, server, `bridge_protocol_version ${version}\ntopic ${site}/# both 1`, [`${site}/#`]);
+    await client.get(`${site}/first`);
+    await client.publish({ topic: `${site}/up`, payload: "2", qos: 1 });
+    await peer.get(`${site}/up`);
+    // An echo would arrive before this message.
+    await peer.publish({ topic: `${site}/down`, payload: "3", qos: 1, retain: true });
+    await client.get(`${site}/down`);
+    assert.deepEqual([client.on(`${site}/up`).length, peer.on(`${site}/up`).length], [1, 1]);
+    await client.connection.subscribeAsync(`${site}/down`);
+    assert.equal((await client.get(`${site}/down`, 2))[1].retain, true, "Mosquitto has retained it too");
+  });
+}
+
+test("Mosquitto as a bridge follows quotes without the right to publish", { skip: missing(["mosquitto"]) }, async (t) => {
+  const node = await Server.start("", [], true);
+  t.after(() => node.stop());
+  const client = await behindBridge(t, node, "topic ticker/# in", ["ticker/#"]);
+  await node.publish({ symbol: "EURUSD", bid: "1", ask: "2" });
+  assert.equal(JSON.parse((await client.get("ticker/EURUSD"))[0].payload).ask, "2");
+});
+
+/** The answer of gRPC's health service. */
+async function checkHealth(port) {
+  const session = connectHttp2(`http://127.0.0.1:${port}`);
+  const call = session.request({ ":method": "POST", ":path": "/grpc.health.v1.Health/Check", "content-type": "application/grpc", te: "trailers" });
+  const [answer] = await once(call.end(Buffer.alloc(5)), "data");
+  session.destroy();
+  return [...answer];
+}
+
+// HAProxy connects from 127.0.0.3. A node that does not trust this address takes it for that of the client, as with a balancer that preserves addresses.
+for (const [option, trusted, seen] of [["send-proxy", "127.0.0.3", "127.0.0.1"], ["send-proxy-v2", "127.0.0.3", "127.0.0.1"], ["send-proxy-v2", "10.0.0.1", "127.0.0.3"]]) {
+  test(`all ports work behind HAProxy with ${option} if ${trusted} is trusted`, { skip: missing(["haproxy"]) }, async (t) => {
+    const node = await Server.start(`[mqtt]\nproxy_protocol = true\n[limits]\ntrusted_proxies = ["${trusted}"]`, [], true);
+    t.after(() => node.stop());
+    const [http, grpc, admin, mqtt] = await freePorts(4);
+    const listeners = Object.entries({ http, grpc, admin, mqtt }).map(([name, port]) =>
+      `listen ${name}\n  bind 127.0.0.1:${port}\n  server node 127.0.0.1:${node[name]} source 127.0.0.3 ${option}\n`);
+    const defaults = "global\n  maxconn 100\ndefaults\n  mode tcp\n  timeout connect 30s\n  timeout client 1m\n  timeout server 1m\n";
+    await runListening(t, ["haproxy", "-db", "-f"], defaults + listeners.join(""), mqtt);
+    assert.equal((await fetch(`http://127.0.0.1:${admin}/readyz`)).status, 200);
+    assert.deepEqual(await checkHealth(grpc), [0, 0, 0, 0, 2, 8, 1]);
+    const device = await MqttJs.open(`mqtt://127.0.0.1:${mqtt}`, "device", ["ticker/EURUSD"]);
+    const phoenix = new PhoenixClient(libraries["phoenix.js 1.8"](), { url: `ws://127.0.0.1:${http}/socket` });
+    t.after(() => {
+      phoenix.close();
+      device.connection.end(true);
+    });
+    await phoenix.join("ticker:EURUSD");
+    const sockets = await fetch(`http://127.0.0.1:${node.admin}/observe/sockets`, { headers: { authorization: `Bearer ${PUBLISH_KEY}` } });
+    assert.deepEqual((await sockets.json()).rows.map(({ address }) => address.split(":")[0]), [seen, seen]);
+  });
+}

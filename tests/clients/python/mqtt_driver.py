@@ -14,13 +14,17 @@ def connected(client, userdata, flags, reason, properties):
     client.subscribe([(topic, mqtt.SubscribeOptions(qos=1)) for topic in topics])
 
 
+def subscribed(client, userdata, packet_id, reasons, properties):
+    print("subscribed:", ", ".join(map(str, reasons)), flush=True)
+
+
 def received(client, userdata, message):
     tell(topic=message.topic, payload=message.payload.decode(), qos=message.qos, retain=message.retain)
 
 
 client = mqtt.Client(mqtt.CallbackAPIVersion.VERSION2, client_id, protocol=mqtt.MQTTv5)
 client.on_connect = connected
-client.on_subscribe = lambda *_: print("subscribed", flush=True)
+client.on_subscribe = subscribed
 client.on_message = received
 session = Properties(PacketTypes.CONNECT)
 session.SessionExpiryInterval = 600
