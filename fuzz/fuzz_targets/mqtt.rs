@@ -5,17 +5,20 @@
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use tickwire_fuzz::peak_of;
-use tickwire_mqtt::{Filter, FilterTree, Message, Packet, PacketLength, Publish, Qos, Version, is_valid_topic, write};
+use tickwire_mqtt::{
+    Dialect, Filter, FilterTree, Message, Packet, PacketLength, Publish, Qos, Version, is_valid_topic, write,
+};
 
 fuzz_target!(|data: &[u8]| {
-    for version in [Version::V3, Version::V5] {
+    let bridge_of_3_1 = Dialect::of_connect(b"\x10\x0c\0\x06MQIsdp\x83\x02");
+    for dialect in [bridge_of_3_1, Version::V3.into(), Version::V5.into()] {
         if let Ok(PacketLength::Known(len)) = PacketLength::read(data, 1 << 20)
             && let Some(packet) = data.get(..len)
         {
-            let (read, peak) = peak_of(|| Packet::read(version, packet));
+            let (read, peak) = peak_of(|| Packet::read_dialect(dialect, packet));
             assert!(peak <= 1024 + 64 * len, "{peak} bytes for a packet of {len} bytes");
             match read {
-                Ok(Packet::Publish(publish)) => check_forwarded(version, &publish),
+                Ok(Packet::Publish(publish)) => check_forwarded(dialect.version(), &publish),
                 Ok(Packet::Subscribe(subscribe)) => check_filters(subscribe.filters.iter().map(|(filter, _)| *filter)),
                 Ok(Packet::Unsubscribe { filters, .. }) => check_filters(filters.iter().copied()),
                 _ => {}
