@@ -135,12 +135,12 @@ pub async fn open(config: StoreConfig) -> Result<Arc<dyn Store>, StoreError> {
         StoreConfig::Embedded(config) => Ok(Arc::new(EmbeddedStore::open(config).await?)),
         StoreConfig::Postgres(config) => {
             let store = PostgresStore::new(config).await?;
-            store.connect().await?;
+            Box::pin(store.connect()).await?;
             Ok(Arc::new(store))
         }
         StoreConfig::Redis(config) => {
             let store = RedisStore::new(config).await?;
-            store.connect().await?;
+            Box::pin(store.connect()).await?;
             Ok(Arc::new(store))
         }
         StoreConfig::Sharded(shards) => Ok(Arc::new(ShardedStore::open(shards).await?)),

@@ -2,6 +2,8 @@
 
 mod address;
 mod certificate;
+mod channel_binding;
+mod options;
 mod session;
 mod table;
 mod tls;

@@ -1,14 +1,20 @@
 //! Reads the URL of a PostgreSQL server, with the options of libpq that the driver does not know.
 
-use std::{path::PathBuf, time::Duration};
-
-use percent_encoding::percent_decode_str;
-use tokio_postgres::{
-    Config,
-    config::{Host, SslMode},
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
 };
 
+use tokio_postgres::{
+    Config,
+    config::{Host, SslMode, TargetSessionAttrs},
+};
+
+use super::options::Options;
 use crate::{SecretUrl, StoreError};
+
+/// Where the packages of Debian and Red Hat and the official image have the socket of the server.
+const SOCKET_FOLDER: &str = "/var/run/postgresql";
 
 /// The server, and how to check its certificate.
 #[derive(Debug, Clone)]
@@ -17,10 +23,18 @@ pub(super) struct Address {
     pub(super) check: CertificateCheck,
     /// `None` for the authorities of the system.
     pub(super) authorities: Option<PathBuf>,
+    pub(super) identity: Option<IdentityFiles>,
     /// The server, for messages.
     pub(super) place: String,
     /// The server and the database, without user and password.
     pub(super) name: String,
+}
+
+/// The PEM files with which the client proves who it is.
+#[derive(Debug, Clone)]
+pub(super) struct IdentityFiles {
+    pub(super) certificate: PathBuf,
+    pub(super) key: PathBuf,
 }
 
 /// How the certificate of the server is checked.
@@ -36,56 +50,90 @@ pub(super) enum CertificateCheck {
 
 impl Address {
     pub(super) fn parse(url: &SecretUrl) -> Result<Self, StoreError> {
-        // The parts of the URL are not repeated in errors, because a password that is not encoded can end up in any of them.
-        let malformed = || {
-            let expected = "expected postgres://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE, or other options \
-                            of the Rust driver. Encode special characters of the password, such as %40 for @";
-            StoreError::Config(format!("the URL of PostgreSQL cannot be read: {expected}"))
-        };
-        let (server, options) = url.expose().split_once('?').unwrap_or((url.expose(), ""));
+        let (server, query) = url.expose().split_once('?').unwrap_or((url.expose(), ""));
         let has_scheme = ["postgres://", "postgresql://"].iter().any(|scheme| server.starts_with(scheme));
         // The driver would take the end of a password that contains @ for a part of the host.
         if !has_scheme || server.matches('@').count() > 1 {
             return Err(malformed());
         }
-        let mut mode = None;
-        let mut authorities = None;
-        let mut driver_options = Vec::new();
-        for option in options.split('&').filter(|option| !option.is_empty()) {
-            match option.split_once('=') {
-                Some(("sslmode", value)) => mode = Some(value),
-                Some(("sslrootcert", value)) => {
-                    let path = percent_decode_str(value).decode_utf8().map_err(|_| malformed())?;
-                    authorities = Some(PathBuf::from(&*path));
-                }
-                _ => driver_options.push(option),
-            }
-        }
-        let mut config: Config = format!("{server}?{}", driver_options.join("&")).parse().map_err(|_| malformed())?;
-        let (mode, check) = security(mode, authorities.is_some())?;
-        config.ssl_mode(mode);
+        let options = Options::parse(query)?;
+        let mut config: Config =
+            format!("{server}?{}", options.of_driver.join("&")).parse().map_err(|_| malformed())?;
+        set_default_hosts(&mut config);
         set_defaults(&mut config);
+        // Any of several hosts can be a standby, which refuses every commit.
+        if config.get_hosts().len() > 1 && !options.has_target_session_attrs {
+            config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+        }
+        let (mode, check) = security(options.sslmode, options.sslrootcert.as_deref())?;
+        // PostgreSQL has no TLS on Unix sockets, so libpq ignores the mode there.
+        let is_local = config.get_hosts().iter().all(|host| matches!(host, Host::Unix(_)));
+        config.ssl_mode(if is_local && config.get_hostaddrs().is_empty() { SslMode::Disable } else { mode });
         let hosts = hosts(&config);
         // As in libpq, the user is the default.
         let database = config.get_dbname().or(config.get_user()).unwrap_or_default();
-        let (place, name) = (format!("PostgreSQL at {hosts}"), format!("{hosts}/{database}"));
-        Ok(Self { config, check, authorities, place, name })
+        Ok(Self {
+            check,
+            authorities: options.sslrootcert.filter(|file| !is_system(file)),
+            identity: identity(options.sslcert, options.sslkey)?,
+            place: format!("PostgreSQL at {hosts}"),
+            name: format!("{hosts}/{database}"),
+            config,
+        })
     }
 }
 
+/// The parts of the URL are not repeated in errors, because a password that is not encoded can end up in any of them.
+fn malformed() -> StoreError {
+    let expected = "expected postgres://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=verify-full&sslrootcert=FILE, or other options \
+                    of libpq with their values. Encode special characters of the password, such as %40 for @";
+    StoreError::Config(format!("the URL of PostgreSQL cannot be read: {expected}"))
+}
+
+/// Whether `sslrootcert` names the authorities of the system instead of a file.
+fn is_system(sslrootcert: &Path) -> bool {
+    sslrootcert == Path::new("system")
+}
+
 /// Whether to encrypt the connection, and how to check the certificate.
-fn security(sslmode: Option<&str>, has_authorities: bool) -> Result<(SslMode, CertificateCheck), StoreError> {
+fn security(sslmode: Option<&str>, sslrootcert: Option<&Path>) -> Result<(SslMode, CertificateCheck), StoreError> {
     match sslmode {
         Some("disable") => Ok((SslMode::Disable, CertificateCheck::Nothing)),
-        None | Some("prefer") => Ok((SslMode::Prefer, CertificateCheck::Nothing)),
+        // Anybody can get a certificate from a public authority, so only its name proves something.
+        None | Some("require" | "verify-ca") if sslrootcert.is_some_and(is_system) => {
+            Ok((SslMode::Require, CertificateCheck::AuthorityAndName))
+        }
+        None | Some("allow" | "prefer") => Ok((SslMode::Prefer, CertificateCheck::Nothing)),
         // As in libpq, a file with authorities says that they are to be checked.
-        Some("require") if !has_authorities => Ok((SslMode::Require, CertificateCheck::Nothing)),
+        Some("require") if sslrootcert.is_none() => Ok((SslMode::Require, CertificateCheck::Nothing)),
         Some("require" | "verify-ca") => Ok((SslMode::Require, CertificateCheck::Authority)),
         Some("verify-full") => Ok((SslMode::Require, CertificateCheck::AuthorityAndName)),
         Some(_) => {
-            let expected = "expected sslmode=disable, prefer, require, verify-ca or verify-full";
+            let expected = "expected sslmode=disable, allow, prefer, require, verify-ca or verify-full";
             Err(StoreError::Config(format!("the URL of PostgreSQL has an unknown sslmode: {expected}")))
         }
+    }
+}
+
+fn identity(sslcert: Option<PathBuf>, sslkey: Option<PathBuf>) -> Result<Option<IdentityFiles>, StoreError> {
+    match (sslcert, sslkey) {
+        (Some(certificate), Some(key)) => Ok(Some(IdentityFiles { certificate, key })),
+        (None, None) => Ok(None),
+        _ => Err(StoreError::Config("the URL of PostgreSQL has only one of sslcert and sslkey: set both".to_owned())),
+    }
+}
+
+/// As in libpq, a URL without a host means the servers of `hostaddr`, or else the local socket.
+fn set_default_hosts(config: &mut Config) {
+    if !config.get_hosts().is_empty() {
+        return;
+    }
+    let addresses: Vec<_> = config.get_hostaddrs().iter().map(ToString::to_string).collect();
+    if addresses.is_empty() {
+        config.host(SOCKET_FOLDER);
+    }
+    for address in addresses {
+        config.host(address);
     }
 }
 
@@ -132,6 +180,10 @@ mod tests {
             ("?sslmode=prefer", SslMode::Prefer, CertificateCheck::Nothing),
             ("?sslmode=require", SslMode::Require, CertificateCheck::Nothing),
             ("?sslmode=require&sslrootcert=ca.pem", SslMode::Require, CertificateCheck::Authority),
+            ("?sslmode=allow", SslMode::Prefer, CertificateCheck::Nothing),
+            ("?ssl=true", SslMode::Require, CertificateCheck::Nothing),
+            ("?sslrootcert=system", SslMode::Require, CertificateCheck::AuthorityAndName),
+            ("?sslmode=require&sslrootcert=system", SslMode::Require, CertificateCheck::AuthorityAndName),
             ("?sslmode=verify-ca", SslMode::Require, CertificateCheck::Authority),
             ("?sslmode=verify-full&connect_timeout=3", SslMode::Require, CertificateCheck::AuthorityAndName),
         ];
@@ -142,6 +194,41 @@ mod tests {
         }
         let address = parse("postgresql://db/tickwire?sslrootcert=%2Fetc%2Fa%20b.pem").unwrap();
         assert_eq!(address.authorities, Some("/etc/a b.pem".into()));
+    }
+
+    #[test]
+    fn addresses_of_providers_are_read() {
+        let addresses = [
+            ("postgresql://a:b@db/x?sslmode=require&channel_binding=require&options=endpoint%3Dep-1", "db:5432/x"),
+            ("postgres://a.b:c@db:6543/x?sslmode=require&supa=base-pooler.x&pgbouncer=true", "db:6543/x"),
+            ("postgres://a:b@db/x?schema=public&connection_limit=1&gssencmode=disable", "db:5432/x"),
+            ("postgres://db/x?client_encoding=UTF-8&keepalives_count=3&user=anna@example.com", "db:5432/x"),
+            ("postgres://a:b@/x?host=/cloudsql/shop:eu:db", "/cloudsql/shop:eu:db/.s.PGSQL.5432/x"),
+            ("postgres:///x", "/var/run/postgresql/.s.PGSQL.5432/x"),
+            ("postgres:///x?hostaddr=192.0.2.1", "192.0.2.1:5432/x"),
+            ("postgres:///x?host=a,b&port=1,2&target_session_attrs=primary", "a:1,b:2/x"),
+        ];
+        for (url, name) in addresses {
+            assert_eq!(parse(url).unwrap().name, name, "{url}");
+        }
+    }
+
+    #[test]
+    fn several_hosts_mean_the_one_that_accepts_writes() {
+        let target = |url| parse(url).unwrap().config.get_target_session_attrs();
+        assert_eq!(target("postgres://a,b/x"), TargetSessionAttrs::ReadWrite);
+        assert_eq!(target("postgres://a,b/x?target_session_attrs=any"), TargetSessionAttrs::Any);
+        assert_eq!(target("postgres://a/x"), TargetSessionAttrs::Any);
+    }
+
+    /// Ignoring one of these would change the place of the data, or weaken the security.
+    #[test]
+    fn unsupported_option_is_named_by_its_position() {
+        for option in ["schema=shop", "gssencmode=require", "sslcrl=revoked.pem", "sslmode"] {
+            let error = parse(&format!("postgres://db/x?sslmode=require&{option}")).unwrap_err();
+            assert!(error.to_string().starts_with("option 2 of the URL of PostgreSQL is not supported"), "{error}");
+        }
+        assert!(parse("postgres://db/x?sslcert=a.pem").unwrap_err().to_string().contains("set both"));
     }
 
     #[test]

@@ -56,7 +56,7 @@ impl Server {
         let versions = match self.find_table(&client).await? {
             Some(versions) => versions,
             None => {
-                client.batch_execute(&self.queries.create).await.map_err(|error| self.explain(&error))?;
+                client.batch_execute(&self.queries.create).await.map_err(|error| self.explain_creation(&error))?;
                 self.find_table(&client).await?.unwrap_or(WRITTEN)
             }
         };
@@ -78,13 +78,33 @@ impl Server {
         })
     }
 
+    /// Since PostgreSQL 15, a new role may not create tables in the schema `public`.
+    fn explain_creation(&self, error: &tokio_postgres::Error) -> StoreError {
+        if !matches!(error.code(), Some(&SqlState::INSUFFICIENT_PRIVILEGE | &SqlState::INVALID_SCHEMA_NAME)) {
+            return self.explain(error);
+        }
+        let cure = format!(
+            "The role cannot create the table. Give it a schema in this database: CREATE SCHEMA AUTHORIZATION {}",
+            self.role()
+        );
+        StoreError::Refused { place: self.place.clone(), reason: format!("{}. {cure}", describe(error)) }
+    }
+
+    /// The user as SQL names it.
+    fn role(&self) -> String {
+        self.address.config.get_user().map_or_else(|| "ROLE".to_owned(), |user| format!("\"{user}\""))
+    }
+
     pub(super) fn explain(&self, error: &tokio_postgres::Error) -> StoreError {
-        // The driver's own message names only the kind of error.
-        let causes = iter::successors(error.source(), |&cause| cause.source());
-        let reason = causes.fold(error.to_string(), |reason, cause| format!("{reason}: {cause}"));
+        let reason = describe(error);
         let place = self.place.clone();
         match error.code() {
             Some(&SqlState::DISK_FULL) => StoreError::Full { place, reason },
+            Some(&SqlState::READ_ONLY_SQL_TRANSACTION) => {
+                let cure =
+                    "The server is a standby or read-only: name the primary, or all hosts with commas between them";
+                StoreError::Unavailable { place, reason: format!("{reason}. {cure}") }
+            }
             Some(
                 &SqlState::INVALID_PASSWORD
                 | &SqlState::INVALID_AUTHORIZATION_SPECIFICATION
@@ -95,6 +115,12 @@ impl Server {
             _ => StoreError::Unavailable { place, reason },
         }
     }
+}
+
+/// The driver's own message names only the kind of error, so this adds its causes.
+fn describe(error: &tokio_postgres::Error) -> String {
+    let causes = iter::successors(error.source(), |&cause| cause.source());
+    causes.fold(error.to_string(), |reason, cause| format!("{reason}: {cause}"))
 }
 
 impl Connection for Session {

@@ -1,20 +1,20 @@
 //! Lets the driver encrypt its connections with rustls.
 
 use std::{
+    convert::Infallible,
     io,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
 };
 
-use futures_util::{FutureExt, TryFutureExt, future::BoxFuture};
-use rustls::{
-    ClientConfig,
-    pki_types::{InvalidDnsNameError, ServerName},
-};
+use futures_util::{FutureExt, future::BoxFuture};
+use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_postgres::tls::{ChannelBinding, MakeTlsConnect, TlsConnect, TlsStream};
 use tokio_rustls::TlsConnector;
+
+use super::channel_binding::server_end_point;
 
 /// Encrypts connections.
 #[derive(Debug, Clone)]
@@ -23,7 +23,8 @@ pub(super) struct Tls(pub(super) Arc<ClientConfig>);
 /// Encrypts a connection to one host.
 pub(super) struct HostTls {
     connector: TlsConnector,
-    host: ServerName<'static>,
+    /// Empty for a Unix socket. So it is checked only when the server agrees to TLS.
+    host: String,
 }
 
 /// An encrypted connection.
@@ -32,11 +33,10 @@ pub(super) struct EncryptedStream<S>(tokio_rustls::client::TlsStream<S>);
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> MakeTlsConnect<S> for Tls {
     type Stream = EncryptedStream<S>;
     type TlsConnect = HostTls;
-    type Error = InvalidDnsNameError;
+    type Error = Infallible;
 
-    fn make_tls_connect(&mut self, host: &str) -> Result<HostTls, InvalidDnsNameError> {
-        let host = ServerName::try_from(host)?.to_owned();
-        Ok(HostTls { connector: TlsConnector::from(Arc::clone(&self.0)), host })
+    fn make_tls_connect(&mut self, host: &str) -> Result<HostTls, Infallible> {
+        Ok(HostTls { connector: TlsConnector::from(Arc::clone(&self.0)), host: host.to_owned() })
     }
 }
 
@@ -46,13 +46,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> TlsConnect<S> for HostT
     type Future = BoxFuture<'static, io::Result<EncryptedStream<S>>>;
 
     fn connect(self, stream: S) -> Self::Future {
-        self.connector.connect(self.host, stream).map_ok(EncryptedStream).boxed()
+        async move {
+            let host = ServerName::try_from(self.host).map_err(io::Error::other)?;
+            self.connector.connect(host, stream).await.map(EncryptedStream)
+        }
+        .boxed()
     }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> TlsStream for EncryptedStream<S> {
     fn channel_binding(&self) -> ChannelBinding {
-        ChannelBinding::none()
+        let (_, session) = self.0.get_ref();
+        let hash = session.peer_certificates().and_then(|chain| server_end_point(chain.first()?));
+        hash.map_or_else(ChannelBinding::none, ChannelBinding::tls_server_end_point)
     }
 }
 

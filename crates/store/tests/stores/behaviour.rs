@@ -6,10 +6,10 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use tickwire_store::{Change, Committed, Entry, Store, StoreStamp};
 
-/// Runs each test of this file on stores that `$fixture::start()` provides.
+/// Runs each test of this file on stores that `$fixture::start()` provides. Each test gets the attribute, if there is one.
 macro_rules! behaviour_tests {
-    ($fixture:ty) => {
-        $crate::behaviour::behaviour_tests!($fixture:
+    ($fixture:ident $(, #[$attribute:meta])?) => {
+        $crate::behaviour::behaviour_tests!($fixture $(, #[$attribute])?:
             newer_value_replaces_older,
             stamps_have_the_order_of_numbers,
             delete_removes_value_and_stamp,
@@ -26,14 +26,15 @@ macro_rules! behaviour_tests {
             compacted_store_keeps_its_entries
         );
     };
-    ($fixture:ty: $($test:ident),*) => {
-        $(
-            #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn $test() {
-                $crate::behaviour::$test(&<$fixture>::start().await).await;
-            }
-        )*
+    ($fixture:ident $(, #[$attribute:meta])?: $test:ident $(, $rest:ident)*) => {
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        $(#[$attribute])?
+        async fn $test() {
+            $crate::behaviour::$test(&<$fixture>::start().await).await;
+        }
+        $crate::behaviour::behaviour_tests!($fixture $(, #[$attribute])?: $($rest),*);
     };
+    ($fixture:ident $(, #[$attribute:meta])?:) => {};
 }
 pub(crate) use behaviour_tests;
 

@@ -13,6 +13,7 @@ use crate::behaviour::{delete, put, scan};
 const FOLDER: &str = "TICKWIRE_STORE_TEST_SMALL_DISK";
 
 #[test]
+#[ignore = "needs root"]
 fn full_disk_is_named_and_does_no_damage() {
     let folder = tempfile::tempdir().unwrap();
     // `$0` is the folder, `$@` this program.

@@ -21,13 +21,13 @@ use crate::{
     server::{Crash, Process, Shared, crash_leaves_whole_batches, free_port, is_root, write_certificates},
 };
 
-behaviour_tests!(Postgres);
+behaviour_tests!(Postgres, #[ignore = "needs PostgreSQL"]);
 
 /// All behaviour tests once more, behind a pooler that gives each transaction to another connection.
 mod pooled {
     use super::*;
 
-    behaviour_tests!(PgBouncer);
+    behaviour_tests!(PgBouncer, #[ignore = "needs PostgreSQL and PgBouncer"]);
 }
 
 const PASSWORD: &str = "open sesame";
@@ -128,11 +128,16 @@ impl Crash for Postgres {
 }
 
 impl Server {
-    async fn start() -> Self {
+    fn new_folder() -> TempDir {
         let folder = tempfile::tempdir().unwrap();
         write_certificates(folder.path());
         fs::write(folder.path().join("password"), PASSWORD).unwrap();
         give_to_postgres(folder.path());
+        folder
+    }
+
+    async fn start() -> Self {
+        let folder = Self::new_folder();
         let mut initdb = command("initdb");
         initdb.args(["--no-sync", "--auth=scram-sha-256", "--username=postgres", "--pwfile"]);
         let output = initdb.arg(folder.path().join("password")).arg(folder.path().join("data")).output().unwrap();
@@ -140,6 +145,29 @@ impl Server {
         let server = Self { folder, port: free_port(), process: Mutex::default() };
         server.run().await;
         server
+    }
+
+    /// Starts a standby that follows this server.
+    async fn start_standby(&self) -> Self {
+        let folder = Self::new_folder();
+        let mut backup = command("pg_basebackup");
+        backup.args(["--write-recovery-conf", "--no-sync", "--checkpoint=fast", "--dbname", &self.url()]);
+        let output = backup.arg("--pgdata").arg(folder.path().join("data")).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        let standby = Self { folder, port: free_port(), process: Mutex::default() };
+        standby.run().await;
+        standby
+    }
+
+    /// The address for the superuser.
+    fn url(&self) -> String {
+        format!("postgres://postgres:open%20sesame@127.0.0.1:{}/postgres", self.port)
+    }
+
+    /// Runs SQL as the superuser.
+    fn execute(&self, sql: &str) {
+        let output = command("psql").args(["--no-psqlrc", "--dbname", &self.url(), "--command", sql]).output().unwrap();
+        assert!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
     }
 
     async fn run(&self) {
@@ -150,6 +178,7 @@ impl Server {
             "ssl=on".to_owned(),
             format!("ssl_cert_file={folder}/server.pem"),
             format!("ssl_key_file={folder}/server.key"),
+            format!("ssl_ca_file={folder}/ca.pem"),
         ];
         let port = self.port.to_string();
         let is_ready = || {
@@ -200,16 +229,19 @@ fn give_to_postgres(folder: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn state_survives_a_restart() {
     behaviour::state_survives_a_restart(&Postgres::start_alone().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn crash_during_commits_leaves_whole_batches() {
     crash_leaves_whole_batches(&Postgres::start_alone().await).await;
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn sslmode_decides_how_the_certificate_is_checked() {
     let postgres = Postgres::start().await;
     let authority = format!("&sslrootcert={}/ca.pem", postgres.server.folder.path().display());
@@ -238,6 +270,7 @@ async fn sslmode_decides_how_the_certificate_is_checked() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn refused_password_is_not_repeated() {
     let postgres = Postgres::start().await;
     let url = postgres.url("127.0.0.1", "").replace("sesame", "barley");
@@ -250,9 +283,123 @@ async fn refused_password_is_not_repeated() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn many_nodes_can_create_the_table_at_once() {
     let postgres = Postgres::start().await;
     let stores = futures_util::future::join_all((0..8).map(|_| postgres.open())).await;
     stores[0].commit(vec![put("a", 1, "a")]).await.unwrap();
     assert_eq!(scan(&*stores[7], b"").await.len(), 1);
+}
+
+/// Opens the store at a URL, and checks that it saves.
+async fn expect_saving(postgres: &Postgres, url: &str) -> Arc<dyn Store> {
+    let store = postgres.open_url(url).await.unwrap_or_else(|error| panic!("{url}: {error}"));
+    assert_eq!(store.commit(vec![put("a", 1, url.to_owned())]).await.map(|committed| committed.stored), Ok(1), "{url}");
+    store
+}
+
+/// The client must hash the certificate with the function of its signature, or the server refuses the login.
+#[tokio::test]
+#[ignore = "needs PostgreSQL and OpenSSL"]
+async fn channel_binding_works_with_every_usual_signature() {
+    let postgres = Postgres::start_alone().await;
+    let url = postgres.url("127.0.0.1", "?sslmode=require&channel_binding=require");
+    let signatures = [
+        "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -sha256",
+        "-newkey ec -pkeyopt ec_paramgen_curve:P-384 -sha384",
+        "-newkey rsa:2048 -sha256",
+        "-key server.key -sha512",
+        "-key server.key -sha384 -sigopt rsa_padding_mode:pss",
+    ];
+    for signature in signatures {
+        let mut openssl = command("openssl");
+        openssl.args("req -x509 -nodes -subj /CN=localhost -keyout server.key -out server.pem".split(' '));
+        let output = openssl.args(signature.split(' ')).current_dir(&postgres.server.folder).output().unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        postgres.restart().await;
+        expect_saving(&postgres, &format!("{url}&application_name={}", signature.replace(' ', "_"))).await;
+    }
+    let plain = postgres.open_url(&url.replace("sslmode=require", "sslmode=disable")).await.unwrap_err();
+    assert!(plain.to_string().contains("channel binding"), "{plain}");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn unix_socket_works_in_each_spelling() {
+    let postgres = Postgres::start().await;
+    let folder = postgres.server.folder.path().display().to_string();
+    let port = postgres.server.port;
+    let urls = [
+        format!("postgres://postgres:open%20sesame@/postgres?host={folder}&port={port}"),
+        format!("postgres:///postgres?host={folder}&port={port}&user=postgres&password=open%20sesame&sslmode=require"),
+        postgres.url(&folder.replace('/', "%2F"), ""),
+    ];
+    for url in urls {
+        expect_saving(&postgres, &url).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn client_certificate_replaces_the_password() {
+    let postgres = Postgres::start_alone().await;
+    let folder = postgres.server.folder.path();
+    // The certificate of the server is also a valid certificate of a client.
+    fs::write(folder.join("data/pg_hba.conf"), "hostssl all all 127.0.0.1/32 trust clientcert=verify-ca\n").unwrap();
+    postgres.restart().await;
+    let url = format!("postgres://postgres@127.0.0.1:{}/postgres?sslmode=require", postgres.server.port);
+    let error = postgres.open_url(&url).await.unwrap_err();
+    assert!(error.to_string().contains("requires a valid client certificate"), "{error}");
+    expect_saving(&postgres, &format!("{url}&sslcert={0}/server.pem&sslkey={0}/server.key", folder.display())).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn primary_is_found_among_several_hosts_also_after_a_failover() {
+    let postgres = Postgres::start_alone().await;
+    postgres.open().await.commit(vec![put("old", 1, "old")]).await.unwrap();
+    let standby = postgres.server.start_standby().await;
+    let url = postgres.url(&format!("127.0.0.1:{},127.0.0.1", standby.port), "");
+    let store = expect_saving(&postgres, &url).await;
+
+    let only_standby = postgres.open_url(&standby.url()).await.unwrap();
+    let error = only_standby.commit(vec![put("b", 1, "b")]).await.unwrap_err();
+    assert!(error.to_string().contains("The server is a standby"), "{error}");
+
+    drop(postgres.server.process.lock().await.take());
+    standby.execute("SELECT pg_promote()");
+    // The first request may still use the closed connection.
+    store.status().await.ok();
+    store.commit(vec![put("b", 1, "b")]).await.unwrap();
+    assert_eq!(scan(&*only_standby, b"").await.len(), 3);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn role_without_rights_gets_the_sql_that_it_needs() {
+    let postgres = Postgres::start().await;
+    let server = &postgres.server;
+    let url = format!("postgres://guest:secret@127.0.0.1:{}/postgres", server.port);
+    server.execute("CREATE ROLE guest LOGIN PASSWORD 'secret'");
+    let error = postgres.open_url(&url).await.unwrap_err();
+    assert!(matches!(error, StoreError::Refused { .. }), "{error:?}");
+    let message = error.to_string();
+    server.execute(&message[message.find("CREATE SCHEMA").unwrap()..]);
+    expect_saving(&postgres, &url).await;
+}
+
+/// The other ways that the manual names.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn owner_of_a_database_and_role_with_rights_on_the_table_can_save() {
+    let postgres = Postgres::start().await;
+    let server = &postgres.server;
+    server.execute("CREATE ROLE tickwire LOGIN PASSWORD 'secret'");
+    server.execute("CREATE DATABASE tickwire OWNER tickwire");
+    expect_saving(&postgres, &format!("postgres://tickwire:secret@127.0.0.1:{}/tickwire", server.port)).await;
+
+    postgres.open().await;
+    server.execute(&format!("GRANT SELECT, INSERT, UPDATE, DELETE ON {} TO tickwire", postgres.table));
+    let url = format!("postgres://tickwire:secret@127.0.0.1:{}/postgres", server.port);
+    assert_eq!(expect_saving(&postgres, &url).await.status().await.unwrap().entries, 1);
 }

@@ -12,7 +12,7 @@ use crate::{
     server::Crash,
 };
 
-behaviour_tests!(Sharded:
+behaviour_tests!(Sharded, #[ignore = "needs Redis"]:
     newer_value_replaces_older,
     delete_removes_value_and_stamp,
     delete_keeps_newer_values,
@@ -62,6 +62,7 @@ async fn keys(databases: &[&Redis]) -> Vec<BTreeSet<Bytes>> {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn databases_can_be_added_and_removed_without_loss() {
     let (a, b, c) = (&Redis::start().await, &Redis::start().await, &Redis::start().await);
     let expected = |seq: u64| (0..10_000).map(move |number| (key(number).into(), seq, Bytes::from("x")));
@@ -90,6 +91,7 @@ async fn databases_can_be_added_and_removed_without_loss() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn others_continue_while_a_database_is_absent() {
     let (present, absent) = (&Redis::start().await, &Redis::start_alone(&[]).await);
     let changes = |seq| (0..100).map(move |number| put(key(number), seq, "x")).collect::<Vec<_>>();
@@ -128,6 +130,7 @@ async fn others_continue_while_a_database_is_absent() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn lists_that_can_never_work_are_refused() {
     let redis = &Redis::start().await;
     let twice = open(&[redis, redis], &[]).await.unwrap_err();
