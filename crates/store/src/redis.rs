@@ -1,38 +1,29 @@
 //! Keeps state in Redis or Valkey.
 
 mod cache;
+mod cluster;
+mod packed;
 mod scripts;
+mod session;
 
-use std::{
-    borrow::Cow,
-    fmt::{self, Debug, Formatter},
-    fs,
-    sync::atomic::{AtomicU64, Ordering},
-    time::{Duration, Instant},
-};
+use std::fmt::{self, Debug, Formatter};
 
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
-use redis::{
-    AsyncConnectionConfig, Client, Cmd, ConnectionInfo, ErrorKind, IntoConnectionInfo, RedisError, ServerErrorKind,
-    TlsCertificates, aio::MultiplexedConnection,
-};
+use redis::{Cmd, ConnectionInfo, FromRedisValue, IntoConnectionInfo};
 
 pub use self::cache::{CachedValue, RedisCache};
+use self::{
+    packed::{PackedChange, add_changes},
+    session::{Server, Session},
+};
 use crate::{
     Change, Committed, Entry, RedisConfig, SecretUrl, Status, Store, StoreError, StoreStamp, Warning,
     batch::Batch,
     blocking::blocking,
-    connection::{ANSWER_TIMEOUT, Connection, Reconnecting},
-    format::FormatVersions,
+    connection::Reconnecting,
     pages::{self, BYTES_MAX, ENTRIES_MAX, KeyRange},
 };
-
-/// The format that this program writes. Raise it with every change of the keys or of their contents.
-const WRITTEN: FormatVersions = FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
-
-/// The driver does not say whether the server has closed a connection. So a connection that was idle for this long is checked before it is used.
-const IDLE_MAX: Duration = Duration::from_secs(1);
 
 /// The number of entries from which the server estimates the size of all.
 const SIZE_SAMPLES: u32 = 1000;
@@ -44,15 +35,9 @@ pub(crate) fn place(url: &SecretUrl) -> String {
 
 /// A store in a server.
 pub(crate) struct RedisStore {
-    client: Client,
-    /// The server, for messages.
-    place: String,
-    /// The address without user and password, with the prefix.
-    name: String,
+    server: Server,
     keys: Keys,
-    connection: Reconnecting<OpenConnection>,
-    /// How often the server was empty when a connection began.
-    resets: AtomicU64,
+    session: Reconnecting<Session>,
 }
 
 /// The names of the keys in the server. All have the same hash tag.
@@ -60,25 +45,14 @@ pub(crate) struct RedisStore {
 struct Keys {
     values: String,
     keys: String,
-    format: String,
-}
-
-#[derive(Debug)]
-struct OpenConnection {
-    server: MultiplexedConnection,
-    versions: FormatVersions,
-    last_used: Instant,
 }
 
 impl RedisStore {
     pub(crate) async fn new(config: RedisConfig) -> Result<Self, StoreError> {
-        let prefix = config.prefix.clone();
-        let key = |name| format!("{{{prefix}}}:{name}");
-        let keys = Keys { values: key("values"), keys: key("keys"), format: key("format") };
-        let (client, place) = blocking(move || client(&config)).await?;
-        let info = client.get_connection_info();
-        let name = format!("{}/{}/{prefix}", info.addr(), info.redis_settings().db());
-        Ok(Self { client, place, name, keys, connection: Reconnecting::default(), resets: AtomicU64::new(0) })
+        let key = |name| format!("{{{}}}:{name}", config.prefix);
+        let keys = Keys { values: key("values"), keys: key("keys") };
+        let server = blocking(move || Server::new(&config)).await?;
+        Ok(Self { server, keys, session: Reconnecting::default() })
     }
 
     /// Connects. Otherwise, the first request does that.
@@ -88,20 +62,15 @@ impl RedisStore {
 
     /// The address without user and password.
     pub(crate) fn name(&self) -> &str {
-        &self.name
+        &self.server.name
     }
 
-    async fn run<T>(
-        &self,
-        request: impl AsyncFnOnce(&mut OpenConnection) -> Result<T, RedisError>,
-    ) -> Result<T, StoreError> {
-        let connect = async || connect(&self.client, &self.place, &self.keys, &self.resets).await;
-        let request = async |connection: &mut OpenConnection| {
-            let result = request(connection).await.map_err(|error| explain(&self.place, &error));
-            connection.last_used = Instant::now();
-            result
-        };
-        self.connection.run(&self.place, connect, request).await
+    async fn run<T>(&self, request: impl AsyncFnOnce(&mut Session) -> Result<T, StoreError>) -> Result<T, StoreError> {
+        self.session.run(&self.server.place, async || self.server.connect().await, request).await
+    }
+
+    async fn query<T: FromRedisValue>(&self, command: &Cmd) -> Result<T, StoreError> {
+        self.run(async |session| self.server.query(session, command).await).await
     }
 
     fn script(&self, script: &str) -> Cmd {
@@ -115,7 +84,7 @@ impl RedisStore {
         command.arg([b"[", &*range.start].concat());
         command.arg(range.end.map_or(b"+".to_vec(), |end| [b"(", &*end].concat()));
         command.arg(ENTRIES_MAX).arg(BYTES_MAX);
-        let page: Vec<Bytes> = self.run(async |open| command.query_async(&mut open.server).await).await?;
+        let page: Vec<Bytes> = self.query(&command).await?;
         Ok(page.as_chunks().0.iter().map(|[key, stored]| read_entry(key.clone(), stored.clone())).collect())
     }
 
@@ -123,46 +92,52 @@ impl RedisStore {
         if batch.changes.is_empty() {
             return Ok(batch.committed(0));
         }
+        let changes = batch.changes.iter().map(|(key, change)| PackedChange {
+            key,
+            newest_replaced: change.newest_replaced,
+            put: change.put.as_ref().map(|(stamp, value)| (*stamp, &**value)),
+            text: &[],
+        });
         let mut command = self.script(scripts::COMMIT);
-        for (key, change) in &batch.changes {
-            command.arg(&**key).arg(&change.newest_replaced.to_bytes());
-            match &change.put {
-                Some((stamp, value)) => command.arg([&stamp.to_bytes(), &**value].concat()),
-                None => command.arg(""),
-            };
-        }
-        let stored = self.run(async |open| command.query_async(&mut open.server).await).await?;
-        Ok(batch.committed(stored))
+        add_changes(&mut command, changes);
+        Ok(batch.committed(self.query(&command).await?))
     }
 
-    async fn read_status(&self) -> Result<Status, StoreError> {
-        self.run(async |open| {
-            let server = &mut open.server;
-            let entries = redis::cmd("HLEN").arg(&self.keys.values).query_async(server).await?;
-            let mut bytes = 0;
-            for key in [&self.keys.values, &self.keys.keys] {
-                // The server estimates the size of all entries from some of them.
-                let mut command = redis::cmd("MEMORY");
-                command.arg("USAGE").arg(key).arg("SAMPLES").arg(SIZE_SAMPLES);
-                let size: Option<u64> = command.query_async(server).await?;
-                bytes += size.unwrap_or_default();
-            }
-            let memory: String = redis::cmd("INFO").arg("memory").query_async(server).await?;
-            let persistence: String = redis::cmd("INFO").arg("persistence").query_async(server).await?;
-            let FormatVersions { format, oldest_version, .. } = open.versions.clone();
-            let warnings = warnings(&memory, &persistence);
-            Ok(Status {
-                entries,
-                bytes,
-                file_bytes: bytes,
-                format,
-                oldest_version: oldest_version.into_owned(),
-                warnings,
-                resets: self.resets.load(Ordering::Relaxed),
-                returned_databases: 0,
-            })
+    async fn read_status(&self, session: &mut Session) -> Result<Status, StoreError> {
+        let entries = self.server.query(session, redis::cmd("HLEN").arg(&self.keys.values)).await?;
+        let bytes = self.read_size(session).await?;
+        let memory = self.read_info(session, "memory").await?;
+        let persistence = self.read_info(session, "persistence").await?;
+        Ok(Status {
+            entries,
+            bytes,
+            file_bytes: bytes,
+            format: session.versions.format,
+            oldest_version: session.versions.oldest_version.clone().into_owned(),
+            warnings: warnings(&memory, &persistence),
+            resets: self.server.resets(),
+            returned_databases: 0,
         })
-        .await
+    }
+
+    /// The bytes of all entries, estimated from some of them.
+    async fn read_size(&self, session: &mut Session) -> Result<u64, StoreError> {
+        let mut bytes = 0;
+        for key in [&self.keys.values, &self.keys.keys] {
+            let mut usage = redis::cmd("MEMORY");
+            usage.arg("USAGE").arg(key).arg("SAMPLES").arg(SIZE_SAMPLES);
+            let Some(size) = self.server.query_optional::<Option<u64>>(session, &usage).await? else {
+                let size = self.server.query_optional(session, self.script(scripts::SIZE).arg(SIZE_SAMPLES)).await?;
+                return Ok(size.unwrap_or_default());
+            };
+            bytes += size.unwrap_or_default();
+        }
+        Ok(bytes)
+    }
+
+    /// A section of `INFO`. It is empty if the user may not read it: the usual rule `-@dangerous` forbids that.
+    async fn read_info(&self, session: &mut Session, section: &str) -> Result<String, StoreError> {
+        Ok(self.server.query_optional(session, redis::cmd("INFO").arg(section)).await?.unwrap_or_default())
     }
 }
 
@@ -176,7 +151,7 @@ impl Store for RedisStore {
     }
 
     fn status(&self) -> BoxFuture<'_, Result<Status, StoreError>> {
-        self.read_status().boxed()
+        self.run(async |session| self.read_status(session).await).boxed()
     }
 
     fn compact(&self) -> BoxFuture<'_, Result<(), StoreError>> {
@@ -189,15 +164,9 @@ impl Debug for RedisStore {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         formatter
             .debug_struct("RedisStore")
-            .field("place", &self.place)
+            .field("place", &self.server.place)
             .field("keys", &self.keys)
             .finish_non_exhaustive()
-    }
-}
-
-impl Connection for OpenConnection {
-    async fn is_open(&self) -> bool {
-        self.last_used.elapsed() < IDLE_MAX || redis::cmd("PING").exec_async(&mut self.server.clone()).await.is_ok()
     }
 }
 
@@ -222,43 +191,6 @@ fn parse(url: &SecretUrl) -> Result<ConnectionInfo, StoreError> {
     Ok(info)
 }
 
-/// The client for an address, and the name of the server for messages. It reads files, so it blocks.
-fn client(config: &RedisConfig) -> Result<(Client, String), StoreError> {
-    let (url, info) = (config.url.expose(), parse(&config.url)?);
-    let place = format!("Redis at {}", info.addr());
-    let root_cert = config
-        .authorities
-        .as_ref()
-        .map(|path| fs::read(path).map_err(|error| StoreError::Config(format!("{}: {error}", path.display()))));
-    let certificates = TlsCertificates { client_tls: None, root_cert: root_cert.transpose()? };
-    let client = if url.starts_with("rediss:") || url.starts_with("valkeys:") {
-        Client::build_with_tls(info, certificates)
-    } else {
-        Client::open(info)
-    };
-    Ok((client.map_err(|error| explain(&place, &error))?, place))
-}
-
-async fn connect(client: &Client, place: &str, keys: &Keys, resets: &AtomicU64) -> Result<OpenConnection, StoreError> {
-    let config = AsyncConnectionConfig::new()
-        .set_connection_timeout(Some(Duration::from_secs(10)))
-        .set_response_timeout(Some(ANSWER_TIMEOUT));
-    let open = async {
-        let mut server = client.get_multiplexed_async_connection_with_config(&config).await?;
-        let mut command = redis::cmd("EVAL");
-        command.arg(scripts::OPEN).arg(1).arg(&keys.format).arg(WRITTEN.format).arg(WRITTEN.oldest_reader);
-        command.arg(&*WRITTEN.oldest_version);
-        type Versions = (u32, u32, String);
-        let (is_new, (format, oldest_reader, oldest_version)): (bool, Versions) =
-            command.query_async(&mut server).await?;
-        resets.fetch_add(u64::from(is_new), Ordering::Relaxed);
-        Ok((server, FormatVersions { format, oldest_reader, oldest_version: oldest_version.into() }))
-    };
-    let (server, versions) = open.await.map_err(|error: RedisError| explain(place, &error))?;
-    versions.check(&WRITTEN, place)?;
-    Ok(OpenConnection { server, versions, last_used: Instant::now() })
-}
-
 fn read_entry(key: Bytes, mut stored: Bytes) -> Entry {
     let value = stored.split_off(stored.len().min(StoreStamp::LEN));
     // A shorter stamp was not written by this program. The oldest possible stamp lets any put replace it.
@@ -280,14 +212,4 @@ fn warnings(memory: &str, persistence: &str) -> Vec<Warning> {
         warnings.push(Warning::NoAppendOnlyFile);
     }
     warnings
-}
-
-fn explain(place: &str, error: &RedisError) -> StoreError {
-    let (place, reason) = (place.to_owned(), error.to_string());
-    match (error.kind(), error.code()) {
-        (ErrorKind::AuthenticationFailed | ErrorKind::Server(ServerErrorKind::NoPerm), _)
-        | (_, Some("NOAUTH" | "WRONGPASS")) => StoreError::Refused { place, reason },
-        (_, Some("OOM")) => StoreError::Full { place, reason },
-        _ => StoreError::Unavailable { place, reason },
-    }
 }

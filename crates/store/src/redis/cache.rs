@@ -3,7 +3,11 @@
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 
-use super::{RedisStore, read_entry, scripts};
+use super::{
+    RedisStore,
+    packed::{PackedChange, add_changes},
+    read_entry, scripts,
+};
 use crate::{Entry, RedisConfig, StoreError, StoreStamp};
 
 /// How many entries the server returns at once.
@@ -40,8 +44,7 @@ impl RedisCache {
 
     /// Whether the cache has all values: [`set_complete`](Self::set_complete) was called, and the server has not lost any since then.
     pub async fn is_complete(&self) -> Result<bool, StoreError> {
-        let command = self.script(scripts::IS_COMPLETE, FORMAT);
-        self.server.run(async |open| command.query_async(&mut open.server).await).await
+        self.server.query(self.script(scripts::IS_COMPLETE).arg(FORMAT)).await
     }
 
     /// Notes that the cache has all values.
@@ -49,7 +52,7 @@ impl RedisCache {
         let mut command = redis::cmd("HSET");
         // No value has an empty key.
         command.arg(&self.values).arg("").arg(FORMAT);
-        self.server.run(async |open| command.exec_async(&mut open.server).await).await
+        self.server.query(&command).await
     }
 
     /// All values, in any order. A value that changes in the meantime can come twice.
@@ -58,8 +61,7 @@ impl RedisCache {
             let Some(cursor) = cursor else { return Ok(None) };
             let mut command = redis::cmd("HSCAN");
             command.arg(&self.values).arg(cursor).arg("COUNT").arg(PAGE);
-            let page = self.server.run(async |open| command.query_async(&mut open.server).await).await;
-            let (next, page): (u64, Vec<Bytes>) = page?;
+            let (next, page): (u64, Vec<Bytes>) = self.server.query(&command).await?;
             let entries = page.as_chunks().0.iter().filter(|[key, _]| !key.is_empty());
             let entries = entries.map(|[key, stored]| read_entry(key.clone(), stored.clone())).collect();
             Ok(Some((entries, (next != 0).then_some(next))))
@@ -68,19 +70,22 @@ impl RedisCache {
 
     /// Stores values with their texts, and removes keys. Newer values stay as they are.
     pub async fn commit(&self, values: &[CachedValue], removed: &[(Bytes, StoreStamp)]) -> Result<(), StoreError> {
-        let mut command = self.script(scripts::CACHE, removed.len());
-        for (key, stamp) in removed {
-            command.arg(&**key).arg(&stamp.to_bytes());
-        }
-        for CachedValue { entry, text } in values {
-            command.arg(&*entry.key).arg([&entry.stamp.to_bytes(), &*entry.value].concat()).arg(&**text);
-        }
-        self.server.run(async |open| command.exec_async(&mut open.server).await).await
+        let removed =
+            removed.iter().map(|(key, stamp)| PackedChange { key, newest_replaced: *stamp, put: None, text: &[] });
+        let values = values.iter().map(|CachedValue { entry, text }| PackedChange {
+            key: &entry.key,
+            newest_replaced: entry.stamp,
+            put: Some((entry.stamp, &entry.value)),
+            text,
+        });
+        let mut command = self.script(scripts::CACHE);
+        add_changes(&mut command, removed.chain(values));
+        self.server.query(&command).await
     }
 
-    fn script(&self, script: &str, argument: impl redis::ToRedisArgs) -> redis::Cmd {
+    fn script(&self, script: &str) -> redis::Cmd {
         let mut command = redis::cmd("EVAL");
-        command.arg(script).arg(2).arg(&self.values).arg(&self.texts).arg(argument);
+        command.arg(script).arg(2).arg(&self.values).arg(&self.texts);
         command
     }
 }

@@ -39,14 +39,31 @@ end"
     };
 }
 
-/// Applies a batch, and returns the number of stored puts. Its arguments are three for each change: the key, the newest stamp that may disappear, and
-/// the new stamp with its value, which is empty if the key is deleted.
+/// Calls a function for each change in the arguments, which [`add_changes`](super::packed::add_changes) has written. It gets the key, the newest
+/// stamp that may disappear, the new stamp with its value (empty if the key is deleted), and the text.
+macro_rules! each_change {
+    () => {
+        "
+local function each_change(apply)
+    for _, packed in ipairs(ARGV) do
+        local at = 1
+        while at <= #packed do
+            local key, limit, new, text
+            key, limit, new, text, at = struct.unpack('>I4c0I4c0I4c0I4c0', packed, at)
+            apply(key, limit, new, text)
+        end
+    end
+end"
+    };
+}
+
+/// Applies a batch, and returns the number of stored puts.
 pub(super) const COMMIT: &str = concat!(
     is_newer!(),
+    each_change!(),
     "
 local stored = 0
-for at = 1, #ARGV, 3 do
-    local key, limit, new = ARGV[at], ARGV[at + 1], ARGV[at + 2]
+each_change(function(key, limit, new)
     local old = redis.call('HGET', KEYS[1], key)
     if old and is_newer(old, limit) then
         -- It stays.
@@ -58,31 +75,39 @@ for at = 1, #ARGV, 3 do
         redis.call('HSET', KEYS[1], key, new)
         stored = stored + 1
     end
-end
+end)
 return stored"
 );
 
-/// Changes a cache. Its keys are the hashes of the values and of the texts. Its arguments are the number of removed keys, two for each of these (the key,
-/// and the newest stamp that may disappear), and three for each new value: the key, the stamp with the value, and the text.
+/// Changes a cache. Its keys are the hashes of the values and of the texts.
 pub(super) const CACHE: &str = concat!(
     is_newer!(),
+    each_change!(),
     "
-local values = 2 + 2 * tonumber(ARGV[1])
-for at = 2, values - 1, 2 do
-    local old = redis.call('HGET', KEYS[1], ARGV[at])
-    if not old or not is_newer(old, ARGV[at + 1]) then
-        redis.call('HDEL', KEYS[1], ARGV[at])
-        redis.call('HDEL', KEYS[2], ARGV[at])
+each_change(function(key, limit, new, text)
+    local old = redis.call('HGET', KEYS[1], key)
+    if old and is_newer(old, limit) then
+        -- It stays.
+    elseif new == '' then
+        redis.call('HDEL', KEYS[1], key)
+        redis.call('HDEL', KEYS[2], key)
+    else
+        redis.call('HSET', KEYS[1], key, new)
+        redis.call('HSET', KEYS[2], key, text)
     end
-end
-for at = values, #ARGV, 3 do
-    local old = redis.call('HGET', KEYS[1], ARGV[at])
-    if not old or not is_newer(old, ARGV[at + 1]) then
-        redis.call('HSET', KEYS[1], ARGV[at], ARGV[at + 1])
-        redis.call('HSET', KEYS[2], ARGV[at], ARGV[at + 2])
-    end
-end"
+end)"
 );
+
+/// Estimates the bytes of all entries, for servers that refuse `MEMORY USAGE`. Its argument is the number of entries that it measures.
+pub(super) const SIZE: &str = "
+local entries, bytes = redis.call('ZCARD', KEYS[2]), 0
+local samples = math.min(entries, tonumber(ARGV[1]))
+for sample = 0, samples - 1 do
+    local rank = math.floor(sample * entries / samples)
+    local key = redis.call('ZRANGE', KEYS[2], rank, rank)[1]
+    bytes = bytes + 2 * #key + redis.call('HSTRLEN', KEYS[1], key)
+end
+return math.floor(bytes * entries / math.max(samples, 1))";
 
 /// Whether the mark of a complete cache has the value of the argument, and each value has its text.
 pub(super) const IS_COMPLETE: &str = "

@@ -6,6 +6,7 @@ mod embedded;
 mod full_disk;
 mod postgres;
 mod redis;
+mod redis_cluster;
 mod server;
 mod sharded;
 mod writer;

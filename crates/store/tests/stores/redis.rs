@@ -22,12 +22,12 @@ use crate::{
     server::{Crash, Process, Shared, crash_leaves_whole_batches, free_port, tool, write_certificates},
 };
 
-behaviour_tests!(Redis);
+behaviour_tests!(Redis, #[ignore = "needs Redis"]);
 
 mod valkey {
     use super::*;
 
-    behaviour_tests!(Valkey);
+    behaviour_tests!(Valkey, #[ignore = "needs Valkey"]);
 }
 
 const PASSWORD: &str = "open sesame";
@@ -37,18 +37,18 @@ static SHARED_VALKEY: Shared<Server> = Shared::new();
 
 /// A prefix of its own.
 pub(crate) struct Redis {
-    server: Arc<Server>,
+    pub(crate) server: Arc<Server>,
     prefix: String,
 }
 
 struct Valkey(Redis);
 
-struct Server {
+pub(crate) struct Server {
     program: PathBuf,
     folder: TempDir,
-    port: u16,
+    pub(crate) port: u16,
     tls_port: u16,
-    options: Vec<&'static str>,
+    options: Vec<String>,
     process: Mutex<Option<Process>>,
 }
 
@@ -62,9 +62,13 @@ impl Redis {
         Self::on(Arc::new(Server::start("redis-server".into(), options).await))
     }
 
-    fn on(server: Arc<Server>) -> Self {
+    pub(crate) fn on(server: Arc<Server>) -> Self {
         static PREFIXES: AtomicU32 = AtomicU32::new(0);
         Self { server, prefix: format!("test-{}", PREFIXES.fetch_add(1, Ordering::Relaxed)) }
+    }
+
+    pub(crate) fn with_prefix(self, prefix: &str) -> Self {
+        Self { prefix: prefix.to_owned(), ..self }
     }
 
     pub(crate) fn config(&self) -> RedisConfig {
@@ -113,11 +117,12 @@ impl Crash for Redis {
 }
 
 impl Server {
-    async fn start(program: PathBuf, options: &[&'static str]) -> Self {
+    pub(crate) async fn start(program: PathBuf, options: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         write_certificates(folder.path());
         let (port, tls_port) = (free_port(), free_port());
-        let server = Self { program, folder, port, tls_port, options: options.to_vec(), process: Mutex::default() };
+        let options = options.iter().map(ToString::to_string).collect();
+        let server = Self { program, folder, port, tls_port, options, process: Mutex::default() };
         server.run().await;
         server
     }
@@ -130,7 +135,7 @@ impl Server {
     }
 
     /// The answer to a command, as redis-cli prints it.
-    fn ask(&self, command: &[&str]) -> String {
+    pub(crate) fn ask(&self, command: &[&str]) -> String {
         let mut client = Command::new("redis-cli");
         client.args(["-p", &self.port.to_string(), "-a", PASSWORD, "--no-auth-warning"]).args(command);
         String::from_utf8(client.output().unwrap().stdout).unwrap().trim_end().to_owned()
@@ -143,6 +148,7 @@ impl Server {
         command.args(["--save", "", "--appendonly", "yes", "--appendfsync", "always"]);
         // The build of Valkey has no TLS.
         if self.program.ends_with("redis-server") {
+            command.args(["--masterauth", PASSWORD, "--unixsocket", "redis.sock"]);
             command.args(["--tls-port", &self.tls_port.to_string(), "--tls-auth-clients", "no"]);
             command.args([
                 "--tls-cert-file",
@@ -166,16 +172,19 @@ impl Server {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn state_survives_a_restart() {
     behaviour::state_survives_a_restart(&Redis::start_alone(&[]).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn crash_during_commits_leaves_whole_batches() {
     crash_leaves_whole_batches(&Redis::start_alone(&[]).await).await;
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn idle_store_reconnects_after_a_restart() {
     let redis = Redis::start_alone(&[]).await;
     let store = redis.open().await;
@@ -186,6 +195,7 @@ async fn idle_store_reconnects_after_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn tls_needs_a_trusted_certificate() {
     let redis = Redis::start().await;
     let url = |host| format!("rediss://:open%20sesame@{host}:{}", redis.server.tls_port).into();
@@ -202,6 +212,7 @@ async fn tls_needs_a_trusted_certificate() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn server_that_can_lose_state_causes_warnings() {
     let options = ["--maxmemory", "100mb", "--maxmemory-policy", "allkeys-lru", "--appendonly", "no"];
     let redis = Redis::start_alone(&options).await;
@@ -210,6 +221,7 @@ async fn server_that_can_lose_state_causes_warnings() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn full_memory_is_named_and_does_no_damage() {
     let redis = Redis::start_alone(&["--maxmemory", "10mb"]).await;
     let store = redis.open().await;
@@ -231,6 +243,7 @@ async fn full_memory_is_named_and_does_no_damage() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn passwords_do_not_appear_in_messages() {
     let redis = Redis::start().await;
     let url = format!("redis://:barley@127.0.0.1:{}", redis.server.port);
@@ -249,12 +262,13 @@ async fn passwords_do_not_appear_in_messages() {
     assert!(texts.iter().all(|text| !text.contains("barley") && !text.contains("sesame")), "{texts:?}");
 }
 
-fn cached(key: &'static str, seq: u64) -> CachedValue {
+pub(crate) fn cached(key: &'static str, seq: u64) -> CachedValue {
     let entry = Entry { key: key.into(), stamp: stamp(seq), value: seq.to_string().into() };
     CachedValue { entry, text: format!("{{\"seq\":{seq}}}").into() }
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn cache_keeps_the_newest_value_with_its_text() {
     let redis = Redis::start_alone(&[]).await;
     let cache = RedisCache::new(redis.config(), "quotes").await.unwrap();
@@ -285,5 +299,45 @@ async fn cache_keeps_the_newest_value_with_its_text() {
         redis.server.ask(&["DEL", &lost]);
         cache.commit(&[cached("A", 5)], &[]).await.unwrap();
         assert!(!cache.is_complete().await.unwrap(), "{lost}");
+    }
+}
+
+/// Serverless caches refuse calls with more than 3,999 arguments. The log of slow commands shortens those with more than 32.
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn large_commit_has_few_arguments() {
+    let redis = Redis::start_alone(&["--slowlog-log-slower-than", "0", "--slowlog-max-len", "1000000"]).await;
+    let store = redis.open().await;
+    let changes = (0..50_000).map(|number| put(format!("quote/{number}"), 1, "value")).collect();
+    assert_eq!(store.commit(changes).await.unwrap().stored, 50_000);
+    let cache = RedisCache::new(redis.config(), "quotes").await.unwrap();
+    cache.commit(&vec![cached("A", 1); 5_000], &vec![("B".into(), stamp(1)); 5_000]).await.unwrap();
+    let log = redis.server.ask(&["SLOWLOG", "GET", "-1"]);
+    assert!(log.contains("EVAL") && !log.contains("more arguments"));
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn status_needs_neither_info_nor_memory() {
+    let redis = Redis::start_alone(&["--rename-command", "MEMORY", ""]).await;
+    let rights = ["ACL", "SETUSER", "tickwire", "on", ">secret", "~{tickwire}:*", "+@all", "-@dangerous"];
+    assert_eq!(redis.server.ask(&rights), "OK");
+    let url = format!("redis://tickwire:secret@127.0.0.1:{}", redis.server.port);
+    behaviour::status_counts_entries(&AtUrl(url)).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn unix_socket_works() {
+    let redis = Redis::start_alone(&[]).await;
+    let url = format!("unix://{}/redis.sock?pass=open%20sesame", redis.server.folder.path().display());
+    behaviour::newer_value_replaces_older(&AtUrl(url)).await;
+}
+
+struct AtUrl(String);
+
+impl Fixture for AtUrl {
+    async fn open(&self) -> Arc<dyn Store> {
+        open(RedisConfig::new(&*self.0)).await.unwrap()
     }
 }

@@ -18,7 +18,7 @@ enum Kind {
 const KINDS: [(&str, Kind); 4] =
     [("none", Kind::None), ("embedded", Kind::Embedded), ("postgres", Kind::Postgres), ("redis", Kind::Redis)];
 
-const REDIS_SCHEMES: [&str; 4] = ["redis://", "rediss://", "valkey://", "valkeys://"];
+const REDIS_SCHEMES: [&str; 6] = ["redis://", "rediss://", "valkey://", "valkeys://", "unix://", "redis+unix://"];
 
 /// The end of the address of a database that is to be removed.
 const LEAVING: &str = "#leaving";

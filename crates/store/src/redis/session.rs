@@ -1,0 +1,183 @@
+//! Connects to the server that has the keys, and checks their format.
+
+use std::{
+    borrow::Cow,
+    fs,
+    path::Path,
+    sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use redis::{
+    AsyncConnectionConfig, Client, Cmd, ConnectionAddr, ConnectionInfo, ErrorKind, FromRedisValue, RedisError,
+    ServerErrorKind, TlsCertificates, aio::MultiplexedConnection,
+};
+
+use super::{cluster, parse, scripts};
+use crate::{
+    RedisConfig, StoreError,
+    connection::{ANSWER_TIMEOUT, Connection},
+    format::FormatVersions,
+};
+
+/// The format that this program writes. Raise it with every change of the keys or of their contents.
+const WRITTEN: FormatVersions = FormatVersions { format: 1, oldest_reader: 1, oldest_version: Cow::Borrowed("0.3.0") };
+
+/// The driver does not say whether the server has closed a connection. So a connection that was idle for this long is checked before it is used.
+const IDLE_MAX: Duration = Duration::from_secs(1);
+
+/// The servers of a cluster can disagree for a moment, and then name each other.
+const REDIRECTS_MAX: usize = 4;
+
+/// A server, or a cluster of servers. It has no `Debug`, because it contains the password.
+pub(super) struct Server {
+    /// The server of the URL, with the password and the settings of TLS.
+    info: ConnectionInfo,
+    /// The servers of its cluster at the last connection. They name the successor if the server of the URL fails.
+    members: Mutex<Vec<ConnectionAddr>>,
+    format_key: String,
+    /// How often the server was empty when a connection began.
+    resets: AtomicU64,
+    /// The server, for messages.
+    pub(super) place: String,
+    /// The address without user and password, with the prefix.
+    pub(super) name: String,
+}
+
+/// An open connection.
+#[derive(Debug)]
+pub(super) struct Session {
+    connection: MultiplexedConnection,
+    pub(super) versions: FormatVersions,
+    last_used: Instant,
+}
+
+impl Server {
+    /// It reads files, so it blocks.
+    pub(super) fn new(config: &RedisConfig) -> Result<Self, StoreError> {
+        let mut info = parse(&config.url)?;
+        let place = format!("Redis at {}", info.addr());
+        let name = format!("{}/{}/{}", info.addr(), info.redis_settings().db(), config.prefix);
+        let read =
+            |path: &Path| fs::read(path).map_err(|error| StoreError::Config(format!("{}: {error}", path.display())));
+        let root_cert = config.authorities.as_deref().map(read).transpose()?;
+        if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
+            let client = Client::build_with_tls(info, TlsCertificates { client_tls: None, root_cert });
+            info = client.map_err(|error| explain(&place, &error))?.get_connection_info().clone();
+        }
+        let format_key = format!("{{{}}}:format", config.prefix);
+        Ok(Self { info, members: Mutex::default(), format_key, resets: AtomicU64::new(0), place, name })
+    }
+
+    pub(super) fn resets(&self) -> u64 {
+        self.resets.load(Ordering::Relaxed)
+    }
+
+    /// Connects to the server that has the keys.
+    pub(super) async fn connect(&self) -> Result<Session, StoreError> {
+        let (mut address, mut opened) = self.open_any().await;
+        for _ in 0..REDIRECTS_MAX {
+            let Some(next) = opened.as_ref().err().and_then(|error| cluster::moved_to(error, &address)) else { break };
+            opened = self.open(&next).await;
+            address = next;
+        }
+        let mut session = opened.map_err(|error| explain(&self.place_of(&address), &error))?;
+        session.versions.check(&WRITTEN, &self.place)?;
+        let members = cluster::members(&mut session.connection, &address).await;
+        *self.members.lock() = members;
+        Ok(session)
+    }
+
+    /// Asks the server of the URL. If it cannot be reached, the first server of its cluster that can.
+    async fn open_any(&self) -> (ConnectionAddr, Result<Session, RedisError>) {
+        let is_unreachable = |opened: &Result<_, RedisError>| opened.as_ref().is_err_and(RedisError::is_io_error);
+        let first = self.info.addr();
+        let opened = self.open(first).await;
+        if is_unreachable(&opened) {
+            let members = self.members.lock().clone();
+            for member in members.into_iter().filter(|member| member != first) {
+                let opened = self.open(&member).await;
+                if !is_unreachable(&opened) {
+                    return (member, opened);
+                }
+            }
+        }
+        (first.clone(), opened)
+    }
+
+    async fn open(&self, address: &ConnectionAddr) -> Result<Session, RedisError> {
+        let config = AsyncConnectionConfig::new()
+            .set_connection_timeout(Some(Duration::from_secs(10)))
+            .set_response_timeout(Some(ANSWER_TIMEOUT));
+        let client = Client::open(self.info.clone().set_addr(address.clone()))?;
+        let mut connection = Box::pin(client.get_multiplexed_async_connection_with_config(&config)).await?;
+        let mut command = redis::cmd("EVAL");
+        command.arg(scripts::OPEN).arg(1).arg(&self.format_key).arg(WRITTEN.format).arg(WRITTEN.oldest_reader);
+        command.arg(&*WRITTEN.oldest_version);
+        type Versions = (u32, u32, String);
+        let (is_new, (format, oldest_reader, oldest_version)): (bool, Versions) =
+            command.query_async(&mut connection).await?;
+        self.resets.fetch_add(u64::from(is_new), Ordering::Relaxed);
+        let versions = FormatVersions { format, oldest_reader, oldest_version: oldest_version.into() };
+        Ok(Session { connection, versions, last_used: Instant::now() })
+    }
+
+    /// Runs a command. If the keys have moved, it replaces the session with one at their new server.
+    pub(super) async fn query<T: FromRedisValue>(&self, session: &mut Session, command: &Cmd) -> Result<T, StoreError> {
+        let result = match session.query(command).await {
+            Err(error) if cluster::is_moved(&error) => {
+                *session = self.connect().await?;
+                session.query(command).await
+            }
+            result => result,
+        };
+        result.map_err(|error| explain(&self.place, &error))
+    }
+
+    /// Runs a command that saving does not need. `None` if the server does not know it, or does not allow it.
+    pub(super) async fn query_optional<T: FromRedisValue>(
+        &self,
+        session: &mut Session,
+        command: &Cmd,
+    ) -> Result<Option<T>, StoreError> {
+        match session.query(command).await {
+            Ok(answer) => Ok(Some(answer)),
+            // Only the answers of a server have a code.
+            Err(error) if error.code().is_some() => Ok(None),
+            Err(error) => Err(explain(&self.place, &error)),
+        }
+    }
+
+    fn place_of(&self, address: &ConnectionAddr) -> String {
+        if address == self.info.addr() {
+            return self.place.clone();
+        }
+        format!("{} (server {address} of its cluster)", self.place)
+    }
+}
+
+impl Session {
+    async fn query<T: FromRedisValue>(&mut self, command: &Cmd) -> Result<T, RedisError> {
+        let result = command.query_async(&mut self.connection).await;
+        self.last_used = Instant::now();
+        result
+    }
+}
+
+impl Connection for Session {
+    async fn is_open(&self) -> bool {
+        self.last_used.elapsed() < IDLE_MAX || redis::cmd("PING").exec_async(&mut self.connection.clone()).await.is_ok()
+    }
+}
+
+fn explain(place: &str, error: &RedisError) -> StoreError {
+    let place = place.to_owned();
+    let reason = error.to_string();
+    match (error.kind(), error.code()) {
+        (ErrorKind::AuthenticationFailed | ErrorKind::Server(ServerErrorKind::NoPerm), _)
+        | (_, Some("NOAUTH" | "WRONGPASS")) => StoreError::Refused { place, reason },
+        (_, Some("OOM")) => StoreError::Full { place, reason },
+        _ => StoreError::Unavailable { place, reason },
+    }
+}
