@@ -3,7 +3,7 @@
 use std::{
     fs::{self, File},
     net::TcpStream,
-    os::unix::fs::{MetadataExt, chown},
+    os::unix::fs::{MetadataExt, PermissionsExt, chown},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
 };
@@ -104,6 +104,30 @@ impl Database {
     pub fn settings(&self) -> [String; 2] {
         let kind = if self.kind == Kind::Postgres { "postgres" } else { "redis" };
         [format!("store.kind={kind}"), format!("store.url={}", self.url())]
+    }
+
+    /// Runs SQL, or a command of Redis, and returns the answer.
+    ///
+    /// # Panics
+    /// If the server refuses it.
+    pub fn execute(&self, command: &str) -> String {
+        let output = match self.kind {
+            Kind::Postgres => postgres("psql").args(["--no-psqlrc", "-At", "-d", &self.url(), "-c", command]).output(),
+            Kind::Redis => Command::new("redis-cli").args(["-e", "-u", &self.url()]).args(command.split(' ')).output(),
+        };
+        let output = output.unwrap();
+        assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap().trim_end().to_owned()
+    }
+
+    /// Writes a file into the folder of the data, which only the server may read.
+    pub fn write_file(&self, name: &str, text: &str) {
+        let path = self.data.join(name);
+        fs::write(&path, text).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
+        if self.kind == Kind::Postgres {
+            give_to_postgres(&path);
+        }
     }
 
     fn answers(&self) -> bool {

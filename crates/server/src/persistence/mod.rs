@@ -24,7 +24,7 @@ use ::metrics::{counter, gauge};
 use futures_util::TryStreamExt as _;
 use parking_lot::Mutex;
 use tickwire_market::{Market, Symbol, UnsavedValues};
-use tickwire_store::{Change, Store, StoreConfig, StoreError};
+use tickwire_store::{Change, Store, StoreConfig, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
 use tokio::{sync::watch, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -73,6 +73,9 @@ const LAST_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The same for the cache.
 const LAST_CACHE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// No row has this key. Deleting it changes nothing, and fails if the store refuses changes.
+const PROBE_KEY: &str = "probe";
+
 /// The store of a node and its state.
 #[derive(Debug)]
 pub(crate) struct Persistence {
@@ -96,6 +99,8 @@ pub(crate) struct Persistence {
 #[derive(Debug, Default)]
 struct State {
     is_loaded: bool,
+    /// Whether the store has accepted a commit since the start and since its last failure.
+    is_writable: bool,
     /// Why the last attempt failed.
     problem: Option<String>,
     /// What operators should know although the store works. `None` until the status was read once.
@@ -411,6 +416,9 @@ impl Persistence {
                 self.commit(store, changes, |state| &mut state.rows[index]).await?;
             }
         }
+        if !is_last {
+            self.probe(store).await?;
+        }
         self.saves.send_modify(|saves| *saves += 1);
         let mut state = self.state.lock();
         let is_due = state.restored_at.is_none_or(|at| at.elapsed() >= RESTORE_INTERVAL);
@@ -420,6 +428,16 @@ impl Persistence {
             (state.is_outdated, state.restored_at) = (false, Some(Instant::now()));
         }
         Ok(must_restore)
+    }
+
+    /// Finds out whether the store accepts changes. Otherwise, a node with nothing to save would report every store as working.
+    async fn probe(&self, store: &dyn Store) -> Result<(), StoreError> {
+        let is_writable = self.state.lock().is_writable;
+        if !is_writable {
+            store.commit(vec![Change::Delete { key: PROBE_KEY.into(), stamp: StoreStamp::MAX }]).await?;
+            self.state.lock().is_writable = true;
+        }
+        Ok(())
     }
 
     /// Saves a batch. Returns how many values were older than the saved ones.
@@ -432,6 +450,7 @@ impl Persistence {
         let committed = store.commit(changes.clone()).await?;
         let mut state = self.state.lock();
         pending(&mut state).committed(&changes, &committed.unsaved, Instant::now());
+        state.is_writable = true;
         drop(state);
         counter!(metrics::STORE_SAVED).increment(committed.stored as u64);
         Ok(committed.outdated)
@@ -441,6 +460,8 @@ impl Persistence {
         gauge!(metrics::STORE_UP).set(0.0);
         counter!(metrics::STORE_ERRORS).increment(1);
         let mut state = self.state.lock();
-        state.problem = Some(error.to_string());
+        state.is_writable = false;
+        // PostgreSQL adds lines with details, and the health list has one line for each check.
+        state.problem = Some(error.to_string().replace('\n', " "));
     }
 }

@@ -113,9 +113,9 @@ impl Persistence {
             true => format!("values are not saved: {problem}"),
             false => format!("saved values are not loaded: {problem}"),
         });
-        let note = problem.or_else(|| state.warnings.as_ref()?.first().cloned());
+        let note = state.warnings.iter().flatten().next().cloned();
         let note = note.or_else(|| self.cache.as_ref()?.problem());
-        self.is_configured().then(|| Check::new("store", None).with_note(note))
+        self.is_configured().then(|| Check::optional("store", problem).with_note(note))
     }
 }
 
