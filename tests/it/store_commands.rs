@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use tickwire_tests::{PUBLISH_KEY, Process, Signal, eventually};
 
 /// Runs a command against a node. Returns its exit code and its output.
-async fn run(server: &Process, arguments: &[&str]) -> (Option<i32>, String) {
+pub(crate) async fn run(server: &Process, arguments: &[&str]) -> (Option<i32>, String) {
     let mut command = server.cli(arguments);
     command.env("TICKWIRE_URL", server.url("/")).env("TICKWIRE_ADMIN_URL", format!("http://{}", server.admin));
     command.env("TICKWIRE_KEY", PUBLISH_KEY);
@@ -43,6 +43,9 @@ async fn forgotten_symbol_is_gone_from_the_node_and_its_store() {
             .then_some(())
     })
     .await;
+    for other in ["BTC#1", "BTC?1"] {
+        assert_ne!(run(&server, &["store", "forget", other]).await.0, Some(0), "{other} is not BTC");
+    }
     let (code, output) = run(&server, &["store", "forget", "BTC"]).await;
     assert_eq!((code, output.contains("ok")), (Some(0), true), "{output}");
     assert_eq!(run(&server, &["store", "forget", "BTC"]).await.0, Some(1), "it is unknown now");

@@ -1,8 +1,10 @@
 //! `tickwire store`
 
 use std::{
-    io::{BufReader, BufWriter, Read, Write as _},
-    path::PathBuf,
+    fs::File,
+    io::{BufReader, BufWriter, Read, Seek as _, Write as _},
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
 };
 
 use reqwest::Method;
@@ -14,8 +16,14 @@ use crate::{
     config::ConfigArgs,
     failure::{Failure, Outcome},
     output,
-    remote::PublicPort,
+    remote::{self, CaArg, PublicPort, Url},
 };
+
+/// A node saves every 100 ms. After this time, it has tried to save the quote that `tickwire check` has published.
+const SAVE_TIME: Duration = Duration::from_millis(300);
+
+/// The longest wait for the health list. The admin port may be closed to the caller.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Show, check, copy or shrink the stored data, or remove a symbol
 #[derive(Debug, clap::Args)]
@@ -66,7 +74,7 @@ struct Export {
 
 /// Add the entries of an export to a store. Newer values stay
 ///
-/// Nodes read the store when they start.
+/// Nodes read the store when they start. A file with a wrong line changes nothing. From a pipe, the lines before it may be stored.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tickwire store import -c tickwire.toml backup.jsonl
@@ -217,18 +225,66 @@ async fn write_export(Export { source }: Export) -> Outcome {
 }
 
 async fn read_export(Import { config, input }: Import) -> Outcome {
+    let name = input.as_ref().map_or_else(|| "standard input".to_owned(), |path| path.display().to_string());
+    let failure = |error| match error {
+        StoredDataError::Io(_) | StoredDataError::Line { .. } => Failure::failed(format!("{name}: {error}")),
+        error => error.into(),
+    };
     let input: Box<dyn Read + Send> = match &input {
-        Some(path) => {
-            Box::new(std::fs::File::open(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))?)
-        }
+        Some(path) => Box::new(checked(open_export(path)?).map_err(failure)?),
         None => Box::new(std::io::stdin()),
     };
-    let (stored, outdated) = open(config).await?.import(BufReader::new(input)).await?;
+    let (stored, outdated) = open(config).await?.import(BufReader::new(input)).await.map_err(failure)?;
     output::print_info(format_args!(
         "{} stored, {outdated} older than the stored ones",
         output::count(stored, "value")
     ));
     Ok(())
+}
+
+fn open_export(path: &Path) -> Result<File, Failure> {
+    File::open(path).map_err(|error| Failure::usage(format!("{}: {error}", path.display())))
+}
+
+/// Reads a file once before the import, so that a wrong one changes nothing. A pipe cannot be read twice.
+fn checked(mut file: File) -> Result<File, StoredDataError> {
+    if file.metadata()?.is_file() {
+        StoredData::check_export(BufReader::new(&file))?;
+        file.rewind()?;
+    }
+    Ok(file)
+}
+
+/// The state of the store of a node, for `tickwire check`. `None` if the node has no store, or its admin port does not answer.
+///
+/// # Errors
+/// If the store does not work.
+pub(crate) async fn probe(admin: &Url, ca: &CaArg, deadline: Instant) -> Result<Option<String>, Failure> {
+    let mut line = health_line(admin, ca, deadline).await;
+    if line.as_ref().is_some_and(|line| line.starts_with("[+]")) {
+        tokio::time::sleep(SAVE_TIME).await;
+        line = health_line(admin, ca, deadline).await.or(line);
+    }
+    let Some(line) = line else { return Ok(None) };
+    match line.strip_prefix("[-] store: ") {
+        Some(problem) => Err(Failure::failed(format!("the store does not work: {problem}"))),
+        None => Ok(line.strip_prefix("[+] store ok").map(|note| format!("it accepts changes{note}"))),
+    }
+}
+
+/// The line of the store in the health list of a node. Reading the list needs no key.
+async fn health_line(admin: &Url, ca: &CaArg, deadline: Instant) -> Option<String> {
+    let mut list = Vec::new();
+    let download = remote::download(admin, "/readyz?verbose", None, ca, &mut list);
+    let until = deadline.min(Instant::now() + PROBE_TIMEOUT);
+    if !matches!(tokio::time::timeout_at(until.into(), download).await, Ok(Ok(()))) {
+        output::print_info(format_args!(
+            "the store was not tested: {admin} is not the admin port of a ready node (--admin)"
+        ));
+        return None;
+    }
+    let list = String::from_utf8_lossy(&list);
+    list.lines().find(|line| line.starts_with("[+] store ok") || line.starts_with("[-] store: ")).map(str::to_owned)
 }
 
 async fn check(Direct { config }: Direct) -> Outcome {
@@ -254,7 +310,9 @@ async fn compact(Direct { config }: Direct) -> Outcome {
 }
 
 async fn remove(Forget { symbol, port, json }: Forget) -> Outcome {
-    let response = port.request(Method::DELETE, &format!("/v1/quotes/{symbol}")).await?;
+    // Otherwise, `EUR#1` would remove the symbol `EUR`.
+    let encoded = symbol.replace('%', "%25").replace('#', "%23").replace('?', "%3F");
+    let response = port.request(Method::DELETE, &format!("/v1/quotes/{encoded}")).await?;
     let nodes = response["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
     if json {
         output::print_json(&response)?;

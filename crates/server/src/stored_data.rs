@@ -1,5 +1,7 @@
 //! Stored data without a running node, for `tickwire store`.
 
+mod lines;
+
 use std::{
     io::{self, BufRead, Write},
     sync::Arc,
@@ -10,9 +12,10 @@ use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tickwire_market::saved_to_json;
-use tickwire_store::{Change, Entry, Store, StoreConfig, StoreError, StoreStamp, Warning};
+use tickwire_store::{Change, Entry, KEY_BYTES_MAX, Store, StoreConfig, StoreError, StoreStamp, Warning};
 use tokio::sync::mpsc;
 
+use self::lines::ExportLines;
 use crate::{
     config::StoreSettings,
     persistence::{QUOTES, describe, is_readable},
@@ -20,6 +23,9 @@ use crate::{
 
 /// How many entries are imported at once.
 const BATCH: usize = 5_000;
+
+/// A batch ends earlier when its values reach this size.
+const BATCH_BYTES: usize = 16 << 20;
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -93,10 +99,13 @@ impl Line {
         }
     }
 
-    fn into_change(self) -> Result<Change, String> {
-        let numbers: Vec<u64> = self.stamp.split('.').map_while(|number| number.parse().ok()).collect();
+    fn into_entry(self) -> Result<Entry, String> {
+        let numbers: Vec<u64> = self.stamp.split('.').take(5).map_while(|number| number.parse().ok()).collect();
         let Ok([clock, incarnation, node, seq]) = <[u64; 4]>::try_from(numbers) else {
-            return Err(format!("stamp `{}` is not four numbers", self.stamp));
+            return Err(format!(
+                "stamp `{}` is not four numbers",
+                self.stamp.chars().take(90).collect::<String>().escape_debug()
+            ));
         };
         let value = BASE64_STANDARD.decode(&self.value).map_err(|error| format!("value: {error}"))?;
         let stamp = StoreStamp { clock, incarnation, node, seq };
@@ -107,7 +116,10 @@ impl Line {
         if key.is_empty() {
             return Err("the key is missing".to_owned());
         }
-        Ok(Change::Put { key: key.into(), stamp, value: value.into() })
+        if key.len() > KEY_BYTES_MAX {
+            return Err(StoreError::KeyTooLong(key.len()).to_string());
+        }
+        Ok(Entry { key: key.into(), stamp, value: value.into() })
     }
 }
 
@@ -120,6 +132,18 @@ fn to_lines(entries: Vec<Entry>) -> Vec<u8> {
         lines.push(b'\n');
     }
     lines
+}
+
+/// The next changes of an import. There are none at its end.
+fn next_batch(lines: &mut ExportLines<impl BufRead>) -> Result<Vec<Change>, StoredDataError> {
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    while batch.len() < BATCH && bytes < BATCH_BYTES {
+        let Some(Entry { key, stamp, value }) = lines.next().transpose()? else { break };
+        bytes += value.len();
+        batch.push(Change::Put { key, stamp, value });
+    }
+    Ok(batch)
 }
 
 /// All entries as lines of JSON, for a backup while a node uses the store.
@@ -191,7 +215,7 @@ impl StoredData {
         while let Some(chunk) = chunks.try_next().await? {
             entries += chunk.len() as u64;
             let keys = chunk.into_iter().filter(|entry| !is_readable(entry)).map(|entry| entry.key);
-            findings.extend(keys.map(|key| format!("{} is unreadable", String::from_utf8_lossy(&key))));
+            findings.extend(keys.map(|key| format!("{} is unreadable", String::from_utf8_lossy(&key).escape_debug())));
         }
         check_complete(&*self.store).await?;
         Ok((entries, findings))
@@ -211,34 +235,34 @@ impl StoredData {
         Ok(entries)
     }
 
+    /// Reads an export without storing it.
+    ///
+    /// # Errors
+    /// If a line is malformed, or the input cannot be read.
+    pub fn check_export(lines: impl BufRead) -> Result<(), StoredDataError> {
+        ExportLines::new(lines).try_for_each(|entry| entry.map(drop))
+    }
+
     /// Adds the entries of an export. Newer values in the store stay. Returns how many were stored, and how many were outdated.
     ///
     /// # Errors
-    /// If a line is malformed, or the store cannot be written. The lines before are stored.
+    /// If a line is malformed, or the store cannot be written. The lines before may be stored.
     pub async fn import(&self, lines: impl BufRead + Send) -> Result<(u64, u64), StoredDataError> {
-        let (mut stored, mut outdated, mut batch) = (0, 0, Vec::new());
-        let mut commit = async |batch: &mut Vec<Change>| {
-            let committed = self.store.commit(std::mem::take(batch)).await?;
+        let mut lines = ExportLines::new(lines);
+        let mut stored = 0;
+        let mut outdated = 0;
+        loop {
+            let batch = next_batch(&mut lines)?;
+            if batch.is_empty() {
+                return Ok((stored, outdated));
+            }
+            let committed = self.store.commit(batch).await?;
             if !committed.unsaved.is_empty() {
                 return Err(StoredDataError::Unsaved(committed.unsaved.len()));
             }
-            (stored, outdated) = (stored + committed.stored as u64, outdated + committed.outdated as u64);
-            Ok::<_, StoredDataError>(())
-        };
-        for (index, text) in lines.lines().enumerate() {
-            let text = text?;
-            if text.trim().is_empty() {
-                continue;
-            }
-            let parsed = serde_json::from_str::<Line>(&text).map_err(|error| error.to_string());
-            let change = parsed.and_then(Line::into_change);
-            batch.push(change.map_err(|reason| StoredDataError::Line { line: index as u64 + 1, reason })?);
-            if batch.len() == BATCH {
-                commit(&mut batch).await?;
-            }
+            stored += committed.stored as u64;
+            outdated += committed.outdated as u64;
         }
-        commit(&mut batch).await?;
-        Ok((stored, outdated))
     }
 
     /// Gives free space back to the system.
