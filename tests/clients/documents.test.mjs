@@ -4,11 +4,14 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
-import { HocuspocusProvider, HocuspocusProviderWebsocket } from "@hocuspocus/provider";
+import * as hocuspocus4 from "@hocuspocus/provider";
+import * as hocuspocus2 from "hocuspocus2";
+import * as hocuspocus3 from "hocuspocus3";
 import { LongPoll, Socket } from "phoenix18";
 import { WebSocket } from "ws";
 import { PhoenixChannelProvider } from "y-phoenix-channel";
 import { WebsocketProvider } from "y-websocket";
+import { WebsocketProvider as OldWebsocketProvider } from "y-websocket30";
 import * as Y from "yjs";
 import { eventually } from "./eventually.mjs";
 import { mint, Server } from "./server.mjs";
@@ -25,6 +28,12 @@ kind = "doc"
 join = "anyone"
 write = "anyone"
 bytes = "1KiB"
+
+[[channel]]
+pattern = "doc:private-*"
+kind = "doc"
+join = "token"
+write = "token"
 
 [[channel]]
 pattern = "doc:*"
@@ -57,8 +66,8 @@ const libraries = {
     return { provider, awareness: provider.awareness, close: () => { provider.destroy(); socket.disconnect(); } };
   },
   hocuspocus: (name, document, token) => {
-    const websocketProvider = new HocuspocusProviderWebsocket({ url: `ws://127.0.0.1:${server.http}/hocuspocus`, WebSocketPolyfill: WebSocket });
-    const provider = new HocuspocusProvider({ websocketProvider, name, document, token: token ?? "" });
+    const websocketProvider = new hocuspocus4.HocuspocusProviderWebsocket({ url: `ws://127.0.0.1:${server.http}/hocuspocus`, WebSocketPolyfill: WebSocket });
+    const provider = new hocuspocus4.HocuspocusProvider({ websocketProvider, name, document, token: token ?? "" });
     provider.attach();
     return { provider, awareness: provider.awareness, close: () => { provider.destroy(); websocketProvider.destroy(); } };
   },
@@ -164,6 +173,164 @@ test("a client whose token is refused gets nothing", async () => {
   await eventually(() => reader.text.length === 4, { what: "the edit arrives" });
   assert.equal(document.getText("text").length, 0);
   for (const client of [writer, reader, { close }]) client.close();
+});
+
+/** A class of sockets that records when each one begins and how it ends. */
+function recordedSockets() {
+  const sockets = [];
+  class RecordedSocket extends WebSocket {
+    constructor(...args) {
+      super(...args);
+      const record = { socket: this, beganAt: performance.now() };
+      sockets.push(record);
+      this.on("close", (code, reason) => { record.end = [code, String(reason)]; });
+      // The libraries remove their own listeners before they close a socket that is still connecting.
+      this.on("error", () => {});
+    }
+  }
+  return { sockets, RecordedSocket };
+}
+
+/**
+ * The first three refusals come at once, and each later one after five seconds. So the sixth socket begins ten seconds after the first.
+ * A slow machine only makes that longer.
+ */
+async function expectSlowReturns(sockets, end) {
+  await eventually(() => sockets.length >= 6, { what: "the client comes back five times", within: 60_000 });
+  assert.ok(sockets[5].beganAt - sockets[0].beganAt > 9000);
+  assert.deepEqual(sockets[4].end, end);
+}
+
+/** One Hocuspocus socket, which ends with the test. */
+function hocuspocusSocket(t, library, query = "") {
+  const { sockets, RecordedSocket } = recordedSockets();
+  const url = server.socket(`/hocuspocus${query}`);
+  const websocketProvider = new library.HocuspocusProviderWebsocket({ url, WebSocketPolyfill: RecordedSocket });
+  const providers = [];
+  t.after(() => [...providers, websocketProvider].forEach((provider) => provider.destroy()));
+  const attach = (name, token = TOKEN) => {
+    const document = new Y.Doc();
+    const provider = new library.HocuspocusProvider({ websocketProvider, name, document, token, broadcast: false });
+    const client = { provider, text: document.getText("text"), notices: [], denials: [] };
+    provider.on("stateless", ({ payload }) => client.notices.push(JSON.parse(payload).reason));
+    provider.on("authenticationFailed", ({ reason }) => client.denials.push(reason));
+    provider.attach?.();
+    providers.push(provider);
+    return client;
+  };
+  return { sockets, attach };
+}
+
+/** A provider of y-websocket, which ends with the test. */
+function websocketClient(t, Provider, name, params) {
+  const { sockets, RecordedSocket } = recordedSockets();
+  const document = new Y.Doc();
+  const provider = new Provider(server.socket("/yjs"), name, document, { WebSocketPolyfill: RecordedSocket, disableBc: true, params });
+  t.after(() => { provider.destroy(); document.destroy(); });
+  return { sockets, provider, text: document.getText("text") };
+}
+
+const saved = ({ provider }) => eventually(() => provider.synced && provider.unsyncedChanges === 0, { what: "the server has all edits" });
+
+async function expectText(t, name, expected) {
+  const { text } = websocketClient(t, WebsocketProvider, name, { token: TOKEN });
+  await eventually(() => text.toString() === expected, { what: `${name} has its text`, detail: () => text.toString() });
+}
+
+const tokenOf = (sub, seconds) => mint({ sub, exp: Date.now() / 1000 + seconds });
+
+describe("refusals", { concurrency: true }, () => {
+  for (const [version, library] of Object.entries({ 2: hocuspocus2, 3: hocuspocus3, 4: hocuspocus4 })) {
+    test(`Hocuspocus ${version}: a full document refuses the edit, keeps the socket, and takes the edit when there is room`, async (t) => {
+      const { sockets, attach } = hocuspocusSocket(t, library);
+      const full = attach(`small-h${version}`);
+      const other = attach(`beside-full-${version}`);
+      await saved(full);
+      full.text.insert(0, "x".repeat(900));
+      await saved(full);
+      full.text.insert(900, "y".repeat(500));
+      await eventually(() => full.notices.includes("document_full"), { what: "the client learns the reason" });
+      other.text.insert(0, "other");
+      await expectText(t, `beside-full-${version}`, "other");
+      assert.ok(full.provider.hasUnsyncedChanges);
+      full.text.delete(900, 499);
+      await expectText(t, `small-h${version}`, `${"x".repeat(900)}y`);
+      await saved(full);
+      assert.equal(sockets.length, 1);
+    });
+
+    test(`Hocuspocus ${version}: a malformed edit and a forbidden document end only that document`, async (t) => {
+      const { sockets, attach } = hocuspocusSocket(t, library);
+      const broken = attach(`bad${version}`);
+      const forbidden = attach(`private-${version}`, null);
+      const other = attach(`beside-broken-${version}`);
+      await saved(broken);
+      // The name, an update, and three bytes that are not one.
+      sockets[0].socket.send(Buffer.from([4, ...Buffer.from(`bad${version}`), 0, 2, 3, 9, 9, 9]));
+      await eventually(() => broken.denials.length > 0 && forbidden.denials.length > 0, { what: "both are refused" });
+      assert.deepEqual([broken.denials, forbidden.denials], [["invalid_update"], ["unauthorized"]]);
+      other.text.insert(0, "other");
+      await expectText(t, `beside-broken-${version}`, "other");
+      assert.equal(sockets.length, 1);
+    });
+
+    test(`Hocuspocus ${version}: a token in the address that is refused has its reason in the close frame`, async (t) => {
+      const { sockets, attach } = hocuspocusSocket(t, library, `?token=${TOKEN}x`);
+      attach("any");
+      assert.deepEqual(await eventually(() => sockets[0]?.end, { what: "the socket ends" }), [4401, "token_invalid"]);
+    });
+  }
+
+  test("Hocuspocus 2, which reconnects without a pause, is slowed down if its whole socket is refused", async (t) => {
+    const { sockets, attach } = hocuspocusSocket(t, hocuspocus2, `?token=${tokenOf("storm", 600)}`);
+    // A name that is longer than its message.
+    attach("storm").provider.on("authenticated", () => sockets.at(-1).socket.send(Buffer.from([9, 1])));
+    await expectSlowReturns(sockets, [4400, "invalid_message"]);
+  });
+
+  test("an edit that is larger than any document ends the socket with a code that stops the client", async (t) => {
+    const { sockets, attach } = hocuspocusSocket(t, hocuspocus2, `?token=${tokenOf("large", 600)}`);
+    const clients = [attach("large"), websocketClient(t, WebsocketProvider, "large", { token: TOKEN })];
+    await eventually(() => clients.every(({ provider }) => provider.synced), { what: "both are synchronised" });
+    for (const { text } of clients) text.insert(0, "x".repeat(11 << 20));
+    const ends = () => [sockets[0].end, clients[1].sockets[0].end];
+    await eventually(() => ends().every(Boolean), { what: "both sockets end" });
+    assert.deepEqual(ends(), [[1009, "message_too_big"], [4413, "message_too_big"]]);
+  });
+
+  test("y-websocket 3.0, which ignores close codes, is slowed down, and other clients of its document are not refused", async (t) => {
+    const { sockets, text } = websocketClient(t, OldWebsocketProvider, "small-old", {});
+    text.insert(0, "x".repeat(2000));
+    await expectSlowReturns(sockets, [4413, "document_full"]);
+    const other = websocketClient(t, OldWebsocketProvider, "small-old", {});
+    other.text.insert(0, "fits");
+    await expectText(t, "small-old", "fits");
+    assert.equal(other.sockets.length, 1);
+  });
+
+  test("y-websocket 3.0 with a refused token learns the reason and is slowed down", async (t) => {
+    const { sockets } = websocketClient(t, OldWebsocketProvider, "wrong-token-old", { token: `${TOKEN}x` });
+    await expectSlowReturns(sockets, [4401, "token_invalid"]);
+  });
+
+  test("y-websocket 3.1 with a refused token learns the reason and stops", async (t) => {
+    const { provider } = websocketClient(t, WebsocketProvider, "wrong-token", { token: `${TOKEN}x` });
+    const end = await new Promise((resolve) => provider.on("closed", resolve));
+    assert.deepEqual(end, { code: 4401, reason: "token_invalid" });
+  });
+
+  for (const [version, Provider] of Object.entries({ "3.0": OldWebsocketProvider, 3.1: WebsocketProvider })) {
+    for (const [when, seconds] of Object.entries({ "while it is connected": 5, "before it connects": -5 })) {
+      test(`y-websocket ${version} continues with a new token if its token expires ${when}`, async (t) => {
+        const name = `private-${version}-${seconds}`;
+        const { sockets, provider, text } = websocketClient(t, Provider, name, { token: tokenOf("ben", seconds) });
+        provider.on("connection-close", () => { provider.params.token = TOKEN; });
+        assert.deepEqual(await eventually(() => sockets[0].end, { what: "the token expires", within: 30_000 }), [1012, "token_expired"]);
+        text.insert(0, "later");
+        await expectText(t, name, "later");
+      });
+    }
+  }
 });
 
 test("long polling is refused with a code", async () => {

@@ -11,8 +11,9 @@
 //!    documents.
 //! 3. The server sends [`SyncMessage::Step2`] and its own [`SyncMessage::Step1`], which the client answers with a `Step2`.
 //! 4. The server answers each `Step2` and each `Update` of the client with [`Message::SyncStatus`]: `true` once it has the change, `false` if the
-//!    client may only read. The client counts its unsaved changes with it, and begins at 1 for the `Step2`.
-//! 5. Either side ends a document with [`Message::Close`].
+//!    client may only read. The client counts its unsaved changes with it, and begins at 1 for the `Step2`. It does not count a `Step2` that answers a
+//!    later `Step1`.
+//! 5. Either side ends a document with [`Message::Close`]. Version 2 throws an error when it gets one, so a server uses [`Message::PermissionDenied`].
 
 #[cfg(doc)]
 use crate::SyncMessage;

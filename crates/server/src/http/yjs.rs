@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use axum::{extract::Request, response::Response};
+use axum::{extract::Request, http::StatusCode, response::Response};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use tickwire_channels::{
-    WireFormat,
+    SocketInfo, WireFormat,
     handshake::{self, Policy, UpgradeRequest},
 };
 use tokio_tungstenite::{
@@ -16,10 +16,14 @@ use tokio_tungstenite::{
 
 use super::{
     HttpState,
-    gateway::{self, ConnectRequest},
+    gateway::{self, ConnectError, ConnectRequest},
     ws,
 };
-use crate::{admission::Connection, mount::Mount, topics::doc::Library};
+use crate::{
+    admission::Connection,
+    mount::Mount,
+    topics::doc::{End, Library, Visitor},
+};
 
 /// The read buffer that a connection keeps.
 const READ_BUFFER: usize = 4 << 10;
@@ -44,30 +48,59 @@ pub(super) async fn upgrade(
     let (Some(on_upgrade), Some(connection)) = (on_upgrade, connection) else {
         return ws::refuse(&handshake::Refusal::NotAnUpgrade("the connection must be HTTP/1.1"), &mount);
     };
-    let peer = connection.peer;
-    let (params, auth_token) = (upgrade.params, upgrade.auth_token);
-    let request = ConnectRequest { connection, format: WireFormat::V2, params, is_session: false, auth_token };
-    let info = match state.sockets.authorize(&mount, &head.headers, request).await {
-        Ok(info) => info,
-        Err(error) => {
-            error.report(peer);
+    if state.sockets.lifecycle.refuses_sockets() {
+        gateway::log_refused("draining", &"the node is being drained");
+        return ws::with_reason(ws::empty(StatusCode::SERVICE_UNAVAILABLE), "draining");
+    }
+    let request = ConnectRequest {
+        connection: connection.clone(),
+        format: WireFormat::V2,
+        params: upgrade.params,
+        is_session: false,
+        auth_token: upgrade.auth_token,
+    };
+    let mut response = ws::switching_protocols(&upgrade.accept, upgrade.protocol, None);
+    let client = state.sockets.authorize(&mount, &head.headers, request).await;
+    if let Err(error) = &client {
+        error.report(connection.peer);
+        if error.status() != StatusCode::FORBIDDEN {
+            // A limit protects the node, so no socket is opened. The libraries wait longer after each failed upgrade.
             return ws::with_reason(ws::empty(error.status()), error.code());
         }
-    };
-    let sockets = Arc::clone(&state.documents);
-    let tasks = &state.sockets.lifecycle.frontend;
-    let cancelled = tasks.cancelled().clone();
+        // A page cannot read the response to a failed upgrade. So the socket opens, and its close frame has the reason.
+        response = ws::with_reason(response, error.code());
+    }
+    let accepted = Accepted { on_upgrade, connection, library, client };
+    state.sockets.lifecycle.frontend.spawn("document socket", serve(Arc::clone(state), mount, accepted));
+    response
+}
+
+/// An upgrade that is answered with 101.
+struct Accepted {
+    on_upgrade: OnUpgrade,
+    /// It counts for the limits until the socket is closed.
+    connection: Connection,
+    library: Library,
+    client: Result<SocketInfo, ConnectError>,
+}
+
+async fn serve(state: Arc<HttpState>, mount: Arc<Mount>, accepted: Accepted) {
+    let Accepted { on_upgrade, connection, library, client } = accepted;
+    // This fails if the client closed the connection before it got the response.
+    let Ok(upgraded) = on_upgrade.await else { return };
     // A client may have edited a whole document while it was offline.
-    let message_max = mount.rules.max_message.max(sockets.bytes_max() + (64 << 10));
-    tasks.spawn("document socket", async move {
-        // This fails if the client closed the connection before it got the response.
-        let Ok(upgraded) = on_upgrade.await else { return };
-        let config = WebSocketConfig::default()
-            .read_buffer_size(READ_BUFFER)
-            .max_message_size(Some(message_max))
-            .max_frame_size(Some(message_max));
-        let socket = WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
-        sockets.serve(socket, library, info, cancelled).await;
-    });
-    ws::switching_protocols(&upgrade.accept, upgrade.protocol, None)
+    let message_max = mount.rules.max_message.max(state.documents.bytes_max() + (64 << 10));
+    let config = WebSocketConfig::default()
+        .read_buffer_size(READ_BUFFER)
+        .max_message_size(Some(message_max))
+        .max_frame_size(Some(message_max));
+    let mut socket = WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
+    let cancelled = state.sockets.lifecycle.frontend.cancelled();
+    let user = client.as_ref().ok().and_then(|client| client.user.clone());
+    let visitor = Visitor { address: connection.peer.ip(), user, library: library.clone() };
+    let end = match client {
+        Ok(client) => Arc::clone(&state.documents).serve(&mut socket, library, client, cancelled.clone()).await,
+        Err(error) => Some(End::credential_refused(error.code(), error.to_string())),
+    };
+    visitor.close(&mut socket, end, &state.sockets.limiter.admission, cancelled).await;
 }

@@ -1,5 +1,6 @@
 //! The `doc` kind: documents of Yjs, for `y-phoenix-channel`. The messages of `y-protocols` travel as binary payloads.
 
+mod closing;
 mod content;
 mod sent;
 mod session;
@@ -17,6 +18,7 @@ use tickwire_state::SharedDocument;
 use tickwire_yjs::Message;
 
 pub(crate) use self::{
+    closing::{End, Visitor},
     session::{DocProblem, DocSession, Reaction},
     socket::{DocSockets, Library},
 };

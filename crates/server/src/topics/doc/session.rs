@@ -50,6 +50,11 @@ impl DocProblem {
         telemetry::refused(code, "change of a document refused", &problem.message);
         problem
     }
+
+    /// Whether the same request may succeed in a moment.
+    pub(super) fn is_temporary(&self) -> bool {
+        matches!(self.code.as_str(), "busy" | "home_timeout" | "too_many_documents")
+    }
 }
 
 impl From<DecodeError> for DocProblem {
@@ -146,7 +151,7 @@ impl DocSession {
     }
 
     /// Asks the client for everything that the server does not have.
-    fn question(&self) -> Vec<u8> {
+    pub(super) fn question(&self) -> Vec<u8> {
         let known = self.guard.read(|state| state.log.content().document().state_vector().encode());
         Message::Sync(SyncMessage::Step1(&known)).encode()
     }

@@ -3,7 +3,7 @@
 use std::{
     collections::{HashMap, HashSet},
     io,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
@@ -18,7 +18,7 @@ use tickwire_market::Answer;
 use tickwire_pubsub::{Delivery, OriginId, Payload, ReaderEnd, ReaderHub, ReaderQueue, Topic};
 use tickwire_timing::RateLimit;
 use tickwire_yjs::{
-    Message,
+    Message, SyncMessage,
     hocuspocus::{self, Frame, Scope},
 };
 use tokio::{
@@ -28,14 +28,11 @@ use tokio::{
 };
 use tokio_tungstenite::{
     WebSocketStream,
-    tungstenite::{
-        Message as WebSocketMessage,
-        protocol::{CloseFrame, frame::coding::CloseCode},
-    },
+    tungstenite::{Error as WebSocketError, Message as WebSocketMessage},
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{DocProblem, DocSession, Documents, Reaction};
+use super::{DocProblem, DocSession, Documents, End, Reaction};
 use crate::{
     access, auth::Principal, cluster::SocketSelector, config::ChannelKind, http::identify_token, live::LiveSettings,
     telemetry,
@@ -56,8 +53,11 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// How long a client waits for its document. The nodes may not agree about its home at first.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The pause before Hocuspocus is asked for the edits that a document lacks. It sends them all each time, so it is not asked at every keystroke.
+const QUESTION_DELAY: Duration = Duration::from_secs(1);
+
 /// A client library with its own protocol.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Library {
     /// `y-websocket`: one document, whose name is in the path.
     YWebsocket(String),
@@ -75,35 +75,16 @@ pub(crate) struct DocSockets {
     pub(crate) disconnects: broadcast::Sender<SocketSelector>,
 }
 
-/// How a socket ends.
-#[derive(Debug)]
-struct End {
-    code: u16,
-    reason: String,
+/// An edit that a client has sent.
+struct SentEdit {
+    /// The document as the client names it.
+    name: String,
+    /// How many of the changes that Hocuspocus counts it contains.
+    changes: usize,
 }
 
-impl End {
-    fn new(code: u16, reason: impl Into<String>) -> Self {
-        Self { code, reason: reason.into() }
-    }
-}
-
-/// `y-websocket` does not reconnect after codes from 4400 to 4499, so they are for errors that would come again.
-impl From<DocProblem> for End {
-    fn from(DocProblem { code, .. }: DocProblem) -> Self {
-        let number = match code.as_str() {
-            "busy" | "home_timeout" | "too_many_documents" => 1013,
-            "read_only" | "unauthorized" => 4403,
-            "unmatched_topic" => 4404,
-            "document_full" => 4413,
-            _ => 4400,
-        };
-        Self::new(number, code)
-    }
-}
-
-/// The result of a change, with the document as the client names it.
-type Changed = BoxFuture<'static, (String, Result<(), DocProblem>)>;
+/// The result of an edit.
+type Changed = BoxFuture<'static, (SentEdit, Result<(), DocProblem>)>;
 
 /// An event that is rare in comparison with messages.
 enum Rare {
@@ -111,6 +92,8 @@ enum Rare {
     Timer(Instant),
     /// An operator disconnects some clients.
     Disconnect(Result<SocketSelector, RecvError>, broadcast::Receiver<SocketSelector>),
+    /// It is time to ask for the edits that this document lacks.
+    Question(String),
     /// The node stops.
     Shutdown,
 }
@@ -126,12 +109,29 @@ struct Open {
     principal: Principal,
     /// When the token for this document expires.
     expires_at: Option<std::time::Instant>,
+    /// The changes that Hocuspocus counts as unsaved, except those that are being applied. Its next answer to a question contains them all.
+    unsaved: usize,
+}
+
+impl Open {
+    /// Follows the count of Hocuspocus. Returns how many of its changes a message contains.
+    fn count(&mut self, message: &SyncMessage<'_>) -> usize {
+        match message {
+            SyncMessage::Step1(_) => {
+                // The client begins again, and counts the answer that it will give.
+                self.unsaved = 1;
+                0
+            }
+            SyncMessage::Step2(_) => std::mem::take(&mut self.unsaved),
+            SyncMessage::Update(_) => 1,
+        }
+    }
 }
 
 /// One socket.
-struct DocSocket<S> {
+struct DocSocket<'a, S> {
     parts: Arc<DocSockets>,
-    socket: WebSocketStream<S>,
+    socket: &'a mut WebSocketStream<S>,
     library: Library,
     client: SocketInfo,
     queue: ReaderQueue,
@@ -141,8 +141,10 @@ struct DocSocket<S> {
     timer_at: Option<Instant>,
     /// The documents by their names as the client writes them.
     sessions: HashMap<String, Open>,
-    /// Documents whose token was refused. Their other messages do not open them without a token.
+    /// Documents that were refused. Their other messages do not open them without a token.
     refused: HashSet<String>,
+    /// Documents with a [`Rare::Question`].
+    questions: HashSet<String>,
     changes: FuturesOrdered<Changed>,
     sent_at: Instant,
     received_at: Instant,
@@ -161,14 +163,14 @@ impl DocSockets {
         sizes.max().unwrap_or_default()
     }
 
-    /// Serves a client until one side ends the connection.
+    /// Serves a client until one side ends the connection. Returns `None` if the client has ended it.
     pub(crate) async fn serve<S: AsyncRead + AsyncWrite + Unpin>(
         self: Arc<Self>,
-        socket: WebSocketStream<S>,
+        socket: &mut WebSocketStream<S>,
         library: Library,
         client: SocketInfo,
         cancelled: CancellationToken,
-    ) {
+    ) -> Option<End> {
         let queue = self.readers.queue(MESSAGES_MAX, None);
         let rare = FuturesUnordered::new();
         rare.push(next_disconnect(self.disconnects.subscribe()).boxed());
@@ -185,17 +187,17 @@ impl DocSockets {
             timer_at: None,
             sessions,
             refused: HashSet::new(),
+            questions: HashSet::new(),
             changes,
             sent_at: now,
             received_at: now,
             rate_used_until: now.into_std(),
         };
-        let ended = socket.run().await;
-        let _ = tokio::time::timeout(WRITE_TIMEOUT, socket.close(ended)).await;
+        socket.run().await
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
     async fn run(&mut self) -> Option<End> {
         if let Library::YWebsocket(name) = self.library.clone()
             && let Err(problem) = self.open(&name, None).await
@@ -210,13 +212,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<S> {
                         Ok(()) => self.receive(&bytes).await,
                         Err(end) => Err(end),
                     },
+                    Some(Err(WebSocketError::Capacity(error))) => Err(self.too_big(&error)),
                     Some(Ok(WebSocketMessage::Close(_)) | Err(_)) | None => return None,
                     Some(Ok(_)) => Ok(()),
                 },
-                Some((name, result)) = self.changes.next() => self.answer_change(&name, result).await,
+                Some((edit, result)) = self.changes.next() => self.answer_edit(edit, result).await,
                 news = self.queue.next() => match news {
                     Ok(news) => self.forward(news).await,
-                    Err(ReaderEnd::SlowReader) => Err(End::new(1013, "slow_consumer")),
+                    Err(ReaderEnd::SlowReader) => Err(End::refusal(1013, "slow_consumer")),
                     Err(ReaderEnd::Closed) => Err(End::new(1012, "shutdown")),
                 },
                 Some(event) = self.rare.next() => self.handle_rare(event).await,
@@ -240,6 +243,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<S> {
                 };
                 self.set_timer();
                 result
+            }
+            Rare::Question(name) => {
+                self.questions.remove(&name);
+                let question = self.sessions.get(&name).map(|open| open.session.question());
+                self.send_about(&name, question.into_iter().collect()).await
             }
             Rare::Disconnect(Ok(selector), disconnects) if !self.is_selected(&selector) => {
                 self.rare.push(next_disconnect(disconnects).boxed());
@@ -265,8 +273,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<S> {
         let idle_at = self.received_at + self.client.limits.idle_timeout;
         let document_expires_at = self.sessions.values().filter_map(|open| open.expires_at).min();
         let ends = [
-            (self.client.expires_at, 4401, "token_expired"),
-            // After this number, Hocuspocus connects again and asks the application for a new token.
+            // After this number, the libraries connect again with the newest token of the application.
+            (self.client.expires_at, 1012, "token_expired"),
             (document_expires_at, 1012, "token_expired"),
             (self.client.retires_at, 1012, "max_connection_age"),
         ];
@@ -294,9 +302,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<S> {
         let now = self.received_at.into_std();
         self.rate_used_until = RateLimit::per_second(rate).take(self.rate_used_until, now, 1).map_err(|_| {
             telemetry::refused("message_rate", "document socket closed", &"the client sends too many messages");
-            End::new(1008, "message_rate")
+            End::refusal(1008, "message_rate")
         })?;
         Ok(())
+    }
+
+    /// A message is larger than any document may be. The rest of the connection cannot be read.
+    fn too_big(&self, cause: &dyn std::fmt::Display) -> End {
+        telemetry::refused("message_too_big", "document socket closed", cause);
+        // Each library has another number after which it does not send the message again.
+        End::refusal(if self.library == Library::Hocuspocus { 1009 } else { 4413 }, "message_too_big")
     }
 
     /// Opens a document for the client.
@@ -351,7 +366,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<S> {
         }
         let session =
             DocSession { guard, rule: Arc::new(rule), writer, has_cursors: false, lacks_edits: Arc::default() };
-        self.sessions.insert(name.to_owned(), Open { session, principal, expires_at });
+        self.sessions.insert(name.to_owned(), Open { session, principal, expires_at, unsaved: 1 });
         self.set_timer();
         Ok(scope)
     }
@@ -368,30 +383,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<S> {
             Frame::Message { name, message } => (name, message),
         };
         if let hocuspocus::Message::Token(token) = message {
-            let answer = match self.open(name, Some(token)).await {
+            return match self.open(name, Some(token)).await {
                 Ok(scope) => {
                     self.refused.remove(name);
-                    hocuspocus::Message::Authenticated(scope)
+                    self.send_frame(name, hocuspocus::Message::Authenticated(scope)).await
                 }
-                Err(problem) => {
-                    self.sessions.remove(name);
-                    if self.refused.len() >= self.client.limits.channels_max {
-                        return Err(problem.into());
-                    }
-                    self.refused.insert(name.to_owned());
-                    let reason = problem.code;
-                    let refused = Frame::Message { name, message: hocuspocus::Message::PermissionDenied(&reason) };
-                    return self.send(vec![refused.encode().into()]).await;
-                }
+                Err(problem) => self.refuse_document(name, problem).await,
             };
-            return self.send(vec![Frame::Message { name, message: answer }.encode().into()]).await;
         }
         let is_new = !self.sessions.contains_key(name) && !self.refused.contains(name);
-        if is_new && matches!(message, hocuspocus::Message::Shared(_)) {
-            // Clients without a token do not ask for permission.
-            if self.open(name, None).await.is_err() {
-                return Ok(());
-            }
+        // Clients without a token do not ask for permission.
+        if is_new
+            && matches!(message, hocuspocus::Message::Shared(_))
+            && let Err(problem) = self.open(name, None).await
+        {
+            return self.refuse_document(name, problem).await;
         }
         match message {
             hocuspocus::Message::Shared(message) => self.handle(name, message).await,
@@ -404,12 +410,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<S> {
     }
 
     async fn handle(&mut self, name: &str, message: Message<'_>) -> Result<(), End> {
-        let Some(Open { session, principal, .. }) = self.sessions.get_mut(name) else { return Ok(()) };
-        let topic = &session.guard.topic().name;
+        let Some(open) = self.sessions.get_mut(name) else { return Ok(()) };
+        let topic = &open.session.guard.topic().name;
         let live = self.parts.live.load();
-        let may_write = live.channel_of(topic).is_some_and(|it| it.gate.check_send(principal, topic).is_ok());
-        let is_edit = matches!(message, Message::Sync(_));
-        match session.handle(message, may_write) {
+        let may_write = live.channel_of(topic).is_some_and(|it| it.gate.check_send(&open.principal, topic).is_ok());
+        let changes = if let Message::Sync(message) = &message { open.count(message) } else { 0 };
+        let is_update = matches!(message, Message::Sync(SyncMessage::Update(_)));
+        if is_update && self.library == Library::Hocuspocus && open.session.lacks_edits.load(Ordering::Relaxed) {
+            open.unsaved += changes;
+            self.ask_later(name);
+            return Ok(());
+        }
+        let is_edit = is_update || matches!(message, Message::Sync(SyncMessage::Step2(_)));
+        let edit = || SentEdit { name: name.to_owned(), changes };
+        match open.session.handle(message, may_write) {
             Ok(Reaction::Send(messages)) => self.send_about(name, messages).await,
             Ok(Reaction::SendLater(messages)) => {
                 let messages = messages.await;
@@ -417,37 +431,70 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<S> {
             }
             Ok(Reaction::Ignored) => match self.library {
                 Library::YWebsocket(_) => Ok(()),
-                Library::Hocuspocus => self.send_status(name, false).await,
+                Library::Hocuspocus => self.send_frame(name, hocuspocus::Message::SyncStatus(false)).await,
             },
             // Nobody waits for the result of a cursor.
             Ok(Reaction::Changed(_)) if !is_edit => Ok(()),
-            Ok(Reaction::Changed(Answer::Ready(result))) => self.answer_change(name, result).await,
+            Ok(Reaction::Changed(Answer::Ready(result))) => self.answer_edit(edit(), result).await,
             Ok(Reaction::Changed(Answer::Waiting(result))) => {
-                let name = name.to_owned();
-                self.changes.push_back(Box::pin(async move { (name, result.await) }));
+                let edit = edit();
+                self.changes.push_back(Box::pin(async move { (edit, result.await) }));
                 Ok(())
             }
-            Err(problem) => self.answer_change(name, Err(problem)).await,
+            Err(problem) if is_edit => self.answer_edit(edit(), Err(problem)).await,
+            // The libraries ask for a document again only on a new connection.
+            Err(problem) if problem.is_temporary() => Err(problem.into()),
+            Err(problem) => self.refuse_document(name, problem).await,
         }
     }
 
     /// Hocuspocus counts the changes that the server has. `y-websocket` only learns that one was refused.
-    async fn answer_change(&mut self, name: &str, result: Result<(), DocProblem>) -> Result<(), End> {
+    async fn answer_edit(&mut self, edit: SentEdit, result: Result<(), DocProblem>) -> Result<(), End> {
         match (&self.library, result) {
-            (Library::YWebsocket(_), Ok(())) => Ok(()),
-            (Library::YWebsocket(_), Err(problem)) => {
-                let reason = format!("{}: {}", problem.code, problem.message);
-                self.send(vec![Message::PermissionDenied(&reason).encode().into()]).await?;
-                Err(problem.into())
+            (Library::YWebsocket(_), result) => result.map_err(End::from),
+            (Library::Hocuspocus, Ok(())) => {
+                let saved = Frame::Message { name: &edit.name, message: hocuspocus::Message::SyncStatus(true) };
+                self.send(vec![saved.encode().into(); edit.changes]).await
             }
-            (Library::Hocuspocus, Err(problem)) if problem.code != "read_only" => Err(problem.into()),
-            (Library::Hocuspocus, result) => self.send_status(name, result.is_ok()).await,
+            (Library::Hocuspocus, Err(problem)) => self.refuse_edit(edit, problem).await,
         }
     }
 
-    /// Tells Hocuspocus whether the server has a change.
-    async fn send_status(&mut self, name: &str, is_saved: bool) -> Result<(), End> {
-        let message = hocuspocus::Message::SyncStatus(is_saved);
+    /// Refuses an edit of Hocuspocus. Its document stays open unless the edit is malformed: the client still reads, and the edit may fit later.
+    async fn refuse_edit(&mut self, SentEdit { name, changes }: SentEdit, problem: DocProblem) -> Result<(), End> {
+        let Some(open) = self.sessions.get_mut(&name) else { return Ok(()) };
+        open.unsaved += changes;
+        if problem.is_temporary() {
+            self.ask_later(&name);
+        } else if !matches!(problem.code.as_str(), "read_only" | "document_full") {
+            return self.refuse_document(&name, problem).await;
+        }
+        self.send_frame(&name, hocuspocus::Message::SyncStatus(false)).await?;
+        let notice = serde_json::json!({"reason": problem.code, "message": problem.message}).to_string();
+        self.send_frame(&name, hocuspocus::Message::Stateless(&notice)).await
+    }
+
+    /// Ends one document. The other documents of a Hocuspocus socket continue.
+    async fn refuse_document(&mut self, name: &str, problem: DocProblem) -> Result<(), End> {
+        self.sessions.remove(name);
+        let has_room = self.refused.contains(name) || self.refused.len() < self.client.limits.channels_max;
+        if self.library != Library::Hocuspocus || !has_room {
+            return Err(problem.into());
+        }
+        self.refused.insert(name.to_owned());
+        self.send_frame(name, hocuspocus::Message::PermissionDenied(&problem.code)).await
+    }
+
+    /// Asks the client for the edits that a document lacks, after [`QUESTION_DELAY`].
+    fn ask_later(&mut self, name: &str) {
+        if self.questions.insert(name.to_owned()) {
+            let question = Rare::Question(name.to_owned());
+            self.rare.push(tokio::time::sleep(QUESTION_DELAY).map(|()| question).boxed());
+        }
+    }
+
+    /// Sends a message that only Hocuspocus knows.
+    async fn send_frame(&mut self, name: &str, message: hocuspocus::Message<'_>) -> Result<(), End> {
         self.send(vec![Frame::Message { name, message }.encode().into()]).await
     }
 
@@ -506,16 +553,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<S> {
             Ok(Err(error)) => Err(End::new(1006, io::Error::other(error).to_string())),
             Err(_) => Err(End::new(1013, "write_timeout")),
         }
-    }
-
-    async fn close(&mut self, end: Option<End>) {
-        self.sessions.clear();
-        let frame = end.filter(|end| end.code != 1006).map(|End { code, reason }| {
-            tracing::debug!(code, reason, "document socket closed");
-            CloseFrame { code: CloseCode::from(code), reason: reason.into() }
-        });
-        // The client may be gone.
-        let _ = self.socket.close(frame).await;
     }
 }
 
