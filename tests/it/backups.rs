@@ -55,6 +55,7 @@ async fn assert_bid(store: &[String], bid: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn values_move_from_a_folder_to_postgres() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = start(&["store.kind=embedded".to_owned(), format!("store.path={}", folder.path().display())]).await;
@@ -85,6 +86,7 @@ async fn folder_of_a_running_node_is_copied_and_restored() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgres_is_dumped_and_restored() {
     let database = Database::start(Kind::Postgres).await;
     let store = database.settings();
@@ -99,6 +101,7 @@ async fn postgres_is_dumped_and_restored() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn redis_is_copied_and_restored() {
     let mut database = Database::start(Kind::Redis).await;
     let store = database.settings();

@@ -119,6 +119,7 @@ async fn bars_in_folders_survive_the_loss_of_all_nodes() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn next_owners_read_bars_from_the_shared_database() {
     let database = Database::start(Kind::Redis).await;
     let settings = database.settings();

@@ -135,6 +135,7 @@ async fn room_histories_survive_the_loss_of_all_nodes() {
 
 /// The home of a room fails when only the shared database has its messages.
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn next_home_of_a_room_reads_the_shared_database() {
     let (_redis, url) = start_redis().await;
     let plan = Plan { balancer: None, ..Plan::new(3).with(&[ROOMS, "store.kind=redis", &url]) };

@@ -109,6 +109,7 @@ async fn states_survive_the_loss_of_all_nodes_and_the_return_of_one() {
 }
 
 #[tokio::test]
+#[ignore = "needs Redis"]
 async fn states_in_a_shared_database_survive_the_loss_of_all_nodes() {
     let (_redis, url) = start_redis().await;
     let plan = Plan { balancer: None, ..Plan::new(3).with(&[STATES, "store.kind=redis", &url]) };

@@ -40,6 +40,7 @@ async fn saved(server: &Process, values: f64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL and Redis"]
 async fn node_starts_from_the_cache_and_then_reads_the_store() {
     let (mut postgres, mut redis) = (Database::start(Kind::Postgres).await, Database::start(Kind::Redis).await);
     let cache = format!("store.cache.url={}", redis.url());
@@ -95,6 +96,7 @@ async fn node_starts_from_the_cache_and_then_reads_the_store() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn database_is_added_and_others_continue_without_it() {
     let (first, mut second) = (Database::start(Kind::Postgres).await, Database::start(Kind::Postgres).await);
     let mut server = start(&[first.url()], &[]).await;

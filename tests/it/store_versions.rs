@@ -141,6 +141,7 @@ async fn upgrade_and_go_back(nodes: usize, store: &[String], place: StoreConfig)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs PostgreSQL"]
 async fn two_versions_share_a_postgres_database() {
     let database = Database::start(Kind::Postgres).await;
     let place = StoreConfig::Postgres(PostgresConfig::new(database.url()));
@@ -148,6 +149,7 @@ async fn two_versions_share_a_postgres_database() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn two_versions_share_a_redis_server() {
     let database = Database::start(Kind::Redis).await;
     let place = StoreConfig::Redis(RedisConfig::new(database.url()));
@@ -197,9 +199,14 @@ async fn set_oldest_reader(store: &[String], format: u32) {
 }
 
 #[tokio::test]
-async fn newer_data_is_refused_and_kept() {
+async fn newer_data_in_a_folder_is_refused_and_kept() {
     let folder = tempfile::tempdir().unwrap();
     refuse_newer_data(&folder_settings(folder.path())).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL and Redis"]
+async fn newer_data_in_a_database_is_refused_and_kept() {
     for kind in [Kind::Postgres, Kind::Redis] {
         refuse_newer_data(&Database::start(kind).await.settings()).await;
     }

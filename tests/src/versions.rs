@@ -31,6 +31,17 @@ pub fn all_releases() -> Vec<Version> {
     names().into_iter().map(built).collect()
 }
 
+/// The version with this name in `tests/compat/versions.toml`, and all later ones.
+///
+/// # Panics
+/// If it is not listed, or one of them is not built.
+#[must_use]
+pub fn releases_since(first: &str) -> Vec<Version> {
+    let releases: Vec<_> = names().into_iter().skip_while(|name| name != first).map(built).collect();
+    assert!(!releases.is_empty(), "versions.toml does not list {first}");
+    releases
+}
+
 fn names() -> Vec<String> {
     #[derive(Deserialize)]
     struct Released {
