@@ -1,4 +1,4 @@
-// Builds the files of a release, signs them with a temporary key, and verifies them with the commands in docs/releasing.md.
+// Builds the files of a release, signs them with a temporary key, and verifies them with the commands in docs/install.md.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { appendFileSync, cpSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from "node:fs";
@@ -12,7 +12,7 @@ const [images, files, key, signers] = ["images", "files", "key", "allowed_signer
 after(() => rmSync(folder, { recursive: true }));
 
 const run = (command, ...args) => execFileSync(command, args, { cwd: files, encoding: "utf8", stdio: ["ignore", "pipe", "pipe"] });
-const [, verify] = readFileSync(join(root, "docs/releasing.md"), "utf8").match(/```sh\n(.*?)```/s);
+const [, verify] = readFileSync(join(root, "docs/install.md"), "utf8").match(/## Verifying a release\n.*?```sh\n(.*?)```/s);
 
 before(() => {
   cpSync(process.env.TICKWIRE_IMAGES, images, { recursive: true });

@@ -14,10 +14,22 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
+/// The Markdown files in a folder and its subfolders.
+fn pages_below(folder: &Path) -> Vec<PathBuf> {
+    let mut pages = Vec::new();
+    for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+        if path.is_dir() {
+            pages.extend(pages_below(&path));
+        } else if path.extension().is_some_and(|extension| extension == "md") {
+            pages.push(path);
+        }
+    }
+    pages
+}
+
 /// The marked code blocks of all pages, each with the name of its page.
 fn examples(language: &str) -> Vec<(String, String)> {
-    let docs = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let mut pages: Vec<_> = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md")).collect();
+    let mut pages = pages_below(&root().join("docs"));
     pages.push(root().join("README.md"));
     pages.sort();
     let fence = format!("```{language} test\n");
@@ -69,6 +81,7 @@ async fn first_output(mut command: Command, what: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs curl"]
 async fn documented_commands_work() {
     let examples = examples("sh");
     assert!(examples.len() >= 4, "{examples:?}");
@@ -97,12 +110,10 @@ async fn documented_commands_work() {
 }
 
 #[tokio::test]
+#[ignore = "needs Node.js"]
 async fn documented_javascript_works() {
-    let modules = root().join("tests/clients/node_modules").canonicalize();
-    let Some(modules) = modules.ok().filter(|modules| modules.join("phoenix18").is_dir()) else {
-        println!("skipped: documented_javascript_works: make test-tools installs the clients");
-        return;
-    };
+    let modules = root().join("tests/clients/node_modules");
+    assert!(modules.join("phoenix18").is_dir(), "the client libraries are missing; make test-all installs them");
     let examples = examples("js");
     assert!(examples.len() >= 2, "{examples:?}");
     let server = server().await;
@@ -111,8 +122,8 @@ async fn documented_javascript_works() {
     for (name, module) in [("phoenix", "phoenix18"), ("ws", "ws")] {
         symlink(modules.join(module), folder.path().join("node_modules").join(name)).unwrap();
     }
-    // The browser's `WebSocket`, and the function `show` that the page expects from its reader.
-    let browser = "import WebSocket from 'ws'; globalThis.WebSocket = WebSocket; globalThis.show = console.log;\n";
+    // The examples are written for a browser, which has `WebSocket`.
+    let browser = "import WebSocket from 'ws'; globalThis.WebSocket = WebSocket;\n";
     fs::write(folder.path().join("browser.mjs"), browser).unwrap();
     for (page, block) in examples {
         fs::write(folder.path().join("page.mjs"), adapted(&block, &server)).unwrap();
