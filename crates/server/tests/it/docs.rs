@@ -1,5 +1,7 @@
 //! Compares the lists of metrics and codes in the documentation with the source code.
 
+mod links;
+
 use std::{
     collections::BTreeSet,
     fs,
