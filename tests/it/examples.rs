@@ -122,8 +122,9 @@ async fn documented_javascript_works() {
     for (name, module) in [("phoenix", "phoenix18"), ("ws", "ws")] {
         symlink(modules.join(module), folder.path().join("node_modules").join(name)).unwrap();
     }
-    // The examples are written for a browser, which has `WebSocket`.
-    let browser = "import WebSocket from 'ws'; globalThis.WebSocket = WebSocket;\n";
+    // The examples are written for a browser. One of them shows its prices in the title of the page.
+    let browser = "import WebSocket from 'ws'; globalThis.WebSocket = WebSocket;
+        globalThis.document = { set title(text) { console.log(text); } };";
     fs::write(folder.path().join("browser.mjs"), browser).unwrap();
     for (page, block) in examples {
         fs::write(folder.path().join("page.mjs"), adapted(&block, &server)).unwrap();
