@@ -2,10 +2,11 @@
 
 use std::cell::Cell;
 
-use crate::Mutation;
+use crate::{MeshMutation, Mutation};
 
 thread_local! {
     static ACTIVE: Cell<Option<Mutation>> = const { Cell::new(None) };
+    static ACTIVE_IN_MESH: Cell<Option<MeshMutation>> = const { Cell::new(None) };
 }
 
 /// Keeps a mutation active on this thread until it is dropped.
@@ -19,9 +20,16 @@ pub fn mutate(mutation: Mutation) -> ActiveMutation {
     ActiveMutation(())
 }
 
+/// Activates a mutation of the mesh for all nodes that run on this thread.
+pub fn mutate_mesh(mutation: MeshMutation) -> ActiveMutation {
+    ACTIVE_IN_MESH.set(Some(mutation));
+    ActiveMutation(())
+}
+
 impl Drop for ActiveMutation {
     fn drop(&mut self) {
         ACTIVE.set(None);
+        ACTIVE_IN_MESH.set(None);
     }
 }
 
@@ -29,4 +37,10 @@ impl Drop for ActiveMutation {
 #[must_use]
 pub fn mutated(mutation: Mutation) -> bool {
     ACTIVE.get() == Some(mutation)
+}
+
+/// Whether a mutation of the mesh is active on this thread.
+#[must_use]
+pub fn mesh_mutated(mutation: MeshMutation) -> bool {
+    ACTIVE_IN_MESH.get() == Some(mutation)
 }

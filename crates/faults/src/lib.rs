@@ -16,11 +16,11 @@ mod armed;
 mod mutation;
 
 #[cfg(feature = "inject")]
-pub use active::{ActiveMutation, mutate, mutated};
+pub use active::{ActiveMutation, mesh_mutated, mutate, mutate_mesh, mutated};
 #[cfg(feature = "inject")]
 pub use armed::{Armed, MESSAGE, arm, point, silence_panics};
 
-pub use mutation::Mutation;
+pub use mutation::{MeshMutation, Mutation};
 
 /// The kinds of units that can crash without affecting others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -71,6 +71,15 @@ pub fn point<P: ToString>(unit: Unit, place: impl FnOnce() -> P) {
 #[inline(always)]
 #[must_use]
 pub const fn mutated(mutation: Mutation) -> bool {
+    let _ = mutation;
+    false
+}
+
+/// Whether a mutation of the mesh is active. Without the feature `inject`, none ever is.
+#[cfg(not(feature = "inject"))]
+#[inline(always)]
+#[must_use]
+pub const fn mesh_mutated(mutation: MeshMutation) -> bool {
     let _ = mutation;
     false
 }

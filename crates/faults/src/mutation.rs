@@ -1,15 +1,15 @@
 //! Deliberate bugs in the protocols between nodes. Each one replaces one line of correct code.
 
-/// Declares the mutations and lists them, so that a test can check that each one is tried.
+/// Declares mutations and lists them, so that a test can check that each one is tried.
 macro_rules! mutations {
-    ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
-        /// A deliberate bug. The simulator must find each of them.
+    ($(#[$attribute:meta])+ $kind:ident: $($(#[doc = $doc:literal])+ $name:ident,)+) => {
+        $(#[$attribute])+
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        pub enum Mutation {
+        pub enum $kind {
             $($(#[doc = $doc])+ $name,)+
         }
 
-        impl Mutation {
+        impl $kind {
             /// All mutations.
             pub const ALL: &[Self] = &[$(Self::$name),+];
         }
@@ -17,6 +17,22 @@ macro_rules! mutations {
 }
 
 mutations! {
+    /// A deliberate bug in the way that nodes form a cluster. The simulation of the real mesh must find each of them.
+    #[non_exhaustive]
+    MeshMutation:
+
+    /// A starting node waits for a living peer no longer than for an address at which nothing answers.
+    LivingPeerNotAwaited,
+    /// A node is refused as long as a later incarnation of its name is remembered, even a dead one.
+    EarlierIncarnationRefused,
+    /// Only the node with the lower name opens a link, even if it cannot reach the other one.
+    OnlyLowerNameOpens,
+}
+
+mutations! {
+    /// A deliberate bug. The simulator must find each of them.
+    Mutation:
+
     // Market.
     /// The next owner uses the last sequence number again.
     SeqAgain,
