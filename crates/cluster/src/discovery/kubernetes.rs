@@ -11,11 +11,7 @@ use kube::{
 use tokio::time::{Instant, sleep, timeout};
 use tracing::debug;
 
-use super::{
-    Answer, Source,
-    dns::{self, Dns},
-    endpoints::ServiceEndpoints,
-};
+use super::{Answer, Source, dns, endpoints::ServiceEndpoints, resolver::Dns};
 
 /// How long the API server keeps a watch open. After that, all slices are listed again, because a watch can stop without an error.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(4 * 60);

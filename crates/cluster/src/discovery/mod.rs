@@ -7,6 +7,8 @@ mod dns;
 mod endpoints;
 mod kubernetes;
 pub mod metrics;
+mod resolv_conf;
+mod resolver;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,10 +24,7 @@ use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
-use self::{
-    dns::{Dns, DnsSource},
-    kubernetes::Kubernetes,
-};
+use self::{dns::DnsSource, kubernetes::Kubernetes, resolver::Dns};
 use crate::{DiscoveryConfig, DiscoveryReport};
 
 /// The pause between lookups until another node is found. Otherwise a node that starts a moment before its peers would wait for a whole
@@ -173,6 +172,21 @@ impl Discovery {
         self.0.state.lock().named.contains(&address)
     }
 
+    /// The addresses of the last result that was not empty.
+    pub(crate) fn listed(&self) -> Vec<SocketAddr> {
+        self.0.state.lock().named.clone()
+    }
+
+    /// Whether an address has led to this node the last time.
+    pub(crate) fn is_own(&self, address: SocketAddr) -> bool {
+        self.0.state.lock().own.contains(&address)
+    }
+
+    /// Another node has answered at an address.
+    pub(crate) fn remove_own(&self, address: SocketAddr) {
+        self.0.state.lock().own.remove(&address);
+    }
+
     /// Remembers that an address belongs to this node. A machine or a pod can have several, for example one for each IP family.
     pub(crate) fn add_own(&self, address: SocketAddr) {
         self.0.state.lock().own.insert(address);
@@ -226,7 +240,7 @@ impl Inner {
         match self.config.clone() {
             DiscoveryConfig::Static { seeds } => Box::new(DnsSource::hosts(dns, seeds, port)),
             DiscoveryConfig::Dns { name } => Box::new(DnsSource::hosts(dns, vec![name], port)),
-            DiscoveryConfig::DnsSrv { name } => Box::new(DnsSource::service(dns, name)),
+            DiscoveryConfig::DnsSrv { name } => Box::new(DnsSource::service(dns, name, port)),
             DiscoveryConfig::Kubernetes { namespace, service } => {
                 Box::new(Kubernetes::new(self.upstream.kubernetes.clone(), namespace, service, port, dns))
             }
