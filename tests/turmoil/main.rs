@@ -11,6 +11,7 @@
     reason = "a test fails by panicking, and prints its log"
 )]
 
+mod forming;
 mod indirect;
 mod log;
 mod network;

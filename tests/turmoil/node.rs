@@ -21,7 +21,7 @@ use crate::quotes::{QuoteTracker, symbols};
 /// The beginning of 2026, in microseconds.
 const START_US: i64 = 1_767_225_600_000_000;
 
-/// How long the start of a node waits for its peers.
+/// How long a node waits for the claims of its peers, and for its handovers.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) struct Node {
@@ -102,8 +102,8 @@ impl Node {
         tasks.spawn(self.cluster.clone().run(Arc::clone(&self) as Arc<dyn Inbound>, self.end.clone()));
         tasks.spawn(self.market.clone().run(self.end.clone()));
         tasks.spawn(Arc::clone(&self).send_numbers(Arc::clone(&quotes)));
-        let _ = tokio::time::timeout(TIMEOUT, self.cluster.wait_for_peers()).await;
-        let _ = tokio::time::timeout(TIMEOUT, self.market.settled()).await;
+        self.cluster.wait_for_peers().await;
+        let _ = tokio::time::timeout(TIMEOUT, self.market.owners_known()).await;
         self.cluster.announce(MemberState::Ready);
         tasks.spawn(Arc::clone(&quotes).publish(Arc::clone(&self)));
         for symbol in symbols() {

@@ -26,6 +26,9 @@ const PORT: u16 = 4100;
 /// fault.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// More than the number of starts in any scenario.
+const CLOCK_STEP: u64 = 100;
+
 /// Machines and their network. A machine may have a node.
 pub(crate) struct Simulation {
     pub(crate) network: Sim<'static>,
@@ -66,7 +69,8 @@ impl Simulation {
             // Chitchat encodes and decodes its messages only on real loopback sockets.
             .enable_tokio_io()
             .build();
-        Self { network, random, machines: BTreeMap::new(), incarnations: Arc::default(), quotes: Arc::default() }
+        let incarnations = Arc::new(AtomicU64::new(CLOCK_STEP * 10));
+        Self { network, random, machines: BTreeMap::new(), incarnations, quotes: Arc::default() }
     }
 
     /// Starts the nodes `a`, `b` and `c`.
@@ -87,7 +91,18 @@ impl Simulation {
 
     /// Starts a node on a new machine. The machines in `seeds` are the seeds of its discovery.
     pub(crate) fn start(&mut self, machine: &'static str, name: &'static str, seeds: &[&str]) {
-        let address = SocketAddr::new(self.network.lookup(machine), PORT);
+        self.start_advertising(machine, machine, name, seeds);
+    }
+
+    /// Starts a node that advertises the address of this machine, which may be another one than its own.
+    pub(crate) fn start_advertising(
+        &mut self,
+        advertised: &str,
+        machine: &'static str,
+        name: &'static str,
+        seeds: &[&str],
+    ) {
+        let address = SocketAddr::new(self.network.lookup(advertised), PORT);
         let seeds: Vec<_> = seeds.iter().map(|seed| format!("{}:{PORT}", self.network.lookup(*seed))).collect();
         let (host, incarnations, quotes) =
             (Arc::<Machine>::default(), Arc::clone(&self.incarnations), Arc::clone(&self.quotes));
@@ -103,7 +118,7 @@ impl Simulation {
                 tls: None,
                 discovery: DiscoveryConfig::Static { seeds: seeds.clone() },
                 poll_interval: Duration::from_secs(10),
-                join_timeout: Duration::from_secs(5),
+                join_timeout: Duration::from_millis(500),
             };
             let (host, quotes) = (Arc::clone(&host), Arc::clone(&quotes));
             async move {
@@ -125,6 +140,11 @@ impl Simulation {
     /// Restarts the node of a machine with the next incarnation.
     pub(crate) fn restart(&mut self, machine: &str) {
         self.network.bounce(machine);
+    }
+
+    /// The next node that starts has an earlier incarnation than all nodes before it.
+    pub(crate) fn set_clock_back(&self) {
+        self.incarnations.fetch_sub(CLOCK_STEP, Ordering::Relaxed);
     }
 
     /// The running nodes.

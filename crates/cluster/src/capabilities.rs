@@ -15,11 +15,14 @@ pub(crate) struct Capabilities {
     pub(crate) confirm: bool,
     /// Keeps copies of shared states.
     pub(crate) state: bool,
+    /// Opens a link whichever name is lower, and accepts such a link. One direction of the network is then enough.
+    pub(crate) open: bool,
 }
 
 impl Capabilities {
     /// The capabilities of this version.
-    pub(crate) const OWN: Self = Self { relay: true, rest: true, forward: true, confirm: true, state: true };
+    pub(crate) const OWN: Self =
+        Self { relay: true, rest: true, forward: true, confirm: true, state: true, open: true };
 
     pub(crate) fn write(self) -> Vec<String> {
         let named = [
@@ -28,6 +31,7 @@ impl Capabilities {
             ("forward", self.forward),
             ("confirm", self.confirm),
             ("state", self.state),
+            ("open", self.open),
         ];
         named.into_iter().filter(|(_, is_named)| *is_named).map(|(name, _)| name.to_owned()).collect()
     }
@@ -43,6 +47,7 @@ impl Capabilities {
                 "forward" => capabilities.forward = true,
                 "confirm" => capabilities.confirm = true,
                 "state" => capabilities.state = true,
+                "open" => capabilities.open = true,
                 _ => unknown += 1,
             }
         }

@@ -27,7 +27,7 @@ pub struct ClusterConfig {
     pub discovery: DiscoveryConfig,
     /// The pause between two lookups.
     pub poll_interval: Duration,
-    /// How long the node waits for its peers when it starts.
+    /// How long a starting node waits for an address at which nothing answers. It waits longer for a peer that shows signs of life.
     pub join_timeout: Duration,
 }
 

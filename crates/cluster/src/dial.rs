@@ -17,6 +17,7 @@ use tower::service_fn;
 use crate::{
     handshake::{self, AuthenticatedPeer, Connection, HANDSHAKE_TIMEOUT, HandshakeError, PeerStream},
     link,
+    membership_task::Event,
     mesh::{DialReservation, Executor, TaskContext},
     network::Duplex,
     proof::Role,
@@ -31,17 +32,27 @@ const TURN: Duration = Duration::from_millis(100);
 /// A timer that fires later than this shows that the process is busy.
 const LATENESS_MAX: Duration = Duration::from_millis(20);
 
+/// What an operator can do if connections fail before the handshake.
+const FIX_PORT_CLOSED: &str =
+    "start the node there, or correct the address: it must match listen.mesh and cluster.advertise of that node";
+const FIX_UNREACHABLE: &str = "allow TCP to this port in the firewall, or set cluster.advertise of that node to an address that its peers can reach";
+const FIX_NO_CALLBACK: &str =
+    "set cluster.advertise of this node to an address that its peers can reach, and allow TCP to it in the firewall";
+const FIX_LEADS_BACK: &str = "discovery must list the nodes themselves, not a load balancer: in Kubernetes, name a headless service (clusterIP: None)";
+
 /// The result of an attempt to dial an address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum DialOutcome {
-    /// A link was established, and has ended since.
+    /// A link was established.
     Linked(NodeId),
     /// The peer has to open the link, and knows now that this node is there.
     CallbackRequested(NodeId),
     /// There is a link to that peer already, or another attempt is about to open one.
     AlreadyLinked(NodeId),
-    /// The address belongs to this node.
+    /// The address leads to this node.
     ThisNode,
+    /// The peer knows another living node with the name of this one. After a restart, that is the previous incarnation, for a moment.
+    NameInUse,
     /// The connection was refused: no process listens on the port.
     PortClosed,
     /// The address is unreachable, or the other side does not speak this protocol.
@@ -56,32 +67,47 @@ struct OpenedLink {
     urgent: PeerStream,
     bulk: PeerStream,
     /// Prevents a second attempt to dial the same peer.
-    _reservation: DialReservation,
+    reservation: DialReservation,
 }
 
-/// Dials an address. If that opens a link, this runs until the link ends.
+/// Dials an address. If that opens a link, the link runs in another task.
 pub(crate) async fn dial(context: &TaskContext, address: SocketAddr) -> DialOutcome {
-    let Some(peer) = context.cancel.run_until_cancelled(dial_in_turn(context, address)).await else {
-        return DialOutcome::Failed;
-    };
-    match peer {
-        // Not part of the cancelled future above, because the link has to report its end.
-        Ok(OpenedLink { peer, urgent, bulk, _reservation }) => {
-            let node = peer.info.node.clone();
-            link::run(context, peer, urgent, bulk).await;
-            DialOutcome::Linked(node)
-        }
-        Err(DialOutcome::PortClosed | DialOutcome::Failed) if context.mesh.is_further_own(address) => {
-            context.mesh.discovery.add_own(address);
+    let outcome = match context.cancel.run_until_cancelled(dial_in_turn(context, address)).await {
+        None => return DialOutcome::Failed,
+        Some(Ok(opened)) => start_link(context, opened),
+        Some(Err(DialOutcome::PortClosed | DialOutcome::Failed)) if context.mesh.is_further_own(address) => {
             DialOutcome::ThisNode
         }
-        Err(outcome) => {
-            if outcome == DialOutcome::ThisNode {
-                context.mesh.discovery.add_own(address);
-            }
-            outcome
+        Some(Err(outcome)) => outcome,
+    };
+    let mesh = &context.mesh;
+    match outcome {
+        DialOutcome::Linked(_) | DialOutcome::AlreadyLinked(_) => mesh.link_failures.lock().remove(address),
+        DialOutcome::CallbackRequested(_) => {
+            mesh.report_no_link(address, "the node there has not connected back".to_owned(), FIX_NO_CALLBACK);
         }
+        DialOutcome::ThisNode => {
+            mesh.discovery.add_own(address);
+            if mesh.may_hide_peers(address) {
+                mesh.report_no_link(address, "the address leads back to this node".to_owned(), FIX_LEADS_BACK);
+            } else {
+                mesh.link_failures.lock().remove(address);
+            }
+        }
+        _ => {}
     }
+    outcome
+}
+
+fn start_link(context: &TaskContext, OpenedLink { peer, urgent, bulk, reservation }: OpenedLink) -> DialOutcome {
+    let node = peer.info.node.clone();
+    let task = context.clone();
+    // Cancellation must not drop this task, because the link has to report its end.
+    context.tasks.spawn(async move {
+        link::run(&task, peer, urgent, bulk).await;
+        drop(reservation);
+    });
+    DialOutcome::Linked(node)
 }
 
 /// Waits for its turn and dials the address, unless the peer has opened the link meanwhile. Peers that do not answer must not hold up the others, so
@@ -94,8 +120,11 @@ async fn dial_in_turn(context: &TaskContext, address: SocketAddr) -> Result<Open
     }
     let reaching = tokio::time::timeout(HANDSHAKE_TIMEOUT, reach(context, address));
     let reached = keep_for(&mut permit, reaching).await;
-    if permit.is_none() && matches!(reached, Ok(Ok(_))) {
-        permit = handshakes.acquire().await.ok();
+    if matches!(reached, Ok(Ok(_))) {
+        context.report(Event::PortOpen { address }).await;
+        if permit.is_none() {
+            permit = handshakes.acquire().await.ok();
+        }
     }
     let connecting = async {
         let connection = reached.unwrap_or(Err(HandshakeError::Timeout.into()))?;
@@ -128,9 +157,12 @@ async fn shake_hands(
 ) -> Result<OpenedLink, DialOutcome> {
     let mut stream = match connected {
         Ok(stream) => stream,
-        Err(ConnectError::PortClosed) => return Err(DialOutcome::PortClosed),
+        Err(cause @ ConnectError::PortClosed) => {
+            context.mesh.report_no_link(address, cause.to_string(), FIX_PORT_CLOSED);
+            return Err(DialOutcome::PortClosed);
+        }
         Err(ConnectError::Unreachable(cause)) => {
-            tracing::debug!(%address, %cause, "cannot connect to a node");
+            context.mesh.report_no_link(address, cause.to_string(), FIX_UNREACHABLE);
             return Err(DialOutcome::Failed);
         }
         // Replaced pods leave addresses at which nothing answers.
@@ -142,12 +174,17 @@ async fn shake_hands(
     };
     let handshake =
         tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake::initiate(&context.mesh, &mut stream, address)).await;
-    match handshake.unwrap_or(Err(HandshakeError::Timeout)) {
+    let handshake = handshake.unwrap_or(Err(HandshakeError::Timeout));
+    if let Some(peer) = handshake.as_ref().ok().filter(|peer| peer.info.address != address) {
+        context.mesh.discovery.remove_own(address);
+        context.report(Event::AddressAdvertised { address: peer.info.address }).await;
+    }
+    match handshake {
         Ok(peer) if context.mesh.is_directly_linked(&peer.info.node) => {
             stream.refuse(Refusal::Linked).await;
             Err(DialOutcome::AlreadyLinked(peer.info.node))
         }
-        Ok(peer) if context.mesh.opens_link_to(&peer.info.node) => open_link(context, stream, peer, address).await,
+        Ok(peer) if context.mesh.may_open_link_to(&peer.info) => open_link(context, stream, peer, address).await,
         Ok(peer) => Err(request_callback(context, stream, peer, address).await),
         Err(failure) => {
             let outcome = failed(context, &failure, address);
@@ -160,13 +197,14 @@ async fn shake_hands(
 }
 
 fn failed(context: &TaskContext, failure: &HandshakeError, address: SocketAddr) -> DialOutcome {
-    context.mesh.report_failure(failure, address);
+    context.mesh.report_failed_dial(failure, address);
     match failure {
         HandshakeError::Refused(Refusal::Oneself) | HandshakeError::RefusedByPeer(Refusal::Oneself) => {
             DialOutcome::ThisNode
         }
-        // The peer may still have the previous incarnation of this node, for a moment.
-        HandshakeError::RefusedByPeer(Refusal::Name) => DialOutcome::Failed,
+        HandshakeError::RefusedByPeer(Refusal::Name | Refusal::Incarnation) => DialOutcome::NameInUse,
+        // The later incarnation may have crashed, which this node notices within seconds.
+        HandshakeError::Refused(Refusal::Incarnation) => DialOutcome::Failed,
         HandshakeError::Refused(_) | HandshakeError::RefusedByPeer(_) | HandshakeError::Certificate(_) => {
             DialOutcome::Refused
         }
@@ -174,7 +212,7 @@ fn failed(context: &TaskContext, failure: &HandshakeError, address: SocketAddr) 
     }
 }
 
-/// The peer has the lower name and opens the link. This connection only proves to it that this node is there.
+/// The peer has the lower name and accepts no link from this node, so it has to open the link. This connection only proves to it that this node is there.
 async fn request_callback(
     context: &TaskContext,
     mut stream: PeerStream,
@@ -195,7 +233,7 @@ async fn open_link(
     peer: AuthenticatedPeer,
     address: SocketAddr,
 ) -> Result<OpenedLink, DialOutcome> {
-    let Some(_reservation) = context.mesh.reserve_dial(&peer.info.node) else {
+    let Some(reservation) = context.mesh.reserve_dial(&peer.info.node) else {
         stream.refuse(Refusal::Linked).await;
         return Err(DialOutcome::AlreadyLinked(peer.info.node));
     };
@@ -206,7 +244,8 @@ async fn open_link(
         Ok(bulk)
     };
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, second).await.unwrap_or(Err(HandshakeError::Timeout)) {
-        Ok(bulk) => Ok(OpenedLink { peer, urgent: stream, bulk, _reservation }),
+        Ok(bulk) => Ok(OpenedLink { peer, urgent: stream, bulk, reservation }),
+        Err(HandshakeError::RefusedByPeer(Refusal::Linked)) => Err(DialOutcome::AlreadyLinked(peer.info.node)),
         Err(failure) => Err(failed(context, &failure, address)),
     }
 }

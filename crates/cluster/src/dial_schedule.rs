@@ -19,30 +19,46 @@ const LONG_PAUSE: Duration = Duration::from_secs(10);
 /// A link that breaks sooner than this counts as a failure, because its cause may break the next link too.
 const SHORT_LINK: Duration = Duration::from_secs(5);
 
-/// The start of this node waits for the link to a known node for this many failed attempts, which take about 300 ms.
-const LINK_ATTEMPTS_MAX: u32 = 3;
-
 /// An address is forgotten if no source has named it and no node has answered there for this long.
 const RETENTION: Duration = Duration::from_secs(10 * 60);
+
+/// If discovery lists at most this many addresses that no node advertises, they may belong to load balancers. More of them belong to the nodes.
+const BALANCERS_MAX: usize = 4;
 
 /// All addresses at which nodes may be.
 #[derive(Debug, Default)]
 pub(crate) struct DialSchedule {
     targets: BTreeMap<SocketAddr, DialTarget>,
-    /// Incarnations of the linked nodes, by name. Linked nodes are not dialled.
-    linked: BTreeMap<Arc<str>, u64>,
+    /// Incarnations of the linked nodes, by name, and since when they are linked. Linked nodes are not dialled.
+    linked: BTreeMap<Arc<str>, (u64, Instant)>,
+}
+
+/// The strongest sign of life at an address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Contact {
+    /// Nothing has answered yet.
+    Silent,
+    /// A connection was accepted. The system also does that for a process that is slow or stopped.
+    OpenPort,
+    /// A node of this cluster has answered.
+    Node,
 }
 
 #[derive(Debug)]
 struct DialTarget {
     /// The node that last answered there.
     name: Option<Arc<str>>,
-    /// The start of an attempt that has not ended yet.
-    dialling_since: Option<Instant>,
+    /// An attempt has not ended yet.
+    is_dialling: bool,
     next_dial: Instant,
     failures: u32,
-    /// The start of this node no longer waits for this address.
-    is_tried: bool,
+    /// The links to the node there that broke soon, in a row, and the incarnation of that node.
+    short_links: u32,
+    incarnation: u64,
+    /// `None` once the start of this node no longer waits for this address.
+    contact: Option<Contact>,
+    /// Each connection may reach another node, so the address is dialled even if the last one that answered is linked.
+    may_be_balancer: bool,
     /// When a source last named the address, or a node last answered there.
     last_used: Instant,
 }
@@ -52,6 +68,28 @@ impl DialSchedule {
     pub(crate) fn add(&mut self, now: Instant, addresses: impl IntoIterator<Item = SocketAddr>) {
         for address in addresses {
             self.target(now, address).last_used = now;
+        }
+    }
+
+    /// Takes the addresses that discovery lists now. Call it regularly: it keeps them from being forgotten. `is_single_node` says
+    /// whether an address is known to lead to one node only.
+    pub(crate) fn listed(
+        &mut self,
+        now: Instant,
+        addresses: &[SocketAddr],
+        is_single_node: impl Fn(SocketAddr) -> bool,
+    ) {
+        self.add(now, addresses.iter().copied());
+        let others: Vec<_> = addresses.iter().filter(|address| !is_single_node(**address)).collect();
+        for (address, target) in &mut self.targets {
+            target.may_be_balancer = others.len() <= BALANCERS_MAX && others.contains(&address);
+        }
+    }
+
+    /// A connection to an address was accepted.
+    pub(crate) fn port_open(&mut self, address: SocketAddr) {
+        if let Some(target) = self.targets.get_mut(&address) {
+            target.contacted(Contact::OpenPort);
         }
     }
 
@@ -70,22 +108,29 @@ impl DialSchedule {
     }
 
     pub(crate) fn linked(&mut self, now: Instant, peer: &NodeInfo) {
-        self.linked.insert(Arc::clone(&peer.node.name), peer.node.incarnation);
+        self.linked.insert(Arc::clone(&peer.node.name), (peer.node.incarnation, now));
         let target = self.target(now, peer.address);
         (target.name, target.last_used) = (Some(Arc::clone(&peer.node.name)), now);
     }
 
-    /// The link to a node has ended. The node is dialled at once, unless it is gone for good.
+    /// The link to a node has ended. The node is dialled at once, unless it is gone for good or its links keep breaking.
     pub(crate) fn unlinked(&mut self, now: Instant, peer: &NodeInfo, is_gone: bool) {
-        if self.linked.get(&peer.node.name) != Some(&peer.node.incarnation) {
-            // A newer incarnation is already linked.
+        let linked = self.linked.get(&peer.node.name).copied();
+        let Some((incarnation, since)) = linked.filter(|(incarnation, _)| *incarnation == peer.node.incarnation) else {
+            // Another incarnation is already linked.
             return;
-        }
+        };
         self.linked.remove(&peer.node.name);
         for target in self.targets.values_mut().filter(|target| target.name.as_ref() == Some(&peer.node.name)) {
             target.last_used = now;
-            (target.next_dial, target.failures) =
-                if is_gone { (now + LONG_PAUSE, QUICK_FAILURES_MAX) } else { (now, target.failures) };
+            target.contact = None;
+            target.count_link(incarnation, now.duration_since(since));
+            target.failures = if is_gone { QUICK_FAILURES_MAX } else { target.short_links };
+            target.next_dial = match target.short_links {
+                _ if is_gone => now + LONG_PAUSE,
+                0 | 1 => now,
+                short_links => now + pause_after(short_links, 1.0),
+            };
         }
     }
 
@@ -94,7 +139,7 @@ impl DialSchedule {
         let Self { targets, linked } = self;
         let due = targets.iter_mut().filter(|(_, target)| target.needs_dial(linked) && target.next_dial <= now);
         due.map(|(address, target)| {
-            target.dialling_since = Some(now);
+            target.is_dialling = true;
             *address
         })
         .collect()
@@ -107,36 +152,22 @@ impl DialSchedule {
     /// An attempt has ended. `chance`, from 0 to 1, spreads the attempts of different nodes.
     pub(crate) fn dial_ended(&mut self, now: Instant, address: SocketAddr, outcome: &DialOutcome, chance: f64) {
         let Some(target) = self.targets.get_mut(&address) else { return };
-        let lasted = target.dialling_since.take().map_or(Duration::ZERO, |since| now.duration_since(since));
-        let is_known = match outcome {
-            DialOutcome::Linked(node) | DialOutcome::CallbackRequested(node) | DialOutcome::AlreadyLinked(node) => {
-                target.name = Some(Arc::clone(&node.name));
-                target.last_used = now;
-                true
-            }
-            DialOutcome::PortClosed | DialOutcome::Failed => false,
-            DialOutcome::ThisNode | DialOutcome::Refused => {
-                target.name = None;
-                false
-            }
-        };
-        // A node that has answered will probably be linked soon. On a busy machine this takes several attempts.
-        target.is_tried |= !is_known || target.failures >= LINK_ATTEMPTS_MAX;
-        let was_good = matches!(outcome, DialOutcome::Linked(_)) && lasted >= SHORT_LINK;
-        target.failures = if was_good { 0 } else { target.failures.saturating_add(1) };
+        target.is_dialling = false;
+        target.note(now, outcome);
+        target.failures = target.failures.saturating_add(1);
         let pause = match outcome {
-            DialOutcome::ThisNode => shorten(RETENTION, chance),
+            DialOutcome::ThisNode if !target.may_be_balancer => shorten(RETENTION, chance),
             DialOutcome::Refused => shorten(LONG_PAUSE, chance),
-            _ if was_good => Duration::ZERO,
-            _ if target.failures > QUICK_FAILURES_MAX => shorten(LONG_PAUSE, chance),
-            _ => BACKOFF.steady_delay_at(target.failures - 1, chance),
+            // The end of the link decides about the next attempt. This pause is for a link that is rejected before it begins.
+            DialOutcome::Linked(_) => pause_after(target.failures.min(QUICK_FAILURES_MAX), chance),
+            _ => pause_after(target.failures, chance),
         };
         target.next_dial = target.next_dial.max(now + pause);
     }
 
-    /// Whether every address has been tried or belongs to a linked node.
-    pub(crate) fn has_tried_all(&self) -> bool {
-        self.targets.values().all(|target| target.is_tried || target.is_linked(&self.linked))
+    /// The strongest sign of life at the addresses that the start of this node waits for. `None` if there are no such addresses.
+    pub(crate) fn awaited_contact(&self) -> Option<Contact> {
+        self.targets.values().filter(|target| !target.is_linked(&self.linked)).filter_map(|target| target.contact).max()
     }
 
     /// Removes addresses that have not been used for a long time.
@@ -148,12 +179,24 @@ impl DialSchedule {
     fn target(&mut self, now: Instant, address: SocketAddr) -> &mut DialTarget {
         self.targets.entry(address).or_insert_with(|| DialTarget {
             name: None,
-            dialling_since: None,
+            is_dialling: false,
             next_dial: now,
             failures: 0,
-            is_tried: false,
+            short_links: 0,
+            incarnation: 0,
+            contact: Some(Contact::Silent),
+            may_be_balancer: false,
             last_used: now,
         })
+    }
+}
+
+/// The pause after this many failures in a row, at least one.
+fn pause_after(failures: u32, chance: f64) -> Duration {
+    if failures > QUICK_FAILURES_MAX {
+        shorten(LONG_PAUSE, chance)
+    } else {
+        BACKOFF.steady_delay_at(failures - 1, chance)
     }
 }
 
@@ -163,12 +206,44 @@ fn shorten(pause: Duration, chance: f64) -> Duration {
 }
 
 impl DialTarget {
-    fn is_linked(&self, linked: &BTreeMap<Arc<str>, u64>) -> bool {
+    /// Records what an attempt has found at the address.
+    fn note(&mut self, now: Instant, outcome: &DialOutcome) {
+        match outcome {
+            DialOutcome::Linked(node) | DialOutcome::CallbackRequested(node) | DialOutcome::AlreadyLinked(node) => {
+                self.name = Some(Arc::clone(&node.name));
+                self.last_used = now;
+                self.contacted(Contact::Node);
+            }
+            DialOutcome::NameInUse => self.contacted(Contact::Node),
+            // A handshake can fail because one of the two nodes is slow.
+            DialOutcome::Failed => self.contact = self.contact.filter(|contact| *contact > Contact::Silent),
+            // The next connection may reach a peer.
+            DialOutcome::ThisNode if self.may_be_balancer => {}
+            DialOutcome::PortClosed => self.contact = None,
+            DialOutcome::ThisNode | DialOutcome::Refused => {
+                self.name = None;
+                self.contact = None;
+            }
+        }
+    }
+
+    fn contacted(&mut self, contact: Contact) {
+        self.contact = self.contact.map(|known| known.max(contact));
+    }
+
+    /// Counts a link that has ended.
+    fn count_link(&mut self, incarnation: u64, lasted: Duration) {
+        let earlier =
+            if std::mem::replace(&mut self.incarnation, incarnation) == incarnation { self.short_links } else { 0 };
+        self.short_links = if lasted < SHORT_LINK { earlier.saturating_add(1) } else { 0 };
+    }
+
+    fn is_linked(&self, linked: &BTreeMap<Arc<str>, (u64, Instant)>) -> bool {
         self.name.as_ref().is_some_and(|name| linked.contains_key(name))
     }
 
-    fn needs_dial(&self, linked: &BTreeMap<Arc<str>, u64>) -> bool {
-        self.dialling_since.is_none() && !self.is_linked(linked)
+    fn needs_dial(&self, linked: &BTreeMap<Arc<str>, (u64, Instant)>) -> bool {
+        !self.is_dialling && (self.may_be_balancer || !self.is_linked(linked))
     }
 }
 

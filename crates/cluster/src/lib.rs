@@ -18,6 +18,7 @@ mod heartbeat;
 mod indirect;
 mod indirect_schedule;
 mod link;
+mod link_failures;
 mod link_listener;
 mod link_reports;
 mod membership;
@@ -30,6 +31,7 @@ mod outbox;
 mod proof;
 mod report;
 mod secrets;
+mod start_wait;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod tls;
@@ -37,6 +39,7 @@ mod validity;
 mod wire;
 
 pub use config::{ClusterConfig, DiscoveryConfig, MeshTls};
+pub use link_failures::LinkFailure;
 pub use network::{Datagrams, Duplex, Listener, Network};
 pub use node::{Cluster, StartError};
 pub use report::{ClusterReport, DiscoveryReport, LinkReport, MemberReport};

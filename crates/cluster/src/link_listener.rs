@@ -203,12 +203,20 @@ async fn handle_stream(context: TaskContext, mut stream: PeerStream, accepted: A
         Ok(StreamPurpose::Bulk(transcript, first)) => {
             accept_bulk(&context, stream, &transcript, &first, &accepted).await
         }
-        Ok(StreamPurpose::Link(peer)) if context.mesh.opens_link_to(&peer.info.node) => {
+        Ok(StreamPurpose::Link(peer)) if !context.mesh.has_lower_name(&peer.info.node) => {
+            accept_link(&context, stream, peer, &accepted).await;
+        }
+        // Both nodes may open a link at the same time. The one with the lower name decides which of the two links begins.
+        Ok(StreamPurpose::Link(peer)) if peer.info.opens_any_link() => match context.mesh.reserve_dial(&peer.info.node)
+        {
+            Some(_reservation) => accept_link(&context, stream, peer, &accepted).await,
+            None => stream.refuse(Refusal::Linked).await,
+        },
+        Ok(StreamPurpose::Link(peer)) => {
             let _ = handshake::welcome(&stream).await;
-            let _ = context.events.send(Event::CallbackRequested { by: peer.info }).await;
+            context.report(Event::CallbackRequested { by: peer.info }).await;
             stream.finish().await;
         }
-        Ok(StreamPurpose::Link(peer)) => accept_link(&context, stream, peer, &accepted).await,
         Err(failure) => {
             context.mesh.report_rejected(&failure, accepted.from);
             if let HandshakeError::Refused(refusal) = failure {
@@ -253,11 +261,13 @@ async fn accept_bulk(
     first: &Packet,
     accepted: &AcceptedConnection,
 ) {
-    let is_authenticated = context.mesh.proof_keys.verify(Role::Bulk, transcript, &first.proofs);
-    let receiver = if is_authenticated { context.mesh.take_pending_bulk(transcript) } else { None };
-    let Some(receiver) = receiver else {
+    if !context.mesh.proof_keys.verify(Role::Bulk, transcript, &first.proofs) {
         context.mesh.report_rejected(&HandshakeError::Refused(Refusal::Secret), accepted.from);
         return stream.refuse(Refusal::Secret).await;
+    }
+    let Some(receiver) = context.mesh.take_pending_bulk(transcript) else {
+        // The handshake has timed out, or a load balancer has passed its first stream to another node.
+        return stream.refuse(Refusal::Linked).await;
     };
     accepted.is_authenticated.store(true, Ordering::Release);
     if handshake::welcome(&stream).await.is_ok() {

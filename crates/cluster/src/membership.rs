@@ -10,6 +10,9 @@
 //!
 //! Evidence can be wrong. A node is alive again as soon as this node or a ready peer has a link to it.
 //!
+//! An incarnation is a start time, so a restart gives an earlier one if the clock was set back. An earlier incarnation is therefore accepted once no
+//! living node has its name, unless it has said goodbye.
+//!
 //! If this node itself was paused, for example by a stopped virtual machine, it has heard nothing from any node during that time. This
 //! silence does not count as evidence.
 
@@ -20,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-use tickwire_faults::{Mutation, mutated};
+use tickwire_faults::{MeshMutation, Mutation, mesh_mutated, mutated};
 use tickwire_pubsub::{Member, MemberState, NodeId, View};
 use tokio::time::Instant;
 
@@ -50,17 +53,26 @@ pub(crate) struct NodeInfo {
     pub(crate) capabilities: Capabilities,
 }
 
-/// The node has restarted since, or has said goodbye.
+impl NodeInfo {
+    /// Whether a link with this node can be opened from both sides.
+    pub(crate) fn opens_any_link(&self) -> bool {
+        self.capabilities.open && !mesh_mutated(MeshMutation::OnlyLowerNameOpens)
+    }
+}
+
+/// Another incarnation of the node is alive, or the node has said goodbye.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the node has restarted since, or has said goodbye")]
+#[error("another incarnation of the node is alive, or the node has said goodbye")]
 pub(crate) struct StaleIncarnation;
 
 /// All nodes that this node knows.
 #[derive(Debug)]
 pub(crate) struct Membership {
     local: NodeInfo,
-    /// The newest incarnation of each name, including dead nodes.
+    /// The current incarnation of each name, including dead nodes.
     others: BTreeMap<Arc<str>, NodeRecord>,
+    /// Replaced incarnations that have said goodbye, and when. Late messages about them must not replace their successors.
+    departed: BTreeMap<NodeId, Instant>,
     /// When this node last resumed after a pause.
     resumed_at: Option<Instant>,
 }
@@ -101,18 +113,19 @@ enum Liveness {
 
 impl Membership {
     pub(crate) fn new(local: NodeInfo) -> Self {
-        Self { local, others: BTreeMap::new(), resumed_at: None }
+        Self { local, others: BTreeMap::new(), departed: BTreeMap::new(), resumed_at: None }
     }
 
     pub(crate) fn set_state(&mut self, state: MemberState) {
         self.local.state = state;
     }
 
-    /// A link to a node was established. The node is alive, and its earlier incarnations are not.
+    /// A link to a node was established. The node is alive, and its other incarnations are not.
     ///
     /// # Errors
-    /// If the node has restarted since, or has said goodbye.
+    /// If another incarnation of the node is alive, or if the node has said goodbye.
     pub(crate) fn linked(&mut self, now: Instant, info: &NodeInfo) -> Result<(), StaleIncarnation> {
+        self.vacate_name(&info.node);
         let record = self.entry(now, info).ok_or(StaleIncarnation)?;
         if matches!(record.liveness, Liveness::Left(_)) {
             return Err(StaleIncarnation);
@@ -146,7 +159,9 @@ impl Membership {
 
     /// A peer reports a link to a node at this address. Returns whether the node is new here.
     pub(crate) fn add_indirect(&mut self, now: Instant, node: &NodeId, address: SocketAddr) -> bool {
+        self.vacate_name(node);
         let is_new = node.name != self.local.node.name
+            && !self.departed.contains_key(node)
             && self.others.get(&node.name).is_none_or(|record| record.info.node.incarnation < node.incarnation);
         if is_new {
             let info = NodeInfo {
@@ -157,6 +172,7 @@ impl Membership {
                 state: MemberState::Joining,
                 capabilities: Capabilities::default(),
             };
+            self.remove_record(&node.name);
             self.others.insert(Arc::clone(&node.name), NodeRecord { is_indirect: true, ..NodeRecord::new(info, now) });
         }
         is_new
@@ -231,9 +247,14 @@ impl Membership {
         self.resumed_at = Some(now);
     }
 
-    /// Whether every linked node has sent its list of links. Before that, there may be nodes that this one does not know yet.
-    pub(crate) fn has_all_reports(&self) -> bool {
-        self.others.values().filter(|record| record.linked).all(|record| record.has_reported)
+    /// Whether every living node is linked and has sent its list of links. Before that, there may be nodes that this one does not know yet.
+    pub(crate) fn has_all_links(&self) -> bool {
+        self.alive().all(|record| record.linked && record.has_reported)
+    }
+
+    /// Whether a ready peer has sent its list of links.
+    pub(crate) fn has_witness(&self) -> bool {
+        self.others.values().any(NodeRecord::is_witness)
     }
 
     /// Evaluates the evidence again, because some of it depends on time.
@@ -243,6 +264,7 @@ impl Membership {
 
     /// Removes nodes that have been dead for a long time.
     pub(crate) fn expire(&mut self, now: Instant) {
+        self.departed.retain(|_, since| now.duration_since(*since) < DEAD_RETENTION && !mutated(Mutation::NoMemory));
         self.others.retain(|_, record| match record.liveness {
             Liveness::Alive => true,
             Liveness::Dead(_) | Liveness::Left(_) if mutated(Mutation::NoMemory) => record.linked,
@@ -252,7 +274,7 @@ impl Membership {
         });
     }
 
-    /// Whether this is the newest known incarnation of a node.
+    /// Whether this is the current incarnation of a node.
     pub(crate) fn is_current(&self, node: &NodeId) -> bool {
         self.others.get(&node.name).is_some_and(|record| record.info.node == *node)
     }
@@ -301,25 +323,44 @@ impl Membership {
         self.others.get_mut(&node.name).filter(|record| record.info.node == *node)
     }
 
+    /// A node has a link, here or at a peer. Removes the record of a later incarnation of its name, if that one is gone.
+    fn vacate_name(&mut self, node: &NodeId) {
+        let is_gone =
+            |later: &NodeRecord| later.info.node > *node && !later.linked && later.liveness != Liveness::Alive;
+        if self.others.get(&node.name).is_some_and(is_gone)
+            && !self.departed.contains_key(node)
+            && !mesh_mutated(MeshMutation::EarlierIncarnationRefused)
+        {
+            self.remove_record(&node.name);
+        }
+    }
+
+    /// Makes room for another incarnation.
+    fn remove_record(&mut self, name: &str) {
+        if let Some(NodeRecord { info, liveness: Liveness::Left(since), .. }) = self.others.remove(name) {
+            self.departed.insert(info.node, since);
+        }
+    }
+
     /// The record of a node, which is replaced if this is a newer incarnation. `None` if a newer incarnation is known, if another
-    /// incarnation is linked, or if the node has the same name as this one.
+    /// incarnation is linked, if this one has departed, or if the node has the same name as this one.
     fn entry(&mut self, now: Instant, info: &NodeInfo) -> Option<&mut NodeRecord> {
         let name = &info.node.name;
-        if *name == self.local.node.name {
+        if *name == self.local.node.name || (self.departed.contains_key(&info.node) && !mutated(Mutation::FormerLife)) {
             return None;
         }
-        let record = self.others.entry(Arc::clone(name)).or_insert_with(|| NodeRecord::new(info.clone(), now));
         // A linked node has not restarted. Another node uses the same name, and has to wait.
-        if info.node.incarnation > record.info.node.incarnation && !record.linked {
-            *record = NodeRecord::new(info.clone(), now);
+        if self.others.get(name).is_some_and(|record| info.node > record.info.node && !record.linked) {
+            self.remove_record(name);
         }
+        let record = self.others.entry(Arc::clone(name)).or_insert_with(|| NodeRecord::new(info.clone(), now));
         (record.info.node == info.node || mutated(Mutation::FormerLife)).then_some(record)
     }
 
     /// Evaluates the evidence for each node.
     fn evaluate(&mut self, now: Instant) {
         let is_recovered = self.resumed_at.is_none_or(|since| now.duration_since(since) >= RESUME_GRACE);
-        let has_witness = self.others.values().any(NodeRecord::is_witness);
+        let has_witness = self.has_witness();
         let is_reachable = |record: &NodeRecord| {
             let knows = |other: &NodeRecord| other.is_witness() && other.links.contains(&record.info.node);
             record.linked || has_witness && self.others.values().any(knows)

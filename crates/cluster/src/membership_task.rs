@@ -12,7 +12,7 @@ use ::metrics::{counter, gauge};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use tickwire_faults::{Mutation, mutated};
-use tickwire_proto::mesh::v1::Notice;
+use tickwire_proto::mesh::v1::{Notice, Refusal};
 use tickwire_pubsub::{Lane, MemberState, NodeId, View, metrics::QUEUE_DEPTH};
 use tickwire_timing::PauseDetector;
 use tokio::{
@@ -24,17 +24,17 @@ use crate::{
     dial::{self, DialOutcome},
     dial_schedule::DialSchedule,
     gossip::GossipMember,
+    handshake::HandshakeError,
     indirect,
     indirect_schedule::IndirectSchedule,
     link::{Link, LinkEnd},
     link_reports::LinkReports,
     membership::{Membership, NodeInfo},
     mesh::{Links, TaskContext},
-    metrics, wire,
+    metrics,
+    start_wait::{self, PeerEvidence, StartWait, WaitEnd},
+    wire,
 };
-
-/// How often to check whether this node was paused.
-const PAUSE_CHECKS: Duration = Duration::from_millis(100);
 
 /// An event for the membership task.
 #[derive(Debug)]
@@ -47,6 +47,10 @@ pub(crate) enum Event {
     Notice { from: NodeId, notice: Notice },
     /// A peer asks this node to open the link.
     CallbackRequested { by: NodeInfo },
+    /// A connection to this address was accepted.
+    PortOpen { address: SocketAddr },
+    /// A node that was dialled at another address advertises this one.
+    AddressAdvertised { address: SocketAddr },
     /// An attempt to dial an address has ended.
     DialEnded { address: SocketAddr, outcome: DialOutcome },
 }
@@ -69,6 +73,8 @@ pub(crate) struct MembershipTask {
     gossip_alive: BTreeSet<NodeId>,
     /// Whether discovery has answered, even if it returned no address.
     has_discovered: bool,
+    /// `None` once the start no longer waits for peers.
+    start_wait: Option<StartWait>,
 }
 
 impl MembershipTask {
@@ -76,6 +82,7 @@ impl MembershipTask {
         let membership = Membership::new(context.mesh.node_info());
         let (schedule, links, pending) = (DialSchedule::default(), Links::new(), BTreeMap::new());
         Self {
+            start_wait: Some(StartWait::new(Instant::now(), context.mesh.config.join_timeout)),
             context,
             membership,
             pauses: PauseDetector::default(),
@@ -99,11 +106,9 @@ impl MembershipTask {
     ) {
         let mut state = self.context.mesh.state.subscribe();
         state.mark_changed();
-        let [mut ticks, mut pause_checks] = [Duration::from_secs(1), PAUSE_CHECKS].map(tokio::time::interval);
+        let [mut ticks, mut pause_checks] = [Duration::from_secs(1), start_wait::TICK].map(tokio::time::interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         pause_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let join_timeout = tokio::time::sleep(self.context.mesh.config.join_timeout);
-        let mut join_timeout = std::pin::pin!(join_timeout);
         let cancel = self.context.cancel.clone();
         while !cancel.is_cancelled() {
             let (next_dial, next_report) = (self.schedule.next_dial(), self.reports.next());
@@ -124,20 +129,20 @@ impl MembershipTask {
                 }
                 () = tokio::time::sleep_until(next_dial.unwrap_or_else(Instant::now)), if next_dial.is_some() => self.dial_due(),
                 () = tokio::time::sleep_until(next_report.unwrap_or_else(Instant::now)), if next_report.is_some() => {}
-                () = &mut join_timeout, if !*self.context.mesh.has_tried_peers.borrow() => self.finish_start(),
                 _ = ticks.tick() => self.tick(),
                 _ = pause_checks.tick() => {
                     let now = self.now();
                     self.open_indirect_links(now);
+                    if let Some(wait) = &mut self.start_wait {
+                        wait.tick(now);
+                    }
                 }
             }
             self.report_links();
             if self.has_unpublished && events.is_empty() {
                 self.publish();
             }
-            if self.has_discovered && self.membership.has_all_reports() && self.schedule.has_tried_all() {
-                self.finish_start();
-            }
+            self.check_start();
         }
         self.shut_down(events).await;
     }
@@ -178,6 +183,8 @@ impl MembershipTask {
                 self.publish();
                 self.drop_stale_links();
             }
+            Event::PortOpen { address } => self.schedule.port_open(address),
+            Event::AddressAdvertised { address } => self.add_candidates(std::iter::once(address)),
             Event::DialEnded { address, outcome } => {
                 if outcome == DialOutcome::PortClosed {
                     self.membership.port_closed(now, address);
@@ -206,8 +213,7 @@ impl MembershipTask {
             let context = self.context.clone();
             self.context.tasks.spawn(async move {
                 let outcome = dial::dial(&context, address).await;
-                // This fails only if the membership task has ended, and then the result does not matter.
-                let _ = context.events.send(Event::DialEnded { address, outcome }).await;
+                context.report(Event::DialEnded { address, outcome }).await;
             });
         }
     }
@@ -224,8 +230,8 @@ impl MembershipTask {
             }
             return;
         }
-        if let Err(error) = self.membership.linked(now, &link.peer) {
-            tracing::debug!(peer = %link, %error, "link rejected");
+        if self.membership.linked(now, &link.peer).is_err() {
+            self.context.mesh.report_failure(&HandshakeError::Refused(Refusal::Incarnation), link.peer.address);
             return;
         }
         if link.is_direct() {
@@ -299,7 +305,7 @@ impl MembershipTask {
     /// Opens indirect links to nodes that are alive although this node cannot reach them.
     fn open_indirect_links(&mut self, now: Instant) {
         let (mesh, view) = (&self.context.mesh, self.context.mesh.view.load());
-        for node in self.indirect.due(now, &view).into_iter().filter(|node| mesh.opens_link_to(node)) {
+        for node in self.indirect.due(now, &view).into_iter().filter(|node| mesh.has_lower_name(node)) {
             let peers = self.membership.peers_linked_with(&node).filter_map(|peer| self.links.get(peer));
             let able: Vec<_> = peers.filter(|link| link.is_direct() && link.peer.capabilities.forward).collect();
             if let Some(through) = fastrand::choice(able) {
@@ -333,17 +339,34 @@ impl MembershipTask {
 
     /// Adds the addresses of a discovery result, which may be empty.
     fn add_discovered(&mut self, addresses: &[SocketAddr]) {
-        self.has_discovered = true;
+        if !std::mem::replace(&mut self.has_discovered, true)
+            && let Some(wait) = &mut self.start_wait
+        {
+            wait.discovered(Instant::now());
+        }
         self.add_candidates(addresses.iter().copied());
+        self.keep_listed();
         if let Some(gossip) = self.context.mesh.gossip() {
             addresses.iter().for_each(|address| gossip.add_seed(*address));
         }
     }
 
     fn add_candidates(&mut self, addresses: impl Iterator<Item = SocketAddr>) {
-        let own = [self.context.mesh.address, self.context.mesh.node_info().address];
-        let others = addresses.filter(|address| !own.contains(address) && !address.ip().is_unspecified());
+        let others = self.without_own(addresses);
         self.schedule.add(Instant::now(), others);
+    }
+
+    /// Keeps dialling the addresses that discovery lists. If gossip is blocked, nothing else joins the parts of a cluster after a long split.
+    fn keep_listed(&mut self) {
+        let mesh = &self.context.mesh;
+        let listed = self.without_own(mesh.discovery.listed().into_iter());
+        let lists_nodes = mesh.is_listed();
+        self.schedule.listed(Instant::now(), &listed, |address| lists_nodes || mesh.is_advertised(address));
+    }
+
+    fn without_own(&self, addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
+        let own = [self.context.mesh.address, self.context.mesh.node_info().address];
+        addresses.filter(|address| !own.contains(address) && !address.ip().is_unspecified()).collect()
     }
 
     /// Takes the complete list of nodes that gossip reports as alive. Nodes without a link are dialled.
@@ -410,7 +433,9 @@ impl MembershipTask {
         self.membership.tick(now);
         self.publish();
         self.membership.expire(now);
+        self.keep_listed();
         self.schedule.expire(now);
+        self.context.mesh.prune_link_failures();
         self.links.values().for_each(|link| link.trim());
         for lane in Lane::ALL {
             // The fullest link counts: it loses messages, even if all other queues are empty.
@@ -419,7 +444,25 @@ impl MembershipTask {
         }
     }
 
-    fn finish_start(&self) {
+    /// Ends the wait of a starting node when it is linked to its peers, or has waited long enough.
+    fn check_start(&mut self) {
+        let Some(wait) = &self.start_wait else { return };
+        let peers = PeerEvidence {
+            has_discovered: self.has_discovered,
+            has_witness: self.membership.has_witness(),
+            has_all_links: self.membership.has_all_links(),
+            contact: self.schedule.awaited_contact(),
+        };
+        let Some(end) = wait.end(peers) else { return };
+        if end == WaitEnd::TimedOut {
+            let join_timeout = self.context.mesh.config.join_timeout;
+            tracing::warn!(?join_timeout, "node starts without links to all peers");
+        }
+        self.finish_start();
+    }
+
+    fn finish_start(&mut self) {
+        self.start_wait = None;
         self.context.mesh.has_tried_peers.send_if_modified(|has_tried_peers| !std::mem::replace(has_tried_peers, true));
     }
 }

@@ -32,6 +32,7 @@ use crate::{
     handshake::{HandshakeError, PeerStream},
     indirect::Sessions,
     link::Link,
+    link_failures::{LinkFailure, LinkFailures},
     membership::NodeInfo,
     membership_task::Event,
     metrics,
@@ -58,7 +59,7 @@ pub(crate) struct Mesh {
     pub(crate) proof_keys: ProofKeys,
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) state: watch::Sender<MemberState>,
-    /// Set once every address known at the start belongs to a linked node or was tried without success.
+    /// Set once the start of this node no longer waits for links to its peers.
     pub(crate) has_tried_peers: watch::Sender<bool>,
     pub(crate) view: ArcSwap<View>,
     pub(crate) links: ArcSwap<Links>,
@@ -75,6 +76,8 @@ pub(crate) struct Mesh {
     pub(crate) sessions: Sessions,
     /// The indirect links of other nodes.
     pub(crate) forwarding: Forwarding,
+    /// Why the addresses that discovery lists, or that living nodes advertise, have no direct link.
+    pub(crate) link_failures: Mutex<LinkFailures>,
     /// A permit for each handshake that this node may begin.
     pub(crate) handshakes: Semaphore,
     /// Peers for which one attempt of this node has, or is about to have, a link. A peer can have several addresses.
@@ -119,6 +122,7 @@ impl Mesh {
             is_leaving: AtomicBool::new(false),
             sessions: Sessions::default(),
             forwarding: Forwarding::default(),
+            link_failures: Mutex::default(),
             handshakes: Semaphore::new(HANDSHAKES_MAX),
             reserved_dials: Mutex::default(),
             pending_bulk: Mutex::default(),
@@ -146,7 +150,12 @@ impl Mesh {
 
     /// Whether discovery or a node that is alive uses this address. Discovery may return only some of the nodes.
     pub(crate) fn is_known(&self, address: SocketAddr) -> bool {
-        self.discovery.lists(address) || self.node_infos.load().iter().any(|(info, _)| info.address == address)
+        self.discovery.lists(address) || self.is_advertised(address)
+    }
+
+    /// Whether a node that is alive advertises this address. That may be this node.
+    pub(crate) fn is_advertised(&self, address: SocketAddr) -> bool {
+        self.node_infos.load().iter().any(|(info, _)| info.address == address)
     }
 
     pub(crate) fn is_directly_linked(&self, node: &NodeId) -> bool {
@@ -167,6 +176,18 @@ impl Mesh {
             && address.port() == self.address.port()
             && !ip.is_loopback()
             && self.network.is_local(ip)
+    }
+
+    /// Whether discovery lists the address that this node advertises. It then lists nodes, not load balancers.
+    pub(crate) fn is_listed(&self) -> bool {
+        self.discovery.lists(self.config.advertise.unwrap_or(self.address))
+    }
+
+    /// Whether an address that has led back to this node may belong to a load balancer with further nodes behind it.
+    pub(crate) fn may_hide_peers(&self, address: SocketAddr) -> bool {
+        let is_loopback_own =
+            self.address.ip().is_unspecified() && address.port() == self.address.port() && address.ip().is_loopback();
+        !is_loopback_own && !self.is_further_own(address) && !self.is_listed() && self.links.load().is_empty()
     }
 
     /// Whether this node may be linked with a peer.
@@ -226,9 +247,13 @@ impl Mesh {
         }
     }
 
-    /// Whether this node opens the link to a peer. Otherwise it can only request a callback.
-    pub(crate) fn opens_link_to(&self, peer: &NodeId) -> bool {
+    pub(crate) fn has_lower_name(&self, peer: &NodeId) -> bool {
         self.config.node.name < peer.name
+    }
+
+    /// Whether this node may open the link to a peer. Otherwise it can only request a callback.
+    pub(crate) fn may_open_link_to(&self, peer: &NodeInfo) -> bool {
+        self.has_lower_name(&peer.node) || peer.opens_any_link()
     }
 
     /// Reserves a peer for one attempt. `None` if another attempt has it.
@@ -249,6 +274,32 @@ impl Mesh {
     /// The sender that hands the second stream to its link. It can be taken once.
     pub(crate) fn take_pending_bulk(&self, transcript: &Transcript) -> Option<oneshot::Sender<PeerStream>> {
         self.pending_bulk.lock().remove(transcript)
+    }
+
+    /// Records why an address has no link, and logs it if that lasts. Replaced pods leave addresses that nobody misses; these are left out.
+    pub(crate) fn report_no_link(&self, address: SocketAddr, cause: String, fix: &'static str) {
+        let failure = LinkFailure { address, cause, fix };
+        if self.is_known(address) && self.link_failures.lock().record(Instant::now(), &failure) {
+            tracing::warn!(%address, cause = failure.cause, fix, "cannot connect to a node");
+        } else {
+            tracing::debug!(%address, cause = failure.cause, "cannot connect to a node");
+        }
+    }
+
+    /// Records, counts and logs a failed handshake that this node has begun.
+    pub(crate) fn report_failed_dial(&self, failure: &HandshakeError, address: SocketAddr) {
+        if !failure.is_routine() {
+            let recorded = LinkFailure { address, cause: failure.to_string(), fix: fix_for(failure.reason()) };
+            self.link_failures.lock().record(Instant::now(), &recorded);
+        }
+        self.report_failure(failure, address);
+    }
+
+    /// Forgets the failures of addresses that have a link or that nobody misses.
+    pub(crate) fn prune_link_failures(&self) {
+        let is_linked = !self.links.load().is_empty();
+        let is_missed = |address| self.is_known(address) && !(is_linked && self.discovery.is_own(address));
+        self.link_failures.lock().retain(|address| is_missed(address) && self.linked_at(address).is_none());
     }
 
     /// Counts a failed handshake and logs its reason, at most once in a while.
@@ -294,7 +345,14 @@ fn fix_for(reason: &str) -> &'static str {
         "name" => "node.id must be unique: another running node has the same one",
         "certificate" => "cluster.tls: each certificate must match the ca and the server_name of the other node",
         "version" => "the versions of the two nodes support no common protocol: upgrade one version at a time",
-        _ => "nothing if the node is stopping or restarting; otherwise check its address and port",
+        "incarnation" => {
+            "a node with the same node.id and a later start time counts as alive: node.id must be unique; if that node has ended and the clock \
+             was set back, this ends within seconds"
+        }
+        _ => {
+            "nothing if the node is stopping or restarting; otherwise allow TCP to this port in the firewall, and check listen.mesh and \
+             cluster.advertise of that node"
+        }
     }
 }
 
@@ -319,6 +377,14 @@ pub(crate) struct TaskContext {
     pub(crate) events: mpsc::Sender<Event>,
     pub(crate) tasks: TaskTracker,
     pub(crate) cancel: CancellationToken,
+}
+
+impl TaskContext {
+    /// Passes an event to the membership task.
+    pub(crate) async fn report(&self, event: Event) {
+        // This fails only if the membership task has ended, and then the event does not matter.
+        let _ = self.events.send(event).await;
+    }
 }
 
 /// Runs the tasks that hyper and tonic spawn for a connection, and ends them with the connection.

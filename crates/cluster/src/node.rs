@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    ClusterConfig, ClusterReport, MemberReport, TlsError, link_listener,
+    ClusterConfig, ClusterReport, LinkFailure, MemberReport, TlsError, link_listener,
     membership_task::MembershipTask,
     mesh::{Mesh, TaskContext},
     network::{Datagrams, Listener, Network, SystemNetwork},
@@ -136,7 +136,8 @@ impl Cluster {
         tasks.wait().await;
     }
 
-    /// Waits until every peer found by discovery is linked or was tried without success, at most for `join_timeout` after the start.
+    /// Waits until every living peer is linked. An address at which nothing answers gets `join_timeout`, an open port three seconds, and a node that
+    /// is known to be alive ten seconds. Time in which this process is late does not count.
     pub async fn wait_for_peers(&self) {
         // This cannot fail, because `self` owns the sender.
         let _ = self.mesh.has_tried_peers.subscribe().wait_for(|has_tried_peers| *has_tried_peers).await;
@@ -181,6 +182,12 @@ impl Cluster {
             link: links.get(&info.node).map(|link| link.report()),
         });
         ClusterReport { members: members.collect(), discovery: Some(mesh.discovery.report()) }
+    }
+
+    /// Why there is no direct link to addresses that discovery lists, or that living nodes advertise.
+    #[must_use]
+    pub fn link_failures(&self) -> Vec<LinkFailure> {
+        self.mesh.link_failures.lock().all()
     }
 }
 

@@ -12,12 +12,13 @@ use tickwire_pubsub::{
 use tokio::{sync::Notify, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use crate::{Cluster, ClusterConfig, DiscoveryConfig, Secrets};
+use crate::{Cluster, ClusterConfig, DiscoveryConfig, Network, Secrets, network::SystemNetwork};
 
 mod counts;
 mod foreign_clients;
 mod links;
 mod own_addresses;
+mod reachability;
 mod refusals;
 mod tls;
 
@@ -140,7 +141,11 @@ fn config(name: &str, seeds: &[SocketAddr]) -> ClusterConfig {
 }
 
 async fn start(config: ClusterConfig) -> Node {
-    let cluster = Cluster::bind(config).await.unwrap();
+    start_in(Arc::new(SystemNetwork), config).await
+}
+
+async fn start_in(network: Arc<dyn Network>, config: ClusterConfig) -> Node {
+    let cluster = Cluster::bind_in(network, config).await.unwrap();
     let (inbound, cancel, mut tasks) =
         (Arc::new(RecordingInbound::default()), CancellationToken::new(), JoinSet::new());
     tasks.spawn(cluster.clone().run(Arc::clone(&inbound) as Arc<dyn Inbound>, cancel.clone()));

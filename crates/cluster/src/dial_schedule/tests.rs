@@ -57,27 +57,65 @@ fn linked_node_is_not_dialled_at_any_of_its_addresses() {
     schedule.add(now, [address(1), address(2)]);
     assert_eq!(schedule.due(now).len(), 2);
     schedule.linked(now, &node_info("a", 1));
-    assert!(!schedule.has_tried_all());
+    assert_eq!(schedule.awaited_contact(), Some(Contact::Silent));
     schedule.dial_ended(now, address(2), &DialOutcome::AlreadyLinked(NodeId::new("a", 1)), 1.0);
-    assert!(schedule.has_tried_all());
+    schedule.dial_ended(now, address(1), &DialOutcome::Linked(NodeId::new("a", 1)), 1.0);
+    assert_eq!(schedule.awaited_contact(), None);
     assert_eq!(schedule.next_dial(), None);
     schedule.unlinked(now, &node_info("a", 1), false);
-    assert_eq!(schedule.due(now), [address(2)], "the attempt at the other address has not ended yet");
-    schedule.dial_ended(now + SHORT_LINK, address(1), &DialOutcome::Linked(NodeId::new("a", 1)), 1.0);
-    assert_eq!(schedule.due(now + SHORT_LINK), [address(1)]);
+    assert_eq!(schedule.due(now), [address(1), address(2)]);
 }
 
 #[test]
 fn start_waits_for_answering_nodes_but_not_for_unreachable_ones() {
     let (mut schedule, now) = (DialSchedule::default(), Instant::now());
-    assert!(schedule.has_tried_all());
-    schedule.add(now, [address(1), address(2)]);
+    assert_eq!(schedule.awaited_contact(), None);
+    schedule.add(now, [address(1), address(2), address(3)]);
     schedule.due(now);
     schedule.dial_ended(now, address(1), &DialOutcome::PortClosed, 1.0);
-    schedule.dial_ended(now, address(2), &DialOutcome::CallbackRequested(NodeId::new("a", 1)), 1.0);
-    assert!(!schedule.has_tried_all(), "the node is about to open the link");
+    schedule.dial_ended(now, address(3), &DialOutcome::Failed, 1.0);
+    schedule.port_open(address(2));
+    schedule.dial_ended(now, address(2), &DialOutcome::Failed, 1.0);
+    assert_eq!(schedule.awaited_contact(), Some(Contact::OpenPort), "the node may be slow");
+    for _ in 0..10 {
+        schedule.dial_ended(now, address(2), &DialOutcome::CallbackRequested(NodeId::new("a", 1)), 1.0);
+    }
+    assert_eq!(schedule.awaited_contact(), Some(Contact::Node), "the node is about to open the link");
     schedule.linked(now, &node_info("a", 2));
-    assert!(schedule.has_tried_all());
+    assert_eq!(schedule.awaited_contact(), None);
+}
+
+/// A peer of version 0.3.0 ends each link at once while it remembers a later incarnation.
+#[test]
+fn links_that_keep_breaking_are_opened_less_and_less_often() {
+    let mut schedule = DialSchedule::default();
+    let mut now = Instant::now();
+    let mut pause_after_link = |lasted| {
+        schedule.linked(now, &node_info("a", 1));
+        let ended = now + lasted;
+        schedule.unlinked(ended, &node_info("a", 1), false);
+        now = schedule.next_dial().unwrap();
+        now - ended
+    };
+    let pauses: Vec<_> = (0..40).map(|_| pause_after_link(Duration::ZERO)).collect();
+    assert!(pauses.is_sorted(), "{pauses:?}");
+    assert_eq!([pauses[0], pauses[10], pauses[39]], [Duration::ZERO, BACKOFF.cap, LONG_PAUSE]);
+    assert_eq!(pause_after_link(SHORT_LINK), Duration::ZERO);
+}
+
+#[test]
+fn few_listed_addresses_that_no_node_advertises_are_dialled_again() {
+    let outcomes = [DialOutcome::ThisNode, DialOutcome::AlreadyLinked(NodeId::new("a", 1))];
+    for (outcome, (listed, is_dialled)) in outcomes.iter().flat_map(|it| [(it, (1, true)), (it, (5, false))]) {
+        let mut schedule = DialSchedule::default();
+        let now = Instant::now();
+        let addresses: Vec<_> = (1..=listed).map(address).collect();
+        schedule.linked(now, &node_info("a", 100));
+        schedule.listed(now, &addresses, |_| false);
+        schedule.due(now);
+        schedule.dial_ended(now, address(1), outcome, 1.0);
+        assert_eq!(schedule.due(now + BACKOFF.cap) == [address(1)], is_dialled, "{outcome:?} {listed}");
+    }
 }
 
 #[test]

@@ -322,12 +322,12 @@ fn gossip_members(chitchat: &Chitchat, own: &NodeId) -> Vec<GossipMember> {
     newest.into_values().filter_map(|(_, member)| member).collect()
 }
 
-/// The address of a node with the same name that has started later. Other nodes take this node for an old incarnation of it.
+/// The address of a node with the same name that has started later and is not leaving. Other nodes take this node for an old incarnation of it.
 fn namesake(chitchat: &Chitchat, own: &NodeId) -> Option<SocketAddr> {
     let mut namesakes = chitchat.live_nodes().filter(|id| id.node_id == own.name && *id != chitchat.self_chitchat_id());
     let newer = namesakes.find(|id| {
         let member = chitchat.node_state(id).and_then(|state| gossip_member(id, state));
-        member.is_some_and(|(incarnation, _)| incarnation > own.incarnation)
+        member.is_some_and(|(incarnation, staying)| incarnation > own.incarnation && staying.is_some())
     });
     newer.map(|id| id.gossip_advertise_addr)
 }

@@ -101,9 +101,34 @@ fn evidence_decides_which_nodes_are_alive() {
             "a",
         ),
         ("an old incarnation is not linked after a newer one", &[Linked("a#2"), Unlinked("a#2"), Linked("a")], "(a#2)"),
+        ("an old incarnation is dead once the new one is seen", &[Linked("a"), Unlinked("a"), Seen("a#2")], ""),
         (
-            "an old incarnation is dead once the new one is seen",
-            &[Linked("a"), Unlinked("a"), Seen("a#2"), Linked("a")],
+            "an earlier incarnation is linked after the goodbye of a later one",
+            &[Linked("a#2"), Left("a#2"), Unlinked("a#2"), Linked("a")],
+            "a",
+        ),
+        ("and after its crash", &[Linked("a#2"), Unlinked("a#2"), PortClosed("a#2"), Linked("a")], "a"),
+        (
+            "and when a peer has linked it",
+            &[Linked("b"), Linked("a#2"), Left("a#2"), Unlinked("a#2"), Indirect("a"), Reports("b", all)],
+            "(a)b",
+        ),
+        (
+            "late messages about the later one do not replace it",
+            &[
+                Linked("a#2"),
+                Left("a#2"),
+                Unlinked("a#2"),
+                Linked("a"),
+                Indirect("a#2"),
+                Unlinked("a"),
+                Gossip(&["a#2"]),
+            ],
+            "(a)",
+        ),
+        (
+            "an incarnation that has said goodbye never returns",
+            &[Linked("a"), Left("a"), Unlinked("a"), Linked("a#2"), Left("a#2"), Unlinked("a#2"), Linked("a")],
             "",
         ),
         ("a callback request of a linked node changes nothing", &[Linked("a"), Seen("a")], "a"),
@@ -308,21 +333,22 @@ proptest! {
         }
     }
 
-    /// In any order of events, linked nodes are alive unless they have said goodbye, and old incarnations are not.
+    /// In any order of events, linked nodes are alive unless they have said goodbye, and earlier incarnations do not replace living ones.
     #[test]
     fn linked_nodes_are_alive(events in prop::collection::vec((0..7_u8, 0..3_usize, 1..4_u64), 0..80)) {
         let now = Instant::now();
         let mut membership = Membership::new(node_info("m", MemberState::Ready));
-        let (mut linked, mut gone, mut newest) = (BTreeSet::new(), BTreeSet::new(), BTreeMap::new());
+        let mut linked = BTreeSet::new();
+        let mut gone = BTreeSet::new();
         for (what, name, incarnation) in events {
             let name = format!("{}#{incarnation}", NAMES[name]);
             let node = id(&name);
             match what {
                 0..=2 => {
+                    let is_later = |member: &Member| member.node.name == node.name && member.node > node;
+                    let is_outdated = membership.view().members().iter().any(is_later);
                     if membership.linked(now, &node_info(&name, MemberState::Ready)).is_ok() {
-                        let first = newest.entry(node.name.clone()).or_insert(incarnation);
-                        prop_assert!(incarnation >= *first, "an old incarnation was linked");
-                        *first = incarnation;
+                        prop_assert!(!is_outdated, "an old incarnation was linked");
                         prop_assert!(!gone.contains(&node), "a node was linked after its goodbye");
                         linked.retain(|other: &NodeId| other.name != node.name);
                         linked.insert(node);

@@ -44,9 +44,13 @@ fn proof_keys() -> ProofKeys {
 
 /// The hello of a node "0". Its name is lower than all others, so it opens the links.
 fn hello() -> Packet {
+    hello_from("127.0.0.1:1".parse().unwrap())
+}
+
+fn hello_from(address: SocketAddr) -> Packet {
     let info = NodeInfo {
         node: NodeId::new("0", 1),
-        address: "127.0.0.1:1".parse().unwrap(),
+        address,
         zone: "".into(),
         version: String::new(),
         state: MemberState::Ready,
@@ -177,13 +181,25 @@ async fn goaway_ends_the_attempt_and_the_peer_is_dialled_again() {
     a.cluster.wait_for_peers().await;
 }
 
-/// An open port without an answer must not delay the start for longer than configured.
+/// The port of a frozen node looks like this.
 #[tokio::test]
-async fn start_waits_at_most_for_the_join_timeout() {
+async fn start_ends_although_an_open_port_never_answers() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let seeds = [listener.local_addr().unwrap()];
-    let began = std::time::Instant::now();
     let a = start(ClusterConfig { join_timeout: Duration::from_millis(100), ..config("a", &seeds) }).await;
-    a.cluster.wait_for_peers().await;
-    assert!((100..1_000).contains(&began.elapsed().as_millis()));
+    tokio::time::timeout(Duration::from_secs(60), a.cluster.wait_for_peers()).await.unwrap();
+    assert!(reachability::failure_of(&a, "did not answer").await.fix.contains("firewall"));
+}
+
+/// Nodes of version 0.3.0 only open links to higher names, and ask all others to connect back.
+#[tokio::test]
+async fn older_node_with_a_higher_name_is_called_back() {
+    let a = start(config("!", &[])).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let hello = hello_from(listener.local_addr().unwrap());
+    let mut older = RawClient::new(a.cluster.address()).await;
+    let answer = older.exchange(hello.clone()).await;
+    let proofs = proof_keys().prove(Role::Dialler, &transcript(&hello.hello, &answer.hello));
+    assert!(older.exchange(Packet { proofs, ..Packet::default() }).await.welcome);
+    tokio::time::timeout(Duration::from_secs(20), listener.accept()).await.expect("called back").unwrap();
 }

@@ -108,7 +108,7 @@ async fn crash_is_detected_at_once_and_restart_is_a_new_incarnation() {
 async fn node_with_a_name_in_use_waits_until_the_other_node_is_gone() {
     let (a, old) = pair().await;
     let new = start(ClusterConfig { node: NodeId::new("b", 2), ..config("b", &[a.cluster.address()]) }).await;
-    tokio::time::timeout(Duration::from_secs(6), new.cluster.wait_for_peers()).await.unwrap();
+    assert!(reachability::failure_of(&new, "name").await.fix.contains("node.id"));
     assert_eq!(a.inbound.count(&InboundEvent::Unlinked(old.id())), 0);
     assert!(a.cluster.view().is_alive(&old.id()) && !a.cluster.view().is_alive(&new.id()));
     old.crash().await;

@@ -466,6 +466,21 @@ impl Market {
         }
     }
 
+    /// Like [`settled`](Self::settled), but also waits for peers whose links break before their claims have arrived, until they are linked again or
+    /// are gone. A node that becomes ready earlier would open symbols that these peers own.
+    pub async fn owners_known(&self) {
+        const POLL_INTERVAL: Duration = Duration::from_millis(50);
+        let at_start = self.0.members.view();
+        let was_linked = |node: &NodeId| at_start.member(node).is_some_and(|member| member.linked);
+        loop {
+            self.settled().await;
+            if self.0.members.view().members().iter().all(|member| member.linked || !was_linked(&member.node)) {
+                return;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
     /// Hands over all symbols of this node. Call it when the node's [`MemberState`] is `Draining`. Resolves when no symbol is left, or no
     /// other node can accept symbols.
     pub async fn hand_over(&self) {

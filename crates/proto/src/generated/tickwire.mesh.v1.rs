@@ -379,9 +379,9 @@ pub mod link_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Carries a link in both directions. Of two nodes, the one with the lower name opens the link. The other one can only request it: it
-        /// completes the handshake, and the node with the lower name then dials back. A link has a second stream on its own connection, for the
-        /// bulk lane.
+        /// Carries a link in both directions. If both nodes have the capability `open`, either one opens the link, and the one with the lower name
+        /// refuses a second link. Otherwise the node with the lower name opens it. The other one can only request it: it completes the handshake, and
+        /// the node with the lower name then dials back. A link has a second stream on its own connection, for the bulk lane.
         pub async fn carry(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::Packet>,
@@ -427,9 +427,9 @@ pub mod link_server {
             >
             + std::marker::Send
             + 'static;
-        /// Carries a link in both directions. Of two nodes, the one with the lower name opens the link. The other one can only request it: it
-        /// completes the handshake, and the node with the lower name then dials back. A link has a second stream on its own connection, for the
-        /// bulk lane.
+        /// Carries a link in both directions. If both nodes have the capability `open`, either one opens the link, and the one with the lower name
+        /// refuses a second link. Otherwise the node with the lower name opens it. The other one can only request it: it completes the handshake, and
+        /// the node with the lower name then dials back. A link has a second stream on its own connection, for the bulk lane.
         async fn carry(
             &self,
             request: tonic::Request<tonic::Streaming<super::Packet>>,

@@ -7,18 +7,20 @@ use tickwire_pubsub::MemberState;
 use super::Node;
 use crate::cluster::PeerMessageHandler;
 
+/// The longest wait for the claims of linked peers. A peer that hangs loses its link and counts as dead sooner.
+const CLAIMS_TIMEOUT: Duration = Duration::from_secs(15);
+
 impl Node {
-    /// Joins the cluster. The node learns about the other nodes and their symbols before it takes its own share. Each step waits for
-    /// unresponsive nodes at most `cluster.join_timeout`.
+    /// Joins the cluster. The node learns about the other nodes and their symbols before it takes its own share. Otherwise it
+    /// would begin new epochs of symbols that have an owner.
     pub(super) async fn join_cluster(&self) {
         if !self.mode.is_in_cluster() {
             return;
         }
         self.start_links();
         let timeout = self.live.load().config.cluster.join_timeout;
-        // Each step has its own time limit, because one dead peer can use up the limit of the first step.
-        wait(timeout, "links to all peers", self.mode.wait_for_peers()).await;
-        wait(timeout, "the symbols of its peers", self.market.settled()).await;
+        self.mode.wait_for_peers().await;
+        wait(timeout.max(CLAIMS_TIMEOUT), "the symbols of its peers", self.market.owners_known()).await;
         wait(timeout, "the presence of its peers", self.presence.settled()).await;
         self.mode.announce(MemberState::Ready);
     }
@@ -38,6 +40,6 @@ impl Node {
 
 async fn wait(timeout: Duration, missing: &str, step: impl Future<Output = ()>) {
     if tokio::time::timeout(timeout, step).await.is_err() {
-        tracing::warn!(join_timeout = ?timeout, "node starts without {missing}");
+        tracing::warn!(?timeout, "node starts without {missing}");
     }
 }
