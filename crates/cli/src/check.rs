@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use tickwire_client::{Change, Client, ConnectError, Follow, Options, Ticker};
 
 use crate::{
+    cluster,
     failure::{Failure, Outcome},
     output,
     remote::{self, CaArg, ContentType, DEFAULT_ADMIN, HttpPublisher, KeyArg, Url},
@@ -198,6 +199,7 @@ async fn count_nodes(args: &Args, expected: usize, deadline: Instant) -> Result<
         };
         let ready = ready_nodes(&response);
         if ready >= expected {
+            response["concern"].as_str().into_iter().for_each(output::print_warning);
             return Ok(ready);
         }
         let concern = response["concern"].as_str().map_or_else(String::new, |concern| format!(": {concern}"));
@@ -214,8 +216,9 @@ fn ready_text(ready: usize) -> String {
     format!("{} {} ready", output::count(ready, "node"), if ready == 1 { "is" } else { "are" })
 }
 
+/// The nodes that are ready and that messages reach.
 fn ready_nodes(response: &Value) -> usize {
-    response["members"].as_array().into_iter().flatten().filter(|member| member["state"] == "ready").count()
+    response["members"].as_array().into_iter().flatten().filter(|member| cluster::state_of(member) == "ready").count()
 }
 
 async fn publish(args: &Args, price: &str) -> Outcome {

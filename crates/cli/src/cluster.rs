@@ -164,6 +164,11 @@ fn status(response: &Value) -> String {
     out + &table(&rows)
 }
 
+/// The state of a member. The state that a node without a link has reported last says nothing about its present one.
+pub(crate) fn state_of(member: &Value) -> String {
+    if member["self"] == false && member["link"].is_null() { "unreachable".to_owned() } else { text(&member["state"]) }
+}
+
 fn member(member: &Value) -> Vec<String> {
     let link = match (member["self"].as_bool(), member["link"].is_null()) {
         (Some(true), _) => "self".to_owned(),
@@ -174,12 +179,11 @@ fn member(member: &Value) -> Vec<String> {
         },
     };
     let round_trip = member["link"]["round_trip_us"].as_f64().map(|time| format!("{:.1} ms", time / 1_000.0));
-    let [node, state, zone, version, address, sockets, joins, symbols] =
-        ["node", "state", "zone", "version", "address", "connections", "joins", "symbols_owned"]
-            .map(|key| text(&member[key]));
+    let [node, zone, version, address, sockets, joins, symbols] =
+        ["node", "zone", "version", "address", "connections", "joins", "symbols_owned"].map(|key| text(&member[key]));
     vec![
         node,
-        state,
+        state_of(member),
         zone,
         version,
         address,
@@ -260,6 +264,12 @@ longer  joining  w     1        10.0.0.5:4100  up         1.2 ms      -        -
 c       ready    w     1        10.0.0.6:4100  through a  -           -        -      -
 ";
         assert_eq!(status(&response), expected);
+    }
+
+    #[test]
+    fn node_without_a_link_is_not_ready() {
+        assert_eq!(state_of(&json!({"self": false, "state": "ready", "link": null})), "unreachable");
+        assert_eq!(state_of(&json!({"self": true, "state": "ready", "link": null})), "ready");
     }
 
     #[test]

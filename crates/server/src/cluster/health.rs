@@ -1,4 +1,4 @@
-//! Whether a node sees all expected nodes of its cluster.
+//! Whether a node reaches all expected nodes of its cluster.
 
 use std::{
     fmt,
@@ -6,10 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tickwire_cluster::{ClusterReport, DiscoveryReport};
+use tickwire_cluster::{ClusterReport, DiscoveryReport, LinkFailure};
 use tickwire_timing::Backoff;
 
 use crate::lifecycle::Check;
+
+/// The most link failures that a warning names.
+const FAILURES_SHOWN: usize = 3;
 
 /// The number of nodes that this node sees, and the number that it expects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,12 +21,14 @@ pub(crate) struct ClusterHealth {
     pub(crate) expected: Option<u32>,
     /// Live nodes, including this one.
     pub(crate) seen: u32,
-    /// Live nodes with a link to this one.
+    /// Live nodes with a link to this one, direct or through another node.
     pub(crate) linked: u32,
     /// Addresses from discovery at which no node is seen.
     unseen_addresses: usize,
     /// Why discovery failed.
     discovery_error: Option<String>,
+    /// For each address without a link: the address, the cause and the fix.
+    link_failures: Vec<String>,
 }
 
 impl ClusterHealth {
@@ -40,33 +45,53 @@ impl ClusterHealth {
             linked: count(report.members.iter().filter(|member| member.link.is_some()).count()),
             unseen_addresses: discovery.map_or(0, unseen),
             discovery_error: discovery.and_then(|discovery| discovery.error.clone()),
+            link_failures: Vec::new(),
         }
     }
 
-    /// The number of missing nodes, if `cluster.expect` is set.
-    pub(crate) fn missing(&self) -> Option<u32> {
-        self.expected.map(|expected| expected.saturating_sub(self.seen))
+    pub(crate) fn with_link_failures(self, failures: &[LinkFailure]) -> Self {
+        Self { link_failures: failures.iter().map(ToString::to_string).collect(), ..self }
     }
 
-    /// Whether the node sees no other node although there should be some. The usual causes are a wrong address, secret or firewall rule.
+    /// Live nodes that no message reaches. Gossip over UDP can hear a node whose TCP port is closed.
+    const fn unreachable(&self) -> u32 {
+        self.seen.saturating_sub(self.linked + 1)
+    }
+
+    /// The number of expected nodes that no message reaches, if `cluster.expect` is set.
+    pub(crate) fn missing(&self) -> Option<u32> {
+        self.expected.map(|expected| expected.saturating_sub(self.linked + 1))
+    }
+
+    /// Whether the node reaches no other node although there should be some. The usual causes are a wrong address, secret or firewall rule.
     pub(crate) fn is_isolated(&self) -> bool {
         let expects_others = self.expected.is_some_and(|expected| expected > 1);
-        self.seen <= 1 && (expects_others || self.unseen_addresses > 0 || self.discovery_error.is_some())
+        let has_found_others = self.seen > 1 || self.unseen_addresses > 0 || !self.link_failures.is_empty();
+        self.linked == 0 && (expects_others || has_found_others || self.discovery_error.is_some())
     }
 
-    /// The warning for operators. `None` if all expected nodes are visible.
+    /// The warning for operators. `None` if messages reach all expected and all live nodes.
     pub(crate) fn warning(&self) -> Option<String> {
         if self.is_isolated() {
-            return Some(format!("this node is ALONE: {self}"));
+            return Some(format!("this node is ALONE: {}", self.with_causes()));
         }
-        self.missing().filter(|missing| *missing > 0).map(|_| self.to_string())
+        (self.missing().is_some_and(|missing| missing > 0) || self.unreachable() > 0).then(|| self.with_causes())
+    }
+
+    fn with_causes(&self) -> String {
+        let mut parts = vec![self.to_string()];
+        parts.extend(self.link_failures.iter().take(FAILURES_SHOWN).cloned());
+        if self.link_failures.len() > FAILURES_SHOWN {
+            parts.push(format!("{} more in the log", self.link_failures.len() - FAILURES_SHOWN));
+        }
+        parts.join("; ")
     }
 
     /// The check for `/readyz`. Missing nodes make a node unready only if they are `required`: after a network split each side misses the other,
     /// and no node would be ready.
     pub(crate) fn check(&self, required: bool) -> Check {
         let missing = self.missing().is_some_and(|missing| missing > 0);
-        let check = Check::new("cluster", (required && missing).then(|| self.to_string()));
+        let check = Check::new("cluster", (required && missing).then(|| self.with_causes()));
         check.with_note(self.warning()).with_finding(self.to_string())
     }
 }
@@ -77,6 +102,9 @@ impl fmt::Display for ClusterHealth {
             write!(f, "{expected} nodes expected, ")?;
         }
         write!(f, "{} seen", self.seen)?;
+        if self.unreachable() > 0 {
+            write!(f, ", {} of them without a link", self.unreachable())?;
+        }
         if self.unseen_addresses > 0 {
             write!(f, ", {} more addresses named by discovery", self.unseen_addresses)?;
         }
@@ -137,7 +165,26 @@ mod tests {
     use super::*;
 
     fn health(expected: Option<u32>, seen: u32, unseen_addresses: usize) -> ClusterHealth {
-        ClusterHealth { expected, seen, linked: seen - 1, unseen_addresses, discovery_error: None }
+        ClusterHealth {
+            expected,
+            seen,
+            linked: seen - 1,
+            unseen_addresses,
+            discovery_error: None,
+            link_failures: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn node_that_no_message_reaches_is_missing() {
+        let link_failures = vec!["no link to 10.0.0.2:4100".to_owned()];
+        let heard_only = ClusterHealth { linked: 0, link_failures, ..health(Some(2), 2, 0) };
+        assert_eq!(heard_only.missing(), Some(1));
+        assert!(heard_only.is_isolated());
+        let problem = "2 nodes expected, 2 seen, 1 of them without a link; no link to 10.0.0.2:4100";
+        assert_eq!(heard_only.check(true).problem.unwrap(), problem);
+        let unexpected = ClusterHealth { linked: 1, ..health(None, 3, 0) };
+        assert_eq!(unexpected.warning().unwrap(), "3 seen, 1 of them without a link");
     }
 
     #[test]

@@ -1,8 +1,8 @@
 //! Whether a node runs alone or in a cluster.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
-use tickwire_cluster::{Cluster, ClusterConfig, ClusterReport, MemberReport, Secrets, StartError};
+use tickwire_cluster::{Cluster, ClusterConfig, ClusterReport, LinkReport, MemberReport, Secrets, StartError};
 use tickwire_pubsub::{Inbound, LoneNode, MemberState, Members, NodeId, Peers};
 use tokio_util::sync::CancellationToken;
 
@@ -82,7 +82,7 @@ impl ClusterMode {
         cancel.cancelled().await;
     }
 
-    /// Resolves when there are links to all peers that can be reached, or after `cluster.join_timeout`.
+    /// Resolves when there are links to all peers that can be reached, or when the wait for them has timed out.
     pub(crate) async fn wait_for_peers(&self) {
         if let Self::Cluster(cluster) = self {
             cluster.wait_for_peers().await;
@@ -111,7 +111,11 @@ impl ClusterMode {
 
     /// Whether the node sees as many nodes as `expected`.
     pub(crate) fn health(&self, expected: Option<u32>) -> ClusterHealth {
-        ClusterHealth::of(&self.report(), expected)
+        let health = ClusterHealth::of(&self.report(), expected);
+        match self {
+            Self::Cluster(cluster) => health.with_link_failures(&cluster.link_failures()),
+            _ => health,
+        }
     }
 
     /// The state of the cluster for operators. A single node reports itself as the only member.
@@ -127,7 +131,13 @@ impl ClusterMode {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             state: member.state,
             gossip: false,
-            link: None,
+            link: (member.linked && member.node != *view.local()).then_some(LinkReport {
+                through: None,
+                up: Duration::ZERO,
+                round_trip: None,
+                sent_bytes: 0,
+                received_bytes: 0,
+            }),
         };
         ClusterReport { members: view.members().iter().map(member).collect(), discovery: None }
     }
