@@ -8,6 +8,7 @@ mod derived;
 mod devices;
 mod encode;
 mod error;
+mod health;
 mod keep_alive;
 mod publish;
 mod read;
@@ -29,7 +30,7 @@ use tickwire_market::Market;
 use tickwire_proto::v1::{DEVICE_SERVICE_NAME, SERVICE_NAME, STATE_SERVICE_NAME};
 use tickwire_pubsub::PubSub;
 use tonic::{Request, Status, Streaming, server::Grpc, service::Routes};
-use tonic_health::ServingStatus;
+use tonic_health::pb::health_server::HealthServer;
 use tower::service_fn;
 
 #[cfg(feature = "testing")]
@@ -38,6 +39,7 @@ use self::{
     call::Call,
     codec::{Codec, Decoded, Read},
     encode::Answer,
+    health::HealthService,
 };
 use crate::{
     cluster::ClusterService,
@@ -74,18 +76,7 @@ pub(crate) struct GrpcState {
 
 /// The routes of the gRPC port.
 pub(crate) fn router(state: &Arc<GrpcState>) -> Router {
-    let (reporter, health) = tonic_health::server::health_reporter();
-    let lifecycle = state.lifecycle.clone();
-    state.lifecycle.frontend.spawn("grpc health", async move {
-        for service in [SERVICE_NAME, DEVICE_SERVICE_NAME, STATE_SERVICE_NAME] {
-            reporter.set_service_status(service, ServingStatus::Serving).await;
-        }
-        lifecycle.stop.drain_requested().await;
-        for service in [SERVICE_NAME, DEVICE_SERVICE_NAME, STATE_SERVICE_NAME, ""] {
-            reporter.set_service_status(service, ServingStatus::NotServing).await;
-        }
-        lifecycle.frontend.cancelled().cancelled().await;
-    });
+    let health = HealthServer::new(HealthService(Arc::clone(&state.cluster.observer)));
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(tickwire_proto::FILE_DESCRIPTOR_SET)

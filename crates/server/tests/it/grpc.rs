@@ -156,3 +156,27 @@ async fn health_and_reflection_services_respond() {
     assert!(names.contains(&"tickwire.v1.MarketService") && names.contains(&"grpc.health.v1.Health"), "{names:?}");
     node.end().await;
 }
+
+#[tokio::test]
+async fn health_agrees_with_the_readiness_probe() {
+    use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
+    let mut nodes = crate::cluster::nodes(1).await;
+    let seeds = format!("cluster.seeds={}", nodes[0].addresses.mesh.unwrap());
+    let sets = ["cluster.discovery=static", &seeds, "listen.mesh=127.0.0.1:0", "drain.delay=0s"];
+    let node = TestNode::start(&[&sets[..], &["cluster.expect=2", "cluster.require=true"]].concat()).await;
+    let channel = Channel::from_shared(format!("http://{}", node.addresses.grpc)).unwrap().connect().await.unwrap();
+    let mut health = HealthClient::new(channel);
+    let request = |service: &str| HealthCheckRequest { service: service.to_owned() };
+    let mut changes = health.watch(request("")).await.unwrap().into_inner();
+    let mut next = async || tokio::time::timeout(PATIENCE, changes.message()).await.unwrap().unwrap();
+    assert_eq!(next().await.unwrap().status(), ServingStatus::Serving);
+    nodes.remove(0).end().await;
+    assert_eq!(next().await.unwrap().status(), ServingStatus::NotServing);
+    assert_eq!(node.client.get(node.admin("/readyz")).send().await.unwrap().status(), 503);
+    for service in ["", pb::SERVICE_NAME, pb::DEVICE_SERVICE_NAME, pb::STATE_SERVICE_NAME] {
+        assert_eq!(health.check(request(service)).await.unwrap().into_inner().status(), ServingStatus::NotServing);
+    }
+    assert_eq!(health.check(request("other")).await.unwrap_err().code(), Code::NotFound);
+    node.end().await;
+    assert_eq!(next().await, None);
+}

@@ -1,0 +1,64 @@
+//! The standard health service of gRPC. It evaluates the checks of `/readyz`, so that both always agree.
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::stream;
+use tickwire_proto::v1::{DEVICE_SERVICE_NAME, SERVICE_NAME, STATE_SERVICE_NAME};
+use tonic::{Request, Response, Status};
+use tonic_health::pb::{
+    HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus, health_server::Health,
+};
+
+use super::Answers;
+use crate::observe::{Observer, is_ready};
+
+/// The services that have a status. The empty name stands for the whole server.
+const SERVICES: [&str; 4] = ["", SERVICE_NAME, DEVICE_SERVICE_NAME, STATE_SERVICE_NAME];
+
+/// How often a watch looks for a change.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) struct HealthService(pub(super) Arc<Observer>);
+
+#[tonic::async_trait]
+impl Health for HealthService {
+    type WatchStream = Answers<HealthCheckResponse>;
+
+    async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
+        check_service(request.get_ref())?;
+        Ok(Response::new(HealthCheckResponse { status: status(&self.0).into() }))
+    }
+
+    async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
+        check_service(request.get_ref())?;
+        let changes = stream::unfold((Arc::clone(&self.0), None), |(observer, sent)| async move {
+            let status = next_status(&observer, sent).await?;
+            Some((Ok(HealthCheckResponse { status: status.into() }), (observer, Some(status))))
+        });
+        Ok(Response::new(Box::pin(changes)))
+    }
+}
+
+fn check_service(request: &HealthCheckRequest) -> Result<(), Status> {
+    if SERVICES.contains(&request.service.as_str()) { Ok(()) } else { Err(Status::not_found("service not registered")) }
+}
+
+fn status(observer: &Observer) -> ServingStatus {
+    if is_ready(&observer.checks()) { ServingStatus::Serving } else { ServingStatus::NotServing }
+}
+
+/// Waits for a status that differs from the last one sent. `None` when the node ends its requests, because a watch must not delay the drain.
+async fn next_status(observer: &Observer, sent: Option<ServingStatus>) -> Option<ServingStatus> {
+    let ended = observer.lifecycle.frontend.cancelled();
+    loop {
+        let has_ended = ended.is_cancelled();
+        let status = status(observer);
+        if sent != Some(status) {
+            return Some(status);
+        }
+        if has_ended {
+            return None;
+        }
+        ended.run_until_cancelled(tokio::time::sleep(WATCH_INTERVAL)).await;
+    }
+}
