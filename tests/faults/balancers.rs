@@ -19,11 +19,13 @@ use crate::scene::Scene;
 const NODES: [Ipv4Addr; 2] = [Ipv4Addr::new(127, 0, 77, 1), Ipv4Addr::new(127, 0, 77, 2)];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HAProxy and Node.js"]
 async fn documented_haproxy_loses_no_update_during_drains() {
     drain_each("haproxy", |file, _| vec!["-db".to_owned(), "-f".to_owned(), file.to_owned()]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs nginx and Node.js"]
 async fn documented_nginx_loses_no_update_during_drains() {
     drain_each("nginx", |file, folder| {
         // Temporary paths that an unprivileged process can write to. They depend on the machine, so they are not in the example.
@@ -38,6 +40,7 @@ async fn documented_nginx_loses_no_update_during_drains() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Envoy and Node.js"]
 async fn documented_envoy_loses_no_update_during_drains() {
     drain_each("envoy", |file, _| {
         let text = fs::read_to_string(file).unwrap();

@@ -1,6 +1,9 @@
 //! Crashes and orderly restarts of nodes.
 
-use tickwire_tests::{cluster::Plan, load::Seen};
+use std::time::Duration;
+
+use tickwire_tests::{Signal, cluster::Plan, eventually, load::Seen};
+use tokio::{net::TcpStream, time::sleep};
 
 use crate::scene::{Scene, slow_tests_enabled};
 
@@ -31,7 +34,7 @@ async fn last_value_survives_crash_of_owner() {
     scene.wait_for_updates().await;
     scene.stop_publishing().await;
     // The replica gets the value within 100 ms.
-    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    sleep(Duration::from_millis(300)).await;
     scene.cluster.nodes[1].kill().await;
     scene.conclude().await;
 }
@@ -59,7 +62,7 @@ async fn clients_of_killed_node_resume_through_another() {
     if !slow_tests_enabled("clients_of_killed_node_resume_through_another") {
         return;
     }
-    let mut scene = Scene::start("kill -9 of the clients' node", Plan::new(3)).await;
+    let mut scene = Scene::start("kill -9 of the clients' node", Plan::new(3).balanced()).await;
     scene.publish_at(&[0]);
     for _ in 0..3 {
         scene.watch_balanced().await;
@@ -76,8 +79,9 @@ async fn clients_of_killed_node_resume_through_another() {
 
 /// This is what happens during an upgrade: clients see no gap and no duplicate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HAProxy and Node.js"]
 async fn rolling_restart_loses_no_update() {
-    let mut scene = Scene::start("rolling restart", Plan::new(3)).await;
+    let mut scene = Scene::start("rolling restart", Plan::new(3).balanced()).await;
     scene.publish_balanced();
     for _ in 0..3 {
         scene.watch_balanced().await;
@@ -85,5 +89,32 @@ async fn rolling_restart_loses_no_update() {
     scene.watch_with_phoenix().await;
     scene.wait_for_updates().await;
     scene.restart_one_by_one().await;
+    scene.conclude_with(Seen::assert_whole).await;
+}
+
+/// The restarted node runs only for moments, as on an overloaded machine. Each stop is longer than `cluster.join_timeout`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_restarted_node_takes_no_symbol_from_a_living_owner() {
+    let mut scene = Scene::start("slow restart", Plan::new(3).with(&["cluster.join_timeout=100ms"])).await;
+    scene.publish_at(&[2]);
+    scene.watch_at(0).await;
+    scene.wait_for_updates().await;
+    let node = &mut scene.cluster.nodes[2];
+    node.drain().await;
+    let logged = node.log().len();
+    node.spawn();
+    eventually("the node has bound its ports", async || TcpStream::connect(node.place.mesh).await.ok()).await;
+    for _ in 0..60 {
+        node.signal(Signal::STOP);
+        sleep(Duration::from_millis(200)).await;
+        node.signal(Signal::CONT);
+        if node.log()[logged..].contains(r#""message":"ready""#) {
+            break;
+        }
+        sleep(Duration::from_millis(3)).await;
+    }
+    scene.cluster.ready(2).await;
+    scene.cluster.agree().await;
+    scene.wait_for_new_values().await;
     scene.conclude_with(Seen::assert_whole).await;
 }

@@ -111,7 +111,7 @@ async fn presence_becomes_stable_after_rolling_restart() {
     if !slow_tests_enabled("presence_becomes_stable_after_rolling_restart") {
         return;
     }
-    let mut scene = Scene::start("presence, a crowd", Plan::new(3).with(&[CHANNELS])).await;
+    let mut scene = Scene::start("presence, a crowd", Plan::new(3).balanced().with(&[CHANNELS])).await;
     scene.publish_balanced();
     let mut crowd = JoinSet::new();
     for first in (0..CONNECTIONS).map(|connection| connection * ROOMS_EACH) {

@@ -43,6 +43,7 @@ async fn crash_with_store(kind: Kind) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
 async fn sessions_survive_the_crash_of_their_node_in_redis() {
     crash_with_store(Kind::Redis).await;
 }
@@ -119,6 +120,7 @@ async fn rolling_restart_loses_no_message() {
 
 /// Devices that lose their node connect to the other side. So a device can have a session on both.
 #[test]
+#[ignore = "needs root"]
 fn partition_loses_no_message() {
     Network::run("partition_loses_no_message", 3, async |network| {
         let (plan, nodes) = with_mqtt(plan(&network, 3));

@@ -18,6 +18,7 @@ mod market;
 mod moves;
 mod partition;
 mod presence;
+mod readiness;
 mod rotation;
 mod scene;
 mod shared;

@@ -15,7 +15,7 @@ async fn rolling_restart_under_market_load_loses_no_update() {
     if !slow_tests_enabled("rolling_restart_under_market_load_loses_no_update") {
         return;
     }
-    let plan = Plan::new(3).with(&["market.ring_age=30s"]);
+    let plan = Plan::new(3).balanced().with(&["market.ring_age=30s"]);
     let mut scene = Scene::start_with("rolling restart of a market", plan, 500).await;
     restart_all(&mut scene, Pace { every: Duration::from_millis(500), batch: 5 }).await;
     scene.conclude_with(Seen::assert_whole).await;
@@ -27,7 +27,7 @@ async fn gap_longer_than_the_ring_is_reported() {
     if !slow_tests_enabled("gap_longer_than_the_ring_is_reported") {
         return;
     }
-    let plan = Plan::new(3).with(&["market.ring=64"]);
+    let plan = Plan::new(3).balanced().with(&["market.ring=64"]);
     let mut scene = Scene::start_with("a ring that is too short", plan, 1).await;
     restart_all(&mut scene, Pace { every: Duration::from_millis(20), batch: 100 }).await;
     let mut unresumed = 0;

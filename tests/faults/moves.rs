@@ -68,7 +68,7 @@ async fn cluster_scales_up_and_down() {
     if !slow_tests_enabled("cluster_scales_up_and_down") {
         return;
     }
-    let mut scene = Scene::start("scale 1 → 5 → 2", Plan::new(1)).await;
+    let mut scene = Scene::start("scale 1 → 5 → 2", Plan::new(1).balanced()).await;
     scene.publish_balanced();
     scene.watch_balanced().await;
     scene.watch_balanced().await;
@@ -95,8 +95,9 @@ async fn cluster_scales_up_and_down() {
 
 /// Connections are long-lived, so a new node gets none unless other nodes ask some clients to reconnect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HAProxy and Node.js"]
 async fn new_node_gets_its_share_of_connections() {
-    let mut scene = Scene::start("share", Plan::new(1).with(&["limits.max_connection_age=4s"])).await;
+    let mut scene = Scene::start("share", Plan::new(1).balanced().with(&["limits.max_connection_age=4s"])).await;
     scene.publish_balanced();
     for _ in 0..4 {
         scene.watch_balanced().await;

@@ -48,6 +48,7 @@ async fn split(mut scene: Scene, network: Network, side: &[usize]) -> [Vec<Durat
 }
 
 #[test]
+#[ignore = "needs root"]
 fn partition_of_two_nodes_and_one_recovers() {
     Network::run("partition_of_two_nodes_and_one_recovers", 3, async |network| {
         let scene = Scene::start("partition 2/1", plan(&network, 3)).await;

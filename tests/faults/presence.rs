@@ -38,7 +38,7 @@ impl PresenceTest {
 
     /// Connects all groups through the load balancer, so that they reconnect to another node when theirs is gone.
     async fn balanced(name: &'static str, plan: Plan) -> Self {
-        Self::open(name, plan, |scene, _| scene.cluster.url("/socket")).await
+        Self::open(name, plan.balanced(), |scene, _| scene.cluster.url("/socket")).await
     }
 
     async fn open(name: &'static str, plan: Plan, url: impl Fn(&Scene, usize) -> String) -> Self {
@@ -93,6 +93,7 @@ fn references(state: &Value) -> Present {
 
 /// The clients soon leave on the other nodes, and return once each after the restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Node.js"]
 async fn clients_of_killed_node_leave_and_return() {
     let mut presence = PresenceTest::at_nodes("presence, kill -9", Plan::new(3)).await;
     presence.scene.cluster.nodes[2].kill().await;

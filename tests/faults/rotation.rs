@@ -14,7 +14,7 @@ const HALFWAY: Duration = Duration::from_secs(8);
 const SECOND: &str = "the-second-secret-of-thirty-two-bytes-or-more";
 
 async fn under_load(name: &'static str, plan: Plan) -> Scene {
-    let mut scene = Scene::start(name, plan).await;
+    let mut scene = Scene::start(name, plan.balanced()).await;
     scene.publish_balanced();
     scene.watch_balanced().await;
     scene.watch_balanced().await;
@@ -23,6 +23,7 @@ async fn under_load(name: &'static str, plan: Plan) -> Scene {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HAProxy"]
 async fn cluster_secret_is_rotated_under_load() {
     let first = format!("cluster.secret={FIRST}");
     let mut scene = under_load("secret", Plan::new(3).with(&[&first])).await;
@@ -65,6 +66,7 @@ fn write(folder: &Path, signed_by: &Authority, trusted: &[&Authority]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs HAProxy"]
 async fn certificate_authority_is_rotated_under_load() {
     let (old, new, folder) = (authority(), authority(), tempfile::tempdir().unwrap());
     write(folder.path(), &old, &[&old]);

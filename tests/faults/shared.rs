@@ -276,7 +276,7 @@ async fn progress(editors: &Editors) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn confirmed_changes_survive_killed_and_frozen_nodes() {
-    let mut cluster = Cluster::start(Plan { balancer: None, ..Plan::new(3).with(&SETTINGS) }).await;
+    let mut cluster = Cluster::start(Plan::new(3).with(&SETTINGS)).await;
     let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.place.http).collect();
     let editors = Editors::start(&nodes);
     progress(&editors).await;
@@ -300,7 +300,7 @@ async fn rolling_restart_loses_no_change() {
     if !slow_tests_enabled("rolling_restart_loses_no_change") {
         return;
     }
-    let mut cluster = Cluster::start(Plan { balancer: None, ..Plan::new(3).with(&SETTINGS) }).await;
+    let mut cluster = Cluster::start(Plan::new(3).with(&SETTINGS)).await;
     let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.place.http).collect();
     let editors = Editors::start(&nodes);
     for node in 0..3 {
@@ -314,6 +314,7 @@ async fn rolling_restart_loses_no_change() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn both_sides_of_a_partition_keep_their_changes() {
     Network::run("both_sides_of_a_partition_keep_their_changes", 3, async |network| {
         let cluster = Cluster::start(Plan { balancer: None, ..plan(&network, 3) }.with(&SETTINGS)).await;

@@ -1,4 +1,4 @@
-//! A cluster of real nodes with a load balancer in front, for fault tests and `make cluster`.
+//! A cluster of real nodes, which may have a load balancer in front, for fault tests and `make cluster`.
 //!
 //! ```no_run
 //! # async fn example() {
@@ -51,17 +51,23 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// A plan with this number of nodes on loopback and a load balancer.
+    /// A plan with this number of nodes on loopback, without a load balancer.
     #[must_use]
     pub fn new(nodes: usize) -> Self {
         Self {
             places: std::iter::repeat_with(|| (Place::free(), None)).take(nodes).collect(),
-            balancer: Some(([127, 0, 0, 1], free_port()).into()),
+            balancer: None,
             discovery: Vec::new(),
             sets: Vec::new(),
             program: binary(),
             sets_of_each: Vec::new(),
         }
+    }
+
+    /// Adds a load balancer on loopback. It needs HAProxy.
+    #[must_use]
+    pub fn balanced(self) -> Self {
+        Self { balancer: Some(([127, 0, 0, 1], free_port()).into()), ..self }
     }
 
     /// Adds settings for all nodes.
