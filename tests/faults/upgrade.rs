@@ -39,7 +39,7 @@ async fn secrets_that_end_in_a_newline_survive_an_upgrade() {
     let old = newest_release();
     let [cluster_secret, token_secret] =
         ["cluster.secret", "auth.jwt.hs256_secret"].map(|setting| format!("{setting}={SECRET}\n"));
-    let plan = Plan { program: old.program.clone(), ..Plan::new(3) }.with(&[&cluster_secret, &token_secret]);
+    let plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() }.with(&[&cluster_secret, &token_secret]);
     let mut scene = Scene::start("newline", plan).await;
     scene.publish_balanced();
     scene.watch_balanced().await;
@@ -73,7 +73,7 @@ fn current() -> Version {
 
 /// Upgrades and rolls back. Clients of the load balancer must miss no update, whichever version they are connected to.
 async fn upgrade_and_roll_back(old: &Version, new: &Version) {
-    let mut plan = Plan { program: old.program.clone(), ..Plan::new(3) };
+    let mut plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() };
     let here: Vec<_> = plan.places.iter().map(|(place, _)| *place).collect();
     let there: Vec<_> = here.iter().map(|_| Place::free()).collect();
     let seeds: Vec<_> = here.iter().chain(&there).map(|place| place.mesh).collect();
