@@ -1,4 +1,4 @@
-//! The backups of docs/runbook.md, made of real nodes and databases that run, and restored.
+//! The backups of docs/backups.md, made of real nodes and databases that run, and restored.
 
 use std::{env, fs, path::Path};
 
@@ -21,10 +21,10 @@ impl Shell {
         Self { folder: tempfile::tempdir().unwrap(), variables }
     }
 
-    /// Runs the block of commands with this number in a section of the runbook.
+    /// Runs the block of commands with this number in a section of the page.
     async fn run(&self, section: &str, block: usize) {
-        let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/runbook.md")).unwrap();
-        let text = page.split(&format!("\n### {section}\n")).nth(1).unwrap().split("\n## ").next().unwrap();
+        let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/backups.md")).unwrap();
+        let text = page.split(&format!("\n## {section}\n")).nth(1).unwrap().split("\n## ").next().unwrap();
         let commands = text.split("```sh\n").nth(block).unwrap().split("```").next().unwrap();
         let mut shell = command("bash");
         let path = format!("{}:{}", binary().parent().unwrap().display(), env::var("PATH").unwrap());
