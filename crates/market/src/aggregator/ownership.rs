@@ -151,6 +151,11 @@ impl Aggregator {
         self.directory.as_ref().is_some_and(|directory| directory.claim_of(symbol).is_some())
     }
 
+    /// The symbols that other nodes have claimed.
+    pub(crate) fn claimed(&self) -> impl Iterator<Item = &Symbol> {
+        self.directory.iter().flat_map(|directory| directory.claims().map(|(symbol, _)| symbol))
+    }
+
     /// The symbols that the given nodes own, or owned until they died, in the order of their names.
     pub(crate) fn owned_by(&self, owners: &BTreeSet<NodeId>) -> Vec<Symbol> {
         let Some(directory) = self.directory.as_ref().filter(|_| !owners.is_empty()) else { return Vec::new() };

@@ -251,6 +251,7 @@ impl Node {
             polls: RemotePolls::default(),
             disconnects: broadcast::Sender::new(DISCONNECTS_MAX),
         });
+        feeds.read_from(&cluster);
         let streams = StreamParts {
             live: live.clone(),
             market: market.clone(),

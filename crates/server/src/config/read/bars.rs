@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use tickwire_market::{
+    Moment,
     bars::Interval,
     calendar::{Calendar, UnknownMarket},
 };
@@ -44,6 +45,10 @@ fn calendar(s: &Section<'_>) -> Option<Calendar> {
             s.key("markets"),
         );
         s.warn("calendar", message);
+    }
+    for zone in calendar.time_zones_unknown_to_charts(Moment::now().unix_us) {
+        let effect = "so it shifts the charts of these markets unless the page adds the zone to its custom_timezones";
+        s.warn("calendar", format!("TradingView's Charting Library has no time zone like {zone}, {effect}"));
     }
     let names: Vec<_> = calendar.markets().map(str::to_owned).collect();
     let unknown = |error: UnknownMarket| {
