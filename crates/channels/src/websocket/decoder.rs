@@ -76,6 +76,16 @@ impl Decoder {
         }
     }
 
+    /// Removes and returns the received part of an incomplete message without compression, for protocols whose messages are only pieces of a
+    /// stream. [`decode`](Self::decode) later returns the rest.
+    pub fn take_partial(&mut self) -> Option<Incoming> {
+        let message = self.message.as_mut().filter(|message| !message.compressed)?;
+        let len = if message.text { std::mem::take(&mut message.valid_len) } else { message.data.len() };
+        let rest = message.data.split_off(len);
+        let part = Bytes::from(std::mem::replace(&mut message.data, rest));
+        (len > 0).then(|| if message.text { Incoming::Text(part) } else { Incoming::Binary(part) })
+    }
+
     /// Reads a header, which may arrive in several pieces. Each part is checked as soon as it is available.
     fn read_header(&mut self, input: &mut &[u8], limits: &Limits) -> Result<Option<ClientHeader>, ProtocolError> {
         if !self.fill_header(input, 2) {

@@ -146,7 +146,7 @@ async fn serve_unrouted(state: Arc<HttpState>, tidied: Router, request: Request)
         None if let Some((mount, library)) = Mount::find_documents(&live.mounts, request.uri().path()) => {
             yjs::upgrade(&state, mount, library, request).await
         }
-        None if request.uri().path() == mqtt::PATH && state.mqtt.hub.accepts_websockets() => {
+        None if mqtt::is_path(request.uri().path()) && state.mqtt.hub.accepts_websockets() => {
             mqtt::upgrade(&state, request)
         }
         None => path::serve_unrouted(tidied, request).await,

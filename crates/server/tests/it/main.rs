@@ -11,6 +11,7 @@ mod docs;
 mod grpc;
 mod http;
 mod limits;
+mod mqtt;
 mod node;
 mod observe;
 mod origins;
