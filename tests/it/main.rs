@@ -24,6 +24,7 @@ mod store_places;
 mod store_releases;
 mod store_versions;
 mod supervision;
+mod symbols;
 mod tidy;
 mod traces;
 mod udf_history;

@@ -42,6 +42,15 @@ pub fn releases_since(first: &str) -> Vec<Version> {
     releases
 }
 
+/// The released version with this name.
+///
+/// # Panics
+/// If it is not built.
+#[must_use]
+pub fn named(name: &str) -> Version {
+    built(name.to_owned())
+}
+
 fn names() -> Vec<String> {
     #[derive(Deserialize)]
     struct Released {

@@ -17,12 +17,14 @@ pub(crate) struct Capabilities {
     pub(crate) state: bool,
     /// Opens a link whichever name is lower, and accepts such a link. One direction of the network is then enough.
     pub(crate) open: bool,
+    /// Accepts symbols with `^`, `=` and `&`.
+    pub(crate) symbols: bool,
 }
 
 impl Capabilities {
     /// The capabilities of this version.
     pub(crate) const OWN: Self =
-        Self { relay: true, rest: true, forward: true, confirm: true, state: true, open: true };
+        Self { relay: true, rest: true, forward: true, confirm: true, state: true, open: true, symbols: true };
 
     pub(crate) fn write(self) -> Vec<String> {
         let named = [
@@ -32,6 +34,7 @@ impl Capabilities {
             ("confirm", self.confirm),
             ("state", self.state),
             ("open", self.open),
+            ("symbols", self.symbols),
         ];
         named.into_iter().filter(|(_, is_named)| *is_named).map(|(name, _)| name.to_owned()).collect()
     }
@@ -48,6 +51,7 @@ impl Capabilities {
                 "confirm" => capabilities.confirm = true,
                 "state" => capabilities.state = true,
                 "open" => capabilities.open = true,
+                "symbols" => capabilities.symbols = true,
                 _ => unknown += 1,
             }
         }

@@ -241,6 +241,10 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.state)
     }
 
+    fn knows_extended_symbols(&self, node: &NodeId) -> bool {
+        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.symbols)
+    }
+
     fn relink(&self, peer: &NodeId) {
         if let Some(link) = self.mesh.links.load().get(peer) {
             link.cancel.cancel();

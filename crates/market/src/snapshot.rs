@@ -227,12 +227,12 @@ impl JoinSnapshot {
         }
     }
 
-    /// The join reply, which is also the payload of `snapshot`: `{quote, epoch, seq, recovered, missed, status}`.
+    /// The join reply, which is also the payload of `snapshot`: `{quote, epoch, seq, recovered, missed, status, age_us}`.
     #[must_use]
     pub fn to_json(&self) -> Bytes {
         let text =
             self.quote.as_ref().map_or(4, Bytes::len) + self.missed.iter().map(|json| json.len() + 1).sum::<usize>();
-        let mut out = Vec::with_capacity(text + 128);
+        let mut out = Vec::with_capacity(text + 160);
         out.extend_from_slice(b"{\"quote\":");
         out.extend_from_slice(self.quote.as_deref().unwrap_or(b"null"));
         out.extend_from_slice(b",\"epoch\":\"");
@@ -249,7 +249,12 @@ impl JoinSnapshot {
         }
         out.extend_from_slice(b"],\"status\":\"");
         out.extend_from_slice(self.status.state.as_str().as_bytes());
-        out.extend_from_slice(b"\"}");
+        out.push(b'"');
+        if let Some(age) = self.age {
+            out.extend_from_slice(b",\"age_us\":");
+            write_integer(&mut out, u64::try_from(age.as_micros()).unwrap_or(u64::MAX));
+        }
+        out.push(b'}');
         out.into()
     }
 }

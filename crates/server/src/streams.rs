@@ -58,8 +58,8 @@ pub(crate) enum SubscribeError {
     NotDerived { topic: String, cause: DerivedTopicError },
     #[error("{topic:?}: {cause}")]
     NotJoined { topic: Topic, cause: DerivedError },
-    #[error("{topic:?}: this server does not accept the symbol; see market.symbols")]
-    UnknownSymbol { topic: String },
+    #[error("{topic:?}: {cause}")]
+    UnknownSymbol { topic: String, cause: String },
     #[error("the node has as many streams as limits.connections allows; try again later or at another node")]
     TooManyStreams,
     #[error("the node has too many states; try again at another node")]
@@ -260,6 +260,7 @@ impl StreamRegistry {
         let shown = |text: &str| text.chars().take(100).collect::<String>();
         let topic = || shown(text);
         let unmatched = || SubscribeError::Unmatched { topic: topic() };
+        let unknown = |cause: &dyn ToString| SubscribeError::UnknownSymbol { topic: topic(), cause: cause.to_string() };
         let may_join = |setting: &ChannelSetting, right: &str| {
             // A reader of bars needs the right to read their ticker, so the answer names the ticker.
             let denied = |cause| SubscribeError::Denied { topic: shown(right), cause };
@@ -277,8 +278,8 @@ impl StreamRegistry {
             may_join(setting, text)?;
             match setting.rule.kind {
                 ChannelKind::Ticker => {
-                    let symbol = text.strip_prefix(TICKER_PREFIX).and_then(|text| Symbol::new(text).ok());
-                    TopicSource::Ticker(symbol.ok_or_else(|| SubscribeError::UnknownSymbol { topic: topic() })?)
+                    let symbol = Symbol::new(text.strip_prefix(TICKER_PREFIX).unwrap_or_default());
+                    TopicSource::Ticker(symbol.map_err(|error| unknown(&error))?)
                 }
                 ChannelKind::State(_) => TopicSource::State,
                 ChannelKind::Doc(_) => return Err(SubscribeError::Document { topic: topic() }),
@@ -292,8 +293,9 @@ impl StreamRegistry {
             TopicSource::Derived(derived)
         };
         if source.symbol().is_some_and(|symbol| !self.market.config().symbols.take(symbol)) {
-            return Err(SubscribeError::UnknownSymbol { topic: topic() });
+            return Err(unknown(&"this server does not accept the symbol; see market.symbols"));
         }
+        source.symbol().map_or(Ok(()), |symbol| self.market.check_symbol(symbol)).map_err(|error| unknown(&error))?;
         Ok(ReadableTopic { topic: Topic::new(text).map_err(|_| unmatched())?, source })
     }
 

@@ -330,8 +330,12 @@ impl Aggregator {
     }
 
     /// Removes symbols that another node should own, grouped by that node, and stops stamping them. The number is limited, so that clients
-    /// notice no pause.
-    pub(crate) fn release_misplaced(&mut self, now: Moment) -> BTreeMap<NodeId, Vec<HandoverState>> {
+    /// notice no pause. A symbol stays if that node does not accept its name.
+    pub(crate) fn release_misplaced(
+        &mut self,
+        now: Moment,
+        accepts: impl Fn(&NodeId, &Symbol) -> bool,
+    ) -> BTreeMap<NodeId, Vec<HandoverState>> {
         let (mut leaving, mut serials, mut updates) = (Vec::new(), HashSet::new(), 0);
         while leaving.len() < HANDOVER_SYMBOLS_MAX && updates < HANDOVER_UPDATES_MAX {
             let Some(symbol) = self.misplaced.pop() else { break };
@@ -339,7 +343,7 @@ impl Aggregator {
             let (Some(owner), Some(&slot)) = (owner, self.index.get(&symbol)) else { continue };
             let state = &self.symbols[slot as usize];
             // A symbol that left and came back can be in the list twice.
-            if serials.insert(state.serial) {
+            if accepts(&owner, &symbol) && serials.insert(state.serial) {
                 updates += state.ring.kept().len();
                 leaving.push((owner, slot));
             }

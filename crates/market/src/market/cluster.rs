@@ -658,7 +658,9 @@ impl Market {
         aggregator: &mut Aggregator,
         now: crate::Moment,
     ) -> Vec<(impl Future<Output = Option<Vec<u32>>> + use<>, NodeId, Vec<HandoverState>)> {
-        let released = aggregator.release_misplaced(now).into_iter();
+        let accepts =
+            |node: &NodeId, symbol: &Symbol| crate::older_nodes::knows(&*self.0.publisher.peers, node, symbol);
+        let released = aggregator.release_misplaced(now, accepts).into_iter();
         let send = |(to, symbols): (NodeId, Vec<HandoverState>)| {
             self.0.peer_state.moved_symbols.note(&symbols, now);
             self.0.peer_state.derived_transfer.started(symbols.len());

@@ -41,9 +41,13 @@ impl Kind for TickerKind {
         if !self.gate.may_join(&request.socket, &request.topic) {
             return Refusal::reason("unauthorized").into();
         }
-        let Some(symbol) = request.topic.strip_prefix(TICKER_PREFIX).and_then(|text| Symbol::new(text).ok()) else {
-            return Refusal::reason("unknown symbol").into();
+        let symbol = match Symbol::new(request.topic.strip_prefix(TICKER_PREFIX).unwrap_or_default()) {
+            Ok(symbol) => symbol,
+            Err(error) => return refuse_symbol(&error).into(),
         };
+        if let Err(error) = self.market.check_symbol(&symbol) {
+            return refuse_symbol(&error).into();
+        }
         let (since, min_interval) = match read_params(request.params.bytes()) {
             Ok(params) => params,
             Err(message) => return refuse_params(&message).into(),
@@ -92,6 +96,11 @@ pub(crate) fn read_max_rate(text: &str) -> Result<Option<Duration>, String> {
         format!("max_rate: {seen:?} is not a duration up to {}, for example \"250ms\"", show_duration(MAX_RATE_LONGEST))
     })?;
     Ok((!interval.is_zero()).then_some(interval))
+}
+
+/// Refuses a symbol for its name, and says what is wrong with it.
+pub(crate) fn refuse_symbol(cause: &dyn std::error::Error) -> Refusal {
+    Refusal(Payload::Json(json!({"reason": "unknown symbol", "message": cause.to_string()}).to_string().into()))
 }
 
 fn refuse_params(message: &str) -> Refusal {

@@ -161,8 +161,7 @@ impl Setting for CsvStart {
 
 impl Setting for Symbol {
     fn read(node: &TreeNode) -> Result<Self, String> {
-        Self::new(&String::read(node)?)
-            .map_err(|_| "is not a valid symbol: expected 1 to 64 of the characters A-Z a-z 0-9 . _ : / -".to_owned())
+        Self::new(&String::read(node)?).map_err(|error| format!("is not valid: {error}"))
     }
 
     fn to_toml(&self) -> String {

@@ -38,7 +38,7 @@ impl Kind for DerivedKind {
     fn join(&self, request: JoinRequest) -> Joining {
         let source = match DerivedTopic::parse(&request.topic) {
             Some(Ok(source)) => source,
-            Some(Err(DerivedTopicError::Symbol(_))) => return Refusal::reason("unknown symbol").into(),
+            Some(Err(DerivedTopicError::Symbol(error))) => return crate::topics::ticker::refuse_symbol(&error).into(),
             Some(Err(error)) => return refuse(error.code(), &error.to_string()).into(),
             None => return Refusal::reason("unmatched topic").into(),
         };
@@ -49,6 +49,9 @@ impl Kind for DerivedKind {
         }
         if source.symbol().is_some_and(|symbol| !self.market.config().symbols.take(symbol)) {
             return Refusal::reason("unknown symbol").into();
+        }
+        if let Some(Err(error)) = source.symbol().map(|symbol| self.market.check_symbol(symbol)) {
+            return crate::topics::ticker::refuse_symbol(&error).into();
         }
         let limit = match read_limit(request.params.bytes()) {
             Ok(limit) => limit,
