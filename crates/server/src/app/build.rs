@@ -37,7 +37,7 @@ use crate::{
     topics::{
         derived::DerivedTopics,
         doc::Documents,
-        room::{RoomBounds, Rooms, SavedIn},
+        room::{Rooms, SavedIn},
         state::States,
     },
     traces::Traces,
@@ -146,7 +146,7 @@ impl Node {
         let (bars, bars_workers) = Bars::start(&part_settings::bars(&config, &layout))
             .map_err(|cause| BuildError::Threads { what: "the bars", cause })?;
         let market = market(&mode, &config, &pubsub, &bars);
-        let rooms = rooms(&pubsub, &peers, config.store.place.as_ref());
+        let rooms = rooms(&pubsub, &peers, &config);
         let is_saved = config.store.place.is_some();
         let compute = Compute::start(layout.compute_threads())
             .map_err(|cause| BuildError::Threads { what: "computations", cause })?;
@@ -325,13 +325,13 @@ fn market(mode: &ClusterMode, config: &Config, pubsub: &PubSub, bars: &Bars) -> 
     Market::new(MarketConfig { forget_after, ..config.market.clone() }, seams)
 }
 
-fn rooms(pubsub: &PubSub, peers: &PeerClient, store: Option<&StoreConfig>) -> Arc<Rooms> {
-    let saved_in = match store {
+fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config) -> Arc<Rooms> {
+    let saved_in = match &config.store.place {
         None => SavedIn::Nowhere,
         Some(store) if store.is_shared() && !peers.is_single_node() => SavedIn::SharedStore,
         Some(_) => SavedIn::OwnStore,
     };
-    let rooms = Rooms::new(pubsub.clone(), peers.local(), RoomBounds::default()).saved_in(saved_in);
+    let rooms = Rooms::new(pubsub.clone(), peers.local(), part_settings::room_bounds(config)).saved_in(saved_in);
     Arc::new(if peers.is_single_node() { rooms } else { rooms.with_cluster(peers.clone()) })
 }
 

@@ -264,7 +264,8 @@ impl Hub {
     pub(super) fn send_to_channels(&self, message: &Message, channel: Option<&Topic>) -> usize {
         let named = || name_of(&message.topic).and_then(|name| Topic::new(&name).ok());
         let Some(topic) = channel.cloned().or_else(named) else { return 0 };
-        if !self.parts.pubsub.wants(&topic) {
+        // The subscribers of a name such as `stats:EURUSD` get only the values of the server.
+        if !self.parts.pubsub.wants(&topic) || self.live().channel_of(&topic).is_none() {
             return 0;
         }
         let broadcast = Broadcast::lossless(topic, EVENT.into(), to_payload(&message.payload), Instant::now());

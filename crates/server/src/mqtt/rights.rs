@@ -102,7 +102,7 @@ impl Topics<'_> {
         if !is_name(name) {
             return Err(Reason::InvalidTopic);
         }
-        let setting = self.0.channel_of(name).ok_or(Reason::NotAuthorized)?;
+        let setting = self.0.mqtt_channel_of(name).ok_or(Reason::NotAuthorized)?;
         let place = match (&setting.room, &setting.rule.kind) {
             (Some(rule), _) => Place::Room(Arc::clone(rule)),
             (None, ChannelKind::Topic { .. }) => Place::Messages,

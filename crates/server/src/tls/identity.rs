@@ -1,7 +1,7 @@
 //! Reads a certificate and its private key from PEM files.
 
 use std::{
-    fs, io,
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -154,12 +154,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 
 pub(super) fn read(setting: &'static str, file: &Path) -> Result<Vec<u8>, IdentityError> {
     let unreadable = |cause| IdentityError::Unreadable { setting, file: file.to_owned(), cause };
-    let length = fs::metadata(file).map_err(unreadable)?.len();
-    if length > FILE_BYTES_MAX {
-        let cause = io::Error::other(format!("it has {length} bytes, expected at most {FILE_BYTES_MAX}"));
-        return Err(unreadable(cause));
-    }
-    fs::read(file).map_err(unreadable)
+    crate::config::read_bounded(file, FILE_BYTES_MAX).map_err(unreadable)
 }
 
 fn damaged(error: &pem::Error) -> String {
