@@ -41,7 +41,7 @@ pub(crate) struct Args {
     /// First wait until at least N nodes of the cluster are ready
     #[arg(long, value_name = "N")]
     expect: Option<usize>,
-    /// The URL of the admin port of a node, which reports the state of the cluster. Used only with --expect
+    /// The URL of the admin port of a node, which reports the state of the cluster and of the store
     #[arg(long, env = "TICKWIRE_ADMIN_URL", default_value = DEFAULT_ADMIN, value_name = "URL", value_parser = Url::parse)]
     admin: Url,
     /// Only join the symbol, and do not publish. This needs no API key
@@ -104,6 +104,12 @@ pub(crate) async fn run(args: Args) -> Outcome {
         }
     }
     client.close().await;
+    // With another URL, the default admin port would belong to another server.
+    let is_default = |url: &Url, default| url.origin() == default;
+    if args.expect.is_some() || !is_default(&args.admin, DEFAULT_ADMIN) || is_default(&args.url, remote::DEFAULT_URL) {
+        let seen = crate::store::probe(&args.admin, &args.ca, deadline).await?;
+        seen.map_or(Ok(()), |seen| args.print_step("store", &seen))?;
+    }
     Ok(())
 }
 

@@ -198,7 +198,7 @@ async fn ready(State(state): State<Arc<AdminState>>, request: Request) -> Respon
 fn checked(checks: &[Check], verbose: bool) -> Response {
     let well = is_ready(checks);
     let mut out = String::new();
-    for Check { name, problem, note, finding } in checks {
+    for Check { name, problem, note, finding, .. } in checks {
         match (problem, note, finding) {
             (Some(problem), ..) => drop(writeln!(out, "[-] {name}: {problem}")),
             (None, Some(note), _) if verbose => drop(writeln!(out, "[+] {name} ok, but {note}")),

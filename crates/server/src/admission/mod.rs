@@ -41,6 +41,7 @@ pub(crate) struct Admission {
     accepts: LazyTable,
     joins_by_address: LazyTable,
     joins_by_user: LazyTable,
+    refusals: LazyTable,
     malformed: Throttle,
 }
 
@@ -105,6 +106,7 @@ impl Admission {
             accepts: OnceLock::new(),
             joins_by_address: OnceLock::new(),
             joins_by_user: OnceLock::new(),
+            refusals: OnceLock::new(),
             malformed: Throttle::new(Duration::from_secs(10)),
         }
     }
@@ -178,6 +180,11 @@ impl Admission {
         let Some(max) = self.rules.load().connections_per_user else { return Ok(None) };
         let permit = self.users.take(user.into(), max);
         permit.map(|permit| Some(UserPermit(permit))).ok_or_else(|| LimitExceeded::now(Limit::ConnectionsPerUser))
+    }
+
+    /// Counts a refusal of a client that will connect again. Returns how long to delay it, if the client is refused more often than `rate`.
+    pub(crate) fn refusal_delay(&self, client: impl Hash, rate: RateLimit, now: Instant) -> Option<Duration> {
+        take(&self.refusals, client, rate, now).err()
     }
 
     /// Counts a join of a socket in the rates of its address and its user.

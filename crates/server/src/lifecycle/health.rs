@@ -52,12 +52,19 @@ pub(crate) struct Check {
     pub(crate) note: Option<String>,
     /// The measured state, whether the check passes or not.
     pub(crate) finding: Option<String>,
+    /// The node stays ready if the check fails.
+    pub(crate) is_optional: bool,
 }
 
 impl Check {
     /// A check that fails if there is a `problem`.
     pub(crate) fn new(name: impl Into<String>, problem: Option<String>) -> Self {
-        Self { name: name.into(), problem, note: None, finding: None }
+        Self { name: name.into(), problem, note: None, finding: None, is_optional: false }
+    }
+
+    /// The same for a part without which the node still serves its clients.
+    pub(crate) fn optional(name: impl Into<String>, problem: Option<String>) -> Self {
+        Self { is_optional: true, ..Self::new(name, problem) }
     }
 
     pub(crate) fn with_note(mut self, note: Option<String>) -> Self {

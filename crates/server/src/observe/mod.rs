@@ -62,5 +62,5 @@ pub(crate) struct Observer {
 
 /// Whether the node is ready for traffic.
 pub(crate) fn is_ready(checks: &[Check]) -> bool {
-    checks.iter().all(|check| check.problem.is_none())
+    checks.iter().all(|check| check.problem.is_none() || check.is_optional)
 }
