@@ -219,7 +219,7 @@ pub(crate) fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) if text.is_empty() => "-".to_owned(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => output::printable(text),
         other => other.to_string(),
     }
 }

@@ -215,7 +215,7 @@ fn describe(status: &Value) -> String {
 }
 
 async fn write_export(Export { source }: Export) -> Outcome {
-    let mut out = BufWriter::new(std::io::stdout());
+    let mut out = BufWriter::new(output::PrintableJson::new(std::io::stdout()));
     if source.offline {
         open_for_reading(source.config).await?.export(&mut out).await?;
     } else {

@@ -684,3 +684,89 @@ fn bench_limit_writes_a_report_and_a_plot() {
     fails(&["bench", "limit", "--payload", "10"], 2, &["payload"]);
     fails(&["bench", "suite", "--only", "no such load"], 2, &["--only"]);
 }
+
+/// Clears the screen, sets the title of the window, and reverses the text after it.
+const ESCAPES: &str = "\u{1b}[2J\u{1b}]0;x\u{7}\u{9b}2J\u{202e}";
+
+fn assert_only_text(text: &str) {
+    let is_obeyed = |character: char| (character.is_control() && character != '\n') || character == '\u{202e}';
+    assert!(!text.contains(is_obeyed), "{text:?}");
+}
+
+/// A server that gives one answer.
+fn answering(status: u16, body: &serde_json::Value) -> String {
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let body = body.to_string();
+    std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().unwrap();
+        BufReader::new(&stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).for_each(drop);
+        write!(stream, "HTTP/1.1 {status} -\r\ncontent-length: {}\r\n\r\n{body}", body.len()).unwrap();
+        let _ = std::io::copy(&mut stream, &mut std::io::sink());
+    });
+    url
+}
+
+#[test]
+fn answers_of_servers_cannot_control_the_terminal() {
+    use serde_json::json;
+    let name = format!("ann{ESCAPES}\nforged");
+    for (command, status, answer) in [
+        ("device list", 200, json!({"devices": [name]})),
+        ("device send meter-7 restart --reply", 200, json!({"reply": format!("ann{ESCAPES}")})),
+        ("device send meter-7 restart --reply", 200, json!({"reply": {"user": name}})),
+        ("device send meter-7 restart", 404, json!({"detail": name})),
+        ("cluster status", 200, json!({"members": [{"node": name}], "concern": name})),
+        ("publish EURUSD --bid 1", 200, json!({"accepted": 0, "rejected": [{"index": 0, "error": name}]})),
+    ] {
+        let url = answering(status, &answer);
+        let output = run(&[command.split(' ').collect(), vec!["--url", &url]].concat());
+        let shown = stdout(&output) + &stderr(&output);
+        assert_only_text(&shown);
+        assert!(shown.contains("ann\\u") && !shown.contains("\nforged"), "{command}: {shown}");
+    }
+    let answer = json!({"devices": [name]});
+    for command in [["device", "list"], ["store", "export"]] {
+        let url = answering(200, &answer);
+        let flags: &[&str] = if command[0] == "device" { &["--json", "--url", &url] } else { &["--url", &url] };
+        let json = stdout(&run(&[&command, flags].concat()));
+        assert_only_text(&json);
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&json).unwrap(), answer);
+    }
+}
+
+#[test]
+fn files_cannot_control_the_terminal() {
+    let server = Server::start();
+    let file = server.home.path().join(format!("{ESCAPES}.csv"));
+    for text in [format!("{ESCAPES},b\n1,2\n"), format!("time,symbol,bid,ask\n1714555800,A{ESCAPES},1,2\n")] {
+        std::fs::write(&file, text).unwrap();
+        for command in [&["publish", "--file"][..], &["replay"], &["config", "check", "-c"]] {
+            let output = server.run(&[command, &[file.to_str().unwrap()]].concat());
+            assert!(stderr(&output).contains("\\u{1b}"), "{command:?}: {}", stderr(&output));
+            assert_only_text(&(stdout(&output) + &stderr(&output)));
+        }
+    }
+}
+
+#[test]
+fn log_has_one_line_for_each_entry_in_both_formats() {
+    let home = tempfile::tempdir().unwrap();
+    let name = format!("ann{ESCAPES}\nforged");
+    for format in ["log.format=text", "log.format=json"] {
+        let ports = ["listen.http=127.0.0.1:0", "listen.grpc=127.0.0.1:0", "listen.admin=127.0.0.1:0"];
+        let mut command = tickwire(home.path(), &["serve", "--set", format]);
+        command.args(ports.iter().flat_map(|port| ["--set", port]));
+        let feeds = serde_json::json!([{"kind": "replay", "path": home.path().join(&name)}]);
+        let mut server = command.env("TICKWIRE_FEED", feeds.to_string()).stderr(Stdio::piped()).spawn().unwrap();
+        let line = BufReader::new(server.stderr.take().unwrap())
+            .lines()
+            .map(Result::unwrap)
+            .find(|line| line.contains("/ann"));
+        server.kill().unwrap();
+        server.wait().unwrap();
+        let line = line.unwrap();
+        assert_only_text(&line);
+        assert!(line.contains("\\nforged"), "{line}");
+    }
+}

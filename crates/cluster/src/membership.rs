@@ -274,6 +274,12 @@ impl Membership {
         });
     }
 
+    /// The nodes that have left with a goodbye.
+    pub(crate) fn goodbyes(&self) -> Vec<NodeId> {
+        let left = self.others.values().filter(|record| matches!(record.liveness, Liveness::Left(_)));
+        left.map(|record| record.info.node.clone()).collect()
+    }
+
     /// Whether this is the current incarnation of a node.
     pub(crate) fn is_current(&self, node: &NodeId) -> bool {
         self.others.get(&node.name).is_some_and(|record| record.info.node == *node)

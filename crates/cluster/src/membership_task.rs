@@ -412,6 +412,7 @@ impl MembershipTask {
         }
         let view = Arc::new(view);
         mesh.relays.store(Arc::new(self.relays(&view)));
+        mesh.goodbyes.store(Arc::new(self.membership.goodbyes()));
         let before = mesh.view.swap(Arc::clone(&view));
         for gone in before.members().iter().filter(|member| !view.is_alive(&member.node)) {
             tracing::info!(node = %gone.node, "a node is gone");

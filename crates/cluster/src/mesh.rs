@@ -65,6 +65,8 @@ pub(crate) struct Mesh {
     pub(crate) links: ArcSwap<Links>,
     /// The zones of the linked nodes that pass broadcasts on and are ready.
     pub(crate) relays: ArcSwap<HashMap<NodeId, Arc<str>>>,
+    /// The nodes that have left with a goodbye, as long as the membership remembers them.
+    pub(crate) goodbyes: ArcSwap<Vec<NodeId>>,
     /// The data of all nodes that are alive, and whether gossip hears them.
     pub(crate) node_infos: ArcSwap<Vec<(NodeInfo, bool)>>,
     pub(crate) discovery: Discovery,
@@ -116,6 +118,7 @@ impl Mesh {
             view: ArcSwap::from_pointee(view),
             links: ArcSwap::default(),
             relays: ArcSwap::default(),
+            goodbyes: ArcSwap::default(),
             node_infos: ArcSwap::default(),
             discovery,
             gossip: Mutex::default(),

@@ -148,6 +148,12 @@ impl Cluster {
         self.mesh.state.send_if_modified(|known| std::mem::replace(known, state) != state);
     }
 
+    /// Whether a node that is no longer in the view has said goodbye. Otherwise it has crashed, hangs or is cut off.
+    #[must_use]
+    pub fn has_said_goodbye(&self, node: &NodeId) -> bool {
+        self.mesh.goodbyes.load().contains(node)
+    }
+
     /// Says goodbye, so that peers remove this node at once instead of after a timeout.
     pub async fn leave(&self) {
         const TIMEOUT: Duration = Duration::from_secs(1);

@@ -28,7 +28,7 @@ use crate::{
     listener::{self, BindError, Bound, HttpTimeouts, Port, PortKind, PortParts},
     live::{self, ChannelParts, LiveSettings, Snapshot},
     mqtt::{Gateway, Hub, HubParts, MqttRows, MqttWorker, Saver},
-    observe::{MemoryHistory, Observer},
+    observe::{Departures, MemoryHistory, Observer},
     part_settings,
     persistence::{BarRows, Persistence, RoomRows, SavedRows, SharedRows},
     streams::{StreamParts, StreamRegistry},
@@ -104,7 +104,7 @@ impl App {
         };
         let development_key = DevelopmentKey::create(&config, &addresses);
         let root = Tasks::new();
-        let node = Arc::new(Node::build(mode, config, development_key.key(), &root)?);
+        let node = Arc::new(Node::build(mode, config, addresses.admin, development_key.key(), &root)?);
         node.close_streams_on_drain();
         let limits = &node.live.load().config.limits;
         let parts = PortParts {
@@ -129,6 +129,7 @@ impl Node {
     fn build(
         mode: ClusterMode,
         config: Config,
+        admin: std::net::SocketAddr,
         development_key: Option<&DevKey>,
         root: &Tasks,
     ) -> Result<Self, BuildError> {
@@ -227,6 +228,8 @@ impl Node {
             states: Arc::clone(&states),
             documents: Arc::clone(&documents),
             memory: MemoryHistory::default(),
+            departures: Departures::default(),
+            admin,
             feeds: Arc::clone(&feeds),
             persistence: Arc::clone(&persistence),
             lifecycle: lifecycle.clone(),

@@ -73,6 +73,7 @@ impl Inbound for PeerMessageHandler {
         self.service.rooms.view_changed();
         self.service.states.view_changed(view);
         self.service.documents.view_changed(view);
+        self.service.observer.view_changed(view);
     }
 }
 
