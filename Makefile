@@ -205,7 +205,7 @@ turmoil: ## Run the real mesh over a simulated network with faults: RUNS=100 see
 test-faults: test-tools ## Kill, freeze, cut off, upgrade and restart clusters of real processes, from all released versions (ONLY=pattern)
 	@tests/install-versions "$(TARGET)/versions" all
 	$(CARGO) build --bin tickwire
-	TICKWIRE_FAULTS=all $(CARGO) test --quiet --package tickwire-tests --test faults -- --test-threads=1 --nocapture $(ONLY)
+	TICKWIRE_FAULTS=all $(CARGO) test --quiet --package tickwire-tests --test faults -- --include-ignored --test-threads=1 --nocapture $(ONLY)
 
 .PHONY: test-wire
 test-wire: ## Test the wire protocol: frames, Autobahn's cases, compression, long polling

@@ -31,7 +31,7 @@ async fn main() {
     let mut sets: Vec<_> = std::env::args().skip(1).filter(|argument| argument.contains('=')).collect();
     let only = sets.extract_if(.., |set| set.starts_with("next.oldest_reader=")).next();
     let needs_next = only.as_ref().is_some_and(|set| set.ends_with("=2"));
-    let (oldest_reader, oldest_version) = if needs_next { (2, "0.4.0") } else { (1, "0.3.0") };
+    let (oldest_reader, oldest_version) = if needs_next { (2, "99.0.0") } else { (1, "0.3.0") };
     let versions = Versions { oldest_reader, oldest_version };
     let config = Config::load(Sources { sets: sets.clone(), ..Sources::default() }).unwrap();
     if only.is_none() {

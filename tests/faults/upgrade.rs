@@ -7,13 +7,14 @@ use tickwire_tests::{
     binary,
     cluster::{Place, Plan},
     load::Seen,
-    versions::{Version, all_releases, newest_release},
+    versions::{Version, all_releases, named, newest_release},
 };
 
 use crate::scene::{Scene, slow_tests_enabled};
 
 /// The last released version and the current one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the last release, HAProxy and Node.js"]
 async fn previous_version_is_upgraded_and_rolled_back() {
     upgrade_and_roll_back(&newest_release(), &current()).await;
 }
@@ -32,11 +33,12 @@ async fn older_versions_are_upgraded_and_rolled_back() {
 /// `echo` leaves a newline at the end of a secret. Version 0.2.0 takes it as a part of the secret, and newer versions do not. Nodes of both versions must
 /// still find each other, also when the newline is removed afterwards, and tokens that were signed before the upgrade stay valid.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs version 0.2.0 and HAProxy"]
 async fn secrets_that_end_in_a_newline_survive_an_upgrade() {
     const SECRET: &str = "a-secret-of-thirty-two-bytes-or-more-with-a-newline";
     /// Longer than the time after which a silent node is declared dead.
     const HALFWAY: Duration = Duration::from_secs(8);
-    let old = newest_release();
+    let old = named("0.2.0");
     let [cluster_secret, token_secret] =
         ["cluster.secret", "auth.jwt.hs256_secret"].map(|setting| format!("{setting}={SECRET}\n"));
     let plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() }.with(&[&cluster_secret, &token_secret]);

@@ -178,7 +178,7 @@ async fn refuse_newer_data(store: &[String]) {
     upgrade.cluster.ready(0).await;
     let node = &upgrade.cluster.nodes[0];
     let message =
-        "has format 2, which needs Tickwire 0.4.0 or newer. This version knows format 1, and has changed nothing";
+        "has format 2, which needs Tickwire 99.0.0 or newer. This version knows format 1, and has changed nothing";
     let checks = reqwest::get(node.admin_url("/readyz?verbose")).await.unwrap().text().await.unwrap();
     assert!(checks.contains(message), "{checks}");
     assert!(node.errors().iter().any(|line| line.contains(message)), "{}", node.log_tail());
