@@ -90,7 +90,7 @@ impl SubscribeError {
             Self::Unmatched { topic }
             | Self::Document { topic }
             | Self::NotDerived { topic, .. }
-            | Self::UnknownSymbol { topic } => Some(topic),
+            | Self::UnknownSymbol { topic, .. } => Some(topic),
             _ => None,
         }
     }
