@@ -130,7 +130,11 @@ describe("the admin page of a cluster in Chromium", () => {
   test("a node that was killed stays in the list as lost, and its event says so", async () => {
     await shows("summary", /^3 nodes/);
     await page.getByTestId("view-events").click();
-    await shows("table", /node_(joined|changed)\s+n3\s+1\s+ready/);
+    // The first node reports a change only if it has looked at the whole cluster before. An event of its own shows such a look.
+    await eventually(async () => {
+      await fetch(`http://127.0.0.1:${nodes[0].http}/v1/quotes`, { method: "POST", headers: { authorization: "Bearer wrong" } });
+      return /refused\s+n1/.test(await page.getByTestId("table").innerText());
+    }, { what: "an event of the first node", within: 60_000 });
     await nodes[2].down("SIGKILL");
     await shows("table", /node_left\s+n3\s+1\s+lost/);
     await page.getByTestId("view-nodes").click();
