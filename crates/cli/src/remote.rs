@@ -164,7 +164,8 @@ impl CaArg {
         let Some(file) = self.ca.as_deref().map(plain::path) else { return Ok(None) };
         let expected = "expected PEM with -----BEGIN CERTIFICATE-----";
         let bad = |seen: String| Failure::Usage(format!("--ca: {}: {seen}; {expected}", file.display()));
-        let text = std::fs::read(&file).map_err(|error| bad(error.to_string()))?;
+        // The bundle of all public authorities has 250 KiB.
+        let text = tickwire_server::config::read_bounded(&file, 4 << 20).map_err(|error| bad(error.to_string()))?;
         let certificates = CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>();
         match certificates.map_err(|error| bad(error.to_string()))? {
             certificates if certificates.is_empty() => Err(bad("the file contains no certificate".to_owned())),

@@ -1,6 +1,13 @@
 //! Mutual TLS between nodes. The files can be replaced while the node runs.
 
-use std::{fs, io, net::IpAddr, path::Path, sync::Arc, time::Duration};
+use std::{
+    fs,
+    io::{self, Read as _},
+    net::IpAddr,
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 use ::metrics::gauge;
 
@@ -205,7 +212,18 @@ impl LoadedFiles {
 }
 
 fn read((setting, file): (&'static str, &std::path::PathBuf)) -> Result<Vec<u8>, TlsError> {
-    fs::read(file).map_err(|cause| TlsError::Unreadable { setting, file: name(file), cause })
+    read_bounded(file).map_err(|cause| TlsError::Unreadable { setting, file: name(file), cause })
+}
+
+/// Checks the size while reading, because pipes and devices have no size.
+fn read_bounded(file: &Path) -> io::Result<Vec<u8>> {
+    /// The bundle of all public authorities has 250 KiB.
+    const BYTES_MAX: u64 = 4 << 20;
+    let mut contents = Vec::new();
+    if fs::File::open(file)?.take(BYTES_MAX + 1).read_to_end(&mut contents)? as u64 > BYTES_MAX {
+        return Err(io::Error::other(format!("it has more than {BYTES_MAX} bytes")));
+    }
+    Ok(contents)
 }
 
 fn chain(

@@ -152,7 +152,7 @@ impl RoomWithCopy {
 async fn old_copy_of_a_room_leaves_no_gap() {
     let room = RoomWithCopy::new(Duration::ZERO).await;
     assert_eq!(room.completed().await, 1);
-    room.publish(json!("x".repeat(300_000))).await;
+    room.publish(json!("x".repeat(600_000))).await;
     assert_eq!(room.completed().await, 0, "the history keeps neither the large message nor those before it");
     room.cluster.end().await;
 }

@@ -85,3 +85,13 @@ fn dates_that_could_begin_with_the_day_cause_a_warning() {
         assert_eq!(warnings(certain), "", "{certain}");
     }
 }
+
+#[test]
+fn time_zone_that_charts_lack_causes_a_warning() {
+    let warnings = |zone| {
+        let calendar = CALENDAR.replace("America/New_York", zone);
+        load_calendar(calendar.as_bytes(), "{ EURUSD = 'Forex-oanda' }").unwrap().warnings.join("\n")
+    };
+    assert!(warnings("America/St_Johns").contains("no time zone like America/St_Johns"));
+    assert!(!warnings("Europe/Vienna").contains("no time zone like"));
+}
