@@ -16,7 +16,7 @@ PEERS := $(TARGET)/peers
 DEBIAN := tests/install-debian
 NETWORK_TOOLS := $(DEBIAN) "nft ip" "nftables iproute2" "10 s" optional
 HAPROXY := $(DEBIAN) haproxy haproxy "10 s"
-MOSQUITTO := $(DEBIAN) "mosquitto_pub mosquitto_sub" mosquitto-clients "10 s" optional
+MOSQUITTO := $(DEBIAN) "mosquitto mosquitto_pub mosquitto_sub" "mosquitto mosquitto-clients" "10 s" optional
 VALGRIND := $(DEBIAN) valgrind valgrind "20 s"
 PODMAN := $(DEBIAN) "podman runc" "podman runc iproute2" "30 s" optional
 

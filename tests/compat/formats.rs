@@ -8,7 +8,7 @@ use crate::{markdown, sources};
 const BACK_ENDS: [(&str, &str); 3] = [
     ("embedded", "crates/store/src/embedded/engine.rs"),
     ("postgres", "crates/store/src/postgres/table.rs"),
-    ("redis", "crates/store/src/redis.rs"),
+    ("redis", "crates/store/src/redis/session.rs"),
 ];
 
 /// The number in `const WRITTEN: FormatVersions = FormatVersions { format: 1, …`.
@@ -37,8 +37,10 @@ fn documented_commits_wrote_the_formats() {
         assert_eq!(formats, (1..=newest).collect::<Vec<_>>(), "docs/upgrades.md must list the formats of {kind}");
         for (row, format) in documented.iter().zip(formats).filter(|_| has_history) {
             let commit = text(row, "commit");
-            let source = git(&["show", &format!("{commit}:{file}")]);
-            let source = source.unwrap_or_else(|| panic!("there is no commit {commit} with {file}"));
+            // The constant may have been in another file of the back end.
+            let files = format!("crates/store/src/{kind}*");
+            let source = git(&["grep", "-h", "-A1", "const WRITTEN: FormatVersions", &commit, "--", &files]);
+            let source = source.unwrap_or_else(|| panic!("there is no commit {commit} with a format of {kind}"));
             assert_eq!(written(&source), format, "{kind}: commit {commit} wrote another format");
         }
     }
