@@ -108,6 +108,8 @@ impl From<ConfigErrors> for Failure {
         let count = errors.0.len();
         let headline = if count == 1 {
             "the configuration has an error".to_owned()
+        } else if errors.is_shortened() {
+            "the configuration has more errors than can be listed".to_owned()
         } else {
             format!("the configuration has {count} errors")
         };

@@ -248,7 +248,12 @@ mod tests {
         assert_eq!(plan.applied, ["limits.body_bytes: \"1MiB\" -> \"2MiB\"", "log.level: \"info\" -> \"debug\""]);
         assert_eq!(
             plan.waiting,
-            ["listen.http: \"127.0.0.1:1\" -> \"127.0.0.1:2\"", "limits.outbox_bytes: \"1MiB\" -> \"2MiB\""]
+            [
+                "listen.http: \"127.0.0.1:1\" -> \"127.0.0.1:2\"",
+                "limits.outbox_bytes: \"1MiB\" -> \"2MiB\"",
+                // Its default follows the outbox.
+                "limits.room_history_bytes: \"512KiB\" -> \"1MiB\""
+            ]
         );
         assert_eq!(plan.config.listen, old.listen);
         assert_eq!(plan.config.limits.outbox_bytes, old.limits.outbox_bytes);

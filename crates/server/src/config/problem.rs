@@ -68,6 +68,14 @@ impl fmt::Display for Problem {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigErrors(pub Vec<Problem>);
 
+impl ConfigErrors {
+    /// Whether there were too many errors to list them all. The last entry says so then.
+    #[must_use]
+    pub fn is_shortened(&self) -> bool {
+        self.0.len() > super::PROBLEMS_MAX
+    }
+}
+
 impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (i, problem) in self.0.iter().enumerate() {

@@ -44,6 +44,10 @@ fn wrong_file_gets_a_short_list_of_errors() {
         assert_eq!(problems.len(), 101, "{}", problems[0]);
         assert!(problems[100].starts_with("only the first 100 errors are listed"), "{}", problems[100]);
     }
+    for (keys, is_shortened) in [(100, false), (101, true)] {
+        let errors = Config::parse("t.toml", &lines(keys, |i| format!("KEY_{i} = 1"))).unwrap_err();
+        assert_eq!(errors.is_shortened(), is_shortened);
+    }
 }
 
 #[test]
