@@ -22,9 +22,6 @@ use crate::{
 /// A node saves every 100 ms. After this time, it has tried to save the quote that `tickwire check` has published.
 const SAVE_TIME: Duration = Duration::from_millis(300);
 
-/// The longest wait for the health list. The admin port may be closed to the caller.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-
 /// Show, check, copy or shrink the stored data, or remove a symbol
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
@@ -276,8 +273,7 @@ pub(crate) async fn probe(admin: &Url, ca: &CaArg, deadline: Instant) -> Result<
 async fn health_line(admin: &Url, ca: &CaArg, deadline: Instant) -> Option<String> {
     let mut list = Vec::new();
     let download = remote::download(admin, "/readyz?verbose", None, ca, &mut list);
-    let until = deadline.min(Instant::now() + PROBE_TIMEOUT);
-    if !matches!(tokio::time::timeout_at(until.into(), download).await, Ok(Ok(()))) {
+    if !matches!(tokio::time::timeout_at(deadline.into(), download).await, Ok(Ok(()))) {
         output::print_info(format_args!(
             "the store was not tested: {admin} is not the admin port of a ready node (--admin)"
         ));
