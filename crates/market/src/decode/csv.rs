@@ -6,7 +6,8 @@ use parking_lot::Mutex;
 
 use super::{BodyError, push};
 use crate::{
-    Batch, Quote, Rejection, Symbol,
+    Batch, Decimal, Quote, Rejected, Rejection, Symbol,
+    batch::Indexed,
     table::{FIRST_LINES, Table, TableRow},
     text::{split_lines, to_utf8, without_padding},
 };
@@ -32,7 +33,7 @@ pub fn decode_csv(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
     };
     if memchr::memchr(b'"', body).is_none() {
         (1..).zip(split_lines(body)).try_for_each(|(number, line)| read(&mut table, number, line))?;
-        return Ok(batch);
+        return Ok(without_total(batch));
     }
     let mut number = 1;
     let mut rest = body;
@@ -43,7 +44,25 @@ pub fn decode_csv(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
         rest = &rest[record.len()..];
         rest = rest.strip_prefix(b"\r\n").or_else(|| rest.get(1..)).unwrap_or_default();
     }
-    Ok(batch)
+    Ok(without_total(batch))
+}
+
+/// Rejects a last row that a spreadsheet has added. `SUM` can be a symbol, so its price must be the sum of the others too.
+fn without_total(mut batch: Batch) -> Batch {
+    let price = |indexed: &Indexed| {
+        let side = indexed.quote.sides().and_then(|sides| sides.bid.or(sides.ask));
+        side.or(indexed.quote.last().map(|last| last.price)).map_or(0.0, Decimal::to_f64)
+    };
+    let [others @ .., last] = batch.quotes.as_slice() else { return batch };
+    let is_named = ["total", "totals", "sum"].iter().any(|word| last.quote.symbol().as_str().eq_ignore_ascii_case(word));
+    if is_named && others.len() > 1 && (others.iter().map(price).sum::<f64>() / price(last) - 1.0).abs() < 1e-9 {
+        let rejection = Rejection::malformed("the last row has the sum of the prices above it; remove it");
+        let index = last.index;
+        batch.quotes.pop();
+        batch.rejected.push(Rejected { index, rejection });
+        batch.rejected.sort_by_key(|rejected| rejected.index);
+    }
+    batch
 }
 
 /// A low estimate for the size of a row. It decides the initial capacity of a batch.
@@ -86,7 +105,7 @@ mod tests {
         let mut records = vec![String::new(); batch.len()];
         for indexed in &batch.quotes {
             let sides = indexed.quote.sides().copied().unwrap_or_default();
-            let side = |price: Option<crate::Decimal>| price.map_or("-".to_owned(), |price| price.to_string());
+            let side = |price: Option<Decimal>| price.map_or("-".to_owned(), |price| price.to_string());
             let ts = indexed.quote.ts().map_or("-".to_owned(), |ts| ts.to_string());
             records[indexed.index as usize] =
                 format!("{} {} {} {ts}", indexed.quote.symbol(), side(sides.bid), side(sides.ask));
@@ -180,6 +199,12 @@ mod tests {
     fn symbol_can_be_called_sum() {
         let body = "symbol,bid,ask,ts\nACME,1,2,\nSUM,38.1,38.2,\nTotal,3,4,\n";
         assert_eq!(decode(body), ["ACME 1 2 -", "SUM 38.1 38.2 -", "Total 3 4 -"]);
+    }
+
+    #[test]
+    fn sum_of_a_spreadsheet_is_rejected() {
+        let records = decode("symbol,bid\nACME,1.1\nBETA,2.2\nTotal,3.3\n");
+        assert_eq!(records[1..], ["BETA 2.2 - -", "the last row has the sum of the prices above it; remove it"]);
     }
 
     #[test]

@@ -5,9 +5,10 @@
 //! under longer names.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use memchr::memmem;
-use serde::Deserialize;
+use serde::{Deserialize, de::IgnoredAny};
 use serde_json::value::RawValue;
 
 use crate::{Decimal, DecimalError, TimeUnit};
@@ -92,6 +93,14 @@ fn has_both_sides(message: &[u8]) -> bool {
     (has(b"\"B\":") && has(b"\"A\":") && !has(EVENT_TYPE)) || (has(b"\"bidPrice\":") && has(b"\"askPrice\":"))
 }
 
+/// Whether a message that cannot be read has both sides of a spot payload, and is not just a message of another kind.
+#[cold]
+fn is_damaged_quote(message: &[u8]) -> bool {
+    let members = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(message);
+    let has_sides = |members: BTreeMap<String, IgnoredAny>| ["b", "B", "a", "A"].iter().all(|key| members.contains_key(*key));
+    has_both_sides(message) && members.map_or(true, has_sides)
+}
+
 /// Parses one message. `None` for complete messages of other kinds.
 pub(super) fn parse(message: &[u8]) -> Result<Option<BookTicker<'_>>, BookTickerError> {
     let message = message.trim_ascii();
@@ -108,10 +117,10 @@ pub(super) fn parse(message: &[u8]) -> Result<Option<BookTicker<'_>>, BookTicker
         Ok(Envelope { data: None }) => match serde_json::from_slice(message) {
             Ok(data) => data,
             // The names of streams are also in requests and their replies.
-            Err(_) if memmem::find(message, EVENT_TYPE).is_none() => return Ok(None),
+            Err(_) if memmem::find(message, EVENT_TYPE).is_none() && !is_damaged_quote(message) => return Ok(None),
             Err(error) => return Err(error.into()),
         },
-        Err(_) if !marked => return Ok(None),
+        Err(_) if !marked && !is_damaged_quote(message) => return Ok(None),
         Err(error) => return Err(error.into()),
     };
     Ok(Some(BookTicker {

@@ -310,10 +310,12 @@ impl<'a> Preview<'a> {
         for (number, line) in (1..).zip(self.lines).skip(table.preamble) {
             // In most tables, no number can have a comma, and the cells need not be looked at.
             let needle = if table.delimiter == Delimiter::Byte(b',') { b'"' } else { b',' };
-            if memchr::memchr(needle, line).is_none() {
+            if memchr::memchr(needle, line).is_none() && table.fixed_point.is_none() {
                 continue;
             }
             let cells: Row<'_> = Cells::new(line, table.delimiter).collect();
+            let mut times = table.columns.iter().zip(&cells).filter(|(column, _)| **column == Column::Time);
+            commas |= times.any(|(_, cell)| numbers::shows_decimal_comma(cell));
             for cell in numbers_of(&table.columns, &cells, |_| true) {
                 match numbers::decimals_of(cell) {
                     Some(Decimals::Comma) => commas = true,

@@ -365,7 +365,9 @@ fn check_width(lines: &[&[u8]]) -> Result<(), TableError> {
 /// Whether a line never has data: an empty line, a comment, a line for Excel, or a ruler.
 fn is_filler(line: &[u8]) -> bool {
     let line = line.trim_ascii();
-    line.starts_with(b"#")
+    // A spreadsheet writes these into a cell whose formula fails.
+    let errors: [&[u8]; 7] = [b"#DIV/0!", b"#N/A", b"#NAME?", b"#NULL!", b"#NUM!", b"#REF!", b"#VALUE!"];
+    (line.starts_with(b"#") && !errors.iter().any(|error| line.starts_with(error)))
         || line.starts_with(b"```")
         || line.starts_with(b"//")
         || detect::separator(line).is_some()

@@ -190,6 +190,12 @@ pub(super) fn is_ambiguous(cell: &[u8]) -> bool {
     matches!(separated(cell, Decimals::Point), Separated::Ambiguous)
 }
 
+/// Whether a cell is a number with a decimal comma, or with points between its thousands.
+pub(super) fn shows_decimal_comma(cell: &[u8]) -> bool {
+    let has_two_points = memchr::memchr_iter(b'.', cell).nth(1).is_some();
+    decimals_of(cell) == Some(Decimals::Comma) || (has_two_points && is_grouped(cell, b'.'))
+}
+
 /// Whether a cell can only have a decimal comma, or only a decimal point. `None` if it has neither, or could have both.
 pub(super) fn decimals_of(cell: &[u8]) -> Option<Decimals> {
     let bare = bare(cell);

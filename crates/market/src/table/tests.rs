@@ -271,6 +271,20 @@ fn scale_of_prices_does_not_depend_on_their_spelling() {
 }
 
 #[test]
+fn points_between_thousands_are_not_taken_for_converted_prices() {
+    for time in ["34.200.009,367", "34.200.009"] {
+        let rows = read(&format!("{time};137.450;100;D;1;0\n"), "20240102_bac_Trade_Tick.csv", "");
+        assert!(rows[0].contains("can mean 137.450 or 137450"), "{rows:?}");
+    }
+}
+
+#[test]
+fn error_of_a_spreadsheet_is_no_comment() {
+    let rows = read("#DIV/0!,1.5,1.6\n# a comment\n34200000,1.5,1.6\n", "x.csv", "");
+    assert!(rows.len() == 2 && rows[0].starts_with("ts #DIV/0! is not a time"), "{rows:?}");
+}
+
+#[test]
 fn unclear_scale_is_refused() {
     let text = format!("{}34200001,137450.5,100,D,1,0\n", "34200000,137450,100,D,1,0\n".repeat(9));
     let name = "20240102_bac_Trade_Tick.csv";

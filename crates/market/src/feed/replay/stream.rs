@@ -397,6 +397,8 @@ mod tests {
             (format!("12.5 {COMBINED}"), "receive time is \"12.5 \""),
             (format!("20240102093000 {COMBINED}"), "receive time is \"20240102093000 \""),
             ("12 {\"stream\":\"x@bookT".to_owned(), "not a JSON object"),
+            (format!(r#"{{"ts":1626992741062,"msg":{RAW},}}"#), "trailing comma"),
+            (format!("5 {}", RAW.replace(r#""s":"X","#, "")), "missing field `s`"),
             ("rubbish".to_owned(), "not a JSON object"),
             (format!("5 {}", &COMBINED[..COMBINED.len() - 1]), "not a bookTicker message"),
         ] {
