@@ -1,10 +1,10 @@
 //! Keeps symbols with `^`, `=` or `&` away from nodes up to version 0.3.0. Such a node closes the link on which one of them arrives.
 
+mod wire;
+
 use std::cell::OnceCell;
 
 use bytes::Bytes;
-use prost::Message as _;
-use tickwire_proto::mesh::v1::{MarketMessage, market_message::Body};
 use tickwire_pubsub::{NodeId, Peers};
 
 use crate::{Rejection, Symbol, symbol::is_extended};
@@ -54,15 +54,5 @@ impl<'a> SymbolCheck<'a> {
 
 /// A message of the market as a node can read it. An older node can join when such symbols exist already, for example in a rollback.
 pub(crate) fn readable_by(peers: &dyn Peers, node: &NodeId, message: Bytes) -> Bytes {
-    if peers.knows_extended_symbols(node) {
-        return message;
-    }
-    let Ok(mut decoded) = MarketMessage::decode(message.clone()) else { return message };
-    match &mut decoded.body {
-        Some(Body::Claims(claims)) => claims.claims.retain(|claim| !is_extended(&claim.symbol)),
-        Some(Body::Copies(replicas)) => replicas.copies.retain(|replica| !is_extended(&replica.symbol)),
-        Some(Body::Forgotten(forgotten)) => forgotten.symbols.retain(|removal| !is_extended(&removal.symbol)),
-        None => return message,
-    }
-    decoded.encode_to_vec().into()
+    if peers.knows_extended_symbols(node) { message } else { wire::without_extended_symbols(message) }
 }
