@@ -82,6 +82,8 @@ struct Splitter {
     arrays: usize,
     /// How many quotes have begun.
     count: usize,
+    /// The bytes of padding since the last quote.
+    padding: usize,
     quote: Option<Partial>,
 }
 
@@ -110,13 +112,14 @@ enum Step {
 
 impl<R: BufRead> JsonQuotes<R> {
     pub(super) fn new(source: R) -> Self {
-        Self { source, splitter: Splitter { line: 1, after_return: false, arrays: 0, count: 0, quote: None } }
+        Self { source, splitter: Splitter { line: 1, after_return: false, arrays: 0, count: 0, padding: 0, quote: None } }
     }
 }
 
 impl Splitter {
     fn begin(&mut self, first: u8) {
         self.count += 1;
+        self.padding = 0;
         // Elements of an array are often all on one line.
         let location = if self.arrays > 0 { format!("quote {}", self.count) } else { format!("line {}", self.line) };
         let open = if first == b'{' { vec![first] } else { Vec::new() };
@@ -139,7 +142,9 @@ impl Splitter {
             b']' if self.arrays > 0 => self.arrays -= 1,
             // Some writers put a record separator (RFC 7464) before each text.
             b',' | b'\x1e' => {}
-            byte if byte.is_ascii_whitespace() || is_padding(byte) => {}
+            byte if byte.is_ascii_whitespace() => {}
+            // Endless padding becomes a quote that is too long.
+            byte if is_padding(byte) && self.padding < QUOTE_BYTES_MAX => self.padding += 1,
             first => self.begin(first),
         }
     }
@@ -312,8 +317,10 @@ mod tests {
 
     #[test]
     fn endless_quote_is_an_error() {
-        let mut quotes = JsonQuotes::new(io::BufReader::new(io::repeat(b'x')));
-        let error = quotes.next().unwrap().unwrap_err().to_string();
-        assert!(error.contains("line 1 has more than"), "{error}");
+        for byte in [b'x', 0] {
+            let mut quotes = JsonQuotes::new(io::BufReader::new(io::repeat(byte)));
+            let error = quotes.next().unwrap().unwrap_err().to_string();
+            assert!(error.contains("line 1 has more than"), "{error}");
+        }
     }
 }
