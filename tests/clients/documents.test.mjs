@@ -313,6 +313,20 @@ describe("refusals", { concurrency: true }, () => {
     await expectSlowReturns(sockets, [4401, "token_invalid"]);
   });
 
+  test("y-websocket 3.1 comes back if its token is not valid yet", async (t) => {
+    const now = Date.now() / 1000;
+    const token = mint({ sub: "early", nbf: Math.floor(now + 3000), exp: now + 6000 });
+    const { sockets } = websocketClient(t, WebsocketProvider, "early-token", { token });
+    await eventually(() => sockets.length > 1, { what: "the client comes back" });
+    assert.deepEqual(sockets[0].end, [1012, "token_invalid"]);
+  });
+
+  test("Hocuspocus is refused a name that would fill the memory", async (t) => {
+    const { sockets, attach } = hocuspocusSocket(t, hocuspocus4, `?token=${tokenOf("long-name", 600)}`);
+    attach("n".repeat(2000));
+    assert.deepEqual(await eventually(() => sockets[0]?.end, { what: "the socket ends" }), [4400, "invalid_message"]);
+  });
+
   test("y-websocket 3.1 with a refused token learns the reason and stops", async (t) => {
     const { provider } = websocketClient(t, WebsocketProvider, "wrong-token", { token: `${TOKEN}x` });
     const end = await new Promise((resolve) => provider.on("closed", resolve));

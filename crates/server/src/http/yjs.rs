@@ -21,6 +21,7 @@ use super::{
 };
 use crate::{
     admission::Connection,
+    auth::{AuthError, TokenError},
     mount::Mount,
     topics::doc::{End, Library, Visitor},
 };
@@ -100,7 +101,16 @@ async fn serve(state: Arc<HttpState>, mount: Arc<Mount>, accepted: Accepted) {
     let visitor = Visitor { address: connection.peer.ip(), user, library: library.clone() };
     let end = match client {
         Ok(client) => Arc::clone(&state.documents).serve(&mut socket, library, client, cancelled.clone()).await,
-        Err(error) => Some(End::credential_refused(error.code(), error.to_string())),
+        Err(error) => Some(End::credential_refused(error.code(), error.to_string(), may_pass(&error))),
     };
     visitor.close(&mut socket, end, &state.sockets.limiter.admission, cancelled).await;
+}
+
+/// Whether a refusal ends without a person: the application renews its token, the server fetches a new key, or the time of the token comes.
+fn may_pass(error: &ConnectError) -> bool {
+    let ConnectError::Credential(error) = error else { return false };
+    matches!(
+        error,
+        AuthError::TokenExpired | AuthError::TokenInvalid(TokenError::KeyUnknown { .. } | TokenError::TooEarly)
+    )
 }

@@ -66,10 +66,10 @@ impl End {
         Self { is_refusal: true, ..Self::new(code, reason) }
     }
 
-    /// The token or key with which a client connects is refused.
-    pub(crate) fn credential_refused(code: &str, message: String) -> Self {
+    /// The token or key with which a client connects is refused. `may_pass`: a later attempt can succeed.
+    pub(crate) fn credential_refused(code: &str, message: String, may_pass: bool) -> Self {
         // After 4401, `y-websocket` 3.1 and Hocuspocus 2 stop for good. After 1012, they come back with the newest token of the application.
-        let number = if code == "token_expired" { 1012 } else { 4401 };
+        let number = if may_pass { 1012 } else { 4401 };
         Self { message: Some(message), ..Self::refusal(number, code) }
     }
 }

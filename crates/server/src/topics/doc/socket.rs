@@ -44,6 +44,12 @@ const PREFIX: &str = "doc:";
 /// The number of messages that may wait for a client.
 const MESSAGES_MAX: usize = 4_096;
 
+/// The longest name of a document. Hocuspocus adds the id of a session to the name, which is otherwise a part of a topic.
+const NAME_BYTES_MAX: usize = 1_024;
+
+/// The most changes that are confirmed for one edit. Refused changes add up without a limit, and each needs a message.
+const CONFIRMATIONS_MAX: usize = 100_000;
+
 /// How long a client may take to accept a message.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -382,6 +388,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             Frame::Pong => return Ok(()),
             Frame::Message { name, message } => (name, message),
         };
+        if name.len() > NAME_BYTES_MAX {
+            let message = format!("the name of a document has {} bytes, expected at most {NAME_BYTES_MAX}", name.len());
+            return Err(DocProblem { code: "invalid_message".to_owned(), message }.into());
+        }
         if let hocuspocus::Message::Token(token) = message {
             return match self.open(name, Some(token)).await {
                 Ok(scope) => {
@@ -442,8 +452,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
                 Ok(())
             }
             Err(problem) if is_edit => self.answer_edit(edit(), Err(problem)).await,
-            // The libraries ask for a document again only on a new connection.
-            Err(problem) if problem.is_temporary() => Err(problem.into()),
             Err(problem) => self.refuse_document(name, problem).await,
         }
     }
@@ -454,7 +462,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             (Library::YWebsocket(_), result) => result.map_err(End::from),
             (Library::Hocuspocus, Ok(())) => {
                 let saved = Frame::Message { name: &edit.name, message: hocuspocus::Message::SyncStatus(true) };
-                self.send(vec![saved.encode().into(); edit.changes]).await
+                self.send(vec![saved.encode().into(); edit.changes.min(CONFIRMATIONS_MAX)]).await
             }
             (Library::Hocuspocus, Err(problem)) => self.refuse_edit(edit, problem).await,
         }
@@ -477,6 +485,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
     /// Ends one document. The other documents of a Hocuspocus socket continue.
     async fn refuse_document(&mut self, name: &str, problem: DocProblem) -> Result<(), End> {
         self.sessions.remove(name);
+        // The libraries ask for a document again only on a new connection. That does not help a client with too many documents.
+        if problem.is_temporary() && self.sessions.len() < self.client.limits.channels_max {
+            return Err(problem.into());
+        }
         let has_room = self.refused.contains(name) || self.refused.len() < self.client.limits.channels_max;
         if self.library != Library::Hocuspocus || !has_room {
             return Err(problem.into());
