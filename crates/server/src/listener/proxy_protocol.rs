@@ -35,7 +35,8 @@ pub(super) enum ProxyHeader {
 
 /// Whether the first bytes of a connection may be a header or a part of one. TLS, MQTT and valid HTTP differ from it after a few bytes.
 pub(super) fn may_begin(bytes: &[u8]) -> bool {
-    [TEXT_SIGNATURE, SIGNATURE]
+    // Proxies also pass on HTTP requests with the method `PROXY`, and take a node that does not answer them for dead.
+    [&b"PROXY TCP"[..], b"PROXY UNKNOWN", SIGNATURE]
         .into_iter()
         .any(|signature| signature.iter().zip(bytes).all(|(one, other)| one == other))
 }
@@ -151,7 +152,14 @@ mod tests {
 
     #[tokio::test]
     async fn connection_without_a_header_loses_no_byte() {
-        for sent in [&b"\x10\x0c\0\x04MQTT"[..], b"POST / HTTP/1.1", b"PRI * HTTP/2.0", b"PROPFIND /", b"\r\nGET /"] {
+        for sent in [
+            &b"\x10\x0c\0\x04MQTT"[..],
+            b"POST / HTTP/1.1",
+            b"PRI * HTTP/2.0",
+            b"PROPFIND /",
+            b"PROXY / HTTP/1.1\r\n",
+            b"\r\nGET /",
+        ] {
             assert_eq!(header_of(sent).await, Ok((ProxyHeader::Absent, sent.to_vec())));
         }
     }
