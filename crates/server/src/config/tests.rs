@@ -719,6 +719,7 @@ fn issuer_is_one_text_or_a_list_in_every_source() {
 fn history_of_a_room_must_fit_into_the_outbox() {
     assert_eq!(Config::default().room_history_bytes(), Some(512 << 10));
     assert_eq!(load("limits.outbox_bytes = '8MiB'", &[], &[]).unwrap().room_history_bytes(), Some(4 << 20));
+    assert_eq!(load("limits.outbox_bytes = '128KiB'", &[], &[]).unwrap().room_history_bytes(), Some(256 << 10));
     assert_eq!(load("limits.room_history_bytes = 5001", &[], &[]).unwrap().room_history_bytes(), Some(5001));
     check_problems("limits.room_history_bytes = '2MiB'", &[], &[], &["is more than limits.outbox_bytes"]);
 }

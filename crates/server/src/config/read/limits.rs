@@ -48,11 +48,13 @@ pub(super) fn limits(s: &Section<'_>) -> LimitsConfig {
 fn room_limits(s: &Section<'_>, outbox_bytes: usize) {
     /// Nodes send a history to each other in one message, which can have 64 MiB.
     const HISTORY_BYTES_MAX: usize = 32 << 20;
+    /// Version 0.3.0 kept this much whatever the outbox. A lower default would delete messages that it has saved.
+    const DEFAULT_BYTES_MIN: usize = 256 << 10;
     let default = RoomBounds::default();
     s.between("rooms", default.rooms_max, 1, 10_000_000);
-    let half_outbox = Size((outbox_bytes / 2).min(HISTORY_BYTES_MAX));
+    let half_outbox = Size((outbox_bytes / 2).clamp(DEFAULT_BYTES_MIN, HISTORY_BYTES_MAX));
     let history = s.between("room_history_bytes", half_outbox, Size(1 << 10), Size(HISTORY_BYTES_MAX));
-    if history.0 > outbox_bytes && s.is_valid("outbox_bytes") {
+    if history.0 > outbox_bytes.max(DEFAULT_BYTES_MIN) && s.is_valid("outbox_bytes") {
         let outbox = s.key("outbox_bytes");
         let message = format!(
             "{} is more than {outbox}, which must hold a history for a joining client; raise that too",
