@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     fmt,
+    hash::BuildHasher as _,
     ops::Range,
     sync::Arc,
 };
@@ -55,7 +56,7 @@ impl Calendar {
             CalendarError { line, column, message: message.strip_suffix(&place).unwrap_or(&message).to_owned() }
         })?;
         let mut calendar = Self { entries: HashMap::new(), patterns: Vec::new(), markets: Vec::new(), unknown_fields };
-        let mut distinct = Vec::new();
+        let mut distinct = HashMap::new();
         for (name, entry) in &entries {
             let market = name.match_indices('-').nth(1).map(|(end, _)| format!("{}{ALL_SYMBOLS}", &name[..end]));
             let market = market.filter(|market| market != name && !entry.ignores_market);
@@ -72,7 +73,12 @@ impl Calendar {
 }
 
 /// Many symbols of a real calendar have the same hours and thousands of the same dates.
-fn shared(hours: MarketHours, distinct: &mut Vec<Arc<MarketHours>>) -> Arc<MarketHours> {
+///
+/// `distinct` groups the known hours by a hash, so that new ones are compared with few others.
+fn shared(hours: MarketHours, distinct: &mut HashMap<u64, Vec<Arc<MarketHours>>>) -> Arc<MarketHours> {
+    let dates: Vec<_> = hours.exceptions.keys().collect();
+    let hash = distinct.hasher().hash_one((hours.time_zone.iana_name(), &hours.week, dates));
+    let distinct = distinct.entry(hash).or_default();
     if let Some(known) = distinct.iter().find(|known| ***known == hours) {
         return Arc::clone(known);
     }
