@@ -86,7 +86,7 @@ impl Budgets {
     /// Writes the file in the order of the scenarios. Budgets without a scenario are dropped.
     pub(crate) fn save(&self, path: &Path, scenarios: &[Scenario]) -> Result<()> {
         let mut text = format!(
-            "# What one piece of work may cost the server: see docs/performance.md, Budgets. Written by `make guard REWRITE=1`.\n\n\
+            "# What one piece of work may cost the server: see CONTRIBUTING.md, Instruction budgets. Written by `make guard REWRITE=1`.\n\n\
              # By how much, in percent, a cost may differ; a [cost.*] may have one of its own.\ntolerance = {}\n",
             self.tolerance
         );

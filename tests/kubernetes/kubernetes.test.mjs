@@ -262,7 +262,7 @@ describe("a release of the previous version", () => {
   });
 
   test("gets volumes and is rolled back without a lost update, and volumes outlive their nodes", async (t) => {
-    // As docs/kubernetes.md explains, the old nodes stay until the new ones are ready.
+    // As docs/store.md explains, the old nodes stay until the new ones are ready.
     const keep = (kind) => market("annotate", kind, "quotes-tickwire", "helm.sh/resource-policy=keep");
     await step(t, "upgrade", async () => {
       await keep("deployment");

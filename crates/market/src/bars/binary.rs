@@ -1,4 +1,4 @@
-//! Bars as records of fixed size, for clients that read many of them. `docs/protocol.md` describes the format.
+//! Bars as records of fixed size, for clients that read many of them. `docs/api.md` describes the format.
 
 use super::compact::{CompactBar, CompactBars};
 use crate::Decimal;
