@@ -74,8 +74,11 @@ fn one_direction_is_enough_for_a_link() {
     for_each_seed(wrong_advertised_address);
 }
 
+/// Runs with a seed. Panics if a check fails.
+type Scenario = fn(u64);
+
 /// The scenario that finds a mutation, and a part of its message.
-const FOUND: &[(MeshMutation, fn(u64), &str)] = &[
+const FOUND: &[(MeshMutation, Scenario, &str)] = &[
     (MeshMutation::LivingPeerNotAwaited, slow_link_at_the_start, "symbols that had an owner"),
     (MeshMutation::EarlierIncarnationRefused, restart_with_an_earlier_clock, "all nodes see all others"),
     (MeshMutation::OnlyLowerNameOpens, wrong_advertised_address, "all nodes see all others"),

@@ -103,7 +103,12 @@ async fn quotes_and_rooms_are_the_same_on_every_node() {
         sockets[speaker].send(json!(["1", "2", "room:1", "shout", number])).await;
         assert_eq!(sockets[speaker].reply().await.0, "ok");
         for (_, socket) in sockets.iter_mut().enumerate().filter(|(index, _)| *index != speaker) {
-            assert_eq!(socket.next().await[4], json!(number));
+            // The owner of the symbol confirms its status to new followers, which can take a while.
+            let mut message = socket.next().await;
+            while message[2] != "room:1" {
+                message = socket.next().await;
+            }
+            assert_eq!(message[4], json!(number));
         }
     }
     let (_, joined) = Socket::open(&nodes[1], "").await.join("room:1", json!({})).await;

@@ -162,7 +162,7 @@ async fn health_agrees_with_the_readiness_probe() {
     use tonic_health::pb::{HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient};
     let mut nodes = crate::cluster::nodes(1).await;
     let seeds = format!("cluster.seeds={}", nodes[0].addresses.mesh.unwrap());
-    let sets = ["cluster.discovery=static", &seeds, "listen.mesh=127.0.0.1:0", "drain.delay=0s"];
+    let sets = ["cluster.discovery=static", &seeds, "listen.mesh=127.0.0.1:0", "node.id=b", "drain.delay=0s"];
     let node = TestNode::start(&[&sets[..], &["cluster.expect=2", "cluster.require=true"]].concat()).await;
     let channel = Channel::from_shared(format!("http://{}", node.addresses.grpc)).unwrap().connect().await.unwrap();
     let mut health = HealthClient::new(channel);
