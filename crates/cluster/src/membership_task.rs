@@ -361,7 +361,8 @@ impl MembershipTask {
         let mesh = &self.context.mesh;
         let listed = self.without_own(mesh.discovery.listed().into_iter());
         let lists_nodes = mesh.is_listed();
-        self.schedule.listed(Instant::now(), &listed, |address| lists_nodes || mesh.is_advertised(address));
+        let is_single_node = |address| lists_nodes || mesh.is_advertised(address) || mesh.listens_at(address);
+        self.schedule.listed(Instant::now(), &listed, is_single_node);
     }
 
     fn without_own(&self, addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {

@@ -188,9 +188,14 @@ impl Mesh {
 
     /// Whether an address that has led back to this node may belong to a load balancer with further nodes behind it.
     pub(crate) fn may_hide_peers(&self, address: SocketAddr) -> bool {
+        !self.listens_at(address) && !self.is_listed() && self.links.load().is_empty()
+    }
+
+    /// Whether the mesh listens on all interfaces, and this is the address of one of them. Debian resolves the own host name to 127.0.1.1.
+    pub(crate) fn listens_at(&self, address: SocketAddr) -> bool {
         let is_loopback_own =
             self.address.ip().is_unspecified() && address.port() == self.address.port() && address.ip().is_loopback();
-        !is_loopback_own && !self.is_further_own(address) && !self.is_listed() && self.links.load().is_empty()
+        is_loopback_own || self.is_further_own(address)
     }
 
     /// Whether this node may be linked with a peer.

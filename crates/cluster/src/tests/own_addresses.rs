@@ -25,3 +25,14 @@ async fn address_that_leads_back_to_the_node_is_its_own() {
     assert!(discovery.own.contains(&forwarded) && discovery.own.contains(&target), "{discovery:?}");
     node.end().await;
 }
+
+/// Debian resolves the own host name to a loopback address. The node must not take it for a load balancer with peers behind it.
+#[tokio::test]
+async fn start_does_not_wait_for_a_loopback_address_of_the_node() {
+    let discovery = DiscoveryConfig::Static { seeds: vec!["127.0.0.1".to_owned()] };
+    let listen = "0.0.0.0:0".parse().unwrap();
+    let join_timeout = Duration::from_secs(3_600);
+    let node = start(ClusterConfig { listen, discovery, join_timeout, ..config("a", &[]) }).await;
+    tokio::time::timeout(Duration::from_secs(20), node.cluster.wait_for_peers()).await.unwrap();
+    assert_eq!(node.cluster.link_failures(), []);
+}
