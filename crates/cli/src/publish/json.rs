@@ -112,7 +112,10 @@ enum Step {
 
 impl<R: BufRead> JsonQuotes<R> {
     pub(super) fn new(source: R) -> Self {
-        Self { source, splitter: Splitter { line: 1, after_return: false, arrays: 0, count: 0, padding: 0, quote: None } }
+        Self {
+            source,
+            splitter: Splitter { line: 1, after_return: false, arrays: 0, count: 0, padding: 0, quote: None },
+        }
     }
 }
 

@@ -54,7 +54,8 @@ fn without_total(mut batch: Batch) -> Batch {
         side.or(indexed.quote.last().map(|last| last.price)).map_or(0.0, Decimal::to_f64)
     };
     let [others @ .., last] = batch.quotes.as_slice() else { return batch };
-    let is_named = ["total", "totals", "sum"].iter().any(|word| last.quote.symbol().as_str().eq_ignore_ascii_case(word));
+    let is_named =
+        ["total", "totals", "sum"].iter().any(|word| last.quote.symbol().as_str().eq_ignore_ascii_case(word));
     if is_named && others.len() > 1 && (others.iter().map(price).sum::<f64>() / price(last) - 1.0).abs() < 1e-9 {
         let rejection = Rejection::malformed("the last row has the sum of the prices above it; remove it");
         let index = last.index;

@@ -84,6 +84,12 @@ fn numbers_that_do_not_count_from_1970_are_rejected_with_their_cause() {
 }
 
 #[test]
+fn quote_without_ts_is_accepted_beside_a_time_without_a_zone() {
+    let body = |text: &str| outcomes(&decode_csv(text.as_bytes(), 1).unwrap());
+    assert_eq!(body("symbol,bid,ts,time\nA,1,,2024-05-01 09:30:00"), body("symbol,bid\nA,1"));
+}
+
+#[test]
 fn zero_bytes_after_a_body_are_ignored() {
     let object = r#"{"symbol":"A","bid":1}"#;
     for end in ["\0", "\n\0", "\0\0\0\r\n", "\r\n\x1a"] {

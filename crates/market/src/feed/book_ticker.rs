@@ -97,7 +97,8 @@ fn has_both_sides(message: &[u8]) -> bool {
 #[cold]
 fn is_damaged_quote(message: &[u8]) -> bool {
     let members = serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(message);
-    let has_sides = |members: BTreeMap<String, IgnoredAny>| ["b", "B", "a", "A"].iter().all(|key| members.contains_key(*key));
+    let has_sides =
+        |members: BTreeMap<String, IgnoredAny>| ["b", "B", "a", "A"].iter().all(|key| members.contains_key(*key));
     has_both_sides(message) && members.map_or(true, has_sides)
 }
 

@@ -44,6 +44,14 @@ struct Data<'a> {
     cells: Row<'a>,
 }
 
+/// Where a table comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    File,
+    /// The body of a request, whose quotes need no time.
+    Body,
+}
+
 impl<'a> Preview<'a> {
     pub(super) fn new(lines: &'a [&'a [u8]]) -> Self {
         let delimiters = match lines.iter().find_map(|line| separator(line)) {
@@ -54,7 +62,7 @@ impl<'a> Preview<'a> {
     }
 
     /// The layout of a table with names in one of its first lines. `None` if there are none.
-    pub(super) fn with_header(&self) -> Result<Option<Table>, TableError> {
+    pub(super) fn with_header(&self, source: Source) -> Result<Option<Table>, TableError> {
         let Some((at, delimiter)) = self.find_header() else { return Ok(None) };
         let names: Row<'_> = Cells::new(self.lines[at], delimiter).collect();
         let preamble = self.end_of_header(at, delimiter, &names);
@@ -64,7 +72,7 @@ impl<'a> Preview<'a> {
             cells.find(|cell| is_value(cell))
         };
         let Header { columns, ignored, spare_times, zone, may_be_fixed, keeps_sides, side } =
-            Header::new(&names, &first_value)?;
+            Header::new(&names, &first_value, source)?;
         if let Some(side) = side.filter(|&side| has_orders(rows().filter_map(|row| row.cells.get(side).copied()))) {
             return Err(header::order_book(names[side]));
         }
@@ -271,7 +279,9 @@ impl<'a> Preview<'a> {
     fn small_times(&self, table: &Table) -> Result<SmallTime, TableError> {
         let mut meaning = SmallTime::default();
         for (at, &column) in table.columns.iter().enumerate().filter(|(_, column)| column.is_time()) {
-            let time = |row: Data<'_>| Some((row.number, numbers::value(row.cells.get(at)?)?));
+            // Spreadsheets write 0 for a formula whose cell is empty, so 0 says nothing about the unit.
+            let time =
+                |row: Data<'_>| Some((row.number, numbers::value(row.cells.get(at)?).filter(|time| !time.is_zero())?));
             let (lines, times): (Vec<usize>, Vec<Decimal>) =
                 self.rows(table.preamble, table.delimiter).filter_map(time).unzip();
             meaning = SmallTime::of(column, &times).ok_or_else(|| {

@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 
-use super::{TableError, columns::Column, numbers, times};
+use super::{TableError, columns::Column, detect::Source, numbers, times};
 use crate::{Field, rejection::excerpt};
 
 /// The meaning of a name.
@@ -277,7 +277,7 @@ fn has_own_names(names: &[&[u8]]) -> bool {
 
 impl Header {
     /// Finds the meaning of each name.
-    pub(super) fn new(names: &[&[u8]], first_value: FirstValue<'_>) -> Result<Self, TableError> {
+    pub(super) fn new(names: &[&[u8]], first_value: FirstValue<'_>, source: Source) -> Result<Self, TableError> {
         let mut meanings: SmallVec<[Meaning; 16]> = names.iter().map(|name| Meaning::of(name)).collect();
         settle_levels(&mut meanings);
         let has = |wanted: Column| meanings.contains(&Meaning::Column(wanted));
@@ -287,7 +287,7 @@ impl Header {
             refuse_other_tables(names, &meanings, first_value)?;
         }
         let is_metatrader = names.iter().any(|name| name.starts_with(b"<") && name.ends_with(b">"));
-        let times = times_by_rank(&meanings, first_value);
+        let times = times_by_rank(&meanings, first_value, source);
         let time = times.first().map(|(rank, _)| *rank);
         let clock = has(Column::Date)
             && times.first().is_some_and(|(_, at)| first_value(*at, has_digit).is_none_or(is_time_of_day));
@@ -357,13 +357,13 @@ impl Header {
     }
 }
 
-/// The rank and index of each column with times, best first. A column that is empty in the first rows is not the best one.
-fn times_by_rank(meanings: &[Meaning], first_value: FirstValue<'_>) -> SmallVec<[(u8, usize); 4]> {
+/// The rank and index of each column with times, best first. In a file, a column that is empty in the first rows is not the best one.
+fn times_by_rank(meanings: &[Meaning], first_value: FirstValue<'_>, source: Source) -> SmallVec<[(u8, usize); 4]> {
     let time =
         |(at, meaning): (usize, &Meaning)| if let Meaning::Time(rank) = meaning { Some((*rank, at)) } else { None };
     let mut times: SmallVec<[(u8, usize); 4]> = meanings.iter().enumerate().filter_map(time).collect();
-    if times.len() > 1 {
-        times.sort_unstable();
+    times.sort_unstable();
+    if times.len() > 1 && source == Source::File {
         let filled = times.iter().position(|(_, at)| first_value(*at, has_digit).is_some()).unwrap_or_default();
         times[..=filled].rotate_right(1);
     }

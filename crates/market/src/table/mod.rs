@@ -29,7 +29,7 @@ use smol_str::SmolStr;
 use self::{
     cells::{Cells, Delimiter},
     columns::Column,
-    detect::Preview,
+    detect::{Preview, Source},
     header::SpareTime,
     keep::KeptSides,
     numbers::Notation,
@@ -97,7 +97,7 @@ impl Table {
         let options = columns.unwrap_or(&default);
         let mut table = if !options.columns.is_empty() {
             preview.with_columns(&options.columns)?
-        } else if let Some(table) = preview.with_header()? {
+        } else if let Some(table) = preview.with_header(Source::File)? {
             table.checked(first_lines)?
         } else {
             preview.with_shape(file_name.unwrap_or_default())?
@@ -115,7 +115,7 @@ impl Table {
         const NAMES: &str = "symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, publisher, pseq";
         check_width(first_lines)?;
         let preview = Preview::new(first_lines);
-        let Some(table) = preview.with_header()? else {
+        let Some(table) = preview.with_header(Source::Body)? else {
             let unknown = preview.unknown_name().map(|name| format!("unknown column {name:?}; ")).unwrap_or_default();
             return Err(TableError::new(format!("{RULE}: {unknown}the columns are {NAMES}")));
         };

@@ -8,15 +8,15 @@ use crate::Decimal;
 pub(super) struct FixedPoint {
     /// The number of decimal places by which such prices are too large.
     shift: u8,
-    /// If all prices are below this number, they are plain.
-    highest_min: u64,
+    /// If one price is below this number, all are plain.
+    lowest_min: u64,
 }
 
 impl FixedPoint {
     /// Stocks and options of QuantConnect Lean.
-    pub(super) const LEAN: Self = Self { shift: 4, highest_min: 0 };
+    pub(super) const LEAN: Self = Self { shift: 4, lowest_min: 0 };
     /// Databento has the same columns for plain prices and for units of 1e-9.
-    pub(super) const DATABENTO: Self = Self { shift: 9, highest_min: 1_000_000 };
+    pub(super) const DATABENTO: Self = Self { shift: 9, lowest_min: 1_000_000 };
 
     /// The number of decimal places by which these prices are too large. Prices with fractions have been converted already.
     ///
@@ -24,10 +24,11 @@ impl FixedPoint {
     /// If the prices are large, and only a few of them have a fraction.
     pub(super) fn shift_of(self, prices: &[Decimal]) -> Result<u8, TableError> {
         let scale = 10_u128.pow(self.shift.into());
+        let lowest = prices.iter().map(|price| price.times(1)).min().unwrap_or_default();
         let highest = prices.iter().map(|price| price.times(1)).max().unwrap_or_default();
         let fractions = prices.iter().filter(|price| !price.is_whole()).count();
         match prices.iter().find(|price| !price.is_whole()) {
-            None if highest >= self.highest_min.into() => Ok(self.shift),
+            None if lowest >= self.lowest_min.into() => Ok(self.shift),
             Some(price) if highest >= scale && 4 * fractions < prices.len() => Err(TableError::new(format!(
                 "most prices are whole numbers, which this layout counts in 1/{scale}, but {price} is not; add scale={scale} to \
                  --columns, or scale=1 if the prices are plain"

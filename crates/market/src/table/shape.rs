@@ -167,9 +167,9 @@ fn lean(cells: &[&[u8]], kinds: &[Kind], file_name: &str) -> Option<Shape> {
     })
 }
 
-/// Whether a name ends with the month or day on which a contract expires. Other endings, such as `_copy` or `_2`, say nothing about prices.
+/// Whether a name ends with a contract, such as `202403` or `ESH24`. Other endings, such as `_copy` or `_2`, say nothing about prices.
 fn has_contract(file_name: &str) -> bool {
-    let is_expiry = |part: &str| matches!(part.bytes().take_while(u8::is_ascii_digit).count(), 6 | 8);
+    let is_expiry = |part: &str| part.bytes().take_while(|byte| *byte != b'.').filter(u8::is_ascii_digit).count() >= 2;
     file_name.split('_').skip(4).any(is_expiry)
 }
 
@@ -279,7 +279,10 @@ mod tests {
             columns("34200009,4780.25,1,CME,0,0", "20240102_es_tick_trade_202403.csv").unwrap().fixed_point,
             None
         );
-        assert_eq!(columns("34200009,4780,1,CME,0,0", "20240102_es_tick_trade_202403.csv").unwrap().fixed_point, None);
+        for contract in ["202403", "2024-03", "ESH24"] {
+            let name = format!("20240102_es_tick_trade_{contract}.csv");
+            assert_eq!(columns("34200009,4780,1,CME,0,0", &name).unwrap().fixed_point, None, "{name}");
+        }
     }
 
     #[test]

@@ -55,6 +55,10 @@ impl SmallTime {
         let is_open = match column {
             Column::Time if !has_fraction && all(is_date) => return Some(Self::DateDigits),
             Column::Time | Column::Clock if has_fraction && all(|whole| whole == 0) => true,
+            // Seconds since midnight from 01:00 on.
+            Column::Time if has_fraction && all(|whole| (3_600..86_400).contains(&whole)) => {
+                median_step(numbers) <= STEP_MAX
+            }
             // No market is silent for the first half minute of a day and then sends a burst.
             Column::Time if all(|whole| (SERIAL_DAYS.start..DIGITS_END.into()).contains(&whole)) => {
                 (has_fraction || numbers.len() > 1) && median_step(numbers) <= STEP_MAX

@@ -285,6 +285,12 @@ fn error_of_a_spreadsheet_is_no_comment() {
 }
 
 #[test]
+fn one_large_price_does_not_scale_the_others() {
+    let rows = read("symbol,ts_recv,bid\nSMALL,1714555800,2850\nLARGE,1714555800,15000000\n", "x.csv", "");
+    assert!(rows[0].contains(" 2850 ") && rows[1].contains(" 15000000 "), "{rows:?}");
+}
+
+#[test]
 fn unclear_scale_is_refused() {
     let text = format!("{}34200001,137450.5,100,D,1,0\n", "34200000,137450,100,D,1,0\n".repeat(9));
     let name = "20240102_bac_Trade_Tick.csv";
@@ -307,6 +313,8 @@ fn small_times_that_make_no_sense_as_milliseconds_need_their_unit() {
         ("date,time", "2024-01-02,0.3958333333", "2024-01-02,0.3958449074", "time=days", &local),
         ("time", "0.3958333333", "0.3958449074", "time=days", of_day),
         ("time", "34200.000", "34200.189", "time=s", of_day),
+        ("time", "14400.000", "14400.456", "time=s", "OfDay(14400000000000)"),
+        ("time", "45293.3958333333", "0", "time=days", &local),
         ("time", "93000", "93001", "time=hhmmss", of_day),
         ("time", "93000000", "93000250", "time=hhmmss", of_day),
         ("time", "45293.5", "45294", "time=ms", "OfDay(45293500000)"),
