@@ -178,6 +178,8 @@ async fn symbols_with_signs_are_refused_while_a_node_of_0_3_0_is_linked() {
     cluster.ready(older).await;
     accepted_at(&cluster.nodes[older], &names("B")).await;
     assert_eq!(cluster.same_values(&names("B")).await, [1; 30]);
+    let list = cluster.nodes[older].get("/v1/quotes").await.unwrap();
+    assert_eq!(list["quotes"].as_array().unwrap().len(), names("B").len(), "{list}");
     let node = &cluster.nodes[0];
     let rejected = &publish_at(node, &["B1", "^A1"]).await["rejected"][0];
     assert_eq!((&rejected["index"], &rejected["code"]), (&json!(1), &json!("invalid_symbol")));

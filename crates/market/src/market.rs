@@ -188,6 +188,12 @@ impl Market {
         SymbolCheck::new(&*self.0.publisher.peers).check(symbol)
     }
 
+    /// Whether a node can read an answer that has this symbol. A node up to version 0.3.0 drops a whole list for one name with `^`, `=` or `&`.
+    #[must_use]
+    pub fn is_readable_by(&self, node: &tickwire_pubsub::NodeId, symbol: &Symbol) -> bool {
+        node == self.0.members.local() || crate::older_nodes::knows(&*self.0.publisher.peers, node, symbol)
+    }
+
     /// Applies the quotes of symbols that this node owns.
     fn ingest_local(&self, quotes: &[Indexed]) -> Outcome {
         let mut shard_batches = ShardBatches::new(self.0.shards.len(), quotes.len());

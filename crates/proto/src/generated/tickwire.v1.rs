@@ -201,7 +201,7 @@ pub mod state_service_client {
 /// contains one of them, the missing ones become unknown. The same applies to `last` and `last_size`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Quote {
-    /// \[A-Za-z0-9._:/-\]{1,64}
+    /// \[A-Za-z0-9._:/^=&-\]{1,64}
     #[prost(string, tag = "1")]
     pub symbol: ::prost::alloc::string::String,
     /// a decimal such as 1.0825 or 1.2e-05; 0 if there are no orders on this side

@@ -72,7 +72,7 @@ impl ClusterService {
                         None => {
                             // Other tasks of this thread run between the parts.
                             tokio::task::yield_now().await;
-                            service.answer_derived(queries).into_iter().map(Some).collect()
+                            service.answer_derived(service.peers.local(), queries).into_iter().map(Some).collect()
                         }
                     };
                     part.into_iter().zip(answers).collect()
@@ -95,7 +95,7 @@ impl ClusterService {
     }
 
     /// Answers for the symbols that this node owns.
-    pub(super) fn answer_derived(&self, queries: Vec<DerivedQuery>) -> Vec<DerivedAnswer> {
+    pub(super) fn answer_derived(&self, from: &NodeId, queries: Vec<DerivedQuery>) -> Vec<DerivedAnswer> {
         let now = Moment::now().unix_us;
         let is_owner = |symbol: &Symbol| self.market.owner_elsewhere(symbol).is_none();
         let answer = |query| match query {
@@ -105,7 +105,11 @@ impl ClusterService {
             DerivedQuery::Statistics(symbol) if is_owner(&symbol) => {
                 DerivedAnswer::Statistics(self.statistics.read(&symbol, now))
             }
-            DerivedQuery::Movers { limit } => DerivedAnswer::Movers(self.own_movers(limit, now)),
+            DerivedQuery::Movers { limit } => {
+                let mut movers = self.own_movers(limit, now);
+                movers.retain(|(symbol, _)| self.market.is_readable_by(from, symbol));
+                DerivedAnswer::Movers(movers)
+            }
             DerivedQuery::Bars { .. } | DerivedQuery::Statistics(_) => DerivedAnswer::Elsewhere,
         };
         queries.into_iter().map(answer).collect()

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use tickwire_market::Moment;
+use tickwire_market::{Market, Moment};
 use tickwire_pubsub::{MemberState, NodeId};
 
 use super::{Answer, ClusterService, LatestWithStatistics, NodeAnswer, Request};
@@ -35,6 +35,28 @@ impl ClusterService {
         quotes
             .map(|latest| LatestWithStatistics { statistics: self.statistics.read(&latest.symbol, now), latest })
             .collect()
+    }
+
+    /// Like [`own_quotes`](Self::own_quotes), without the symbols that a node cannot read. A short list would be taken for the end, so it is filled.
+    pub(super) fn own_quotes_for(
+        &self,
+        node: &NodeId,
+        mut after: Option<String>,
+        limit: usize,
+    ) -> Vec<LatestWithStatistics> {
+        let limit = limit.min(Market::LIST_MAX);
+        let mut quotes = Vec::new();
+        while quotes.len() < limit {
+            let page = self.own_quotes(after.as_deref(), limit);
+            let is_last = page.len() < limit;
+            after = page.last().map(|quote| quote.latest.symbol.as_str().to_owned());
+            quotes.extend(page.into_iter().filter(|quote| self.market.is_readable_by(node, &quote.latest.symbol)));
+            if is_last {
+                break;
+            }
+        }
+        quotes.truncate(limit);
+        quotes
     }
 
     /// The latest quotes of all nodes, sorted by symbol: at most `limit` after the symbol `after`. Nodes that do not answer are added to

@@ -148,12 +148,12 @@ impl ClusterService {
                 let entries = self.rooms.read(history, &topic, of_home);
                 return Box::pin(async move { Answer::Room(entries.await) });
             }
-            Request::Quotes { after, limit } => Answer::Quotes(self.own_quotes(after.as_deref(), limit)),
+            Request::Quotes { after, limit } => Answer::Quotes(self.own_quotes_for(from, after, limit)),
             Request::Bars { symbol, query } => {
                 let is_owner = self.market.owner_elsewhere(&symbol).is_none();
                 Answer::Bars(is_owner.then(|| self.bars.query(&symbol, query)))
             }
-            Request::Derived(queries) => Answer::Derived(self.answer_derived(queries)),
+            Request::Derived(queries) => Answer::Derived(self.answer_derived(from, queries)),
             Request::Observe(query) => {
                 let observer = Arc::clone(&self.observer);
                 return Box::pin(async move { Answer::Observed(observer.rows(&query).await) });

@@ -73,7 +73,7 @@ pub(super) async fn read(
         telemetry::refused("busy", "a request for bars is refused", &detail);
         HttpProblem::busy(detail)
     })?;
-    let mut history = state.cluster.bar_history(&symbol, query).await.map_err(|error| owner_unreachable(&error))?;
+    let mut history = read_history(&state, &symbol, query).await?;
     if history.bars.is_empty() && history.day.is_none() && history.missing.is_empty() {
         check_room(&state, &symbol).await?;
         let detail = format!(
@@ -90,6 +90,18 @@ pub(super) async fn read(
     } else {
         Ok(json_answer(json_body(&symbol, query.interval, &history)))
     }
+}
+
+/// Reads bars from the owner of a symbol. An older node does not understand a request with a name that it does not know.
+pub(super) async fn read_history(
+    state: &HttpState,
+    symbol: &Symbol,
+    query: BarsQuery,
+) -> Result<BarHistory, HttpProblem> {
+    state.cluster.bar_history(symbol, query).await.map_err(|error| match state.market.check_symbol(symbol) {
+        Ok(()) => owner_unreachable(&error),
+        Err(older_node) => HttpProblem::bad_request("invalid_symbol", format!("{older_node}.")),
+    })
 }
 
 /// For a symbol without bars: refuses it if the cause is that the memory for bars is full on its owner.

@@ -18,7 +18,7 @@ use tickwire_pubsub::RequestError;
 use super::{
     super::{
         Client, HttpState,
-        bars::check_room,
+        bars::{check_room, read_history},
         may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
         symbol,
@@ -76,7 +76,7 @@ pub(in super::super) async fn history(
 }
 
 async fn read(state: &HttpState, symbol: &Symbol, query: BarsQuery) -> Result<Vec<Bar>, HttpProblem> {
-    let history = state.cluster.bar_history(symbol, query).await.map_err(|error| owner_unreachable(&error))?;
+    let history = read_history(state, symbol, query).await?;
     let BarHistory { bars, day, missing } = history;
     // Charts take an empty answer for the end of the history. So it must not come from a present node whose store fails.
     let view = state.cluster.peers.view();
