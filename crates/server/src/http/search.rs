@@ -2,17 +2,13 @@
 //!
 //! Every node knows the names of all symbols of its cluster, so a search asks other nodes only for the quotes of its results.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeSet, BinaryHeap},
-    sync::Arc,
-};
+use std::{cmp::Reverse, collections::BinaryHeap, sync::Arc};
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
     response::Response,
 };
-use futures_util::future::{join, join_all};
+use futures_util::{StreamExt as _, future::join, stream};
 use serde::Deserialize;
 use serde_json::json;
 use tickwire_market::{LatestError, Symbol};
@@ -26,6 +22,9 @@ use crate::{auth::Principal, problem::HttpProblem};
 /// The default and the maximum number of results.
 const RESULTS: usize = 100;
 const RESULTS_MAX: usize = 500;
+
+/// How many results are read from their owners at the same time.
+const READS_AT_ONCE: usize = 64;
 
 /// The most words of a query. Each one is compared with every name.
 const WORDS_MAX: usize = 16;
@@ -48,11 +47,10 @@ pub(super) async fn symbols(
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
     let search = Search::new(&params.query)?;
-    let mut candidates = state.market.known_symbols();
-    if let Some(names) = &params.names {
-        let names: BTreeSet<_> = listed_names(names).collect();
-        candidates.retain(|symbol| names.contains(symbol.as_str()));
-    }
+    let candidates = match &params.names {
+        Some(names) => listed_names(names).filter_map(|name| Symbol::new(name).ok()).collect(),
+        None => state.market.known_symbols(),
+    };
     let mut found = search.best(&state, &client.principal, candidates, limit + 1);
     let has_more = found.len() > limit;
     found.truncate(limit);
@@ -60,8 +58,10 @@ pub(super) async fn symbols(
 }
 
 async fn body(state: &HttpState, symbols: &[Symbol], has_more: bool) -> Vec<u8> {
-    let read = |symbol| join(state.market.latest(symbol).wait(), state.cluster.statistics_of(symbol));
-    let quotes = join_all(symbols.iter().map(read)).await;
+    let read =
+        |symbol| async move { join(state.market.latest(symbol).wait(), state.cluster.statistics_of(symbol)).await };
+    let reads: Vec<_> = symbols.iter().map(read).collect();
+    let quotes: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).collect().await;
     let mut unreachable = Vec::new();
     let mut out = Vec::from(b"{\"quotes\":[");
     for (symbol, (latest, statistics)) in symbols.iter().zip(quotes) {
@@ -73,7 +73,7 @@ async fn body(state: &HttpState, symbols: &[Symbol], has_more: bool) -> Vec<u8> 
                 write_quote(&mut out, &latest, statistics.as_ref());
             }
             Err(LatestError::OwnerUnreachable) => unreachable.push(symbol.as_str()),
-            // It was removed in the meantime.
+            // It was asked for by name, or was removed in the meantime.
             Err(LatestError::UnknownSymbol) => {}
         }
     }

@@ -71,6 +71,8 @@ async fn read(state: &HttpState, principal: &Principal, name: &str) -> Result<Ma
 /// price shows its last trade.
 fn values(symbol: &Symbol, prices: Prices, statistics: Option<&Statistics>) -> Map<String, Value> {
     let Prices { bid, ask, last } = prices;
+    // The statistics of a symbol that now has only trades end with an old mid price.
+    let statistics = statistics.filter(|_| prices.mid().is_some() || last.is_none());
     let price = statistics.map(|statistics| statistics.close).or(prices.mid()).or(last).or(bid).or(ask);
     let mut values = Map::new();
     for name in ["short_name", "description"] {
