@@ -6,7 +6,8 @@ use tickwire_faults::{Mutation, mutate};
 
 use crate::scenarios::{
     Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values, interrupted_handover,
-    last_handover, lost_relays, random_faults, removed_symbols, rolling_restart, simultaneous_start, successive_losses,
+    last_handover, lost_handover, lost_relays, random_faults, removed_symbols, rolling_restart, simultaneous_start,
+    successive_losses,
 };
 
 /// The number of seeds in a normal test run.
@@ -74,6 +75,11 @@ fn saved_values_never_replace_newer_ones() {
 #[test]
 fn interrupted_handover_leaves_one_owner() {
     try_all(interrupted_handover);
+}
+
+#[test]
+fn lost_handover_leaves_one_owner() {
+    try_all(lost_handover);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Seeds that once found a bug, named after what must hold. With later code, the same seed may lead to other events. The [mutations](crate::mutations)
 //! prove that each bug would still be found.
 
-use crate::scenarios::{Scenario, failure, faults_before_the_close, random_faults, successive_losses};
+use crate::scenarios::{Scenario, failure, faults_before_the_close, lost_handover, random_faults, successive_losses};
 
 fn pass(scenario: Scenario, seeds: &[u64]) {
     let failed: Vec<_> = seeds.iter().filter_map(|seed| Some((seed, failure(scenario, *seed)?))).collect();
@@ -99,4 +99,10 @@ fn client_follows_its_own_node_if_that_is_the_new_owner() {
 fn various_seeds_that_once_failed() {
     pass(faults_before_the_close, &[114_287, 119_303]);
     pass(random_faults, &[200_126, 201_509, 202_420, 3_695_249_131]);
+}
+
+/// All quotes enter at the node that has learned of the lost handover.
+#[test]
+fn two_nodes_do_not_take_each_other_for_the_owner_after_a_lost_handover() {
+    pass(lost_handover, &[19]);
 }

@@ -4,8 +4,8 @@ use tickwire_faults::{Mutation, mutate};
 
 use crate::{
     scenarios::{
-        Scenario, cold_start, failure, faults_before_the_close, interrupted_handover, last_handover, lost_relays,
-        random_faults, removed_symbols, rolling_restart, successive_losses,
+        Scenario, cold_start, failure, faults_before_the_close, interrupted_handover, last_handover, lost_handover,
+        lost_relays, random_faults, removed_symbols, rolling_restart, successive_losses,
     },
     shared_state, zones,
 };
@@ -35,7 +35,7 @@ const FOUND: &[(Mutation, Scenario, u64, &str)] = &[
     (Mutation::RelayedUnconfirmed, lost_relays, 37, "shows an old value"),
     (Mutation::SilenceIsRefusal, interrupted_handover, 139, "shows the wrong state"),
     (Mutation::LastClaimHolds, faults_before_the_close, 111, "wrong owner"),
-    (Mutation::OwnClaimForgotten, random_faults, 134, "no quote is accepted"),
+    (Mutation::OwnClaimForgotten, lost_handover, 0, "no quote is accepted"),
     (Mutation::NoDoubt, faults_before_the_close, 20, "shows an old value"),
     (Mutation::TakenOverInSilence, faults_before_the_close, 15, "shows the wrong state"),
     (Mutation::DimmedForGood, faults_before_the_close, 27, "shows the wrong state"),

@@ -137,6 +137,27 @@ pub(crate) fn last_handover(seed: u64) -> u64 {
     })
 }
 
+/// A node returns from a split, and hands symbols to a node that receives nothing. It tells the third node about the new owner, and crashes.
+pub(crate) fn lost_handover(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        start_cluster(world).await;
+        let mut names = ["a", "b", "c"];
+        world.random.shuffle(&mut names);
+        let [returning, next_owner, third] = names;
+        world.advance(500..1_000).await;
+        world.isolate(returning);
+        world.advance(4_000..4_500).await;
+        world.blackhole(returning, next_owner);
+        world.link(returning, next_owner);
+        world.advance(100..200).await;
+        world.link(returning, third);
+        world.advance(100..200).await;
+        world.crash(returning);
+        world.settle().await;
+        world.check();
+    })
+}
+
 /// Links break during a handover to a new node. The node that has the symbol must continue alone.
 pub(crate) fn interrupted_handover(seed: u64) -> u64 {
     World::run(seed, async |world| {

@@ -360,6 +360,20 @@ impl World {
         self.start(name);
     }
 
+    /// Makes the link between two nodes again.
+    pub(crate) fn link(&mut self, one: &str, other: &str) {
+        let (Some(one), Some(other)) = (self.node(one), self.node(other)) else { return };
+        self.shared.log(&format!("{} and {} are linked again", one.id, other.id));
+        self.network.link(&one.id, &other.id);
+    }
+
+    /// Drops all messages from one node to another one.
+    pub(crate) fn blackhole(&mut self, from: &str, to: &str) {
+        let (Some(from), Some(to)) = (self.node(from), self.node(to)) else { return };
+        self.shared.log(&format!("{} no longer receives messages from {}", to.id, from.id));
+        self.network.blackhole(&from.id, &to.id);
+    }
+
     /// Breaks a random link.
     pub(crate) fn cut_random_link(&mut self) {
         let nodes = self.network.nodes();

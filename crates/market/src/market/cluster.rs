@@ -290,6 +290,7 @@ impl Market {
                     higher.push(known);
                     continue;
                 }
+                higher.extend(self.claim_unknown_to(from, message));
                 let owner = &message.claim.owner;
                 let previous = effect.previous_owner.as_ref();
                 if previous != Some(owner) && (previous.is_some() || buffer.is_unclaimed(&message.symbol)) {
@@ -310,6 +311,17 @@ impl Market {
             self.0.publisher.send_claims(from, encode_claims(&higher, false, now));
         }
         self.send_replicas(newer);
+    }
+
+    /// A peer takes this node for the owner of a symbol. Returns a later claim in the name of that peer, which a lost handover has left here. Until the
+    /// peer learns of it, the two nodes take each other for the owner.
+    fn claim_unknown_to(&self, peer: &NodeId, message: &ClaimMessage) -> Option<ClaimMessage> {
+        if message.claim.owner != *self.0.members.local() {
+            return None;
+        }
+        let shard = self.shard(&message.symbol).lock();
+        let last = shard.last_claim(&message.symbol).filter(|_| shard.stamp_of(&message.symbol).is_none())?;
+        (last.claim.owner == *peer && last.claim.epoch > message.claim.epoch).then_some(last)
     }
 
     /// Compares a claim with the updates that the clients of this node have seen. If they miss updates, these are requested later. If they
