@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, hash_map::Entry};
 
 /// Identifies a change, also when it is sent again after a time-out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -40,7 +40,7 @@ const CHANGES_MAX: usize = 20_000;
 #[derive(Debug, Default)]
 pub(crate) struct RecentChanges {
     seqs: HashMap<ChangeId, u64>,
-    /// In the order of their positions, with their times.
+    /// With the positions from which on this copy has them, in their order, and with their times.
     order: VecDeque<(ChangeId, u64, i64)>,
 }
 
@@ -51,8 +51,16 @@ impl RecentChanges {
     }
 
     pub(crate) fn add(&mut self, id: ChangeId, seq: u64, at_us: i64) {
-        if self.seqs.insert(id, seq).is_none() {
-            self.order.push_back((id, seq, at_us));
+        self.add_merged(id, seq, seq, at_us);
+    }
+
+    /// Adds a change of another copy, which was merged at a later position. The change keeps its own position: a client that got the later one as
+    /// its reply would take the changes in between for seen, and overwrite them in spite of its condition.
+    pub(crate) fn add_merged(&mut self, id: ChangeId, seq: u64, merged_at: u64, at_us: i64) {
+        if let Entry::Vacant(unknown) = self.seqs.entry(id) {
+            unknown.insert(seq);
+            let newest = self.order.back().map_or(0, |(_, position, _)| *position);
+            self.order.push_back((id, merged_at.max(newest), at_us));
         }
         while self.order.len() > CHANGES_MAX
             && let Some((old, ..)) = self.order.pop_front()
@@ -87,8 +95,7 @@ impl RecentChanges {
     /// The changes after a position.
     pub(crate) fn since(&self, after: u64) -> Vec<(ChangeId, u64)> {
         let newer = self.order.iter().rev().take_while(|(_, seq, _)| *seq > after);
-        let newer = newer.filter(|(id, ..)| self.seqs.contains_key(id));
-        let mut newer: Vec<_> = newer.map(|(id, seq, _)| (*id, *seq)).collect();
+        let mut newer: Vec<_> = newer.filter_map(|(id, ..)| Some((*id, self.find(*id)?))).collect();
         newer.reverse();
         newer
     }

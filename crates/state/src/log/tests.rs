@@ -208,6 +208,28 @@ fn paused_home_reads_the_changes_of_its_successor_first() {
 }
 
 #[test]
+fn change_that_is_answered_after_a_pause_keeps_its_position() {
+    let mut nodes = Nodes::new(&["paused", "next"]);
+    nodes.submit(0, r#"{"put":{"a":1}}"#);
+    nodes.exchange();
+    // The backup gets the second change, and the pause begins before its answer and the third change.
+    nodes.submit(0, r#"{"put":{"a":2}}"#);
+    nodes.deliver(0, |_| true);
+    drop(nodes.nodes[1].log.take_outputs());
+    nodes.submit(0, r#"{"put":{"b":1}}"#);
+    nodes.with(1, |log, clock| log.place(placement("next", &["next"]), clock));
+    nodes.submit(1, r#"{"put":{"a":3}}"#);
+    nodes.submit(1, r#"{"put":{"a":4}}"#);
+    nodes.with(0, |log, clock| log.resumed(clock));
+    nodes.with(1, |log, clock| log.place(placement("next", &["paused", "next"]), clock));
+    nodes.exchange();
+    assert_eq!(nodes.nodes[0].replies, [Ok(1), Ok(2), Ok(6)]);
+    nodes.submit(0, r#"{"put":{"a":3},"if":{"a":2}}"#);
+    nodes.exchange();
+    assert!(nodes.nodes[0].replies[3].is_err());
+}
+
+#[test]
 fn position_of_a_lost_change_is_a_conflict() {
     let mut nodes = Nodes::new(&["home", "backup"]);
     nodes.submit(0, r#"{"put":{"a":1}}"#);

@@ -189,7 +189,9 @@ impl<F: Fold> Log<F> {
     pub(super) fn take_change(&mut self, submission: Submission<F>, ticket: Ticket, clock: Clock<'_>) {
         let result = self.apply(&submission, clock);
         let Role::Home(home) = &mut self.role else { return };
-        let (last, seq) = (self.numbering.last, position(&result, self.numbering.last));
+        // The backups must have everything: a refusal can contain a newer record, and a repeated change can have come with a merge.
+        let last = self.numbering.last;
+        let seq = last.seq;
         if home.is_confirmed(&self.placement, last, seq) {
             home.keep(last, seq);
             self.recent.replied(submission.id);
@@ -213,7 +215,7 @@ impl<F: Fold> Log<F> {
         }
         let results: Vec<_> = changes.iter().map(|submission| self.apply(submission, clock)).collect();
         let Role::Home(home) = &mut self.role else { return };
-        let newest = results.iter().map(|result| position(result, self.numbering.last)).max();
+        let newest = (!results.is_empty()).then_some(self.numbering.last.seq);
         match newest.filter(|seq| !home.is_confirmed(&self.placement, self.numbering.last, *seq)) {
             Some(seq) => home.unconfirmed.push_back(Unconfirmed { seq, waiting: Waiting::Node(results, ticket) }),
             None => {
@@ -425,9 +427,4 @@ impl<F: Fold> Log<F> {
             }
         }
     }
-}
-
-/// The position that the backups must have before the reply. A refusal can contain a record that they do not have yet.
-fn position<R>(result: &Result<u64, R>, last: Stamp) -> u64 {
-    result.as_ref().map_or(last.seq, |seq| *seq)
 }

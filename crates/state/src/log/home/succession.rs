@@ -208,8 +208,8 @@ impl<F: Fold> Log<F> {
             }
             self.numbering.merge(&theirs, seq);
         }
-        for (id, _) in copy.recent {
-            self.recent.add(id, seq, copy.last_at_us);
+        for (id, applied_at) in copy.recent {
+            self.recent.add_merged(id, applied_at, seq, copy.last_at_us);
         }
         (self.last_at_us, self.used_at) = (self.last_at_us.max(copy.last_at_us), clock.now);
         if let Role::Home(home) = &mut self.role {
