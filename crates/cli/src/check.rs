@@ -55,7 +55,7 @@ pub(crate) struct Args {
     within: Duration,
     #[command(flatten)]
     key: KeyArg,
-    /// The client token
+    /// The client token or API key for the join, if the server has no anonymous reading
     #[arg(long, env = "TICKWIRE_TOKEN", hide_env_values = true, value_parser = crate::plain::parse)]
     token: Option<String>,
     #[command(flatten)]

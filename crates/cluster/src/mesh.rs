@@ -359,7 +359,7 @@ fn fix_for(reason: &str) -> &'static str {
         }
         _ => {
             "nothing if the node is stopping or restarting; otherwise allow TCP to this port in the firewall, and check listen.mesh and \
-             cluster.advertise of that node"
+             cluster.advertise of that node; the address must have the port of listen.mesh, not that of HTTP"
         }
     }
 }
