@@ -90,6 +90,20 @@ fn quote_without_ts_is_accepted_beside_a_time_without_a_zone() {
 }
 
 #[test]
+fn time_that_a_table_cannot_hold_is_rejected() {
+    for ts in ["71455580025001000", "9999-12-31T00:00:00Z"] {
+        let outcomes = outcomes(&decode_csv(format!("symbol,bid,ts\nA,1,{ts}").as_bytes(), 1).unwrap());
+        assert!(outcomes[0].contains("between the years 1970 and 2262"), "{outcomes:?}");
+    }
+}
+
+#[test]
+fn refusal_of_a_binary_body_is_short() {
+    let refusal = refusal(decode_csv(&[0x11; 50], 1));
+    assert!(refusal.len() < 400, "{refusal}");
+}
+
+#[test]
 fn zero_bytes_after_a_body_are_ignored() {
     let object = r#"{"symbol":"A","bid":1}"#;
     for end in ["\0", "\n\0", "\0\0\0\r\n", "\r\n\x1a"] {

@@ -116,7 +116,9 @@ impl Table {
         check_width(first_lines)?;
         let preview = Preview::new(first_lines);
         let Some(table) = preview.with_header(Source::Body)? else {
-            let unknown = preview.unknown_name().map(|name| format!("unknown column {name:?}; ")).unwrap_or_default();
+            // The escapes of a binary body would be longer than the rest of the message.
+            let name = preview.unknown_name().map(|name| name.replace(char::is_control, "\u{fffd}"));
+            let unknown = name.map(|name| format!("unknown column {name:?}; ")).unwrap_or_default();
             return Err(TableError::new(format!("{RULE}: {unknown}the columns are {NAMES}")));
         };
         if !table.has_symbols() {

@@ -98,6 +98,9 @@ fn separated(cell: &[u8], decimals: Decimals) -> Separated {
         if sign == b'.' && decimals == Decimals::Point {
             return if bare.is_some() { joined(whole, Some(end)) } else { Separated::No };
         }
+        if !end.iter().all(|byte| byte.is_ascii_digit() || b"eE+-".contains(byte)) {
+            return Separated::No;
+        }
         let is_decimal = sign == b',' && (decimals == Decimals::Comma || !may_be_thousands(whole, end));
         return if is_decimal { joined(whole, Some(end)) } else { Separated::Ambiguous };
     }
@@ -243,6 +246,7 @@ mod tests {
             ("12 34", "is not a number such", "is not a number such"),
             ("1,23,4", "is not a number such", "is not a number such"),
             ("12a", "is not a number such", "is not a number such"),
+            ("1.2a", "is not a number such", "is not a number such"),
             ("NaN", "none", "none"),
             ("1.7976931348623157e+308", "none", "none"),
             ("7", "7", "7"),

@@ -72,7 +72,7 @@ impl Calendar {
     pub(super) fn parse_ts(&self, cell: &[u8]) -> Result<RowTime, Rejection> {
         match parse_quote_ts(cell) {
             _ if is_date_in_digits(cell) => self.calendar(cell),
-            Ok(micros) => Ok(utc(micros)),
+            Ok(micros) => nanoseconds(micros, cell).map(RowTime::Utc),
             // A number that is not a time is not a date either.
             Err(rejection) if Decimal::parse(cell).is_ok() => Err(rejection),
             Err(_) => self.calendar(cell),
@@ -112,12 +112,14 @@ impl Calendar {
         let Some(date) = date else { return clock.of_day().ok_or_else(invalid) };
         let date = Date::parse(date).ok_or_else(invalid)?.in_order(self.order).ok_or_else(|| ambiguous(date))?;
         let time = clock.on(date, zone.unwrap_or(0)).ok_or_else(invalid)?;
-        Ok(if zone.is_some() { utc(time) } else { RowTime::Local(time.saturating_mul(MICROSECONDS)) })
+        nanoseconds(time, cell).map(if zone.is_some() { RowTime::Utc } else { RowTime::Local })
     }
 }
 
-fn utc(micros: i64) -> RowTime {
-    RowTime::Utc(micros.saturating_mul(MICROSECONDS))
+fn nanoseconds(micros: i64, cell: &[u8]) -> Result<i64, Rejection> {
+    micros
+        .checked_mul(MICROSECONDS)
+        .ok_or_else(|| Rejection::ts("must be between the years 1970 and 2262 in a table", cell))
 }
 
 pub(super) fn ambiguous(date: &str) -> Rejection {
