@@ -2,14 +2,14 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use tickwire_fuzz::{contains, quotes};
+use tickwire_fuzz::quotes;
 use tickwire_market::testing::recorded_quotes;
 
 fuzz_target!(|data: &[u8]| {
     for quote in recorded_quotes(data) {
-        for (name, digits) in quotes::numbers(&quote) {
-            assert!(contains(data, digits.as_bytes()), "{name} {digits} is not in the input");
-        }
+        // Quotation marks may split digits within a cell: `"1""0"`.
+        let unquoted: Vec<u8> = data.iter().copied().filter(|byte| *byte != b'"').collect();
+        quotes::check_digits(&quote, &unquoted);
         quotes::check_quote(&quote, false);
     }
 });

@@ -51,6 +51,15 @@ pub fn check_batch(batch: &Batch, data: &[u8], csv: bool) {
             rejected.rejection
         );
     }
+    batch.quotes().for_each(|quote| check_digits(quote, data));
+    // Checks only one quote, because this part is slow.
+    if let Some(quote) = batch.quotes().last() {
+        check_quote(quote, csv);
+    }
+}
+
+/// The digits of each number of a quote must be in the input.
+pub fn check_digits(quote: &Quote, data: &[u8]) {
     // UTF-16 has a zero beside each digit.
     let written: Vec<u8> = data.iter().copied().filter(|byte| !matches!(byte, b'.' | 0)).collect();
     // Numbers with so many decimals may be rounded.
@@ -60,14 +69,10 @@ pub fn check_batch(batch: &Batch, data: &[u8], csv: bool) {
     // In CSV, a comma can be the decimal point, and there can be commas, blanks and apostrophes between thousands.
     let is_separator = |byte: u8| matches!(byte, b',' | b' ' | b'\'') || !byte.is_ascii();
     let joined: Vec<u8> = written.iter().copied().filter(|byte| !is_separator(*byte)).collect();
-    for (name, number) in batch.quotes().flat_map(numbers).filter(|_| is_exact) {
+    for (name, number) in numbers(quote).into_iter().filter(|_| is_exact) {
         let digits = number.replace('.', "");
         let digits = digits.trim_matches('0');
         assert!(crate::contains(&joined, digits.as_bytes()), "{name} {number} is not in the input");
-    }
-    // Checks only one quote, because this part is slow.
-    if let Some(quote) = batch.quotes().last() {
-        check_quote(quote, csv);
     }
 }
 
@@ -94,7 +99,9 @@ pub fn check_quote(quote: &Quote, csv: bool) {
         same(quote, decode_publish(&message, 1).expect("one quote"));
     }
     // Building a CSV reader is slow, and this simple writer does not quote cells, which publisher marks may need.
-    if csv && quote.id().is_none() && quote.mark().is_none() {
+    // A table counts nanoseconds, and refuses times after the year 2262.
+    let fits_table = quote.ts().is_none_or(|ts| ts.checked_mul(1_000).is_some());
+    if csv && fits_table && quote.id().is_none() && quote.mark().is_none() {
         same(quote, decode_csv(as_csv(quote).as_bytes(), 1).expect("one quote"));
     }
 }
