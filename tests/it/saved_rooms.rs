@@ -81,7 +81,8 @@ async fn only_the_newest_messages_are_missing_after_a_kill() {
     let mut sent = Vec::new();
     let mut saved = 0.0;
     while saved < 300.0 {
-        for _ in 0..20 {
+        // While a slow disk saves, further messages would push the first ones out of the history.
+        for _ in 0..20.min(1000 - sent.len()) {
             say(&server.client, server.http, "room:1", &sent.len().to_string()).await;
             sent.push(Instant::now());
         }

@@ -92,8 +92,9 @@ fn quote_without_ts_is_accepted_beside_a_time_without_a_zone() {
 #[test]
 fn time_that_a_table_cannot_hold_is_rejected() {
     for ts in ["71455580025001000", "9999-12-31T00:00:00Z"] {
-        let outcomes = outcomes(&decode_csv(format!("symbol,bid,ts\nA,1,{ts}").as_bytes(), 1).unwrap());
-        assert!(outcomes[0].contains("between the years 1970 and 2262"), "{outcomes:?}");
+        let batch = decode_csv(format!("symbol,bid,ts\nA,1,{ts}").as_bytes(), 1).unwrap();
+        let rejection = batch.rejected()[0].rejection.to_string();
+        assert!(rejection.contains("between the years 1970 and 2262"), "{rejection}");
     }
 }
 
