@@ -1,6 +1,6 @@
 // Starts real servers with free ports and their own configuration.
 import { spawn } from "node:child_process";
-import { createHmac } from "node:crypto";
+import { createHmac, randomInt } from "node:crypto";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
@@ -14,15 +14,26 @@ export const TOKEN_SECRET = "a-secret-of-thirty-two-bytes-or-more-for-tests";
 const root = new URL("../../", import.meta.url).pathname;
 const binary = process.env.TICKWIRE_BIN ?? new URL("../../target/debug/tickwire", import.meta.url).pathname;
 
+// Below the ports that the system gives to outgoing connections and to other listeners, and above those that browsers refuse.
+const FIRST_PORT = 10_100;
+const PORT_COUNT = 21_900;
+let nextPort = randomInt(PORT_COUNT);
+
+async function isFree(port) {
+  const server = createServer().listen(port, "127.0.0.1");
+  const isListening = await once(server, "listening").then(() => true, () => false);
+  if (isListening) await new Promise((closed) => server.close(closed));
+  return isListening;
+}
+
+/** Free ports on loopback. Each call returns other ones, because they may not be used at once. */
 export async function freePorts(count) {
-  const servers = [];
-  for (let i = 0; i < count; i++) {
-    const server = createServer().listen(0, "127.0.0.1");
-    await once(server, "listening");
-    servers.push(server);
+  const ports = [];
+  for (let tried = 0; ports.length < count; tried++) {
+    if (tried === PORT_COUNT) throw new Error("no port is free");
+    const port = FIRST_PORT + (nextPort++ % PORT_COUNT);
+    if (await isFree(port)) ports.push(port);
   }
-  const ports = servers.map((server) => server.address().port);
-  await Promise.all(servers.map((server) => new Promise((closed) => server.close(closed))));
   return ports;
 }
 

@@ -34,6 +34,12 @@ async fn symbols_with_signs_are_read_over_http_and_survive_a_restart() {
     server.restart(Signal::TERM).await;
     for symbol in SYMBOLS {
         let name = encoded(symbol);
+        // Bars return after the node is ready.
+        eventually("the saved bars are loaded", async || {
+            let (_, answer) = server.get(&format!("/v1/bars/{name}?interval=1m")).await;
+            answer["bars"][0].is_object().then_some(())
+        })
+        .await;
         for (path, pointer, expected) in [
             (format!("/v1/quotes/{symbol}"), "/symbol", symbol),
             (format!("/v1/quotes/{name}"), "/symbol", symbol),

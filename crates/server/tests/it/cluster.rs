@@ -49,6 +49,16 @@ async fn seen(node: &TestNode) -> Value {
     node.client.get(node.admin("/cluster")).send().await.unwrap().json().await.unwrap()
 }
 
+/// The next message of a topic. The owner of a symbol confirms its status to new followers, which can take a while.
+async fn next_of(socket: &mut Socket, topic: &str) -> Value {
+    loop {
+        let message = socket.next().await;
+        if message[2] == topic {
+            return message;
+        }
+    }
+}
+
 /// Phoenix closes the sockets with an id in the whole cluster. Nodes without the demo endpoint must not obey it, because it needs no key.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn demo_disconnect_closes_sockets_on_all_nodes_with_the_demo() {
@@ -80,7 +90,8 @@ async fn quotes_and_rooms_are_the_same_on_every_node() {
     let mut sockets = Vec::new();
     for node in &nodes {
         let mut socket = Socket::open(node, "").await;
-        for topic in ["ticker:EURUSD", "room:1"] {
+        // The ticker comes last, because its status may follow its reply at any time.
+        for topic in ["room:1", "ticker:EURUSD"] {
             assert_eq!(socket.join(topic, json!({})).await.0, "ok");
         }
         sockets.push(socket);
@@ -101,14 +112,10 @@ async fn quotes_and_rooms_are_the_same_on_every_node() {
     }
     for (speaker, number) in (0..3).zip([10, 20, 30]) {
         sockets[speaker].send(json!(["1", "2", "room:1", "shout", number])).await;
-        assert_eq!(sockets[speaker].reply().await.0, "ok");
+        let reply = next_of(&mut sockets[speaker], "room:1").await;
+        assert_eq!((&reply[3], &reply[4]["status"]), (&json!("phx_reply"), &json!("ok")), "{reply}");
         for (_, socket) in sockets.iter_mut().enumerate().filter(|(index, _)| *index != speaker) {
-            // The owner of the symbol confirms its status to new followers, which can take a while.
-            let mut message = socket.next().await;
-            while message[2] != "room:1" {
-                message = socket.next().await;
-            }
-            assert_eq!(message[4], json!(number));
+            assert_eq!(next_of(socket, "room:1").await[4], json!(number));
         }
     }
     let (_, joined) = Socket::open(&nodes[1], "").await.join("room:1", json!({})).await;

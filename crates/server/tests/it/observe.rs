@@ -128,11 +128,14 @@ async fn slow_client_is_marked_and_its_event_has_its_address() {
         let request = node.client.post(node.http("/v1/topics/room:a/broadcast")).bearer_auth(ADMIN).json(&message);
         assert!(request.send().await.unwrap().status().is_success());
     };
-    while rows(&node, "sockets").await[0]["state"] == "ok" {
-        send().await;
-    }
-    assert_eq!(rows(&node, "sockets").await[0]["state"], "slow");
-    eventually("the node names the problem", async || {
+    // The kernel can take more data after it has refused some. Then the client is no longer slow, and needs more messages.
+    eventually("the client is marked, and the node names the problem", async || {
+        let state = rows(&node, "sockets").await[0]["state"].clone();
+        if state == "ok" {
+            send().await;
+            return false;
+        }
+        assert_eq!(state, "slow");
         let listed: Value = node.client.get(node.admin("/observe/nodes")).send().await.unwrap().json().await.unwrap();
         listed["rows"][0]["problems"].to_string().contains("1 client reads too slowly")
     })

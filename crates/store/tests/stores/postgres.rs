@@ -10,11 +10,15 @@ use std::{
         Arc,
         atomic::{AtomicU32, Ordering},
     },
+    time::Duration,
 };
 
 use tempfile::TempDir;
 use tickwire_store::{PostgresConfig, Store, StoreConfig, StoreError};
-use tokio::sync::Mutex;
+use tokio::{
+    sync::Mutex,
+    time::{sleep, timeout},
+};
 
 use crate::{
     behaviour::{self, Fixture, Restart, behaviour_tests, put, scan},
@@ -363,6 +367,13 @@ async fn primary_is_found_among_several_hosts_also_after_a_failover() {
     let store = expect_saving(&postgres, &url).await;
 
     let only_standby = postgres.open_url(&standby.url()).await.unwrap();
+    // Replication is asynchronous, and a failover loses what the standby has not received.
+    let replicated = async {
+        while scan(&*only_standby, b"").await.len() < 2 {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(Duration::from_secs(60), replicated).await.expect("the standby gets both values");
     let error = only_standby.commit(vec![put("b", 1, "b")]).await.unwrap_err();
     assert!(error.to_string().contains("The server is a standby"), "{error}");
 
