@@ -62,5 +62,6 @@ async fn node_serves_without_its_store_and_loads_it_later() {
     first.drain().await;
     eventually("the old value is loaded", async || (bid(&second, "OLD").await == "1").then_some(())).await;
     assert_eq!(bid(&second, "BOTH").await, "2", "a saved value does not replace a newer one");
-    assert_eq!(second.metric("tickwire_store_up", "").await, 1.0);
+    // The values are served before the rest of the store is loaded.
+    eventually("the store is up", async || (second.metric("tickwire_store_up", "").await == 1.0).then_some(())).await;
 }
