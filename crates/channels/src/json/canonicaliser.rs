@@ -24,13 +24,14 @@ enum Level {
     Object(Object),
 }
 
+/// This type is small, because each `[` or `{` of a client takes the room of one.
 struct Object {
     /// The index of this object's first key in [`Canonicaliser::keys`].
-    first_key: usize,
+    first_key: u32,
     /// The same keys by hash, as indices into [`Canonicaliser::keys`]. `None` while the object has few keys.
     index: Option<Box<HashTable<u32>>>,
     /// The length of the canonical form before the comma in front of the current member.
-    member_start: usize,
+    member_start: u32,
     /// Whether the key of the current member is a duplicate. Such a member is removed when it ends.
     repeated: bool,
 }
@@ -56,7 +57,7 @@ impl Key {
     }
 }
 
-/// Converts an offset or a count. Canonical keys are never longer than the input.
+/// Converts an offset or a count. The canonical form is never longer than the input.
 fn to_u32(offset: usize) -> u32 {
     u32::try_from(offset).expect("Scanner::new refuses texts of 4 GiB or more")
 }
@@ -126,7 +127,7 @@ impl<'s, 'a> Canonicaliser<'s, 'a> {
                 self.levels.pop();
             }
             Some(b'{') => {
-                let first_key = self.keys.len();
+                let first_key = to_u32(self.keys.len());
                 self.open(Level::Object(Object { first_key, index: None, member_start: 0, repeated: false }))?;
                 if !self.scanner.take(b'}') {
                     self.key()?;
@@ -156,21 +157,21 @@ impl<'s, 'a> Canonicaliser<'s, 'a> {
             let at = self.scanner.at;
             match self.levels.last() {
                 None => return Ok(true),
-                Some(Level::Object(object)) if object.repeated => self.truncate(object.member_start, at),
+                Some(Level::Object(object)) if object.repeated => self.truncate(object.member_start as usize, at),
                 Some(_) => {}
             }
             self.skip_space();
             let before_comma = self.len_at(self.scanner.at);
             match self.levels.last_mut() {
                 Some(Level::Array) if self.scanner.take(b']') => {}
-                Some(Level::Object(object)) if self.scanner.take(b'}') => self.keys.truncate(object.first_key),
+                Some(Level::Object(object)) if self.scanner.take(b'}') => self.keys.truncate(object.first_key as usize),
                 Some(Level::Array) => {
                     self.scanner.expect(b',')?;
                     self.skip_space();
                     return Ok(false);
                 }
                 Some(Level::Object(object)) => {
-                    (object.member_start, object.repeated) = (before_comma, false);
+                    (object.member_start, object.repeated) = (to_u32(before_comma), false);
                     self.scanner.expect(b',')?;
                     self.skip_space();
                     self.key()?;
@@ -208,7 +209,7 @@ impl<'s, 'a> Canonicaliser<'s, 'a> {
         let (input, rewritten) = (self.scanner.text, &self.rewritten_keys);
         let text = |key: Key| if key.rewritten { &rewritten[key.range()] } else { &input[key.range()] };
         let Some(Level::Object(object)) = self.levels.last_mut() else { return true };
-        let known = &self.keys[object.first_key..];
+        let known = &self.keys[object.first_key as usize..];
         if known.len() < KEYS_SCANNED_MAX {
             let new = known.iter().all(|other| text(*other) != text(key));
             if new {
@@ -220,8 +221,7 @@ impl<'s, 'a> Canonicaliser<'s, 'a> {
         let index = object.index.get_or_insert_with(|| {
             let mut index = Box::new(HashTable::with_capacity(4 * KEYS_SCANNED_MAX));
             let text_at = |at: &u32| text(self.keys[*at as usize]);
-            for at in object.first_key..self.keys.len() {
-                let at = to_u32(at);
+            for at in object.first_key..to_u32(self.keys.len()) {
                 index.insert_unique(hasher.hash_one(text_at(&at)), at, |at| hasher.hash_one(text_at(at)));
             }
             index
