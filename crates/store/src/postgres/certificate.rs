@@ -16,7 +16,10 @@ use rustls::{
 use tokio_postgres::config::SslNegotiation;
 
 use super::address::{Address, CertificateCheck, IdentityFiles};
-use crate::{StoreError, tls::authorities};
+use crate::{
+    StoreError,
+    tls::{authorities, read_pem},
+};
 
 type Builder = ConfigBuilder<ClientConfig, WantsClientCert>;
 
@@ -36,9 +39,9 @@ pub(super) fn client_config(address: &Address) -> Result<ClientConfig, StoreErro
 
 fn with_identity(builder: Builder, files: &IdentityFiles) -> Result<ClientConfig, StoreError> {
     let invalid = |file: &Path, error: &dyn Display| StoreError::Config(format!("{}: {error}", file.display()));
-    let chain = CertificateDer::pem_file_iter(&files.certificate).and_then(Iterator::collect);
+    let chain = CertificateDer::pem_slice_iter(&read_pem(&files.certificate)?).collect::<Result<_, _>>();
     let chain = chain.map_err(|error| invalid(&files.certificate, &error))?;
-    let key = PrivateKeyDer::from_pem_file(&files.key).map_err(|error| invalid(&files.key, &error))?;
+    let key = PrivateKeyDer::from_pem_slice(&read_pem(&files.key)?).map_err(|error| invalid(&files.key, &error))?;
     builder.with_client_auth_cert(chain, key).map_err(|error| invalid(&files.certificate, &error))
 }
 

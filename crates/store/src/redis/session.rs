@@ -2,8 +2,6 @@
 
 use std::{
     borrow::Cow,
-    fs,
-    path::Path,
     sync::atomic::{AtomicU64, Ordering},
     time::{Duration, Instant},
 };
@@ -19,6 +17,7 @@ use crate::{
     RedisConfig, StoreError,
     connection::{ANSWER_TIMEOUT, Connection},
     format::FormatVersions,
+    tls::read_pem,
 };
 
 /// The format that this program writes. Raise it with every change of the keys or of their contents.
@@ -59,9 +58,7 @@ impl Server {
         let mut info = parse(&config.url)?;
         let place = format!("Redis at {}", info.addr());
         let name = format!("{}/{}/{}", info.addr(), info.redis_settings().db(), config.prefix);
-        let read =
-            |path: &Path| fs::read(path).map_err(|error| StoreError::Config(format!("{}: {error}", path.display())));
-        let root_cert = config.authorities.as_deref().map(read).transpose()?;
+        let root_cert = config.authorities.as_deref().map(read_pem).transpose()?;
         if matches!(info.addr(), ConnectionAddr::TcpTls { .. }) {
             let client = Client::build_with_tls(info, TlsCertificates { client_tls: None, root_cert });
             info = client.map_err(|error| explain(&place, &error))?.get_connection_info().clone();
