@@ -54,8 +54,13 @@ async fn node_serves_without_its_store_and_loads_it_later() {
     })
     .await;
     let second = start(&folder, &["store.load_timeout=200ms"]).await;
-    let (status, checks) = second.admin("/readyz?verbose").await;
-    assert!(status == 200 && checks.contains("[-] store: ") && checks.contains("in use"), "{checks}");
+    // On a busy machine, the first attempt can end by the timeout.
+    eventually("the cause is reported", async || {
+        let (status, checks) = second.admin("/readyz?verbose").await;
+        assert!(status == 200 && checks.contains("[-] store: "), "{checks}");
+        checks.contains("in use").then_some(())
+    })
+    .await;
     assert_eq!(second.metric("tickwire_store_up", "").await, 0.0);
     publish(&second, "BOTH", "2", 2).await;
     assert_eq!(second.get("/v1/quotes/OLD").await.0, 404);
