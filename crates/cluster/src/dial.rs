@@ -32,7 +32,7 @@ const TURN: Duration = Duration::from_millis(100);
 /// A timer that fires later than this shows that the process is busy.
 const LATENESS_MAX: Duration = Duration::from_millis(20);
 
-/// What an operator can do if connections fail before the handshake.
+/// Advice for the operator if connections fail before the handshake.
 const FIX_PORT_CLOSED: &str =
     "start the node there, or correct the address: it must match listen.mesh and cluster.advertise of that node";
 const FIX_UNREACHABLE: &str = "allow TCP to this port in the firewall, or set cluster.advertise of that node to an address that its peers can reach";

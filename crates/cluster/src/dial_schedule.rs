@@ -206,7 +206,7 @@ fn shorten(pause: Duration, chance: f64) -> Duration {
 }
 
 impl DialTarget {
-    /// Records what an attempt has found at the address.
+    /// Records the result of an attempt to reach the address.
     fn note(&mut self, now: Instant, outcome: &DialOutcome) {
         match outcome {
             DialOutcome::Linked(node) | DialOutcome::CallbackRequested(node) | DialOutcome::AlreadyLinked(node) => {

@@ -13,9 +13,9 @@ const LOG_DELAY: Duration = Duration::from_secs(5);
 pub struct LinkFailure {
     /// The address that was dialled.
     pub address: SocketAddr,
-    /// What was seen there.
+    /// The error at that address.
     pub cause: String,
-    /// What an operator can change.
+    /// Advice for the operator.
     pub fix: &'static str,
 }
 

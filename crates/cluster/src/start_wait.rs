@@ -19,7 +19,7 @@ const LATENESS_MAX: Duration = Duration::from_millis(50);
 /// The longest wait, unless `cluster.join_timeout` is longer. A firewall can keep a living peer out of reach for good.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// What a starting node knows about its peers.
+/// The state of the peers, as a starting node sees it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PeerEvidence {
     /// Discovery has answered, even if it returned no address.

@@ -20,7 +20,7 @@ pub struct OlderNodeError {
 }
 
 impl From<OlderNodeError> for Rejection {
-    /// The code is the one that the older node gives itself.
+    /// The older node answers with the same code.
     fn from(error: OlderNodeError) -> Self {
         Self::Remote { code: "invalid_symbol".to_owned(), message: error.to_string(), retryable: false }
     }

@@ -55,7 +55,7 @@ pub(crate) struct Snapshot {
     pub(crate) config: Config,
     pub(crate) auth: Arc<Auth>,
     pub(crate) mounts: Vec<Arc<Mount>>,
-    /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the one of a topic.
+    /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the entry of a topic.
     pub(crate) channels: Vec<ChannelSetting>,
     routes: Routes,
     /// The rule of the room with the events of the cluster.

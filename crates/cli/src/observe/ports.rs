@@ -25,7 +25,7 @@ pub(super) struct AdminArgs {
     ca: CaArg,
 }
 
-/// The ports that the user has named, and those that the cluster has named. One of them is in use.
+/// The ports that the user or the cluster has named. One of them is in use.
 #[derive(Debug)]
 pub(super) struct AdminPorts {
     args: AdminArgs,

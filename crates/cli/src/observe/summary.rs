@@ -1,4 +1,4 @@
-//! The lines above the list: the whole cluster, and what is wrong now.
+//! The lines above the list: the whole cluster, and its current problems.
 
 use serde_json::Value;
 
@@ -43,7 +43,7 @@ pub(super) fn needs_attention(row: &Value) -> bool {
     matches!(row["state"].as_str(), Some("lost" | "unreachable" | "slow"))
 }
 
-/// What is wrong now, in lines that fit.
+/// The current problems, in lines that fit.
 pub(super) fn problems(model: &Model, width: usize) -> Vec<String> {
     let mut problems = match &model.outage {
         Some(cause) => {

@@ -37,7 +37,7 @@ pub(super) struct Resolver {
 }
 
 impl Dns {
-    /// If there are `servers`, they replace those of the system.
+    /// If there are `servers`, they replace the system's name servers.
     pub(super) const fn new(servers: Vec<SocketAddr>) -> Self {
         Self { servers, warned: false }
     }

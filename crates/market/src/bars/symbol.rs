@@ -209,7 +209,7 @@ impl SymbolBars {
         }
     }
 
-    /// Puts bars in front that no node and no store has. The store also gets those that the memory has no place for.
+    /// Puts bars in front that no node and no store has. The store also gets the bars that do not fit into memory.
     pub(super) fn prepend_past(&mut self, past: &mut Self) {
         let history_merged = self.history_merged;
         self.prepend(past);

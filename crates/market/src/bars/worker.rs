@@ -194,7 +194,7 @@ impl Bars {
         self.lanes[self.lane_of(symbol)].builder.lock().is_full_for(symbol)
     }
 
-    /// Puts bars in front of those of a symbol, as if their quotes had arrived here. They must be in the order of time and must not overlap, and no
+    /// Puts bars in front of a symbol's bars, as if their quotes had arrived here. They must be in the order of time and must not overlap, and no
     /// store may have earlier bars of the symbol. Bars outside of its trading hours are left out.
     pub fn add_past(&self, symbol: &Symbol, bars: &[(Interval, Bar)]) {
         let builder = &self.lanes[self.lane_of(symbol)].builder;

@@ -28,7 +28,7 @@ const YEAR: SignedDuration = SignedDuration::from_hours(366 * 24);
 const YEARS_BACK: [i32; 3] = [10, 1, 0];
 
 impl MarketHours {
-    /// The name of the time zone for the Charting Library: its own, or that of a zone with the same rules. `None` if the library has no such zone.
+    /// The name of the time zone for the Charting Library: its own, or the name of a zone with the same rules. `None` if the library has no such zone.
     /// `now` is the time in microseconds since the Unix epoch.
     #[must_use]
     pub fn chart_time_zone(&self, now: i64) -> Option<&'static str> {

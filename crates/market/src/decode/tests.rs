@@ -75,7 +75,7 @@ fn numbers_that_do_not_count_from_1970_are_rejected_with_their_cause() {
             assert!(rejection.code() == "invalid_ts" && rejection.to_string().contains(cause), "{rejection}");
         }
     }
-    // Prices of March 1990 are no mistake.
+    // Prices of March 1990 are valid.
     for ts in ["638397846", "638397846000", "638397846000000000"] {
         for batch in batches_with_ts(ts) {
             assert_eq!(batch.quotes().next().unwrap().ts(), Some(638_397_846_000_000), "{ts}");

@@ -70,7 +70,7 @@ impl Market {
         }
     }
 
-    /// The symbols of the whole cluster in no order: those of this node, and those that other nodes have claimed. A symbol that is moving can be in
+    /// The symbols of the whole cluster in no order: this node's own, and all that other nodes have claimed. A symbol that is moving can be in
     /// the list twice.
     #[must_use]
     pub fn known_symbols(&self) -> Vec<Symbol> {

@@ -259,7 +259,7 @@ impl<'a> Preview<'a> {
         table.notation.shift = options.shift.map_or_else(|| self.shift(table), Ok)?;
         table.calendar.small = options.small_times.map_or_else(|| self.small_times(table), Ok)?;
         if options.small_times.is_some() {
-            // With a unit, small numbers are no logical clocks.
+            // With a unit, small numbers are not logical clocks.
             table.columns.iter_mut().filter(|column| **column == Column::Ts).for_each(|column| *column = Column::Time);
         }
         Ok(())

@@ -54,7 +54,7 @@ impl Calendar {
         if self.small == SmallTime::DateDigits {
             return self.calendar(digits.strip_suffix(b".0").unwrap_or(digits));
         }
-        // Other programs write Unix times, so a small number is no logical clock here.
+        // Other programs write Unix times, so a small number is not a logical clock here.
         if number.is_some_and(|number| number.times(1) < UNIX_TIMES_START) {
             return Err(Rejection::ts(RANGE_RULE, cell));
         }

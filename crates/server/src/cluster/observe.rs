@@ -171,7 +171,7 @@ fn locate_admin_port(row: &mut Row, member: &MemberReport, local: &MemberReport)
     row.extend(address.map(|address| ("admin".to_owned(), json!(address))));
 }
 
-/// `host` is the address of that node in the cluster, `local_host` the one of this node. A single node has none.
+/// `host` is the address of that node in the cluster, `local_host` this node's. A single node has none.
 fn admin_address(bound: SocketAddr, host: IpAddr, local_host: IpAddr) -> Option<SocketAddr> {
     if bound.ip().is_unspecified() {
         return (!host.is_unspecified()).then(|| SocketAddr::new(host, bound.port()));

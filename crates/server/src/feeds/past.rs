@@ -1,4 +1,4 @@
-//! What a simulated market needs of the time before its start: the saved prices, and bars for symbols that have none.
+//! The past of a simulated market: the saved prices, and bars for symbols that have none.
 
 use std::{
     collections::{BTreeSet, VecDeque},

@@ -13,10 +13,10 @@ use tickwire_channels::handshake::{self, Policy, Protocols, UpgradeRequest};
 use super::{HttpState, gateway, ws};
 use crate::{admission::Connection, problem::HttpProblem};
 
-/// The subprotocols in the order of preference. Clients name the first (MQTT-6.0.0-3), and those of version 3.1 the second.
+/// The subprotocols in the order of preference. Clients name the first (MQTT-6.0.0-3), and clients of version 3.1 the second.
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
 
-/// Whether a path is that of the endpoint. Empty segments are ignored, as in all other paths.
+/// Whether a path leads to the endpoint. Empty segments are ignored, as in all other paths.
 pub(super) fn is_path(path: &str) -> bool {
     path.trim_matches('/') == "mqtt"
 }

@@ -41,7 +41,7 @@ pub(super) fn may_begin(bytes: &[u8]) -> bool {
         .any(|signature| signature.iter().zip(bytes).all(|(one, other)| one == other))
 }
 
-/// Reads the header if there is one. `read` has the bytes that were read before, and afterwards those that are not part of a header. Nothing is read
+/// Reads the header if there is one. `read` has the bytes that were read before, and afterwards the bytes after the header. Nothing is read
 /// after a header or from a TLS handshake, which needs the connection from its first byte.
 ///
 /// # Errors

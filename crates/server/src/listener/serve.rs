@@ -189,7 +189,7 @@ impl Server {
         connection.via == Via::ProxyItself && self.mqtt.as_ref().is_some_and(|mqtt| mqtt.has_proxy_protocol())
     }
 
-    /// Reads the PROXY header of a connection, if it has one. Returns what follows it, and the connection of the client. `None` if it is refused.
+    /// Reads the PROXY header of a connection, if it has one. Returns the bytes after it, and the connection of the client. `None` if it is refused.
     ///
     /// Only trusted proxies are believed. Other headers are skipped: a load balancer that preserves the addresses of its clients sends them too,
     /// and then the connection has the right address already.

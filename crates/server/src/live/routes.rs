@@ -1,4 +1,4 @@
-//! Decides what serves a topic: a `[[channel]]` entry or a part of the server. All transports use this one table, so they cannot disagree.
+//! Finds the route of a topic: a `[[channel]]` entry or a part of the server. All transports use this one table, so they cannot disagree.
 
 use tickwire_channels::Pattern;
 use tickwire_presence::OCCUPANCY_PREFIX;
@@ -10,7 +10,7 @@ use crate::{
     topics::{derived::DerivedTopic, room::INTERNAL_PREFIX},
 };
 
-/// What serves a topic.
+/// The entry or the part of the server that serves a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Route {
     /// The `[[channel]]` entry with this index.

@@ -100,7 +100,7 @@ struct Arrival {
     connection: Connection,
     /// The name in its certificate.
     certificate: Option<String>,
-    /// What follows its first packet, if it uses WebSocket.
+    /// The bytes after its first packet, if it uses WebSocket.
     framed: Option<Box<FramedStart>>,
 }
 

@@ -34,7 +34,7 @@ pub(crate) struct MqttClient {
     pub(super) number: u64,
     /// The answer to the first packet.
     pub(super) accepted: Bytes,
-    /// What follows its first packet over WebSocket, until a worker takes it.
+    /// The bytes after its first packet over WebSocket, until a worker takes them.
     pub(super) framed: Mutex<Option<Box<FramedStart>>>,
     pub(super) will: Mutex<Option<Arc<Will>>>,
     pub(super) receive_maximum: u16,

@@ -99,7 +99,7 @@ fn parse(text: &[u8]) -> Result<Entry, String> {
     line.into_entry()
 }
 
-/// Recognizes the files that people take for an export, and says what to do with them.
+/// Recognizes files that are often confused with an export, and gives advice for each.
 fn wrong_format(beginning: &[u8]) -> Option<String> {
     let reason = match beginning {
         [0x1f, 0x8b, ..] => "the input is compressed with gzip: unpack it with `gzip -dc`",

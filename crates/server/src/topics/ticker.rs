@@ -98,7 +98,7 @@ pub(crate) fn read_max_rate(text: &str) -> Result<Option<Duration>, String> {
     Ok((!interval.is_zero()).then_some(interval))
 }
 
-/// Refuses a symbol for its name, and says what is wrong with it.
+/// Refuses a symbol for its name, with the reason.
 pub(crate) fn refuse_symbol(cause: &dyn std::error::Error) -> Refusal {
     Refusal(Payload::Json(json!({"reason": "unknown symbol", "message": cause.to_string()}).to_string().into()))
 }

@@ -63,7 +63,7 @@ impl Exporter {
         })
     }
 
-    /// Sends a batch, and repeats it after temporary failures. Returns what the collector has rejected.
+    /// Sends a batch, and repeats it after temporary failures. Returns the collector's rejections.
     async fn send(&self, batch: ExportTraceServiceRequest) -> Result<ExportTracePartialSuccess, Status> {
         let began = Instant::now();
         let mut failures = 0;

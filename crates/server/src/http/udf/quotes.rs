@@ -67,7 +67,7 @@ async fn read(state: &HttpState, principal: &Principal, name: &str) -> Result<Ma
     Ok(values(&symbol, Prices::of(&latest), statistics.as_ref()))
 }
 
-/// The members that the protocol has for a symbol. Its price is that of the chart, to which change and range belong. Only a symbol without a mid
+/// The members that the protocol has for a symbol. Its price is the chart's price, to which change and range belong. Only a symbol without a mid
 /// price shows its last trade.
 fn values(symbol: &Symbol, prices: Prices, statistics: Option<&Statistics>) -> Map<String, Value> {
     let Prices { bid, ask, last } = prices;

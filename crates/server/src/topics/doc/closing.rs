@@ -33,7 +33,7 @@ const REFUSALS: RateLimit = RateLimit::every(Duration::from_secs(5), 3);
 /// How long a client may take to accept the last messages.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long the server discards what a refused client still sends.
+/// How long the server discards further data from a refused client.
 const LINGER: Duration = Duration::from_secs(2);
 
 /// How a socket ends.

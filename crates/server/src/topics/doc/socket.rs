@@ -115,7 +115,7 @@ struct Open {
     principal: Principal,
     /// When the token for this document expires.
     expires_at: Option<std::time::Instant>,
-    /// The changes that Hocuspocus counts as unsaved, except those that are being applied. Its next answer to a question contains them all.
+    /// The changes that Hocuspocus counts as unsaved, except changes that are being applied. Its next answer to a question contains them all.
     unsaved: usize,
 }
 
