@@ -100,7 +100,7 @@ impl QuoteSink for NodeSink {
 
     async fn last_prices(&self, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
         let Some(cluster) = self.cluster.upgrade() else { return Vec::new() };
-        past::last_prices(&cluster.market, symbols).await
+        past::last_prices(&cluster, symbols).await
     }
 
     async fn fill_past(&self, past: SimulatedPast) {

@@ -8,12 +8,16 @@ use std::{
 
 use futures_util::{StreamExt as _, stream};
 use tickwire_market::{
-    Decimal, Market, Symbol,
+    Decimal, Symbol,
     bars::{BarsQuery, Interval},
     feed::simulated::SimulatedPast,
 };
+use tickwire_pubsub::MemberState;
 
-use crate::{cluster::ClusterService, http::Prices};
+use crate::{
+    cluster::{ClusterService, PeerClient},
+    http::Prices,
+};
 
 /// How many prices are read from their owners at the same time.
 const READS_MAX: usize = 64;
@@ -27,14 +31,41 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The most pauses, which are half a minute together.
 const RETRIES_MAX: usize = 150;
 
+/// How long the nodes have to send the values from their own folders to the owners, after the last node has become ready.
+const EXCHANGE_TIME: Duration = Duration::from_secs(1);
+
 /// The newest mid prices of those symbols that have one.
-pub(super) async fn last_prices(market: &Market, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
+pub(super) async fn last_prices(cluster: &ClusterService, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
+    if !cluster.peers.is_single_node() && cluster.persistence.is_configured() {
+        // A node that never becomes ready must not stop the feed.
+        let _ = tokio::time::timeout(PRICES_TIMEOUT, saved_values_exchanged(&cluster.peers)).await;
+    }
+    let market = &cluster.market;
     let read = |symbol: Symbol| async move {
         let latest = market.latest(&symbol).wait().await.ok()?;
         Some((symbol, Prices::of(&latest).mid()?))
     };
     let prices = stream::iter(symbols).map(read).buffer_unordered(READS_MAX).filter_map(std::future::ready);
     prices.take_until(tokio::time::sleep(PRICES_TIMEOUT)).collect().await
+}
+
+/// Waits until the same nodes have been ready for a while. The first node of a cluster opens its symbols with its own saved values, and newer ones from
+/// other folders replace them a moment later. A market that began before would keep the old prices.
+async fn saved_values_exchanged(peers: &PeerClient) {
+    let nodes = || {
+        let view = peers.view();
+        let members = view.members().iter();
+        members
+            .map(|member| (member.state != MemberState::Joining).then(|| member.node.clone()))
+            .collect::<Option<Vec<_>>>()
+    };
+    loop {
+        let before = nodes();
+        tokio::time::sleep(if before.is_some() { EXCHANGE_TIME } else { RETRY_PAUSE }).await;
+        if before.is_some() && before == nodes() {
+            return;
+        }
+    }
 }
 
 /// Adds the past to the bars of each symbol that has no earlier ones, and brings these bars to the owner of the symbol.
