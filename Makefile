@@ -279,7 +279,7 @@ guard: guard-binary ## Compare instructions per delivery, join and quote with th
 	  "$(TARGET)/guard/tickwire" tests/budget/instructions.toml
 
 .PHONY: bench-peers
-bench-peers: dist ## Compare with NATS, Centrifugo and Socket.IO under the same load, as ratios (half an hour)
+bench-peers: dist ## Compare with NATS, Centrifugo and Socket.IO under the same load, as ratios (45 minutes)
 	deploy/install-peers "$(PEERS)"
 	deploy/bench-peers "$(TARGET)/dist/tickwire" "$(PEERS)" "$(TARGET)/bench"
 

@@ -3,6 +3,7 @@
 
 mod backups;
 mod bar_history;
+mod bench;
 mod devices;
 mod drain;
 mod examples;

@@ -48,7 +48,13 @@ pub async fn mesh(from: &Target, to: &[Target], load: &Load, owned: bool) -> Res
     let mut socket_pools = Vec::new();
     for (node, probe) in nodes.iter().zip(&probes) {
         let layout = Layout { symbols: load.symbols, topics_per_socket: load.topics_per_socket };
-        let plan = Plan { adapter: node.adapter.clone(), layout, sockets: load.sockets, slow_every: 0 };
+        let plan = Plan {
+            adapter: node.adapter.clone(),
+            other_nodes: Vec::new(),
+            layout,
+            sockets: load.sockets,
+            slow_every: 0,
+        };
         socket_pools.push(SocketPool::open(&plan, load.readers, load.cpu, probe).await?);
     }
     tokio::time::sleep(SETTLE_TIME).await;

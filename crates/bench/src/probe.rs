@@ -1,6 +1,6 @@
 //! Measures the server: CPU time and memory from the operating system, and the lag from its metrics.
 
-use std::net::SocketAddr;
+use std::{iter::Sum, net::SocketAddr};
 
 use crate::{BenchError, admin, report::ServerLag, system};
 
@@ -11,6 +11,8 @@ const LAG_BUCKET: &str = "tickwire_delivery_lag_seconds_bucket{";
 #[derive(Debug, Clone)]
 pub(crate) struct Probe {
     pid: Option<u32>,
+    /// The processes of further nodes. `None` for a node that is not on this machine.
+    other_pids: Vec<Option<u32>>,
     /// The URL of the metrics and an HTTP client, if the server has an admin port.
     metrics: Option<(String, reqwest::Client)>,
 }
@@ -46,7 +48,16 @@ impl Probe {
             )));
         }
         let pid = pid.or_else(|| system::listener(listens));
-        Ok(Self { pid, metrics: metrics.transpose()? })
+        Ok(Self { pid, other_pids: Vec::new(), metrics: metrics.transpose()? })
+    }
+
+    /// Adds the CPU time and memory of the processes that listen at these addresses. If one of them is not found, both are unknown.
+    pub(crate) fn with_other_nodes(self, addresses: &[SocketAddr]) -> Self {
+        Self { other_pids: addresses.iter().copied().map(system::listener).collect(), ..self }
+    }
+
+    fn plus_other_nodes<T: Sum>(&self, first: Option<T>, read: fn(u32) -> Option<T>) -> Option<T> {
+        self.other_pids.iter().map(|pid| read((*pid)?)).chain([first]).sum()
     }
 
     /// Takes a sample. Values that cannot be read are `None`.
@@ -63,12 +74,14 @@ impl Probe {
             sample.cpu_seconds = system::cpu_seconds(pid).or(sample.cpu_seconds);
             sample.rss = system::rss(pid).or(sample.rss);
         }
+        sample.cpu_seconds = self.plus_other_nodes(sample.cpu_seconds, system::cpu_seconds);
+        sample.rss = self.plus_other_nodes(sample.rss, system::rss);
         sample
     }
 
     /// The resident memory at the moment, from the operating system.
     pub(crate) fn rss(&self) -> Option<u64> {
-        system::rss(self.pid?)
+        self.plus_other_nodes(system::rss(self.pid?), system::rss)
     }
 
     /// The process whose CPU time is read.
@@ -132,6 +145,14 @@ impl Sample {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn resources_are_the_sum_of_all_nodes_or_unknown() {
+        let probe = |other_pids| Probe { pid: None, other_pids, metrics: None };
+        let read = |pid| Some(u64::from(pid));
+        assert_eq!(probe(vec![Some(20), Some(300)]).plus_other_nodes(Some(1), read), Some(321));
+        assert_eq!(probe(vec![Some(20), None]).plus_other_nodes(Some(1), read), None);
+    }
 
     #[test]
     fn lag_is_computed_from_the_difference_of_two_samples() {

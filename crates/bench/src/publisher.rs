@@ -156,7 +156,7 @@ fn scheduled(
     let mut number = 0;
     while number < schedule.total {
         let due = start + Duration::from_micros(schedule.due(number));
-        let collect = if schedule.rate > ONE_BY_ONE { TICK } else { Duration::ZERO };
+        let collect = if schedule.rate > ONE_BY_ONE && schedule.together == 1 { TICK } else { Duration::ZERO };
         publisher.wait_until(due + collect)?;
         let end = schedule.due_by(start.elapsed()).clamp(number + 1, number + batch as u64).min(schedule.total);
         quotes.clear();

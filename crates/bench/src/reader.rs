@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeSet, HashMap},
     io,
+    net::SocketAddr,
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -37,6 +38,8 @@ const OPENING_MAX: usize = 256;
 #[derive(Debug, Clone)]
 pub(crate) struct Plan {
     pub(crate) adapter: Arc<dyn ServerAdapter>,
+    /// The sockets are spread over the adapter's address and these.
+    pub(crate) other_nodes: Vec<SocketAddr>,
     pub(crate) layout: Layout,
     pub(crate) sockets: usize,
     /// Every N-th socket is slow and stops reading on request. 0 means that no socket is slow.
@@ -44,6 +47,13 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    fn address_of(&self, socket: usize) -> SocketAddr {
+        match socket % (self.other_nodes.len() + 1) {
+            0 => self.adapter.address(),
+            node => self.other_nodes[node - 1],
+        }
+    }
+
     fn is_slow(&self, socket: usize) -> bool {
         self.slow_every > 0 && socket.is_multiple_of(self.slow_every)
     }
@@ -230,11 +240,9 @@ impl<'a> Reader<'a> {
     fn open_more(&mut self) -> Result<(), BenchError> {
         while self.next < self.sockets.len() && self.opening < self.opening_max {
             let socket = &mut self.sockets[self.next];
-            let address = self.plan.adapter.address();
+            let address = self.plan.address_of(socket.number);
             let connected = socket.connect(address, self.plan.sockets, self.round);
-            if let Err(error) = connected {
-                return Err(self.unreachable(error));
-            }
+            connected.map_err(BenchError::unreachable(address))?;
             if let Some(stream) = &mut socket.stream {
                 let interest = Interest::READABLE | Interest::WRITABLE;
                 let watched = self.poll.registry().register(stream, Token(self.next), interest);
@@ -268,17 +276,13 @@ impl<'a> Reader<'a> {
         let Some(socket) = self.sockets.get_mut(index) else { return Ok(()) };
         let connecting = socket.phase == Phase::Connecting;
         match socket.writable(self.config) {
-            Err(error) if connecting => Err(self.unreachable(error)),
+            Err(error) if connecting => Err(BenchError::unreachable(self.plan.address_of(socket.number))(error)),
             Err(error) => {
                 self.close(index, error.to_string());
                 Ok(())
             }
             Ok(()) => Ok(()),
         }
-    }
-
-    fn unreachable(&self, error: io::Error) -> BenchError {
-        BenchError::unreachable(self.plan.adapter.address())(error)
     }
 
     fn read(&mut self, index: usize, buffer: &mut [u8]) {

@@ -1,6 +1,7 @@
 //! Runs a load, from opening the sockets to the report.
 
 use std::{
+    net::SocketAddr,
     path::Path,
     sync::{Arc, PoisonError},
     time::{Duration, Instant},
@@ -43,22 +44,29 @@ pub struct Target {
     pub(crate) admin: Option<String>,
     /// The process id, if the process is on this machine. With `None`, the process is found by its port.
     pub(crate) pid: Option<u32>,
+    /// The addresses for sockets at further nodes of the same cluster.
+    pub(crate) other_nodes: Vec<SocketAddr>,
+    /// Whether all quotes of a batch are due at the same time.
+    full_batches: bool,
 }
 
 impl Target {
+    fn new(adapter: Arc<dyn ServerAdapter>) -> Self {
+        Self { adapter, admin: None, pid: None, other_nodes: Vec::new(), full_batches: false }
+    }
+
     /// A node of Tickwire: its socket, its gRPC port (such as `http://127.0.0.1:4001`) and the API key for publishing.
     ///
     /// # Errors
     /// If the host name has no address, or the address uses TLS.
     pub fn tickwire(socket: Options, grpc: String, key: Option<String>, via: Via) -> Result<Self, BenchError> {
-        let adapter = Arc::new(Tickwire::new(socket, grpc, key, via)?);
-        Ok(Self { adapter, admin: None, pid: None })
+        Ok(Self::new(Arc::new(Tickwire::new(socket, grpc, key, via)?)))
     }
 
     /// A server other than Tickwire.
     #[must_use]
     pub fn peer(peer: &Peer) -> Self {
-        Self { adapter: peer.0.clone(), admin: None, pid: None }
+        Self::new(peer.0.clone())
     }
 
     /// The minimal loop of `program bench limit-server`. It supports one symbol and a fixed number of sockets.
@@ -67,7 +75,7 @@ impl Target {
     /// If the program cannot be started.
     pub fn limit(program: &Path, options: LimitServer) -> Result<Self, BenchError> {
         let (limit, pid) = Limit::start(program, options)?;
-        Ok(Self { adapter: Arc::new(limit), admin: None, pid: Some(pid) })
+        Ok(Self::new(Arc::new(limit)).pid(Some(pid)))
     }
 
     /// Sets the admin port, such as `http://127.0.0.1:4040`. The lag is read there, and also CPU time and memory if the process is on
@@ -82,6 +90,21 @@ impl Target {
     #[must_use]
     pub fn pid(mut self, pid: Option<u32>) -> Self {
         self.pid = pid;
+        self
+    }
+
+    /// Adds further nodes of the same cluster, by the addresses of their sockets. [`run`] spreads the sockets evenly over all nodes, and publishes
+    /// at the first. It reports the CPU time and memory of all nodes together, if all are on this machine.
+    #[must_use]
+    pub fn other_nodes(mut self, addresses: Vec<SocketAddr>) -> Self {
+        self.other_nodes = addresses;
+        self
+    }
+
+    /// Sets whether each batch has [`Load::batch`] quotes, which are due at the same time. By default, a batch has the quotes of a millisecond at most.
+    #[must_use]
+    pub fn full_batches(mut self, full: bool) -> Self {
+        self.full_batches = full;
         self
     }
 }
@@ -208,9 +231,11 @@ pub async fn run(target: &Target, load: &Load) -> Result<Report, BenchError> {
         machine::pin_to_core(cpu)?;
     }
     let probe = Probe::new(target.pid, target.adapter.address(), target.admin.as_deref())?;
+    let probe = probe.with_other_nodes(&target.other_nodes);
     let before = probe.sample().await;
     let plan = Plan {
         adapter: target.adapter.clone(),
+        other_nodes: target.other_nodes.clone(),
         layout: Layout { symbols: load.symbols, topics_per_socket: load.topics_per_socket },
         sockets: load.sockets,
         slow_every: load.slow.map_or(0, |slow| slow.every),
@@ -298,8 +323,11 @@ impl RunningPublishers {
         let publishers = Publishers::connect(&target.adapter, count, options, load.batch, load.cpu)?;
         let start = Instant::now() + START_DELAY;
         let start_us = unix_us().saturating_add(micros(START_DELAY));
+        let together = if target.full_batches { load.batch as u64 } else { 1 };
         let schedules: Vec<Schedule> = match load.rate {
-            Rate::PerSecond(rate) => shares.iter().map(|share| schedule(load, rate, *share, start_us)).collect(),
+            Rate::PerSecond(rate) => {
+                shares.iter().map(|share| schedule(load, rate, together, *share, start_us)).collect()
+            }
             Rate::None | Rate::Max => Vec::new(),
         };
         let from_us = start_us.saturating_add(micros(load.before()));
@@ -335,10 +363,10 @@ impl RunningPublishers {
 }
 
 /// The schedule of one publisher.
-fn schedule(load: &Load, rate: u64, symbols: Symbols, start_us: i64) -> Schedule {
+fn schedule(load: &Load, rate: u64, together: u64, symbols: Symbols, start_us: i64) -> Schedule {
     let rate = (rate * symbols.count / load.symbols as u64).max(1);
     let total = u64::try_from(load.run_time().as_micros() * u128::from(rate) / 1_000_000).unwrap_or(u64::MAX);
-    Schedule { start_us, rate, symbols, total }
+    Schedule { start_us, rate, together, symbols, total }
 }
 
 /// The number of quotes of each symbol.

@@ -14,6 +14,8 @@ pub(crate) struct Schedule {
     pub(crate) start_us: i64,
     /// Quotes per second, for all symbols together.
     pub(crate) rate: u64,
+    /// How many quotes are due at the same time, at least 1.
+    pub(crate) together: u64,
     pub(crate) symbols: Symbols,
     /// The total number of quotes.
     pub(crate) total: u64,
@@ -43,7 +45,8 @@ impl Symbols {
 impl Schedule {
     /// The time when a quote is due, in microseconds from the start.
     pub(crate) fn due(&self, number: u64) -> u64 {
-        u64::try_from(u128::from(number) * 1_000_000 / u128::from(self.rate.max(1))).unwrap_or(u64::MAX)
+        let first = number - number % self.together;
+        u64::try_from(u128::from(first) * 1_000_000 / u128::from(self.rate.max(1))).unwrap_or(u64::MAX)
     }
 
     /// The time when a quote is due, in microseconds since 1970.
@@ -63,7 +66,7 @@ impl Schedule {
     /// The number of quotes that are due after `elapsed`.
     pub(crate) fn due_by(&self, elapsed: Duration) -> u64 {
         let micros = elapsed.as_micros();
-        let due = micros * u128::from(self.rate) / 1_000_000 + 1;
+        let due = (micros * u128::from(self.rate) / 1_000_000 + 1).next_multiple_of(self.together.into());
         u64::try_from(due).unwrap_or(u64::MAX).min(self.total)
     }
 
@@ -92,7 +95,7 @@ mod tests {
     #[test]
     fn quotes_are_due_at_a_constant_rate() {
         let symbols = Symbols::split(500, 1)[0];
-        let schedule = Schedule { start_us: 1_000_000, rate: 100_000, symbols, total: 1_000_000 };
+        let schedule = Schedule { start_us: 1_000_000, rate: 100_000, together: 1, symbols, total: 1_000_000 };
         assert_eq!(schedule.due(100_000), 1_000_000);
         assert_eq!(schedule.ts(1), 1_000_010);
         assert_eq!(schedule.interval_us(), 5_000);
@@ -104,6 +107,15 @@ mod tests {
             assert!(schedule.due(due - 1) <= micros, "{micros}");
             assert!(due == schedule.total || schedule.due(due) > micros, "{micros}");
         }
+    }
+
+    #[test]
+    fn quotes_of_a_full_batch_are_due_together() {
+        let symbols = Symbols::split(500, 1)[0];
+        let schedule = Schedule { start_us: 0, rate: 20_000, together: 100, symbols, total: 250 };
+        assert_eq!([0, 99, 100, 249].map(|number| schedule.due(number)), [0, 0, 5_000, 10_000]);
+        let due_by = [0, 4_999, 5_000, 10_000].map(|micros| schedule.due_by(Duration::from_micros(micros)));
+        assert_eq!(due_by, [100, 100, 200, 250]);
     }
 
     #[test]

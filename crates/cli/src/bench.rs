@@ -6,6 +6,7 @@ mod suite;
 
 use std::{
     io::Write as _,
+    net::SocketAddr,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -89,13 +90,17 @@ enum Scenario {
         /// Quotes per second
         #[arg(long, value_name = "N", default_value_t = 1000)]
         rate: u64,
+        /// How to send the quotes
+        #[arg(long, value_enum, default_value_t = ViaArg::Grpc)]
+        via: ViaArg,
         #[command(flatten)]
         common: Common,
     },
     /// Load many symbols and many sockets that each join some of them, like a real market
     #[command(after_help = "Examples:
   tickwire bench ticker
-  tickwire bench ticker --symbols 50 --sockets 200 --topics 5 --rate 5000 --json")]
+  tickwire bench ticker --symbols 50 --sockets 200 --topics 5 --rate 5000 --json
+  tickwire bench ticker --rate 20000 --via json --batch 100 --full-batches --node 127.0.0.1:4010 --node 127.0.0.1:4020")]
     Ticker {
         /// Number of sockets to open
         #[arg(long, value_name = "N", default_value_t = 1000)]
@@ -109,6 +114,12 @@ enum Scenario {
         /// Quotes per second, for all symbols together
         #[arg(long, value_name = "N", default_value_t = 100_000)]
         rate: u64,
+        /// How to send the quotes
+        #[arg(long, value_enum, default_value_t = ViaArg::Grpc)]
+        via: ViaArg,
+        /// Send only batches of --batch quotes, which are due at the same time
+        #[arg(long)]
+        full_batches: bool,
         #[command(flatten)]
         common: Common,
     },
@@ -236,6 +247,9 @@ struct ServerArgs {
     /// The process id of the server, to read its CPU time and memory. By default, the process that listens at --url
     #[arg(long)]
     pid: Option<u32>,
+    /// The address for sockets at a further node of the cluster; may be given several times. Sockets are spread over all nodes
+    #[arg(long, value_name = "ADDRESS")]
+    node: Vec<SocketAddr>,
     #[command(flatten)]
     key: KeyArg,
     /// The client token
@@ -373,7 +387,7 @@ impl ServerArgs {
             let target = Target::tickwire(self.url.token(self.token), self.grpc.grpc_origin()?, key, via)?;
             target.admin(self.admin.origin())
         };
-        Ok(target.pid(self.pid))
+        Ok(target.pid(self.pid).other_nodes(self.node))
     }
 }
 
@@ -389,10 +403,16 @@ pub(crate) async fn run(args: Args) -> Outcome {
 
 impl Scenario {
     async fn run(self) -> Outcome {
-        let mut via = Via::Grpc;
+        let via = match self {
+            Self::Fanout { via, .. } | Self::Ticker { via, .. } | Self::Ingest { via, .. } => via.into(),
+            _ => Via::Grpc,
+        };
+        let full_batches = matches!(self, Self::Ticker { full_batches: true, .. });
         let (load, common) = match self {
-            Self::Fanout { sockets, rate, common } => (fanout("fanout", sockets, rate).with(&common.measure), common),
-            Self::Ticker { sockets, symbols, topics, rate, common } => {
+            Self::Fanout { sockets, rate, common, .. } => {
+                (fanout("fanout", sockets, rate).with(&common.measure), common)
+            }
+            Self::Ticker { sockets, symbols, topics, rate, common, .. } => {
                 let rate = Rate::PerSecond(rate);
                 let load = ScenarioLoad { scenario: "ticker", sockets, symbols, topics_per_socket: topics, rate };
                 (load.with(&common.measure), common)
@@ -407,8 +427,7 @@ impl Scenario {
                 let slow = Some(Stall { every, duration: stall, recovery: RECOVERY, bound });
                 (Load { slow, ..fanout("slow", sockets, rate).with(&common.measure) }, common)
             }
-            Self::Ingest { via: chosen, symbols, rate, common } => {
-                via = chosen.into();
+            Self::Ingest { symbols, rate, common, .. } => {
                 let load = ScenarioLoad { scenario: "ingest", sockets: 0, symbols, topics_per_socket: 1, rate };
                 (load.with(&common.measure), common)
             }
@@ -418,7 +437,7 @@ impl Scenario {
                 return measure_and_print(&target, &load, &measure).await;
             }
         };
-        let target = common.server.target(via)?;
+        let target = common.server.target(via)?.full_batches(full_batches);
         measure_and_print(&target, &load, &common.measure).await
     }
 }

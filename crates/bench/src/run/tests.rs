@@ -28,7 +28,7 @@ fn load(sockets: usize) -> Load {
 fn measure(mut make: impl FnMut(u64, &[u8], &mut Vec<u8>) + Send + 'static) -> Report {
     let ports = Ports::open().unwrap();
     let limit = Limit::at(ports.sockets.local_addr().unwrap(), ports.feed.local_addr().unwrap());
-    let target = Target { adapter: Arc::new(limit), admin: None, pid: Some(std::process::id()) };
+    let target = Target::new(Arc::new(limit)).pid(Some(std::process::id()));
     let (done, keep) = std::sync::mpsc::sync_channel::<()>(1);
     let server = thread::spawn(move || {
         let mut number = 0;
