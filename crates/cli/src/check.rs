@@ -42,7 +42,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "N")]
     expect: Option<usize>,
     /// The URL of the admin port of a node, which reports the state of the cluster and of the store
-    #[arg(long, env = "TICKWIRE_ADMIN_URL", default_value = DEFAULT_ADMIN, value_name = "URL", value_parser = Url::parse)]
+    #[arg(long, env = "TICKWIRE_ADMIN_URL", default_value = DEFAULT_ADMIN, value_name = "URL", value_parser = Url::parse_admin)]
     admin: Url,
     /// Only join the symbol, and do not publish. This needs no API key
     #[arg(long)]

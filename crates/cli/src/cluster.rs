@@ -76,7 +76,7 @@ struct Drain {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Admin {
     /// The URL of the admin port of a node
-    #[arg(long = "admin", alias = "url", env = "TICKWIRE_ADMIN_URL", default_value = DEFAULT_ADMIN, value_name = "URL", value_parser = Url::parse)]
+    #[arg(long = "admin", alias = "url", env = "TICKWIRE_ADMIN_URL", default_value = DEFAULT_ADMIN, value_name = "URL", value_parser = Url::parse_admin)]
     url: Url,
     #[command(flatten)]
     key: KeyArg,

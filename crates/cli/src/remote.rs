@@ -66,6 +66,11 @@ impl Url {
         }
     }
 
+    /// Parses the value of `--admin`.
+    pub(crate) fn parse_admin(text: &str) -> Result<Self, String> {
+        Self::parse_as(text, "expected the admin port as http://HOST:PORT, for example http://127.0.0.1:4040")
+    }
+
     fn parse_as(text: &str, expected: &str) -> Result<Self, String> {
         let text = plain::plain(text.trim());
         let url = reqwest::Url::parse(text).map_err(|error| format!("{text:?} is not a URL ({error}); {expected}"))?;

@@ -97,6 +97,7 @@ fn wrong_usage_exits_2_and_names_the_expected_value() {
     fails(&["replay", "/nonexistent", "--to", "http://127.0.0.1:1"], 2, &["/nonexistent"]);
     fails(&["replay", "x", "--to", "http://127.0.0.1:1", "--speed", "fast"], 2, &["\"fast\"", "max"]);
     fails(&["bench", "ticker", "--topics", "501"], 2, &["topics"]);
+    fails(&["observe", "--admin", "127.0.0.1:4040"], 2, &["admin port", "http://127.0.0.1:4040"]);
     fails(&["token", "--sub", "a"], 2, &["auth.jwt.hs256_secret", "--secret-file"]);
     fails(&["serve", "--set", "listen.http=4000x"], 2, &["listen.http", "4000x", "0.0.0.0:4000"]);
     fails(&["serve", "--set", "listen.htp=127.0.0.1:0"], 2, &["listen.htp", "listen.http"]);

@@ -19,7 +19,7 @@ pub(super) struct Args {
     #[arg(long, env = "TICKWIRE_GRPC_URL", default_value = "grpc://127.0.0.1:4001", value_parser = Url::parse)]
     grpc: Url,
     /// The URL of the admin port of that node. Used only with --owned
-    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:4040", value_parser = Url::parse)]
+    #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:4040", value_parser = Url::parse_admin)]
     admin: Url,
     /// The URL of the socket of another node; may be given several times
     #[arg(long, value_name = "URL", required = true, value_parser = watch::parse_url)]
