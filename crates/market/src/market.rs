@@ -15,7 +15,7 @@ mod unfinished;
 use std::{fmt, hash::BuildHasher as _, sync::Arc};
 
 use futures_util::future::join_all;
-use tickwire_pubsub::{EpochClock, Members, Peers, PubSub};
+use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub};
 
 pub use self::saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json};
 use self::{
@@ -32,6 +32,9 @@ use crate::{
     ownership::{Directory, Owner},
     shard::{Outcome, Shard, ShardPublisher, open_epoch},
 };
+
+/// Up to this many quotes, which take less than a millisecond, workers are woken at the end of a batch. In a larger one they write in the meantime.
+const WOKEN_ONCE_MAX: usize = 512;
 
 /// The interfaces and services that the market depends on.
 #[derive(Debug)]
@@ -201,9 +204,11 @@ impl Market {
             shard_batches.push(self.shard_of(quote.quote.symbol()), position);
         }
         let mut outcome = Outcome::default();
+        let wakeups = (quotes.len() <= WOKEN_ONCE_MAX).then(HeldWakeups::begin);
         for (shard, positions) in shard_batches.by_shard() {
             self.0.shards[shard].ingest(quotes, &positions, &self.0.publisher, &mut outcome);
         }
+        drop(wakeups);
         let IngestReport { accepted, duplicates, rejected } = &outcome.report;
         metrics::ingested(accepted - duplicates, *duplicates);
         count_rejected(rejected);

@@ -29,6 +29,7 @@ mod stamp;
 pub mod testing;
 mod topic;
 mod trace;
+mod wakeups;
 pub mod wire;
 
 pub use broadcast::{
@@ -45,3 +46,4 @@ pub use registry::{Busy, Pressure, PubSub, Sink, SinkId, Subscription};
 pub use stamp::{Epoch, EpochClock, EpochTag, Stamp};
 pub use topic::{Topic, TopicError};
 pub use trace::{TraceContext, TracedDelivery, Tracer};
+pub use wakeups::{HeldWakeups, wake_sink};

@@ -1,15 +1,15 @@
 //! The queue of messages between the node's pubsub and one worker.
 
-use std::{fmt, sync::Arc, time::Instant};
+use std::{fmt, sync::Arc, task::Waker, time::Instant};
 
 use parking_lot::Mutex;
-use tickwire_pubsub::{Broadcast, Pressure, Sink};
+use tickwire_pubsub::{Broadcast, Pressure, Sink, wake_sink};
 
 use crate::wakeup::WakeupFlag;
 
 /// The messages that wait for one worker. While the inbox is full, the node accepts no new messages.
 pub(crate) struct Inbox {
-    wakeup: Arc<WakeupFlag>,
+    waker: Waker,
     queue: Mutex<Queue>,
     pressure: Arc<Pressure>,
     capacity: usize,
@@ -24,7 +24,7 @@ struct Queue {
 
 impl Inbox {
     pub(crate) fn new(wakeup: Arc<WakeupFlag>, pressure: Arc<Pressure>, capacity: usize) -> Self {
-        Self { wakeup, queue: Mutex::default(), pressure, capacity }
+        Self { waker: wakeup.into(), queue: Mutex::default(), pressure, capacity }
     }
 
     /// The number of messages that wait.
@@ -56,7 +56,7 @@ impl Sink for Inbox {
                 self.pressure.raise();
             }
         }
-        self.wakeup.wake();
+        wake_sink(&self.waker);
     }
 }
 

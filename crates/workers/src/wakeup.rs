@@ -1,6 +1,12 @@
 //! Wakes a worker from other threads.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Wake,
+};
 
 /// Wakes a sleeping worker. While the worker is awake, the cost is one atomic operation.
 pub(crate) struct WakeupFlag {
@@ -29,5 +35,15 @@ impl WakeupFlag {
     /// Suppresses wake-ups until the next reset.
     pub(crate) fn suppress(&self) {
         self.woken.store(true, Ordering::Release);
+    }
+}
+
+impl Wake for WakeupFlag {
+    fn wake(self: Arc<Self>) {
+        Self::wake(&self);
+    }
+
+    fn wake_by_ref(self: &Arc<Self>) {
+        Self::wake(self);
     }
 }

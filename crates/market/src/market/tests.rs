@@ -3,11 +3,18 @@
 mod model;
 mod two_nodes;
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
+    task::{Wake, Waker},
+    time::Duration,
+};
 
 use futures_util::FutureExt as _;
 use tickwire_faults::{Unit, arm};
-use tickwire_pubsub::{Delivery, LoneNode, NodeId, PubSub, ReaderQueue, Role};
+use tickwire_pubsub::{Broadcast, Delivery, LoneNode, NodeId, PubSub, ReaderQueue, Role, Sink, wake_sink};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
@@ -59,6 +66,32 @@ fn report_lists_rejected_quotes_by_index() {
     assert_eq!(codes(&report), [(1, "unknown_symbol"), (2, "invalid_symbol"), (4, "unknown_symbol")]);
     let refused = market.join(JoinRequest { symbol: symbol("X"), since: None, merge_missed: false });
     assert_eq!(refused.wait().now_or_never().unwrap(), Err(JoinRefusal::UnknownSymbol));
+}
+
+#[test]
+fn sink_is_woken_once_for_a_batch_over_all_shards() {
+    #[derive(Debug, Default)]
+    struct Wakeups(AtomicUsize);
+    impl Wake for Wakeups {
+        fn wake(self: Arc<Self>) {
+            self.0.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+    #[derive(Debug)]
+    struct Worker(Waker);
+    impl Sink for Worker {
+        fn deliver(&self, _: &[Arc<Broadcast>]) {
+            wake_sink(&self.0);
+        }
+    }
+    let (market, pubsub, _) = lone_market(MarketConfig::default());
+    let wakeups = Arc::new(Wakeups::default());
+    let sink = pubsub.attach(Arc::new(Worker(Arc::clone(&wakeups).into())));
+    let names: Vec<_> = (0..100).map(|number| format!("S{number}")).collect();
+    let _subscriptions: Vec<_> =
+        names.iter().map(|name| pubsub.subscribe(&symbol(name).ticker_topic(), sink)).collect();
+    assert_eq!(take(&market, names.iter().map(|name| quote(name, 1)).collect()).accepted, 100);
+    assert_eq!(wakeups.0.load(Ordering::Relaxed), 1);
 }
 
 #[test]
