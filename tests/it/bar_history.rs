@@ -257,7 +257,7 @@ async fn simulated_market_continues_from_saved_prices_and_keeps_existing_bars() 
 #[tokio::test]
 async fn simulated_market_has_its_past_and_its_prices_on_three_nodes() {
     let folder = tempfile::tempdir().unwrap();
-    let mut plan = Plan { balancer: None, ..Plan::new(3) }.with(&["store.kind=embedded"]);
+    let mut plan = Plan { balancer: None, ..Plan::new(3) }.with(&["store.kind=embedded", "cluster.expect=3"]);
     plan.sets_of_each = (0..3).map(|node| vec![format!("store.path={}/{node}", folder.path().display())]).collect();
     plan.sets_of_each[0].push(SIMULATED.to_owned());
     let mut cluster = Cluster::start(plan).await;

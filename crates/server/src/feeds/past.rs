@@ -14,15 +14,12 @@ use tickwire_market::{
 };
 use tickwire_pubsub::MemberState;
 
-use crate::{
-    cluster::{ClusterService, PeerClient},
-    http::Prices,
-};
+use crate::{cluster::ClusterService, http::Prices};
 
 /// How many prices are read from their owners at the same time.
 const READS_MAX: usize = 64;
 
-/// How long the first quotes may wait for the saved prices.
+/// How long the first quotes may wait for the other nodes, and how long for the saved prices after that.
 const PRICES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause after a store or an owner was not ready.
@@ -38,7 +35,7 @@ const EXCHANGE_TIME: Duration = Duration::from_secs(1);
 pub(super) async fn last_prices(cluster: &ClusterService, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
     if !cluster.peers.is_single_node() && cluster.persistence.is_configured() {
         // A node that never becomes ready must not stop the feed.
-        let _ = tokio::time::timeout(PRICES_TIMEOUT, saved_values_exchanged(&cluster.peers)).await;
+        let _ = tokio::time::timeout(PRICES_TIMEOUT, saved_values_exchanged(cluster)).await;
     }
     let market = &cluster.market;
     let read = |symbol: Symbol| async move {
@@ -49,15 +46,15 @@ pub(super) async fn last_prices(cluster: &ClusterService, symbols: Vec<Symbol>) 
     prices.take_until(tokio::time::sleep(PRICES_TIMEOUT)).collect().await
 }
 
-/// Waits until the same nodes have been ready for a while. The first node of a cluster opens its symbols with its own saved values, and newer ones from
+/// Waits until all expected nodes have been ready for a while. The first node of a cluster opens its symbols with its own saved values, and newer ones from
 /// other folders replace them a moment later. A market that began before would keep the old prices.
-async fn saved_values_exchanged(peers: &PeerClient) {
+async fn saved_values_exchanged(cluster: &ClusterService) {
+    let expected = cluster.live.load().config.cluster.expect.unwrap_or(0) as usize;
     let nodes = || {
-        let view = peers.view();
-        let members = view.members().iter();
-        members
-            .map(|member| (member.state != MemberState::Joining).then(|| member.node.clone()))
-            .collect::<Option<Vec<_>>>()
+        let view = cluster.peers.view();
+        let is_complete = view.members().len() >= expected
+            && view.members().iter().all(|member| member.state != MemberState::Joining);
+        is_complete.then(|| view.members().iter().map(|member| member.node.clone()).collect::<Vec<_>>())
     };
     loop {
         let before = nodes();
