@@ -162,9 +162,18 @@ async fn all_reads_return_same_data_on_every_node() {
             eventually("it has a bar", async || node.get(&path).await.1["bars"][0]["close"] == "2").await;
         }
         nodes[1].publish(json!({"symbol": "SYM07", "bid": "1", "ask": "3"})).await;
-        assert_eq!(events.next().await.unwrap().data["symbol"], "SYM07");
-        let Some(Message::Update(update)) = updates.message().await.unwrap().unwrap().message else {
-            panic!("expected an update after the snapshot")
+        // An owner may confirm the status of a symbol to a new follower.
+        let mut event = events.next().await.unwrap();
+        while event.name == "status" && event.data["state"] == "ok" {
+            event = events.next().await.unwrap();
+        }
+        assert_eq!(event.data["symbol"], "SYM07");
+        let update = loop {
+            match updates.message().await.unwrap().unwrap().message {
+                Some(Message::Status(status)) => assert_eq!(status.state, "ok"),
+                Some(Message::Update(update)) => break update,
+                other => panic!("expected an update after the snapshot: {other:?}"),
+            }
         };
         assert_eq!(update.symbol, "SYM07");
     }
