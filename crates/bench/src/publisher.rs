@@ -158,7 +158,10 @@ fn scheduled(
         let due = start + Duration::from_micros(schedule.due(number));
         let collect = if schedule.rate > ONE_BY_ONE && schedule.together == 1 { TICK } else { Duration::ZERO };
         publisher.wait_until(due + collect)?;
-        let end = schedule.due_by(start.elapsed()).clamp(number + 1, number + batch as u64).min(schedule.total);
+        let end = schedule
+            .due_by(start.elapsed())
+            .clamp(number + schedule.together, number + batch as u64)
+            .min(schedule.total);
         quotes.clear();
         quotes.extend((number..end).map(|number| schedule.quote(number)));
         record(&mut lateness, due.elapsed());

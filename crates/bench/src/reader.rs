@@ -47,8 +47,9 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
+    /// Each node gets neighbouring sockets. These join different symbols, so the subscribers of a symbol are on as many nodes as possible.
     fn address_of(&self, socket: usize) -> SocketAddr {
-        match socket % (self.other_nodes.len() + 1) {
+        match socket * (self.other_nodes.len() + 1) / self.sockets {
             0 => self.adapter.address(),
             node => self.other_nodes[node - 1],
         }
@@ -172,7 +173,7 @@ impl<'a> Reader<'a> {
         let mut buffer = vec![0; READ_BYTES];
         let mut heartbeat_at = Instant::now() + HEARTBEAT;
         let mut last_read = Instant::now();
-        let mut give_up_at = None;
+        let mut finished = None;
         loop {
             let turn = Instant::now();
             self.apply_control(&mut buffer);
@@ -201,8 +202,8 @@ impl<'a> Reader<'a> {
             }
             self.report_progress();
             if self.control.finish.load(Ordering::Relaxed) {
-                let give_up_at = *give_up_at.get_or_insert(woken + DRAIN_TIMEOUT);
-                if woken.duration_since(last_read) >= QUIET_PERIOD || woken >= give_up_at {
+                let finished = *finished.get_or_insert(woken);
+                if woken - last_read.max(finished) >= QUIET_PERIOD || woken - finished >= DRAIN_TIMEOUT {
                     return Ok(());
                 }
             }
