@@ -7,7 +7,7 @@ use tickwire_tests::{
     binary,
     cluster::{Place, Plan},
     load::Seen,
-    versions::{Version, all_releases, named, newest_release},
+    versions::{LONG_JOIN_TIMEOUT, Version, all_releases, named, newest_release},
 };
 
 use crate::scene::{Scene, slow_tests_enabled};
@@ -41,7 +41,11 @@ async fn secrets_that_end_in_a_newline_survive_an_upgrade() {
     let old = named("0.2.0");
     let [cluster_secret, token_secret] =
         ["cluster.secret", "auth.jwt.hs256_secret"].map(|setting| format!("{setting}={SECRET}\n"));
-    let plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() }.with(&[&cluster_secret, &token_secret]);
+    let plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() }.with(&[
+        &cluster_secret,
+        &token_secret,
+        LONG_JOIN_TIMEOUT,
+    ]);
     let mut scene = Scene::start("newline", plan).await;
     scene.publish_balanced();
     scene.watch_balanced().await;
@@ -75,7 +79,7 @@ fn current() -> Version {
 
 /// Upgrades and rolls back. Clients of the load balancer must miss no update, whichever version they are connected to.
 async fn upgrade_and_roll_back(old: &Version, new: &Version) {
-    let mut plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() };
+    let mut plan = Plan { program: old.program.clone(), ..Plan::new(3).balanced() }.with(&[LONG_JOIN_TIMEOUT]);
     let here: Vec<_> = plan.places.iter().map(|(place, _)| *place).collect();
     let there: Vec<_> = here.iter().map(|_| Place::free()).collect();
     let seeds: Vec<_> = here.iter().chain(&there).map(|place| place.mesh).collect();

@@ -167,7 +167,8 @@ async fn symbols_with_signs_cross_the_nodes_of_a_cluster() {
 #[tokio::test]
 #[ignore = "needs version 0.3.0"]
 async fn symbols_with_signs_are_refused_while_a_node_of_0_3_0_is_linked() {
-    let mut cluster = Cluster::start(Plan { balancer: None, ..Plan::new(1) }).await;
+    let mut cluster =
+        Cluster::start(Plan { balancer: None, ..Plan::new(1) }.with(&[versions::LONG_JOIN_TIMEOUT])).await;
     accepted_at(&cluster.nodes[0], &names("^A")).await;
     let epochs = async |node: &Node| {
         let list = node.get("/v1/quotes").await.unwrap();

@@ -4,6 +4,10 @@ use std::{env, path::PathBuf};
 
 use serde::Deserialize;
 
+/// The setting that docs/upgrades.md asks for before a node of 0.3.0 or older starts. Otherwise it waits only half a second for living peers, and on a
+/// busy machine it opens their symbols in new epochs.
+pub const LONG_JOIN_TIMEOUT: &str = "cluster.join_timeout=10s";
+
 /// A released version.
 #[derive(Debug, Clone)]
 pub struct Version {
