@@ -144,7 +144,7 @@ test-all: test-tools test-programs guard-binary ## Run all suites, also browser,
 
 .PHONY: test-programs
 test-programs:
-	@test -e "$(TARGET)/debug/tickwire-runner" || echo "building the tests (usually 7 minutes the first time)"
+	@test -e "$(TARGET)/debug/tickwire-runner" || echo "building the tests (usually 9 minutes the first time)"
 	$(CARGO) test --workspace --all-features --no-run --quiet
 
 .PHONY: guard-binary
