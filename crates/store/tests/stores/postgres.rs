@@ -367,7 +367,7 @@ async fn primary_is_found_among_several_hosts_also_after_a_failover() {
     let store = expect_saving(&postgres, &url).await;
 
     let only_standby = postgres.open_url(&standby.url()).await.unwrap();
-    // Replication is asynchronous, and a failover loses what the standby has not received.
+    // Replication is asynchronous. Rows that have not reached the standby are lost in a failover.
     let replicated = async {
         while scan(&*only_standby, b"").await.len() < 2 {
             sleep(Duration::from_millis(20)).await;
