@@ -1,6 +1,13 @@
 //! Serves one connection, from its first byte to its last request.
 
-use std::{convert::Infallible, fmt, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    fmt, io,
+    net::SocketAddr,
+    pin::{Pin, pin},
+    sync::Arc,
+    time::Duration,
+};
 
 use ::metrics::Gauge;
 use axum::{
@@ -145,7 +152,9 @@ impl Server {
             (Ok(Some(TLS_HANDSHAKE)), Some(tls)) => {
                 return Box::pin(self.serve_tls(tls, stream, connection, started)).await;
             }
-            (Ok(Some(_)), Some(_)) => send_refusal(refuse::plain_on_tls(stream, self.kind.label(), peer)).await,
+            (Ok(Some(_)), Some(_)) => {
+                send_refusal(Box::pin(refuse::plain_on_tls(stream, self.kind.label(), peer))).await
+            }
             (Ok(Some(first)), None) => {
                 let stream = PrefixedStream::new(read.into(), stream);
                 return Box::pin(self.serve_plain(first, stream, connection, started, None)).await;
@@ -279,7 +288,7 @@ impl Server {
     ) {
         let peer = connection.peer;
         if first == TLS_HANDSHAKE {
-            let refused = send_refusal(refuse::tls_on_plain(stream, self.kind.label(), peer)).await;
+            let refused = send_refusal(Box::pin(refuse::tls_on_plain(stream, self.kind.label(), peer))).await;
             return log_refusal(refused, peer);
         }
         Box::pin(self.serve_http(stream, connection, ConnectionTimeouts::new(started), answer)).await;
@@ -444,7 +453,9 @@ fn announce_close(response: &mut Response) {
 }
 
 /// Sends the explanation of a refusal. `None` if the client does not read it in time.
-async fn send_refusal<T>(refusal: impl Future<Output = T>) -> Option<T> {
+///
+/// The refusal is boxed because it has a buffer, which would otherwise be part of the task of every connection.
+async fn send_refusal<T>(refusal: Pin<Box<impl Future<Output = T>>>) -> Option<T> {
     const TIMEOUT: Duration = Duration::from_secs(1);
     tokio::time::timeout(TIMEOUT, refusal).await.ok()
 }
