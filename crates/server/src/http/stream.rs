@@ -27,6 +27,7 @@ use tickwire_pubsub::{
 
 use super::{Client, HttpState};
 use crate::{
+    listener::EndlessBody,
     problem::{HttpProblem, event_source},
     streams::{ReadableTopic, ReaderEvent, StreamSubscription, SubscribeError, TopicSnapshot},
     telemetry,
@@ -89,7 +90,9 @@ pub(crate) async fn follow(
         }
     }
     events.shrink_to_fit();
-    Ok(event_source::stream(Body::new(EventStream::new(subscription, events.into()))))
+    let mut response = event_source::stream(Body::new(EventStream::new(subscription, events.into())));
+    response.extensions_mut().insert(EndlessBody);
+    Ok(response)
 }
 
 fn refusal(error: SubscribeError) -> HttpProblem {

@@ -5,9 +5,11 @@
 
 mod accept_queue;
 mod bind;
+mod endless;
 mod prefixed;
 mod proxy_protocol;
 mod refuse;
+mod rewind;
 mod room;
 mod serve;
 #[cfg(test)]
@@ -28,6 +30,7 @@ use self::accept_queue::AcceptQueue;
 pub use self::bind::BindError;
 pub(crate) use self::{
     bind::{Bound, bind},
+    endless::EndlessBody,
     serve::into_transport,
     upgrade::{PendingUpgrade, SocketUpgrades, UpgradeDecision, adopt},
 };
@@ -90,14 +93,6 @@ impl PortKind {
         match self {
             Self::Http | Self::Grpc | Self::Mqtts => true,
             Self::Admin | Self::Mqtt => false,
-        }
-    }
-
-    /// Whether the port speaks only HTTP/2.
-    fn is_http2_only(self) -> bool {
-        match self {
-            Self::Grpc => true,
-            Self::Http | Self::Admin | Self::Mqtt | Self::Mqtts => false,
         }
     }
 

@@ -2,7 +2,9 @@
 
 use std::{
     convert::Infallible,
-    fmt, io,
+    fmt,
+    future::poll_fn,
+    io,
     net::SocketAddr,
     pin::{Pin, pin},
     sync::Arc,
@@ -18,11 +20,14 @@ use axum::{
 };
 use bytes::Bytes;
 use futures_util::future::{Either, poll_immediate, ready};
-use hyper::{Request, StatusCode, Version, body::Incoming, service::service_fn, upgrade::Upgraded};
-use hyper_util::{
-    rt::{TokioIo, TokioTimer},
-    server::conn::auto::{self, upgrade::downcast},
+use hyper::{
+    Request, StatusCode, Version,
+    body::Incoming,
+    server::conn::{http1, http2},
+    service::service_fn,
+    upgrade::Upgraded,
 };
+use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use rustls::server::Acceptor;
 use tickwire_channels::Transport;
@@ -36,9 +41,11 @@ use tower::Service as _;
 
 use super::{
     Port, PortKind,
+    endless::{EndlessResponse, Handover, SendError},
     prefixed::PrefixedStream,
     proxy_protocol::{self, ProxyHeader},
     refuse,
+    rewind::RewindStream,
     room::HttpConnections,
     timeouts::{ConnectionTimeouts, TimedBody, TimedStream, TimeoutKind, TimeoutLimits},
 };
@@ -57,11 +64,23 @@ pub(super) struct Server {
     limiter: Option<Arc<ConnectionLimiter>>,
     tls: Option<Arc<Tls>>,
     limits: TimeoutLimits,
-    builder: auto::Builder<Tasks>,
+    http1: http1::Builder,
+    http2: http2::Builder<Tasks>,
     connections: Arc<HttpConnections>,
     mqtt: Option<Arc<Gateway>>,
     tasks: Tasks,
 }
+
+/// The state of an HTTP connection that outlives the HTTP server, which is dropped during an endless response.
+struct ServedConnection {
+    connection: Connection,
+    timeouts: ConnectionTimeouts,
+    /// When the connection reaches its maximum age.
+    retires_at: Option<Instant>,
+}
+
+/// The head of a request. The address of an event stream may name a thousand topics.
+const HEAD_BYTES: u32 = 64 * 1024;
 
 /// How long an idle client may take to read that its connection closes.
 const GOODBYE: Duration = Duration::from_secs(5);
@@ -87,7 +106,8 @@ impl Server {
             limiter: port.limiter.clone(),
             tls: port.tls.clone(),
             limits,
-            builder: builder(tasks, port.kind.is_http2_only()),
+            http1: http1_builder(),
+            http2: http2_builder(tasks),
             connections: Arc::default(),
             mqtt: port.mqtt.clone(),
             tasks: tasks.clone(),
@@ -291,20 +311,18 @@ impl Server {
             let refused = send_refusal(Box::pin(refuse::tls_on_plain(stream, self.kind.label(), peer))).await;
             return log_refusal(refused, peer);
         }
-        Box::pin(self.serve_http(stream, connection, ConnectionTimeouts::new(started), answer)).await;
+        Box::pin(self.serve_http(stream, connection, started, answer)).await;
     }
 
     async fn serve_tls(&self, tls: &Tls, stream: TcpStream, connection: Connection, started: Instant) {
         let config = tls.config(self.kind.alpn());
+        // Without the boxes, this future would have room for several TLS sessions as long as the connection lives.
         let connected = tokio::select! {
-            connected = handshake(stream, config, started, self.limits.header) => connected,
+            connected = Box::pin(handshake(stream, config, started, self.limits.header)) => connected.map(Box::new),
             () = self.tasks.cancelled().cancelled() => return,
         };
         match connected {
-            Ok(stream) => {
-                let timeouts = ConnectionTimeouts::new(Instant::now());
-                Box::pin(self.serve_http(stream, connection, timeouts, None)).await;
-            }
+            Ok(stream) => Box::pin(self.serve_http(stream, connection, Instant::now(), None)).await,
             Err(reason) => refuse::log("tls_handshake", self.kind.label(), connection.peer, &reason),
         }
     }
@@ -327,25 +345,83 @@ impl Server {
         }
     }
 
-    /// Serves requests until the connection ends, times out or has to close.
+    /// Serves a connection until it ends, times out or has to close. The time for its first request counts from `started`.
     async fn serve_http<T>(
         &self,
         stream: T,
         connection: Connection,
-        timeouts: ConnectionTimeouts,
-        first_answer: Option<Response>,
+        started: Instant,
+        mut first_answer: Option<Response>,
     ) where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let peer = connection.peer;
-        let first_answer = Mutex::new(first_answer);
         let retires_at = self.limiter.as_ref().and_then(|limiter| limiter.retires_at()).map(Instant::from_std);
+        let http = ServedConnection { connection, timeouts: ConnectionTimeouts::new(started), retires_at };
+        let _listed = self.connections.add(peer, &http.timeouts);
+        let mut stream = RewindStream::new(stream);
+        // The boxes are freed before an endless response is sent.
+        let Some(version) = Box::pin(self.read_version(&mut stream, &http, started)).await else { return };
+        loop {
+            let served = Box::pin(self.serve_requests(stream, version, &http, first_answer.take())).await;
+            let Some((returned, response)) = served else { return };
+            stream = returned;
+            let is_last = response.is_last;
+            match response.send(&mut stream, self.limits.write).await {
+                Ok(()) if is_last => return,
+                Ok(()) => {}
+                Err(SendError::SlowReader(_)) => return self.report_timeout(TimeoutKind::Write, peer),
+                Err(SendError::Ended(error)) => return log_end(&error),
+            }
+        }
+    }
+
+    /// Whether a connection begins with HTTP/2, or else with HTTP/1. `None` if it fails, times out or has to close before that is known.
+    async fn read_version<T: AsyncRead + Unpin>(
+        &self,
+        stream: &mut RewindStream<T>,
+        http: &ServedConnection,
+        started: Instant,
+    ) -> Option<Version> {
+        /// RFC 9113, section 3.4.
+        const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+        // A busy node may get here late. With a deadline in the past, it would not read the bytes that were in time.
+        let deadline = (started + self.limits.header).max(Instant::now() + Duration::from_millis(1));
+        tokio::select! {
+            biased;
+            has_preface = stream.starts_with(HTTP2_PREFACE) => match has_preface {
+                Ok(true) => return Some(Version::HTTP_2),
+                Ok(false) => return Some(Version::HTTP_11),
+                Err(error) => log_end(&error),
+            },
+            () = tokio::time::sleep_until(deadline) => self.report_timeout(TimeoutKind::Header, http.connection.peer),
+            () = self.should_close(&http.timeouts, http.retires_at) => {}
+        }
+        None
+    }
+
+    /// Has the HTTP server serve requests. Returns the connection if an endless response leaves the server, and `None` if the connection is over.
+    async fn serve_requests<T>(
+        &self,
+        stream: RewindStream<T>,
+        version: Version,
+        http: &ServedConnection,
+        first_answer: Option<Response>,
+    ) -> Option<(RewindStream<T>, EndlessResponse)>
+    where
+        T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        let ServedConnection { connection, timeouts, retires_at } = http;
+        let retires_at = *retires_at;
+        let first_answer = Mutex::new(first_answer);
+        let handover = Handover::default();
         let service = service_fn(|request: Request<Incoming>| {
             let is_http2 = request.version() >= Version::HTTP_2;
             let open_request = timeouts.begin_request(is_http2);
+            let offer = handover.offer(&request);
             let answer = match first_answer.lock().take() {
                 Some(answer) => Either::Left(ready(Ok((answer, connection.clone())))),
-                None => Either::Right(self.answer(&connection, request)),
+                None => Either::Right(self.answer(connection, request)),
             };
             let cancelled = self.tasks.cancelled().clone();
             async move {
@@ -354,47 +430,67 @@ impl Server {
                 if is_last && !is_http2 {
                     announce_close(&mut response);
                 }
-                Ok::<_, Infallible>(response.map(|body| TimedBody::wrap(body, open_request, connection)))
+                let response = response.map(|body| TimedBody::wrap(body, open_request, connection));
+                Ok::<_, Infallible>(match offer {
+                    Some(offer) => offer.apply(response),
+                    None => response,
+                })
             }
         });
         let stream = TokioIo::new(TimedStream::new(stream, timeouts.clone()));
-        let mut served = pin!(self.builder.serve_connection_with_upgrades(stream, service));
+        let mut served = if version == Version::HTTP_2 {
+            Either::Right(self.http2.serve_connection(stream, service))
+        } else {
+            Either::Left(self.http1.serve_connection(stream, service).with_upgrades())
+        };
         let mut checks = tokio::time::interval(self.limits.header.min(self.limits.keep_alive) / 4);
         checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut should_close = pin!(self.should_close(&timeouts, retires_at));
-        let _listed = self.connections.add(peer, &timeouts);
-        let mut closing_since = None;
-        let ended = loop {
-            let now = tokio::select! {
+        let mut should_close = pin!(self.should_close(timeouts, retires_at));
+        let mut closing_since: Option<Instant> = None;
+        let mut response = loop {
+            let checked_at = tokio::select! {
                 // Received bytes are read before the timeouts are checked, so that a busy node does not close connections that were in time.
                 biased;
-                ended = served.as_mut() => break ended,
-                now = checks.tick() => now,
-                () = timeouts.close_asked() => Instant::now(),
-                () = should_close.as_mut(), if closing_since.is_none() => {
-                    closing_since = Some(Instant::now());
-                    // Finishes the current request and accepts no further one.
-                    served.as_mut().graceful_shutdown();
-                    continue;
+                ended = &mut served => {
+                    if let Err(error) = ended {
+                        log_end(&error);
+                    }
+                    return None;
                 }
+                response = poll_fn(|_| handover.poll_take(timeouts)) => break response,
+                now = checks.tick() => Some(now),
+                () = timeouts.close_asked() => Some(Instant::now()),
+                () = should_close.as_mut(), if closing_since.is_none() => None,
             };
-            match (timeouts.expired(self.limits, now), closing_since) {
-                (None, _) => {}
-                // An HTTP/2 client learns which of its requests will be served, and sends the next one on another connection.
-                (Some(TimeoutKind::KeepAlive), None) => {
-                    self.report_timeout(TimeoutKind::KeepAlive, peer);
-                    closing_since = Some(now);
-                    served.as_mut().graceful_shutdown();
+            if let Some(now) = checked_at {
+                match (timeouts.expired(self.limits, now), closing_since) {
+                    (None, _) => continue,
+                    (Some(TimeoutKind::KeepAlive), None) => {
+                        self.report_timeout(TimeoutKind::KeepAlive, connection.peer)
+                    }
+                    (Some(TimeoutKind::KeepAlive), Some(since)) if now < since + GOODBYE => continue,
+                    (Some(TimeoutKind::KeepAlive), Some(_)) => return None,
+                    (Some(kind), _) => {
+                        self.report_timeout(kind, connection.peer);
+                        return None;
+                    }
                 }
-                (Some(TimeoutKind::KeepAlive), Some(since)) if now < since + GOODBYE => {}
-                (Some(TimeoutKind::KeepAlive), Some(_)) => return,
-                (Some(kind), _) => return self.report_timeout(kind, peer),
+            }
+            closing_since = Some(Instant::now());
+            match &mut served {
+                // Finishes the current request and accepts no further one.
+                Either::Left(served) => Pin::new(served).graceful_shutdown(),
+                // The client learns which of its requests will be served, and sends the next one on another connection.
+                Either::Right(served) => Pin::new(served).graceful_shutdown(),
             }
         };
-        if let Err(error) = ended {
-            // Usually the client has closed the connection.
-            tracing::debug!(%error, "connection ended");
-        }
+        response.is_last |= closing_since.is_some();
+        let Either::Left(served) = served else { return None };
+        let parts = served.into_parts()?;
+        let mut stream = parts.io.into_inner().into_inner();
+        // The client may have sent its next request already.
+        stream.rewind(&parts.read_buf);
+        Some((stream, response))
     }
 
     /// Waits until the connection has to close, because the node drains or the connection has reached its maximum age.
@@ -460,6 +556,11 @@ async fn send_refusal<T>(refusal: Pin<Box<impl Future<Output = T>>>) -> Option<T
     tokio::time::timeout(TIMEOUT, refusal).await.ok()
 }
 
+/// Usually the client has closed the connection.
+fn log_end(error: &impl fmt::Display) {
+    tracing::debug!(%error, "connection ended");
+}
+
 fn log_refusal(sent: Option<std::io::Result<()>>, peer: SocketAddr) {
     if let Some(Err(error)) = sent {
         tracing::debug!(%peer, %error, "client closed the connection before it read why it was refused");
@@ -496,7 +597,13 @@ async fn first_byte(read: &[u8], stream: &TcpStream) -> Option<u8> {
     matches!(peeked, Ok(1)).then_some(first[0])
 }
 
-fn builder(tasks: &Tasks, http2_only: bool) -> auto::Builder<Tasks> {
+fn http1_builder() -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder.timer(TokioTimer::new()).header_read_timeout(None).max_buf_size(HEAD_BYTES as usize).half_close(false);
+    builder
+}
+
+fn http2_builder(tasks: &Tasks) -> http2::Builder<Tasks> {
     const PING_INTERVAL: Duration = Duration::from_secs(20);
     /// Open requests of one connection.
     const STREAMS_MAX: u32 = 100;
@@ -507,19 +614,10 @@ fn builder(tasks: &Tasks, http2_only: bool) -> auto::Builder<Tasks> {
     const LATE_FRAMES_MAX: usize = 1_000_000;
     /// Buffered bytes of one response. With the number of streams this bounds the memory of a connection.
     const SEND_BUFFER: usize = 64 * 1024;
-    /// The head of a request. The address of an event stream may name a thousand topics.
-    const HEAD_BYTES: u32 = 64 * 1024;
     /// HTTP/2 counts 32 bytes more for each header, and HTTP/1.1 allows 100 headers.
     const HEADER_LIST_BYTES: u32 = HEAD_BYTES + 100 * 32;
-    let mut builder = auto::Builder::new(tasks.clone());
+    let mut builder = http2::Builder::new(tasks.clone());
     builder
-        .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(None)
-        .max_buf_size(HEAD_BYTES as usize)
-        .half_close(false);
-    builder
-        .http2()
         .timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL)
@@ -529,24 +627,33 @@ fn builder(tasks: &Tasks, http2_only: bool) -> auto::Builder<Tasks> {
         .max_send_buf_size(SEND_BUFFER)
         // This also limits CONTINUATION frames (CVE-2024-27316).
         .max_header_list_size(HEADER_LIST_BYTES);
-    if http2_only { builder.http2_only() } else { builder }
+    builder
 }
 
 /// Takes an upgraded connection from the HTTP server, with the bytes that have already been read. `None` if the connection does not come from a
 /// listener of this module.
 pub(crate) fn into_transport(upgraded: Upgraded) -> Option<std::io::Result<(Transport, Bytes)>> {
-    // Copying frees hyper's buffer of 8 KiB. Most clients have sent nothing yet.
-    let copied = |read: Bytes| Bytes::copy_from_slice(&read);
-    let upgraded = match downcast::<TokioIo<TimedStream<PrefixedStream>>>(upgraded) {
-        Ok(parts) => {
-            let (unread, stream) = parts.io.into_inner().into_inner().into_parts();
-            let read =
-                if unread.is_empty() { copied(parts.read_buf) } else { [parts.read_buf, unread].concat().into() };
+    let upgraded = match unwrap_upgraded::<PrefixedStream>(upgraded) {
+        Ok((read, stream)) => {
+            let (unread, stream) = stream.into_parts();
+            let read: Bytes = [read, unread].concat().into();
             return Some(stream.into_std().map(|stream| (Transport::Tcp(stream), read)));
         }
         Err(upgraded) => upgraded,
     };
-    let parts = downcast::<TokioIo<TimedStream<TlsStream<TcpStream>>>>(upgraded).ok()?;
-    let (stream, session) = parts.io.into_inner().into_inner().into_inner();
-    Some(stream.into_std().map(|stream| (Transport::Tls(stream, Box::new(session)), copied(parts.read_buf))))
+    let (read, stream) = unwrap_upgraded::<Box<TlsStream<TcpStream>>>(upgraded).ok()?;
+    let (stream, session) = (*stream).into_inner();
+    Some(stream.into_std().map(|stream| (Transport::Tls(stream, Box::new(session)), read)))
+}
+
+/// The bytes that have already been read, and the connection, if it is a `T`.
+fn unwrap_upgraded<T>(upgraded: Upgraded) -> Result<(Bytes, T), Upgraded>
+where
+    T: AsyncRead + AsyncWrite + Unpin + 'static,
+{
+    let parts = upgraded.downcast::<TokioIo<TimedStream<RewindStream<T>>>>()?;
+    let mut stream = parts.io.into_inner().into_inner();
+    // Copying frees hyper's buffer of 8 KiB. Most clients have sent nothing yet.
+    stream.rewind(&parts.read_buf);
+    Ok(stream.into_parts())
 }

@@ -1,6 +1,9 @@
 //! Tests of the ports over real connections.
 
-use axum::routing::get;
+use std::convert::Infallible;
+
+use axum::{body::Body, extract::Request, routing::get};
+use futures_util::StreamExt;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -21,7 +24,7 @@ impl TestPort {
         let limiter = Arc::new(ConnectionLimiter::new(connections, &Config::default().limits));
         let parts =
             PortParts { limiter, tls: None, timeouts: HttpTimeouts { header: Duration::from_secs(10), keep_alive } };
-        let router = Router::new().route("/", get(|| async { "hello" }));
+        let router = Router::new().route("/", get(|| async { "hello" })).route("/endless", get(two_parts));
         let port = Arc::new(Port::new(PortKind::Http, listener, router, &parts));
         let tasks = Tasks::new();
         tasks.spawn("accept", serve(port, tasks.clone()));
@@ -37,6 +40,33 @@ impl Drop for TestPort {
     fn drop(&mut self) {
         self.tasks.cancelled().cancel();
     }
+}
+
+/// An endless response whose second part comes when the HTTP server is dropped. That cancels the upgrade which the request offers.
+async fn two_parts(request: Request) -> Response {
+    let upgrade = hyper::upgrade::on(request);
+    let first = futures_util::stream::iter([Ok::<_, Infallible>("first")]);
+    let second = futures_util::stream::once(async move {
+        assert!(upgrade.await.is_err());
+        Ok::<_, Infallible>("the second part")
+    });
+    let mut response = Response::new(Body::from_stream(StreamExt::chain(first, second)));
+    response.extensions_mut().insert(EndlessBody);
+    response
+}
+
+/// A request for [`two_parts`] without its last line, and the end of the response.
+const ENDLESS_REQUEST: &str = "GET /endless HTTP/1.1\r\nhost: x\r\nupgrade: x\r\n";
+const ENDLESS_CHUNKS: &str = "\r\n\r\n5\r\nfirst\r\nF\r\nthe second part\r\n0\r\n\r\n";
+
+/// Sends requests at once, and returns all bytes until the node closes the connection.
+async fn exchange(port: &TestPort, requests: &str) -> String {
+    let mut stream = port.connect().await;
+    stream.write_all(requests.as_bytes()).await.unwrap();
+    let mut responses = String::new();
+    let read = tokio::time::timeout(Duration::from_secs(60), stream.read_to_string(&mut responses)).await;
+    assert!(matches!(read, Ok(Ok(_))), "{read:?} after {responses:?}");
+    responses
 }
 
 /// Sends a request and returns the first line of the response.
@@ -73,6 +103,33 @@ async fn idle_connection_makes_room_for_a_new_one() {
     assert_eq!(request(&mut port.connect().await).await, OK);
     assert_eq!(first.read(&mut [0; 16]).await.unwrap(), 0, "the node has closed the idle connection");
     assert_eq!(request(&mut second).await, OK);
+}
+
+#[tokio::test]
+async fn requests_behind_an_endless_response_are_answered() {
+    let port = TestPort::start(2, Duration::from_secs(620));
+    let last = "GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+    let text = exchange(&port, &format!("{ENDLESS_REQUEST}\r\n{ENDLESS_REQUEST}\r\n{last}")).await;
+    let responses: Vec<_> = text.split("HTTP/1.1 200 OK").skip(1).collect();
+    assert_eq!(responses.len(), 3, "{text}");
+    for response in &responses[..2] {
+        assert!(response.contains("transfer-encoding: chunked") && response.ends_with(ENDLESS_CHUNKS), "{text}");
+    }
+    assert!(responses[2].ends_with("hello"), "{text}");
+}
+
+#[tokio::test]
+async fn connection_closes_after_an_endless_response_if_the_client_asks() {
+    let port = TestPort::start(2, Duration::from_secs(620));
+    let text = exchange(&port, &format!("{ENDLESS_REQUEST}connection: close\r\n\r\n")).await;
+    assert!(text.contains("connection: close") && text.ends_with(ENDLESS_CHUNKS), "{text}");
+}
+
+#[tokio::test]
+async fn keep_alive_timeout_applies_after_an_endless_response() {
+    let port = TestPort::start(2, Duration::from_millis(100));
+    let text = exchange(&port, &format!("{ENDLESS_REQUEST}\r\n")).await;
+    assert!(!text.contains("connection: close") && text.ends_with(ENDLESS_CHUNKS), "{text}");
 }
 
 /// Without a GOAWAY, a client cannot know whether the node has handled its last request.

@@ -110,6 +110,11 @@ impl ConnectionTimeouts {
         self.0.state.lock().is_http2
     }
 
+    /// Whether the last write or flush had to wait.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.0.state.lock().blocked_since.is_some()
+    }
+
     /// Since when the connection waits for its next request. `None` if it has an open request, or has begun to send one.
     pub(super) fn idle_since(&self) -> Option<Instant> {
         let state = self.0.state.lock();
@@ -207,7 +212,7 @@ impl<T> TimedStream<T> {
         Self { inner, timeouts }
     }
 
-    /// The connection itself, after an upgrade.
+    /// The connection itself, after it has left the HTTP server.
     pub(crate) fn into_inner(self) -> T {
         self.inner
     }

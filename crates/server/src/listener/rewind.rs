@@ -1,0 +1,140 @@
+//! A connection that takes bytes back, so that the next reader gets them again.
+
+use std::{
+    io::{self, IoSlice},
+    mem::MaybeUninit,
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use bytes::{Buf as _, Bytes};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
+
+/// A connection that returns the bytes that were put back, then the rest. With TLS, these are decrypted bytes.
+#[derive(Debug)]
+pub(super) struct RewindStream<T> {
+    unread: Bytes,
+    inner: T,
+}
+
+impl<T: AsyncRead + Unpin> RewindStream<T> {
+    pub(super) fn new(inner: T) -> Self {
+        Self { unread: Bytes::new(), inner }
+    }
+
+    /// Puts bytes back. They are copied, so that the buffer of their reader can be freed.
+    pub(super) fn rewind(&mut self, read: &[u8]) {
+        self.unread = [read, &self.unread[..]].concat().into();
+    }
+
+    /// The bytes that were put back and not read again, and the connection.
+    pub(super) fn into_parts(self) -> (Bytes, T) {
+        (self.unread, self.inner)
+    }
+
+    /// Whether these bytes come next. It waits only until the first byte differs, and consumes nothing.
+    pub(super) async fn starts_with(&mut self, expected: &[u8]) -> io::Result<bool> {
+        let mut bytes = vec![0_u8; expected.len()];
+        let mut len = 0;
+        while len < expected.len() && expected.starts_with(&bytes[..len]) {
+            match self.read(&mut bytes[len..]).await? {
+                0 => break,
+                read => len += read,
+            }
+        }
+        self.rewind(&bytes[..len]);
+        Ok(bytes[..len] == *expected)
+    }
+
+    /// Waits until the client closes its side, and consumes nothing. Once the client has sent more bytes, this reads no further and waits
+    /// forever, which bounds their memory.
+    pub(super) fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<io::Error> {
+        if !self.unread.is_empty() {
+            return Poll::Pending;
+        }
+        let mut bytes = [MaybeUninit::<u8>::uninit(); 1024];
+        let mut read = ReadBuf::uninit(&mut bytes);
+        match ready!(Pin::new(&mut self.inner).poll_read(cx, &mut read)) {
+            Err(error) => Poll::Ready(error),
+            Ok(()) if read.filled().is_empty() => Poll::Ready(io::ErrorKind::UnexpectedEof.into()),
+            Ok(()) => {
+                self.rewind(read.filled());
+                Poll::Pending
+            }
+        }
+    }
+}
+
+impl<T: AsyncRead + Unpin> AsyncRead for RewindStream<T> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if self.unread.is_empty() {
+            return Pin::new(&mut self.inner).poll_read(cx, into);
+        }
+        let len = self.unread.len().min(into.remaining());
+        into.put_slice(&self.unread[..len]);
+        self.unread.advance(len);
+        if self.unread.is_empty() {
+            // An empty slice would still keep its buffer in memory.
+            self.unread = Bytes::new();
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<T: AsyncWrite + Unpin> AsyncWrite for RewindStream<T> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.inner).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.inner).poll_write_vectored(cx, bytes)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.inner.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.inner).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use tokio::io::AsyncReadExt;
+
+    use super::RewindStream;
+
+    #[tokio::test]
+    async fn start_is_compared_across_reads_and_not_consumed() {
+        for (first, second, expected) in [("P", "RI *", true), ("P", "OST /", false), ("PR", "", false)] {
+            let mut stream = RewindStream::new(AsyncReadExt::chain(first.as_bytes(), second.as_bytes()));
+            assert_eq!(stream.starts_with(b"PRI").await.unwrap(), expected, "{first}{second}");
+            let mut all = String::new();
+            stream.read_to_string(&mut all).await.unwrap();
+            assert_eq!(all, format!("{first}{second}"));
+        }
+    }
+
+    #[tokio::test]
+    async fn bytes_that_arrive_while_waiting_for_the_close_are_kept_in_order() {
+        let mut stream = RewindStream::new("next".as_bytes());
+        for _ in 0..2 {
+            assert!(stream.poll_closed(&mut std::task::Context::from_waker(Waker::noop())).is_pending());
+        }
+        stream.rewind(b"the ");
+        let mut all = String::new();
+        stream.read_to_string(&mut all).await.unwrap();
+        assert_eq!(all, "the next");
+    }
+}
