@@ -32,6 +32,9 @@ const RETRY_US: u64 = 50_000;
 /// After this time without contact, a node counts as dead.
 const DETECTION_US: u64 = 1_500_000;
 
+/// The longest time that changes gather before they leave a node.
+const GATHERING_US: u64 = 20_000;
+
 /// The content of a topic, as the simulation needs it.
 trait Subject: Fold {
     /// The view of a client.
@@ -190,6 +193,8 @@ struct Node<F: Subject> {
     is_frozen: bool,
     /// The events that wait until the node is no longer frozen.
     held: Vec<Event<F>>,
+    /// Whether [`Event::SendGathered`] is scheduled.
+    will_send: bool,
 }
 
 enum Waiting {
@@ -208,6 +213,7 @@ enum Event<F: Subject> {
     NodesChanged,
     /// The node did not run for a while.
     Resumed,
+    SendGathered,
 }
 
 struct World<F: Subject> {
@@ -220,6 +226,7 @@ struct World<F: Subject> {
     /// The side of each node during a split.
     sides: BTreeMap<&'static str, u8>,
     was_split: bool,
+    is_gathering: bool,
     /// The numbers of confirmed changes.
     confirmed: BTreeSet<u64>,
     hash: DefaultHasher,
@@ -236,11 +243,20 @@ impl<F: Subject> World<F> {
             nodes: BTreeMap::new(),
             sides: BTreeMap::new(),
             was_split: false,
+            is_gathering: false,
             confirmed: BTreeSet::new(),
             hash: DefaultHasher::new(),
         };
         NAMES.iter().for_each(|name| world.start(name));
         world.run(2_000);
+        world
+    }
+
+    /// A world whose nodes let changes gather, as busy nodes do.
+    fn gathering(seed: u64) -> Self {
+        let mut world = Self::new(seed);
+        world.is_gathering = true;
+        world.nodes.values_mut().for_each(|node| node.log.set_gathering(true));
         world
     }
 
@@ -259,9 +275,11 @@ impl<F: Subject> World<F> {
         let epochs = EpochClock::new(&id);
         let clock = Clock { now_us: self.now_us as i64, now: self.start, epochs: &epochs };
         // Clients cannot connect before the node knows the others.
-        let log = Log::new(id.clone(), Placement::new(&self.view(&id), TOPIC), clock);
+        let mut log = Log::new(id.clone(), Placement::new(&self.view(&id), TOPIC), clock);
+        log.set_gathering(self.is_gathering);
         let (pending, waiting, held) = (BTreeSet::new(), BTreeMap::new(), Vec::new());
-        self.nodes.insert(name, Node { id, epochs, log, pending, waiting, seen: None, is_frozen: false, held });
+        let node = Node { id, epochs, log, pending, waiting, seen: None, is_frozen: false, held, will_send: false };
+        self.nodes.insert(name, node);
         self.nodes_changed(10_000);
         self.join(name);
     }
@@ -398,6 +416,12 @@ impl<F: Subject> World<F> {
                 }
             }
         }
+        let node = self.nodes.get_mut(name).unwrap();
+        if node.log.has_gathered() && !node.will_send {
+            node.will_send = true;
+            let delay = self.random.u64(0..GATHERING_US);
+            self.schedule(delay, &id, Event::SendGathered);
+        }
         self.push(name);
     }
 
@@ -433,6 +457,10 @@ impl<F: Subject> World<F> {
         match event {
             Event::NodesChanged => node.log.place(Placement::new(&view, TOPIC), clock),
             Event::Resumed => node.log.resumed(clock),
+            Event::SendGathered => {
+                node.will_send = false;
+                node.log.send_gathered();
+            }
             Event::Request(from, number, request) => {
                 node.waiting.insert(ticket, Waiting::Node(from.clone(), number));
                 node.log.request(&from, request, ticket, clock);
@@ -512,8 +540,7 @@ fn check_confirmed<F: Subject>(confirmed: &BTreeSet<u64>, seen: &F::Seen) {
 }
 
 /// One node after the other fails and comes back.
-fn fail_one_by_one<F: Subject>(seed: u64) -> (F::Seen, u64) {
-    let mut world = World::<F>::new(seed);
+fn fail_one_by_one<F: Subject>(mut world: World<F>) -> (F::Seen, u64) {
     for _ in 0..6 {
         world.load(500..=500);
         let name = NAMES[world.random.usize(0..NAMES.len())];
@@ -535,8 +562,7 @@ fn fail_one_by_one<F: Subject>(seed: u64) -> (F::Seen, u64) {
 }
 
 /// The cluster splits, and clients of both sides continue.
-fn split_and_heal<F: Subject>(seed: u64) -> u64 {
-    let mut world = World::<F>::new(seed);
+fn split_and_heal<F: Subject>(mut world: World<F>) -> u64 {
     for _ in 0..4 {
         world.load(500..=500);
         world.split();
@@ -553,7 +579,7 @@ fn split_and_heal<F: Subject>(seed: u64) -> u64 {
 
 /// A refused change has left nothing behind.
 pub(crate) fn single_failures(seed: u64) -> u64 {
-    let (state, hash) = fail_one_by_one::<Records>(seed);
+    let (state, hash) = fail_one_by_one(World::<Records>::new(seed));
     let of_client = |key: &&String| NAMES.iter().any(|name| key.starts_with(name));
     let mut numbers: Vec<_> = state.as_object().unwrap().keys().filter(of_client).map(|key| &key[1..]).collect();
     numbers.sort_unstable();
@@ -563,7 +589,7 @@ pub(crate) fn single_failures(seed: u64) -> u64 {
 }
 
 pub(crate) fn splits(seed: u64) -> u64 {
-    split_and_heal::<Records>(seed)
+    split_and_heal(World::<Records>::new(seed))
 }
 
 /// A node misses more dropped records than the others remember.
@@ -595,7 +621,7 @@ fn confirmed_changes_survive_each_failure_of_one_node() {
 
 #[test]
 fn confirmed_edits_survive_each_failure_of_one_node() {
-    try_all(|seed| fail_one_by_one::<SharedDocument>(seed).1);
+    try_all(|seed| fail_one_by_one(World::<SharedDocument>::new(seed)).1);
 }
 
 #[test]
@@ -605,7 +631,17 @@ fn all_sides_of_a_split_end_equal() {
 
 #[test]
 fn documents_keep_the_edits_of_all_sides_of_a_split() {
-    try_all(split_and_heal::<SharedDocument>);
+    try_all(|seed| split_and_heal(World::<SharedDocument>::new(seed)));
+}
+
+#[test]
+fn gathered_changes_survive_each_failure_of_one_node() {
+    try_all(|seed| fail_one_by_one(World::<Records>::gathering(seed)).1);
+}
+
+#[test]
+fn sides_of_a_split_end_equal_while_changes_gather() {
+    try_all(|seed| split_and_heal(World::<Records>::gathering(seed)));
 }
 
 #[test]

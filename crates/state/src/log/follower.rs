@@ -117,6 +117,10 @@ impl<F: Fold> Log<F> {
         if following.queue.is_empty() {
             return;
         }
+        if self.is_gathering {
+            self.has_gathered = true;
+            return;
+        }
         let mut bytes = 0;
         let fits = |submission: &&Submission<F>| {
             let is_first = bytes == 0;

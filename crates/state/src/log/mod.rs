@@ -45,6 +45,9 @@ pub struct Log<F: Fold> {
     last_request: u64,
     outputs: Vec<Output<F>>,
     has_new_copy: bool,
+    /// Whether changes for other nodes wait for [`send_gathered`](Self::send_gathered).
+    is_gathering: bool,
+    has_gathered: bool,
 }
 
 #[derive(Debug)]
@@ -70,6 +73,8 @@ impl<F: Fold> Log<F> {
             last_request: 0,
             outputs: Vec::new(),
             has_new_copy: false,
+            is_gathering: false,
+            has_gathered: false,
         };
         log.place(placement, clock);
         log
@@ -117,6 +122,29 @@ impl<F: Fold> Log<F> {
     #[must_use = "requests and replies must be sent"]
     pub fn take_outputs(&mut self) -> Vec<Output<F>> {
         std::mem::take(&mut self.outputs)
+    }
+
+    /// Lets changes for other nodes wait for [`send_gathered`](Self::send_gathered), so that one request carries several. To the other nodes, this
+    /// looks like a slower link. Answers, and requests to follow or to read a copy, never wait.
+    pub fn set_gathering(&mut self, is_gathering: bool) {
+        self.is_gathering = is_gathering;
+    }
+
+    /// Whether changes wait for [`send_gathered`](Self::send_gathered). Each call that can have outputs can make this true.
+    #[must_use]
+    pub fn has_gathered(&self) -> bool {
+        self.has_gathered
+    }
+
+    /// Sends the changes that have waited, to the home or to the followers.
+    pub fn send_gathered(&mut self) {
+        let is_gathering = std::mem::replace(&mut self.is_gathering, false);
+        self.has_gathered = false;
+        match self.role {
+            Role::Home(_) => self.update_followers(),
+            Role::Follower(_) => self.forward(),
+        }
+        self.is_gathering = is_gathering;
     }
 
     /// Whether the other nodes have everything that this one has. A node that stops waits for this.

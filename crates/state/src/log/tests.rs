@@ -145,6 +145,42 @@ fn client_finds_its_change_after_the_reply() {
 }
 
 #[test]
+fn gathered_changes_leave_together_and_are_confirmed_after_the_backup_has_them() {
+    let mut nodes = Nodes::new(&["home", "backup", "other"]);
+    (0..3).for_each(|node| nodes.with(node, |log, _| log.set_gathering(true)));
+    // Joins do not wait.
+    nodes.with(2, |log, clock| log.set_clients(true, clock.now));
+    nodes.exchange();
+    assert!(nodes.nodes[2].log.is_handed_over());
+    let lengths = |nodes: &Nodes| [0, 1, 2].map(|node| nodes.nodes[node].log.content().len());
+    let gathered = |nodes: &Nodes| [0, 1, 2].map(|node| nodes.nodes[node].log.has_gathered());
+    nodes.submit(2, r#"{"put":{"a":1}}"#);
+    nodes.submit(2, r#"{"put":{"b":1}}"#);
+    nodes.exchange();
+    assert_eq!((lengths(&nodes), gathered(&nodes)), ([0, 0, 0], [false, false, true]));
+    nodes.nodes[2].log.send_gathered();
+    assert_eq!(nodes.nodes[2].log.outputs.len(), 1);
+    nodes.exchange();
+    assert_eq!((lengths(&nodes), gathered(&nodes)), ([2, 0, 0], [true, false, false]));
+    assert!(nodes.nodes[2].replies.is_empty());
+    nodes.nodes[0].log.send_gathered();
+    assert_eq!(nodes.nodes[0].log.outputs.len(), 2);
+    nodes.exchange();
+    assert_eq!((lengths(&nodes), gathered(&nodes)), ([2, 2, 2], [false; 3]));
+    assert_eq!(nodes.nodes[2].replies, [Ok(1), Ok(2)]);
+}
+
+#[test]
+fn home_without_other_nodes_gathers_nothing() {
+    let mut nodes = Nodes::new(&["home"]);
+    nodes.nodes[0].log.set_gathering(true);
+    nodes.submit(0, r#"{"put":{"a":1}}"#);
+    nodes.exchange();
+    assert!(!nodes.nodes[0].log.has_gathered());
+    assert_eq!(nodes.nodes[0].replies, [Ok(1)]);
+}
+
+#[test]
 fn change_is_confirmed_when_a_backup_returns_with_it() {
     let mut nodes = Nodes::new(&["home", "backup"]);
     nodes.submit(0, r#"{"put":{"a":1}}"#);

@@ -341,7 +341,11 @@ impl<F: Fold> Log<F> {
             let known = if backups.contains(node) { follower.confirmed } else { follower.sent };
             follower.exchange == Exchange::None && follower.follow.is_none() && known != last && others.contains(node)
         };
-        let due = home.followers.iter().filter(|(node, follower)| is_due(node, follower));
+        let mut due = home.followers.iter().filter(|(node, follower)| is_due(node, follower));
+        if self.is_gathering {
+            self.has_gathered |= due.next().is_some();
+            return;
+        }
         let due: Vec<_> = due.map(|(node, follower)| (node.clone(), follower.sent)).collect();
         for (node, sent) in due {
             let number = self.ask(&node, Request::Update(Box::new(self.update_after(sent))));
