@@ -1,5 +1,6 @@
 //! Shared states in a cluster.
 
+use futures_util::future::join_all;
 use serde_json::{Value, json};
 
 use super::nodes::{ADMIN, Guest, TestCluster, TestNode, eventually};
@@ -73,6 +74,27 @@ async fn clients_of_all_nodes_see_the_same_state_also_after_the_loss_of_its_home
     }
     let late = Player::join(&cluster.nodes[2], &topic).await;
     assert_eq!((late.state, &late.guest.joined["recovered"]), (left, &json!(false)));
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn busy_nodes_confirm_and_deliver_all_changes_of_states_with_a_tick() {
+    let channel = r#"channel=[{pattern="state:*",kind="state",write="anyone",tick="20ms"}]"#;
+    let cluster = TestCluster::start(3, &[channel]).await;
+    let mut players = Vec::new();
+    for state in 0..12 {
+        for (number, node) in cluster.nodes.iter().enumerate() {
+            players.push((number, Player::join(node, &format!("state:{state}")).await));
+        }
+    }
+    let play = |(number, mut player): (usize, Player)| async move {
+        for step in 1..=10 {
+            let reply = player.change(json!({"put": {number.to_string(): step}})).await;
+            assert_eq!(reply["status"], "ok", "{reply}");
+        }
+        player.sees(&json!({"0": 10, "1": 10, "2": 10})).await;
+    };
+    join_all(players.into_iter().map(play)).await;
     cluster.end().await;
 }
 

@@ -107,6 +107,11 @@ pub(crate) struct Row {
 pub(crate) trait News<C: Content>: Debug + Send + 'static {
     fn new(epochs: &EpochClock) -> Self;
 
+    /// The shortest time between two messages that the settings of the topic ask for.
+    fn tick(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// The messages to send now, or the time at which to ask again. Without clients, there is nothing to send.
     fn take(
         &mut self,

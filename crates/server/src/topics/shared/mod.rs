@@ -3,6 +3,7 @@
 //! [`SharedTopics`] runs the [`Log`](tickwire_state::Log)s of this node: it sends their requests to other nodes, and news to the clients of this node.
 
 mod content;
+mod gathering;
 mod pauses;
 mod requests;
 mod saved;

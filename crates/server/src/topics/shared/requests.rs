@@ -1,9 +1,13 @@
 //! The requests between the copies of a shared topic.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tickwire_pubsub::{NodeId, Stamp, Topic};
 use tickwire_state::{Answer, Request};
 use tokio::sync::oneshot;
@@ -58,12 +62,51 @@ impl<C: Content> SharedTopics<C> {
         Box::pin(async move { wire::encode_answer::<C>(&receiver.await.unwrap_or(Answer::NotNow)) })
     }
 
-    pub(super) fn ask(self: &Arc<Self>, topic: &Arc<SharedTopic<C>>, Ask { node, number, request }: Ask<C>) {
+    /// Sends the changes of all waiting topics at this time.
+    pub(super) fn send_gathered_at(self: &Arc<Self>, at: Instant) {
+        let this = Arc::clone(self);
+        self.spawn(async move {
+            tokio::time::sleep_until(at.into()).await;
+            this.send_gathered().await;
+        });
+    }
+
+    /// The returned future handles all answers. A panic in one topic must not leave the others waiting.
+    fn send_gathered(self: &Arc<Self>) -> BoxFuture<'static, ()> {
+        let topics = self.gathering.lock().take();
+        // All requests are built before the first one is queued, so that a link finds many for one packet.
+        let mut asks = Vec::new();
+        for topic in &topics {
+            let built = catch_unwind(AssertUnwindSafe(|| self.take_gathered(topic)));
+            asks.extend(built.unwrap_or_default().into_iter().map(|ask| (topic, ask)));
+        }
+        let mut answers: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
+        for answered in asks.into_iter().filter_map(|(topic, ask)| self.ask(topic, ask)) {
+            answers.push(Box::pin(AssertUnwindSafe(answered).catch_unwind().map(drop)));
+        }
+        Box::pin(async move { while answers.next().await.is_some() {} })
+    }
+
+    fn take_gathered(self: &Arc<Self>, topic: &Arc<SharedTopic<C>>) -> Vec<Ask<C>> {
+        let ((), asks) = self.update_without_asking(topic, |state, _| {
+            state.is_gathered = false;
+            state.log.send_gathered();
+        });
+        asks
+    }
+
+    /// Queues a request. The caller has to run the returned future, which handles the answer of the other node.
+    pub(super) fn ask(
+        self: &Arc<Self>,
+        topic: &Arc<SharedTopic<C>>,
+        Ask { node, number, request }: Ask<C>,
+    ) -> Option<BoxFuture<'static, ()>> {
         if node == unknown_nodes() {
-            return;
+            return None;
         }
         if node == store_node() {
-            return self.ask_store(topic, number);
+            self.ask_store(topic, number);
+            return None;
         }
         let message = wire::encode_request::<C>(&request);
         let has_copy = matches!(request, Request::Read(_) | Request::Follow { .. }) || message.len() > SMALL_BYTES_MAX;
@@ -75,7 +118,7 @@ impl<C: Content> SharedTopics<C> {
         let request = cluster::Request::Shared { kind: C::KIND, topic: topic.name.clone(), message, has_copy };
         let answer = self.peers.ask(&node, &request, timeout);
         let (this, topic) = (Arc::clone(self), Arc::clone(topic));
-        self.spawn(async move {
+        Some(Box::pin(async move {
             let answer = match answer.await {
                 Ok(cluster::Answer::Shared(answer)) => wire::decode_answer::<C>(answer),
                 _ => None,
@@ -89,7 +132,7 @@ impl<C: Content> SharedTopics<C> {
                     this.update(&topic, |state, clock| state.log.failed(&node, number, clock));
                 }
             }
-        });
+        }))
     }
 
     /// Reads a topic from the shared store. An unreachable store is not an empty one, so clients wait until it answers, unless another node has the

@@ -39,6 +39,8 @@ pub(crate) struct TopicState<C: Content> {
     pub(super) pauses: u64,
     /// When the clients get the next message, if a task waits for this time.
     pub(super) wakes_at: Option<Instant>,
+    /// Whether the topic is in the list of topics whose changes leave together.
+    pub(super) is_gathered: bool,
 }
 
 /// The position of a change, or why it has none.

@@ -20,9 +20,10 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
     Content, News as _, SharedTopic, TopicGuard,
+    gathering::{self, Departure, Gathering},
     pauses::Pauses,
     saved::{Saved, store_node},
-    topic::{TopicState, Waiting},
+    topic::{Ask, TopicState, Waiting},
 };
 use crate::{cluster::PeerClient, compute::Compute, lifecycle::Tasks};
 
@@ -51,6 +52,7 @@ pub(crate) struct SharedTopics<C: Content> {
     pub(super) topics: Mutex<HashMap<Topic, Arc<SharedTopic<C>>>>,
     nodes: Mutex<Nodes>,
     pub(super) pauses: Mutex<Pauses>,
+    pub(super) gathering: Mutex<Gathering<Arc<SharedTopic<C>>>>,
     last_ticket: AtomicU64,
     last_change: AtomicU64,
     pub(super) saved: Saved<C>,
@@ -98,6 +100,7 @@ impl<C: Content> SharedTopics<C> {
             topics: Mutex::default(),
             nodes: Mutex::new(nodes),
             pauses: Mutex::default(),
+            gathering: Mutex::new(Gathering::new(Instant::now())),
             last_ticket: AtomicU64::new(0),
             last_change: AtomicU64::new(0),
             saved: Saved::new(is_saved),
@@ -244,6 +247,19 @@ impl<C: Content> SharedTopics<C> {
         topic: &Arc<SharedTopic<C>>,
         act: impl FnOnce(&mut TopicState<C>, Clock<'_>) -> R,
     ) -> R {
+        let (result, asks) = self.update_without_asking(topic, act);
+        for answered in asks.into_iter().filter_map(|ask| self.ask(topic, ask)) {
+            self.spawn(answered);
+        }
+        result
+    }
+
+    /// Like [`update`](Self::update), but the caller has to send the requests to other nodes.
+    pub(super) fn update_without_asking<R>(
+        self: &Arc<Self>,
+        topic: &Arc<SharedTopic<C>>,
+        act: impl FnOnce(&mut TopicState<C>, Clock<'_>) -> R,
+    ) -> (R, Vec<Ask<C>>) {
         let now = Moment::now();
         let mut state = topic.state.lock();
         let clock = Clock { now_us: now.unix_us, now: now.instant, epochs: &self.epochs };
@@ -254,17 +270,33 @@ impl<C: Content> SharedTopics<C> {
             // Others may have continued without this node, so their copies come first.
             state.log.resumed(clock);
         }
+        let is_gathering = state.sent.tick() >= gathering::TICK_MIN;
+        state.log.set_gathering(is_gathering);
         let result = act(&mut state, clock);
+        self.gather(topic, &mut state, now.instant);
         let asks = state.handle_outputs();
         // The topic stays locked, so that the clients get everything in its order.
         let wakes_at = self.send_news(topic, &mut state, has_listeners, now.instant);
         self.note_unsaved(topic, &mut state);
         drop(state);
-        asks.into_iter().for_each(|ask| self.ask(topic, ask));
         if let Some(at) = wakes_at {
             self.wake_at(topic, at);
         }
-        result
+        (result, asks)
+    }
+
+    /// Lets new changes leave for other nodes, unless this node is busy.
+    fn gather(self: &Arc<Self>, topic: &Arc<SharedTopic<C>>, state: &mut TopicState<C>, now: Instant) {
+        if state.is_gathered || !state.log.has_gathered() {
+            return;
+        }
+        let departure = self.gathering.lock().add(Arc::clone(topic), now);
+        state.is_gathered = departure != Departure::Now;
+        match departure {
+            Departure::Now => state.log.send_gathered(),
+            Departure::At(at) => self.send_gathered_at(at),
+            Departure::WithOthers => {}
+        }
     }
 
     /// Sends the clients the news at this time.
@@ -350,6 +382,7 @@ impl<C: Content> SharedTopics<C> {
             has_lost_nodes: false,
             pauses: self.pauses.lock().check(now.instant),
             wakes_at: None,
+            is_gathered: false,
         };
         let topic = Arc::new(SharedTopic { name: name.clone(), state: Mutex::new(state) });
         topics.insert(name.clone(), Arc::clone(&topic));

@@ -54,6 +54,10 @@ impl News<Records> for SentChanges {
         Self { epoch, number: 0, positions, tick: Duration::ZERO, sent_at: None, merged: None }
     }
 
+    fn tick(&self) -> Duration {
+        self.tick
+    }
+
     fn take(
         &mut self,
         topic: &Arc<SharedTopic<Records>>,
