@@ -9,6 +9,8 @@ use tickwire_timing::PauseDetector;
 pub(super) struct Pauses {
     count: u64,
     detector: PauseDetector,
+    /// Whether the ticks rest until [`wake`](Self::wake).
+    is_asleep: bool,
 }
 
 impl Pauses {
@@ -27,6 +29,20 @@ impl Pauses {
 
     pub(super) fn stop(&mut self) {
         self.detector = PauseDetector::default();
+        self.is_asleep = false;
+    }
+
+    /// Notes that no ticks come until [`wake`](Self::wake). This time is not a pause.
+    pub(super) fn sleep(&mut self) {
+        self.stop();
+        self.is_asleep = true;
+    }
+
+    /// Ends a sleep. A pause is noticed even if it begins before the next tick.
+    pub(super) fn wake(&mut self, now: Instant) {
+        if std::mem::take(&mut self.is_asleep) {
+            self.tick(now);
+        }
     }
 }
 
@@ -47,5 +63,18 @@ mod tests {
         pauses.tick(at(14_251));
         pauses.stop();
         assert_eq!(pauses.check(at(20_000)), 2);
+    }
+
+    #[test]
+    fn sleep_is_not_a_pause_and_pauses_count_from_its_end() {
+        let (mut pauses, start) = (Pauses::default(), Instant::now());
+        let at = |ms| start + Duration::from_millis(ms);
+        // Nobody has begun to tick.
+        pauses.wake(at(0));
+        assert_eq!(pauses.check(at(9_000)), 0);
+        pauses.tick(at(10_000));
+        pauses.sleep();
+        pauses.wake(at(60_000));
+        assert_eq!([pauses.check(at(60_001)), pauses.check(at(62_001))], [0, 1]);
     }
 }

@@ -16,7 +16,10 @@ use tickwire_channels::{Joined, Joining};
 use tickwire_market::{Answer, Moment};
 use tickwire_pubsub::{EpochClock, MemberState, NodeId, PubSub, Stamp, Topic, View};
 use tickwire_state::{ChangeId, Clock, Log, Placement, Submission, Ticket, Writer};
-use tokio::{runtime::Handle, sync::oneshot};
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, oneshot},
+};
 
 use super::{
     Content, News as _, SharedTopic, TopicGuard,
@@ -50,6 +53,8 @@ pub(crate) struct SharedTopics<C: Content> {
     runtime: Handle,
     epochs: EpochClock,
     pub(super) topics: Mutex<HashMap<Topic, Arc<SharedTopic<C>>>>,
+    /// Wakes the periodic tasks, which sleep while there are no topics.
+    pub(super) first_topic: Notify,
     nodes: Mutex<Nodes>,
     pub(super) pauses: Mutex<Pauses>,
     pub(super) gathering: Mutex<Gathering<Arc<SharedTopic<C>>>>,
@@ -98,6 +103,7 @@ impl<C: Content> SharedTopics<C> {
             compute,
             runtime: Handle::current(),
             topics: Mutex::default(),
+            first_topic: Notify::new(),
             nodes: Mutex::new(nodes),
             pauses: Mutex::default(),
             gathering: Mutex::new(Gathering::new(Instant::now())),
@@ -363,6 +369,11 @@ impl<C: Content> SharedTopics<C> {
         }
         let now = Moment::now();
         let clock = Clock { now_us: now.unix_us, now: now.instant, epochs: &self.epochs };
+        if topics.is_empty() {
+            // The tasks look at the table only after it is unlocked, so they find the new topic.
+            self.pauses.lock().wake(now.instant);
+            self.first_topic.notify_waiters();
+        }
         let placement = self.placement(name);
         let mut log = Log::new(self.peers.local().clone(), placement, clock);
         if self.saved.is_on {

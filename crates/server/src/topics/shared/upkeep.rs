@@ -1,4 +1,4 @@
-//! The periodic work for shared topics.
+//! The periodic work for shared topics. It sleeps while the node has none.
 
 use std::{
     sync::Arc,
@@ -36,7 +36,15 @@ impl<C: Content> SharedTopics<C> {
                 // Topics with other references are in use.
                 next.clear();
                 self.refresh();
-                gauge!(metrics::SHARED_TOPICS, "kind" => C::KIND.as_str()).set(self.topics.lock().len() as f64);
+                self.report_count();
+            }
+            // Created before the check, so that it gets the notification of each later topic.
+            let first_topic = self.first_topic.notified();
+            if self.topics.lock().is_empty() {
+                self.report_count();
+                self.tasks.cancelled().run_until_cancelled(first_topic).await;
+                refreshed_at = Instant::now();
+                continue;
             }
             if next.is_empty() {
                 next = self.all();
@@ -48,14 +56,33 @@ impl<C: Content> SharedTopics<C> {
         }
     }
 
+    fn report_count(&self) {
+        gauge!(metrics::SHARED_TOPICS, "kind" => C::KIND.as_str()).set(self.topics.lock().len() as f64);
+    }
+
     /// Has a task of its own, because the other work can take long.
     async fn notice_pauses(&self) {
         let mut ticks = tokio::time::interval(UPKEEP);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while self.tasks.cancelled().run_until_cancelled(ticks.tick()).await.is_some() {
-            self.pauses.lock().tick(Instant::now());
+            let first_topic = self.first_topic.notified();
+            if !self.tick_pauses() {
+                self.tasks.cancelled().run_until_cancelled(first_topic).await;
+            }
         }
         self.pauses.lock().stop();
+    }
+
+    /// Notes that the node is running. Returns `false` if there are no topics that a pause could make outdated.
+    fn tick_pauses(&self) -> bool {
+        // The table stays locked, so that no topic is added before the sleep begins.
+        let topics = self.topics.lock();
+        let mut pauses = self.pauses.lock();
+        match topics.is_empty() {
+            true => pauses.sleep(),
+            false => pauses.tick(Instant::now()),
+        }
+        !topics.is_empty()
     }
 
     /// Gives the compute threads the next job for a topic, if there is one.
