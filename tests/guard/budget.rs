@@ -24,6 +24,8 @@ struct Budget {
     writes: f64,
     /// Overrides the common tolerance.
     tolerance: Option<f64>,
+    /// Overrides [`WRITES_SLACK`], for work that takes so long that the wake-ups of timers matter.
+    writes_slack: Option<f64>,
 }
 
 /// How a cost compares with its budget.
@@ -51,7 +53,7 @@ impl Budgets {
             return (Verdict::Above, format!("{name}: {}, and no budget", show(cost)));
         };
         let tolerance = budget.tolerance.unwrap_or(self.tolerance) / 100.0;
-        let slack = (budget.writes * tolerance).max(WRITES_SLACK);
+        let slack = (budget.writes * tolerance).max(budget.writes_slack.unwrap_or(WRITES_SLACK));
         let above = cost.instructions > budget.instructions * (1.0 + tolerance) || cost.writes > budget.writes + slack;
         let below = cost.instructions < budget.instructions * (1.0 - tolerance) || cost.writes < budget.writes - slack;
         let verdict = match (above, below) {
@@ -73,9 +75,10 @@ impl Budgets {
     pub(crate) fn set(&mut self, name: &str, cost: Count) -> String {
         let before = self.cost.get(name).copied();
         let tolerance = before.and_then(|before| before.tolerance);
+        let writes_slack = before.and_then(|before| before.writes_slack);
         // Rounded to the reliable digits, so that the file only changes when the cost does.
         let (instructions, writes) = (cost.instructions.round(), (cost.writes * 1000.0).round() / 1000.0);
-        self.cost.insert(name.to_owned(), Budget { instructions, writes, tolerance });
+        self.cost.insert(name.to_owned(), Budget { instructions, writes, tolerance, writes_slack });
         let before = before.map_or_else(
             || "no budget before".to_owned(),
             |before| format!("before: {}", show(Count { instructions: before.instructions, writes: before.writes })),
@@ -99,6 +102,9 @@ impl Budgets {
             )?;
             if let Some(tolerance) = budget.tolerance {
                 writeln!(text, "tolerance = {tolerance}")?;
+            }
+            if let Some(writes_slack) = budget.writes_slack {
+                writeln!(text, "writes_slack = {writes_slack}")?;
             }
         }
         fs::write(path, text).with_context(|| format!("write {}", path.display()))
@@ -129,7 +135,8 @@ mod tests {
     fn budgets() -> Budgets {
         toml::from_str(
             "tolerance = 5\n[cost.a]\ninstructions = 1000\nwrites = 1.0\n\
-             [cost.b]\ninstructions = 1000\nwrites = 0.001\ntolerance = 20\n",
+             [cost.b]\ninstructions = 1000\nwrites = 0.001\ntolerance = 20\n\
+             [cost.c]\ninstructions = 1000\nwrites = 1.0\nwrites_slack = 0.5\n",
         )
         .unwrap()
     }
@@ -146,6 +153,8 @@ mod tests {
         assert_eq!(verdict("b", 1190.0, 0.015), Verdict::Within);
         assert_eq!(verdict("b", 1210.0, 0.001), Verdict::Above);
         assert_eq!(verdict("b", 1000.0, 0.1), Verdict::Above);
+        assert_eq!(verdict("c", 1000.0, 1.4), Verdict::Within);
+        assert_eq!(verdict("c", 1000.0, 1.6), Verdict::Above);
         // A scenario without a budget fails.
         assert_eq!(verdict("unknown", 1.0, 0.0), Verdict::Above);
     }
@@ -156,12 +165,14 @@ mod tests {
         let path = folder.path().join("budget.toml");
         let mut budgets = budgets();
         let name = scenarios::ALL[0].name;
-        budgets.cost = BTreeMap::from([(name.to_owned(), budgets.cost["b"]), ("gone".to_owned(), budgets.cost["a"])]);
+        let budget = Budget { writes_slack: Some(0.5), ..budgets.cost["b"] };
+        budgets.cost = BTreeMap::from([(name.to_owned(), budget), ("gone".to_owned(), budgets.cost["a"])]);
         let cost = Count { instructions: 12345.6, writes: 0.0625 };
         assert!(budgets.set(name, cost).contains("12,346 instructions, 0.062 writes (before: 1,000"));
         budgets.save(&path, scenarios::ALL).unwrap();
         let read = Budgets::load(&path).unwrap();
         assert_eq!((read.cost.len(), read.cost[name].tolerance), (1, Some(20.0)));
+        assert_eq!(read.cost[name].writes_slack, Some(0.5));
         assert_eq!(read.compare(name, cost).0, Verdict::Within);
     }
 

@@ -4,7 +4,7 @@ use std::{
     collections::HashMap,
     fs::File,
     io::{BufRead, BufReader},
-    ops::Sub,
+    ops::{Add, Sub},
     path::Path,
 };
 
@@ -22,6 +22,19 @@ pub(crate) struct Count {
 impl Count {
     pub(crate) fn per(self, pieces: f64) -> Self {
         Self { instructions: self.instructions / pieces, writes: self.writes / pieces }
+    }
+
+    /// The lower instructions and the lower writes of two counts.
+    pub(crate) fn lowest(self, other: Self) -> Self {
+        Self { instructions: self.instructions.min(other.instructions), writes: self.writes.min(other.writes) }
+    }
+}
+
+impl Add for Count {
+    type Output = Self;
+
+    fn add(self, more: Self) -> Self {
+        Self { instructions: self.instructions + more.instructions, writes: self.writes + more.writes }
     }
 }
 
@@ -41,9 +54,20 @@ const WRITES: [&str; 6] = ["send", "sendto", "sendmsg", "sendmmsg", "write", "wr
 /// instructions vary randomly and belong to no piece of work, so they are subtracted.
 const CALIBRATION: &str = "quanta::Calibration::calibrate";
 
-/// The server calls these functions every few seconds. How often depends on the speed of the machine, so they are subtracted too.
-const PERIODIC: [&str; 2] =
-    ["metrics_exporter_prometheus::recorder::PrometheusHandle::render", "tickwire_server::events::Watch::count"];
+/// The server calls these functions on a timer. How often depends on the speed of the machine, so they are subtracted too.
+const PERIODIC: [&str; 3] = [
+    "metrics_exporter_prometheus::recorder::PrometheusHandle::render",
+    "tickwire_server::events::Watch::count",
+    "chitchat::server::Server::run::{{closure}}",
+];
+
+/// The part of a run that a file of callgrind covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Span {
+    WholeRun,
+    /// The time between two dumps, after the startup.
+    Window,
+}
 
 /// How the guard treats a function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,15 +89,15 @@ impl Role {
     }
 }
 
-pub(crate) fn read(path: &Path) -> Result<Count> {
+pub(crate) fn read(path: &Path, span: Span) -> Result<Count> {
     let file = File::open(path).with_context(|| format!("callgrind has not written {}", path.display()))?;
-    parse(BufReader::new(file)).with_context(|| format!("read {}", path.display()))
+    parse(BufReader::new(file), span).with_context(|| format!("read {}", path.display()))
 }
 
 /// Parses the format of <https://valgrind.org/docs/manual/cl-format.html>. `cfn=(ID) NAME` names the function that the next lines call. `calls=COUNT
 /// …` is followed by a line with the position and the cost of the calls. A name is only written once with its ID, either in an `fn` or in a `cfn`
 /// line.
-fn parse(file: impl BufRead) -> Result<Count> {
+fn parse(file: impl BufRead, span: Span) -> Result<Count> {
     let mut roles = HashMap::<String, Role>::new();
     let (mut total, mut writes, mut calibration, mut periodic) = (None, 0, None, 0);
     let mut callee = Role::Other;
@@ -103,6 +127,7 @@ fn parse(file: impl BufRead) -> Result<Count> {
     }
     let total = total.context("no line with totals; the server has not exited properly")?;
     let calibration = calibration
+        .or((span == Span::Window).then_some(0))
         .with_context(|| format!("no function {CALIBRATION}; find the new name of the calibration at startup"))?;
     Ok(Count { instructions: (total - calibration - periodic) as f64, writes: writes as f64 })
 }
@@ -150,9 +175,26 @@ calls=1 0
 * 66
 totals: 1300
 ";
-        assert_eq!(parse(file.as_bytes()).unwrap(), Count { instructions: 1000.0, writes: 8.0 });
-        assert!(parse("fn=(1) main\n".as_bytes()).is_err());
-        assert!(parse("totals: 1000\n".as_bytes()).is_err());
+        assert_eq!(parse(file.as_bytes(), Span::WholeRun).unwrap(), Count { instructions: 1000.0, writes: 8.0 });
+        assert!(parse("fn=(1) main\n".as_bytes(), Span::WholeRun).is_err());
+        assert!(parse("totals: 1000\n".as_bytes(), Span::WholeRun).is_err());
+    }
+
+    #[test]
+    fn window_needs_no_calibration_and_leaves_gossip_out() {
+        let file = "\
+fn=(1) task
+cfn=(2) chitchat::server::Server::run::{{closure}}
+calls=2 0
+0 300
+
+fn=(2)
+cfn=(3) chitchat::server::Server::run::{{closure}}::{{closure}}
+calls=2 0
+0 200
+totals: 1300
+";
+        assert_eq!(parse(file.as_bytes(), Span::Window).unwrap(), Count { instructions: 1000.0, writes: 0.0 });
     }
 
     #[test]

@@ -1,19 +1,21 @@
 //! The performance guard: it counts the instructions and the writing system calls that the server needs for one delivery, join or quote.
 //!
-//! Times vary between machines and between runs, but instruction counts do not. An optimised binary runs unchanged under callgrind. Each scenario runs
+//! Times vary between machines and between runs, but instruction counts do not. An optimised binary runs unchanged under callgrind. Most scenarios run
 //! twice: with little work, and with more. The difference in cost, divided by the difference in work, is the cost of one piece, without the costs of
 //! startup, preparation and shutdown. The clients in this program run natively and are not counted. They do one step after the other, so that nothing
-//! depends on timing.
+//! depends on timing. Scenarios that timers would disturb are measured in [`windows`].
 //!
 //! The output is TAP with one line per scenario. The guard fails if a cost is above its budget in `tests/budget/instructions.toml`.
 #![expect(clippy::print_stdout, reason = "it prints a report")]
 
 mod budget;
 mod callgrind;
+mod cluster;
 mod publisher;
 mod scenarios;
 mod server;
 mod socket;
+mod windows;
 
 use std::{
     env,

@@ -7,9 +7,11 @@ use tickwire_proto::v1 as pb;
 
 use crate::{
     callgrind::Count,
+    cluster,
     publisher::{Body, GrpcPublisher, HttpPublisher, SYMBOLS, quote, symbol},
     server::Server,
     socket::{Events, Format, Http, Socket},
+    windows,
 };
 
 /// A kind of work with a budget.
@@ -17,12 +19,22 @@ pub(crate) struct Scenario {
     pub(crate) name: &'static str,
     /// A description of one piece.
     pub(crate) what: &'static str,
-    sets: &'static [&'static str],
-    /// The amount of work in each of the two runs. The first run also does some work, so that one-time costs are in both.
-    amounts: [usize; 2],
-    /// The number of pieces in one unit of the amount.
-    pieces: usize,
-    work: fn(&Server, usize) -> Result<()>,
+    method: Method,
+}
+
+/// How the cost of a piece is separated from the costs of startup and preparation.
+enum Method {
+    /// A server runs twice, with little work and with more.
+    Difference {
+        sets: &'static [&'static str],
+        /// The amount of work in each of the two runs. The first run also does some work, so that one-time costs are in both.
+        amounts: [usize; 2],
+        /// The number of pieces in one unit of the amount.
+        pieces: usize,
+        work: fn(&Server, usize) -> Result<()>,
+    },
+    /// The function starts its servers, and counts only while they work: see [`windows`].
+    Windows(fn(&Path) -> Result<Count>),
 }
 
 /// The number of sockets in a fan-out. With so many, publishing an update costs little compared with its deliveries.
@@ -33,148 +45,171 @@ const BURST: usize = 16;
 const FOLLOWERS: usize = 100;
 const FOLLOWED: usize = 10;
 /// The number of quotes in a batch.
-const BATCH: usize = 500;
+pub(crate) const BATCH: usize = 500;
 
 pub(crate) const ALL: &[Scenario] = &[
     Scenario {
         name: "delivery",
         what: "an update to one of 300 sockets of a symbol, V2, one update at a time",
-        sets: &[],
-        amounts: [4, 54],
-        pieces: SOCKETS,
-        work: |server, rounds| fan_out(server, Format::V2, rounds, 1),
+        method: Method::Difference {
+            sets: &[],
+            amounts: [4, 54],
+            pieces: SOCKETS,
+            work: |server, rounds| fan_out(server, Format::V2, rounds, 1),
+        },
     },
     Scenario {
         name: "delivery_burst",
         what: "an update to one of 300 sockets of a symbol, V2, 16 updates in one batch",
-        sets: &[],
-        amounts: [1, 8],
-        pieces: SOCKETS * BURST,
-        work: |server, rounds| fan_out(server, Format::V2, rounds, BURST),
+        method: Method::Difference {
+            sets: &[],
+            amounts: [1, 8],
+            pieces: SOCKETS * BURST,
+            work: |server, rounds| fan_out(server, Format::V2, rounds, BURST),
+        },
     },
     Scenario {
         name: "delivery_v1",
         what: "as delivery, V1",
-        sets: &[],
-        amounts: [4, 54],
-        pieces: SOCKETS,
-        work: |server, rounds| fan_out(server, Format::V1, rounds, 1),
+        method: Method::Difference {
+            sets: &[],
+            amounts: [4, 54],
+            pieces: SOCKETS,
+            work: |server, rounds| fan_out(server, Format::V1, rounds, 1),
+        },
     },
     Scenario {
         name: "delivery_deflate",
         what: "as delivery, with permessage-deflate",
-        sets: &[r#"socket=[{"path":"/socket","compress":true}]"#],
-        amounts: [4, 54],
-        pieces: SOCKETS,
-        work: |server, rounds| fan_out(server, Format::Deflate, rounds, 1),
+        method: Method::Difference {
+            sets: &[r#"socket=[{"path":"/socket","compress":true}]"#],
+            amounts: [4, 54],
+            pieces: SOCKETS,
+            work: |server, rounds| fan_out(server, Format::Deflate, rounds, 1),
+        },
     },
     Scenario {
         name: "delivery_spread",
         what: "an update to one of 100 sockets with 10 of 500 symbols each, V2, each symbol once in a batch",
-        // With several shards, a worker may or may not wake up between their publications.
-        sets: &["market.shards=1"],
-        amounts: [2, 14],
-        pieces: FOLLOWERS * FOLLOWED,
-        work: spread,
+        method: Method::Difference {
+            // With several shards, a worker may or may not wake up between their publications.
+            sets: &["market.shards=1"],
+            amounts: [2, 14],
+            pieces: FOLLOWERS * FOLLOWED,
+            work: spread,
+        },
     },
     Scenario {
         name: "delivery_sse",
         what: "an update to one of 100 event streams of a symbol",
-        sets: &[],
-        amounts: [4, 34],
-        pieces: FOLLOWERS,
-        work: event_streams,
+        method: Method::Difference { sets: &[], amounts: [4, 34], pieces: FOLLOWERS, work: event_streams },
     },
     Scenario {
         name: "delivery_room",
         what: "a message of one socket to one of 99 others in a room",
-        sets: &[],
-        amounts: [4, 44],
-        pieces: FOLLOWERS - 1,
-        work: room,
+        method: Method::Difference { sets: &[], amounts: [4, 44], pieces: FOLLOWERS - 1, work: room },
     },
     Scenario {
         name: "heartbeat",
         what: "a client's heartbeat and its reply",
-        sets: &[],
-        amounts: [100, 1_100],
-        pieces: 1,
-        work: heartbeats,
+        method: Method::Difference { sets: &[], amounts: [100, 1_100], pieces: 1, work: heartbeats },
     },
     Scenario {
         name: "connect_join",
         what: "a connection: accepted, upgraded, joined to a symbol that has a value",
-        sets: &[],
-        amounts: [20, 220],
-        pieces: 1,
-        work: |server, count| connect(server, count, true),
+        method: Method::Difference {
+            sets: &[],
+            amounts: [20, 220],
+            pieces: 1,
+            work: |server, count| connect(server, count, true),
+        },
     },
     Scenario {
         name: "connect_join_close",
         what: "the same, and closed by its client before the next one",
-        sets: &[],
-        amounts: [20, 220],
-        pieces: 1,
-        work: |server, count| connect(server, count, false),
+        method: Method::Difference {
+            sets: &[],
+            amounts: [20, 220],
+            pieces: 1,
+            work: |server, count| connect(server, count, false),
+        },
     },
     Scenario {
         name: "join",
         what: "one more join on an open socket",
-        sets: &[],
-        amounts: [50, 450],
-        pieces: 1,
-        work: joins,
+        method: Method::Difference { sets: &[], amounts: [50, 450], pieces: 1, work: joins },
     },
     Scenario {
         name: "quote_json",
         what: "a quote in an array of 500 over HTTP; nobody follows",
-        sets: &[],
-        amounts: [4, 24],
-        pieces: BATCH,
-        work: |server, batches| post(server, Body::Json, batches),
+        method: Method::Difference {
+            sets: &[],
+            amounts: [4, 24],
+            pieces: BATCH,
+            work: |server, batches| post(server, Body::Json, batches),
+        },
     },
     Scenario {
         name: "quote_ndjson",
         what: "a quote in 500 lines of NDJSON over HTTP; nobody follows",
-        sets: &[],
-        amounts: [4, 24],
-        pieces: BATCH,
-        work: |server, batches| post(server, Body::Ndjson, batches),
+        method: Method::Difference {
+            sets: &[],
+            amounts: [4, 24],
+            pieces: BATCH,
+            work: |server, batches| post(server, Body::Ndjson, batches),
+        },
     },
     Scenario {
         name: "quote_csv",
         what: "a quote in 500 lines of CSV over HTTP; nobody follows",
-        sets: &[],
-        amounts: [4, 24],
-        pieces: BATCH,
-        work: |server, batches| post(server, Body::Csv, batches),
+        method: Method::Difference {
+            sets: &[],
+            amounts: [4, 24],
+            pieces: BATCH,
+            work: |server, batches| post(server, Body::Csv, batches),
+        },
     },
     Scenario {
         name: "quote_grpc",
         what: "a quote in a batch of 500 on a stream of PublishAcked; nobody follows",
-        sets: &[],
-        amounts: [4, 24],
-        pieces: BATCH,
-        work: stream,
+        method: Method::Difference { sets: &[], amounts: [4, 24], pieces: BATCH, work: stream },
+    },
+    Scenario {
+        name: "quote_single",
+        what: "a quote in its own HTTP request, JSON; nobody follows",
+        method: Method::Windows(windows::single_quotes),
+    },
+    Scenario {
+        name: "quote_forwarded",
+        what: "a quote in an array of 500 over HTTP that another node owns, for both nodes; 10 symbols, nobody follows",
+        method: Method::Windows(|binary| cluster::with_retries(binary, windows::forwarded_quotes)),
+    },
+    Scenario {
+        name: "update_between_nodes",
+        what: "a quote in an array of 500 at its owner, and its update to a socket at another node; 10 symbols",
+        method: Method::Windows(|binary| cluster::with_retries(binary, windows::updates_between_nodes)),
     },
 ];
 
 impl Scenario {
     /// Measures the cost of one piece.
     pub(crate) fn cost(&self, binary: &Path) -> Result<Count> {
-        let run = |amount| {
-            let server = Server::start(binary, self.sets)?;
-            (self.work)(&server, amount)?;
-            server.stop()
-        };
-        let [some, more] = self.amounts;
-        let pieces = (more - some) * self.pieces;
-        Ok((run(more)? - run(some)?).per(pieces as f64))
+        match self.method {
+            Method::Difference { sets, amounts: [some, more], pieces, work } => {
+                let run = |amount| {
+                    let server = Server::start(binary, sets)?;
+                    work(&server, amount)?;
+                    server.stop()
+                };
+                Ok((run(more)? - run(some)?).per(((more - some) * pieces) as f64))
+            }
+            Method::Windows(measure) => measure(binary),
+        }
     }
 }
 
 /// Quotes numbered from `from`, each for the next symbol.
-fn batch(from: usize, count: usize) -> Vec<pb::Quote> {
+pub(crate) fn batch(from: usize, count: usize) -> Vec<pb::Quote> {
     (from..from + count).map(|number| quote(symbol(number), number)).collect()
 }
 

@@ -9,12 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tickwire_tests::ready_addresses;
 
-use crate::callgrind::{self, Count};
+use crate::callgrind::{self, Count, Span};
 
 /// Under valgrind everything takes fifty times as long, and even longer on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
@@ -39,15 +39,28 @@ pub(crate) struct Server {
     folder: TempDir,
     pub(crate) http: SocketAddr,
     pub(crate) grpc: SocketAddr,
+    pub(crate) admin: SocketAddr,
+    /// The number of dumps so far. Callgrind numbers their files.
+    dumps: usize,
 }
 
 impl Server {
+    /// Starts a server whose whole run is counted.
     pub(crate) fn start(binary: &Path, sets: &[&str]) -> Result<Self> {
+        Self::spawn(binary, sets, "--instr-atstart=yes")
+    }
+
+    /// Starts a server that is counted from [`begin_counting`](Self::begin_counting) on. It runs faster until then.
+    pub(crate) fn start_uncounted(binary: &Path, sets: &[&str]) -> Result<Self> {
+        Self::spawn(binary, sets, "--instr-atstart=no")
+    }
+
+    fn spawn(binary: &Path, sets: &[&str], instrumentation: &str) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let log = File::create(folder.path().join("log"))?;
         let mut command = Command::new("valgrind");
         // Line numbers are not needed.
-        command.args(["--tool=callgrind", "--dump-line=no"]);
+        command.args(["--tool=callgrind", "--dump-line=no", instrumentation]).arg(vgdb_prefix(folder.path()));
         command.arg(format!("--callgrind-out-file={}", folder.path().join("count").display()));
         command.arg(binary).arg("serve");
         let listen = ["listen.http", "listen.grpc", "listen.admin"].map(|port| format!("{port}=127.0.0.1:0"));
@@ -62,8 +75,8 @@ impl Server {
         let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn();
         let child = child.context("cannot start valgrind; `make test-tools` installs it")?;
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
-        let mut server = Self { child, folder, http: any, grpc: any };
-        [server.http, server.grpc, _] = server.wait("ready", |log| log.lines().find_map(ready_addresses))?;
+        let mut server = Self { child, folder, http: any, grpc: any, admin: any, dumps: 0 };
+        [server.http, server.grpc, server.admin] = server.wait("ready", |log| log.lines().find_map(ready_addresses))?;
         Ok(server)
     }
 
@@ -80,7 +93,29 @@ impl Server {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
-        callgrind::read(&self.folder.path().join("count"))
+        callgrind::read(&self.folder.path().join("count"), Span::WholeRun)
+    }
+
+    pub(crate) fn begin_counting(&self) -> Result<()> {
+        self.command_callgrind(&["instrumentation", "on"])
+    }
+
+    /// The cost since the previous dump.
+    pub(crate) fn dump(&mut self) -> Result<Count> {
+        self.command_callgrind(&["dump"])?;
+        self.dumps += 1;
+        callgrind::read(&self.folder.path().join(format!("count.{}", self.dumps)), Span::Window)
+    }
+
+    /// Returns when callgrind has run the command.
+    fn command_callgrind(&self, words: &[&str]) -> Result<()> {
+        let mut vgdb = Command::new("vgdb");
+        vgdb.arg(vgdb_prefix(self.folder.path())).arg(format!("--pid={}", self.child.id()));
+        // Containers may forbid ptrace. Without it, callgrind finds the command when a timer wakes the server.
+        let output = vgdb.arg("--max-invoke-ms=0").args(words).output();
+        let output = output.context("cannot start vgdb, which is a part of valgrind")?;
+        ensure!(output.status.success(), "vgdb {words:?} failed: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(())
     }
 
     fn wait<T>(&mut self, what: &str, mut look: impl FnMut(&str) -> Option<T>) -> Result<T> {
@@ -108,6 +143,11 @@ impl Server {
         let pid = Pid::from_child(&self.child);
         kill_process(pid, signal).context("signal the server")
     }
+}
+
+/// The option that places the pipes between valgrind and `vgdb` in a folder.
+fn vgdb_prefix(folder: &Path) -> String {
+    format!("--vgdb-prefix={}", folder.join("vgdb").display())
 }
 
 impl Drop for Server {

@@ -56,6 +56,7 @@ pub(crate) struct Socket {
     http: Http,
     format: Format,
     next_ref: u32,
+    skips_status: bool,
 }
 
 /// The format of messages.
@@ -82,7 +83,12 @@ impl Socket {
         http.send(request.as_bytes())?;
         let (status, _) = http.head()?;
         ensure!(status.starts_with("HTTP/1.1 101"), "expected status 101 for the upgrade, got {status}");
-        Ok(Self { http, format, next_ref: 0 })
+        Ok(Self { http, format, next_ref: 0, skips_status: false })
+    }
+
+    /// Ignores `status` events. The owner of a symbol may confirm its status after a join at another node.
+    pub(crate) fn skipping_status(self) -> Self {
+        Self { skips_status: true, ..self }
     }
 
     /// Sends a message and waits for the reply.
@@ -105,7 +111,7 @@ impl Socket {
             Format::V2 | Format::Deflate => format!(r#"["1","{number}","{topic}","{event}",{payload}]"#),
         };
         self.send(text.as_bytes())?;
-        let (_, answer) = self.frame()?;
+        let (_, answer) = self.message()?;
         // Compressed replies are not checked.
         let ok = self.format == Format::Deflate || contains(&answer, br#""status":"ok""#);
         ensure!(ok, "expected an ok reply to {text}, got {}", String::from_utf8_lossy(&answer));
@@ -135,12 +141,22 @@ impl Socket {
     pub(crate) fn deliveries(&mut self, event: &str, count: usize) -> Result<()> {
         let event = format!("\"{event}\"");
         for _ in 0..count {
-            let (compressed, payload) = self.frame()?;
+            let (compressed, payload) = self.message()?;
             ensure!(compressed == (self.format == Format::Deflate), "unexpected compression of a frame");
             let good = compressed || contains(&payload, event.as_bytes()) && !contains(&payload, br#","n":"#);
             ensure!(good, "expected one {event}, got {}", String::from_utf8_lossy(&payload));
         }
         Ok(())
+    }
+
+    /// Reads the next frame that is not skipped.
+    fn message(&mut self) -> Result<(bool, Vec<u8>)> {
+        loop {
+            let (compressed, payload) = self.frame()?;
+            if !(self.skips_status && contains(&payload, br#","status","#)) {
+                return Ok((compressed, payload));
+            }
+        }
     }
 
     /// Reads a frame. Returns whether it is compressed, and its payload.

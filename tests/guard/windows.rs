@@ -1,0 +1,80 @@
+//! Scenarios that are counted in several windows of one run.
+//!
+//! The start of a cluster costs another amount each time, so the difference of two runs would not repeat. The timers of a node also add
+//! instructions for each second, and more seconds pass on a busy machine. Both only ever add, so the cheapest window is the result.
+
+use std::path::Path;
+
+use anyhow::Result;
+use tickwire_proto::v1 as pb;
+
+use crate::{
+    callgrind::Count,
+    cluster::Cluster,
+    publisher::{Body, HttpPublisher, SYMBOLS, quote},
+    scenarios::{BATCH, batch},
+    server::Server,
+    socket::{Format, Socket},
+};
+
+const WINDOWS: usize = 4;
+
+/// The work in a window. A step is one request, and a piece is one of its quotes.
+#[derive(Debug, Clone, Copy)]
+struct Window {
+    steps: usize,
+    pieces_per_step: usize,
+}
+
+const SINGLE_QUOTES: Window = Window { steps: 300, pieces_per_step: 1 };
+const BATCHES: Window = Window { steps: 4, pieces_per_step: BATCH };
+
+pub(crate) fn single_quotes(binary: &Path) -> Result<Count> {
+    let mut server = Server::start_uncounted(binary, &[])?;
+    let mut publisher = HttpPublisher::connect(&server)?;
+    publisher.publish(Body::Json, &batch(0, SYMBOLS))?;
+    cheapest(&mut [&mut server], SINGLE_QUOTES, |step| publisher.publish(Body::Json, &batch(SYMBOLS + step, 1)))
+}
+
+pub(crate) fn forwarded_quotes(cluster: &mut Cluster) -> Result<Count> {
+    let Cluster { owner, other, symbols } = cluster;
+    let mut publisher = HttpPublisher::connect(other)?;
+    publisher.publish(Body::Json, &batch_of(symbols, 0))?;
+    cheapest(&mut [owner, other], BATCHES, |step| publisher.publish(Body::Json, &batch_of(symbols, step + 1)))
+}
+
+pub(crate) fn updates_between_nodes(cluster: &mut Cluster) -> Result<Count> {
+    let Cluster { owner, other, symbols } = cluster;
+    let mut publisher = HttpPublisher::connect(owner)?;
+    publisher.publish(Body::Json, &batch_of(symbols, 0))?;
+    let mut socket = Socket::open(other.http, Format::V2)?.skipping_status();
+    symbols.iter().try_for_each(|symbol| socket.join(&format!("ticker:{symbol}")))?;
+    cheapest(&mut [owner, other], BATCHES, |step| {
+        publisher.publish(Body::Json, &batch_of(symbols, step + 1))?;
+        socket.deliveries("update", BATCH)
+    })
+}
+
+/// The batch with this number. Its quotes take turns among the symbols.
+fn batch_of(symbols: &[String], number: usize) -> Vec<pb::Quote> {
+    symbols.iter().cycle().zip(number * BATCH..(number + 1) * BATCH).map(|(name, at)| quote(name.clone(), at)).collect()
+}
+
+/// The cost of one piece for all servers together. `step` gets the numbers from 0 on.
+fn cheapest(servers: &mut [&mut Server], window: Window, mut step: impl FnMut(usize) -> Result<()>) -> Result<Count> {
+    servers.iter().try_for_each(|server| server.begin_counting())?;
+    // The first step is slow, because valgrind translates its code.
+    step(0)?;
+    dump(servers)?;
+    let mut lowest = Count { instructions: f64::INFINITY, writes: f64::INFINITY };
+    for index in 0..WINDOWS {
+        let first = 1 + index * window.steps;
+        (first..first + window.steps).try_for_each(&mut step)?;
+        lowest = lowest.lowest(dump(servers)?);
+    }
+    Ok(lowest.per((window.steps * window.pieces_per_step) as f64))
+}
+
+fn dump(servers: &mut [&mut Server]) -> Result<Count> {
+    servers.iter_mut().try_fold(Count { instructions: 0.0, writes: 0.0 }, |sum, server| Ok(sum + server.dump()?))
+}
