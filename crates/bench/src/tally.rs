@@ -40,7 +40,7 @@ impl Window {
 #[derive(Debug)]
 pub(crate) struct Tally {
     pub(crate) checks: Checks,
-    /// Deliveries during the measured time.
+    /// Deliveries that arrived during the measured time, whenever they were due. The CPU time of the server covers the same work.
     pub(crate) measured: u64,
     /// The bytes of these deliveries, including frames.
     pub(crate) bytes: u64,
@@ -103,6 +103,7 @@ impl Tally {
     #[inline]
     pub(crate) fn time(&mut self, due_us: i64, n: u64, now_us: i64) {
         let Window { baseline_us, from_us, until_us, interval_us, followed, .. } = self.window;
+        self.measured += u64::from((from_us..until_us).contains(&now_us));
         if due_us < from_us {
             if due_us >= baseline_us {
                 self.baseline.saturating_record(micros(due_us, now_us));
@@ -111,7 +112,6 @@ impl Tally {
                 return;
             }
         } else {
-            self.measured += u64::from(now_us < until_us);
             self.latency.saturating_record(micros(due_us, now_us));
         }
         let mut due_us = due_us;
@@ -172,5 +172,15 @@ mod tests {
             tally.time(due, n, now);
         }
         assert_eq!(tally.last, [9, 23, 13]);
+    }
+
+    #[test]
+    fn late_delivery_counts_in_the_time_of_its_arrival() {
+        let window = Window { baseline_us: 100, from_us: 100, until_us: 200, ..Window::CLOSED };
+        let mut tally = Tally { window, ..Tally::new() };
+        for (due, now) in [(10, 99), (20, 150), (110, 160), (190, 200)] {
+            tally.time(due, 1, now);
+        }
+        assert_eq!(tally.measured, 2);
     }
 }
