@@ -1,4 +1,4 @@
-//! Compares the reports of several servers: the median of each figure, and how many times better the first server is.
+//! Compares the reports of several servers: the median and the range of each figure, and how many times better the first server is.
 
 use std::{
     collections::BTreeMap,
@@ -89,8 +89,12 @@ const MS: f64 = 1000.0;
 const KINDS: &[Kind] = &[
     kind("deliveries per server CPU second", &["/server/deliveries_per_cpu_second"], 1.0, 0, Better::Higher),
     kind("deliveries per second", &["/delivered/per_second"], 1.0, 0, Better::Neither),
+    kind("quotes accepted per second", &["/ingest/per_second"], 1.0, 0, Better::Neither),
+    kind("quotes rejected", &["/ingest/rejected"], 1.0, 0, Better::Neither),
     kind("delivered without merging, share", &["/delivered/share_unconflated"], 1.0, 3, Better::Neither),
     kind("server CPU, cores", &["/server/cores"], 1.0, 2, Better::Neither),
+    kind("CPU of the median node, % of a core", &["/quiet/percent_of_core"], 1.0, 2, Better::Lower),
+    kind("CPU of the busiest node, % of a core", &["/quiet/percent_of_core_max"], 1.0, 2, Better::Lower),
     kind("latency p50, ms", &["/delivered/latency/p50_us"], MS, 2, Better::Lower),
     kind("latency p99, ms", &["/delivered/latency/p99_us"], MS, 2, Better::Lower),
     kind("latency p99 before they stop, ms", &["/slow/others_before/p99_us"], MS, 2, Better::Lower),
@@ -227,8 +231,7 @@ impl fmt::Display for Row {
         let head = std::iter::once(self.title.clone()).chain(self.servers.iter().cloned());
         let mut lines: Vec<Vec<String>> = vec![head.collect()];
         for figure in &self.figures {
-            let cells = figure.medians.iter().zip(&figure.ratios).enumerate();
-            let cells = cells.map(|(server, (median, ratio))| cell(server, *median, *ratio, figure.digits));
+            let cells = (0..self.servers.len()).map(|server| cell(figure, server));
             lines.push(std::iter::once(figure.name.to_owned()).chain(cells).collect());
         }
         let columns = self.servers.len() + 1;
@@ -251,11 +254,19 @@ impl fmt::Display for Row {
     }
 }
 
-fn cell(server: usize, median: Option<f64>, ratio: Option<f64>, digits: usize) -> String {
-    let Some(median) = median else { return "–".to_owned() };
-    let mut text = grouped(&format!("{median:.digits$}"));
-    if let Some(ratio) = ratio.filter(|_| server > 0) {
+/// The median, the range if the runs differ, and the ratio: `100 [90–110] (2.00×)`.
+fn cell(figure: &Figure, server: usize) -> String {
+    let Some(median) = figure.medians[server] else { return "–".to_owned() };
+    let digits = figure.digits;
+    let show = |value: f64| grouped(&format!("{value:.digits$}"));
+    let mut text = show(median);
+    if let Some([lowest, highest]) = figure.ranges[server].map(|range| range.map(show))
+        && lowest != highest
+    {
         // Writing to a string does not fail.
+        let _ = write!(text, " [{lowest}–{highest}]");
+    }
+    if let Some(ratio) = figure.ratios[server].filter(|_| server > 0) {
         let _ = write!(text, " ({ratio:.2}×)");
     }
     text
@@ -309,8 +320,10 @@ mod tests {
         let lost = &row.figures[2];
         assert_eq!((lost.name, lost.medians[1], lost.ratios[1]), ("lost, repeated or out of order", Some(3.0), None));
         let text = compared.to_string();
-        assert!(text.starts_with("| fanout 50/s                      | tickwire | nats         |\n| ---"), "{text}");
-        assert!(text.contains("| 200      | 100 (2.00×)  |"), "{text}");
+        let head = "| fanout 50/s                      | tickwire            | nats                     |\n| ---";
+        assert!(text.starts_with(head), "{text}");
+        assert!(text.contains("| 200 [100–1,200,000] | 100 [90–110] (2.00×)     |"), "{text}");
+        assert!(text.contains("| 3                   | 3                        |"), "{text}");
     }
 
     #[test]
