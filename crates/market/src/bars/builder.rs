@@ -2,8 +2,6 @@
 
 use std::sync::Arc;
 
-use hashbrown::{HashMap, hash_map::EntryRef};
-
 use crate::{Decimal, Symbol, calendar::Calendar};
 
 use super::{
@@ -11,6 +9,7 @@ use super::{
     metrics as names,
     saved::{Budget, SavedSymbolBars, UnsavedBars},
     symbol::{PerInterval, SymbolBars, SymbolHours},
+    table::SymbolTable,
 };
 
 /// The most rows of moved symbols that wait for the store, which are about 50 MB. More are dropped and counted.
@@ -47,7 +46,7 @@ pub(super) struct BarBuilder {
     calendar: Option<Arc<Calendar>>,
     /// Since when this node has received quotes.
     since: i64,
-    symbols: HashMap<Symbol, SymbolBars>,
+    symbols: SymbolTable,
     /// Whether the saved bars of all symbols are already here.
     is_restored: bool,
     /// Unsaved bars of symbols that have moved to other nodes.
@@ -60,7 +59,7 @@ impl BarBuilder {
             bounds,
             calendar: None,
             since: i64::MIN,
-            symbols: HashMap::new(),
+            symbols: SymbolTable::default(),
             is_restored: false,
             left_behind: UnsavedBars::default(),
         }
@@ -78,20 +77,16 @@ impl BarBuilder {
     }
 
     /// Adds a price. `ts` is the event time in microseconds.
+    #[inline]
     pub(super) fn apply(&mut self, symbol: &Symbol, ts: i64, mid: Decimal) -> Applied {
-        let known = self.symbols.len();
-        let bars = match self.symbols.entry_ref(symbol) {
-            EntryRef::Occupied(bars) => bars.into_mut(),
-            EntryRef::Vacant(_) if known >= self.bounds.symbols => return Applied::TooManySymbols,
-            EntryRef::Vacant(place) => {
-                place.insert(SymbolBars::new(&self.bounds, hours_of(&self.calendar, self.since, symbol)))
-            }
-        };
-        let applied = bars.apply(ts, mid);
-        if applied != Applied::OutsideSessions {
-            bars.saving.changed();
-        }
-        applied
+        self.symbols.apply(symbol, ts, mid).unwrap_or_else(|| self.apply_first(symbol, ts, mid))
+    }
+
+    /// Adds a price of a symbol that has no bars yet.
+    #[cold]
+    fn apply_first(&mut self, symbol: &Symbol, ts: i64, mid: Decimal) -> Applied {
+        self.bars_of(symbol);
+        self.symbols.apply(symbol, ts, mid).unwrap_or(Applied::TooManySymbols)
     }
 
     /// Removes the bars of a symbol that start after a time, because they come from a clock that was wrong. Returns whether there were any.
@@ -111,31 +106,26 @@ impl BarBuilder {
 
     /// Removes all bars. The symbols stay, so that [`mark_gap`](Self::mark_gap) still reaches them.
     pub(super) fn clear(&mut self) {
-        for bars in self.symbols.values_mut() {
-            bars.clear(&self.bounds);
-        }
+        self.symbols.for_each(|bars| bars.clear(&self.bounds));
     }
 
     /// The memory of all bars in bytes.
-    pub(super) fn memory(&self) -> usize {
-        self.symbols.values().map(SymbolBars::memory).sum()
+    pub(super) fn memory(&mut self) -> usize {
+        self.symbols.memory()
     }
 
     /// Records that prices were lost now. The open bars and the next ones may lack some.
     pub(super) fn mark_gap(&mut self) {
-        self.symbols.values_mut().for_each(SymbolBars::mark_gap);
+        self.symbols.for_each(SymbolBars::mark_gap);
     }
 
     /// Records that the next price of a symbol is the first since the symbol moved to this node.
     pub(super) fn resume(&mut self, symbol: &Symbol) {
-        let known = self.symbols.len();
-        match self.symbols.entry_ref(symbol) {
-            EntryRef::Occupied(bars) => bars.into_mut().resume(),
-            EntryRef::Vacant(_) if known >= self.bounds.symbols => {}
-            EntryRef::Vacant(place) => {
-                let hours = hours_of(&self.calendar, self.since, symbol);
-                place.insert(SymbolBars::without_history(&self.bounds, hours));
-            }
+        if let Some(bars) = self.symbols.get_mut(symbol) {
+            bars.resume();
+        } else if !self.is_full_for(symbol) {
+            let create = || SymbolBars::without_history(&self.bounds, hours_of(&self.calendar, self.since, symbol));
+            self.symbols.get_or_insert_with(symbol, create);
         }
     }
 
@@ -179,7 +169,7 @@ impl BarBuilder {
             return None;
         }
         let create = || SymbolBars::new(&self.bounds, hours_of(&self.calendar, self.since, symbol));
-        Some(self.symbols.entry_ref(symbol).or_insert_with(create))
+        Some(self.symbols.get_or_insert_with(symbol, create))
     }
 
     /// Whether a symbol gets no bars because the limit of symbols is reached.
@@ -189,20 +179,13 @@ impl BarBuilder {
 
     /// Adds saved bars of a symbol. Newer bars stay as they are.
     pub(super) fn restore(&mut self, symbol: &Symbol, saved: SavedSymbolBars) {
-        let known = self.symbols.len();
-        let bars = match self.symbols.entry_ref(symbol) {
-            EntryRef::Occupied(bars) => {
-                let bars = bars.into_mut();
-                bars.saving.is_behind |= saved.saving.is_behind;
-                bars
-            }
-            EntryRef::Vacant(_) if known >= self.bounds.symbols => return,
-            EntryRef::Vacant(place) => {
-                let bars = place.insert(SymbolBars::new(&self.bounds, hours_of(&self.calendar, self.since, symbol)));
-                bars.saving = saved.saving;
-                bars
-            }
-        };
+        let is_known = self.has(symbol);
+        let Some(bars) = self.bars_of(symbol) else { return };
+        if is_known {
+            bars.saving.is_behind |= saved.saving.is_behind;
+        } else {
+            bars.saving = saved.saving;
+        }
         bars.series().iter_mut().zip(saved.bars).for_each(|(series, saved)| series.restore(saved));
     }
 
@@ -212,13 +195,13 @@ impl BarBuilder {
     }
 
     pub(super) fn has(&self, symbol: &Symbol) -> bool {
-        self.symbols.contains_key(symbol)
+        self.symbols.contains(symbol)
     }
 
     pub(super) fn is_restored(&self, symbol: &Symbol) -> bool {
         // A symbol beyond the limit has no bars, so there is nothing to restore.
         let is_refused = self.symbols.len() >= self.bounds.symbols;
-        self.is_restored || self.symbols.get(symbol).map_or(is_refused, |bars| bars.saving.is_restored)
+        self.is_restored || self.symbols.saving(symbol).map_or(is_refused, |saving| saving.is_restored)
     }
 
     /// The same for one symbol.
@@ -231,7 +214,7 @@ impl BarBuilder {
     }
 
     pub(super) fn save_again(&mut self) {
-        self.symbols.values_mut().for_each(|bars| bars.saving.not_saved());
+        self.symbols.for_each(|bars| bars.saving.not_saved());
     }
 
     /// Adds the bars that should be saved now.
@@ -239,10 +222,11 @@ impl BarBuilder {
         into.append(&mut self.left_behind);
         let mut budget = if is_last { Budget::UNLIMITED } else { Budget::new(self.symbols.len()) };
         let is_restored = self.is_restored;
-        let can_be_saved = |bars: &&mut SymbolBars| is_restored || bars.saving.is_restored;
-        for (symbol, bars) in self.symbols.iter_mut().filter(|(_, bars)| can_be_saved(bars)) {
-            bars.take_unsaved(symbol, now, is_last, &mut budget, into);
-        }
+        self.symbols.for_each_due(if is_last { i64::MAX } else { now }, |symbol, bars| {
+            if is_restored || bars.saving.is_restored {
+                bars.take_unsaved(symbol, now, is_last, &mut budget, into);
+            }
+        });
     }
 
     /// The newest `limit` bars that start in `from..to`, oldest first.

@@ -32,6 +32,7 @@ mod row_wire;
 mod saved;
 mod series;
 mod symbol;
+mod table;
 #[cfg(test)]
 mod tests;
 mod timed;

@@ -119,6 +119,17 @@ impl Saving {
         (self.is_behind, self.next) = (true, i64::MIN);
     }
 
+    /// Before this time, [`SymbolBars::take_unsaved`] has nothing to do unless the node stops.
+    pub(super) fn due_at(&self) -> i64 {
+        if self.returned.is_some() {
+            i64::MIN
+        } else if self.is_changed {
+            self.next
+        } else {
+            self.complete_at.map_or(i64::MAX, |at| at.max(self.next))
+        }
+    }
+
     fn is_due(&self, now: i64) -> bool {
         now >= self.next && (self.is_changed || self.complete_at.is_some_and(|at| now >= at))
     }
@@ -246,7 +257,7 @@ impl SymbolBars {
                 into.0.push(UnsavedRow { key: archive.key(symbol, row), position, bars: Some(bars) });
             }
         }
-        self.saving.returned = Some(returned);
+        self.saving.returned = returned.iter().any(|until| *until > i64::MIN).then_some(returned);
     }
 }
 

@@ -82,9 +82,8 @@ impl SymbolBars {
 
     /// Adds a price.
     pub(super) fn apply(&mut self, ts: i64, mid: Decimal) -> Applied {
-        const SECOND_US: i64 = Interval::Second.micros();
         if let Some(open) = &mut self.collected[0]
-            && ts.checked_sub(open.bar.start).is_some_and(|after| (0..SECOND_US).contains(&after))
+            && open.is_second_of(ts)
         {
             open.add(ts, mid);
             return Applied::Added;
@@ -105,6 +104,11 @@ impl SymbolBars {
         let is_old = self.series[0].newest_known().is_some_and(|newest| ts < newest.saturating_sub(LATE_MAX_US));
         self.collect(0, TimedBar::new(ts, ts, mid));
         if is_old { Applied::ToLongBars } else { Applied::Added }
+    }
+
+    /// The prices of the newest second that are in no series yet. If they are taken, they must be put back before any other call.
+    pub(super) fn open_second(&mut self) -> &mut Option<TimedBar> {
+        &mut self.collected[0]
     }
 
     /// Adds a complete bar that is later than all prices so far, unless the market is closed at its start.

@@ -1,6 +1,6 @@
 //! Bars that can still change.
 
-use super::Bar;
+use super::{Bar, Interval};
 use crate::Decimal;
 
 /// A bar with the event times of its open and close.
@@ -25,7 +25,14 @@ impl TimedBar {
         Self { bar, edges: Some(Edges { first: ts, last: ts }) }
     }
 
+    /// Whether a time lies in the second at the start of this bar.
+    #[inline]
+    pub(super) fn is_second_of(&self, ts: i64) -> bool {
+        ts.checked_sub(self.bar.start).is_some_and(|after| (0..Interval::Second.micros()).contains(&after))
+    }
+
     /// Adds the next price. This is the path of nearly all quotes.
+    #[inline]
     pub(super) fn add(&mut self, ts: i64, mid: Decimal) {
         let (bar, Some(edges)) = (&mut self.bar, &mut self.edges) else { return };
         bar.high = bar.high.max(mid);
