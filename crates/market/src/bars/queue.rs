@@ -38,24 +38,24 @@ const BATCH_DELAY: Duration = Duration::from_millis(20);
 /// The capacity that a buffer keeps after a burst.
 const BUFFER_KEPT: usize = 4096;
 
-/// The fields of an update that bars need. They are less than half of a whole update, and the queue copies every one.
+/// The fields of an update that bars need. The queue copies every one, so they fit into 64 bytes.
 #[derive(Debug)]
 pub(super) struct BarInput {
     pub(super) symbol: Symbol,
-    pub(super) bid: Option<Decimal>,
-    pub(super) ask: Option<Decimal>,
+    /// `None` if bid or ask is missing.
+    pub(super) mid: Option<Decimal>,
     /// Event time in microseconds since the Unix epoch.
     pub(super) event_us: i64,
     pub(super) resumes: bool,
 }
 
 impl From<&TapUpdate> for BarInput {
+    #[inline]
     fn from(update: &TapUpdate) -> Self {
         let TapUpdate { symbol, bid, ask, ts, accepted_us, resumes, .. } = update;
         Self {
             symbol: symbol.clone(),
-            bid: *bid,
-            ask: *ask,
+            mid: bid.zip(*ask).map(|(bid, ask)| bid.midpoint(ask)),
             // A quote of a publisher whose clock is ahead would close the current bars too early.
             event_us: ts.map_or(*accepted_us, |ts| event_us(ts, *accepted_us)),
             resumes: *resumes,

@@ -233,6 +233,7 @@ impl Bars {
         self.lanes[self.lane_of(symbol)].builder.lock().newest_day_at(symbol, time)
     }
 
+    #[inline]
     fn lane_of(&self, symbol: &Symbol) -> usize {
         match self.lanes.len() {
             1 => 0,
@@ -386,8 +387,8 @@ impl Lane {
             if update.resumes {
                 builder.resume(&update.symbol);
             }
-            let (Some(bid), Some(ask)) = (update.bid, update.ask) else { continue };
-            let (symbol, mid) = (&update.symbol, bid.midpoint(ask));
+            let Some(mid) = update.mid else { continue };
+            let symbol = &update.symbol;
             let mut applied = builder.apply(symbol, update.event_us, mid);
             let is_late = matches!(applied, Applied::Late | Applied::ToLongBars);
             if is_late && builder.remove_after(symbol, Moment::now().bars_until()) {
