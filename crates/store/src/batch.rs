@@ -32,7 +32,7 @@ impl KeyChange {
 
 impl Batch {
     pub(crate) fn new(changes: Vec<Change>) -> Result<Self, StoreError> {
-        let mut batch = Self::default();
+        let mut sorted = Vec::with_capacity(changes.len());
         for change in changes {
             let (key, stamp, value) = match change {
                 Change::Put { key, stamp, value } => (key, stamp, Some(value)),
@@ -43,9 +43,22 @@ impl Batch {
             }
             #[cfg(feature = "testing")]
             let value = value.map(crate::testing::with_added_field);
-            batch.changes.entry(key).or_default().add(stamp, value);
+            sorted.push((key, stamp, value));
         }
-        Ok(batch)
+        // Most batches are already in order, so sorting is cheaper than a search for each key. The changes of one key keep their order.
+        sorted.sort_by(|one, other| one.0.cmp(&other.0));
+        let mut merged = Vec::<(Bytes, KeyChange)>::with_capacity(sorted.len());
+        for (key, stamp, value) in sorted {
+            match merged.last_mut().filter(|last| last.0 == key) {
+                Some((_, change)) => change.add(stamp, value),
+                None => {
+                    let mut change = KeyChange::default();
+                    change.add(stamp, value);
+                    merged.push((key, change));
+                }
+            }
+        }
+        Ok(Self { changes: merged.into_iter().collect() })
     }
 
     /// The keys that only disappear, with the newest stamps that may disappear.

@@ -1,7 +1,7 @@
 //! The changes that are not saved yet. Pure.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     ops::Bound,
     time::{Duration, Instant},
 };
@@ -37,13 +37,17 @@ impl PendingChanges {
     /// Adds a change. It replaces an earlier one of the same key, except for a newer value, which the store would keep too.
     pub(super) fn add(&mut self, change: Change, now: Instant) {
         let (Change::Put { key, stamp, .. } | Change::Delete { key, stamp }) = &change;
-        let known = self.0.get(key);
-        if known.is_some_and(|known| matches!(&known.change, Change::Put { stamp: newest, .. } if newest > stamp)) {
-            return;
+        match self.0.entry(key.clone()) {
+            Entry::Vacant(place) => {
+                place.insert(Pending { change, since: now, retry_at: now, is_held_up: false });
+            }
+            Entry::Occupied(known) => {
+                let known = known.into_mut();
+                if !matches!(&known.change, Change::Put { stamp: newest, .. } if newest > stamp) {
+                    known.change = change;
+                }
+            }
         }
-        let (since, retry_at) = known.map_or((now, now), |pending| (pending.since, pending.retry_at));
-        let is_held_up = known.is_some_and(|pending| pending.is_held_up);
-        self.0.insert(key.clone(), Pending { change, since, retry_at, is_held_up });
     }
 
     /// The changes that are due, in batches: all removals, and at most `values_max` values.

@@ -104,25 +104,34 @@ impl Engine {
         let mut stored = 0;
         let mut table = transaction.open_table(ENTRIES)?;
         let (mut added, mut removed) = (0, 0);
+        let mut encoded = Vec::new();
         for (key, change) in &batch.changes {
-            if let Some(current) = table.get(&**key)? {
-                let current = current.value();
-                if split(current)?.0 > change.newest_replaced {
-                    continue;
+            // The stored value is rarely newer. Putting it back then costs less than searching for each key twice.
+            let replaced = match &change.put {
+                Some((stamp, value)) => {
+                    encoded.clear();
+                    encoded.extend_from_slice(&stamp.to_bytes());
+                    encoded.extend_from_slice(value);
+                    table.insert(&**key, encoded.as_slice())?
                 }
-                removed += key.len() + current.len();
-            }
-            let Some((stamp, value)) = &change.put else {
-                table.remove(&**key)?;
-                continue;
+                None => table.remove(&**key)?,
             };
-            let length = StoreStamp::LEN + value.len();
-            let mut place = table.insert_reserve(&**key, length)?;
-            let (head, tail) = place.as_mut().split_at_mut(StoreStamp::LEN);
-            head.copy_from_slice(&stamp.to_bytes());
-            tail.copy_from_slice(value);
-            added += key.len() + length;
-            stored += 1;
+            let mut newer = None;
+            if let Some(old) = &replaced {
+                let old = old.value();
+                if split(old)?.0 > change.newest_replaced {
+                    newer = Some(old.to_vec());
+                } else {
+                    removed += key.len() + old.len();
+                }
+            }
+            drop(replaced);
+            if let Some(newer) = newer {
+                table.insert(&**key, newer.as_slice())?;
+            } else if change.put.is_some() {
+                added += key.len() + encoded.len();
+                stored += 1;
+            }
         }
         drop(table);
         let mut size = transaction.open_table(SIZE)?;
