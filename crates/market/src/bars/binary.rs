@@ -1,5 +1,7 @@
 //! Bars as records of fixed size, for clients that read many of them. `docs/api.md` describes the format.
 
+use std::ops::Range;
+
 use super::compact::{CompactBar, CompactBars};
 use crate::Decimal;
 
@@ -8,64 +10,151 @@ const MAGIC: [u8; 8] = *b"TWBARS01";
 const HEADER_BYTES: usize = 16;
 const RECORD_BYTES: usize = 48;
 
+/// The most records in one part of [`BarRecords`]. A part stays in the cache of the processor until it is sent.
+const PART_RECORDS: usize = (64 << 10) / RECORD_BYTES;
+
+/// The powers of ten up to the most digits after the point.
+const UNITS: [u64; Decimal::DIGITS_MAX as usize + 1] = {
+    let mut units = [1; Decimal::DIGITS_MAX as usize + 1];
+    let mut digits = 1;
+    while digits < units.len() {
+        units[digits] = 10 * units[digits - 1];
+        digits += 1;
+    }
+    units
+};
+
+/// The bytes of [`CompactBars::to_records`] in parts. Each part is encoded when it is needed.
+#[derive(Debug)]
+pub struct BarRecords {
+    bars: CompactBars,
+    /// All prices fit into a record at this scale.
+    scale: u8,
+    /// The position of the next bar. `None`: the header comes next.
+    next: Option<usize>,
+}
+
+impl BarRecords {
+    /// `None` if a price has too many digits for 64 bits.
+    #[must_use]
+    pub fn new(bars: CompactBars) -> Option<Self> {
+        let scale = bars.record_scale()?;
+        Some(Self { bars, scale, next: None })
+    }
+
+    /// The size of all further parts.
+    #[must_use]
+    pub fn bytes_left(&self) -> usize {
+        match self.next {
+            None => HEADER_BYTES + RECORD_BYTES * self.bars.len(),
+            Some(next) => RECORD_BYTES * (self.bars.len() - next),
+        }
+    }
+}
+
+impl Iterator for BarRecords {
+    type Item = Vec<u8>;
+
+    fn next(&mut self) -> Option<Vec<u8>> {
+        let Some(first) = self.next else {
+            self.next = Some(0);
+            return Some(header(self.scale));
+        };
+        let end = self.bars.len().min(first + PART_RECORDS);
+        self.next = Some(end);
+        if first < end { self.bars.records(first..end, self.scale) } else { None }
+    }
+}
+
+fn header(scale: u8) -> Vec<u8> {
+    let record_bytes = u32::try_from(RECORD_BYTES).unwrap_or_default();
+    [&MAGIC[..], &u32::from(scale).to_le_bytes()[..], &record_bytes.to_le_bytes()[..]].concat()
+}
+
 impl CompactBars {
     /// Encodes the bars. `None` if a price has too many digits for 64 bits.
     #[must_use]
     pub fn to_records(&self) -> Option<Vec<u8>> {
-        let scale = self.compact().map(CompactBar::scale).max().unwrap_or_default();
-        let mut records = Vec::with_capacity(HEADER_BYTES + RECORD_BYTES * self.len());
-        records.extend(MAGIC);
-        records.extend(u32::from(scale).to_le_bytes());
-        records.extend(u32::try_from(RECORD_BYTES).unwrap_or_default().to_le_bytes());
-        for bar in self.compact() {
-            let prices = bar.prices_at(scale)?;
-            let (count, revision, gap) = bar.counts();
-            let mut record = [0; RECORD_BYTES];
-            record[..8].copy_from_slice(&bar.start().to_le_bytes());
-            for (index, price) in prices.into_iter().enumerate() {
-                record[8 * index + 8..8 * index + 16].copy_from_slice(&price.to_le_bytes());
-            }
-            record[40..44].copy_from_slice(&count.to_le_bytes());
-            record[44..46].copy_from_slice(&revision.to_le_bytes());
-            record[46] = gap.into();
-            records.extend(record);
-        }
-        Some(records)
+        let scale = self.record_scale()?;
+        Some([header(scale), self.records(0..self.len(), scale)?].concat())
     }
+
+    /// The largest number of digits after the point. `None` if a price with so many digits does not fit into 64 bits.
+    fn record_scale(&self) -> Option<u8> {
+        let mut scale = 0_u8;
+        let mut largest = 0_u64;
+        for bar in self.compact(0..self.len()) {
+            scale = scale.max(bar.scale());
+            largest = largest.max(bar.mantissa_bound());
+        }
+        // Usual prices are so small that they need no second look.
+        let are_small = scaled(largest, scale).is_some();
+        (are_small || self.compact(0..self.len()).all(|bar| bar.prices_at(scale).is_some())).then_some(scale)
+    }
+
+    fn records(&self, positions: Range<usize>, scale: u8) -> Option<Vec<u8>> {
+        let mut records = Vec::<[[u8; 8]; RECORD_BYTES / 8]>::with_capacity(positions.len());
+        for bar in self.compact(positions) {
+            let [open, high, low, close] = bar.prices_at(scale)?;
+            let (count, revision, gap) = bar.counts();
+            let counts = u64::from(count) | (u64::from(revision) << 32) | (u64::from(gap) << 48);
+            records.push([
+                bar.start().to_le_bytes(),
+                open.to_le_bytes(),
+                high.to_le_bytes(),
+                low.to_le_bytes(),
+                close.to_le_bytes(),
+                counts.to_le_bytes(),
+            ]);
+        }
+        Some(records.into_flattened().into_flattened())
+    }
+}
+
+/// A mantissa with more zeros at its end. `None` if that is too large for a record.
+#[inline]
+fn scaled(mantissa: u64, zeros: u8) -> Option<i64> {
+    i64::try_from(mantissa.checked_mul(UNITS[usize::from(zeros)])?).ok()
 }
 
 impl CompactBar {
     /// The largest number of digits after the point.
+    #[inline]
     fn scale(&self) -> u8 {
         match self {
-            Self::Short { digits, .. } => digits.iter().copied().max().unwrap_or_default(),
-            Self::Long(bar) => {
-                [bar.open, bar.high, bar.low, bar.close].map(Decimal::scale).into_iter().max().unwrap_or_default()
-            }
+            Self::Short { digits, .. } => digits[0].max(digits[1]).max(digits[2]).max(digits[3]),
+            Self::Long(bar) => bar.open.scale().max(bar.high.scale()).max(bar.low.scale()).max(bar.close.scale()),
+        }
+    }
+
+    /// No mantissa of a short bar is larger. A long bar has the largest possible number.
+    #[inline]
+    fn mantissa_bound(&self) -> u64 {
+        match self {
+            Self::Short { prices, .. } => prices[0] | prices[1] | prices[2] | prices[3],
+            Self::Long(_) => u64::MAX,
         }
     }
 
     /// The prices as multiples of `10^-scale`.
+    #[inline]
     fn prices_at(&self, scale: u8) -> Option<[i64; 4]> {
-        let mut prices = [0; 4];
         match self {
-            Self::Short { prices: mantissas, digits, .. } => {
-                for ((price, mantissa), digits) in prices.iter_mut().zip(mantissas).zip(digits) {
-                    let unit = 10_u64.checked_pow((scale - digits).into())?;
-                    *price = mantissa.checked_mul(unit)?.try_into().ok()?;
-                }
-            }
+            Self::Short { prices, digits, .. } => Some([
+                scaled(prices[0], scale - digits[0])?,
+                scaled(prices[1], scale - digits[1])?,
+                scaled(prices[2], scale - digits[2])?,
+                scaled(prices[3], scale - digits[3])?,
+            ]),
             Self::Long(bar) => {
-                for (price, decimal) in prices.iter_mut().zip([bar.open, bar.high, bar.low, bar.close]) {
-                    let unit = 10_u128.pow((scale - decimal.scale()).into());
-                    *price = decimal.mantissa().checked_mul(unit)?.try_into().ok()?;
-                }
+                let price = |price: Decimal| scaled(u64::try_from(price.mantissa()).ok()?, scale - price.scale());
+                Some([price(bar.open)?, price(bar.high)?, price(bar.low)?, price(bar.close)?])
             }
         }
-        Some(prices)
     }
 
     /// Count, revision and gap. Larger counts are shown as the largest possible one.
+    #[inline]
     fn counts(&self) -> (u32, u16, bool) {
         match self {
             Self::Short { count, revision, gap, .. } => (*count, *revision, *gap),
@@ -104,5 +193,27 @@ mod tests {
         assert_eq!(bytes[104..108], [0xff; 4]);
         let long: CompactBars = [bar(0, "999999999999999999.5", 1)].into_iter().collect();
         assert_eq!(long.to_records(), None);
+        assert!(BarRecords::new(long).is_none());
+    }
+
+    #[test]
+    fn parts_have_the_bytes_of_all_records() {
+        let bar = |index: usize| {
+            // Prices with many digits need the second look.
+            let price = Decimal::from_parts(1_000_000_000_000 + index as u128, 10).unwrap();
+            let start = i64::try_from(index).unwrap();
+            Bar { start, open: price, high: price, low: price, close: price, count: 1, revision: 0, gap: false }
+        };
+        for number in [0, 1, PART_RECORDS, 2 * PART_RECORDS + 1] {
+            let bars: CompactBars = (0..number).map(bar).collect();
+            let whole = bars.to_records().unwrap();
+            let mut parts = BarRecords::new(bars).unwrap();
+            let mut bytes = Vec::<u8>::new();
+            while parts.bytes_left() > 0 {
+                assert_eq!(bytes.len() + parts.bytes_left(), whole.len());
+                bytes.extend(parts.next().unwrap());
+            }
+            assert!(bytes == whole && parts.next().is_none(), "{number} bars");
+        }
     }
 }

@@ -51,10 +51,12 @@ impl From<&Bar> for CompactBar {
 
 impl CompactBar {
     /// A bar without a gap. `None` if a price is not a [`Decimal`].
+    #[inline]
     pub(super) fn new(start: i64, prices: [u64; 4], digits: [u8; 4], count: u64, revision: u32) -> Option<Self> {
         // A number of 64 bits can have 20 digits, and a decimal at most 18 before the point.
         let is_decimal = |(price, digits): (u64, u8)| digits > 1 || price < 10_u64.pow(18 + u32::from(digits));
-        if !prices.into_iter().zip(digits).all(is_decimal) {
+        let are_small = (prices[0] | prices[1] | prices[2] | prices[3]) < 10_u64.pow(18);
+        if !are_small && !prices.into_iter().zip(digits).all(is_decimal) {
             return None;
         }
         if let (Ok(count), Ok(revision)) = (count.try_into(), revision.try_into()) {
@@ -71,6 +73,7 @@ impl CompactBar {
         }
     }
 
+    #[inline]
     pub(super) fn start(&self) -> i64 {
         match self {
             Self::Short { start, .. } => *start,
@@ -143,8 +146,9 @@ impl CompactBars {
         newest_first.into_iter().rev().collect()
     }
 
-    pub(super) fn compact(&self) -> impl Iterator<Item = &CompactBar> {
-        self.0.iter()
+    /// The bars at these positions.
+    pub(super) fn compact(&self, positions: Range<usize>) -> impl Iterator<Item = &CompactBar> {
+        self.0.range(positions)
     }
 
     /// Unites bars of one interval from several sources, which can have parts or older versions of the same bars. Returns the newest `limit` bars that

@@ -45,6 +45,7 @@ pub(crate) const STATE_NAME: &str = "bars";
 pub use age::{BarAges, expired_before};
 pub use archive::{expired_row_keys, row_bars, row_keys, row_start};
 pub use bar::{Bar, DayRange, Interval, IntervalError};
+pub use binary::BarRecords;
 pub use compact::CompactBars;
 pub use query::{BarsAnswer, BarsQuery};
 pub use saved::{RestoredBars, SavedBars, UnsavedBars, is_bar_row, key_prefixes};

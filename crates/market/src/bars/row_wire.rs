@@ -57,9 +57,10 @@ impl CompactBars {
         let (rows, mut unreadable) = (rows.into_iter(), 0);
         // Copies of many bars cost more than memory that is not used in the end.
         let mut bars = Vec::with_capacity((rows.size_hint().0 * row_bars(interval) + MORE_BARS).min(BARS_RESERVED_MAX));
+        let mut message = pb::StoredBars::default();
         for row in rows {
             let complete = bars.len();
-            if decode_interval(row, interval, &mut bars).is_err() {
+            if decode_interval(row, interval, &mut message, &mut bars).is_err() {
                 bars.truncate(complete);
                 unreadable += 1;
             }
@@ -68,15 +69,25 @@ impl CompactBars {
     }
 }
 
-fn decode_interval(row: Bytes, interval: Interval, into: &mut Vec<CompactBar>) -> Result<(), WireError> {
-    let pb::StoredBars { seconds, minutes, days, more } = pb::StoredBars::decode(row)?;
+/// Adds the bars of a row. The lists of `message` keep their memory for the next row.
+fn decode_interval(
+    row: Bytes,
+    interval: Interval,
+    message: &mut pb::StoredBars,
+    into: &mut Vec<CompactBar>,
+) -> Result<(), WireError> {
+    for series in [&mut message.seconds, &mut message.minutes, &mut message.days].into_iter().flatten() {
+        series.clear();
+    }
+    message.more.clear();
+    message.merge(row)?;
     let series = match interval {
-        Interval::Second => seconds,
-        Interval::Minute => minutes,
-        Interval::Day => days,
-        _ => more.into_iter().find(|more| more.seconds == interval.seconds()).and_then(|more| more.bars),
+        Interval::Second => message.seconds.as_ref(),
+        Interval::Minute => message.minutes.as_ref(),
+        Interval::Day => message.days.as_ref(),
+        _ => message.more.iter().find(|more| more.seconds == interval.seconds()).and_then(|more| more.bars.as_ref()),
     };
-    series.map_or(Ok(()), |series| decode_compact(&series, interval.micros(), into))
+    series.map_or(Ok(()), |series| decode_compact(series, interval.micros(), into))
 }
 
 fn prices(bar: &Bar) -> [Decimal; 4] {
@@ -169,16 +180,12 @@ fn read_lists(series: &pb::stored_bars::Series, length: i64, into: &mut Vec<Comp
     for (index, ((step, steps), count)) in starts.iter().zip(prices.chunks_exact(4)).zip(counts).enumerate() {
         interval = interval.checked_add(*step)?;
         let digits = digits_of(index)?;
-        let mut mantissas = [0; 4];
-        for ((mantissa, step), digits) in mantissas.iter_mut().zip(steps).zip(digits) {
-            price = price.checked_add(*step)?;
-            let mut value = u64::try_from(price).ok()?;
-            // Nearly all prices have all digits or one fewer.
-            for _ in 0..scale.checked_sub(digits)? {
-                value /= 10;
-            }
-            *mantissa = value;
-        }
+        let mantissas = [
+            next_mantissa(&mut price, steps[0], scale.checked_sub(digits[0])?)?,
+            next_mantissa(&mut price, steps[1], scale.checked_sub(digits[1])?)?,
+            next_mantissa(&mut price, steps[2], scale.checked_sub(digits[2])?)?,
+            next_mantissa(&mut price, steps[3], scale.checked_sub(digits[3])?)?,
+        ];
         let start = interval.checked_mul(length)?;
         let revision = revisions.get(index).copied().unwrap_or_default();
         into.push(CompactBar::new(start, mantissas, digits, *count, revision)?);
@@ -187,6 +194,19 @@ fn read_lists(series: &pb::stored_bars::Series, length: i64, into: &mut Vec<Comp
         into.get_mut(first.checked_add(usize::try_from(*position).ok()?)?)?.set_gap();
     }
     Some(())
+}
+
+/// Adds a step to a price, and returns the price without its last `fewer` digits.
+#[inline]
+fn next_mantissa(price: &mut i64, step: i64, fewer: u8) -> Option<u64> {
+    *price = price.checked_add(step)?;
+    let value = u64::try_from(*price).ok()?;
+    // Nearly all prices have all digits or one fewer, and a division by a constant is fast.
+    match fewer {
+        0 => Some(value),
+        1 => Some(value / 10),
+        _ => Some(value / 10_u64.checked_pow(fewer.into())?),
+    }
 }
 
 #[cfg(test)]
@@ -209,6 +229,22 @@ mod tests {
         row[Interval::QuarterHour.index()] = vec![bar(900_000_000, ["1", "3", "0.50", "2"])];
         let read = decode_row(encode_row(&row)).unwrap();
         assert_eq!(format!("{read:?}"), format!("{row:?}"));
+    }
+
+    #[test]
+    fn row_has_nothing_of_the_row_before() {
+        let minutes = [bar(0, ["1.00001", "3", "1", "2"]), bar(60_000_000, ["2", "2", "2", "2"])];
+        let row = |interval: Interval, bar: Bar| {
+            let mut row = RowBars::default();
+            row[interval.index()] = vec![bar];
+            encode_row(&row)
+        };
+        let first = row(Interval::Minute, minutes[0]);
+        let cut_off = first.slice(..first.len() - 1);
+        let rows = [first, row(Interval::Second, minutes[0]), cut_off, row(Interval::Minute, minutes[1])];
+        let (bars, unreadable) = CompactBars::from_rows(Interval::Minute, rows);
+        assert_eq!(format!("{:?}", bars.iter().collect::<Vec<_>>()), format!("{minutes:?}"));
+        assert_eq!(unreadable, 1);
     }
 
     #[test]

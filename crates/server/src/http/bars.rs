@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tickwire_market::{
     Moment, Symbol,
-    bars::{BarsConfig, BarsQuery, Interval},
+    bars::{BarRecords, BarsConfig, BarsQuery, Interval},
     parse_ts,
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -145,16 +145,15 @@ async fn records(
     BarHistory { bars, missing, .. }: BarHistory,
     permit: Option<SemaphorePermit<'static>>,
 ) -> Result<Response, HttpProblem> {
-    let encode = move || bars.to_records();
-    let records = tokio::task::spawn_blocking(encode).await.map_err(|_| HttpProblem::internal())?;
-    let records = records.ok_or_else(|| {
+    let encode = move || match permit {
+        Some(permit) => BarRecords::new(bars).map(|rest| Body::new(LargeBody { rest, _permit: permit })),
+        None => bars.to_records().map(Body::from),
+    };
+    let body = tokio::task::spawn_blocking(encode).await.map_err(|_| HttpProblem::internal())?;
+    let body = body.ok_or_else(|| {
         invalid("The prices have too many digits for the binary format; ask for application/json.".to_owned())
     })?;
     let headers = [(header::CONTENT_TYPE, RECORDS), (header::CACHE_CONTROL, "no-store")];
-    let body = match permit {
-        Some(permit) => Body::new(LargeBody { rest: records.into(), _permit: permit }),
-        None => records.into(),
-    };
     let mut response = (headers, body).into_response();
     let missing = missing.into_iter().collect::<Vec<_>>().join(",");
     if let Some(missing) = HeaderValue::try_from(missing).ok().filter(|missing| !missing.is_empty()) {

@@ -1,4 +1,4 @@
-//! The body of a response that takes much memory.
+//! The body of a response with many bars, which takes much memory.
 
 use std::{
     convert::Infallible,
@@ -8,13 +8,12 @@ use std::{
 
 use axum::body::{Bytes, HttpBody};
 use hyper::body::{Frame, SizeHint};
+use tickwire_market::bars::BarRecords;
 use tokio::sync::SemaphorePermit;
-
-const PART_BYTES: usize = 64 << 10;
 
 /// Keeps its permit until the client has read the response, because the memory is needed until then.
 pub(super) struct LargeBody {
-    pub(super) rest: Bytes,
+    pub(super) rest: BarRecords,
     pub(super) _permit: SemaphorePermit<'static>,
 }
 
@@ -23,15 +22,14 @@ impl HttpBody for LargeBody {
     type Error = Infallible;
 
     fn poll_frame(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        let part = self.rest.len().min(PART_BYTES);
-        Poll::Ready((part > 0).then(|| Ok(Frame::data(self.rest.split_to(part)))))
+        Poll::Ready(self.rest.next().map(|part| Ok(Frame::data(Bytes::from(part)))))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.rest.is_empty()
+        self.rest.bytes_left() == 0
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.rest.len() as u64)
+        SizeHint::with_exact(self.rest.bytes_left() as u64)
     }
 }

@@ -108,6 +108,10 @@ async fn read_history(
         parts.push(part);
         (end, span) = (start, span.saturating_mul(GROWTH));
     }
+    if parts.len() == 1 {
+        // Uniting would read all bars once more.
+        return Ok(parts.remove(0));
+    }
     let (mut rows, mut lists) = (Vec::new(), Vec::new());
     for part in parts.into_iter().rev() {
         rows.extend(part.rows);
