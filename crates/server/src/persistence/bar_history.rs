@@ -13,6 +13,7 @@ use tickwire_store::{Change, Entry, KeyRange, Store, StoreError, StoreStamp};
 use super::{
     BarRows,
     bars::{NEWEST, PREFIX},
+    free_space::compact_if_mostly_free,
 };
 
 /// Each further read covers this many times the time of the one before, because the bars of a symbol can have long gaps.
@@ -33,11 +34,15 @@ pub(crate) struct StoredHistory {
 }
 
 impl BarRows {
-    /// Removes old bars from time to time.
+    /// Removes old bars from time to time, and gives their space back.
     pub(super) async fn remove_old_bars(&self, store: &dyn Store) {
         loop {
             if let Err(error) = self.remove_bars_once(store).await {
                 tracing::warn!(%error, "old bars could not be removed; trying again later");
+            } else if !self.is_shared
+                && let Err(error) = compact_if_mostly_free(store).await
+            {
+                tracing::warn!(%error, "the store could not be compacted; trying again later");
             }
             tokio::time::sleep(REMOVAL_INTERVAL).await;
         }

@@ -6,6 +6,7 @@ mod background;
 mod bar_history;
 mod bars;
 mod cache;
+mod free_space;
 mod nodes;
 mod pending;
 mod removal;

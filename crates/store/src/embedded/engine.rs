@@ -154,9 +154,9 @@ impl Engine {
         Ok(self.database.check_integrity()?)
     }
 
-    /// Moves pages to the free space at the start of the file, and cuts off its end.
+    /// Fills half-empty pages, moves pages to the free space at the start of the file, and cuts off its end.
     pub(super) fn compact(&mut self) -> Result<(), redb::Error> {
-        self.database.compact(CompactionMode::Balanced)?;
+        self.database.compact(CompactionMode::Maximum)?;
         Ok(())
     }
 }
