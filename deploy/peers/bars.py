@@ -93,6 +93,16 @@ def wait_until_saved(environment):
         quiet = quiet + 1 if re.search(r"^tickwire_store_lag_seconds 0$", text, re.MULTILINE) else 0
 
 
+def wait_until_tidy(binary, environment):
+    """After its start, a node removes old bars and compacts its file. Returns the status of the store when its sizes no longer change."""
+    sizes = []
+    while len(sizes) < 5 or len(set(sizes[-5:])) > 1:
+        time.sleep(0.5)
+        status = json.loads(subprocess.run([binary, "store", "status", "--json"], env=environment, check=True, capture_output=True).stdout)
+        sizes.append((status["entries"], status["file_bytes"]))
+    return status
+
+
 def get_bars(connection, query):
     connection.request("GET", f"/v1/bars/BENCH?{query}", headers={"accept": "application/vnd.tickwire.bars"})
     response = connection.getresponse()
@@ -152,11 +162,11 @@ def main():
             wait_until_saved(environment)
         # After a restart, nearly all bars are only in the store.
         with tickwire(binary, folder, key) as (address, environment):
+            status = wait_until_tidy(binary, environment)
             connection, admin = http.client.HTTPConnection(address), environment["TICKWIRE_ADMIN_URL"]
             bars = decode(get_bars(connection, f"limit={MINUTES}"))
             assert len(bars) == MINUTES and bars["count"].sum() == MINUTES * 4
             number = sum(len(decode(get_bars(connection, f"interval={interval}&limit=1100000"))) for interval in INTERVALS)
-            status = json.loads(subprocess.run([binary, "store", "status", "--json"], env=environment, check=True, capture_output=True).stdout)
             rows["Tickwire"] = (
                 timed_inside(lambda end: decode(get_bars(connection, f"to={end}&limit=1000")), ends, admin),
                 timed_inside(lambda _: decode(get_bars(connection, f"limit={MINUTES}")), years, admin),
