@@ -59,13 +59,13 @@ check: ## Format, lint and test one crate, and run the suites that tests/suites.
 
 .PHONY: build
 build: ## Build the release binary
-	@test -e "$(TARGET)/release/tickwire" || echo "building the release binary (usually 10 minutes the first time)"
+	@test -e "$(TARGET)/release/tickwire" || echo "building the release binary (usually 15 minutes the first time)"
 	$(CARGO) build --release --bin tickwire
 
 .PHONY: heap-profile
 heap-profile: ## Build a program whose admin port has a heap profile at /debug/heap (10 minutes the first time)
-	RUSTFLAGS="--cfg heap_profile" $(CARGO) build --release --bin tickwire --target-dir "$(TARGET)/heap-profile"
-	@ls -l "$(TARGET)/heap-profile/release/tickwire"
+	RUSTFLAGS="--cfg heap_profile" $(CARGO) build --profile profiling --bin tickwire --target-dir "$(TARGET)/heap-profile"
+	@ls -l "$(TARGET)/heap-profile/profiling/tickwire"
 
 .PHONY: dist
 dist: ## Build the binary that ships: stripped and fully optimised
@@ -279,11 +279,11 @@ guard: guard-binary ## Compare instructions per delivery, join and quote with th
 	  "$(TARGET)/guard/tickwire" tests/budget/instructions.toml
 
 .PHONY: bench-peers
-bench-peers: dist ## Compare with NATS, Centrifugo and Socket.IO under the same load, as ratios (45 minutes)
+bench-peers: dist ## Compare with NATS, Centrifugo and Socket.IO under the same load, as ratios (an hour)
 	deploy/install-peers "$(PEERS)"
 	deploy/bench-peers "$(TARGET)/dist/tickwire" "$(PEERS)" "$(TARGET)/bench"
 
-SCALE := $(TARGET)/release/examples/scale
+SCALE := $(TARGET)/profiling/examples/scale
 
 .PHONY: bench-bars
 bench-bars: build ## Compare with DuckDB and PostgreSQL how long it takes to read a year of bars, and how much space it needs (3 minutes)
@@ -291,13 +291,13 @@ bench-bars: build ## Compare with DuckDB and PostgreSQL how long it takes to rea
 
 .PHONY: scale
 scale: ## Write docs/scale.md: clusters of 3 to 200 nodes by a model with measured costs (some minutes)
-	$(CARGO) build --release --quiet --package tickwire-tests --example scale
+	$(CARGO) build --profile profiling --quiet --package tickwire-tests --example scale
 	@"$(SCALE)" page tests/scale/measured.toml docs
 
 .PHONY: scale-measure
 scale-measure: build ## Measure real clusters of 2 to 20 processes for the model, then write docs/scale.md (ten more minutes, best as root)
 	@$(NETWORK_TOOLS)
-	$(CARGO) build --release --quiet --package tickwire-tests --example scale
+	$(CARGO) build --profile profiling --quiet --package tickwire-tests --example scale
 	@first=$$(chrt --rr 1 true 2>/dev/null && echo "chrt --rr 1" || true); \
 	  TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" $$first "$(SCALE)" measure tests/scale/measured.toml
 	@"$(SCALE)" page tests/scale/measured.toml docs
