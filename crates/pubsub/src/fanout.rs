@@ -21,7 +21,7 @@ use crate::{
     relay::now,
     relay_tree::Branch,
     routes::Routes,
-    wire::{self, RelayedBroadcast, WireError},
+    wire::{self, BroadcastEncoder, ReceivedBroadcast, WireError},
 };
 
 /// The number of interested nodes from which a publisher uses relays. With fewer nodes, the second step takes longer than it saves.
@@ -57,10 +57,11 @@ impl Fanout {
         let interest = self.interest.read();
         let now = now();
         let relayed_from = self.relayed_from.load(Ordering::Relaxed);
+        let mut encoder = BroadcastEncoder::new(batch.len(), now);
         for message in batch {
             if message.class == Class::Lossless && has_owner(&message.topic) {
                 // Somebody else than the owner sends something on its topic. Only the owner knows the followers, so all nodes get the message.
-                let bytes = wire::encode_broadcast(message, now);
+                let bytes = encoder.encode(message);
                 self.peers.nodes().iter().for_each(|node| self.send_to_peer(node, message, bytes.clone()));
                 continue;
             }
@@ -68,7 +69,7 @@ impl Fanout {
             if nodes.is_empty() {
                 continue;
             }
-            let bytes = wire::encode_broadcast(message, now);
+            let bytes = encoder.encode(message);
             // Updates have numbers that show a lost one. A status has none, so no relay may lose it. The messages of a room with a history have one order
             // for everybody, which only a direct way keeps.
             let must_be_direct = match message.class {
@@ -155,11 +156,16 @@ impl Fanout {
     }
 
     /// Passes the messages of a publisher on to the nodes that they name.
-    pub(crate) fn pass_on(&self, publisher: &NodeId, batch: &[Bytes], arrived: Instant) -> Result<(), WireError> {
+    pub(crate) fn pass_on(
+        &self,
+        publisher: &NodeId,
+        batch: &[ReceivedBroadcast<'_>],
+        arrived: Instant,
+    ) -> Result<(), WireError> {
         let mut unreachable = Vec::new();
         let mut relayed = 0;
-        for bytes in batch {
-            let Some(received) = RelayedBroadcast::decode(bytes, arrived)? else { continue };
+        for received in batch {
+            let Some(received) = received.to_relayed(arrived)? else { continue };
             let bytes = received.encode(now());
             for follower in received.pass_to {
                 match self.links.read().get(&follower) {

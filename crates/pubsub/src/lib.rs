@@ -14,6 +14,7 @@ mod crashes;
 mod fanout;
 mod interest;
 pub mod json;
+mod kept_value;
 mod members;
 pub mod metrics;
 mod node;

@@ -137,6 +137,12 @@ pub trait Peers: Send + Sync + Debug {
         false
     }
 
+    /// Whether a linked node knows that symbols can move to the node where their quotes arrive.
+    fn attracts_symbols(&self, node: &NodeId) -> bool {
+        let _ = node;
+        false
+    }
+
     /// Breaks the link to a node soon and reconnects. Call it if a message that must not be lost did not fit into a lane: the complete state is sent
     /// again on the new link.
     fn relink(&self, peer: &NodeId);

@@ -9,7 +9,6 @@ use std::{
     time::Instant,
 };
 
-use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::RwLock;
 use smallvec::SmallVec;
@@ -247,7 +246,12 @@ impl PubSub {
     }
 
     /// Passes broadcasts of a peer on to the nodes that they name.
-    pub(crate) fn pass_on(&self, from: &NodeId, batch: &[Bytes], arrived: Instant) -> Result<(), wire::WireError> {
+    pub(crate) fn pass_on(
+        &self,
+        from: &NodeId,
+        batch: &[wire::ReceivedBroadcast<'_>],
+        arrived: Instant,
+    ) -> Result<(), wire::WireError> {
         self.0.fanout.pass_on(from, batch, arrived)
     }
 

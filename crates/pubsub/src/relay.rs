@@ -39,16 +39,24 @@ impl PubSub {
             return Ok(());
         }
         let now = now();
+        let mut received = Vec::with_capacity(batch.len());
+        for bytes in batch {
+            received.push(wire::ReceivedBroadcast::decode(bytes)?);
+        }
         // Other nodes wait for these messages, and passing them on does not need the lock of the streams.
-        self.pass_on(from, batch, now)?;
+        self.pass_on(from, &received, now)?;
         let mut ready = Vec::with_capacity(batch.len());
         let mut streams = self.relay().streams.lock();
-        for bytes in batch {
-            let received = wire::ReceivedBroadcast::decode(bytes)?;
+        let mut wanted = Vec::with_capacity(batch.len());
+        for received in &received {
             // Without subscribers, the message is dropped: the peer does not know yet that the last one has left.
-            if let Some((topic, generation)) = self.find(received.topic()?) {
-                streams.receive(generation, Arc::new(received.into_broadcast(topic, now)?), now, &mut ready);
-            }
+            wanted.extend(self.find(received.topic()?).map(|(topic, generation)| (topic, generation, received)));
+        }
+        if wanted.len() > 1 {
+            streams.prefetch(wanted.iter().map(|(topic, ..)| topic));
+        }
+        for (topic, generation, received) in wanted {
+            streams.receive(generation, Arc::new(received.to_broadcast(topic, now)?), now, &mut ready);
         }
         self.dispatch(&ready);
         if streams.has_gaps() {
@@ -70,7 +78,7 @@ impl PubSub {
     pub fn keep_shown(&self, value: Arc<Broadcast>) {
         let mut streams = self.relay().streams.lock();
         if let Some(generation) = self.generation_of(&value.topic) {
-            streams.keep_shown(generation, value);
+            streams.keep_shown(generation, &value);
         }
     }
 

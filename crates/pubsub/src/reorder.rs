@@ -6,6 +6,7 @@
 
 use std::{
     collections::BTreeMap,
+    hash::BuildHasher as _,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -13,7 +14,7 @@ use std::{
 use hashbrown::HashMap;
 use tickwire_faults::{Mutation, mutated};
 
-use crate::{Broadcast, Class, Epoch, Role, Stamp, Topic};
+use crate::{Broadcast, Class, Epoch, Role, Stamp, Topic, kept_value::KeptValue};
 
 /// Messages of one topic that may wait for an earlier one. If more are missing, the owner's ring no longer has them.
 const REORDER_BUFFER_MAX: usize = 1024;
@@ -43,11 +44,11 @@ struct Stream {
     /// The lowest snapshot that a join received before the first message arrived.
     floor: Option<Stamp>,
     /// The newest delivered value, and the last one of the previous epoch. The next owner may not have received that one.
-    newest: Option<Arc<Broadcast>>,
-    last_of_previous_epoch: Option<Arc<Broadcast>>,
+    newest: Option<KeptValue>,
+    last_of_previous_epoch: Option<Box<KeptValue>>,
     /// A newer value that clients got in the snapshot of a join, or from this node while it published the topic. If the other nodes die, no message
     /// of the stream has it.
-    shown: Option<Arc<Broadcast>>,
+    shown: Option<Box<KeptValue>>,
     /// Messages that arrived too early. The flag sorts an update before the status with the same stamp.
     reorder_buffer: BTreeMap<(Stamp, bool), Arc<Broadcast>>,
 }
@@ -106,6 +107,18 @@ impl Streams {
         }
     }
 
+    /// Brings the streams of topics into the processor's cache. In this short loop it waits for several of them at once.
+    pub(crate) fn prefetch<'a>(&self, topics: impl Iterator<Item = &'a Topic>) {
+        for topic in topics {
+            // A comparison of the names would have to wait for the entry.
+            let entry = self.by_topic.raw_entry().from_hash(self.by_topic.hasher().hash_one(topic), |_| true);
+            if let Some((topic, stream)) = entry {
+                let newest = stream.newest.as_ref().map(|newest| newest.stamp.seq);
+                std::hint::black_box((topic.len(), stream.generation, stream.last.is_some(), newest));
+            }
+        }
+    }
+
     /// Notes the position of a join's snapshot, if no message of the topic has arrived yet.
     pub(crate) fn set_floor(&mut self, generation: u64, topic: &Topic, floor: Stamp) {
         let stream = self.by_topic.entry(topic.clone()).or_default();
@@ -118,13 +131,12 @@ impl Streams {
     }
 
     /// Keeps a value that clients of this node have seen, but that did not arrive as a message of the stream.
-    pub(crate) fn keep_shown(&mut self, generation: u64, value: Arc<Broadcast>) {
+    pub(crate) fn keep_shown(&mut self, generation: u64, value: &Broadcast) {
         let stream = self.by_topic.entry(value.topic.clone()).or_default();
         stream.enter_generation(generation);
-        let is_known = |known: &Arc<Broadcast>| known.stamp >= value.stamp;
-        if ![&stream.newest, &stream.shown].into_iter().flatten().any(is_known) && !mutated(Mutation::SnapshotForgotten)
-        {
-            stream.shown = Some(value);
+        let mut known = stream.newest.iter().chain(stream.shown.as_deref());
+        if !known.any(|known| Some(known.stamp) >= value.stamp) && !mutated(Mutation::SnapshotForgotten) {
+            stream.shown = KeptValue::of(value).map(Box::new);
         }
     }
 
@@ -176,9 +188,9 @@ impl Streams {
     /// The last delivered value that was stamped before `epoch`.
     pub(crate) fn last_before(&self, topic: &Topic, epoch: Epoch) -> Option<Arc<Broadcast>> {
         let stream = self.by_topic.get(topic)?;
-        let before = |message: &&Arc<Broadcast>| message.stamp.is_some_and(|stamp| stamp.epoch < epoch);
-        let values = [&stream.newest, &stream.shown, &stream.last_of_previous_epoch].into_iter().flatten();
-        values.filter(before).max_by_key(|message| message.stamp).cloned()
+        let values = [stream.newest.as_ref(), stream.shown.as_deref(), stream.last_of_previous_epoch.as_deref()];
+        let before = values.into_iter().flatten().filter(|value| value.stamp.epoch < epoch);
+        Some(Arc::new(before.max_by_key(|value| value.stamp)?.to_broadcast(topic)))
     }
 
     /// The topics whose gap is at least as old as `wait`.
@@ -240,8 +252,8 @@ impl Stream {
     }
 
     /// The newest value that subscribers have seen.
-    fn take_newest(&mut self) -> Option<Arc<Broadcast>> {
-        [self.newest.take(), self.shown.take()].into_iter().flatten().max_by_key(|value| value.stamp)
+    fn take_newest(&mut self) -> Option<Box<KeptValue>> {
+        [self.newest.take().map(Box::new), self.shown.take()].into_iter().flatten().max_by_key(|value| value.stamp)
     }
 
     /// Keeps a message for later if the buffer has room.
@@ -275,15 +287,22 @@ impl Stream {
 
     fn deliver(&mut self, role: Role, stamp: Stamp, message: Arc<Broadcast>, out: &mut Vec<Arc<Broadcast>>) {
         if role != Role::Status {
-            let shown = self.shown.take_if(|shown| shown.stamp <= Some(stamp));
-            let before = [self.newest.take(), shown].into_iter().flatten().max_by_key(|message| message.stamp);
-            if before.as_ref().and_then(|message| message.stamp).is_some_and(|before| before.epoch != stamp.epoch) {
-                self.last_of_previous_epoch = before;
-            }
             self.last = Some(stamp);
-            self.newest = Some(Arc::clone(&message));
+            self.keep_newest(role, stamp, &message);
         }
         out.push(message);
+    }
+
+    fn keep_newest(&mut self, role: Role, stamp: Stamp, message: &Broadcast) {
+        let shown = self.shown.take_if(|shown| shown.stamp <= stamp);
+        if let Some(newest) = self.newest.as_mut().filter(|newest| newest.stamp.epoch == stamp.epoch) {
+            return newest.replace(role, stamp, message);
+        }
+        let newest = std::mem::replace(&mut self.newest, KeptValue::of(message));
+        let before = [newest.map(Box::new), shown].into_iter().flatten().max_by_key(|value| value.stamp);
+        if before.as_ref().is_some_and(|before| before.stamp.epoch != stamp.epoch) {
+            self.last_of_previous_epoch = before;
+        }
     }
 
     /// Delivers the buffered messages that no longer wait for an earlier one.

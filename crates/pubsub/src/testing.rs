@@ -458,6 +458,10 @@ impl Peers for Endpoint {
         self.confirms_interest(node)
     }
 
+    fn attracts_symbols(&self, _: &NodeId) -> bool {
+        true
+    }
+
     fn relink(&self, peer: &NodeId) {
         let Some(network) = self.network.upgrade() else { return };
         let (node, peer) = (self.node.clone(), peer.clone());
@@ -491,7 +495,7 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
         let again = wire::decode_broadcast(&wire::encode_broadcast(&message, now), now);
         (shown(&message), again.map_or_else(|error| error.to_string(), |again| shown(&again)))
     });
-    let relayed = wire::RelayedBroadcast::decode(bytes, now).ok().flatten().map(|relayed| {
+    let relayed = wire::decode_relayed(bytes, now).ok().flatten().map(|relayed| {
         let again = wire::decode_broadcast(&relayed.encode(now), now);
         (shown(&relayed.message), again.map_or_else(|error| error.to_string(), |again| shown(&again)))
     });

@@ -1,10 +1,14 @@
 //! The name under which messages are published.
 
-use std::{fmt, ops::Deref, sync::Arc};
+use std::{fmt, ops::Deref};
+
+use smol_str::SmolStr;
 
 /// A topic, such as `ticker:EURUSD`: 0 to [`Topic::MAX_BYTES`] bytes of UTF-8, compared byte for byte. Cloning is cheap.
+///
+/// Names of up to 23 bytes are stored inline. So a table compares them without reading other memory, and a clone needs no reference count.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Topic(Arc<str>);
+pub struct Topic(SmolStr);
 
 /// The reason why a text is not a valid topic.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -29,10 +33,11 @@ impl Topic {
         if text.len() > Self::MAX_BYTES {
             return Err(TopicError::TooLong { seen: text.len() });
         }
-        Ok(Self(Arc::from(text)))
+        Ok(Self(SmolStr::new(text)))
     }
 
     /// The text of the topic.
+    #[inline]
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
@@ -50,12 +55,14 @@ impl std::str::FromStr for Topic {
 impl Deref for Topic {
     type Target = str;
 
+    #[inline]
     fn deref(&self) -> &str {
         &self.0
     }
 }
 
 impl std::borrow::Borrow<str> for Topic {
+    #[inline]
     fn borrow(&self) -> &str {
         &self.0
     }

@@ -5,10 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
+use bytes::{BufMut as _, Bytes, BytesMut};
 use prost::{
     Message as _,
-    encoding::{self, DecodeContext},
+    encoding::{self, DecodeContext, WireType},
 };
 use tickwire_proto::mesh::v1 as pb;
 
@@ -17,8 +17,20 @@ use crate::{Broadcast, Class, Epoch, NodeId, Payload, Role, Stamp, Topic, TraceC
 /// Field numbers of `Broadcast`.
 const TOPIC: u32 = 1;
 const EVENT: u32 = 2;
+const PAYLOAD: u32 = 3;
+const BINARY: u32 = 4;
+const CLASS: u32 = 5;
+const STAMP: u32 = 6;
 const RESIDENCE_US: u32 = 7;
+const MORE: u32 = 8;
 const PASS_TO: u32 = 9;
+const TRACE: u32 = 10;
+
+/// The most bytes of an encoded broadcast without its topic, event and payload.
+const AROUND_BROADCAST: usize = 128;
+
+/// The most bytes of a buffer that encoded broadcasts share. One of them in the queue of a slow peer keeps the whole buffer.
+const SHARED_BYTES_MAX: usize = 4_096;
 
 /// The reason why a peer's message is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -58,37 +70,71 @@ pub fn stamp_from_wire(stamp: &pb::Stamp) -> Result<Stamp, WireError> {
     Ok(Stamp { epoch: epoch_from_wire(epoch), seq: stamp.seq })
 }
 
-/// `now` is the time of sending. The topic and the event are written without an intermediate copy, because this runs for every update.
+/// Encodes the broadcasts of a batch one behind the other, so that several of them need one allocation.
+pub(crate) struct BroadcastEncoder {
+    buffer: BytesMut,
+    /// The most broadcasts that will follow.
+    left: usize,
+    /// The time of sending.
+    now: Instant,
+}
+
+impl BroadcastEncoder {
+    pub(crate) fn new(broadcasts: usize, now: Instant) -> Self {
+        Self { buffer: BytesMut::new(), left: broadcasts, now }
+    }
+
+    /// Writes the same bytes as the generated code, which would need a copy of each field.
+    pub(crate) fn encode(&mut self, message: &Broadcast) -> Bytes {
+        let fields =
+            [(TOPIC, message.topic.as_bytes()), (EVENT, message.event.as_bytes()), (PAYLOAD, message.payload.bytes())];
+        let needed = AROUND_BROADCAST + fields.iter().map(|(_, bytes)| bytes.len()).sum::<usize>();
+        if self.buffer.capacity() < needed {
+            self.buffer = BytesMut::with_capacity(needed.saturating_mul(self.left).min(SHARED_BYTES_MAX).max(needed));
+        }
+        self.left = self.left.saturating_sub(1);
+        let out = &mut self.buffer;
+        fields.into_iter().for_each(|(field, bytes)| write_bytes(out, field, bytes));
+        write_number(out, BINARY, matches!(message.payload, Payload::Binary(_)).into());
+        write_number(out, CLASS, class_to_wire(message.class) as u64);
+        if let Some(stamp) = message.stamp {
+            encoding::message::encode(STAMP, &stamp_to_wire(stamp), out);
+        }
+        write_number(out, RESIDENCE_US, residence_us(message, self.now));
+        write_number(out, MORE, u64::from(message.covers - 1));
+        if let Some(cause) = &message.trace {
+            write_bytes(out, TRACE, &cause.to_bytes());
+        }
+        out.split().freeze()
+    }
+}
+
+/// Encodes a single broadcast. `now` is the time of sending.
 pub(crate) fn encode_broadcast(message: &Broadcast, now: Instant) -> Bytes {
-    let class = match message.class {
+    BroadcastEncoder::new(1, now).encode(message)
+}
+
+const fn class_to_wire(class: Class) -> pb::Class {
+    match class {
         Class::Lossless => pb::Class::Lossless,
         Class::Latest(Role::Update) => pb::Class::Update,
         Class::Latest(Role::Snapshot) => pb::Class::Snapshot,
         Class::Latest(Role::Status) => pb::Class::Status,
-    };
-    let rest = pb::Broadcast {
-        topic: Bytes::new(),
-        event: Bytes::new(),
-        payload: message.payload.bytes().clone(),
-        binary: matches!(message.payload, Payload::Binary(_)),
-        class: class.into(),
-        stamp: message.stamp.map(stamp_to_wire),
-        residence_us: residence_us(message, now),
-        more: message.covers - 1,
-        trace: message.trace.as_ref().map(|cause| cause.to_bytes().into()).unwrap_or_default(),
-        pass_to: Vec::new(),
-    };
-    let texts = [(TOPIC, message.topic.as_str()), (EVENT, &*message.event)];
-    let length = |text: &str| 1 + encoding::encoded_len_varint(text.len() as u64) + text.len();
-    let mut encoded =
-        Vec::with_capacity(rest.encoded_len() + texts.iter().map(|(_, text)| length(text)).sum::<usize>());
-    for (tag, text) in texts {
-        encoding::encode_key(tag, encoding::WireType::LengthDelimited, &mut encoded);
-        encoding::encode_varint(text.len() as u64, &mut encoded);
-        encoded.extend_from_slice(text.as_bytes());
     }
-    rest.encode_raw(&mut encoded);
-    encoded.into()
+}
+
+fn write_bytes(out: &mut BytesMut, field: u32, bytes: &[u8]) {
+    if !bytes.is_empty() {
+        encoding::encode_key(field, WireType::LengthDelimited, out);
+        encoding::encode_varint(bytes.len() as u64, out);
+        out.put_slice(bytes);
+    }
+}
+
+fn write_number(out: &mut BytesMut, field: u32, number: u64) {
+    if number != 0 {
+        encoding::uint64::encode(field, &number, out);
+    }
 }
 
 fn residence_us(message: &Broadcast, now: Instant) -> u64 {
@@ -113,27 +159,6 @@ pub(crate) struct RelayedBroadcast {
 }
 
 impl RelayedBroadcast {
-    /// Decodes a broadcast if it has to be passed on. `now` is the time of arrival.
-    pub(crate) fn decode(bytes: &Bytes, now: Instant) -> Result<Option<Self>, WireError> {
-        let mut rest = &bytes[..];
-        while !rest.is_empty() {
-            let field_at = bytes.len() - rest.len();
-            let (field, wire_type) = encoding::decode_key(&mut rest)?;
-            encoding::skip_field(wire_type, field, &mut rest, DecodeContext::default())?;
-            if field == PASS_TO {
-                if !rest.is_empty() {
-                    return Err(WireError::Field("pass_to"));
-                }
-                let mut received = ReceivedBroadcast::decode(bytes)?;
-                let pass_to = std::mem::take(&mut received.0.pass_to);
-                let topic = topic_from_wire(&received.0.topic)?;
-                let message = Arc::new(received.into_broadcast(topic, now)?);
-                return Ok(Some(Self { message, pass_to, encoded: bytes.slice(..field_at) }));
-            }
-        }
-        Ok(None)
-    }
-
     /// The same bytes with a new residence time, which includes the time on this node. In protobuf, the last value of a field is valid.
     pub(crate) fn encode(&self, now: Instant) -> Bytes {
         let mut encoded = Vec::with_capacity(self.encoded.len() + 11);
@@ -143,27 +168,85 @@ impl RelayedBroadcast {
     }
 }
 
-/// A decoded broadcast whose topic is not resolved yet.
-pub(crate) struct ReceivedBroadcast(pb::Broadcast);
+/// A decoded broadcast whose topic is not resolved yet. It borrows its texts, because the generated code would count a reference for each.
+pub(crate) struct ReceivedBroadcast<'a> {
+    encoded: &'a Bytes,
+    topic: &'a [u8],
+    event: &'a [u8],
+    payload: &'a [u8],
+    trace: &'a [u8],
+    binary: bool,
+    class: i32,
+    stamp: Option<pb::Stamp>,
+    residence_us: u64,
+    more: u32,
+    /// The position of the field `pass_to`, which is the last one.
+    pass_to_at: Option<usize>,
+}
 
-impl ReceivedBroadcast {
-    pub(crate) fn decode(bytes: &Bytes) -> Result<Self, WireError> {
-        Ok(Self(pb::Broadcast::decode(bytes.clone())?))
+impl<'a> ReceivedBroadcast<'a> {
+    pub(crate) fn decode(encoded: &'a Bytes) -> Result<Self, WireError> {
+        let mut read = Self {
+            encoded,
+            topic: &[],
+            event: &[],
+            payload: &[],
+            trace: &[],
+            binary: false,
+            class: 0,
+            stamp: None,
+            residence_us: 0,
+            more: 0,
+            pass_to_at: None,
+        };
+        let rest = &mut &encoded[..];
+        while !rest.is_empty() {
+            if read.pass_to_at.is_some() {
+                return Err(WireError::Field("pass_to"));
+            }
+            let field_at = encoded.len() - rest.len();
+            let ((field, kind), context) = (encoding::decode_key(rest)?, DecodeContext::default());
+            match field {
+                TOPIC => read.topic = read_bytes(kind, rest)?,
+                EVENT => read.event = read_bytes(kind, rest)?,
+                PAYLOAD => read.payload = read_bytes(kind, rest)?,
+                TRACE => read.trace = read_bytes(kind, rest)?,
+                BINARY => encoding::bool::merge(kind, &mut read.binary, rest, context)?,
+                CLASS => encoding::int32::merge(kind, &mut read.class, rest, context)?,
+                STAMP => encoding::message::merge(kind, read.stamp.get_or_insert_default(), rest, context)?,
+                RESIDENCE_US => encoding::uint64::merge(kind, &mut read.residence_us, rest, context)?,
+                MORE => encoding::uint32::merge(kind, &mut read.more, rest, context)?,
+                _ => {
+                    encoding::skip_field(kind, field, rest, context)?;
+                    read.pass_to_at = (field == PASS_TO).then_some(field_at);
+                }
+            }
+        }
+        Ok(read)
     }
 
-    pub(crate) fn topic(&self) -> Result<&str, WireError> {
-        std::str::from_utf8(&self.0.topic).map_err(|_| WireError::Field("topic"))
+    pub(crate) fn topic(&self) -> Result<&'a str, WireError> {
+        std::str::from_utf8(self.topic).map_err(|_| WireError::Field("topic"))
+    }
+
+    /// The message for other nodes, if it has to be passed on. `now` is the time of arrival.
+    pub(crate) fn to_relayed(&self, now: Instant) -> Result<Option<RelayedBroadcast>, WireError> {
+        let Some(at) = self.pass_to_at else { return Ok(None) };
+        Ok(Some(RelayedBroadcast {
+            message: Arc::new(self.to_broadcast(topic_from_wire(self.topic)?, now)?),
+            pass_to: pb::Broadcast::decode(&self.encoded[at..])?.pass_to,
+            encoded: self.encoded.slice(..at),
+        }))
     }
 
     /// Converts the message to a broadcast of `topic`. `now` is the time of arrival.
-    pub(crate) fn into_broadcast(self, topic: Topic, now: Instant) -> Result<Broadcast, WireError> {
-        let encoded = self.0;
-        let event = event_from_wire(&encoded.event)?;
-        let payload = if encoded.binary { Payload::Binary(encoded.payload) } else { Payload::Json(encoded.payload) };
-        let stamp = encoded.stamp.as_ref().map(stamp_from_wire).transpose()?;
-        let accepted_at = now.checked_sub(Duration::from_micros(encoded.residence_us)).unwrap_or(now);
-        let cause = TraceContext::from_bytes(&encoded.trace);
-        let role = match pb::Class::try_from(encoded.class) {
+    pub(crate) fn to_broadcast(&self, topic: Topic, now: Instant) -> Result<Broadcast, WireError> {
+        let event = event_from_wire(self.event)?;
+        let payload = self.encoded.slice_ref(self.payload);
+        let payload = if self.binary { Payload::Binary(payload) } else { Payload::Json(payload) };
+        let stamp = self.stamp.as_ref().map(stamp_from_wire).transpose()?;
+        let accepted_at = now.checked_sub(Duration::from_micros(self.residence_us)).unwrap_or(now);
+        let role = match pb::Class::try_from(self.class) {
             Ok(pb::Class::Lossless) => {
                 let message = Broadcast::lossless(topic, event, payload, accepted_at);
                 return Ok(match stamp {
@@ -177,9 +260,23 @@ impl ReceivedBroadcast {
             Ok(pb::Class::Unspecified) | Err(_) => return Err(WireError::Field("class")),
         };
         let stamp = stamp.ok_or(WireError::Field("stamp"))?;
-        let message = Broadcast::latest(topic, event, payload, role, stamp, accepted_at).traced(cause);
-        Ok(if encoded.more == 0 { message } else { message.covering(encoded.more) })
+        let mut message = Broadcast::latest(topic, event, payload, role, stamp, accepted_at);
+        message.covers = self.more.saturating_add(1);
+        message.trace = TraceContext::from_bytes(self.trace).map(Box::new);
+        Ok(message)
     }
+}
+
+fn read_bytes<'a>(kind: WireType, rest: &mut &'a [u8]) -> Result<&'a [u8], WireError> {
+    encoding::check_wire_type(WireType::LengthDelimited, kind)?;
+    let length = usize::try_from(encoding::decode_varint(rest)?).ok();
+    length.and_then(|length| rest.split_off(..length)).ok_or(WireError::Field("length"))
+}
+
+/// Decodes a broadcast if it has to be passed on.
+#[cfg(any(test, feature = "testing"))]
+pub(crate) fn decode_relayed(bytes: &Bytes, now: Instant) -> Result<Option<RelayedBroadcast>, WireError> {
+    ReceivedBroadcast::decode(bytes)?.to_relayed(now)
 }
 
 /// Decodes a broadcast whose topic may have no subscribers.
@@ -187,7 +284,7 @@ impl ReceivedBroadcast {
 pub(crate) fn decode_broadcast(bytes: &Bytes, now: Instant) -> Result<Broadcast, WireError> {
     let received = ReceivedBroadcast::decode(bytes)?;
     let topic = topic_from_wire(received.topic()?.as_bytes())?;
-    received.into_broadcast(topic, now)
+    received.to_broadcast(topic, now)
 }
 
 /// Nearly every message is an update, so its event name is shared.
@@ -236,6 +333,28 @@ mod tests {
         assert_eq!((got.class, got.stamp), (sent.class, sent.stamp));
     }
 
+    #[test]
+    fn batch_has_the_bytes_of_the_generated_code() {
+        let (now, stamp) = (Instant::now(), Stamp { epoch: Epoch::LAST, seq: u64::MAX });
+        let message = |size: usize| {
+            let (topic, payload) = (Topic::new("t").unwrap(), Payload::Binary(vec![7; size].into()));
+            let message = Broadcast::latest(topic, "e".into(), payload, Role::Snapshot, stamp, now);
+            message.covering(u32::MAX - 1).traced(TraceContext::from_bytes(&[1; 24]))
+        };
+        let batch = [0, 1, 200, 3_000, 3_000, 70_000, 5].map(message);
+        let mut encoder = BroadcastEncoder::new(batch.len(), now + Duration::from_millis(1));
+        let encoded = batch.each_ref().map(|message| encoder.encode(message));
+        for (sent, bytes) in batch.iter().zip(encoded) {
+            let generated = pb::Broadcast::decode(bytes.clone()).unwrap();
+            assert_eq!((&generated.payload, generated.residence_us), (sent.payload.bytes(), 1_000));
+            assert_eq!(generated.encode_to_vec(), bytes);
+            let got = decode_broadcast(&bytes, now).unwrap();
+            assert_eq!((&got.payload, got.covers, got.stamp), (&sent.payload, sent.covers, sent.stamp));
+            assert_eq!(got.trace.unwrap().to_bytes(), sent.trace.as_ref().unwrap().to_bytes());
+            assert!(decode_broadcast(&bytes.slice(..bytes.len() - 1), now).is_err(), "the last field is cut");
+        }
+    }
+
     /// Nodes that pass messages on may be older than the publisher and the receiver, so they keep fields that they do not know.
     #[test]
     fn relayed_broadcast_keeps_its_bytes_and_counts_the_time_at_the_relay() {
@@ -243,11 +362,11 @@ mod tests {
         let sent = Broadcast::latest(topic, "update".into(), Payload::empty(), Role::Update, Stamp::default(), start);
         let mut direct = encode_broadcast(&sent, start + Duration::from_millis(2)).to_vec();
         encoding::uint64::encode(100, &1, &mut direct);
-        assert!(RelayedBroadcast::decode(&direct.clone().into(), start).unwrap().is_none());
+        assert!(decode_relayed(&direct.clone().into(), start).unwrap().is_none());
         let followers = [NodeId::new("a", 1), NodeId::new("b", 1)];
         let to_relay = [&direct[..], &encode_pass_to(&followers)].concat().into();
         let arrived = start + Duration::from_secs(1);
-        let relayed = RelayedBroadcast::decode(&to_relay, arrived).unwrap().unwrap();
+        let relayed = decode_relayed(&to_relay, arrived).unwrap().unwrap();
         assert_eq!(relayed.pass_to, followers.map(|node| node.fingerprint()));
         let passed_on = relayed.encode(arrived + Duration::from_millis(3));
         assert!(passed_on.starts_with(&direct));

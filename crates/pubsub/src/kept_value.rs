@@ -1,0 +1,52 @@
+//! A copy of a value that subscribers have seen.
+
+use std::{sync::Arc, time::Instant};
+
+use crate::{Broadcast, Class, Payload, Role, Stamp, Topic};
+
+/// Spare bytes that a payload may keep from a longer one before it.
+const SPARE_BYTES_MAX: usize = 256;
+
+/// The content of an update or a snapshot. The message itself would keep its frames and the whole packet that has brought it.
+#[derive(Debug)]
+pub(crate) struct KeptValue {
+    pub(crate) stamp: Stamp,
+    role: Role,
+    event: Arc<str>,
+    payload: Vec<u8>,
+    is_binary: bool,
+    accepted_at: Instant,
+}
+
+impl KeptValue {
+    /// `None` if the message has no place in the order of its topic.
+    pub(crate) fn of(message: &Broadcast) -> Option<Self> {
+        let (Class::Latest(role), Some(stamp)) = (message.class, message.stamp) else { return None };
+        Some(Self {
+            stamp,
+            role,
+            event: Arc::clone(&message.event),
+            payload: message.payload.bytes().to_vec(),
+            is_binary: matches!(message.payload, Payload::Binary(_)),
+            accepted_at: message.accepted_at,
+        })
+    }
+
+    /// Takes the content of a later message, usually without an allocation.
+    pub(crate) fn replace(&mut self, role: Role, stamp: Stamp, message: &Broadcast) {
+        (self.role, self.stamp, self.accepted_at) = (role, stamp, message.accepted_at);
+        if !Arc::ptr_eq(&self.event, &message.event) {
+            self.event = Arc::clone(&message.event);
+        }
+        self.is_binary = matches!(message.payload, Payload::Binary(_));
+        self.payload.clear();
+        self.payload.extend_from_slice(message.payload.bytes());
+        self.payload.shrink_to(2 * self.payload.len() + SPARE_BYTES_MAX);
+    }
+
+    pub(crate) fn to_broadcast(&self, topic: &Topic) -> Broadcast {
+        let payload = self.payload.clone().into();
+        let payload = if self.is_binary { Payload::Binary(payload) } else { Payload::Json(payload) };
+        Broadcast::latest(topic.clone(), Arc::clone(&self.event), payload, self.role, self.stamp, self.accepted_at)
+    }
+}
