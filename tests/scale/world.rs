@@ -30,7 +30,7 @@ use crate::{
 const TICK: Duration = Duration::from_millis(1);
 
 /// The maximum number of messages in a packet.
-const PACKET_MESSAGES_MAX: usize = 64;
+const PACKET_MESSAGES_MAX: usize = 256;
 
 /// The background work of a node is split into jobs of about this length.
 const UPKEEP_PIECE: Duration = Duration::from_micros(100);

@@ -19,12 +19,22 @@ pub(crate) struct Capabilities {
     pub(crate) open: bool,
     /// Accepts symbols with `^`, `=` and `&`.
     pub(crate) symbols: bool,
+    /// Knows that symbols can move to the node where their quotes arrive.
+    pub(crate) attract: bool,
 }
 
 impl Capabilities {
     /// The capabilities of this version.
-    pub(crate) const OWN: Self =
-        Self { relay: true, rest: true, forward: true, confirm: true, state: true, open: true, symbols: true };
+    pub(crate) const OWN: Self = Self {
+        relay: true,
+        rest: true,
+        forward: true,
+        confirm: true,
+        state: true,
+        open: true,
+        symbols: true,
+        attract: true,
+    };
 
     pub(crate) fn write(self) -> Vec<String> {
         let named = [
@@ -35,6 +45,7 @@ impl Capabilities {
             ("state", self.state),
             ("open", self.open),
             ("symbols", self.symbols),
+            ("attract", self.attract),
         ];
         named.into_iter().filter(|(_, is_named)| *is_named).map(|(name, _)| name.to_owned()).collect()
     }
@@ -52,6 +63,7 @@ impl Capabilities {
                 "state" => capabilities.state = true,
                 "open" => capabilities.open = true,
                 "symbols" => capabilities.symbols = true,
+                "attract" => capabilities.attract = true,
                 _ => unknown += 1,
             }
         }

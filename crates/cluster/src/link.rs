@@ -10,7 +10,7 @@ use std::{
 
 use ::metrics::counter;
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, future::BoxFuture};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -383,21 +383,34 @@ struct Reader {
 impl Reader {
     async fn run(self, mut incoming: Streaming<Packet>) -> LinkEnd {
         let mut silence = SilenceDetector::default();
+        let mut began = Instant::now();
+        let mut timer = std::pin::pin!(tokio::time::sleep_until(began + silence.wait()));
         let reading = async {
             loop {
-                let began = Instant::now();
-                match tokio::time::timeout(silence.wait(), incoming.message()).await {
-                    Err(_) if silence.waited(began.elapsed()) => return LinkEnd::HeartbeatTimeout,
-                    Err(_) => {}
-                    Ok(Err(status)) => return LinkEnd::Peer(status.message().to_owned()),
-                    Ok(Ok(None)) => return LinkEnd::Peer("the peer has closed the connection".to_owned()),
-                    Ok(Ok(Some(packet))) => {
+                let due = began + silence.wait();
+                // The timer may fire too early, because it costs less than one that follows each packet.
+                if timer.is_elapsed() || timer.deadline() > due {
+                    timer.as_mut().reset(due);
+                }
+                let received = tokio::select! {
+                    biased;
+                    received = incoming.message() => Some(received),
+                    () = &mut timer => None,
+                };
+                match received {
+                    None if timer.deadline() < due => continue,
+                    None if silence.waited(began.elapsed()) => return LinkEnd::HeartbeatTimeout,
+                    None => {}
+                    Some(Err(status)) => return LinkEnd::Peer(status.message().to_owned()),
+                    Some(Ok(None)) => return LinkEnd::Peer("the peer has closed the connection".to_owned()),
+                    Some(Ok(Some(packet))) => {
                         silence.heard(&packet);
                         if let Err(end) = self.receive(packet).await {
                             return end;
                         }
                     }
                 }
+                began = Instant::now();
             }
         };
         self.link.cancel.run_until_cancelled(reading).await.unwrap_or(LinkEnd::Local)
@@ -487,9 +500,15 @@ impl Reader {
         if link.active_requests.load(Ordering::Relaxed) >= REQUESTS_MAX as u64 {
             return link.answer(lane, part_number, Kind::Unserved(number, Unserved::Busy), Bytes::new());
         }
-        link.active_requests.fetch_add(1, Ordering::Relaxed);
         let body = run.messages.pop().unwrap_or_default();
-        let answer = self.context.inbound.request(&link.peer.node, lane, part, body);
+        let mut answer = self.context.inbound.request(&link.peer.node, lane, part, body);
+        // The market has done its work by now. Its answer needs no task, and shares a packet with the updates of forwarded quotes.
+        if part == Part::Market
+            && let Some(body) = (&mut answer).now_or_never()
+        {
+            return link.answer(lane, part_number, Kind::Answer(number), body);
+        }
+        link.active_requests.fetch_add(1, Ordering::Relaxed);
         let link = Arc::clone(link);
         // The request is served to its end even if the link breaks, because it may be half done.
         self.context.tasks.spawn(self.context.cancel.clone().run_until_cancelled_owned(async move {

@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 use crate::wire;
 
 /// The most messages in a packet. A packet never waits for more messages.
-const PACKET_MESSAGES_MAX: usize = 64;
+const PACKET_MESSAGES_MAX: usize = 256;
 
 /// A packet takes no more messages once it has this many bytes. This limits how long an urgent message waits for the packet before it.
 const PACKET_BYTES: usize = 256 << 10;
