@@ -6,7 +6,12 @@ use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{Broadcast, Class, Role, Topic, TracedDelivery};
 
 use crate::{
-    close::CloseReason, outbox::BurstId, panics::catch_panic, sockets::Sockets, topics::LocalTopic, worker::Worker,
+    close::CloseReason,
+    outbox::BurstId,
+    panics::catch_panic,
+    sockets::{PREFETCHED_MAX, Sockets},
+    topics::LocalTopic,
+    worker::Worker,
 };
 
 impl Worker {
@@ -25,11 +30,15 @@ impl Worker {
         let late_after = self.config.conflate_after + self.pacer.last_pause();
         let late = waiting_since.is_some_and(|since| now.saturating_duration_since(since) > late_after);
         let first = self.sockets.bursts.len();
+        if batch.len() > 1 {
+            self.topics.prefetch(batch.iter().take(PREFETCHED_MAX).map(|message| &message.topic));
+        }
         for message in batch.drain(..) {
             if let Err(panic) = catch_panic(|| self.add_to_burst(&message, late, now)) {
                 self.delivery_crashed(&message.topic, &panic);
             }
         }
+        self.sockets.prefetch_joins();
         let mut index = first;
         while let Some(burst) = self.sockets.bursts.id(index) {
             if let Err(panic) = catch_panic(|| self.deliver_burst(burst, now))
@@ -92,6 +101,7 @@ impl Worker {
             return;
         }
         let before = topic.burst.replace(bursts.begin(Arc::clone(message), number, late));
+        self.sockets.expect_delivery(&topic.subscribers);
         if let Some(before) = before {
             deliver_to_subscribers(&mut self.sockets, topic, before, now);
         }

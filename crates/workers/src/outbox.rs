@@ -213,6 +213,14 @@ impl Outbox {
         }
     }
 
+    /// Reads what [`queue_burst`](Self::queue_burst) needs, so that it is in the processor's cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, slot: u32) {
+        if let Some(Some(join)) = self.joins.get(slot as usize) {
+            std::hint::black_box((self.blocked, join.floor.is_some(), join.cursor, join.update_limit.is_some()));
+        }
+    }
+
     /// Adds a whole burst of a join's topic, to be written before the turn ends. `false`: the caller must [offer](Self::offer) the messages one
     /// by one, because other data waits or the join does not need exactly these messages.
     pub(crate) fn queue_burst(&mut self, slot: u32, id: BurstId, bursts: &mut Bursts) -> bool {

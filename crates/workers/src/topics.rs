@@ -1,8 +1,9 @@
 //! The topics that a worker's sockets have joined.
 
-use std::time::Instant;
+use std::{hash::BuildHasher as _, time::Instant};
 
 use hashbrown::HashMap;
+use smallvec::SmallVec;
 use tickwire_pubsub::{PubSub, SinkId, Subscription, Topic, Track};
 
 use crate::{outbox::BurstId, traffic::Traffic};
@@ -16,7 +17,7 @@ pub(crate) struct Topics {
 
 pub(crate) struct LocalTopic {
     pub(crate) track: Track,
-    pub(crate) subscribers: Vec<Subscriber>,
+    pub(crate) subscribers: SmallVec<[Subscriber; 2]>,
     /// The burst to which new messages are added, until it is delivered.
     pub(crate) burst: Option<BurstId>,
     /// What was published.
@@ -41,6 +42,17 @@ impl Topics {
         self.topics.get_mut(topic)
     }
 
+    /// Brings the entries of topics into the processor's cache. In this short loop it waits for several of them at once.
+    pub(crate) fn prefetch<'a>(&self, topics: impl Iterator<Item = &'a Topic>) {
+        for topic in topics {
+            // A comparison of the names would have to wait for the entry.
+            let entry = self.topics.raw_entry().from_hash(self.topics.hasher().hash_one(topic), |_| true);
+            if let Some((topic, local)) = entry {
+                std::hint::black_box((topic.len(), local.track.newest(), local.subscribers.len(), local.traffic));
+            }
+        }
+    }
+
     /// All topics. The order stays the same unless topics are added or removed.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Topic, &LocalTopic)> {
         self.topics.iter()
@@ -50,7 +62,7 @@ impl Topics {
     pub(crate) fn subscribe(&mut self, topic: &Topic, subscriber: Subscriber) -> usize {
         let local = self.topics.entry_ref(topic).or_insert_with(|| LocalTopic {
             track: Track::default(),
-            subscribers: Vec::new(),
+            subscribers: SmallVec::new(),
             burst: None,
             traffic: Traffic::default(),
             last_message_at: None,

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 
 use super::Wire;
 use crate::{
@@ -14,6 +14,8 @@ use crate::{
 #[derive(Clone, PartialEq, Eq)]
 pub struct Encoded {
     opcode: Opcode,
+    /// The position of the header in `bytes`.
+    frame_at: u8,
     /// [`Header::LEN_MAX`] reserved bytes that end with the header, followed by the message.
     bytes: Bytes,
 }
@@ -25,8 +27,13 @@ impl Encoded {
         out.resize(Header::LEN_MAX, 0);
         write(&mut out);
         let header = Header::new(opcode, out.len() - Header::LEN_MAX);
-        out[Header::LEN_MAX - header.as_ref().len()..Header::LEN_MAX].copy_from_slice(header.as_ref());
-        Self { opcode, bytes: Bytes::from(out) }
+        let frame_at = Header::LEN_MAX - header.as_ref().len();
+        out[frame_at..Header::LEN_MAX].copy_from_slice(header.as_ref());
+        Self {
+            opcode,
+            frame_at: u8::try_from(frame_at).expect("a header has at most ten bytes"),
+            bytes: Bytes::from(out),
+        }
     }
 
     /// Whether the message is text or binary.
@@ -38,14 +45,15 @@ impl Encoded {
     /// The message without a header.
     #[must_use]
     pub fn into_message(mut self) -> Bytes {
-        self.bytes.split_off(Header::LEN_MAX)
+        self.bytes.advance(Header::LEN_MAX);
+        self.bytes
     }
 
     /// The message as a complete unmasked WebSocket frame.
     #[must_use]
     pub fn into_frame(mut self) -> Bytes {
-        let header = Header::new(self.opcode, self.bytes.len() - Header::LEN_MAX);
-        self.bytes.split_off(Header::LEN_MAX - header.as_ref().len())
+        self.bytes.advance(self.frame_at.into());
+        self.bytes
     }
 
     /// The message as a complete frame, compressed if the connection uses compression.

@@ -33,7 +33,7 @@ pub(crate) struct BurstId(u32);
 /// Messages of one topic, in order. They are either all lossless, or all updates with consecutive numbers.
 pub(crate) struct Burst {
     topic: Option<Topic>,
-    messages: Vec<Arc<Broadcast>>,
+    messages: SmallVec<[Arc<Broadcast>; 1]>,
     lossless: bool,
     /// The numbers of the oldest and the newest update that the burst covers.
     first: u64,
@@ -44,7 +44,8 @@ pub(crate) struct Burst {
     oldest_accepted_at: Instant,
     /// Channels that must not receive some of the messages.
     excluded: SmallVec<[OriginId; 2]>,
-    frames: [OnceCell<Option<Bytes>>; ENCODINGS],
+    /// The frames of several messages, or of a merged one. Allocated on first use, because most bursts have one message, which has its frame.
+    frames: OnceCell<Box<[OnceCell<Option<Bytes>>; ENCODINGS]>>,
     /// The number of sockets that were written this burst since the clock was last read.
     sockets_written: u32,
 }
@@ -90,14 +91,14 @@ impl Burst {
     fn new(now: Instant) -> Self {
         Self {
             topic: None,
-            messages: Vec::new(),
+            messages: SmallVec::new(),
             lossless: false,
             first: 0,
             last: 0,
             conflate: false,
             oldest_accepted_at: now,
             excluded: SmallVec::new(),
-            frames: [const { OnceCell::new() }; ENCODINGS],
+            frames: OnceCell::new(),
             sockets_written: 0,
         }
     }
@@ -127,11 +128,16 @@ impl Burst {
     }
 
     fn clear(&mut self) {
+        let had_own_frames = self.single().is_none();
         self.topic = None;
         self.messages.clear();
-        self.messages.shrink_to(MESSAGES_KEPT);
+        if self.messages.capacity() > MESSAGES_KEPT {
+            self.messages.shrink_to_fit();
+        }
         self.excluded.clear();
-        self.frames = [const { OnceCell::new() }; ENCODINGS];
+        if let Some(frames) = self.frames.get_mut().filter(|_| had_own_frames) {
+            frames.fill_with(OnceCell::new);
+        }
         self.sockets_written = 0;
     }
 
@@ -191,14 +197,23 @@ impl Burst {
 
     /// The concatenated frames. `None`: the encoding cannot represent one of the messages.
     pub(super) fn bytes(&self, encoding: &Encoding) -> Option<&Bytes> {
-        self.frames[encoding.number].get_or_init(|| self.build(encoding)).as_ref()
+        if let Some(message) = self.single() {
+            return encoding.frame(message);
+        }
+        self.frames.get_or_init(Box::default)[encoding.number].get_or_init(|| self.build(encoding)).as_ref()
+    }
+
+    /// The only message, if it is written as it is.
+    fn single(&self) -> Option<&Broadcast> {
+        match self.messages.as_slice() {
+            [one] if self.n() == 1 => Some(one),
+            _ => None,
+        }
     }
 
     fn build(&self, encoding: &Encoding) -> Option<Bytes> {
-        let n = self.n();
         match self.messages.as_slice() {
-            [one] if n == 1 => encoding.frame(one).cloned(),
-            [one] => encoding.merged_frame(one, n),
+            [one] => encoding.merged_frame(one, self.n()),
             all => {
                 let frames = all.iter().map(|message| encoding.frame(message));
                 let frames: Option<SmallVec<[&Bytes; 16]>> = frames.collect();
