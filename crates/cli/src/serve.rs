@@ -9,6 +9,7 @@ use tickwire_server::{
     config::{Config, Sources},
     telemetry,
 };
+use tokio::runtime::Builder;
 
 use crate::{
     config::ConfigArgs,
@@ -50,7 +51,8 @@ pub(crate) fn run(args: Args) -> Outcome {
     }
     // Sockets have their own threads. The runtime only handles HTTP, gRPC, feeds and timers.
     let io_threads = Layout::of(&config.runtime).io_threads();
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    // A single thread has nobody to share its tasks with, and wakes up sooner without the means for that.
+    let mut runtime = if io_threads == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
     let runtime = runtime.worker_threads(io_threads).thread_name("runtime").enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Failed(anyhow::Error::from(error).context("start the runtime")))?;
     let outcome = runtime.block_on(Box::pin(serve(config, sources)));

@@ -1,11 +1,17 @@
 //! `Publish` and `PublishAcked`: accept batches of quotes and report the rejected ones.
 
 use std::{
+    collections::VecDeque,
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use futures_util::{future::BoxFuture, stream};
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, join, join_all, poll_immediate},
+    stream,
+};
 use http::HeaderMap;
 use tickwire_market::{Batch, IngestReport, Rejected};
 use tickwire_proto::v1 as pb;
@@ -27,6 +33,10 @@ const REJECTIONS_MAX: usize = 1_000;
 const BUSY_PAUSES: Backoff = Backoff { first: Duration::from_millis(1), cap: Duration::from_millis(50) };
 /// How long to wait for an overloaded node before the quotes are rejected.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A stream begins no further batch while this many batches or quotes wait for other nodes.
+const BATCHES_AT_ONCE: usize = 256;
+const QUOTES_AT_ONCE: u64 = 4_096;
 
 /// `Publish`: one response at the end of the stream.
 pub(super) async fn once(
@@ -76,6 +86,8 @@ struct Batches {
     /// than a quote.
     ended: BoxFuture<'static, GrpcError>,
     call: Call,
+    /// The next results of [`ingest_next`](Self::ingest_next).
+    done: VecDeque<Result<Option<(IngestReport, u64)>, GrpcError>>,
 }
 
 impl Batches {
@@ -90,29 +102,72 @@ impl Batches {
             call.clone(),
         ));
         let (metadata, _, incoming) = request.into_parts();
-        Ok(Self { state, incoming, publisher: principal, headers: metadata.into_headers(), ended, call })
+        Ok(Self {
+            state,
+            incoming,
+            publisher: principal,
+            headers: metadata.into_headers(),
+            ended,
+            call,
+            done: VecDeque::new(),
+        })
     }
 
-    /// Ingests the next batch. Returns its report and its number of quotes. A batch is always ingested completely.
+    /// The report on the next batch, and its number of quotes. A batch is always ingested completely.
     async fn ingest_next(&mut self) -> Result<Option<(IngestReport, u64)>, GrpcError> {
-        // `ended` comes first, so that it also ends the stream of a publisher that always has another batch ready.
-        let next = tokio::select! {
-            biased;
-            error = &mut self.ended => return Err(error),
-            next = self.incoming.message() => next?,
-        };
-        let Some(mut batch) = next.transpose()? else { return Ok(None) };
-        if let Some(publisher) = self.publisher.name() {
-            batch = batch.published_by(publisher);
+        if let Some(done) = self.done.pop_front() {
+            return done;
         }
+        let Some(batch) = self.next_batch().await? else { return Ok(None) };
         let quotes = batch.len() as u64;
         if self.state.pubsub.admit().is_err() {
             self.call.with_deadline(wait_for_capacity(&self.state)).await?;
         }
         // The header belongs to the call, which can have any number of batches.
         let headers = std::mem::take(&mut self.headers);
-        let traced = self.state.traces.as_ref().and_then(|traces| traces.request("publish", &headers, &self.publisher));
-        Ok(Some((traces::ingest(&self.state.market, batch, traced).await, quotes)))
+        let state = Arc::clone(&self.state);
+        let traced = state.traces.as_ref().and_then(|traces| traces.request("publish", &headers, &self.publisher));
+        let mut first = pin!(traces::ingest(&state.market, batch, traced));
+        let report = match poll_immediate(&mut first).await {
+            Some(report) => report,
+            None => join(first, self.ingest_arrived()).await.0,
+        };
+        Ok(Some((report, quotes)))
+    }
+
+    /// Ingests the batches that have arrived already, while an earlier one waits for other nodes. Otherwise a stream could bring only one batch for each
+    /// round trip between nodes. All of them are answered before the stream goes on, so a client that does not read its responses holds nothing up.
+    async fn ingest_arrived(&mut self) {
+        let (mut offered, mut quotes, mut end) = (Vec::new(), 0, None);
+        while offered.len() < BATCHES_AT_ONCE && quotes < QUOTES_AT_ONCE && self.state.pubsub.admit().is_ok() {
+            match poll_immediate(self.next_batch()).await {
+                None => break,
+                Some(Ok(Some(batch))) => {
+                    let length = batch.len() as u64;
+                    quotes += length;
+                    offered.push(self.state.market.offer(batch).wait().map(move |report| Ok(Some((report, length)))));
+                }
+                Some(ended) => {
+                    end = Some(ended.map(|_| None));
+                    break;
+                }
+            }
+        }
+        self.done.extend(join_all(offered).await.into_iter().chain(end));
+    }
+
+    /// Safe to cancel.
+    async fn next_batch(&mut self) -> Result<Option<Batch>, GrpcError> {
+        // `ended` comes first, so that it also ends the stream of a publisher that always has another batch ready.
+        let next = tokio::select! {
+            biased;
+            error = &mut self.ended => return Err(error),
+            next = self.incoming.message() => next?,
+        };
+        Ok(next.transpose()?.map(|batch| match self.publisher.name() {
+            Some(publisher) => batch.published_by(publisher),
+            None => batch,
+        }))
     }
 }
 

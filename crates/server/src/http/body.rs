@@ -74,6 +74,9 @@ pub(super) enum UnpackError {
 impl Encoding {
     /// Reads `Content-Encoding`. The error is the value if it is not supported.
     pub(super) fn of(headers: &HeaderMap) -> Result<Self, String> {
+        if !headers.contains_key(header::CONTENT_ENCODING) {
+            return Ok(Self::Plain);
+        }
         let values =
             headers.get_all(header::CONTENT_ENCODING).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
         let seen = values.collect::<Vec<_>>().join(",");

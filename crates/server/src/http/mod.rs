@@ -28,7 +28,7 @@ mod yjs;
 
 use std::{
     panic::AssertUnwindSafe,
-    sync::{Arc, LazyLock},
+    sync::{Arc, OnceLock},
     time::Instant,
 };
 
@@ -178,24 +178,24 @@ async fn observed(method: &Method, uri: &Uri, answer: impl Future<Output = Respo
     });
     // The panic hook has logged the cause.
     let response = answered.catch_unwind().await.unwrap_or_else(|_| HttpProblem::internal().into_response());
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS && method == Method::GET {
-        count_upgrade(began);
-        return response;
-    }
-    let method = method_label(method);
-    let status = response.status().as_str().to_owned();
-    histogram!(metrics::HTTP_DURATION, "status" => status.clone(), "method" => method).record(began.elapsed());
-    counter!(metrics::HTTP_REQUESTS, "status" => status, "method" => method).increment(1);
+    count_response(method, response.status(), began);
     response
 }
 
-/// Counts and times an upgrade. Its metrics are looked up once, because thousands of clients may reconnect together.
-fn count_upgrade(began: Instant) {
-    static METRICS: LazyLock<(Histogram, Counter)> = LazyLock::new(|| {
-        let duration = histogram!(metrics::HTTP_DURATION, "status" => "101", "method" => "GET");
-        (duration, counter!(metrics::HTTP_REQUESTS, "status" => "101", "method" => "GET"))
-    });
-    let (duration, requests) = &*METRICS;
+/// Counts and times a response. The metrics of the two most frequent ones are looked up once: thousands of clients may reconnect together, and
+/// publishers may send each quote alone.
+fn count_response(method: &Method, status: StatusCode, began: Instant) {
+    static UPGRADED: OnceLock<(Histogram, Counter)> = OnceLock::new();
+    static ACCEPTED: OnceLock<(Histogram, Counter)> = OnceLock::new();
+    let look_up = || {
+        let labels = [("status", status.as_str().to_owned()), ("method", method_label(method).to_owned())];
+        (histogram!(metrics::HTTP_DURATION, &labels), counter!(metrics::HTTP_REQUESTS, &labels))
+    };
+    let (duration, requests) = match (method, status) {
+        (&Method::GET, StatusCode::SWITCHING_PROTOCOLS) => UPGRADED.get_or_init(look_up),
+        (&Method::POST, StatusCode::ACCEPTED) => ACCEPTED.get_or_init(look_up),
+        _ => &look_up(),
+    };
     duration.record(began.elapsed());
     requests.increment(1);
 }
@@ -240,7 +240,7 @@ impl FromRequestParts<Arc<HttpState>> for Writer {
 
     async fn from_request_parts(parts: &mut Parts, state: &Arc<HttpState>) -> Result<Self, HttpProblem> {
         let origin = parts.headers.get(header::ORIGIN).map(|origin| origin.as_bytes());
-        let host = host(&parts.headers, &parts.uri);
+        let host = origin.and_then(|_| host(&parts.headers, &parts.uri));
         handshake::Origins::SameHost.check(origin, host.as_deref()).map_err(|mismatch| {
             let detail = format!("Web pages of other hosts may not change anything: {mismatch}");
             telemetry::refused("origin_not_allowed", "request refused", &detail);

@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use axum::{
     body::Body,
-    extract::{Query, State},
-    http::{HeaderMap, HeaderValue, StatusCode, header},
-    response::{IntoResponse, Response},
+    extract::{Query, Request, State},
+    http::{HeaderValue, StatusCode, header, request::Parts},
+    response::Response,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, future, stream};
@@ -40,10 +40,10 @@ const CLUSTER_CHUNK: usize = 250;
 pub(super) async fn publish(
     State(state): State<Arc<HttpState>>,
     writer: Writer,
-    headers: HeaderMap,
-    body: Body,
+    request: Request,
 ) -> Result<Response, HttpProblem> {
     writer.principal.may_publish()?;
+    let (Parts { headers, .. }, body) = request.into_parts();
     let media_type = body::media_type(&headers);
     let decode: fn(&[u8], usize) -> Result<Batch, BodyError> = match media_type.as_str() {
         "application/json" => decode_json,
@@ -70,9 +70,18 @@ pub(super) async fn publish(
             .with("rejected", rejected)
             .with("rejected_total", total));
     }
-    let (accepted, duplicates, rejected, total) = parts(&report);
-    let answer = json!({"accepted": accepted, "duplicates": duplicates, "rejected": rejected, "rejected_total": total});
-    Ok((StatusCode::ACCEPTED, [(header::CACHE_CONTROL, "no-store")], axum::Json(answer)).into_response())
+    let mut response = json_answer(accepted_answer(&report));
+    *response.status_mut() = StatusCode::ACCEPTED;
+    Ok(response)
+}
+
+fn accepted_answer(report: &IngestReport) -> String {
+    let IngestReport { accepted, duplicates, rejected } = report;
+    if rejected.is_empty() {
+        return format!(r#"{{"accepted":{accepted},"duplicates":{duplicates},"rejected":[],"rejected_total":0}}"#);
+    }
+    let (accepted, duplicates, rejected, total) = parts(report);
+    json!({"accepted": accepted, "duplicates": duplicates, "rejected": rejected, "rejected_total": total}).to_string()
 }
 
 fn refused_body(error: BodyError) -> HttpProblem {
@@ -244,5 +253,8 @@ pub(super) fn owner_unreachable(error: &dyn std::error::Error) -> HttpProblem {
 
 /// A JSON response that must not be cached.
 pub(super) fn json_answer(body: impl Into<Body>) -> Response {
-    ([(header::CONTENT_TYPE, "application/json"), (header::CACHE_CONTROL, "no-store")], body.into()).into_response()
+    let mut response = Response::new(body.into());
+    response.headers_mut().insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+    response.headers_mut().insert(header::CACHE_CONTROL, const { HeaderValue::from_static("no-store") });
+    response
 }

@@ -168,6 +168,11 @@ impl Board {
         wanted.into_iter().filter_map(|topic| self.topics.get_mut(&topic)?.read_for_joins(&topic)).collect()
     }
 
+    /// Whether no topic has subscribers.
+    pub(super) fn is_empty(&self) -> bool {
+        self.topics.is_empty()
+    }
+
     /// What all subscribers need. Call it once per [`TICK`].
     pub(super) fn reads_for_tick(&mut self) -> Vec<Read> {
         self.ticks += 1;

@@ -120,6 +120,7 @@ impl DerivedTopics {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut answers = FuturesUnordered::new();
         loop {
+            let is_idle = self.board.lock().is_empty();
             let reads = tokio::select! {
                 () = cancel.cancelled() => return,
                 Some(answered) = answers.next() => {
@@ -127,7 +128,7 @@ impl DerivedTopics {
                     continue;
                 }
                 () = self.joined.notified() => self.board.lock().reads_for_joins(),
-                _ = ticks.tick() => {
+                _ = ticks.tick(), if !is_idle => {
                     point(Unit::Upkeep, || "derived topics");
                     self.board.lock().reads_for_tick()
                 }
