@@ -6,7 +6,7 @@ use std::{
     cmp::Ordering,
     fmt,
     hash::{Hash, Hasher},
-    num::NonZeroU8,
+    num::NonZeroU64,
     str::FromStr,
 };
 
@@ -18,12 +18,14 @@ pub(crate) use self::written::Written;
 /// write are converted to it: `1.234e-05` becomes `0.00001234`.
 #[derive(Clone, Copy)]
 pub struct Decimal {
-    whole: u64,
-    /// The digits after the point as a number, less than 10^scale.
-    fraction: u64,
-    /// The number of digits after the point plus one. Because this is never zero, an `Option<Decimal>` is as small as a `Decimal`.
-    scale: NonZeroU8,
+    /// The whole part in 60 bits, then the upper two bits of the scale.
+    high: u64,
+    /// The fraction in 60 bits, a set bit, then the lower three bits of the scale. Because this is never zero, an `Option<Decimal>` has 16 bytes too.
+    low: NonZeroU64,
 }
+
+/// The bit of [`Decimal::low`] that is always set.
+const SET_BIT: NonZeroU64 = NonZeroU64::new(8).expect("8 is not zero");
 
 /// The reason why a text is not a decimal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -46,7 +48,25 @@ impl Decimal {
     /// The most digits on each side of the point.
     pub const DIGITS_MAX: u8 = 18;
     /// Zero, without a point.
-    pub const ZERO: Self = Self { whole: 0, fraction: 0, scale: NonZeroU8::MIN };
+    pub const ZERO: Self = Self { high: 0, low: SET_BIT };
+
+    /// Both parts must be less than 10^18, and the fraction less than 10^scale.
+    #[inline]
+    fn new(whole: u64, fraction: u64, scale: u8) -> Self {
+        let scale = u64::from(scale);
+        Self { high: whole << 2 | scale >> 3, low: SET_BIT | (fraction << 4 | scale & 7) }
+    }
+
+    #[inline]
+    const fn whole(self) -> u64 {
+        self.high >> 2
+    }
+
+    /// The digits after the point as a number.
+    #[inline]
+    const fn fraction(self) -> u64 {
+        self.low.get() >> 4
+    }
 
     /// Parses a decimal in plain notation or in another form that programs write: `1.234e-05`, `1E7`, `+1.5`, `.5`, `5.`, `007`, `-0.0`, or
     /// with spaces around it. Digits after the eighteenth decimal place are rounded half to even, and a rounded number has no zeros at its
@@ -69,14 +89,14 @@ impl Decimal {
             return None;
         }
         let Some((&point, rest)) = rest.split_first() else {
-            return Some(Self { whole, fraction: 0, scale: NonZeroU8::MIN });
+            return Some(Self::new(whole, 0, 0));
         };
         let (fraction, tail) = digits(rest)?;
         if point != b'.' || rest.is_empty() || !tail.is_empty() {
             return None;
         }
         let places = u8::try_from(rest.len()).ok()?;
-        Some(Self { whole, fraction, scale: NonZeroU8::MIN.saturating_add(places) })
+        Some(Self::new(whole, fraction, places))
     }
 
     #[cold]
@@ -118,28 +138,34 @@ impl Decimal {
         if scale > Self::DIGITS_MAX {
             return None;
         }
-        let unit = u128::from(POWERS[usize::from(scale)]);
-        let whole = u64::try_from(mantissa / unit).ok().filter(|&whole| whole < POWERS[18])?;
-        let fraction = u64::try_from(mantissa % unit).ok()?;
-        Some(Self { whole, fraction, scale: NonZeroU8::MIN.saturating_add(scale) })
+        let unit = POWERS[usize::from(scale)];
+        let (whole, fraction) = match u64::try_from(mantissa) {
+            // A division of 128 bits takes several times as long.
+            Ok(mantissa) => (mantissa / unit, mantissa % unit),
+            Err(_) => {
+                (u64::try_from(mantissa / u128::from(unit)).ok()?, u64::try_from(mantissa % u128::from(unit)).ok()?)
+            }
+        };
+        (whole < POWERS[18]).then(|| Self::new(whole, fraction, scale))
     }
 
     /// All digits as one integer: the value times `10^scale`.
     #[must_use]
     pub fn mantissa(self) -> u128 {
-        u128::from(self.whole) * u128::from(POWERS[usize::from(self.scale())]) + u128::from(self.fraction)
+        u128::from(self.whole()) * u128::from(POWERS[usize::from(self.scale())]) + u128::from(self.fraction())
     }
 
     /// The number of digits after the point.
+    #[inline]
     #[must_use]
     pub fn scale(self) -> u8 {
-        self.scale.get() - 1
+        (self.high & 3) as u8 * 8 + (self.low.get() & 7) as u8
     }
 
     /// Whether the value is zero.
     #[must_use]
     pub fn is_zero(self) -> bool {
-        self.whole == 0 && self.fraction == 0
+        self.whole() == 0 && self.fraction() == 0
     }
 
     /// Whether all digits after the point are zero.
@@ -160,7 +186,7 @@ impl Decimal {
     pub fn midpoint(self, other: Self) -> Self {
         let mut scale = self.scale().max(other.scale());
         let unit = POWERS[usize::from(scale)];
-        let whole = self.whole + other.whole;
+        let whole = self.whole() + other.whole();
         // Twice the fraction of the midpoint. It is less than three units and fits into 64 bits. All divisions are by constants, which is
         // fast.
         let twice = self.fraction_at(scale) + other.fraction_at(scale) + whole % 2 * unit;
@@ -172,7 +198,7 @@ impl Decimal {
         } else {
             twice / 2
         };
-        Self { whole: whole / 2 + carry, fraction, scale: NonZeroU8::MIN.saturating_add(scale) }
+        Self::new(whole / 2 + carry, fraction, scale)
     }
 
     /// The difference of two numbers without its sign, with as many digits after the point as the longer of the two.
@@ -183,44 +209,34 @@ impl Decimal {
         let unit = POWERS[usize::from(scale)];
         let (high_fraction, low_fraction) = (high.fraction_at(scale), low.fraction_at(scale));
         let borrow = u64::from(high_fraction < low_fraction);
-        Self {
-            whole: high.whole - low.whole - borrow,
-            fraction: high_fraction + borrow * unit - low_fraction,
-            scale: NonZeroU8::MIN.saturating_add(scale),
-        }
+        Self::new(high.whole() - low.whole() - borrow, high_fraction + borrow * unit - low_fraction, scale)
     }
 
     /// The nearest floating-point number. It has about 16 correct digits.
     #[must_use]
     #[expect(clippy::cast_precision_loss, reason = "the result is an approximation")]
     pub fn to_f64(self) -> f64 {
-        self.whole as f64 + self.fraction as f64 / POWERS[usize::from(self.scale())] as f64
+        self.whole() as f64 + self.fraction() as f64 / POWERS[usize::from(self.scale())] as f64
     }
 
     /// The fraction times `10^scale`. The scale must not be smaller than the number's own.
     fn fraction_at(self, scale: u8) -> u64 {
-        self.fraction * POWERS[usize::from(scale - self.scale())]
+        self.fraction() * POWERS[usize::from(scale - self.scale())]
     }
 
     /// Appends the number as text.
     pub fn write(self, out: &mut Vec<u8>) {
-        write_integer(out, self.whole);
+        write_integer(out, self.whole());
         let places = usize::from(self.scale());
         if places > 0 {
-            let start = out.len() + 1;
-            out.extend_from_slice(b".000000000000000000");
-            out.truncate(start + places);
-            let mut rest = self.fraction;
-            for digit in out[start..].iter_mut().rev() {
-                *digit = digit_of(rest);
-                rest /= 10;
-            }
+            out.push(b'.');
+            write_digits(out, self.fraction(), places);
         }
     }
 
     /// The whole part, and the fraction scaled to 18 digits. Equal values have equal keys, and keys have the order of the values.
     fn key(self) -> (u64, u64) {
-        (self.whole, self.fraction * POWERS[usize::from(Self::DIGITS_MAX - self.scale())])
+        (self.whole(), self.fraction() * POWERS[usize::from(Self::DIGITS_MAX - self.scale())])
     }
 }
 
@@ -265,23 +281,35 @@ fn parse_written_whole(text: &[u8]) -> Option<u64> {
     u64::try_from(written.whole()?).ok()
 }
 
-const fn digit_of(value: u64) -> u8 {
-    b'0' + (value % 10) as u8
-}
+/// The digits of the numbers from 00 to 99.
+const DIGIT_PAIRS: [[u8; 2]; 100] = {
+    let (mut pairs, mut number) = ([[0; 2]; 100], 0_u8);
+    while number < 100 {
+        pairs[number as usize] = [b'0' + number / 10, b'0' + number % 10];
+        number += 1;
+    }
+    pairs
+};
 
 /// Appends an integer without an allocation.
-pub(crate) fn write_integer(out: &mut Vec<u8>, mut value: u64) {
-    let mut digits = [0; 20];
-    let mut first = digits.len();
-    loop {
-        first -= 1;
-        digits[first] = digit_of(value);
-        value /= 10;
-        if value == 0 {
-            break;
-        }
+pub(crate) fn write_integer(out: &mut Vec<u8>, value: u64) {
+    write_digits(out, value, value.checked_ilog10().unwrap_or(0) as usize + 1);
+}
+
+/// Appends the last digits of a number, at most 20.
+fn write_digits(out: &mut Vec<u8>, mut value: u64, digits: usize) {
+    let start = out.len();
+    // A copy of a fixed length needs no call.
+    out.extend_from_slice(&[0; 20]);
+    out.truncate(start + digits);
+    let (first, pairs) = out[start..].as_rchunks_mut();
+    for pair in pairs.iter_mut().rev() {
+        *pair = DIGIT_PAIRS[(value % 100) as usize];
+        value /= 100;
     }
-    out.extend_from_slice(&digits[first..]);
+    if let [first] = first {
+        *first = b'0' + (value % 10) as u8;
+    }
 }
 
 impl PartialEq for Decimal {
@@ -321,8 +349,8 @@ impl FromStr for Decimal {
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match usize::from(self.scale()) {
-            0 => write!(f, "{}", self.whole),
-            places => write!(f, "{}.{:0places$}", self.whole, self.fraction),
+            0 => write!(f, "{}", self.whole()),
+            places => write!(f, "{}.{:0places$}", self.whole(), self.fraction()),
         }
     }
 }
@@ -477,7 +505,7 @@ mod tests {
 
     #[test]
     fn optional_decimal_has_24_bytes() {
-        assert_eq!(size_of::<Option<Decimal>>(), 24);
+        assert_eq!(size_of::<Option<Decimal>>(), 16);
     }
 
     proptest! {

@@ -15,8 +15,8 @@ struct Entry {
     value: Value,
 }
 
-/// The memory for one stored update, plus a quarter for unused capacity.
-const ENTRY_BYTES: usize = size_of::<Entry>() + size_of::<Entry>() / 4;
+/// The memory for one stored update, plus a half for unused capacity.
+const ENTRY_BYTES: usize = size_of::<Entry>() + size_of::<Entry>() / 2;
 
 /// The initial capacity of a ring.
 const PLACES_MIN: usize = 4;
@@ -27,19 +27,22 @@ pub(crate) struct Ring {
     entries: VecDeque<Entry>,
     /// The `seq` of the newest update, even if it was removed.
     last_seq: u64,
+    /// No stored update is older. Most checks of the age end here, and need not read the oldest update, which has long left the processor's cache.
+    none_before: Option<Instant>,
 }
 
 impl Ring {
     /// Adds the next update and keeps the newest `count`, which is at least 1.
     pub(crate) fn push(&mut self, value: Value, accepted: Instant, count: usize) {
         self.last_seq += 1;
+        self.none_before.get_or_insert(accepted);
         while self.entries.len() >= count {
             self.entries.pop_front();
         }
         let places = self.entries.len();
         if places == self.entries.capacity() {
-            // The capacity grows by a quarter instead of doubling, because the updates are most of the market's memory.
-            self.entries.reserve_exact((places / 4).max(PLACES_MIN));
+            // The capacity grows by half instead of doubling, because the updates are most of the market's memory.
+            self.entries.reserve_exact((places / 2).max(PLACES_MIN).min(count - places));
         }
         self.entries.push_back(Entry { accepted, value });
     }
@@ -68,13 +71,13 @@ impl Ring {
 
     /// Removes the updates older than `age`.
     pub(crate) fn expire(&mut self, now: Instant, age: Duration) {
-        let too_old = |entry: &Entry| now.saturating_duration_since(entry.accepted) > age;
-        if !self.entries.front().is_some_and(too_old) {
+        let is_too_old = |accepted: Instant| now.saturating_duration_since(accepted) > age;
+        if !self.none_before.is_some_and(is_too_old) {
             return;
         }
         // Acceptance times never decrease.
-        let gone = self.entries.partition_point(too_old);
-        self.entries.drain(..gone);
+        while self.entries.pop_front_if(|entry| is_too_old(entry.accepted)).is_some() {}
+        self.none_before = self.entries.front().map(|entry| entry.accepted);
         self.give_back();
     }
 
@@ -141,7 +144,7 @@ mod tests {
         let mut ring = Ring::default();
         for seq in 1..=1_000 {
             ring.push(value(seq), start, 500);
-            assert!(ring.entries.capacity() <= ring.entries.len() * 5 / 4 + PLACES_MIN);
+            assert!(ring.entries.capacity() <= ring.entries.len() * 3 / 2 + PLACES_MIN);
         }
         assert_eq!(ring.entries.len(), 500);
         for _ in 0..500 {

@@ -84,6 +84,9 @@ fn decode_text(text: &str, quotes_max: usize) -> Result<Batch, BodyError> {
     match text.trim_ascii_start().as_bytes().first() {
         Some(b'[') => decode_array(text, quotes_max),
         Some(b'{') => {
+            if let Some((record, "")) = plain::record(text).map(|(record, rest)| (record, trim_start(rest))) {
+                return Ok(std::iter::once(quote(&record)).collect());
+            }
             let record: &RawValue = serde_json::from_str(text).map_err(malformed)?;
             Ok(std::iter::once(decode_record(record.get())).collect())
         }

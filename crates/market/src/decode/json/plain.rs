@@ -44,6 +44,24 @@ fn set<'a>(record: &mut Record<'a>, key: &str, value: &'a str) -> Option<bool> {
     Some(place.replace(value).is_none())
 }
 
+/// The position of the first quote, backslash or control character. Eight bytes are checked at once.
+fn plain_length(text: &[u8]) -> Option<usize> {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let (words, tail) = text.as_chunks();
+    for (index, word) in words.iter().enumerate() {
+        let word = u64::from_le_bytes(*word);
+        // The subtraction sets the top bit of the first byte that is below the limit. It can mark later bytes wrongly, which do not count.
+        let below = |word: u64, limit: u8| word.wrapping_sub(ONES * u64::from(limit)) & !word;
+        let equal = |byte: u8| below(word ^ (ONES * u64::from(byte)), 1);
+        let found = (equal(b'"') | equal(b'\\') | below(word, b' ')) & (ONES << 7);
+        if found != 0 {
+            return Some(8 * index + found.trailing_zeros() as usize / 8);
+        }
+    }
+    let in_tail = tail.iter().position(|&byte| byte == b'"' || byte == b'\\' || byte < b' ')?;
+    Some(8 * words.len() + in_tail)
+}
+
 struct Reader<'a> {
     text: &'a str,
     at: usize,
@@ -87,7 +105,7 @@ impl<'a> Reader<'a> {
     fn string_tail(&mut self) -> Option<&'a str> {
         let start = self.at - 1;
         let rest = &self.text.as_bytes()[self.at..];
-        let length = rest.iter().position(|&byte| byte == b'"' || byte == b'\\' || byte < b' ')?;
+        let length = plain_length(rest)?;
         self.at += length + 1;
         (rest[length] == b'"').then(|| &self.text[start..self.at])
     }
@@ -115,5 +133,22 @@ impl<'a> Reader<'a> {
             self.at += 1;
         }
         self.at - start
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_text_ends_at_the_first_special_byte_in_any_position() {
+        for (byte, at) in (0..=u8::MAX).flat_map(|byte| (0..19).map(move |at| (byte, at))) {
+            for filler in [b' ', b'#', b']', 0xa2] {
+                let mut text = [filler; 19];
+                text[at] = byte;
+                let is_special = byte == b'"' || byte == b'\\' || byte < b' ';
+                assert_eq!(plain_length(&text), is_special.then_some(at), "{text:?}");
+            }
+        }
     }
 }
