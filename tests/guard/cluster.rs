@@ -23,6 +23,8 @@ const SETS: &[&str] = &[
     "cluster.discovery=static",
     // With several shards, a link may or may not wake up between their publications.
     "market.shards=1",
+    // The quotes must be forwarded in every batch.
+    "market.attract_max=0",
 ];
 
 /// The names of the nodes decide which one owns a symbol.

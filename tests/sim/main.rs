@@ -12,6 +12,7 @@
 )]
 
 mod any_seed;
+mod attraction;
 mod detector;
 mod disks;
 mod final_checks;

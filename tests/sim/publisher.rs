@@ -15,7 +15,7 @@ pub(crate) async fn publish(shared: Arc<Shared>, symbol: Symbol, seed: u64, node
     let has_id = random.bool();
     while !shared.has_stopped_publishing() {
         tokio::time::sleep(Duration::from_micros(random.u64(2_000..100_000))).await;
-        let Some(node) = shared.random_node(&nodes, &mut random) else { continue };
+        let Some(node) = shared.entrance().or_else(|| shared.random_node(&nodes, &mut random)) else { continue };
         if newest > 0 && random.u8(..6) == 0 {
             // The publisher did not get the answer to its last quote and repeats it at another node.
             node.market.ingest(Batch::from(vec![identified(&symbol, newest, has_id)])).await;

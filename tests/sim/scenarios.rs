@@ -4,7 +4,7 @@ use std::{panic::catch_unwind, time::Duration};
 
 use crate::{disks::Storage, world::World};
 
-const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
+pub(crate) const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
 /// Runs with a seed and returns the hash of the log. Panics if a check fails.
 pub(crate) type Scenario = fn(u64) -> u64;
@@ -46,7 +46,7 @@ pub(crate) fn random_faults(seed: u64) -> u64 {
     })
 }
 
-async fn any_faults(world: &mut World) {
+pub(crate) async fn any_faults(world: &mut World) {
     for _ in 0..12 {
         world.advance(50..4_000).await;
         let name = some_name(world);
@@ -294,13 +294,13 @@ pub(crate) fn simultaneous_start(seed: u64) -> u64 {
 }
 
 /// Starts three nodes, publishers and clients.
-async fn start_cluster(world: &mut World) {
+pub(crate) async fn start_cluster(world: &mut World) {
     ["a", "b", "c"].into_iter().for_each(|name| world.start(name));
     world.wait_until_ready().await;
     world.start_publishers_and_clients();
 }
 
-fn some_name(world: &mut World) -> &'static str {
+pub(crate) fn some_name(world: &mut World) -> &'static str {
     NAMES[world.random.usize(..NAMES.len())]
 }
 

@@ -10,7 +10,7 @@ use std::{
 };
 
 use serde_json::Value;
-use tickwire_market::{Clock, Market, MarketConfig, MarketSeams, Symbol};
+use tickwire_market::{AttractionConfig, Clock, Market, MarketConfig, MarketSeams, Symbol};
 use tickwire_presence::{Presence, PresenceConfig};
 use tickwire_pubsub::{
     Member, MemberState, Members as _, NodeId, Peers as _, PubSub,
@@ -46,6 +46,8 @@ pub(crate) struct Shared {
     pub(crate) running_nodes: Mutex<BTreeMap<NodeId, Arc<Node>>>,
     /// The time since when a node is stopped or replaced.
     gone: Mutex<BTreeMap<NodeId, Instant>>,
+    /// The node that all publishers use while it accepts clients.
+    entrance: Mutex<Option<&'static str>>,
     has_stopped_publishing: AtomicBool,
     started: Instant,
     /// The newest accepted quote of each symbol.
@@ -70,6 +72,12 @@ impl Shared {
         let is_among = |name: &String| among.is_empty() || among.contains(&name.as_str());
         let open: Vec<_> = nodes.iter().filter(|(name, _)| is_among(name)).map(|(_, node)| node).collect();
         (!open.is_empty()).then(|| Arc::clone(open[random.usize(..open.len())]))
+    }
+
+    /// The node that publishers must use.
+    pub(crate) fn entrance(&self) -> Option<Arc<Node>> {
+        let name = (*self.entrance.lock().unwrap())?;
+        self.nodes.lock().unwrap().get(name).cloned()
     }
 
     pub(crate) fn acknowledge(&self, symbol: &Symbol, number: u64, by: &NodeId) {
@@ -127,6 +135,8 @@ pub(crate) struct World {
     has_relays: bool,
     /// Where nodes save their values, if they do.
     storage: Option<Storage>,
+    /// When symbols move to the node where their quotes arrive, if they do.
+    attraction: Option<AttractionConfig>,
     /// The zone of each node name.
     zones: BTreeMap<String, Arc<str>>,
     tasks: tokio::task::JoinSet<()>,
@@ -159,6 +169,7 @@ impl World {
                 nodes: Mutex::default(),
                 running_nodes: Mutex::default(),
                 gone: Mutex::default(),
+                entrance: Mutex::default(),
                 has_stopped_publishing: AtomicBool::new(false),
                 started: Instant::now(),
                 acknowledged: Mutex::default(),
@@ -177,6 +188,7 @@ impl World {
                 replaced: Vec::new(),
                 has_relays: false,
                 storage: None,
+                attraction: None,
                 zones: BTreeMap::new(),
                 node_infos: Arc::default(),
                 tasks: tokio::task::JoinSet::new(),
@@ -204,6 +216,17 @@ impl World {
     /// Lets nodes save their values. Call it before the first node starts.
     pub(crate) fn save_values(&mut self, storage: Storage) {
         self.storage = Some(storage);
+    }
+
+    /// Lets symbols move to the node where their quotes arrive. Call it before the first node starts.
+    pub(crate) fn attract_symbols(&mut self, config: AttractionConfig) {
+        self.attraction = Some(config);
+    }
+
+    /// Lets all publishers use this node while it accepts clients.
+    pub(crate) fn publish_at(&mut self, name: &'static str) {
+        self.shared.log(&format!("publishers use {name}"));
+        *self.shared.entrance.lock().unwrap() = Some(name);
     }
 
     /// Stops all nodes at once, as if the whole site had lost its power.
@@ -249,6 +272,9 @@ impl World {
             disconnected: ended.child_token(),
             ended,
         });
+        if let Some(config) = self.attraction {
+            node.market.attract_symbols(config);
+        }
         if let Some(storage) = self.storage {
             let disk = if storage == Storage::Shared { "shared" } else { name };
             self.shared.disks.load(disk, &node.market, storage == Storage::Shared);

@@ -16,11 +16,11 @@ mod armed;
 mod mutation;
 
 #[cfg(feature = "inject")]
-pub use active::{ActiveMutation, mesh_mutated, mutate, mutate_mesh, mutated};
+pub use active::{ActiveMutation, attraction_mutated, mesh_mutated, mutate, mutate_attraction, mutate_mesh, mutated};
 #[cfg(feature = "inject")]
 pub use armed::{Armed, MESSAGE, arm, point, silence_panics};
 
-pub use mutation::{MeshMutation, Mutation};
+pub use mutation::{AttractionMutation, MeshMutation, Mutation};
 
 /// The kinds of units that can crash without affecting others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -80,6 +80,15 @@ pub const fn mutated(mutation: Mutation) -> bool {
 #[inline(always)]
 #[must_use]
 pub const fn mesh_mutated(mutation: MeshMutation) -> bool {
+    let _ = mutation;
+    false
+}
+
+/// Always `false`: this build has no mutations.
+#[cfg(not(feature = "inject"))]
+#[inline(always)]
+#[must_use]
+pub const fn attraction_mutated(mutation: AttractionMutation) -> bool {
     let _ = mutation;
     false
 }

@@ -30,6 +30,25 @@ mutations! {
 }
 
 mutations! {
+    /// A deliberate bug in how symbols move to the node where their quotes arrive. The simulator must find each of them.
+    #[non_exhaustive]
+    AttractionMutation:
+
+    /// A node hands an attracted symbol back to its preferred owner at once.
+    AttractedHandedBack,
+    /// A node keeps an attracted symbol although its quotes no longer arrive there.
+    AttractedForGood,
+    /// A node keeps its attracted symbols when it drains.
+    AttractedNotDrained,
+    /// A node attracts symbols however many it has.
+    AttractionUnbounded,
+    /// A symbol moves although the quotes of its publisher arrive at changing nodes.
+    AttractedByAnyQuote,
+    /// The followers of a symbol are not told that it will move.
+    MoveUnannounced,
+}
+
+mutations! {
     /// A deliberate bug. The simulator must find each of them.
     Mutation:
 

@@ -13,18 +13,20 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashMap;
 use slab::Slab;
+use smallvec::SmallVec;
 use tickwire_pubsub::{Epoch, EpochTag, NodeId, Role, Stamp, Topic};
 
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Since, State,
     Status, Symbol, TapUpdate,
     dedupe::{PublisherMarks, RecentIds},
-    ownership::{Directory, Owner, SymbolReplica},
+    ownership::{Arrivals, Directory, Owner, SymbolReplica},
     publication::Publications,
     update_ring::Ring,
     value::Value,
 };
 
+mod attraction;
 mod forgotten;
 mod ownership;
 mod saved;
@@ -105,6 +107,9 @@ struct SymbolState {
     marks: PublisherMarks,
     accepted: Moment,
     status: Status,
+    arrivals: Arrivals,
+    /// The node that gets the symbol next, because its quotes arrive there.
+    promised_to: Option<Box<NodeId>>,
 }
 
 impl SymbolState {
@@ -199,6 +204,8 @@ pub(crate) struct Aggregator {
     unsaved: Option<Vec<Symbol>>,
     /// Symbols that another node should own.
     misplaced: Vec<Symbol>,
+    /// `false` if no symbol is here because its quotes arrive here.
+    may_have_attracted: bool,
     /// A quote of this symbol crashes the shard when the symbol is half updated.
     #[cfg(test)]
     pub(crate) crash_on: Option<Symbol>,
@@ -234,8 +241,24 @@ impl Aggregator {
             replicas_due: Vec::new(),
             unsaved: None,
             misplaced: Vec::new(),
+            may_have_attracted: false,
             #[cfg(test)]
             crash_on: None,
+        }
+    }
+
+    /// Brings the state of symbols into the processor's cache. In these short loops it waits for many of them at once. A quote has so many steps that it
+    /// would wait for one after the other.
+    pub(crate) fn prefetch<'a>(&self, symbols: impl Iterator<Item = &'a Symbol>) {
+        /// More would not stay in the cache.
+        const SYMBOLS_MAX: usize = 64;
+        let slots: SmallVec<[u32; SYMBOLS_MAX]> =
+            symbols.take(SYMBOLS_MAX).filter_map(|symbol| self.index.get(symbol).copied()).collect();
+        for slot in slots {
+            let SymbolState { topic, value, stamp, ring, accepted, arrivals, serial, .. } =
+                &self.symbols[slot as usize];
+            let value = (value.sides.bid, value.last, value.ts);
+            std::hint::black_box((topic.len(), value, stamp.seq, ring.bytes(), accepted.unix_us, *arrivals, *serial));
         }
     }
 
@@ -368,6 +391,8 @@ impl Aggregator {
             marks: PublisherMarks::default(),
             accepted: now,
             status: Status { state: State::Stale, since_us: self.opened.unix_us },
+            arrivals: Arrivals::Unknown,
+            promised_to: None,
         };
         if let Some(replica) = replica {
             state.inherit(replica, now, self.config.stale_after);

@@ -1,6 +1,7 @@
 //! Batches of quotes and the reports on them.
 
 use futures_util::future::BoxFuture;
+use smallvec::{SmallVec, smallvec};
 use smol_str::SmolStr;
 use tickwire_pubsub::TraceContext;
 
@@ -15,30 +16,33 @@ pub(crate) struct Indexed {
 
 /// The quotes of a batch, grouped by shard with a counting sort that keeps their order.
 pub(crate) struct ShardBatches {
-    /// Shard and position of each quote, in the order of the batch.
-    assigned: Vec<(usize, u32)>,
-    /// The number of quotes for each shard.
-    counts: Vec<usize>,
+    /// The positions of the quotes, shard by shard.
+    positions: SmallVec<[u32; 8]>,
+    /// The end of each shard's part.
+    ends: SmallVec<[usize; 8]>,
 }
 
 impl ShardBatches {
-    pub(crate) fn new(shards: usize, quotes: usize) -> Self {
-        Self { assigned: Vec::with_capacity(quotes), counts: vec![0; shards] }
-    }
-
-    /// Adds the quote at a position of the batch.
-    pub(crate) fn push(&mut self, shard: usize, position: u32) {
-        self.counts[shard] += 1;
-        self.assigned.push((shard, position));
+    /// `shards` has the shard of each quote.
+    pub(crate) fn new(shards: impl Iterator<Item = usize>) -> Self {
+        let shards: SmallVec<[usize; 8]> = shards.collect();
+        let mut ends: SmallVec<[usize; 8]> = smallvec![0; shards.iter().max().map_or(0, |last| last + 1)];
+        shards.iter().for_each(|&shard| ends[shard] += 1);
+        // Each end begins as the start of its part, and moves on with every quote.
+        ends.iter_mut().fold(0, |start, count| start + std::mem::replace(count, start));
+        let mut positions: SmallVec<[u32; 8]> = smallvec![0; shards.len()];
+        for (&shard, position) in shards.iter().zip(0..) {
+            positions[ends[shard]] = position;
+            ends[shard] += 1;
+        }
+        Self { positions, ends }
     }
 
     /// The positions of the quotes for each shard that gets any.
-    pub(crate) fn by_shard(self) -> impl Iterator<Item = (usize, Vec<u32>)> {
-        let mut shard_batches: Vec<_> = self.counts.iter().map(|&count| Vec::with_capacity(count)).collect();
-        for (shard, position) in self.assigned {
-            shard_batches[shard].push(position);
-        }
-        shard_batches.into_iter().enumerate().filter(|(_, positions)| !positions.is_empty())
+    pub(crate) fn by_shard(&self) -> impl Iterator<Item = (usize, &[u32])> {
+        let starts = std::iter::once(&0).chain(&self.ends);
+        let parts = starts.zip(&self.ends).map(|(&start, &end)| &self.positions[start..end]);
+        parts.enumerate().filter(|(_, positions)| !positions.is_empty())
     }
 }
 
@@ -125,8 +129,9 @@ impl FromIterator<Quote> for Batch {
 
 impl FromIterator<Result<Quote, Rejection>> for Batch {
     fn from_iter<I: IntoIterator<Item = Result<Quote, Rejection>>>(quotes: I) -> Self {
-        let mut batch = Self::default();
-        quotes.into_iter().for_each(|quote| batch.push(quote));
+        let quotes = quotes.into_iter();
+        let mut batch = Self::with_capacity(quotes.size_hint().0);
+        quotes.for_each(|quote| batch.push(quote));
         batch
     }
 }

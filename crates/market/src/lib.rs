@@ -46,6 +46,7 @@ pub use market::{
     JoinRefusal, JoinRequest, LatestError, Market, MarketSeams, SavedSymbol, UnsavedValues, saved_at, saved_to_json,
 };
 pub use older_nodes::OlderNodeError;
+pub use ownership::AttractionConfig;
 pub use quote::{LastTrade, PublisherMark, Quote, QuoteFields, Sides, Source};
 pub use rejection::{Field, Rejection};
 pub use snapshot::{JoinSnapshot, Latest, Resume, Since, SinceError, State, Status};

@@ -1,5 +1,6 @@
 //! The market of this node and its public interface.
 
+mod attraction;
 mod cluster;
 mod derived;
 mod forgotten;
@@ -19,8 +20,8 @@ use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub};
 
 pub use self::saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json};
 use self::{
-    cluster::PeerState, forgotten::Removals, forward::Forwarding, publisher_clocks::PublisherClocks,
-    remote::SnapshotOutcome,
+    attraction::Attraction, cluster::PeerState, forgotten::Removals, forward::Forwarding,
+    publisher_clocks::PublisherClocks, remote::SnapshotOutcome,
 };
 use crate::{
     Answer, Batch, Clock, IngestReport, JoinSnapshot, Latest, MarketConfig, Rejected, Rejection, Since, Symbol,
@@ -29,7 +30,7 @@ use crate::{
     batch::{Indexed, ShardBatches},
     metrics,
     older_nodes::{OlderNodeError, SymbolCheck, knows},
-    ownership::{Directory, Owner},
+    ownership::{Directory, Entrance, Owner},
     shard::{Outcome, Shard, ShardPublisher, open_epoch},
 };
 
@@ -92,6 +93,7 @@ struct Inner {
     budget: Arc<SymbolBudget>,
     publisher: ShardPublisher,
     forwarding: Forwarding,
+    attraction: Attraction,
     peer_state: PeerState,
     publisher_clocks: PublisherClocks,
     removals: Removals,
@@ -123,6 +125,7 @@ impl Market {
             budget,
             publisher,
             forwarding,
+            attraction: Attraction::default(),
             peer_state,
             publisher_clocks: PublisherClocks::default(),
             removals: Removals::default(),
@@ -145,6 +148,7 @@ impl Market {
         let Batch { mut quotes, mut rejected, publisher, .. } = batch;
         if !self.0.members.is_lone() {
             self.reject_for_older_nodes(&mut quotes, &mut rejected);
+            self.0.attraction.count(quotes.len());
         }
         count_rejected(&rejected);
         let mut report = IngestReport { rejected, ..IngestReport::default() };
@@ -157,7 +161,7 @@ impl Market {
         }
         let (quotes, mut asked) = self.hold_back(quotes);
         let owner_changes = self.0.forwarding.owner_changes();
-        let Outcome { report: own, remote, ahead } = self.ingest_local(&quotes);
+        let Outcome { report: own, remote, ahead, .. } = self.ingest_local(&quotes, Entrance::Here);
         report.add(own);
         if !ahead.is_empty() {
             self.0.publisher_clocks.report(&quotes, &ahead, publisher.as_deref());
@@ -198,15 +202,12 @@ impl Market {
     }
 
     /// Applies the quotes of symbols that this node owns.
-    fn ingest_local(&self, quotes: &[Indexed]) -> Outcome {
-        let mut shard_batches = ShardBatches::new(self.0.shards.len(), quotes.len());
-        for (quote, position) in quotes.iter().zip(0..) {
-            shard_batches.push(self.shard_of(quote.quote.symbol()), position);
-        }
-        let mut outcome = Outcome::default();
+    fn ingest_local(&self, quotes: &[Indexed], entrance: Entrance) -> Outcome {
+        let shard_batches = ShardBatches::new(quotes.iter().map(|quote| self.shard_of(quote.quote.symbol())));
+        let (mut outcome, way) = (Outcome::default(), self.0.attraction.way(entrance));
         let wakeups = (quotes.len() <= WOKEN_ONCE_MAX).then(HeldWakeups::begin);
         for (shard, positions) in shard_batches.by_shard() {
-            self.0.shards[shard].ingest(quotes, &positions, &self.0.publisher, &mut outcome);
+            self.0.shards[shard].ingest(quotes, positions, way, &self.0.publisher, &mut outcome);
         }
         drop(wakeups);
         let IngestReport { accepted, duplicates, rejected } = &outcome.report;

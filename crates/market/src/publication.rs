@@ -20,6 +20,7 @@ pub(crate) struct Publication {
 pub(crate) struct Publications<'a> {
     wanted: &'a dyn Fn(&Topic) -> bool,
     messages: Vec<Publication>,
+    expected: usize,
     /// The trace of the quote that is being applied.
     pub(crate) cause: Option<TraceContext>,
 }
@@ -27,15 +28,21 @@ pub(crate) struct Publications<'a> {
 impl<'a> Publications<'a> {
     /// Creates an empty list. `wanted` returns whether a topic has subscribers on any node.
     pub(crate) fn new(wanted: &'a dyn Fn(&Topic) -> bool) -> Self {
-        Self { wanted, messages: Vec::new(), cause: None }
+        Self { wanted, messages: Vec::new(), expected: 0, cause: None }
     }
 
     /// Adds a message if its topic has subscribers.
     pub(crate) fn push(&mut self, topic: &Topic, role: Role, stamp: Stamp, payload: impl FnOnce() -> Bytes) {
         if (self.wanted)(topic) {
+            self.messages.reserve(std::mem::take(&mut self.expected));
             let cause = self.cause.take();
             self.messages.push(Publication { topic: topic.clone(), role, payload: payload(), stamp, cause });
         }
+    }
+
+    /// Makes room for this many messages, when the first one is added.
+    pub(crate) fn reserve(&mut self, messages: usize) {
+        self.expected = messages;
     }
 
     /// The number of messages.

@@ -20,7 +20,7 @@ use crate::{
     batch::Indexed,
     clock::clock_lead,
     metrics,
-    ownership::{ClaimMessage, wire::encode_claims},
+    ownership::{ClaimMessage, Entrance, Hint, wire::encode_claims},
     panic_message::panic_message,
     publication::{Publication, Publications},
 };
@@ -152,6 +152,22 @@ pub(crate) struct Outcome {
     pub(crate) remote: BTreeMap<NodeId, RemoteQuotes>,
     /// The positions of quotes from publishers whose clocks are ahead, and by how much.
     pub(crate) ahead: Vec<(u32, Duration)>,
+    pub(crate) arrivals: ArrivalNotes,
+}
+
+/// How the quotes of a batch have reached this node, if symbols may move to where their quotes arrive.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Way {
+    pub(crate) entrance: Entrance,
+    pub(crate) stay_time: Duration,
+}
+
+/// The [`Hint`]s of the quotes of a batch.
+#[derive(Debug, Default)]
+pub(crate) struct ArrivalNotes {
+    /// The positions of quotes.
+    pub(crate) repeated: Vec<u32>,
+    pub(crate) switched: usize,
 }
 
 /// Quotes for another node.
@@ -230,6 +246,7 @@ impl Shard {
         &self,
         quotes: &[Indexed],
         positions: &[u32],
+        way: Option<Way>,
         publisher: &ShardPublisher,
         outcome: &mut Outcome,
     ) {
@@ -240,6 +257,10 @@ impl Shard {
         let mut aggregator = self.0.lock();
         // The clock is read after the lock was taken, so that acceptance times have the order of the stamps.
         let now = publisher.clock.now();
+        if positions.len() > 1 {
+            aggregator.prefetch(positions.iter().map(|&position| quotes[position as usize].quote.symbol()));
+            publications.reserve(positions.len());
+        }
         for &position in positions {
             let Indexed { index, quote } = &quotes[position as usize];
             if let Some(lead) = quote.ts().and_then(|ts| clock_lead(ts, now.unix_us)) {
@@ -253,6 +274,11 @@ impl Shard {
             match applied {
                 Ok(Ok(Applied::Stamped(slot))) => {
                     report.accepted += 1;
+                    match way.map(|way| aggregator.note_arrival(slot, way.entrance, now, way.stay_time)) {
+                        Some(Hint::Repeated) => outcome.arrivals.repeated.push(position),
+                        Some(Hint::Switched) => outcome.arrivals.switched += 1,
+                        Some(Hint::None) | None => {}
+                    }
                     if !publisher.taps.is_empty() {
                         tap_updates.push(aggregator.tap_update(slot));
                     }

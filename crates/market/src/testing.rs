@@ -37,6 +37,7 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
             Message::Claims { claims, complete } => encode_claims(claims, *complete, now),
             Message::Replicas(replicas) => encode_replicas(replicas.iter(), now),
             Message::Forgotten(forgotten) => encode_forgotten(forgotten, now),
+            Message::Moving { symbols, to } => crate::ownership::wire::encode_moving(symbols.iter(), to),
             Message::Unknown => Bytes::new(),
         };
         let again = decode_message(&again, now);
@@ -49,10 +50,10 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
 /// The content of a request, and the request encoded again.
 fn show_request(bytes: Bytes, now: Moment) -> Option<(String, Option<Bytes>)> {
     Some(match wire::decode_request(bytes, now).ok()? {
-        Request::Forward(batch, order) => {
+        Request::Forward { batch, order, room } => {
             // Rejected quotes leave gaps in the indexes, so the indexes are left out.
             let quotes: Vec<_> = batch.quotes.iter().map(|indexed| &indexed.quote).collect();
-            (format!("{quotes:?}"), Some(wire::encode_forward(batch.quotes.iter(), order, now)))
+            (format!("{quotes:?}"), Some(wire::encode_forward(batch.quotes.iter(), order, room, now)))
         }
         Request::Snapshot { symbol, since } => {
             (format!("{symbol} {since:?}"), Some(wire::encode_snapshot_request(&symbol, since.as_ref())))

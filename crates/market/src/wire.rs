@@ -26,8 +26,8 @@ use crate::{
 /// A request of another node.
 #[derive(Debug)]
 pub(crate) enum Request {
-    /// Apply these quotes. The sender believes that this node owns their symbols.
-    Forward(Batch, ForwardOrder),
+    /// Apply these quotes. The sender believes that this node owns their symbols. It would take `room` of these symbols.
+    Forward { batch: Batch, order: ForwardOrder, room: u32 },
     /// Return the snapshot for a client that joins on the other node.
     Snapshot { symbol: Symbol, since: Option<Since> },
     /// Take over these symbols.
@@ -47,10 +47,15 @@ pub(crate) struct DerivedState {
 }
 
 /// `now` is the time at which the quotes arrived.
-pub(crate) fn encode_forward<'a>(quotes: impl Iterator<Item = &'a Indexed>, order: ForwardOrder, now: Moment) -> Bytes {
+pub(crate) fn encode_forward<'a>(
+    quotes: impl Iterator<Item = &'a Indexed>,
+    order: ForwardOrder,
+    room: u32,
+    now: Moment,
+) -> Bytes {
     let quotes = quotes.map(|indexed| quote_to_wire(&indexed.quote, now)).collect();
     let ForwardOrder { number, first_unanswered } = order;
-    encode_request(pb::request::Body::Forward(pb::ForwardRequest { quotes, number, first_unanswered }))
+    encode_request(pb::request::Body::Forward(pb::ForwardRequest { quotes, number, first_unanswered, room }))
 }
 
 pub(crate) fn encode_snapshot_request(symbol: &Symbol, since: Option<&Since>) -> Bytes {
@@ -125,9 +130,9 @@ fn encode_request(body: pb::request::Body) -> Bytes {
 /// `now` is the time of arrival.
 pub(crate) fn decode_request(bytes: Bytes, now: Moment) -> Result<Request, WireError> {
     match pb::Request::decode(bytes)?.body.ok_or(WireError::Field("request.body"))? {
-        pb::request::Body::Forward(pb::ForwardRequest { quotes, number, first_unanswered }) => {
+        pb::request::Body::Forward(pb::ForwardRequest { quotes, number, first_unanswered, room }) => {
             let order = ForwardOrder { number, first_unanswered };
-            Ok(Request::Forward(quotes.into_iter().map(quote_from_wire).collect(), order))
+            Ok(Request::Forward { batch: quotes.into_iter().map(quote_from_wire).collect(), order, room })
         }
         pb::request::Body::Snapshot(request) => {
             let symbol = symbol_from_wire(&request.symbol).map_err(|_| WireError::Field("symbol"))?;
@@ -344,11 +349,11 @@ mod tests {
         fields.source = Some(Source::Simulated);
         let sent = Indexed { index: 9, quote: Quote::new(fields).unwrap() };
         let order = ForwardOrder { number: 7, first_unanswered: 5 };
-        let encoded = encode_forward([&sent].into_iter(), order, Moment::now());
-        let Request::Forward(batch, decoded) = decode_request(encoded, Moment::now()).unwrap() else {
+        let encoded = encode_forward([&sent].into_iter(), order, 3, Moment::now());
+        let Request::Forward { batch, order: decoded, room } = decode_request(encoded, Moment::now()).unwrap() else {
             panic!("a forwarded batch");
         };
-        assert_eq!(decoded, order);
+        assert_eq!((decoded, room), (order, 3));
         assert_eq!(format!("{:?}", batch.quotes[0].quote), format!("{:?}", sent.quote));
     }
 

@@ -5,7 +5,7 @@ use std::{num::NonZeroU32, sync::Arc, time::Duration};
 use rustix::process::{Resource, Rlimit};
 use tickwire_channels::{MountLimits, WorkersConfig, websocket};
 use tickwire_market::{
-    Batch, Market, Quote, Rejection,
+    AttractionConfig, Batch, Market, Quote, Rejection,
     bars::BarsConfig,
     feed::{Offered, QuoteSink, SinkError},
 };
@@ -33,13 +33,24 @@ pub(crate) fn open_files() -> u64 {
     rustix::process::getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-pub(crate) fn bars(config: &Config, layout: &Layout) -> BarsConfig {
+/// The number of symbols whose bars need at most a quarter of the memory. `None` if the system does not report its memory.
+fn symbols_fitting_memory() -> Option<usize> {
     /// The most memory for the bars of a symbol.
     const SYMBOL_BYTES: u64 = 180 << 10;
+    memory::usage().map(|memory| usize::try_from(memory.limit / 4 / SYMBOL_BYTES).unwrap_or(usize::MAX))
+}
+
+/// A node has half as many symbols again before it gives attracted ones back. These must have room, and get bars.
+pub(crate) fn attraction(config: &Config) -> AttractionConfig {
+    let mut attraction = AttractionConfig::default();
+    let fitting = symbols_fitting_memory().unwrap_or(BarsConfig::default().symbols).min(config.market.symbols_max);
+    attraction.symbols_max = config.attract_max().unwrap_or(attraction.symbols_max).min(fitting / 2);
+    attraction
+}
+
+pub(crate) fn bars(config: &Config, layout: &Layout) -> BarsConfig {
     let default = BarsConfig::default();
-    // All symbols have bars if these need at most a quarter of the memory.
-    let fitting = memory::usage().map_or(0, |memory| memory.limit / 4 / SYMBOL_BYTES);
-    let fitting = usize::try_from(fitting).unwrap_or(usize::MAX).min(config.market.symbols_max);
+    let fitting = symbols_fitting_memory().unwrap_or(0).min(config.market.symbols_max);
     BarsConfig {
         // The threads do not have exactly the same number of symbols.
         symbols: default.symbols.max((fitting + fitting / 16) / layout.compute_threads().max(1)),

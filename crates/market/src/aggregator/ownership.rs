@@ -12,10 +12,10 @@ use hashbrown::HashSet;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{Epoch, MemberState, NodeId, Role, Stamp, View};
 
-use super::{Aggregator, SymbolState};
+use super::{Aggregator, SymbolState, attraction::Destination};
 use crate::{
     Moment, State, Status, Symbol,
-    ownership::{Claim, ClaimMessage, ClaimOutcome, Freshness, HandoverState, Owner, SymbolReplica},
+    ownership::{Arrivals, Claim, ClaimMessage, ClaimOutcome, Freshness, HandoverState, Owner, SymbolReplica},
     publication::Publications,
     update_ring::Ring,
 };
@@ -199,8 +199,10 @@ impl Aggregator {
         if mutated(Mutation::ReplicasRemovedEarly) {
             directory.remove_unneeded_replicas(now.instant);
         }
-        let symbols = self.symbols.iter().map(|(_, state)| &state.symbol);
-        self.misplaced = symbols.filter(|symbol| directory.better_owner(symbol).is_some()).cloned().collect();
+        let may_move =
+            |state: &&SymbolState| state.promised_to.is_some() || directory.better_owner(&state.symbol).is_some();
+        let states = self.symbols.iter().map(|(_, state)| state);
+        self.misplaced = states.filter(may_move).map(|state| state.symbol.clone()).collect();
         if ready_nodes_changed {
             self.replicas_due.clear();
             for (_, state) in &mut self.symbols {
@@ -281,6 +283,18 @@ impl Aggregator {
         }
     }
 
+    /// Stores a replica from the current epoch of a living owner, as nearly all are. Returns any other one, which needs
+    /// [`merge_replica`](Self::merge_replica).
+    pub(crate) fn keep_if_current(&mut self, replica: SymbolReplica) -> Option<SymbolReplica> {
+        let Some(directory) = &mut self.directory else { return Some(replica) };
+        let is_current = directory.claim_of(&replica.symbol).is_some_and(|claim| claim.epoch == replica.stamp.epoch);
+        if !is_current || self.index.contains_key(&replica.symbol) {
+            return Some(replica);
+        }
+        directory.keep_replica(replica);
+        None
+    }
+
     /// Merges a replica from another epoch. An owner accepts the value if it is newer than its own. Other nodes store the replica, in case
     /// they have to take the symbol over. Returns another node that has to get the replica.
     pub(crate) fn merge_replica(
@@ -339,18 +353,18 @@ impl Aggregator {
         let (mut leaving, mut serials, mut updates) = (Vec::new(), HashSet::new(), 0);
         while leaving.len() < HANDOVER_SYMBOLS_MAX && updates < HANDOVER_UPDATES_MAX {
             let Some(symbol) = self.misplaced.pop() else { break };
-            let owner = self.directory.as_ref().and_then(|directory| directory.better_owner(&symbol)).cloned();
-            let (Some(owner), Some(&slot)) = (owner, self.index.get(&symbol)) else { continue };
+            let Some(&slot) = self.index.get(&symbol) else { continue };
+            let Some(destination) = self.take_destination(slot) else { continue };
             let state = &self.symbols[slot as usize];
             // A symbol that left and came back can be in the list twice.
-            if accepts(&owner, &symbol) && serials.insert(state.serial) {
+            if accepts(&destination.node, &symbol) && serials.insert(state.serial) {
                 updates += state.ring.kept().len();
-                leaving.push((owner, slot));
+                leaving.push((destination, slot));
             }
         }
         let mut ids = self.ids.of_symbols(&serials, now.instant);
         let mut released = BTreeMap::<NodeId, Vec<HandoverState>>::new();
-        for (owner, slot) in leaving {
+        for (Destination { node: owner, attracts }, slot) in leaving {
             let state = self.remove(slot);
             let handovers = state.handovers + 1;
             if let Some(directory) = &mut self.directory {
@@ -365,6 +379,7 @@ impl Aggregator {
                 ring: state.ring.kept().map(|(accepted, value)| (now.at(accepted), *value)).collect(),
                 ids: own_ids.collect(),
                 status: state.status,
+                is_attracted: attracts,
             };
             if mutated(Mutation::NoRing) {
                 handover.ring.clear();
@@ -437,7 +452,11 @@ impl Aggregator {
         if is_refused && self.budget.take().is_ok() {
             // Other nodes may know the claim of the refused handover. The new claim is higher.
             directory.take_replica(&symbol);
-            self.restore(HandoverState { handovers: handover.handovers + 1, ..handover }, now, out);
+            self.restore(
+                HandoverState { handovers: handover.handovers + 1, is_attracted: false, ..handover },
+                now,
+                out,
+            );
         } else {
             directory.keep_replica(handover.newest);
             let _ = self.open(&symbol, now, out);
@@ -481,7 +500,8 @@ impl Aggregator {
     }
 
     fn restore(&mut self, handover: HandoverState, now: Moment, out: &mut Publications<'_>) -> u32 {
-        let HandoverState { newest, handovers, ring, ids, status } = handover;
+        let HandoverState { newest, handovers, ring, ids, status, is_attracted } = handover;
+        self.may_have_attracted |= is_attracted;
         let (symbol, stamp) = (newest.symbol, newest.stamp);
         let ring = ring.into_iter().map(|(accepted, value)| (accepted.instant, value));
         let state = SymbolState {
@@ -501,6 +521,8 @@ impl Aggregator {
             marks: newest.marks,
             accepted: newest.accepted,
             status,
+            arrivals: if is_attracted { Arrivals::Attracted(now.instant) } else { Arrivals::Unknown },
+            promised_to: None,
         };
         self.ring_bytes += state.ring.bytes();
         let slot = self.insert(state);

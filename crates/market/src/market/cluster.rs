@@ -24,7 +24,7 @@ use crate::{
     aggregator::Aggregator,
     metrics,
     ownership::{
-        ClaimMessage, ClaimOutcome, ForwardOrder, HandoverState, Owner, Refusals, SymbolReplica,
+        ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Owner, Refusals, SymbolReplica,
         wire::{Message, decode_message, encode_claims, encode_replicas},
     },
     publication::Publications,
@@ -43,6 +43,8 @@ pub(super) struct PeerState {
     claims_received: Notify,
     /// Symbols for which the clients of this node may have missed updates.
     pub(super) suspected_gaps: Mutex<BTreeMap<Symbol, SuspectedGap>>,
+    /// Wakes the task that checks these gaps.
+    pub(super) gap_suspected: Notify,
     /// Symbols that were marked stale when the link to their owner broke.
     pub(super) marked_stale: Mutex<BTreeSet<Symbol>>,
     /// Symbols whose owner did not answer the last request.
@@ -93,6 +95,7 @@ impl PeerState {
             awaiting_claims: Mutex::default(),
             claims_received: Notify::new(),
             suspected_gaps: Mutex::default(),
+            gap_suspected: Notify::new(),
             marked_stale: Mutex::default(),
             unanswered: Mutex::default(),
             refusals: Mutex::default(),
@@ -138,6 +141,7 @@ impl Market {
     pub fn unlinked(&self, peer: &NodeId) {
         self.claims_complete(peer);
         self.0.peer_state.refusals.lock().remove_peer(peer);
+        self.0.attraction.remove_peer(peer);
         let (now, pubsub) = (self.0.publisher.clock.now(), &self.0.publisher.pubsub);
         let owners = BTreeSet::from([peer.clone()]);
         for shard in &self.0.shards {
@@ -186,6 +190,7 @@ impl Market {
         let since = self.0.publisher.clock.now().instant;
         let gap = SuspectedGap { claimed: Stamp::default(), since, marked_stale: true };
         self.0.peer_state.suspected_gaps.lock().insert(symbol.clone(), gap);
+        self.0.peer_state.gap_suspected.notify_one();
         self.0.peer_state.unanswered.lock().insert(symbol.clone());
     }
 
@@ -242,6 +247,7 @@ impl Market {
                 Message::Forgotten(forgotten) => {
                     self.apply_forgotten(&forgotten);
                 }
+                Message::Moving { symbols, to } => self.tell_next_owner(&to, symbols.iter()),
                 Message::Unknown => {}
             }
         }
@@ -259,6 +265,7 @@ impl Market {
         let mut for_owners = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
         for replica in replicas {
             let shard = self.shard(&replica.symbol);
+            let Some(replica) = shard.lock().keep_if_current(replica) else { continue };
             let merge = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
                 aggregator.merge_replica(replica, now, out)
             };
@@ -341,6 +348,7 @@ impl Market {
             let marked_stale = marked_stale || suspected_gaps.get(&message.symbol).is_some_and(|gap| gap.marked_stale);
             suspected_gaps
                 .insert(message.symbol.clone(), SuspectedGap { claimed: stamp, since: now.instant, marked_stale });
+            self.0.peer_state.gap_suspected.notify_one();
         }
         let replica =
             SymbolReplica::from_broadcast(&message.symbol, &*pubsub.last_before(&topic, message.claim.epoch)?, now)?;
@@ -521,7 +529,9 @@ impl Market {
     /// calls. The future only carries the response. A malformed request gets an empty response.
     pub fn handle_request(&self, from: &NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let answer = match wire::decode_request(request, self.0.publisher.clock.now()) {
-            Ok(Request::Forward(batch, order)) => wire::encode_report(&self.ingest_forwarded(from, batch, order)),
+            Ok(Request::Forward { batch, order, room }) => {
+                wire::encode_report(&self.ingest_forwarded(from, batch, order, room))
+            }
             Ok(Request::Snapshot { symbol, since }) => {
                 if self.0.config.symbols.take(&symbol) {
                     match self.local_snapshot(&symbol, since.as_ref()) {
@@ -553,19 +563,21 @@ impl Market {
 
     /// Applies quotes that a peer forwarded. Quotes of symbols that this node does not own are refused, and the peer sends them to the
     /// right owner.
-    fn ingest_forwarded(&self, from: &NodeId, batch: Batch, order: ForwardOrder) -> IngestReport {
-        let Batch { quotes, rejected, .. } = batch;
+    fn ingest_forwarded(&self, from: &NodeId, batch: Batch, order: ForwardOrder, room: u32) -> IngestReport {
+        let Batch { mut quotes, rejected, .. } = batch;
         let mut report = IngestReport { rejected, ..IngestReport::default() };
         if self.0.publisher.pubsub.admit().is_err() || self.0.peer_state.is_resyncing() {
             quotes.iter().for_each(|quote| report.reject(quote.index, Rejection::Busy));
             return report;
         }
-        let (overtaking, quotes): (Vec<_>, Vec<_>) = {
+        let overtaking: Vec<_> = {
             let refusals = self.0.peer_state.refusals.lock();
-            quotes.into_iter().partition(|quote| refusals.is_overtaking(from, order, quote.quote.symbol()))
+            quotes.extract_if(.., |quote| refusals.is_overtaking(from, order, quote.quote.symbol())).collect()
         };
         overtaking.iter().for_each(|quote| report.reject(quote.index, Rejection::NotOwner));
-        let Outcome { report: own, remote, .. } = self.ingest_local(&quotes);
+        let Outcome { report: own, remote, arrivals, .. } =
+            self.ingest_local(&quotes, Entrance::Peer(from.fingerprint()));
+        self.choose_moves(from, room, &quotes, &arrivals);
         report.add(own);
         let misrouted = remote.into_values().flat_map(|to_owner| to_owner.positions);
         let misrouted: Vec<_> = misrouted.map(|position| &quotes[position as usize]).collect();

@@ -19,7 +19,7 @@ use crate::{
     IngestReport, Rejected, Rejection, Symbol,
     batch::Indexed,
     metrics,
-    ownership::{BufferedQuote, ForwardBuffer, InFlight},
+    ownership::{BufferedQuote, Entrance, ForwardBuffer, InFlight},
     shard::{Outcome, RemoteQuotes},
     wire,
 };
@@ -135,7 +135,8 @@ impl Market {
         since: Instant,
     ) -> PartialReport {
         let in_flight = buffer.start_request(owner);
-        let request = wire::encode_forward(quotes.iter(), buffer.order_of(&in_flight), self.0.publisher.clock.now());
+        let now = self.0.publisher.clock.now();
+        let request = wire::encode_forward(quotes.iter(), buffer.order_of(&in_flight), self.room(now.instant), now);
         let answer =
             self.0.publisher.peers.request(owner, Lane::Ingest, Part::Market, request, self.0.config.owner_timeout);
         metrics::forwarded(quotes.len());
@@ -226,7 +227,7 @@ impl Market {
             quotes.push(Indexed { index: u32::try_from(quotes.len()).unwrap_or(u32::MAX), quote });
             answers.push((answer, since));
         }
-        let Outcome { report, remote, .. } = self.ingest_local(&quotes);
+        let Outcome { report, remote, .. } = self.ingest_local(&quotes, Entrance::Here);
         let mut answers: Vec<_> = answers.into_iter().map(Some).collect();
         let mut in_progress: Vec<BoxFuture<'static, ()>> = Vec::new();
         for (owner, RemoteQuotes { positions, unclaimed }) in remote {

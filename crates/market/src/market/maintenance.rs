@@ -52,6 +52,7 @@ impl Market {
         }
         metrics::symbols(self.symbols(), live, self.unreachable(), ring_bytes);
         self.0.peer_state.moved_symbols.expire(self.0.publisher.clock.now());
+        self.sweep_attracted();
         self.sweep_forgotten();
         self.sweep_joined_without_owner();
         self.0.publisher.pubsub.sweep_streams();
@@ -156,7 +157,9 @@ impl Market {
         let mut pause = HANDOVER_RETRY.start;
         loop {
             if tokio::time::timeout(pause, self.0.peer_state.handover_due.notified()).await.is_ok() {
+                let moves = self.announce_moves();
                 tokio::time::sleep(HANDOVER_DELAY).await;
+                self.promise(moves);
             }
             pause = loop {
                 match self.hand_over_misplaced().await {
@@ -188,14 +191,21 @@ impl Market {
     async fn run_suspected_gap_checks(&self) {
         // After a crash of this task, nothing else would remove these entries.
         self.0.peer_state.unanswered.lock().clear();
+        let mut ticks = tokio::time::interval(SUSPECTED_GAP_DELAY / 2);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
         loop {
-            tokio::time::sleep(SUSPECTED_GAP_DELAY / 2).await;
+            while self.0.peer_state.suspected_gaps.lock().is_empty() {
+                self.0.peer_state.gap_suspected.notified().await;
+            }
+            ticks.tick().await;
             let now = self.0.publisher.clock.now().instant;
             let is_due = |gap: &SuspectedGap| now.saturating_duration_since(gap.since) >= SUSPECTED_GAP_DELAY;
             let due: Vec<_> = self.0.peer_state.suspected_gaps.lock().extract_if(.., |_, gap| is_due(gap)).collect();
-            stream::iter(due)
-                .for_each_concurrent(CATCH_UPS_MAX, |(symbol, gap)| self.check_suspected_gap(symbol, gap))
-                .await;
+            if !due.is_empty() {
+                let check = |(symbol, gap)| self.check_suspected_gap(symbol, gap);
+                stream::iter(due).for_each_concurrent(CATCH_UPS_MAX, check).await;
+                ticks.reset();
+            }
         }
     }
 

@@ -13,7 +13,7 @@ pub(super) fn without_extended_symbols(message: Bytes) -> Bytes {
         Some(Body::Claims(claims)) => claims.claims.retain(|claim| !is_extended(&claim.symbol)),
         Some(Body::Copies(replicas)) => replicas.copies.retain(|replica| !is_extended(&replica.symbol)),
         Some(Body::Forgotten(forgotten)) => forgotten.symbols.retain(|removal| !is_extended(&removal.symbol)),
-        None => return message,
+        Some(Body::Moving(_)) | None => return message,
     }
     decoded.encode_to_vec().into()
 }

@@ -156,11 +156,12 @@ impl Directory {
     /// Stores a replica unless a newer one is stored. Returns whether it was stored.
     pub(crate) fn keep_replica(&mut self, replica: SymbolReplica) -> bool {
         let is_newer = |kept: &SymbolReplica| replica.replaces(kept) && !mutated(Mutation::FirstCopyStays);
-        let is_newest = self.replicas.get(&replica.symbol).is_none_or(is_newer);
-        if is_newest {
-            self.replicas.insert(replica.symbol.clone(), replica);
+        match self.replicas.get_mut(&replica.symbol) {
+            Some(kept) if is_newer(kept) => *kept = replica,
+            Some(_) => return false,
+            None => drop(self.replicas.insert(replica.symbol.clone(), replica)),
         }
-        is_newest
+        true
     }
 
     /// The owner of a symbol, if it has to get a value of an earlier epoch that this node received. The value was meant for the owner, and came after
@@ -259,6 +260,11 @@ impl Directory {
     pub(crate) fn better_owner(&self, symbol: &Symbol) -> Option<&NodeId> {
         let owner = self.view.preferred_owner(symbol.as_str()).filter(|owner| *owner != self.view.local())?;
         self.view.member(owner).filter(|member| member.linked).map(|member| &member.node)
+    }
+
+    /// Whether another node is ready and linked.
+    pub(crate) fn accepts_symbols(&self, node: &NodeId) -> bool {
+        self.view.member(node).is_some_and(|member| member.linked && member.state == MemberState::Ready)
     }
 
     /// The nodes that would take over a symbol of this shard: after the loss of this node, and after the loss of its zone.

@@ -4,6 +4,7 @@
 //! A [`HandoverState`] is the full state of a symbol on its way to the next owner. The [`Directory`] has the claims and replicas of symbols
 //! that a shard does not own. The module `aggregator::ownership` applies the rules to a shard.
 
+mod attraction;
 mod claim;
 mod directory;
 mod forgotten;
@@ -12,6 +13,8 @@ mod refusals;
 mod replica;
 pub(crate) mod wire;
 
+pub use attraction::AttractionConfig;
+pub(crate) use attraction::{Arrivals, Entrance, Hint, QuoteRate, Steadiness};
 pub(crate) use claim::{Claim, ClaimMessage};
 pub(crate) use directory::{ClaimOutcome, Directory, Owner};
 pub(crate) use forgotten::{Forgotten, ForgottenSymbols};

@@ -80,6 +80,8 @@ pub(crate) struct HandoverState {
     /// The ids of the last quotes and their ages.
     pub(crate) ids: Vec<(SmolStr, Duration)>,
     pub(crate) status: Status,
+    /// Whether the symbol moves because its quotes arrive at the next owner.
+    pub(crate) is_attracted: bool,
 }
 
 impl HandoverState {

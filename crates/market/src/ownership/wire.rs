@@ -14,7 +14,7 @@ use tickwire_pubsub::{
 
 use super::{Claim, ClaimMessage, Forgotten, Freshness, HandoverState, SymbolReplica};
 use crate::{
-    LastTrade, Moment, PublisherMark, Sides, Source, State, Status,
+    LastTrade, Moment, PublisherMark, Sides, Source, State, Status, Symbol,
     dedupe::PublisherMarks,
     value::Value,
     wire::{decimal_from_wire, decimal_to_wire, symbol_from_wire, ts_from_wire, ts_to_wire},
@@ -29,6 +29,8 @@ pub(crate) enum Message {
     Replicas(Vec<SymbolReplica>),
     /// Symbols that were forgotten.
     Forgotten(Vec<Forgotten>),
+    /// Symbols that another node will own in a moment.
+    Moving { symbols: Vec<Symbol>, to: NodeId },
     /// A message of a later version.
     Unknown,
 }
@@ -51,6 +53,19 @@ pub(crate) fn encode_forgotten(symbols: &[Forgotten], now: Moment) -> Bytes {
         epoch: Some(epoch_to_wire(*epoch)),
     };
     encode(pb::market_message::Body::Forgotten(pb::Forgotten { symbols: symbols.iter().map(symbol).collect() }))
+}
+
+pub(crate) fn encode_moving<'a>(symbols: impl Iterator<Item = &'a Symbol>, to: &NodeId) -> Bytes {
+    let symbols = symbols.map(|symbol| Bytes::copy_from_slice(symbol.as_str().as_bytes())).collect();
+    encode(pb::market_message::Body::Moving(pb::Moving { symbols, to: Some(node_to_wire(to)) }))
+}
+
+fn node_to_wire(node: &NodeId) -> pb::Node {
+    pb::Node { name: Bytes::copy_from_slice(node.name.as_bytes()), incarnation: node.incarnation }
+}
+
+fn node_from_wire(node: Option<&pb::Node>) -> Option<NodeId> {
+    Some(NodeId::new(std::str::from_utf8(&node?.name).ok()?, node?.incarnation))
 }
 
 fn encode(body: pb::market_message::Body) -> Bytes {
@@ -76,6 +91,13 @@ pub(crate) fn decode_message(bytes: &Bytes, now: Moment) -> Result<Message, Wire
             };
             Message::Forgotten(symbols.into_iter().map(symbol).collect::<Result<_, WireError>>()?)
         }
+        Some(pb::market_message::Body::Moving(pb::Moving { symbols, to })) => {
+            let symbols: Result<_, _> = symbols.iter().map(|symbol| symbol_from_wire(symbol)).collect();
+            Message::Moving {
+                symbols: symbols.map_err(|_| WireError::Field("moving.symbols"))?,
+                to: node_from_wire(to.as_ref()).ok_or(WireError::Field("moving.to"))?,
+            }
+        }
         None => Message::Unknown,
     })
 }
@@ -87,7 +109,7 @@ fn claim_to_wire(message: &ClaimMessage, now: Moment) -> pb::Claim {
         symbol: Bytes::copy_from_slice(message.symbol.as_str().as_bytes()),
         epoch: Some(epoch_to_wire(*epoch)),
         handovers: *handovers,
-        owner: Some(pb::Node { name: Bytes::copy_from_slice(owner.name.as_bytes()), incarnation: owner.incarnation }),
+        owner: Some(node_to_wire(owner)),
         seq: message.seq,
         ts: ts.unwrap_or_default(),
         has_ts: ts.is_some(),
@@ -97,14 +119,12 @@ fn claim_to_wire(message: &ClaimMessage, now: Moment) -> pb::Claim {
 }
 
 fn claim_from_wire(claim: &pb::Claim, now: Moment) -> Result<ClaimMessage, WireError> {
-    let owner = claim.owner.as_ref().ok_or(WireError::Field("claim.owner"))?;
-    let name = std::str::from_utf8(&owner.name).map_err(|_| WireError::Field("claim.owner.name"))?;
     Ok(ClaimMessage {
         symbol: symbol_from_wire(&claim.symbol).map_err(|_| WireError::Field("claim.symbol"))?,
         claim: Claim {
             epoch: epoch_from_wire(claim.epoch.as_ref().ok_or(WireError::Field("claim.epoch"))?),
             handovers: claim.handovers,
-            owner: NodeId::new(name, owner.incarnation),
+            owner: node_from_wire(claim.owner.as_ref()).ok_or(WireError::Field("claim.owner"))?,
         },
         seq: claim.seq,
         fresh: claim
@@ -203,6 +223,7 @@ pub(crate) fn handover_to_wire(state: &HandoverState, now: Moment) -> pb::Handed
         ids: state.ids.iter().map(|(id, age)| pb::handed::Id { id: id.to_string(), age_us: micros(*age) }).collect(),
         state: state.status.state.as_str().to_owned(),
         state_age_us: u64::try_from(now.unix_us.saturating_sub(state.status.since_us)).unwrap_or_default(),
+        attracted: state.is_attracted,
     }
 }
 
@@ -221,6 +242,7 @@ pub(crate) fn handover_from_wire(state: pb::Handed, now: Moment) -> Result<Hando
             state: if state.state == State::Ok.as_str() { State::Ok } else { State::Stale },
             since_us: now.before(Duration::from_micros(state.state_age_us)).unix_us,
         },
+        is_attracted: state.attracted,
     })
 }
 
@@ -260,6 +282,7 @@ mod tests {
             handovers: 4,
             ids: vec![("x".into(), Duration::from_secs(1))],
             status: Status { state: State::Ok, since_us: now.unix_us - 7 },
+            is_attracted: true,
         };
         let arrived = handover_from_wire(handover_to_wire(&state, now), now).unwrap();
         assert_eq!(format!("{arrived:?}"), format!("{state:?}"));
@@ -309,6 +332,13 @@ mod tests {
             vec![Forgotten { symbol: symbol("X"), at: now.before(Duration::from_secs(5)), epoch: epoch(5) }];
         let decoded = decode_message(&encode_forgotten(&forgotten, now), now).unwrap();
         assert_eq!(format!("{decoded:?}"), format!("{:?}", Message::Forgotten(forgotten)));
+    }
+
+    #[test]
+    fn moving_symbols_round_trip() {
+        let (symbols, to) = (vec![symbol("X"), symbol("Y")], NodeId::new("a", 7));
+        let decoded = decode_message(&encode_moving(symbols.iter(), &to), Moment::now()).unwrap();
+        assert_eq!(format!("{decoded:?}"), format!("{:?}", Message::Moving { symbols, to }));
     }
 
     #[test]

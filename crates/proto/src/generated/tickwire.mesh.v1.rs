@@ -723,6 +723,9 @@ pub struct ForwardRequest {
     pub number: u64,
     #[prost(uint64, tag = "3")]
     pub first_unanswered: u64,
+    /// How many symbols the receiver may hand to the sender because their quotes arrive there. Only if all nodes have the capability `attract`.
+    #[prost(uint32, tag = "4")]
+    pub room: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardResponse {
@@ -919,10 +922,18 @@ pub mod forgotten {
         pub epoch: ::core::option::Option<super::Epoch>,
     }
 }
+/// Symbols that the sender hands to another node in a moment. Nodes that follow them tell that node now, so that they get its first updates.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Moving {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub symbols: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(message, optional, tag = "2")]
+    pub to: ::core::option::Option<Node>,
+}
 /// A message between markets that needs no answer.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MarketMessage {
-    #[prost(oneof = "market_message::Body", tags = "1, 2, 3")]
+    #[prost(oneof = "market_message::Body", tags = "1, 2, 3, 4")]
     pub body: ::core::option::Option<market_message::Body>,
 }
 /// Nested message and enum types in `MarketMessage`.
@@ -935,6 +946,8 @@ pub mod market_message {
         Copies(super::Copies),
         #[prost(message, tag = "3")]
         Forgotten(super::Forgotten),
+        #[prost(message, tag = "4")]
+        Moving(super::Moving),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1125,6 +1138,9 @@ pub struct Handed {
     pub state: ::prost::alloc::string::String,
     #[prost(uint64, tag = "6")]
     pub state_age_us: u64,
+    /// the receiver keeps the symbol while its quotes arrive there, although another node may be its preferred owner
+    #[prost(bool, tag = "7")]
+    pub attracted: bool,
 }
 /// Nested message and enum types in `Handed`.
 pub mod handed {

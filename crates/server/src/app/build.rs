@@ -325,7 +325,9 @@ fn market(mode: &ClusterMode, config: &Config, pubsub: &PubSub, bars: &Bars) -> 
         taps: vec![Arc::new(bars.clone())],
     };
     let forget_after = config.store.place.is_some().then_some(config.store.keep);
-    Market::new(MarketConfig { forget_after, ..config.market.clone() }, seams)
+    let market = Market::new(MarketConfig { forget_after, ..config.market.clone() }, seams);
+    market.attract_symbols(part_settings::attraction(config));
+    market
 }
 
 fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config) -> Arc<Rooms> {

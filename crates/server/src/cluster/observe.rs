@@ -8,6 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 use tickwire_cluster::MemberReport;
+use tickwire_market::{Symbol, TICKER_PREFIX};
 
 use super::{Answer, CallError, ClusterService, NodeAnswer, Request};
 use crate::{
@@ -98,8 +99,11 @@ impl ClusterService {
 
     /// The node that numbers the messages of a topic.
     fn owner_of(&self, topic: &str) -> Option<String> {
-        let key = topic.strip_prefix("ticker:").unwrap_or(topic);
-        self.peers.view().preferred_owner(key).map(|owner| owner.name.to_string())
+        let owner = match topic.strip_prefix(TICKER_PREFIX).and_then(|name| Symbol::new(name).ok()) {
+            Some(symbol) => self.market.owner_elsewhere(&symbol).unwrap_or_else(|| self.peers.local().clone()),
+            None => self.peers.view().preferred_owner(topic)?.clone(),
+        };
+        Some(owner.name.to_string())
     }
 
     async fn rows_of(self: &Arc<Self>, query: &ViewQuery, node: Option<&str>) -> Observed {

@@ -23,6 +23,11 @@ impl Config {
         self.added_size("limits.rooms_bytes")
     }
 
+    /// `market.attract_max`: up to how many symbols a node takes those whose quotes arrive at it.
+    pub(crate) fn attract_max(&self) -> Option<usize> {
+        self.added("market.attract_max")
+    }
+
     /// The value of a setting, or its default. `None` if it has neither, or if it is a secret. This searches all entries, so it is not for hot paths.
     fn added<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         let value = self.entries.iter().find(|entry| entry.key == key)?.value.as_deref()?;

@@ -50,7 +50,14 @@ fn replica(name: &str, bid: u64, clock: u64) -> SymbolReplica {
 fn state(name: &str, bid: u64, clock: u64) -> HandoverState {
     let newest = replica(name, bid, clock);
     let status = Status { state: State::Ok, since_us: 0 };
-    HandoverState { ring: vec![(newest.accepted, newest.value)], newest, handovers: 1, ids: vec![], status }
+    HandoverState {
+        ring: vec![(newest.accepted, newest.value)],
+        newest,
+        is_attracted: false,
+        handovers: 1,
+        ids: vec![],
+        status,
+    }
 }
 
 fn claimed(name: &str, clock: u64, owner: &str) -> ClaimMessage {

@@ -273,7 +273,7 @@ async fn forwarded_quote_is_not_forwarded_again() {
     let (_network, a, _b) = pair();
     let sent = [Indexed { index: 0, quote: quote("B3", 1) }];
     let order = ForwardOrder { number: 1, first_unanswered: 1 };
-    let request = wire::encode_forward(sent.iter(), order, crate::Moment::now());
+    let request = wire::encode_forward(sent.iter(), order, 0, crate::Moment::now());
     let answer = a.market.handle_request(&NodeId::new("b", 1), request).await;
     let report = wire::decode_report(answer, 1).unwrap();
     assert_eq!((report.accepted, codes(&report)), (0, vec![(0, "not_owner")]));
@@ -306,7 +306,10 @@ async fn quote_is_buffered_if_its_owner_changes_before_forwarding() {
         tokio::task::yield_now().await;
     }
     let quotes = [Indexed { index: 0, quote: quote("B3", 2) }];
-    let (owner_changes, remote) = (a.market.0.forwarding.owner_changes(), a.market.ingest_local(&quotes).remote);
+    let (owner_changes, remote) = (
+        a.market.0.forwarding.owner_changes(),
+        a.market.ingest_local(&quotes, crate::ownership::Entrance::Here).remote,
+    );
     let claim = Claim { epoch: Epoch::LAST, handovers: 0, owner: c.clone() };
     let message = ClaimMessage { symbol: symbol("B3"), claim, seq: 0, fresh: None };
     a.market.receive(&c, &[encode_claims(&[message], false, crate::Moment::now())]).unwrap();

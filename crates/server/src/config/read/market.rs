@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tickwire_channels::WorkersConfig;
-use tickwire_market::{MarketConfig, OutOfOrder, Symbol, Symbols};
+use tickwire_market::{AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols};
 
 use super::{DAY, millis, secs};
 use crate::config::reader::Section;
@@ -15,6 +15,7 @@ pub(super) fn market(s: &Section<'_>) -> MarketConfig {
     let default = MarketConfig::default();
     let million = 1_000_000;
     let lateness = [("reject", OutOfOrder::Reject), ("accept", OutOfOrder::Accept)];
+    s.between("attract_max", AttractionConfig::default().symbols_max, 0, 100 * million);
     MarketConfig {
         symbols: symbols(s),
         symbols_max: s.between("symbols_max", default.symbols_max, 1, 100 * million),

@@ -1,0 +1,169 @@
+//! Moves symbols to the node where their quotes arrive. Their quotes then need no forwarding, and a batch reaches each node in one piece.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{
+        OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use tickwire_faults::{AttractionMutation, attraction_mutated};
+use tickwire_pubsub::{Lane, MemberState, NodeId, Topic};
+
+use super::Market;
+use crate::{
+    AttractionConfig, Symbol,
+    batch::Indexed,
+    ownership::{Entrance, QuoteRate, Steadiness, wire::encode_moving},
+    shard::{ArrivalNotes, Way},
+};
+
+/// The most symbols that begin to move to one node at once.
+const MOVING_MAX: usize = 1_000;
+
+/// How long after its announcement a move counts as done or failed.
+const MOVE_TIME: Duration = Duration::from_secs(1);
+
+/// What a node knows about the ways of quotes into the cluster.
+#[derive(Debug, Default)]
+pub(super) struct Attraction {
+    config: OnceLock<AttractionConfig>,
+    /// The number of all quotes that have arrived at this node.
+    offered: AtomicU64,
+    rate: Mutex<QuoteRate>,
+    /// The linked nodes that have forwarded quotes.
+    senders: Mutex<BTreeMap<NodeId, Sender>>,
+    /// The followed topics whose announced owners were told so, and when.
+    told: Mutex<BTreeMap<Topic, Instant>>,
+}
+
+#[derive(Debug, Default)]
+struct Sender {
+    steadiness: Steadiness,
+    /// The symbols that will move to this node next.
+    chosen: BTreeSet<Symbol>,
+}
+
+/// Symbols that were announced to move, by their next owners.
+pub(super) type Moves = Vec<(NodeId, BTreeSet<Symbol>)>;
+
+impl Attraction {
+    /// Counts quotes that have arrived at this node.
+    pub(super) fn count(&self, quotes: usize) {
+        self.offered.fetch_add(quotes as u64, Ordering::Relaxed);
+    }
+
+    /// What shards must note about quotes with this entrance. `None` if symbols never move.
+    pub(super) fn way(&self, entrance: Entrance) -> Option<Way> {
+        self.config.get().map(|config| Way { entrance, stay_time: config.stay_time })
+    }
+
+    pub(super) fn remove_peer(&self, peer: &NodeId) {
+        self.senders.lock().remove(peer);
+    }
+}
+
+impl Market {
+    /// Lets symbols move to the node where their quotes arrive. Without this call they stay at their preferred owners. Only the first call has an
+    /// effect, and none without a cluster.
+    pub fn attract_symbols(&self, config: AttractionConfig) {
+        if !self.0.members.is_lone() {
+            // Later calls are ignored.
+            let _ = self.0.attraction.config.set(config);
+        }
+    }
+
+    /// How many symbols this node takes from an owner to which it forwards quotes.
+    pub(super) fn room(&self, now: Instant) -> u32 {
+        let Attraction { config, offered, rate, .. } = &self.0.attraction;
+        let Some(config) = config.get() else { return 0 };
+        if rate.lock().at(offered.load(Ordering::Relaxed), now) < config.rate_min.into() {
+            return 0;
+        }
+        let view = self.0.members.view();
+        let room = config.room(self.symbols(), view.members().len());
+        // While a node joins, leaves or has no link, the symbols have to move for other reasons.
+        let is_settled = || {
+            view.members().iter().all(|member| {
+                member.state == MemberState::Ready
+                    && (member.node == *view.local() || self.0.publisher.peers.attracts_symbols(&member.node))
+            })
+        };
+        if room > 0 && is_settled() { room } else { 0 }
+    }
+
+    /// Chooses the symbols of forwarded quotes that should move to their sender, which has `room` for them.
+    pub(super) fn choose_moves(&self, from: &NodeId, room: u32, quotes: &[Indexed], notes: &ArrivalNotes) {
+        let Some(config) = self.0.attraction.config.get() else { return };
+        let mut senders = self.0.attraction.senders.lock();
+        if room == 0 {
+            senders.remove(from);
+            return;
+        }
+        let sender = senders.entry(from.clone()).or_default();
+        let now = self.0.publisher.clock.now().instant;
+        if sender.steadiness.note(quotes.len(), notes.switched, now) < config.steady_time {
+            return sender.chosen.clear();
+        }
+        let was_empty = sender.chosen.is_empty();
+        let free = MOVING_MAX.min(room as usize).saturating_sub(sender.chosen.len());
+        let repeated = notes.repeated.iter().take(free);
+        sender.chosen.extend(repeated.map(|&position| quotes[position as usize].quote.symbol().clone()));
+        if was_empty && !sender.chosen.is_empty() {
+            self.0.peer_state.handover_due.notify_one();
+        }
+    }
+
+    /// Tells all nodes which symbols will move. A node that misses this learns of the move from the claim, and requests the updates that it lacks.
+    pub(super) fn announce_moves(&self) -> Moves {
+        let mut senders = self.0.attraction.senders.lock();
+        let chosen = senders.iter_mut().filter(|(_, sender)| !sender.chosen.is_empty());
+        let moves: Moves = chosen.map(|(node, sender)| (node.clone(), std::mem::take(&mut sender.chosen))).collect();
+        drop(senders);
+        for (to, symbols) in moves.iter().filter(|_| !attraction_mutated(AttractionMutation::MoveUnannounced)) {
+            let message = encode_moving(symbols.iter(), to);
+            for peer in self.0.publisher.peers.nodes().iter().filter(|peer| *peer != to) {
+                // `send` counts a lost message.
+                let _ = self.0.publisher.send(peer, Lane::Control, message.clone());
+            }
+            self.tell_next_owner(to, symbols.iter());
+        }
+        moves
+    }
+
+    /// Tells the next owner of symbols which of them this node follows.
+    pub(super) fn tell_next_owner<'a>(&self, owner: &NodeId, symbols: impl Iterator<Item = &'a Symbol>) {
+        if owner == self.0.members.local() {
+            return;
+        }
+        let (pubsub, now) = (&self.0.publisher.pubsub, self.0.publisher.clock.now().instant);
+        for topic in symbols.map(Symbol::ticker_topic).filter(|topic| pubsub.is_wanted_here(topic)) {
+            pubsub.tell_publisher(owner, &topic);
+            self.0.attraction.told.lock().insert(topic, now);
+        }
+    }
+
+    /// Adds the announced symbols to those that are handed over next.
+    pub(super) fn promise(&self, moves: Moves) {
+        for (to, symbols) in moves {
+            symbols.into_iter().for_each(|symbol| self.shard(&symbol).lock().promise(symbol, &to));
+        }
+    }
+
+    /// Gives back the attracted symbols whose quotes arrive elsewhere or not at all, and all of them if this node has too many.
+    pub(super) fn sweep_attracted(&self) {
+        let now = self.0.publisher.clock.now();
+        let is_over = |_: &Topic, told: &mut Instant| now.instant.saturating_duration_since(*told) >= MOVE_TIME;
+        let announced: Vec<_> = self.0.attraction.told.lock().extract_if(.., is_over).collect();
+        // If a move has not taken place, the announced owner need not know the followers any more.
+        announced.iter().for_each(|(topic, _)| self.0.publisher.pubsub.publisher_changed(topic));
+        let Some(config) = self.0.attraction.config.get() else { return };
+        let is_exceeded = config.is_exceeded(self.symbols(), self.0.members.view().members().len())
+            && !attraction_mutated(AttractionMutation::AttractionUnbounded);
+        let stay_time = if is_exceeded { Duration::ZERO } else { config.stay_time };
+        self.0.shards.iter().for_each(|shard| shard.lock().expire_attracted(now, stay_time));
+    }
+}

@@ -1,0 +1,195 @@
+//! Symbols move to the node where their quotes arrive, and back.
+
+use std::{sync::Arc, time::Duration};
+
+use tickwire_faults::{AttractionMutation, mutate_attraction};
+use tickwire_market::AttractionConfig;
+use tickwire_pubsub::{Broadcast, MemberState, Members as _, Sink};
+
+use crate::{
+    any_seed::try_all,
+    node::Node,
+    scenarios::{NAMES, Scenario, any_faults, failure, some_name, start_cluster},
+    world::{SYMBOLS, World},
+};
+
+/// The scenario that finds a mutation, and a part of the message.
+const FOUND: [(AttractionMutation, Scenario, &str); 6] = [
+    (AttractionMutation::AttractedHandedBack, moving_publisher, "its symbols"),
+    (AttractionMutation::AttractedForGood, moving_publisher, "its symbols"),
+    (AttractionMutation::AttractedNotDrained, moving_publisher, "drains, but keeps"),
+    (AttractionMutation::AttractionUnbounded, small_node, "beyond its bound"),
+    (AttractionMutation::AttractedByAnyQuote, spread_quotes, "left its preferred owner"),
+    (AttractionMutation::MoveUnannounced, followed_everywhere, "does not know its followers"),
+];
+
+/// The simulated publishers are slow, and runs are short.
+fn config() -> AttractionConfig {
+    let mut config = AttractionConfig::default();
+    (config.rate_min, config.stay_time) = (10, Duration::from_secs(3));
+    config
+}
+
+async fn start(world: &mut World, names: &[&str], config: AttractionConfig) {
+    world.attract_symbols(config);
+    names.iter().for_each(|name| world.start(name));
+    world.wait_until_ready().await;
+}
+
+/// After the last quote, the symbols go back to their preferred owners.
+async fn finish(world: &mut World) {
+    world.settle().await;
+    world.advance(4_000..4_001).await;
+    world.check();
+}
+
+/// The publishers use one node after the other, and some of these nodes restart. The symbols follow, and no update is lost.
+fn moving_publisher(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        start(world, &NAMES[..4], config()).await;
+        world.start_publishers_and_clients();
+        for (name, restarts) in [("a", false), ("b", true), ("c", world.random.bool())] {
+            world.publish_at(name);
+            let node = world.node(name).unwrap();
+            keeps_all_symbols(world, &node).await;
+            if restarts {
+                node.announce(MemberState::Draining);
+                let handed_over = tokio::time::timeout(Duration::from_secs(2), node.market.hand_over()).await;
+                assert!(handed_over.is_ok(), "{name} drains, but keeps symbols");
+                world.drain(name).await;
+                world.start(name);
+            }
+        }
+        finish(world).await;
+        world.check_nothing_lost();
+    })
+}
+
+/// Waits until a node has owned all symbols for a second.
+async fn keeps_all_symbols(world: &mut World, node: &Node) {
+    let mut in_a_row = 0;
+    for _ in 0..1_500 {
+        world.advance(10..11).await;
+        in_a_row = if node.market.symbols() == SYMBOLS { in_a_row + 1 } else { 0 };
+        if in_a_row == 100 {
+            return;
+        }
+    }
+    panic!("{} has the quotes, but not its symbols", node.id);
+}
+
+/// Any faults while the symbols follow their publishers. Afterwards, all nodes agree on the newest value.
+fn faults_while_symbols_move(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        world.attract_symbols(config());
+        start_cluster(world).await;
+        let name = some_name(world);
+        world.publish_at(name);
+        any_faults(world).await;
+        finish(world).await;
+    })
+}
+
+/// A load balancer spreads the quotes, so no symbol has a reason to move.
+fn spread_quotes(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        let mut config = config();
+        config.steady_time = Duration::from_secs(5);
+        start(world, &NAMES[..3], config).await;
+        world.start_publishers(&[]);
+        world.advance(12_000..12_001).await;
+        let node = world.node("a").unwrap();
+        for symbol in World::symbols() {
+            let owner = node.market.owner_elsewhere(&symbol).unwrap_or_else(|| node.id.clone());
+            let view = node.members.view();
+            assert_eq!(Some(&owner), view.preferred_owner(symbol.as_str()), "{symbol} has left its preferred owner");
+        }
+    })
+}
+
+/// The node with the quotes has room for half of the symbols.
+fn small_node(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        let mut config = config();
+        config.symbols_max = SYMBOLS / 2;
+        start(world, &NAMES[..3], config).await;
+        world.start_publishers(&[]);
+        world.advance(1_000..1_001).await;
+        let name = NAMES[..3].iter().min_by_key(|name| world.node(name).unwrap().market.symbols()).unwrap();
+        world.publish_at(name);
+        let (node, mut most) = (world.node(name).unwrap(), 0);
+        for _ in 0..500 {
+            world.advance(10..11).await;
+            most = most.max(node.market.symbols());
+        }
+        assert!(most >= config.symbols_max, "{name} has taken only {most} symbols");
+        assert!(most < SYMBOLS, "{name} has taken symbols far beyond its bound");
+    })
+}
+
+#[derive(Debug)]
+struct Discard;
+
+impl Sink for Discard {
+    fn deliver(&self, _: &[Arc<Broadcast>]) {}
+}
+
+/// On a fast network, the new owner of a symbol knows all followers at once. Otherwise they would get its first updates late.
+fn followed_everywhere(seed: u64) -> u64 {
+    World::run(4 * seed, async |world| {
+        start(world, &NAMES, config()).await;
+        let mut subscriptions = Vec::new();
+        for node in NAMES.map(|name| world.node(name).unwrap()) {
+            let sink = node.pubsub.attach(Arc::new(Discard));
+            subscriptions
+                .extend(World::symbols().iter().map(|symbol| node.pubsub.subscribe(&symbol.ticker_topic(), sink)));
+        }
+        world.advance(1_000..1_001).await;
+        world.publish_at("a");
+        world.start_publishers(&[]);
+        let node = world.node("a").unwrap();
+        for _ in 0..3_000 {
+            world.advance(1..2).await;
+            for symbol in World::symbols().iter().filter(|symbol| node.market.owner_elsewhere(symbol).is_none()) {
+                let followers = node.pubsub.followers(&symbol.ticker_topic());
+                assert_eq!(followers.len(), NAMES.len() - 1, "the owner of {symbol} does not know its followers");
+            }
+        }
+        assert_eq!(node.market.symbols(), SYMBOLS);
+    })
+}
+
+#[test]
+fn symbols_follow_their_quotes_without_a_lost_update() {
+    try_all(moving_publisher);
+}
+
+#[test]
+fn nodes_converge_after_faults_while_symbols_move() {
+    try_all(faults_while_symbols_move);
+}
+
+#[test]
+fn symbols_stay_behind_a_load_balancer() {
+    try_all(spread_quotes);
+}
+
+#[test]
+fn node_takes_symbols_up_to_its_bound() {
+    try_all(small_node);
+}
+
+#[test]
+fn next_owner_knows_the_followers_in_time() {
+    try_all(followed_everywhere);
+}
+
+#[test]
+fn simulator_finds_each_mutation_of_these_rules() {
+    assert_eq!(FOUND.map(|(mutation, ..)| mutation), AttractionMutation::ALL);
+    for (mutation, scenario, reason) in FOUND {
+        let _active = mutate_attraction(mutation);
+        let is_found = (0..8).filter_map(|seed| failure(scenario, seed)).any(|failure| failure.contains(reason));
+        assert!(is_found, "no seed finds {mutation:?}");
+    }
+}
