@@ -7,6 +7,7 @@
 )]
 
 mod abuse;
+mod attraction;
 mod balancers;
 mod crash;
 mod crowd;

@@ -28,7 +28,7 @@ impl Default for AttractionConfig {
     fn default() -> Self {
         Self {
             symbols_max: 10_000,
-            rate_min: 200,
+            rate_min: 400,
             steady_time: Duration::from_millis(500),
             stay_time: Duration::from_secs(60),
         }
