@@ -159,10 +159,14 @@ impl Market {
             report.rejected.extend(turned_away);
             return Answer::Ready(sorted(report));
         }
-        let (quotes, mut asked) = self.hold_back(quotes);
         let owner_changes = self.0.forwarding.owner_changes();
-        let Outcome { report: own, remote, ahead, .. } = self.ingest_local(&quotes, Entrance::Here);
+        let (quotes, mut asked) = self.hold_back(quotes);
+        let is_late = || self.0.forwarding.owner_changes() != owner_changes;
+        let Outcome { report: own, remote, ahead, late, .. } = self.ingest_unless(&quotes, Entrance::Here, &is_late);
         report.add(own);
+        if !late.is_empty() {
+            asked.extend(self.hold_back_late(late.iter().map(|&position| quotes[position as usize].clone()).collect()));
+        }
         if !ahead.is_empty() {
             self.0.publisher_clocks.report(&quotes, &ahead, publisher.as_deref());
         }
@@ -203,11 +207,16 @@ impl Market {
 
     /// Applies the quotes of symbols that this node owns.
     fn ingest_local(&self, quotes: &[Indexed], entrance: Entrance) -> Outcome {
+        self.ingest_unless(quotes, entrance, &|| false)
+    }
+
+    /// The same, except for the shards that are locked only when `is_late` is true.
+    fn ingest_unless(&self, quotes: &[Indexed], entrance: Entrance, is_late: &dyn Fn() -> bool) -> Outcome {
         let shard_batches = ShardBatches::new(quotes.iter().map(|quote| self.shard_of(quote.quote.symbol())));
         let (mut outcome, way) = (Outcome::default(), self.0.attraction.way(entrance));
         let wakeups = (quotes.len() <= WOKEN_ONCE_MAX).then(HeldWakeups::begin);
         for (shard, positions) in shard_batches.by_shard() {
-            self.0.shards[shard].ingest(quotes, positions, way, &self.0.publisher, &mut outcome);
+            self.0.shards[shard].ingest(quotes, positions, way, is_late, &self.0.publisher, &mut outcome);
         }
         drop(wakeups);
         let IngestReport { accepted, duplicates, rejected } = &outcome.report;

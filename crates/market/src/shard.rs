@@ -153,6 +153,8 @@ pub(crate) struct Outcome {
     /// The positions of quotes from publishers whose clocks are ahead, and by how much.
     pub(crate) ahead: Vec<(u32, Duration)>,
     pub(crate) arrivals: ArrivalNotes,
+    /// The positions of quotes that were not looked at, because an owner has changed since their arrival.
+    pub(crate) late: Vec<u32>,
 }
 
 /// How the quotes of a batch have reached this node, if symbols may move to where their quotes arrive.
@@ -247,6 +249,7 @@ impl Shard {
         quotes: &[Indexed],
         positions: &[u32],
         way: Option<Way>,
+        is_late: &dyn Fn() -> bool,
         publisher: &ShardPublisher,
         outcome: &mut Outcome,
     ) {
@@ -255,6 +258,10 @@ impl Shard {
         let mut publications = Publications::new(&wanted);
         let mut tap_updates = Vec::with_capacity(if publisher.taps.is_empty() { 0 } else { positions.len() });
         let mut aggregator = self.0.lock();
+        if is_late() {
+            // A symbol may have come to this node just now. Its earlier quotes are still on their way back from the old owner.
+            return outcome.late.extend_from_slice(positions);
+        }
         // The clock is read after the lock was taken, so that acceptance times have the order of the stamps.
         let now = publisher.clock.now();
         if positions.len() > 1 {

@@ -36,6 +36,8 @@ pub(super) struct Attraction {
     rate: Mutex<QuoteRate>,
     /// The linked nodes that have forwarded quotes.
     senders: Mutex<BTreeMap<NodeId, Sender>>,
+    /// The nodes to which a move has failed lately, and when. A move without an answer costs a new epoch, so they get no further symbols for a while.
+    failed: Mutex<BTreeMap<NodeId, Instant>>,
     /// The followed topics whose announced owners were told so, and when.
     told: Mutex<BTreeMap<Topic, Instant>>,
 }
@@ -59,6 +61,11 @@ impl Attraction {
     /// What shards must note about quotes with this entrance. `None` if symbols never move.
     pub(super) fn way(&self, entrance: Entrance) -> Option<Way> {
         self.config.get().map(|config| Way { entrance, stay_time: config.stay_time })
+    }
+
+    pub(super) fn move_failed(&self, to: &NodeId, now: Instant) {
+        self.failed.lock().insert(to.clone(), now);
+        self.remove_peer(to);
     }
 
     pub(super) fn remove_peer(&self, peer: &NodeId) {
@@ -99,7 +106,7 @@ impl Market {
     pub(super) fn choose_moves(&self, from: &NodeId, room: u32, quotes: &[Indexed], notes: &ArrivalNotes) {
         let Some(config) = self.0.attraction.config.get() else { return };
         let mut senders = self.0.attraction.senders.lock();
-        if room == 0 {
+        if room == 0 || self.0.attraction.failed.lock().contains_key(from) {
             senders.remove(from);
             return;
         }
@@ -161,6 +168,7 @@ impl Market {
         // If a move has not taken place, the announced owner need not know the followers any more.
         announced.iter().for_each(|(topic, _)| self.0.publisher.pubsub.publisher_changed(topic));
         let Some(config) = self.0.attraction.config.get() else { return };
+        self.0.attraction.failed.lock().retain(|_, at| now.instant.saturating_duration_since(*at) < config.stay_time);
         let is_exceeded = config.is_exceeded(self.symbols(), self.0.members.view().members().len())
             && !attraction_mutated(AttractionMutation::AttractionUnbounded);
         let stay_time = if is_exceeded { Duration::ZERO } else { config.stay_time };

@@ -621,6 +621,8 @@ impl Market {
                 refused.push(position);
             }
         }
+        // A batch may have found the old owner of the last symbol, and waits for the buffer to forward its quotes.
+        self.0.forwarding.count_owner_change();
         refused
     }
 
@@ -732,12 +734,16 @@ impl Market {
         let mut buffer = self.forward_buffer();
         for (state, _) in symbols.into_iter().zip(0..).filter(|(_, position)| refused.contains(position)) {
             let symbol = state.newest.symbol.clone();
+            if state.is_attracted {
+                self.0.attraction.move_failed(to, self.0.publisher.clock.now().instant);
+            }
             self.owner_changed(&mut buffer, &symbol, Some(to), self.0.members.local());
             let cancel_handover = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
                 aggregator.cancel_handover(state, is_refused, now, out);
             };
             self.shard(&symbol).update(&self.0.publisher, cancel_handover);
         }
+        self.0.forwarding.count_owner_change();
     }
 
     /// Requests the updates of a symbol that this node misses. Resolves to the stamps of this node before and after that.

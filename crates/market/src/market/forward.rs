@@ -39,9 +39,14 @@ pub(super) struct Forwarding {
 }
 
 impl Forwarding {
-    /// The number of changes of ownership so far. Read it before looking up the owners of a batch.
+    /// The number of changes of ownership so far. Read it before holding back quotes of a batch and looking up their owners.
     pub(super) fn owner_changes(&self) -> u64 {
         self.owner_changes.load(Ordering::Acquire)
+    }
+
+    /// Makes all batches late that are being ingested. The buffer must be locked.
+    pub(super) fn count_owner_change(&self) {
+        self.owner_changes.fetch_add(1, Ordering::Release);
     }
 }
 
@@ -75,6 +80,16 @@ impl Market {
         let mut buffer = self.0.forwarding.buffer.lock();
         let now = self.0.publisher.clock.now().instant;
         Self::hold_back_from(&mut buffer, quotes, now, false)
+    }
+
+    /// Buffers quotes during whose ingest an owner has changed. They go on when no earlier quotes of their symbols can come back.
+    pub(super) fn hold_back_late(&self, quotes: Vec<Indexed>) -> Vec<PartialReport> {
+        let forwarding = &self.0.forwarding;
+        let mut buffer = forwarding.buffer.lock();
+        let (_, waiting) = Self::hold_back_from(&mut buffer, quotes, self.0.publisher.clock.now().instant, true);
+        forwarding.has_buffered.store(true, Ordering::Release);
+        forwarding.changed.notify_one();
+        waiting
     }
 
     fn hold_back_from(
@@ -161,10 +176,11 @@ impl Market {
         old: Option<&NodeId>,
         new: &NodeId,
     ) {
-        self.0.forwarding.owner_changes.fetch_add(1, Ordering::Release);
         if buffer.owner_changed(symbol, old, new) {
             self.0.forwarding.has_buffered.store(true, Ordering::Release);
         }
+        // A batch that sees the new number must also see the buffer.
+        self.0.forwarding.count_owner_change();
     }
 
     /// Records the symbols that have another owner in a new view: those that no node has claimed, and those of nodes that are gone. The latter may still
@@ -187,7 +203,7 @@ impl Market {
             }
         }
         // A batch may have looked up its owners, but not sent its quotes yet.
-        self.0.forwarding.owner_changes.fetch_add(1, Ordering::Release);
+        self.0.forwarding.count_owner_change();
         buffer
     }
 

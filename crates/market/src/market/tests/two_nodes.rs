@@ -317,6 +317,17 @@ async fn quote_is_buffered_if_its_owner_changes_before_forwarding() {
     assert!(a.market.forward_buffer().is_buffering(&symbol("B3")));
 }
 
+/// The symbol may have come to this node, while earlier quotes are on their way back from its old owner.
+#[tokio::test]
+async fn quote_is_not_stamped_if_an_owner_changes_before_its_shard_is_locked() {
+    let (_network, a, _b) = pair();
+    let quotes = [Indexed { index: 4, quote: quote("A3", 1) }];
+    let outcome = a.market.ingest_unless(&quotes, crate::ownership::Entrance::Here, &|| true);
+    assert_eq!((outcome.report.accepted, outcome.remote.len(), outcome.late), (0, 0, vec![0]));
+    let _asked = a.market.hold_back_late(quotes.to_vec());
+    assert!(a.market.forward_buffer().is_buffering(&symbol("A3")));
+}
+
 /// Lanes can overtake each other, so replicas may arrive before the claims. A node that was paused would open a higher epoch than the new
 /// owner's, with the old value.
 #[tokio::test]
