@@ -161,12 +161,24 @@ impl Tracer for Traces {
 }
 
 /// Publishes quotes. If their request is traced, so is the way of the first one.
-pub(crate) async fn ingest(market: &Market, batch: Batch, traced: Option<TracedRequest>) -> IngestReport {
-    let Some(traced) = traced else { return market.ingest(batch).await };
+///
+/// The quotes are offered at once, in the order of the calls. The future only waits for their owners.
+pub(crate) fn ingest(
+    market: &Market,
+    batch: Batch,
+    traced: Option<TracedRequest>,
+) -> impl Future<Output = IngestReport> + use<> {
     let quotes = batch.len();
-    let report = market.ingest(batch.traced(traced.cause())).instrument(traced.log.clone()).await;
-    traced.end(quotes, report.accepted);
-    report
+    let answer = match &traced {
+        Some(traced) => traced.log.in_scope(|| market.offer(batch.traced(traced.cause()))),
+        None => market.offer(batch),
+    };
+    async move {
+        let Some(traced) = traced else { return answer.wait().await };
+        let report = answer.wait().instrument(traced.log.clone()).await;
+        traced.end(quotes, report.accepted);
+        report
+    }
 }
 
 /// Describes this node in its spans. `OTEL_SERVICE_NAME` and `OTEL_RESOURCE_ATTRIBUTES` override the defaults.

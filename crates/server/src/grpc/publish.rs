@@ -123,11 +123,7 @@ impl Batches {
         if self.state.pubsub.admit().is_err() {
             self.call.with_deadline(wait_for_capacity(&self.state)).await?;
         }
-        // The header belongs to the call, which can have any number of batches.
-        let headers = std::mem::take(&mut self.headers);
-        let state = Arc::clone(&self.state);
-        let traced = state.traces.as_ref().and_then(|traces| traces.request("publish", &headers, &self.publisher));
-        let mut first = pin!(traces::ingest(&state.market, batch, traced));
+        let mut first = pin!(self.offer(batch));
         let report = match poll_immediate(&mut first).await {
             Some(report) => report,
             None => join(first, self.ingest_arrived()).await.0,
@@ -145,7 +141,7 @@ impl Batches {
                 Some(Ok(Some(batch))) => {
                     let length = batch.len() as u64;
                     quotes += length;
-                    offered.push(self.state.market.offer(batch).wait().map(move |report| Ok(Some((report, length)))));
+                    offered.push(self.offer(batch).map(move |report| Ok(Some((report, length)))));
                 }
                 Some(ended) => {
                     end = Some(ended.map(|_| None));
@@ -154,6 +150,13 @@ impl Batches {
             }
         }
         self.done.extend(join_all(offered).await.into_iter().chain(end));
+    }
+
+    fn offer(&mut self, batch: Batch) -> impl Future<Output = IngestReport> + use<> {
+        // The header belongs to the call, which can have any number of batches.
+        let headers = std::mem::take(&mut self.headers);
+        let traced = self.state.traces.as_ref().and_then(|traces| traces.request("publish", &headers, &self.publisher));
+        traces::ingest(&self.state.market, batch, traced)
     }
 
     /// Safe to cancel.

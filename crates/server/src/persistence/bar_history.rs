@@ -36,6 +36,8 @@ pub(crate) struct StoredHistory {
 impl BarRows {
     /// Removes old bars from time to time, and gives their space back.
     pub(super) async fn remove_old_bars(&self, store: &dyn Store) {
+        // A compaction would hold up the loading of everything else. This cannot fail, because `self` owns the sender.
+        let _ = self.is_store_loaded.subscribe().wait_for(|is_loaded| *is_loaded).await;
         loop {
             if let Err(error) = self.remove_bars_once(store).await {
                 tracing::warn!(%error, "old bars could not be removed; trying again later");

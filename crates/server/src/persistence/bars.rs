@@ -58,6 +58,8 @@ pub(crate) struct BarRows {
     /// How long bars stay in the store.
     pub(super) ages: BarAges,
     pub(super) store: watch::Sender<Option<Arc<dyn Store>>>,
+    /// Whether the node has loaded all other data of the store.
+    pub(super) is_store_loaded: watch::Sender<bool>,
     /// Copies that are not encoded yet. There are new ones only when these are taken.
     unsaved: Mutex<Option<UnsavedBars>>,
     /// Symbols with loaded bars that may belong to other nodes.
@@ -75,6 +77,10 @@ impl SavedRows for Arc<BarRows> {
     fn load<'a>(&'a self, store: &'a Arc<dyn Store>) -> BoxFuture<'a, Result<usize, StoreError>> {
         self.store.send_replace(Some(Arc::clone(store)));
         async { Ok(0) }.boxed()
+    }
+
+    fn all_loaded(&self) {
+        self.is_store_loaded.send_replace(true);
     }
 
     fn restore(&self, saved: Vec<Entry>) -> usize {
@@ -132,6 +138,7 @@ impl BarRows {
             is_shared,
             ages,
             store: watch::Sender::default(),
+            is_store_loaded: watch::Sender::new(false),
             unsaved: Mutex::default(),
             loaded: Mutex::default(),
             unneeded: Mutex::default(),

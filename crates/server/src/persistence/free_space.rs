@@ -10,8 +10,8 @@ const FILE_PER_DATA_MAX: u64 = 5;
 /// A smaller file is not worth a pause.
 const FILE_BYTES_MIN: u64 = 32 << 20;
 
-/// Nothing is saved or read during a compaction, and more data would make this pause too long.
-const DATA_BYTES_MAX: u64 = 64 << 20;
+/// Nothing is saved or read during a compaction, which takes about a second for this much. The last save of a node must not wait much longer.
+const DATA_BYTES_MAX: u64 = 16 << 20;
 
 /// Compacts a folder that is mostly free space. Its file shrinks by itself only if the free space is at its end.
 pub(super) async fn compact_if_mostly_free(store: &dyn Store) -> Result<(), StoreError> {
@@ -42,7 +42,7 @@ mod tests {
     fn only_little_data_in_a_large_file_is_compacted() {
         let is_worth = |data: u64, file: u64| is_worth_compacting(FileSize { data: data << 20, file: file << 20 });
         assert!(is_worth(6, 150), "a year of one symbol without its seconds");
-        assert!(!is_worth(60, 240), "the file has just doubled");
+        assert!(!is_worth(15, 60), "the file has just doubled");
         assert!(!is_worth(1, 16), "there is little to gain");
         assert!(!is_worth(500, 10_000), "the pause would be too long");
     }

@@ -225,6 +225,7 @@ impl Persistence {
             let mut state = self.state.lock();
             (state.is_loaded, state.problem) = (true, None);
         }
+        self.rows.iter().for_each(|rows| rows.all_loaded());
         gauge!(metrics::STORE_UP).set(1.0);
         tracing::info!(symbols, took = ?began.elapsed(), "loaded the saved values");
         Ok(())
