@@ -57,8 +57,8 @@ impl Pressure {
     }
 }
 
-/// Keeps workers that join different topics from waiting for each other. A power of two.
-const TOPIC_SHARDS: usize = 64;
+/// Keeps workers that join different topics from waiting for each other. A power of two. With more, a look-up would mostly wait for memory twice.
+const TOPIC_SHARDS: usize = 16;
 
 #[derive(Debug)]
 struct Subscribers {

@@ -6,7 +6,6 @@
 
 use std::{
     collections::BTreeMap,
-    hash::BuildHasher as _,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -107,16 +106,11 @@ impl Streams {
         }
     }
 
-    /// Brings the streams of topics into the processor's cache. In this short loop it waits for several of them at once.
+    /// Brings the streams of topics into the processor's cache.
     pub(crate) fn prefetch<'a>(&self, topics: impl Iterator<Item = &'a Topic>) {
-        for topic in topics {
-            // A comparison of the names would have to wait for the entry.
-            let entry = self.by_topic.raw_entry().from_hash(self.by_topic.hasher().hash_one(topic), |_| true);
-            if let Some((topic, stream)) = entry {
-                let newest = stream.newest.as_ref().map(|newest| newest.stamp.seq);
-                std::hint::black_box((topic.len(), stream.generation, stream.last.is_some(), newest));
-            }
-        }
+        crate::prefetch(&self.by_topic, topics, |stream| {
+            (stream.generation, stream.last.is_some(), stream.newest.as_ref().map(|newest| newest.stamp.seq))
+        });
     }
 
     /// Notes the position of a join's snapshot, if no message of the topic has arrived yet.

@@ -6,12 +6,7 @@ use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{Broadcast, Class, Role, Topic, TracedDelivery};
 
 use crate::{
-    close::CloseReason,
-    outbox::BurstId,
-    panics::catch_panic,
-    sockets::{PREFETCHED_MAX, Sockets},
-    topics::LocalTopic,
-    worker::Worker,
+    close::CloseReason, outbox::BurstId, panics::catch_panic, sockets::Sockets, topics::LocalTopic, worker::Worker,
 };
 
 impl Worker {
@@ -31,7 +26,7 @@ impl Worker {
         let late = waiting_since.is_some_and(|since| now.saturating_duration_since(since) > late_after);
         let first = self.sockets.bursts.len();
         if batch.len() > 1 {
-            self.topics.prefetch(batch.iter().take(PREFETCHED_MAX).map(|message| &message.topic));
+            self.topics.prefetch(batch.iter().map(|message| &message.topic));
         }
         for message in batch.drain(..) {
             if let Err(panic) = catch_panic(|| self.add_to_burst(&message, late, now)) {

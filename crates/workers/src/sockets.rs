@@ -24,8 +24,8 @@ use crate::{
 /// starts again.
 pub(crate) const LINGER: Duration = Duration::from_secs(3);
 
-/// The most topics, and the most joins, that are read ahead in one turn. More would not stay in the processor's cache.
-pub(crate) const PREFETCHED_MAX: usize = 1_024;
+/// The most joins that are read ahead in one turn. More would not stay in the processor's cache.
+const PREFETCHED_MAX: usize = 1_024;
 
 /// All sockets of a worker, and the lists of sockets that need attention.
 pub(crate) struct Sockets {

@@ -1,10 +1,10 @@
 //! The topics that a worker's sockets have joined.
 
-use std::{hash::BuildHasher as _, time::Instant};
+use std::time::Instant;
 
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use tickwire_pubsub::{PubSub, SinkId, Subscription, Topic, Track};
+use tickwire_pubsub::{PubSub, SinkId, Subscription, Topic, Track, prefetch};
 
 use crate::{outbox::BurstId, traffic::Traffic};
 
@@ -42,15 +42,9 @@ impl Topics {
         self.topics.get_mut(topic)
     }
 
-    /// Brings the entries of topics into the processor's cache. In this short loop it waits for several of them at once.
+    /// Brings the entries of topics into the processor's cache.
     pub(crate) fn prefetch<'a>(&self, topics: impl Iterator<Item = &'a Topic>) {
-        for topic in topics {
-            // A comparison of the names would have to wait for the entry.
-            let entry = self.topics.raw_entry().from_hash(self.topics.hasher().hash_one(topic), |_| true);
-            if let Some((topic, local)) = entry {
-                std::hint::black_box((topic.len(), local.track.newest(), local.subscribers.len(), local.traffic));
-            }
-        }
+        prefetch(&self.topics, topics, |local| (local.track.newest(), local.subscribers.len(), local.traffic));
     }
 
     /// All topics. The order stays the same unless topics are added or removed.
