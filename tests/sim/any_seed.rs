@@ -5,9 +5,9 @@ use std::{env, ops::Range};
 use tickwire_faults::{Mutation, mutate};
 
 use crate::scenarios::{
-    Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values, interrupted_handover,
-    last_handover, lost_handover, lost_relays, random_faults, removed_symbols, rolling_restart, simultaneous_start,
-    successive_losses,
+    Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values, goodbye_with_a_quote_in_flight,
+    interrupted_handover, last_handover, lost_handover, lost_relays, random_faults, removed_symbols, rolling_restart,
+    simultaneous_start, successive_losses,
 };
 
 /// The number of seeds in a normal test run.
@@ -75,6 +75,11 @@ fn saved_values_never_replace_newer_ones() {
 #[test]
 fn interrupted_handover_leaves_one_owner() {
     try_all(interrupted_handover);
+}
+
+#[test]
+fn quotes_keep_their_order_when_the_owner_leaves() {
+    try_all(goodbye_with_a_quote_in_flight);
 }
 
 #[test]

@@ -4,8 +4,8 @@ use tickwire_faults::{Mutation, mutate};
 
 use crate::{
     scenarios::{
-        Scenario, cold_start, failure, faults_before_the_close, interrupted_handover, last_handover, lost_handover,
-        lost_relays, random_faults, removed_symbols, rolling_restart, successive_losses,
+        Scenario, cold_start, failure, faults_before_the_close, goodbye_with_a_quote_in_flight, interrupted_handover,
+        last_handover, lost_handover, lost_relays, random_faults, removed_symbols, rolling_restart, successive_losses,
     },
     shared_state, zones,
 };
@@ -29,7 +29,7 @@ const FOUND: &[(Mutation, Scenario, u64, &str)] = &[
     (Mutation::NoDetour, rolling_restart, 33, "out_of_order"),
     (Mutation::RefusedQuotesOvertaken, faults_before_the_close, 418, "out_of_order"),
     (Mutation::UnclaimedQuotesOvertaken, lost_relays, 71, "out_of_order"),
-    (Mutation::QuotesOfGoneOwnersOvertaken, interrupted_handover, 95, "no quote is accepted"),
+    (Mutation::QuotesOfGoneOwnersOvertaken, goodbye_with_a_quote_in_flight, 0, "out_of_order"),
     (Mutation::JoinedWithoutOwnerForgotten, faults_before_the_close, 15, "shows the wrong state"),
     (Mutation::SnapshotForgotten, faults_before_the_close, 57, "has seen"),
     (Mutation::RelayedUnconfirmed, lost_relays, 37, "shows an old value"),

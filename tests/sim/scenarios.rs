@@ -2,7 +2,9 @@
 
 use std::{panic::catch_unwind, time::Duration};
 
-use crate::{disks::Storage, world::World};
+use tickwire_pubsub::{MemberState, Members as _};
+
+use crate::{disks::Storage, publisher::quote, world::World};
 
 pub(crate) const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -178,6 +180,38 @@ pub(crate) fn interrupted_handover(seed: u64) -> u64 {
         }
         world.settle().await;
         world.check();
+    })
+}
+
+/// An owner says goodbye while a quote is on its way to it, and the claim of the next owner is slow. A later quote must not overtake the refused one.
+pub(crate) fn goodbye_with_a_quote_in_flight(seed: u64) -> u64 {
+    World::run(4 * seed, async |world| {
+        ["a", "b", "c"].into_iter().for_each(|name| world.start(name));
+        world.wait_until_ready().await;
+        world.advance(1_000..1_001).await;
+        let [sender, next, owner] = ["a", "b", "c"].map(|name| world.node(name).unwrap());
+        let view = sender.members.view();
+        let moves_to_next = |name: &String| {
+            view.preferred_owner(name) == Some(&owner.id) && view.replica_nodes(name, &owner.id).eq([&next.id])
+        };
+        let symbol = (0..).map(|number| format!("S{number}")).find(moves_to_next).unwrap().parse().unwrap();
+        let offer = |number| sender.market.offer(vec![quote(&symbol, number)].into()).wait();
+        assert_eq!(offer(1).await.accepted, 1);
+        world.set_slow(&next.id, true);
+        owner.announce(MemberState::Draining);
+        owner.market.hand_over().await;
+        let first = offer(2);
+        owner.update_members(|observer, _| observer.goodbye());
+        let second = async {
+            while sender.members.view().is_alive(&owner.id) {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+            offer(3).await
+        };
+        let (first, second) = tokio::join!(biased; first, second);
+        for rejected in first.rejected.iter().chain(&second.rejected) {
+            assert!(rejected.rejection.retryable(), "{rejected:?}");
+        }
     })
 }
 

@@ -424,6 +424,11 @@ impl World {
     pub(crate) fn slow_random_node(&mut self) {
         let nodes = self.network.nodes();
         let (node, is_slow) = (&nodes[self.random.usize(..nodes.len())], self.random.bool());
+        self.set_slow(node, is_slow);
+    }
+
+    /// Makes the messages from and to a node slow, or normal again.
+    pub(crate) fn set_slow(&self, node: &NodeId, is_slow: bool) {
         self.shared.log(&format!("{node} is slow: {is_slow}"));
         self.network.set_slow(node, is_slow);
     }
