@@ -33,18 +33,20 @@ impl Aggregator {
         }
     }
 
-    /// Lets the attracted symbols go back to their preferred owners if no quote has arrived here for this time.
-    pub(crate) fn expire_attracted(&mut self, now: Moment, stay_time: Duration) {
+    /// Lets the attracted symbols go back to their preferred owners if no quote has arrived here for this time. Returns their number.
+    pub(crate) fn expire_attracted(&mut self, now: Moment, stay_time: Duration) -> usize {
         if !self.may_have_attracted {
-            return;
+            return 0;
         }
         self.may_have_attracted = false;
+        let before = self.misplaced.len();
         for (_, state) in &mut self.symbols {
             if state.arrivals.expire(now.instant, stay_time) {
                 self.misplaced.push(state.symbol.clone());
             }
             self.may_have_attracted |= state.arrivals.is_attracted();
         }
+        self.misplaced.len() - before
     }
 
     /// The node that a symbol must be handed to now. A promise counts once: if the handover fails, further quotes must lead to a new one.

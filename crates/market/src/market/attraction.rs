@@ -27,7 +27,7 @@ const MOVING_MAX: usize = 1_000;
 /// How long after its announcement a move counts as done or failed.
 const MOVE_TIME: Duration = Duration::from_secs(1);
 
-/// What a node knows about the ways of quotes into the cluster.
+/// The state of the moves to and from this node.
 #[derive(Debug, Default)]
 pub(super) struct Attraction {
     config: OnceLock<AttractionConfig>,
@@ -47,6 +47,8 @@ struct Sender {
     steadiness: Steadiness,
     /// The symbols that will move to this node next.
     chosen: BTreeSet<Symbol>,
+    /// Whether the log says that symbols move to this node.
+    is_logged: bool,
 }
 
 /// Symbols that were announced to move, by their next owners.
@@ -58,7 +60,7 @@ impl Attraction {
         self.offered.fetch_add(quotes as u64, Ordering::Relaxed);
     }
 
-    /// What shards must note about quotes with this entrance. `None` if symbols never move.
+    /// The way of quotes with this entrance, for the shards. `None` if symbols never move.
     pub(super) fn way(&self, entrance: Entrance) -> Option<Way> {
         self.config.get().map(|config| Way { entrance, stay_time: config.stay_time })
     }
@@ -121,6 +123,9 @@ impl Market {
         sender.chosen.extend(repeated.map(|&position| quotes[position as usize].quote.symbol().clone()));
         if was_empty && !sender.chosen.is_empty() {
             self.0.peer_state.handover_due.notify_one();
+            if !std::mem::replace(&mut sender.is_logged, true) {
+                tracing::info!(to = %from, "symbols move to the node where their quotes arrive");
+            }
         }
     }
 
@@ -153,7 +158,7 @@ impl Market {
         }
     }
 
-    /// Adds the announced symbols to those that are handed over next.
+    /// Lets the announced symbols leave with the next handovers.
     pub(super) fn promise(&self, moves: Moves) {
         for (to, symbols) in moves {
             symbols.into_iter().for_each(|symbol| self.shard(&symbol).lock().promise(symbol, &to));
@@ -172,6 +177,10 @@ impl Market {
         let is_exceeded = config.is_exceeded(self.symbols(), self.0.members.view().members().len())
             && !attraction_mutated(AttractionMutation::AttractionUnbounded);
         let stay_time = if is_exceeded { Duration::ZERO } else { config.stay_time };
-        self.0.shards.iter().for_each(|shard| shard.lock().expire_attracted(now, stay_time));
+        let symbols: usize = self.0.shards.iter().map(|shard| shard.lock().expire_attracted(now, stay_time)).sum();
+        if symbols > 0 {
+            let reason = if is_exceeded { "too many symbols or nodes" } else { "their quotes no longer arrive here" };
+            tracing::info!(symbols, reason, "symbols go back to their preferred owners");
+        }
     }
 }

@@ -82,7 +82,7 @@ impl Market {
         Self::hold_back_from(&mut buffer, quotes, now, false)
     }
 
-    /// Buffers quotes during whose ingest an owner has changed. They go on when no earlier quotes of their symbols can come back.
+    /// Buffers quotes during whose ingest an owner has changed. They are sent when no earlier quotes of their symbols can come back.
     pub(super) fn hold_back_late(&self, quotes: Vec<Indexed>) -> Vec<PartialReport> {
         let forwarding = &self.0.forwarding;
         let mut buffer = forwarding.buffer.lock();

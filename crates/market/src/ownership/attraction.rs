@@ -68,11 +68,11 @@ pub(crate) enum Arrivals {
     Unknown,
     /// The entrance and the time of the last quote.
     Last(Entrance, Instant),
-    /// This node has attracted the symbol. The time is that of the last quote that arrived here.
+    /// This node has attracted the symbol. Its last quote arrived here at this time.
     Attracted(Instant),
 }
 
-/// What a quote says about the best place for its symbol.
+/// A hint of one quote at the best place for its symbol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Hint {
     /// Nothing.
