@@ -24,7 +24,8 @@ pub(super) async fn write(node: &Node) -> Value {
     let request = reqwest::Client::new().post(node.url("/v1/quotes")).bearer_auth(PUBLISH_KEY).json(&quotes);
     let report: Value = request.send().await.unwrap().json().await.unwrap();
     assert_eq!(report["accepted"], quotes.len(), "{report}");
-    let has_all = |symbol: &Value| symbol["1m"].as_array().is_some_and(|bars| bars.len() == AGES.len());
+    // The bars of seconds are read first. If they are complete, so are all later answers.
+    let has_all = |symbol: &Value| symbol["1s"].as_array().is_some_and(|bars| bars.len() == AGES.len());
     let seen = eventually("each quote has its bar", async || {
         Some(read(node).await).filter(|seen| SYMBOLS.iter().all(|symbol| has_all(&seen[symbol])))
     })
