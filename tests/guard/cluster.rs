@@ -18,7 +18,7 @@ use crate::{
     socket::Http,
 };
 
-/// The settings of both nodes, in addition to those of every server.
+/// Both nodes get these settings in addition to the common ones.
 const SETS: &[&str] = &[
     "cluster.discovery=static",
     // With several shards, a link may or may not wake up between their publications.

@@ -117,7 +117,8 @@ fn small_node(seed: u64) -> u64 {
         world.advance(1_000..1_001).await;
         let name = NAMES[..3].iter().min_by_key(|name| world.node(name).unwrap().market.symbols()).unwrap();
         world.publish_at(name);
-        let (node, mut most) = (world.node(name).unwrap(), 0);
+        let node = world.node(name).unwrap();
+        let mut most = 0;
         for _ in 0..500 {
             world.advance(10..11).await;
             most = most.max(node.market.symbols());

@@ -283,7 +283,8 @@ fn parse_written_whole(text: &[u8]) -> Option<u64> {
 
 /// The digits of the numbers from 00 to 99.
 const DIGIT_PAIRS: [[u8; 2]; 100] = {
-    let (mut pairs, mut number) = ([[0; 2]; 100], 0_u8);
+    let mut pairs = [[0; 2]; 100];
+    let mut number = 0_u8;
     while number < 100 {
         pairs[number as usize] = [b'0' + number / 10, b'0' + number % 10];
         number += 1;

@@ -213,7 +213,8 @@ impl Market {
     /// The same, except for the shards that are locked only when `is_late` is true.
     fn ingest_unless(&self, quotes: &[Indexed], entrance: Entrance, is_late: &dyn Fn() -> bool) -> Outcome {
         let shard_batches = ShardBatches::new(quotes.iter().map(|quote| self.shard_of(quote.quote.symbol())));
-        let (mut outcome, way) = (Outcome::default(), self.0.attraction.way(entrance));
+        let way = self.0.attraction.way(entrance);
+        let mut outcome = Outcome::default();
         let wakeups = (quotes.len() <= WOKEN_ONCE_MAX).then(HeldWakeups::begin);
         for (shard, positions) in shard_batches.by_shard() {
             self.0.shards[shard].ingest(quotes, positions, way, is_late, &self.0.publisher, &mut outcome);

@@ -205,7 +205,8 @@ impl<'a> ReceivedBroadcast<'a> {
                 return Err(WireError::Field("pass_to"));
             }
             let field_at = encoded.len() - rest.len();
-            let ((field, kind), context) = (encoding::decode_key(rest)?, DecodeContext::default());
+            let (field, kind) = encoding::decode_key(rest)?;
+            let context = DecodeContext::default();
             match field {
                 TOPIC => read.topic = read_bytes(kind, rest)?,
                 EVENT => read.event = read_bytes(kind, rest)?,
@@ -335,9 +336,11 @@ mod tests {
 
     #[test]
     fn batch_has_the_bytes_of_the_generated_code() {
-        let (now, stamp) = (Instant::now(), Stamp { epoch: Epoch::LAST, seq: u64::MAX });
+        let now = Instant::now();
+        let stamp = Stamp { epoch: Epoch::LAST, seq: u64::MAX };
         let message = |size: usize| {
-            let (topic, payload) = (Topic::new("t").unwrap(), Payload::Binary(vec![7; size].into()));
+            let topic = Topic::new("t").unwrap();
+            let payload = Payload::Binary(vec![7; size].into());
             let message = Broadcast::latest(topic, "e".into(), payload, Role::Snapshot, stamp, now);
             message.covering(u32::MAX - 1).traced(TraceContext::from_bytes(&[1; 24]))
         };

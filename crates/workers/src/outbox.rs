@@ -213,7 +213,7 @@ impl Outbox {
         }
     }
 
-    /// Reads what [`queue_burst`](Self::queue_burst) needs, so that it is in the processor's cache.
+    /// Brings a join into the processor's cache, for [`queue_burst`](Self::queue_burst).
     #[inline]
     pub(crate) fn prefetch(&self, slot: u32) {
         if let Some(Some(join)) = self.joins.get(slot as usize) {

@@ -51,7 +51,8 @@ impl Aggregator {
 
     /// The node that a symbol must be handed to now. A promise counts once: if the handover fails, further quotes must lead to a new one.
     pub(super) fn take_destination(&mut self, slot: u32) -> Option<Destination> {
-        let (directory, state) = (self.directory.as_ref()?, &mut self.symbols[slot as usize]);
+        let directory = self.directory.as_ref()?;
+        let state = &mut self.symbols[slot as usize];
         if let Some(node) = state.promised_to.take().filter(|node| directory.accepts_symbols(node)) {
             return Some(Destination { node: *node, attracts: true });
         }

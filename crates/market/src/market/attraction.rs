@@ -151,7 +151,8 @@ impl Market {
         if owner == self.0.members.local() {
             return;
         }
-        let (pubsub, now) = (&self.0.publisher.pubsub, self.0.publisher.clock.now().instant);
+        let pubsub = &self.0.publisher.pubsub;
+        let now = self.0.publisher.clock.now().instant;
         for topic in symbols.map(Symbol::ticker_topic).filter(|topic| pubsub.is_wanted_here(topic)) {
             pubsub.tell_publisher(owner, &topic);
             self.0.attraction.told.lock().insert(topic, now);

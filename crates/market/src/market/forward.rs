@@ -44,6 +44,12 @@ impl Forwarding {
         self.owner_changes.load(Ordering::Acquire)
     }
 
+    /// Wakes the task that sends buffered quotes. The buffer must be locked.
+    fn wake_for_late_quotes(&self) {
+        self.has_buffered.store(true, Ordering::Release);
+        self.changed.notify_one();
+    }
+
     /// Makes all batches late that are being ingested. The buffer must be locked.
     pub(super) fn count_owner_change(&self) {
         self.owner_changes.fetch_add(1, Ordering::Release);
@@ -84,11 +90,9 @@ impl Market {
 
     /// Buffers quotes during whose ingest an owner has changed. They are sent when no earlier quotes of their symbols can come back.
     pub(super) fn hold_back_late(&self, quotes: Vec<Indexed>) -> Vec<PartialReport> {
-        let forwarding = &self.0.forwarding;
-        let mut buffer = forwarding.buffer.lock();
+        let mut buffer = self.forward_buffer();
         let (_, waiting) = Self::hold_back_from(&mut buffer, quotes, self.0.publisher.clock.now().instant, true);
-        forwarding.has_buffered.store(true, Ordering::Release);
-        forwarding.changed.notify_one();
+        self.0.forwarding.wake_for_late_quotes();
         waiting
     }
 
@@ -134,8 +138,7 @@ impl Market {
             }
         }
         if is_late {
-            forwarding.has_buffered.store(true, Ordering::Release);
-            forwarding.changed.notify_one();
+            forwarding.wake_for_late_quotes();
         }
         reports
     }

@@ -161,8 +161,11 @@ mod tests {
 
     #[test]
     fn only_frequent_quotes_from_one_peer_ask_for_a_move() {
-        let (mut arrivals, at) = (Arrivals::default(), seconds_from(Instant::now()));
-        let (a, b, here) = (Entrance::Peer(1), Entrance::Peer(2), Entrance::Here);
+        let mut arrivals = Arrivals::default();
+        let at = seconds_from(Instant::now());
+        let a = Entrance::Peer(1);
+        let b = Entrance::Peer(2);
+        let here = Entrance::Here;
         let quotes = [(a, 0), (a, 1), (a, 16), (b, 17), (here, 18), (here, 19)];
         let hints = quotes.map(|(entrance, second)| arrivals.note(entrance, at(second), STAY));
         assert_eq!(hints, [Hint::None, Hint::Repeated, Hint::None, Hint::Switched, Hint::Switched, Hint::None]);
@@ -192,7 +195,8 @@ mod tests {
 
     #[test]
     fn rate_falls_after_a_pause() {
-        let (mut rate, at) = (QuoteRate::default(), seconds_from(Instant::now()));
+        let mut rate = QuoteRate::default();
+        let at = seconds_from(Instant::now());
         let rates = [(7, 0), (507, 1), (508, 1), (600, 94)].map(|(total, second)| rate.at(total, at(second)));
         assert_eq!(rates, [0, 500, 500, 1]);
     }

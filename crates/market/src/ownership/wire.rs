@@ -336,7 +336,8 @@ mod tests {
 
     #[test]
     fn moving_symbols_round_trip() {
-        let (symbols, to) = (vec![symbol("X"), symbol("Y")], NodeId::new("a", 7));
+        let symbols = vec![symbol("X"), symbol("Y")];
+        let to = NodeId::new("a", 7);
         let decoded = decode_message(&encode_moving(symbols.iter(), &to), Moment::now()).unwrap();
         assert_eq!(format!("{decoded:?}"), format!("{:?}", Message::Moving { symbols, to }));
     }

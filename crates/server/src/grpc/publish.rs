@@ -132,9 +132,11 @@ impl Batches {
     }
 
     /// Ingests the batches that have arrived already, while an earlier one waits for other nodes. Otherwise a stream could bring only one batch for each
-    /// round trip between nodes. All of them are answered before the stream goes on, so a client that does not read its responses holds nothing up.
+    /// round trip between nodes. All of them are answered before the stream continues, so a client that does not read its responses delays no other.
     async fn ingest_arrived(&mut self) {
-        let (mut offered, mut quotes, mut end) = (Vec::new(), 0, None);
+        let mut offered = Vec::new();
+        let mut quotes = 0;
+        let mut end = None;
         while offered.len() < BATCHES_AT_ONCE && quotes < QUOTES_AT_ONCE && self.state.pubsub.admit().is_ok() {
             match poll_immediate(self.next_batch()).await {
                 None => break,

@@ -306,10 +306,8 @@ async fn quote_is_buffered_if_its_owner_changes_before_forwarding() {
         tokio::task::yield_now().await;
     }
     let quotes = [Indexed { index: 0, quote: quote("B3", 2) }];
-    let (owner_changes, remote) = (
-        a.market.0.forwarding.owner_changes(),
-        a.market.ingest_local(&quotes, crate::ownership::Entrance::Here).remote,
-    );
+    let owner_changes = a.market.0.forwarding.owner_changes();
+    let remote = a.market.ingest_local(&quotes, crate::ownership::Entrance::Here).remote;
     let claim = Claim { epoch: Epoch::LAST, handovers: 0, owner: c.clone() };
     let message = ClaimMessage { symbol: symbol("B3"), claim, seq: 0, fresh: None };
     a.market.receive(&c, &[encode_claims(&[message], false, crate::Moment::now())]).unwrap();

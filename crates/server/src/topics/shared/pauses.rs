@@ -67,7 +67,8 @@ mod tests {
 
     #[test]
     fn sleep_is_not_a_pause_and_pauses_count_from_its_end() {
-        let (mut pauses, start) = (Pauses::default(), Instant::now());
+        let mut pauses = Pauses::default();
+        let start = Instant::now();
         let at = |ms| start + Duration::from_millis(ms);
         // Nobody has begun to tick.
         pauses.wake(at(0));
