@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_faults::{AttractionMutation, mutate_attraction};
+use tickwire_faults::{AttractionMutation, mutate};
 use tickwire_market::AttractionConfig;
 use tickwire_pubsub::{Broadcast, MemberState, Members as _, Sink};
 
@@ -189,7 +189,7 @@ fn next_owner_knows_the_followers_in_time() {
 fn simulator_finds_each_mutation_of_these_rules() {
     assert_eq!(FOUND.map(|(mutation, ..)| mutation), AttractionMutation::ALL);
     for (mutation, scenario, reason) in FOUND {
-        let _active = mutate_attraction(mutation);
+        let _active = mutate(mutation);
         let is_found = (0..8).filter_map(|seed| failure(scenario, seed)).any(|failure| failure.contains(reason));
         assert!(is_found, "no seed finds {mutation:?}");
     }

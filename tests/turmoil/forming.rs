@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use tickwire_faults::{MeshMutation, mutate_mesh};
+use tickwire_faults::{MeshMutation, mutate};
 use tickwire_market::{Market, Symbol};
 use tickwire_pubsub::Epoch;
 
@@ -88,7 +88,7 @@ const FOUND: &[(MeshMutation, Scenario, &str)] = &[
 fn each_mutation_of_the_mesh_is_found() {
     assert_eq!(FOUND.iter().map(|(mutation, ..)| *mutation).collect::<Vec<_>>(), MeshMutation::ALL);
     for (mutation, scenario, reason) in FOUND {
-        let _active = mutate_mesh(*mutation);
+        let _active = mutate(*mutation);
         let failure = |seed| std::panic::catch_unwind(|| scenario(seed)).err()?.downcast::<String>().ok();
         assert!((0..SEEDS).filter_map(failure).any(|failure| failure.contains(reason)), "no seed finds {mutation:?}");
     }

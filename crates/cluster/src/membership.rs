@@ -23,7 +23,7 @@ use std::{
     time::Duration,
 };
 
-use tickwire_faults::{MeshMutation, Mutation, mesh_mutated, mutated};
+use tickwire_faults::{MeshMutation, Mutation, mutated};
 use tickwire_pubsub::{Member, MemberState, NodeId, View};
 use tokio::time::Instant;
 
@@ -56,7 +56,7 @@ pub(crate) struct NodeInfo {
 impl NodeInfo {
     /// Whether a link with this node can be opened from both sides.
     pub(crate) fn opens_any_link(&self) -> bool {
-        self.capabilities.open && !mesh_mutated(MeshMutation::OnlyLowerNameOpens)
+        self.capabilities.open && !mutated(MeshMutation::OnlyLowerNameOpens)
     }
 }
 
@@ -335,7 +335,7 @@ impl Membership {
             |later: &NodeRecord| later.info.node > *node && !later.linked && later.liveness != Liveness::Alive;
         if self.others.get(&node.name).is_some_and(is_gone)
             && !self.departed.contains_key(node)
-            && !mesh_mutated(MeshMutation::EarlierIncarnationRefused)
+            && !mutated(MeshMutation::EarlierIncarnationRefused)
         {
             self.remove_record(&node.name);
         }

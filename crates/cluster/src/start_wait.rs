@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use tickwire_faults::{MeshMutation, mesh_mutated};
+use tickwire_faults::{MeshMutation, mutated};
 use tokio::time::Instant;
 
 use crate::{dial_schedule::Contact, handshake::HANDSHAKE_TIMEOUT};
@@ -77,7 +77,7 @@ impl StartWait {
         }
         let wait_max = WAIT_MAX.max(self.join_timeout);
         let limit = match peers.contact {
-            _ if mesh_mutated(MeshMutation::LivingPeerNotAwaited) => self.join_timeout,
+            _ if mutated(MeshMutation::LivingPeerNotAwaited) => self.join_timeout,
             _ if !peers.has_all_links => wait_max,
             Some(Contact::Node) => wait_max,
             _ if peers.has_witness => self.join_timeout,

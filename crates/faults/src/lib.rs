@@ -4,7 +4,7 @@
 //! place (a topic, a symbol, a client's address), and checks that the other units keep working when it panics.
 //!
 //! A [`Mutation`] is a bug that a developer could introduce into the protocols between nodes. A test activates it to prove that the simulator
-//! finds it.
+//! finds it. A crate lists further ones with [`mutations!`].
 //!
 //! Without the feature `inject`, points and mutations compile to nothing. Only development dependencies enable it. A test of the manifests and
 //! `make dist` check this.
@@ -16,11 +16,11 @@ mod armed;
 mod mutation;
 
 #[cfg(feature = "inject")]
-pub use active::{ActiveMutation, attraction_mutated, mesh_mutated, mutate, mutate_attraction, mutate_mesh, mutated};
+pub use active::{ActiveMutation, mutate, mutated};
 #[cfg(feature = "inject")]
 pub use armed::{Armed, MESSAGE, arm, point, silence_panics};
 
-pub use mutation::{AttractionMutation, MeshMutation, Mutation};
+pub use mutation::{AttractionMutation, MeshMutation, Mutation, MutationKind};
 
 /// The kinds of units that can crash without affecting others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -70,25 +70,7 @@ pub fn point<P: ToString>(unit: Unit, place: impl FnOnce() -> P) {
 #[cfg(not(feature = "inject"))]
 #[inline(always)]
 #[must_use]
-pub const fn mutated(mutation: Mutation) -> bool {
-    let _ = mutation;
-    false
-}
-
-/// Whether a mutation of the mesh is active. Without the feature `inject`, none ever is.
-#[cfg(not(feature = "inject"))]
-#[inline(always)]
-#[must_use]
-pub const fn mesh_mutated(mutation: MeshMutation) -> bool {
-    let _ = mutation;
-    false
-}
-
-/// Always `false`: this build has no mutations.
-#[cfg(not(feature = "inject"))]
-#[inline(always)]
-#[must_use]
-pub const fn attraction_mutated(mutation: AttractionMutation) -> bool {
+pub const fn mutated<M: MutationKind>(mutation: M) -> bool {
     let _ = mutation;
     false
 }

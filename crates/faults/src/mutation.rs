@@ -1,6 +1,14 @@
 //! Deliberate bugs in the protocols between nodes. Each one replaces one line of correct code.
 
 /// Declares mutations and lists them, so that a test can check that each one is tried.
+/// A list of mutations. [`mutations!`](crate::mutations) defines one.
+pub trait MutationKind: Copy + 'static {
+    /// The position of the mutation in its list.
+    fn index(self) -> usize;
+}
+
+/// Defines an enum of mutations, with the constant `ALL`.
+#[macro_export]
 macro_rules! mutations {
     ($(#[$attribute:meta])+ $kind:ident: $($(#[doc = $doc:literal])+ $name:ident,)+) => {
         $(#[$attribute])+
@@ -12,6 +20,12 @@ macro_rules! mutations {
         impl $kind {
             /// All mutations.
             pub const ALL: &[Self] = &[$(Self::$name),+];
+        }
+
+        impl $crate::MutationKind for $kind {
+            fn index(self) -> usize {
+                self as usize
+            }
         }
     };
 }

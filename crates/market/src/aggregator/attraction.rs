@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tickwire_faults::{AttractionMutation, attraction_mutated};
+use tickwire_faults::{AttractionMutation, mutated};
 use tickwire_pubsub::{MemberState, NodeId};
 
 use super::{Aggregator, Slot};
@@ -56,8 +56,8 @@ impl Aggregator {
         if let Some(node) = state.promised_to.take().filter(|node| directory.accepts_symbols(node)) {
             return Some(Destination { node: *node, attracts: true });
         }
-        let may_keep = directory.state() == Some(MemberState::Ready)
-            || attraction_mutated(AttractionMutation::AttractedNotDrained);
+        let may_keep =
+            directory.state() == Some(MemberState::Ready) || mutated(AttractionMutation::AttractedNotDrained);
         let owner = directory.better_owner(&state.symbol).filter(|_| !(may_keep && state.arrivals.is_attracted()))?;
         Some(Destination { node: owner.clone(), attracts: false })
     }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tickwire_faults::{AttractionMutation, attraction_mutated};
+use tickwire_faults::{AttractionMutation, mutated};
 use tickwire_pubsub::{Lane, MemberState, NodeId, Topic};
 
 use super::Market;
@@ -135,7 +135,7 @@ impl Market {
         let chosen = senders.iter_mut().filter(|(_, sender)| !sender.chosen.is_empty());
         let moves: Moves = chosen.map(|(node, sender)| (node.clone(), std::mem::take(&mut sender.chosen))).collect();
         drop(senders);
-        for (to, symbols) in moves.iter().filter(|_| !attraction_mutated(AttractionMutation::MoveUnannounced)) {
+        for (to, symbols) in moves.iter().filter(|_| !mutated(AttractionMutation::MoveUnannounced)) {
             let message = encode_moving(symbols.iter(), to);
             for peer in self.0.publisher.peers.nodes().iter().filter(|peer| *peer != to) {
                 // `send` counts a lost message.
@@ -176,7 +176,7 @@ impl Market {
         let Some(config) = self.0.attraction.config.get() else { return };
         self.0.attraction.failed.lock().retain(|_, at| now.instant.saturating_duration_since(*at) < config.stay_time);
         let is_exceeded = config.is_exceeded(self.symbols(), self.0.members.view().members().len())
-            && !attraction_mutated(AttractionMutation::AttractionUnbounded);
+            && !mutated(AttractionMutation::AttractionUnbounded);
         let stay_time = if is_exceeded { Duration::ZERO } else { config.stay_time };
         let symbols: usize = self.0.shards.iter().map(|shard| shard.lock().expire_attracted(now, stay_time)).sum();
         if symbols > 0 {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tickwire_faults::{AttractionMutation, attraction_mutated};
+use tickwire_faults::{AttractionMutation, mutated};
 
 /// In a larger cluster one node would have too many times its share of the symbols, and too many nodes to send their updates to.
 const NODES_MAX: usize = 8;
@@ -39,7 +39,7 @@ impl AttractionConfig {
     /// How many symbols each other node may hand to a node that owns this many. All of them may do so at once, and once more before they learn the new
     /// number.
     pub(crate) fn room(&self, owned: usize, nodes: usize) -> u32 {
-        let owned = if attraction_mutated(AttractionMutation::AttractionUnbounded) { 0 } else { owned };
+        let owned = if mutated(AttractionMutation::AttractionUnbounded) { 0 } else { owned };
         let free = if nodes <= NODES_MAX { self.symbols_max.saturating_sub(owned) } else { 0 };
         u32::try_from(free.div_ceil(2 * nodes.max(1))).unwrap_or(u32::MAX)
     }
@@ -102,7 +102,7 @@ impl Arrivals {
     /// Ends the attraction if no quote has arrived here for `stay_time`. Returns whether it has ended.
     pub(crate) fn expire(&mut self, now: Instant, stay_time: Duration) -> bool {
         let is_over = matches!(*self, Self::Attracted(at) if now.saturating_duration_since(at) >= stay_time)
-            && !attraction_mutated(AttractionMutation::AttractedForGood);
+            && !mutated(AttractionMutation::AttractedForGood);
         if is_over {
             *self = Self::Unknown;
         }
@@ -110,7 +110,7 @@ impl Arrivals {
     }
 
     pub(crate) fn is_attracted(&self) -> bool {
-        matches!(self, Self::Attracted(_)) && !attraction_mutated(AttractionMutation::AttractedHandedBack)
+        matches!(self, Self::Attracted(_)) && !mutated(AttractionMutation::AttractedHandedBack)
     }
 }
 
@@ -121,7 +121,7 @@ pub(crate) struct Steadiness(Option<Instant>);
 impl Steadiness {
     /// Notes a request, and returns for how long the peer has been steady. A few symbols with a second publisher do not count.
     pub(crate) fn note(&mut self, quotes: usize, switched: usize, now: Instant) -> Duration {
-        if 10 * switched > quotes && !attraction_mutated(AttractionMutation::AttractedByAnyQuote) {
+        if 10 * switched > quotes && !mutated(AttractionMutation::AttractedByAnyQuote) {
             self.0 = None;
         }
         now.saturating_duration_since(*self.0.get_or_insert(now))
