@@ -29,7 +29,6 @@ pub mod longpoll;
 pub mod message;
 pub mod metrics;
 mod panics;
-mod pattern;
 pub mod router;
 pub mod serializer;
 mod session;

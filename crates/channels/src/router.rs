@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use crate::channel::{Common, Kind};
-pub use crate::pattern::{BadPattern, Pattern, PatternError};
+pub use tickwire_pubsub::{BadPattern, Pattern, PatternError};
 
 /// Routes topics to kinds of channels. The first matching route decides.
 #[derive(Clone, Default)]
