@@ -21,7 +21,7 @@ pub const INDIRECT_LINKS: &str = "tickwire_mesh_indirect_links";
 /// Messages that this node forwarded between two other nodes.
 pub const FORWARDED: &str = "tickwire_mesh_forwarded_total";
 /// Data from a newer version that this node does not know, by `kind`.
-pub const SKIPPED: &str = "tickwire_mesh_skipped_total";
+pub const SKIPPED: &str = tickwire_pubsub::metrics::SKIPPED;
 
 /// When the certificate of the mesh expires, in Unix seconds.
 pub const CERTIFICATE_EXPIRY: &str = "tickwire_mesh_certificate_expiry_timestamp_seconds";

@@ -26,6 +26,7 @@ mod registry;
 mod relay;
 mod relay_tree;
 mod reorder;
+pub mod requests;
 mod routes;
 mod stamp;
 #[cfg(feature = "testing")]

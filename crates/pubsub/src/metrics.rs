@@ -1,6 +1,13 @@
 //! The metrics of this crate.
 
+use std::{
+    fmt::Display,
+    sync::atomic::{AtomicU64, Ordering},
+};
+
 use metrics::{Unit, counter, describe_counter, describe_gauge};
+
+use crate::{NodeId, Part};
 
 /// Messages that were dropped because a queue was full, by `reason`. Each one is missing at a subscriber. [`dropped`] counts them.
 pub const DROPPED: &str = "tickwire_dropped_total";
@@ -16,6 +23,9 @@ pub const LOST: &str = "tickwire_mesh_updates_lost_total";
 
 /// Messages of other publishers that this node passed on, one for each node that should get them.
 pub const RELAYED: &str = "tickwire_mesh_relayed_total";
+
+/// Messages and parts of messages from other nodes that this version does not know or cannot decode, by `kind`.
+pub const SKIPPED: &str = "tickwire_mesh_skipped_total";
 
 /// The values of `reason` that this crate uses.
 const REASONS: [&str; 4] = [SLOW_CONSUMER, MESH_PUBLISH_LANE, MESH_CONTROL_LANE, RELAY_LINK];
@@ -58,6 +68,16 @@ pub(crate) fn relayed(messages: u64) {
 /// Counts dropped messages.
 pub fn dropped(reason: &'static str, messages: u64) {
     counter!(DROPPED, "reason" => reason).increment(messages);
+}
+
+/// Counts a message from another node that cannot be decoded. The first one is logged, then the second, the fourth, the eighth and so on.
+pub fn skipped_message(from: &NodeId, part: Part, error: &dyn Display) {
+    static TOTAL: AtomicU64 = AtomicU64::new(0);
+    counter!(SKIPPED, "kind" => "message").increment(1);
+    let total = TOTAL.fetch_add(1, Ordering::Relaxed) + 1;
+    if total.is_power_of_two() {
+        tracing::warn!(node = %from, ?part, %error, total, "message from another node cannot be decoded and is skipped");
+    }
 }
 
 /// The counter of merged updates, for callers that count often.

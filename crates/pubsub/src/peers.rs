@@ -143,6 +143,12 @@ pub trait Peers: Send + Sync + Debug {
         false
     }
 
+    /// Whether a linked node hands the sessions of devices over with a barrier, and knows the ids of finished messages.
+    fn hands_over_sessions(&self, node: &NodeId) -> bool {
+        let _ = node;
+        false
+    }
+
     /// Breaks the link to a node soon and reconnects. Call it if a message that must not be lost did not fit into a lane: the complete state is sent
     /// again on the new link.
     fn relink(&self, peer: &NodeId);

@@ -62,6 +62,7 @@ struct State {
     slow: BTreeSet<NodeId>,
     can_relay: fn(&NodeId) -> bool,
     is_told_all: fn(&NodeId) -> bool,
+    hands_over_sessions: fn(&NodeId) -> bool,
     random: u64,
 }
 
@@ -113,6 +114,7 @@ impl Network {
             slow: BTreeSet::new(),
             can_relay: |_| false,
             is_told_all: |_| false,
+            hands_over_sessions: |_| true,
             random: conditions.seed,
         };
         Arc::new(Self { state: Mutex::new(state), conditions })
@@ -235,6 +237,11 @@ impl Network {
     /// Sets which nodes are of an older version, which must know all topics that others follow. At first, no node is.
     pub fn set_told_all(&self, is_told_all: fn(&NodeId) -> bool) {
         self.state.lock().is_told_all = is_told_all;
+    }
+
+    /// Sets which nodes [hand sessions over](Peers::hands_over_sessions). By default, all do.
+    pub fn set_session_handover(&self, hands_over_sessions: fn(&NodeId) -> bool) {
+        self.state.lock().hands_over_sessions = hands_over_sessions;
     }
 
     /// Makes `by` consider another node dead until they are [linked](Self::link) again.
@@ -460,6 +467,10 @@ impl Peers for Endpoint {
 
     fn attracts_symbols(&self, _: &NodeId) -> bool {
         true
+    }
+
+    fn hands_over_sessions(&self, node: &NodeId) -> bool {
+        self.network.upgrade().is_some_and(|network| (network.state.lock().hands_over_sessions)(node))
     }
 
     fn relink(&self, peer: &NodeId) {
