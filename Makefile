@@ -182,7 +182,7 @@ RUNS ?= 100
 .PHONY: sim
 sim: ## Check the cluster's rules under faults in virtual time: RUNS=100 seeds, or SEED=7 with its story (ONLY=pattern)
 	TICKWIRE_SIM_MUTATION=$(MUTATION) $(if $(SEED),TICKWIRE_SIM_STORY=1 TICKWIRE_SIM_SEED=$(SEED),TICKWIRE_SIM_RUNS=$(RUNS)) \
-	  $(CARGO) test --quiet --package tickwire-tests --test sim -- $(if $(SEED),--nocapture --test-threads=1) $(or $(ONLY),any_seed)
+	  $(CARGO) test --quiet --package tickwire-sim --test sim -- $(if $(SEED),--nocapture --test-threads=1) $(or $(ONLY),any_seed)
 
 # In hours. Without it, `make sim-long` runs until it is stopped.
 HOURS ?=
@@ -199,7 +199,7 @@ soak: build $(CLIENTS)/node_modules/.package-lock.json ## Fail if memory grows w
 
 .PHONY: turmoil
 turmoil: ## Run the real mesh over a simulated network with faults: RUNS=100 seeds, or SEED=7 again (ONLY=pattern)
-	$(if $(SEED),TICKWIRE_TURMOIL_SEED=$(SEED),TICKWIRE_TURMOIL_RUNS=$(RUNS)) $(CARGO) test --quiet --package tickwire-tests --test turmoil -- $(if $(SEED),--nocapture) $(ONLY)
+	$(if $(SEED),TICKWIRE_TURMOIL_SEED=$(SEED),TICKWIRE_TURMOIL_RUNS=$(RUNS)) $(CARGO) test --quiet --package tickwire-sim --test turmoil -- $(if $(SEED),--nocapture) $(ONLY)
 
 .PHONY: test-faults
 test-faults: test-tools ## Kill, freeze, cut off, upgrade and restart clusters of real processes, from all released versions (ONLY=pattern)
