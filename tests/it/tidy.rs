@@ -55,7 +55,7 @@ fn rust_sources() -> impl Iterator<Item = (PathBuf, String)> {
 }
 
 /// The dependency table of ARCHITECTURE.md. A new crate must be added here with its allowed dependencies.
-const ARROWS: [(&str, &[&str]); 18] = [
+const ARROWS: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("faults", &[]),
     ("timing", &[]),
@@ -65,7 +65,8 @@ const ARROWS: [(&str, &[&str]); 18] = [
     ("presence", &["proto", "pubsub", "faults"]),
     ("workers", &["pubsub", "faults", "timing"]),
     ("channels", &["pubsub", "faults", "timing", "workers"]),
-    ("mqtt", &[]),
+    ("broker", &["proto", "pubsub", "faults", "timing"]),
+    ("mqtt", &["broker"]),
     ("state", &["pubsub", "faults", "yjs"]),
     ("yjs", &[]),
     ("cluster", &["proto", "pubsub", "faults", "timing"]),
@@ -75,7 +76,7 @@ const ARROWS: [(&str, &[&str]); 18] = [
         "server",
         &[
             "proto", "pubsub", "market", "presence", "workers", "channels", "mqtt", "cluster", "demo", "faults",
-            "timing", "store", "state", "yjs",
+            "timing", "store", "state", "yjs", "broker",
         ],
     ),
     ("bench", &["client", "channels", "mqtt", "proto", "pubsub"]),
