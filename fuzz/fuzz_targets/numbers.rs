@@ -2,7 +2,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use tickwire_market::{Decimal, DecimalError, parse_ts};
+use tickwire_quotes::{Decimal, DecimalError, parse_ts};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
 fuzz_target!(|data: &[u8]| {

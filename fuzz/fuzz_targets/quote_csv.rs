@@ -3,7 +3,7 @@
 
 use libfuzzer_sys::fuzz_target;
 use tickwire_fuzz::quotes::{QUOTES_MAX, check_batch};
-use tickwire_market::decode::decode_csv;
+use tickwire_quotes::decode::decode_csv;
 
 fuzz_target!(|data: &[u8]| {
     match decode_csv(data, QUOTES_MAX) {

@@ -6,7 +6,7 @@ use tickwire_fuzz::{
     peak_of,
     quotes::{QUOTES_MAX, check_batch},
 };
-use tickwire_market::decode::{decode_json, decode_ndjson};
+use tickwire_quotes::decode::{decode_json, decode_ndjson};
 
 fuzz_target!(|data: &[u8]| {
     for decode in [decode_json, decode_ndjson] {

@@ -8,11 +8,11 @@ use tickwire_fuzz::{
     peak_of,
     quotes::{QUOTES_MAX, check_batch},
 };
-use tickwire_market::{
+use tickwire_proto::v1 as pb;
+use tickwire_quotes::{
     decode::{decode_publish, update_from_json},
     unix_us_of,
 };
-use tickwire_proto::v1 as pb;
 
 fuzz_target!(|data: &[u8]| {
     let theirs = pb::PublishRequest::decode(data);

@@ -2,8 +2,8 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
+use tickwire_feeds::testing::recorded_quotes;
 use tickwire_fuzz::quotes;
-use tickwire_market::testing::recorded_quotes;
 
 fuzz_target!(|data: &[u8]| {
     for quote in recorded_quotes(data) {

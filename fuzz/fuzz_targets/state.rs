@@ -26,7 +26,18 @@ fuzz_target!(|data: &[u8]| {
             let operation = |(key, action)| Operation { key, action, rule };
             let operations = request.operations.into_iter().map(operation).collect();
             let writer = Some(Arc::clone(&writer));
-            records.apply(&Change { operations, conditions: request.conditions, epoch: request.epoch, writer, limits: LIMITS }, accepted).ok()
+            records
+                .apply(
+                    &Change {
+                        operations,
+                        conditions: request.conditions,
+                        epoch: request.epoch,
+                        writer,
+                        limits: LIMITS,
+                    },
+                    accepted,
+                )
+                .ok()
         });
         assert!(peak <= 8 * 1024 + 64 * json.len(), "{peak} bytes for a change of {} bytes", json.len());
         if applied == Some(true) {

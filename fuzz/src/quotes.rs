@@ -3,12 +3,12 @@
 use bytes::Bytes;
 use prost::Message as _;
 use serde_json::json;
-use tickwire_market::{
+use tickwire_proto::v1 as pb;
+use tickwire_quotes::{
     Batch, Decimal, Quote,
     decode::{decode_csv, decode_json, decode_ndjson, decode_publish},
     unix_us_of,
 };
-use tickwire_proto::v1 as pb;
 
 /// The maximum number of quotes in a body.
 pub const QUOTES_MAX: usize = 8;

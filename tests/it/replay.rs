@@ -144,7 +144,7 @@ async fn assert_every_row_is_accounted_for(file: &Path, symbol: &str) {
     assert!(seen > 0);
 }
 
-/// Some seconds at their own speed. A test of `tickwire-market` plays whole days on a faster clock.
+/// Some seconds at their own speed. A test of `tickwire-feeds` plays whole days on a faster clock.
 #[tokio::test]
 async fn replay_with_kept_times_gives_the_same_bars_at_every_speed() {
     let folder = tempfile::tempdir().unwrap();

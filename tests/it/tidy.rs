@@ -61,7 +61,9 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("timing", &[]),
     ("store", &[]),
     ("pubsub", &["proto", "faults"]),
-    ("market", &["proto", "pubsub", "faults", "timing"]),
+    ("quotes", &["proto", "pubsub"]),
+    ("feeds", &["quotes", "faults", "timing"]),
+    ("market", &["quotes", "feeds", "proto", "pubsub", "faults", "timing"]),
     ("presence", &["proto", "pubsub", "faults"]),
     ("workers", &["pubsub", "faults", "timing"]),
     ("channels", &["pubsub", "faults", "timing", "workers"]),
@@ -80,7 +82,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("bench", &["client", "channels", "mqtt", "proto", "pubsub"]),
-    ("cli", &["server", "client", "bench", "market", "proto", "pubsub"]),
+    ("cli", &["server", "client", "bench", "quotes", "feeds", "proto", "pubsub"]),
 ];
 
 #[test]
@@ -126,7 +128,7 @@ fn frameworks_are_used_only_in_allowed_crates() {
         ("axum", &["server"]),
         ("mio", &["workers", "channels", "bench", "server"]),
         ("clap", &["cli"]),
-        ("rustls", &["server", "workers", "channels", "cluster", "market", "client", "cli", "store"]),
+        ("rustls", &["server", "workers", "channels", "cluster", "feeds", "client", "cli", "store"]),
         ("tokio-rustls", &["server", "cluster", "store"]),
         ("tonic", &["proto", "server", "cluster", "bench", "cli"]),
         ("tonic-types", &["server"]),
@@ -202,7 +204,7 @@ fn protobuf_types_stay_in_wire_modules() {
 fn documented_metrics_match_emitted_metrics() {
     let documented = names(&fs::read_to_string(root().join("docs/metrics.md")).unwrap());
     let mut emitted = BTreeSet::new();
-    for krate in ["pubsub", "market", "presence", "workers", "channels", "cluster", "server"] {
+    for krate in ["pubsub", "feeds", "market", "presence", "workers", "channels", "cluster", "server"] {
         let sources = files(&root().join("crates").join(krate).join("src"), ".rs");
         for path in sources.into_iter().filter(|path| !path.parent().unwrap().ends_with("tests")) {
             let text = fs::read_to_string(path).unwrap();

@@ -11,7 +11,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tickwire_market::{Decimal, table::Columns};
+use tickwire_quotes::{Decimal, table::Columns};
 
 use crate::{
     failure::{Failure, Outcome},

@@ -8,14 +8,11 @@ use std::{
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde_json::json;
-use tickwire_market::{
-    Symbol,
-    feed::{
-        Speed,
-        replay::{MapOrigin, Observer, Problem, Progress, Replay, ReplayConfig, ReplayError, SymbolMap},
-    },
-    table::Columns,
+use tickwire_feeds::{
+    Speed,
+    replay::{MapOrigin, Observer, Problem, Progress, Replay, ReplayConfig, ReplayError, SymbolMap},
 };
+use tickwire_quotes::{Symbol, table::Columns};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{

@@ -9,11 +9,9 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::stream;
-use tickwire_market::{
-    Quote,
-    feed::{Offered, QuoteSink, SinkError},
-};
+use tickwire_feeds::{Offered, QuoteSink, SinkError};
 use tickwire_proto::v1::{PublishRequest, PublishResponse, market_service_client::MarketServiceClient};
+use tickwire_quotes::Quote;
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Streaming, metadata::MetadataValue, transport::Endpoint};
 
@@ -195,7 +193,7 @@ fn status_error(address: &str, status: &tonic::Status) -> Failure {
 
 #[cfg(test)]
 mod tests {
-    use tickwire_market::{QuoteFields, Symbol};
+    use tickwire_quotes::{QuoteFields, Symbol};
 
     use super::*;
 

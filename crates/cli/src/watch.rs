@@ -8,7 +8,7 @@ use std::{io::IsTerminal as _, pin::Pin, time::Duration};
 
 use futures_util::{Stream, StreamExt as _, future, stream};
 use tickwire_client::{Change, Client, Disconnect, Event, Follow, Link, Options, Params, Payload, Ticker};
-use tickwire_market::Symbol;
+use tickwire_quotes::Symbol;
 use tokio::sync::watch;
 
 use crate::{

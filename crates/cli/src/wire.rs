@@ -1,8 +1,8 @@
 //! Converts quotes to JSON and to gRPC messages.
 
 use serde_json::{Value, json};
-use tickwire_market::{Decimal, Quote};
 use tickwire_proto::v1::{self, PublishRequest, PublishResponse};
+use tickwire_quotes::{Decimal, Quote};
 
 use crate::remote::{PublishResult, RejectedQuote};
 
@@ -64,7 +64,7 @@ pub(crate) fn publish_result(response: PublishResponse) -> PublishResult {
 
 #[cfg(test)]
 mod tests {
-    use tickwire_market::{LastTrade, QuoteFields, Symbol};
+    use tickwire_quotes::{LastTrade, QuoteFields, Symbol};
 
     use super::*;
 

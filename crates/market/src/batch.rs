@@ -1,18 +1,9 @@
-//! Batches of quotes and the reports on them.
+//! The division of a batch among the shards, and the report on it.
 
 use futures_util::future::BoxFuture;
 use smallvec::{SmallVec, smallvec};
-use smol_str::SmolStr;
-use tickwire_pubsub::TraceContext;
 
-use crate::{Quote, Rejection};
-
-/// A quote and its index in the publisher's batch.
-#[derive(Debug, Clone)]
-pub(crate) struct Indexed {
-    pub(crate) index: u32,
-    pub(crate) quote: Quote,
-}
+use crate::{Rejected, Rejection};
 
 /// The quotes of a batch, grouped by shard with a counting sort that keeps their order.
 pub(crate) struct ShardBatches {
@@ -44,105 +35,6 @@ impl ShardBatches {
         let parts = starts.zip(&self.ends).map(|(&start, &end)| &self.positions[start..end]);
         parts.enumerate().filter(|(_, positions)| !positions.is_empty())
     }
-}
-
-/// The quotes and the invalid records that a publisher sent together, each with its index.
-#[derive(Debug, Clone, Default)]
-pub struct Batch {
-    pub(crate) quotes: Vec<Indexed>,
-    pub(crate) rejected: Vec<Rejected>,
-    len: u32,
-    pub(crate) publisher: Option<SmolStr>,
-}
-
-impl Batch {
-    /// Creates an empty batch with capacity for this many quotes.
-    pub(crate) fn with_capacity(quotes: usize) -> Self {
-        Self { quotes: Vec::with_capacity(quotes), ..Self::default() }
-    }
-
-    /// Names the publisher in the log and the metrics, for quotes that do not name one themselves.
-    #[must_use]
-    pub fn published_by(self, name: &str) -> Self {
-        Self { publisher: Some(name.into()), ..self }
-    }
-
-    /// Makes the way of its first quote to the clients a part of a trace.
-    #[must_use]
-    pub fn traced(mut self, cause: TraceContext) -> Self {
-        if let Some(first) = self.quotes.first_mut() {
-            first.quote.set_trace(Some(cause));
-        }
-        self
-    }
-
-    /// Whether the last record is a valid quote.
-    pub(crate) fn ends_with_quote(&self) -> bool {
-        self.quotes.last().is_some_and(|quote| quote.index + 1 == self.len)
-    }
-
-    /// Adds the next record.
-    pub fn push(&mut self, quote: Result<Quote, Rejection>) {
-        let index = self.len;
-        self.len += 1;
-        match quote {
-            Ok(quote) => self.quotes.push(Indexed { index, quote }),
-            Err(rejection) => self.rejected.push(Rejected { index, rejection }),
-        }
-    }
-
-    /// The number of records, rejected ones included.
-    #[must_use]
-    pub fn len(&self) -> usize {
-        self.len as usize
-    }
-
-    /// Whether the batch has no records.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.len == 0
-    }
-
-    /// The valid quotes in order.
-    pub fn quotes(&self) -> impl ExactSizeIterator<Item = &Quote> {
-        self.quotes.iter().map(|indexed| &indexed.quote)
-    }
-
-    /// The invalid records.
-    #[must_use]
-    pub fn rejected(&self) -> &[Rejected] {
-        &self.rejected
-    }
-}
-
-impl From<Vec<Quote>> for Batch {
-    fn from(quotes: Vec<Quote>) -> Self {
-        quotes.into_iter().map(Ok).collect()
-    }
-}
-
-impl FromIterator<Quote> for Batch {
-    fn from_iter<I: IntoIterator<Item = Quote>>(quotes: I) -> Self {
-        quotes.into_iter().map(Ok).collect()
-    }
-}
-
-impl FromIterator<Result<Quote, Rejection>> for Batch {
-    fn from_iter<I: IntoIterator<Item = Result<Quote, Rejection>>>(quotes: I) -> Self {
-        let quotes = quotes.into_iter();
-        let mut batch = Self::with_capacity(quotes.size_hint().0);
-        quotes.for_each(|quote| batch.push(quote));
-        batch
-    }
-}
-
-/// A quote that was rejected.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rejected {
-    /// Its index in the publisher's batch, from 0.
-    pub index: u32,
-    /// The reason.
-    pub rejection: Rejection,
 }
 
 /// The result of a batch, after the owners of all its symbols have answered.

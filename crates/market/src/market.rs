@@ -17,6 +17,7 @@ use std::{fmt, hash::BuildHasher as _, sync::Arc};
 
 use futures_util::future::join_all;
 use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub};
+use tickwire_quotes::internal::{BatchParts, Indexed};
 
 pub use self::saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json};
 use self::{
@@ -27,7 +28,7 @@ use crate::{
     Answer, Batch, Clock, IngestReport, JoinSnapshot, Latest, MarketConfig, Rejected, Rejection, Since, Symbol,
     UpdateTap,
     aggregator::{Aggregator, SymbolBudget},
-    batch::{Indexed, ShardBatches},
+    batch::ShardBatches,
     metrics,
     older_nodes::{OlderNodeError, SymbolCheck, knows},
     ownership::{Directory, Entrance, Owner},
@@ -145,7 +146,7 @@ impl Market {
     /// Like [`ingest`](Self::ingest), but does not wait. When this returns, the quotes of this node are published and the others are sent,
     /// in the order of the calls.
     pub fn offer(&self, batch: Batch) -> Answer<IngestReport> {
-        let Batch { mut quotes, mut rejected, publisher, .. } = batch;
+        let BatchParts { mut quotes, mut rejected, publisher, .. } = batch.into();
         if !self.0.members.is_lone() {
             self.reject_for_older_nodes(&mut quotes, &mut rejected);
             self.0.attraction.count(quotes.len());

@@ -7,7 +7,7 @@ use std::cell::OnceCell;
 use bytes::Bytes;
 use tickwire_pubsub::{NodeId, Peers};
 
-use crate::{Rejection, Symbol, symbol::is_extended};
+use crate::{Rejection, Symbol};
 
 /// A symbol cannot be used, because a node of the cluster does not know one of its characters.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -24,6 +24,11 @@ impl From<OlderNodeError> for Rejection {
     fn from(error: OlderNodeError) -> Self {
         Self::Remote { code: "invalid_symbol".to_owned(), message: error.to_string(), retryable: false }
     }
+}
+
+/// Whether a symbol has a character that nodes up to version 0.3.0 refuse.
+fn is_extended(symbol: &[u8]) -> bool {
+    symbol.iter().any(|byte| matches!(byte, b'^' | b'=' | b'&'))
 }
 
 /// Whether a linked node accepts a symbol.

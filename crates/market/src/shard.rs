@@ -13,11 +13,11 @@ use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{
     Broadcast, CrashBudget, EpochClock, Lane, NodeId, Part, Payload, Peers, PubSub, Role, SendError, Stamp, Topic,
 };
+use tickwire_quotes::internal::Indexed;
 
 use crate::{
     Clock, IngestReport, Moment, Rejection, Symbol, TapUpdate, UpdateTap,
     aggregator::{Aggregator, Applied},
-    batch::Indexed,
     clock::clock_lead,
     metrics,
     ownership::{ClaimMessage, Entrance, Hint, wire::encode_claims},

@@ -8,8 +8,9 @@ use serde::{
     de::{Unexpected, Visitor},
 };
 use tickwire_pubsub::{Epoch, EpochTag, Stamp};
+use tickwire_quotes::internal::write_integer;
 
-use crate::{Symbol, decimal::write_integer, parse_whole, value::with_n};
+use crate::{Symbol, parse_whole, value::with_n};
 
 /// Whether the value of a symbol is live.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

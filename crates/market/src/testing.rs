@@ -1,10 +1,10 @@
 //! Access to private parsers for the fuzz targets.
 
 use bytes::Bytes;
+use tickwire_quotes::internal::BatchParts;
 
 use crate::{
-    Moment, Quote, Symbol, bars,
-    feed::replay::{Format, quote_of_line},
+    Moment, bars,
     ownership::wire::{Message, decode_message, encode_claims, encode_forgotten, encode_replicas},
     wire::{self, Request, SnapshotResponse},
 };
@@ -52,8 +52,8 @@ fn show_request(bytes: Bytes, now: Moment) -> Option<(String, Option<Bytes>)> {
     Some(match wire::decode_request(bytes, now).ok()? {
         Request::Forward { batch, order, room } => {
             // Rejected quotes leave gaps in the indexes, so the indexes are left out.
-            let quotes: Vec<_> = batch.quotes.iter().map(|indexed| &indexed.quote).collect();
-            (format!("{quotes:?}"), Some(wire::encode_forward(batch.quotes.iter(), order, room, now)))
+            let shown = format!("{:?}", batch.quotes().collect::<Vec<_>>());
+            (shown, Some(wire::encode_forward(BatchParts::from(batch).quotes.iter(), order, room, now)))
         }
         Request::Snapshot { symbol, since } => {
             (format!("{symbol} {since:?}"), Some(wire::encode_snapshot_request(&symbol, since.as_ref())))
@@ -61,12 +61,4 @@ fn show_request(bytes: Bytes, now: Moment) -> Option<(String, Option<Bytes>)> {
         Request::Handover(symbols) => (format!("{symbols:?}"), Some(wire::encode_handover(&symbols, now))),
         Request::Derived(symbols) => (format!("{symbols:?}"), Some(wire::encode_derived(symbols))),
     })
-}
-
-/// The quotes of a line in each recorded format, as a complete line and as the damaged end of a file.
-#[must_use]
-pub fn recorded_quotes(line: &[u8]) -> Vec<Quote> {
-    let symbol = Symbol::new("RECORDED").expect("letters are a valid symbol");
-    let formats = [(Format::QuoteCsv, true), (Format::QuoteCsv, false), (Format::StreamLines, true)];
-    formats.into_iter().filter_map(|(format, ended)| quote_of_line(format, line, ended, symbol.clone())).collect()
 }

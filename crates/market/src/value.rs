@@ -3,8 +3,9 @@
 use bytes::Bytes;
 use serde::{Deserialize, de::IgnoredAny};
 use tickwire_pubsub::{EpochTag, json::append_members};
+use tickwire_quotes::internal::write_integer;
 
-use crate::{Decimal, LastTrade, Quote, Sides, Source, Symbol, decimal::write_integer};
+use crate::{Decimal, LastTrade, Quote, Sides, Source, Symbol};
 
 /// The current value. Each part comes from the latest quote that had it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

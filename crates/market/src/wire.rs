@@ -10,11 +10,11 @@ use tickwire_pubsub::{
     TraceContext,
     wire::{WireError, stamp_from_wire, stamp_to_wire},
 };
+use tickwire_quotes::internal::Indexed;
 
 use crate::{
     Batch, Decimal, DecimalError, Field, IngestReport, JoinSnapshot, Moment, PublisherMark, Quote, QuoteFields,
     Rejected, Rejection, Resume, Since, Source, State, Status, Symbol, SymbolError, bars,
-    batch::Indexed,
     clock::event_us,
     ownership::{
         ForwardOrder, HandoverState,
@@ -354,7 +354,7 @@ mod tests {
             panic!("a forwarded batch");
         };
         assert_eq!((decoded, room), (order, 3));
-        assert_eq!(format!("{:?}", batch.quotes[0].quote), format!("{:?}", sent.quote));
+        assert_eq!(format!("{:?}", batch.quotes().next().unwrap()), format!("{:?}", sent.quote));
     }
 
     fn forwarded(quote: pb::Quote) -> Quote {

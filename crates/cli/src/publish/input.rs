@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tickwire_market::{
+use tickwire_quotes::{
     table::{CSV_HEADER, Columns, FIRST_LINES, Table},
     text::{ReadError, Text},
 };

@@ -7,7 +7,7 @@ use std::io::{self, BufRead};
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tickwire_market::{
+use tickwire_quotes::{
     Decimal,
     text::{Text, is_padding},
 };

@@ -2,9 +2,9 @@
 
 use std::{path::Path, sync::mpsc, time::Duration};
 
-use tickwire_market::{
+use tickwire_feeds::replay::{Replay, ReplayConfig, SymbolMap};
+use tickwire_quotes::{
     Field, Rejection,
-    feed::replay::{Replay, ReplayConfig, SymbolMap},
     table::{FIRST_LINES, RowTime, Table, TableRow},
     text::{LINE_MAX, Lines, ReadError, Text},
 };

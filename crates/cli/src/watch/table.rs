@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tickwire_client::{Change, Event, Fault, FeedState, Quote};
-use tickwire_market::Decimal;
+use tickwire_quotes::Decimal;
 
 use super::TopicEvent;
 

@@ -5,8 +5,7 @@ use std::sync::Arc;
 use crate::{Decimal, Symbol, calendar::Calendar};
 
 use super::{
-    bar::{Bar, DayRange, Interval},
-    metrics as names,
+    Bar, DayRange, Interval, metrics as names,
     saved::{Budget, SavedSymbolBars, UnsavedBars},
     symbol::{PerInterval, SymbolBars, SymbolHours},
     table::SymbolTable,

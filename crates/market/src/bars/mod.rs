@@ -20,10 +20,10 @@
 
 mod age;
 mod archive;
-mod bar;
 mod binary;
 mod builder;
 mod compact;
+mod day_range;
 pub mod metrics;
 mod overflow;
 mod query;
@@ -44,10 +44,11 @@ pub(crate) const STATE_NAME: &str = "bars";
 
 pub use age::{BarAges, expired_before};
 pub use archive::{expired_row_keys, row_bars, row_keys, row_start};
-pub use bar::{Bar, DayRange, Interval, IntervalError};
 pub use binary::BarRecords;
 pub use compact::CompactBars;
+pub use day_range::DayRange;
 pub use query::{BarsAnswer, BarsQuery};
 pub use saved::{RestoredBars, SavedBars, UnsavedBars, is_bar_row, key_prefixes};
+pub use tickwire_quotes::{Bar, Interval, IntervalError};
 pub use wire::{decode_answer, encode_answer};
 pub use worker::{Bars, BarsConfig, BarsWorkers, SentBars};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 
 use super::{
-    bar::Bar,
+    Bar,
     compact::CompactBars,
     overflow::Overflow,
     timed::{Edges, TimedBar},

@@ -18,7 +18,6 @@ use crate::metrics::gauge_value;
 use crate::{Moment, Symbol, TapUpdate, UpdateTap, calendar::Calendar, panic_message::panic_message};
 
 use super::STATE_NAME;
-use super::bar::{Bar, Interval};
 use super::builder::{Applied, BarBuilder, Bounds};
 use super::metrics as names;
 use super::query::{BarsAnswer, BarsQuery};
@@ -26,6 +25,7 @@ use super::queue::{BarInput, Queue, Received};
 use super::saved::SavedSymbolBars;
 use super::symbol::PerInterval;
 use super::wire::{decode_symbol, encode_symbol};
+use super::{Bar, Interval};
 
 /// The number of threads and the limits for bars.
 #[derive(Debug, Clone)]

@@ -12,11 +12,11 @@ use std::{
 use parking_lot::Mutex;
 use tickwire_faults::{AttractionMutation, mutated};
 use tickwire_pubsub::{Lane, MemberState, NodeId, Topic};
+use tickwire_quotes::internal::Indexed;
 
 use super::Market;
 use crate::{
     AttractionConfig, Symbol,
-    batch::Indexed,
     ownership::{Entrance, QuoteRate, Steadiness, wire::encode_moving},
     shard::{ArrivalNotes, Way},
 };

@@ -16,6 +16,7 @@ use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{
     Epoch, Lane, MemberState, NodeId, RequestError, Role, SendError, Stamp, Topic, View, wire::WireError,
 };
+use tickwire_quotes::internal::BatchParts;
 use tokio::sync::Notify;
 
 use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
@@ -564,7 +565,7 @@ impl Market {
     /// Applies quotes that a peer forwarded. Quotes of symbols that this node does not own are refused, and the peer sends them to the
     /// right owner.
     fn ingest_forwarded(&self, from: &NodeId, batch: Batch, order: ForwardOrder, room: u32) -> IngestReport {
-        let Batch { mut quotes, rejected, .. } = batch;
+        let BatchParts { mut quotes, rejected, .. } = batch.into();
         let mut report = IngestReport { rejected, ..IngestReport::default() };
         if self.0.publisher.pubsub.admit().is_err() || self.0.peer_state.is_resyncing() {
             quotes.iter().for_each(|quote| report.reject(quote.index, Rejection::Busy));

@@ -11,14 +11,13 @@ use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{Lane, NodeId, Part, RequestError, View};
+use tickwire_quotes::internal::Indexed;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::{Market, count_rejected};
 use crate::{
-    IngestReport, Rejected, Rejection, Symbol,
-    batch::Indexed,
-    metrics,
+    IngestReport, Rejected, Rejection, Symbol, metrics,
     ownership::{BufferedQuote, Entrance, ForwardBuffer, InFlight},
     shard::{Outcome, RemoteQuotes},
     wire,

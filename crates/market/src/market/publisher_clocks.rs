@@ -7,8 +7,9 @@ use std::{
 
 use parking_lot::Mutex;
 use smol_str::SmolStr;
+use tickwire_quotes::internal::Indexed;
 
-use crate::{batch::Indexed, metrics};
+use crate::metrics;
 
 /// The most publishers with a name of their own in the metric. So a publisher that always changes its name cannot fill the memory.
 const PUBLISHERS_MAX: usize = 100;

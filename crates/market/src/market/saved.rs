@@ -5,12 +5,12 @@ use std::{collections::BTreeMap, time::Duration};
 use bytes::Bytes;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::Stamp;
+use tickwire_quotes::internal::write_integer;
 
 use super::Market;
 use crate::{
     Moment, Symbol,
     aggregator::Aggregator,
-    decimal::write_integer,
     ownership::{
         Forgotten, SymbolReplica,
         wire::{decode_stored, encode_stored},

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tickwire_proto::mesh::v1::{MarketMessage, market_message::Body};
 
-use crate::symbol::is_extended;
+use super::is_extended;
 
 /// A message without its claims, replicas and removals of symbols with `^`, `=` or `&`.
 pub(super) fn without_extended_symbols(message: Bytes) -> Bytes {

@@ -1,0 +1,181 @@
+//! The addresses of the venue, and the division of many streams over several connections.
+//!
+//! The rules are from the venue's documentation of July 2026.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+use tickwire_quotes::Symbol;
+use tokio_tungstenite::tungstenite::http::Uri;
+
+use super::{BinanceConfig, BinanceError};
+
+/// The most streams of a connection. The spot market allows 1,024, COIN-M futures allow 200.
+const STREAMS_MAX: usize = 200;
+/// The longest list of streams in a URL. The venue refuses URLs of about 8,000 characters.
+const LIST_MAX: usize = 4_000;
+
+/// The URLs of all connections that the configuration needs.
+pub(super) fn connection_urls(config: &BinanceConfig) -> Result<Vec<String>, BinanceError> {
+    if config.symbols.is_empty() {
+        return Err(BinanceError::NoSymbols);
+    }
+    let refused = |problem: String| BinanceError::Url { url: config.url.clone(), problem };
+    let base = stream_address(&config.url);
+    let uri: Uri = base.parse().map_err(|error| refused(format!("{error}")))?;
+    if !matches!((uri.scheme_str(), uri.host()), (Some("ws" | "wss"), Some(host)) if !host.is_empty()) {
+        return Err(refused("it must begin with ws:// or wss:// and name a host".to_owned()));
+    }
+    if names_streams(&base) {
+        return Ok(vec![base]);
+    }
+    let joint = if base.contains('?') { '&' } else { '?' };
+    Ok(stream_lists(&config.symbols).into_iter().map(|list| format!("{base}{joint}streams={list}")).collect())
+}
+
+/// Whether a URL already has the streams, in its query or as the path of a raw stream.
+fn names_streams(url: &str) -> bool {
+    let path = url.split('?').next().unwrap_or_default();
+    url.contains("streams=") || path.contains("@bookTicker") || path.contains("!bookTicker")
+}
+
+/// The domains of the venue and of its test networks.
+const DOMAINS: [&str; 4] = ["binance.com", "binance.us", "binance.vision", "binancefuture.com"];
+
+fn is_of_venue(host: &str) -> bool {
+    let name = host.split(':').next().unwrap_or_default().to_ascii_lowercase();
+    DOMAINS.iter().any(|domain| name.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
+}
+
+/// Completes the address of a market to the one of its combined streams. Only addresses that the venue documents are changed. A relay has
+/// paths of its own.
+fn stream_address(url: &str) -> String {
+    let (address, query) = url.split_once('?').map_or((url, None), |(address, query)| (address, Some(query)));
+    let address = address.trim_end_matches('/');
+    let Some(host_start) = address.find("://").map(|colon| colon + 3) else { return ascii(url) };
+    let host_end = address[host_start..].find('/').map_or(address.len(), |length| host_start + length);
+    let (market, path) = address.split_at(host_end);
+    let host = &address[host_start..host_end];
+    if !is_of_venue(host) {
+        // Only a request needs a path.
+        let (relay, rest) = url.split_at(host_end);
+        let slash = if rest.starts_with('/') { "" } else { "/" };
+        return ascii(&format!("{relay}{slash}{rest}"));
+    }
+    // Since April 2026, USDⓈ-M futures have the best bid and ask only below `/public`.
+    let is_usdm = host.split(':').next() == Some("fstream.binance.com");
+    let path = match path {
+        "" | "/ws" | "/stream" if is_usdm => "/public/stream",
+        "" | "/ws" => "/stream",
+        "/public" | "/public/ws" => "/public/stream",
+        other => other,
+    };
+    let query = query.map_or_else(String::new, |query| format!("?{query}"));
+    ascii(&format!("{market}{path}{query}"))
+}
+
+/// The streams of all instruments, in as many lists as connections are needed.
+fn stream_lists(symbols: &BTreeMap<String, Symbol>) -> Vec<String> {
+    let mut lists: Vec<String> = Vec::new();
+    let mut streams = STREAMS_MAX;
+    for instrument in symbols.keys() {
+        let stream = ascii(&format!("{}@bookTicker", instrument.to_lowercase()));
+        match lists.last_mut() {
+            Some(list) if streams < STREAMS_MAX && list.len() + stream.len() < LIST_MAX => {
+                list.push('/');
+                list.push_str(&stream);
+                streams += 1;
+            }
+            _ => {
+                lists.push(stream);
+                streams = 1;
+            }
+        }
+    }
+    lists
+}
+
+/// Encodes the characters that a URL cannot have. Some instruments have Chinese names.
+fn ascii(text: &str) -> String {
+    let mut encoded = String::with_capacity(text.len());
+    for byte in text.bytes() {
+        if byte.is_ascii_graphic() {
+            encoded.push(char::from(byte));
+        } else {
+            write!(encoded, "%{byte:02X}").expect("writing to a string cannot fail");
+        }
+    }
+    encoded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn urls(base: &str, names: &[&str]) -> Vec<String> {
+        let symbols = names.iter().map(|name| ((*name).to_owned(), Symbol::new("A").unwrap())).collect();
+        connection_urls(&BinanceConfig { symbols, ..BinanceConfig::of(base, []) }).unwrap()
+    }
+
+    #[test]
+    fn url_gets_all_streams_unless_it_has_streams() {
+        for (base, expected) in [
+            ("wss://x/stream", "wss://x/stream?streams=btcusdt@bookTicker/ethusdt@bookTicker"),
+            ("wss://x/stream?key=1", "wss://x/stream?key=1&streams=btcusdt@bookTicker/ethusdt@bookTicker"),
+            ("wss://x/stream?streams=a@bookTicker", "wss://x/stream?streams=a@bookTicker"),
+            ("wss://x/stream?streams=!bookTicker", "wss://x/stream?streams=!bookTicker"),
+            ("wss://x/ws/a@bookTicker", "wss://x/ws/a@bookTicker"),
+        ] {
+            assert_eq!(urls(base, &["BTCUSDT", "ETHUSDT"]), [expected], "{base}");
+        }
+        assert_eq!(BinanceConfig::default().symbols.len(), BinanceConfig::SYMBOLS.len());
+    }
+
+    #[test]
+    fn address_of_a_market_is_completed() {
+        for (base, expected) in [
+            ("wss://stream.binance.com:9443", "wss://stream.binance.com:9443/stream"),
+            ("wss://stream.binance.com:9443/ws", "wss://stream.binance.com:9443/stream"),
+            ("wss://stream.binance.com/stream/", "wss://stream.binance.com/stream"),
+            ("wss://fstream.binance.com/stream", "wss://fstream.binance.com/public/stream"),
+            ("wss://fstream.binance.com", "wss://fstream.binance.com/public/stream"),
+            ("wss://fstream.binance.com/public", "wss://fstream.binance.com/public/stream"),
+            ("wss://dstream.binance.com/stream", "wss://dstream.binance.com/stream"),
+            ("wss://stream.binancefuture.com/ws", "wss://stream.binancefuture.com/stream"),
+        ] {
+            assert_eq!(stream_address(base), expected, "{base}");
+        }
+    }
+
+    #[test]
+    fn address_of_a_relay_stays_as_it_is() {
+        for (base, expected) in [
+            ("ws://relay:9000/ws", "ws://relay:9000/ws"),
+            ("ws://relay:9000/ws?streams=a@bookTicker", "ws://relay:9000/ws?streams=a@bookTicker"),
+            ("ws://relay:9000/public/", "ws://relay:9000/public/"),
+            ("ws://127.0.0.1:9/proxy/binance?a=b", "ws://127.0.0.1:9/proxy/binance?a=b"),
+            ("wss://notbinance.com/ws", "wss://notbinance.com/ws"),
+            ("ws://relay:9000", "ws://relay:9000/"),
+            ("ws://relay:9000/?a=b", "ws://relay:9000/?a=b"),
+            ("ws://relay:9000?a=b", "ws://relay:9000/?a=b"),
+        ] {
+            assert_eq!(stream_address(base), expected, "{base}");
+        }
+    }
+
+    #[test]
+    fn long_lists_are_divided_over_connections() {
+        let names: Vec<String> = (0..450).map(|number| format!("COIN{number}USDT")).collect();
+        let names: Vec<&str> = names.iter().map(String::as_str).collect();
+        let urls = urls("wss://x/stream", &names);
+        let counts: Vec<_> = urls.iter().map(|url| url.matches("@bookTicker").count()).collect();
+        assert_eq!(counts.iter().sum::<usize>(), 450);
+        assert!(counts.iter().all(|count| *count <= STREAMS_MAX) && urls.len() < 5, "{counts:?}");
+        assert!(urls.iter().all(|url| url.len() < 4_100));
+    }
+
+    #[test]
+    fn instrument_names_outside_ascii_are_encoded() {
+        assert_eq!(urls("wss://x/stream", &["币A"]), ["wss://x/stream?streams=%E5%B8%81a@bookTicker"]);
+    }
+}

@@ -1,0 +1,275 @@
+//! Reads the quotes of one recorded file.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use smol_str::SmolStr;
+use tickwire_quotes::{
+    Field, Quote, QuoteFields, Rejection, Symbol,
+    table::{RowTime, Table, TableRow},
+    text::{LINE_MAX, Line, Lines, ReadError, Text, Usage},
+};
+
+use crate::book_ticker::BookTicker;
+
+use super::json_values::JsonValues;
+use super::recording::{Layout, Recording};
+use super::stream::{StreamError, StreamParser, StreamQuote};
+
+/// A recorded quote with its times in nanoseconds.
+#[derive(Debug, Clone)]
+pub(super) struct Row<'a> {
+    /// The receive time. Quotes are played in this order.
+    pub(super) received_ns: i64,
+    /// The venue's time on the same scale, or the receive time if the venue sends none.
+    pub(super) venue_ns: i64,
+    /// Whether the times are counted from local midnight. Otherwise they are counted from the Unix epoch.
+    pub(super) is_time_of_day: bool,
+    values: Values<'a>,
+}
+
+#[derive(Debug, Clone)]
+enum Values<'a> {
+    Table(TableRow),
+    Stream(BookTicker<'a>),
+}
+
+/// The name of a row's instrument.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Instrument<'a> {
+    /// The file has one instrument, and its name is the file's.
+    OfFile,
+    /// The cell in the column of symbols.
+    Cell(SmolStr),
+    /// The venue's name in a message.
+    Venue(&'a str),
+}
+
+impl Row<'_> {
+    pub(super) fn instrument(&self) -> Instrument<'_> {
+        match &self.values {
+            Values::Table(row) => row.symbol.clone().map_or(Instrument::OfFile, Instrument::Cell),
+            Values::Stream(ticker) => Instrument::Venue(&ticker.instrument),
+        }
+    }
+
+    /// Converts the row to a quote of this symbol. Its time is set when it is played.
+    pub(super) fn quote(self, symbol: Symbol) -> Result<Quote, Rejection> {
+        match self.values {
+            // A recorded id would make the second pass of a repeated recording a duplicate.
+            Values::Table(row) => Quote::new(QuoteFields { id: None, mark: None, ..row.quote_fields(symbol)? }),
+            Values::Stream(ticker) => Quote::new(QuoteFields {
+                bid: ticker.bid,
+                ask: ticker.ask,
+                bid_size: ticker.bid_size,
+                ask_size: ticker.ask_size,
+                ..QuoteFields::new(symbol)
+            }),
+        }
+    }
+}
+
+/// Reads a recorded file record by record, in constant memory.
+#[derive(Debug)]
+pub(super) struct Reader {
+    source: Source,
+    parser: Parser,
+}
+
+#[derive(Debug)]
+enum Source {
+    Lines(Lines),
+    Values(JsonValues),
+}
+
+#[derive(Debug)]
+pub(super) enum Parser {
+    Table(Table),
+    Stream(StreamParser),
+}
+
+impl Reader {
+    /// Opens a recording. `bytes_read` counts the bytes from the disk.
+    pub(super) fn open(recording: &Recording, bytes_read: Arc<AtomicU64>, usage: Usage) -> Result<Self, ReadError> {
+        Ok(Self::new(&recording.layout, Text::open_for(usage, &recording.path, bytes_read)?))
+    }
+
+    /// Reads a text with this layout.
+    pub(super) fn new(layout: &Layout, text: Text) -> Self {
+        match layout {
+            Layout::Table(table) => {
+                Self { source: Source::Lines(Lines::of(text)), parser: Parser::Table((**table).clone()) }
+            }
+            Layout::StreamLines => Self::of_stream(Source::Lines(Lines::of(text))),
+            Layout::StreamValues => Self::of_stream(Source::Values(JsonValues::new(text))),
+        }
+    }
+
+    fn of_stream(source: Source) -> Self {
+        Self { source, parser: Parser::Stream(StreamParser::default()) }
+    }
+
+    /// The number of the last line that was read, from 1.
+    pub(super) fn number(&self) -> u64 {
+        match &self.source {
+            Source::Lines(lines) => lines.number(),
+            Source::Values(values) => values.number(),
+        }
+    }
+
+    /// Whether one of the next messages has a quote, even one that cannot be played because no time is known.
+    pub(super) fn finds_quote(&mut self, messages: u64) -> bool {
+        let Parser::Stream(parser) = &mut self.parser else { return false };
+        for _ in 0..messages {
+            let Ok(Some(line)) = self.source.next() else { return false };
+            if matches!(parser.parse(line.bytes), Ok(Some(_)) | Err(StreamError::NoTime)) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// The next record: its quote, `None` if it has none, or the reason why it is invalid. The outer `None` is the end of the file.
+    pub(super) fn next_row(&mut self) -> Result<Option<Result<Option<Row<'_>>, String>>, ReadError> {
+        let line = self.source.next()?;
+        Ok(line.map(|line| self.parser.parse(line)))
+    }
+}
+
+impl Source {
+    fn next(&mut self) -> Result<Option<Line<'_>>, ReadError> {
+        match self {
+            Self::Lines(lines) => lines.next_line(),
+            Self::Values(values) => values.next_value(),
+        }
+    }
+}
+
+impl Parser {
+    pub(super) fn parse<'a>(&mut self, line: Line<'a>) -> Result<Option<Row<'a>>, String> {
+        if line.too_long {
+            return Err(format!("the line is longer than {LINE_MAX} bytes"));
+        }
+        match self {
+            Self::Table(table) => {
+                let row = table.parse(line.bytes).map_err(|rejection| rejection.to_string())?;
+                // A row of units or dashes has neither a time nor a number.
+                let row = row.filter(|row| row.time.is_some() || row.numbers.iter().any(Option::is_some));
+                if table.has_symbols() && row.as_ref().is_some_and(|row| row.symbol.is_none()) {
+                    return Err("the cell of the symbol is empty".to_owned());
+                }
+                let Some(row) = row else { return Ok(None) };
+                if !line.ended
+                    && let Some(problem) = cut_price(table, line.bytes, &row)
+                {
+                    return Err(problem);
+                }
+                table_row(row).map(Some)
+            }
+            Self::Stream(parser) => {
+                let quote = parser.parse(line.bytes).map_err(|error| error.to_string())?;
+                Ok(quote.map(stream_row))
+            }
+        }
+    }
+}
+
+fn stream_row(StreamQuote { received_ns, ticker }: StreamQuote<'_>) -> Row<'_> {
+    let venue_ns = ticker.venue_ns.unwrap_or(received_ns);
+    Row { received_ns, venue_ns, is_time_of_day: false, values: Values::Stream(ticker) }
+}
+
+/// The problem of a line without a line end whose last price seems to be cut, because its file is still being written.
+///
+/// A cut number is still a number, so there is no proof. Complete recordings may lack the last line end too. But losing one quote of a file is
+/// better than a wrong price.
+fn cut_price(table: &mut Table, line: &[u8], row: &TableRow) -> Option<String> {
+    let (bid, ask) = (row.number(Field::Bid)?, row.number(Field::Ask)?);
+    // One more digit at the end changes only the number in the last cell.
+    let longer = table.parse(&[line, b"1"].concat()).ok()??;
+    let is_last = |field| longer.number(field) != row.number(field);
+    let (side, price, other) = if is_last(Field::Ask) && (ask < bid || ask.scale() < bid.scale()) {
+        ("ask", ask, bid)
+    } else if is_last(Field::Bid) && bid.scale() < ask.scale() {
+        ("bid", bid, ask)
+    } else {
+        return None;
+    };
+    Some(format!(
+        "incomplete line: it has no line end, and its {side} {price} seems to be cut (the other side is {other})"
+    ))
+}
+
+fn table_row(row: TableRow) -> Result<Row<'static>, String> {
+    let Some(time) = row.time else {
+        return Err("the row has no time; tickwire publish sends quotes without times".to_owned());
+    };
+    let is_time_of_day = matches!(time, RowTime::OfDay(_));
+    let time_ns = time.nanoseconds();
+    Ok(Row { received_ns: time_ns, venue_ns: time_ns, is_time_of_day, values: Values::Table(row) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tickwire_quotes::table::Columns;
+
+    fn parsed(line: &str, ended: bool) -> Result<Option<Row<'_>>, String> {
+        parsed_as("time,bid,ask", line, ended)
+    }
+
+    fn parsed_as<'a>(columns: &str, line: &'a str, ended: bool) -> Result<Option<Row<'a>>, String> {
+        let columns: Columns = columns.parse().unwrap();
+        let table = Table::detect(&[line.as_bytes()], None, Some(&columns)).unwrap();
+        Parser::Table(table).parse(Line { number: 1, bytes: line.as_bytes(), ended, too_long: false })
+    }
+
+    #[test]
+    fn quote_csv_keeps_digits_and_sub_millisecond_times() {
+        let row = parsed("42.4312,1290.33,1290.660", true).unwrap().unwrap();
+        assert_eq!((row.received_ns, row.is_time_of_day), (42_431_200, true));
+        let quote = row.quote("A".parse().unwrap()).unwrap();
+        let sides = quote.sides().unwrap();
+        assert_eq!(
+            (sides.bid.unwrap().to_string(), sides.ask.unwrap().to_string()),
+            ("1290.33".into(), "1290.660".into())
+        );
+    }
+
+    #[test]
+    fn cut_last_line_is_rejected() {
+        for (text, half_written) in [
+            ("86399235,1.38371,1.38374", false),
+            ("86399235,1.38371,1.3837", true),
+            ("86399235,1.38371,1.4", true),
+            ("86399235,1.38371,1", true),
+        ] {
+            assert_eq!(parsed(text, false).is_err(), half_written, "{text}");
+            assert!(parsed(text, true).is_ok(), "{text} is complete if it has a line end");
+        }
+    }
+
+    #[test]
+    fn cut_price_is_rejected_whatever_the_times_and_the_order_are() {
+        for (columns, text, half_written) in [
+            ("time,bid,ask", "2024-01-02T10:00:00Z,1.0954,1.0", true),
+            ("time,bid,ask", "2024-01-02T10:00:00Z,1.0954,1.0955", false),
+            ("time,bid,ask", "1704189600000,1.0954,1.0", true),
+            ("time,ask,bid", "1704189600000,1.0955,1.0", true),
+            ("time,bid,ask,ask_size", "1704189600000,1.0954,1.1,5", false),
+            ("bid,ask,time", "1.0954,1.1,1704189600000", false),
+        ] {
+            assert_eq!(parsed_as(columns, text, false).is_err(), half_written, "{columns}: {text}");
+            assert!(parsed_as(columns, text, true).is_ok(), "{text} is complete if it has a line end");
+        }
+    }
+
+    #[test]
+    fn stream_rows_have_receive_time_and_venue_time() {
+        let future = r#"1723161257000000001 {"stream":"x@bookTicker","data":{"s":"X","b":"1","B":"2","a":"3","A":"4","T":1723161257465,"E":1723161257476}}"#;
+        let line = Line { number: 1, bytes: future.as_bytes(), ended: true, too_long: false };
+        let row = Parser::Stream(StreamParser::default()).parse(line).unwrap().unwrap();
+        assert_eq!((row.received_ns, row.venue_ns), (1_723_161_257_000_000_001, 1_723_161_257_465_000_000));
+        assert_eq!(row.instrument(), Instrument::Venue("X"));
+    }
+}

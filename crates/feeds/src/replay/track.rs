@@ -1,0 +1,461 @@
+//! A track: all recordings of one source in order, as ticks on the time line of the playback.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use tickwire_quotes::{
+    Symbol,
+    text::{ReadError, Usage},
+};
+
+use crate::Tick;
+
+use super::naming::{SymbolMap, UnnamedSource};
+use super::reader::{Instrument, Reader, Row};
+use super::recording::{Layout, Recording};
+use super::{BadInput, Problem};
+
+/// The pause between two passes of a repeated track. It also prevents a busy loop for a file with a single line.
+const PASS_GAP: Duration = Duration::from_secs(1);
+/// The longest pause between two files, so that the playback does not wait for a night or a missing day.
+const FILE_GAP_MAX: Duration = Duration::from_secs(1);
+/// The longest pause within a file that is played. Exchanges close for at most eleven days, so a longer pause is an error in the data, such as
+/// one wrong date, or rows of two days that are mixed.
+const PAUSE_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
+/// What is left of a longer pause.
+const PAUSE_SHORTENED: Duration = Duration::from_secs(1);
+/// The most problems of a file that are reported. Further ones are only counted.
+const PROBLEMS_REPORTED_MAX: u64 = 20;
+/// The most names of instruments whose symbols a track remembers. A wrong file can have another name in each row.
+const NAMES_MAX: usize = 100_000;
+const HOUR_NS: i64 = 3_600_000_000_000;
+const DAY_NS: i64 = 24 * HOUR_NS;
+
+/// The options that all tracks share.
+#[derive(Debug, Clone)]
+pub(super) struct TrackOptions {
+    pub(super) symbols: Arc<SymbolMap>,
+    /// If not empty, only these symbols are played.
+    pub(super) only: Arc<[Symbol]>,
+    /// The UTC time of day at which quote CSV files start. `None`: at their first quote.
+    pub(super) csv_start: Option<Duration>,
+    pub(super) repeat: bool,
+    pub(super) keep_times: bool,
+    pub(super) bytes_read: Arc<AtomicU64>,
+    pub(super) usage: Usage,
+}
+
+/// The input that could not be read since the last call.
+#[derive(Debug, Default)]
+pub(super) struct Problems {
+    pub(super) reported: Vec<Problem>,
+    /// The number of all problems, reported or not.
+    pub(super) total: u64,
+}
+
+/// Plays the files of one source in the order of their days. It reads line by line, and needs memory for only one line.
+pub(super) struct Track {
+    recordings: Vec<Recording>,
+    options: TrackOptions,
+    /// The symbol of files whose rows do not name it.
+    own_symbol: Option<Symbol>,
+    /// The symbols of instruments that the records name. `None` if an instrument is not played.
+    named_symbols: HashMap<Box<str>, Option<Symbol>>,
+    clock: TrackClock,
+    file: usize,
+    reader: Option<Reader>,
+    pass: u64,
+    ticks_in_pass: u64,
+    problems_of_file: u64,
+    /// The number of quotes in the open file, whether they are played or not.
+    quotes_in_file: u64,
+    /// Whether a shortened pause of the open file was reported.
+    pause_reported: bool,
+    /// Whether a quote was skipped because it is before `csv_start`.
+    skipped_start: bool,
+    /// Whether the first CSV file ended before `csv_start`, so it is played from its first quote.
+    from_first_tick: bool,
+}
+
+impl Track {
+    /// Creates a track from the recordings of one source, sorted by day. There must be at least one.
+    pub(super) fn new(recordings: Vec<Recording>, options: TrackOptions) -> Result<Self, UnnamedSource> {
+        let named_by_file = recordings.iter().find(|recording| recording.has_one_instrument());
+        let own_symbol = named_by_file.map(|recording| options.symbols.symbol_of_file(&recording.name)).transpose()?;
+        Ok(Self {
+            recordings,
+            options,
+            own_symbol,
+            named_symbols: HashMap::new(),
+            clock: TrackClock::default(),
+            file: 0,
+            reader: None,
+            pass: 0,
+            ticks_in_pass: 0,
+            problems_of_file: 0,
+            quotes_in_file: 0,
+            pause_reported: false,
+            skipped_start: false,
+            from_first_tick: false,
+        })
+    }
+
+    /// The source of files with one instrument. `None` for files that name their instruments in each record.
+    pub(super) fn source(&self) -> Option<&str> {
+        self.own_symbol.as_ref()?;
+        self.recordings.first().map(|recording| recording.name.source.as_str())
+    }
+
+    /// Whether version 0.2.0 gave this name to the source of one of the files.
+    pub(super) fn was_named(&self, source: &str) -> bool {
+        self.recordings.iter().any(|recording| recording.name.former_source.as_deref() == Some(source))
+    }
+
+    /// The number of finished passes.
+    pub(super) fn passes(&self) -> u64 {
+        self.pass
+    }
+
+    /// The next tick. `None` at the end of the track. A repeated track has no end, unless it has no ticks.
+    pub(super) fn next_tick(&mut self, problems: &mut Problems) -> Option<Tick> {
+        loop {
+            if self.reader.is_none() && !self.open_file(problems) {
+                if self.file < self.recordings.len() {
+                    continue;
+                }
+                if !self.begin_next_pass() {
+                    return None;
+                }
+                continue;
+            }
+            if let Some(tick) = self.read_tick(problems) {
+                self.ticks_in_pass += 1;
+                return Some(tick);
+            }
+            self.end_file(problems);
+        }
+    }
+
+    /// Opens the next file. If this fails, reports it and skips the file.
+    fn open_file(&mut self, problems: &mut Problems) -> bool {
+        let Some(recording) = self.recordings.get(self.file) else { return false };
+        self.problems_of_file = 0;
+        self.quotes_in_file = 0;
+        self.pause_reported = false;
+        self.skipped_start = false;
+        match Reader::open(recording, self.options.bytes_read.clone(), self.options.usage) {
+            Ok(reader) => {
+                self.reader = Some(reader);
+                true
+            }
+            Err(error) => {
+                self.report(problems, 0, BadInput::Unreadable, format!("cannot be opened: {error}"));
+                self.file += 1;
+                false
+            }
+        }
+    }
+
+    fn end_file(&mut self, problems: &mut Problems) {
+        self.reader = None;
+        if self.pass == 0 && self.quotes_in_file == 0 && self.problems_of_file == 0 {
+            let what = match self.recordings[self.file].layout {
+                Layout::Table(_) => "has no quotes",
+                _ => "has no best bid and ask; of recorded streams, the bookTicker messages of Binance are played",
+            };
+            let file = self.recordings[self.file].shown.clone();
+            // This is not counted, because nothing in the file is wrong.
+            problems.reported.push(Problem { file, line: 0, kind: BadInput::Skipped, what: what.to_owned() });
+        }
+        if self.ticks_in_pass == 0 && self.skipped_start {
+            // The whole file is before `csv_start`. Its quotes are played from the beginning, because otherwise there would be none.
+            self.from_first_tick = true;
+        } else {
+            self.file += 1;
+            self.clock.cross_file();
+        }
+    }
+
+    fn begin_next_pass(&mut self) -> bool {
+        self.pass += 1;
+        let silent = std::mem::take(&mut self.ticks_in_pass) == 0;
+        if silent || !self.options.repeat {
+            return false;
+        }
+        self.file = 0;
+        self.clock.begin_pass();
+        true
+    }
+
+    /// The next tick of the open file. `None` at its end.
+    fn read_tick(&mut self, problems: &mut Problems) -> Option<Tick> {
+        loop {
+            let mut reader = self.reader.take()?;
+            let step = match reader.next_row() {
+                Ok(Some(Ok(row))) => Ok(row.map_or(Ok(None), |row| self.tick_of(row))),
+                Ok(Some(Err(what))) => Ok(Err(what)),
+                Ok(None) => return None,
+                Err(error) => Err(error),
+            };
+            let number = reader.number();
+            let step = match step {
+                Ok(step) => step,
+                Err(error) => {
+                    let kind =
+                        if matches!(error, ReadError::Truncated) { BadInput::Truncated } else { BadInput::Unreadable };
+                    self.report(problems, number, kind, format!("{error}; the lines before it were played"));
+                    return None;
+                }
+            };
+            self.reader = Some(reader);
+            match step {
+                Ok(Some(tick)) => {
+                    self.report_pause(problems, number);
+                    return Some(tick);
+                }
+                Ok(None) => {}
+                Err(what) => self.report(problems, number, BadInput::Line, what),
+            }
+        }
+    }
+
+    /// The tick of a row. `None` if the row is not played.
+    fn tick_of(&mut self, row: Row<'_>) -> Result<Option<Tick>, String> {
+        self.quotes_in_file += 1;
+        if self.is_before_start(&row) {
+            self.skipped_start = true;
+            return Ok(None);
+        }
+        let symbol = match row.instrument() {
+            Instrument::OfFile => self.own_symbol.clone().filter(|symbol| is_wanted(&self.options, symbol)),
+            Instrument::Cell(cell) => {
+                self.named_symbol(&cell, |options, _, cell| options.symbols.symbol_of_cell(cell))?
+            }
+            Instrument::Venue(name) => self.named_symbol(name, |options, recording, name| {
+                options.symbols.symbol_of(&recording.name.source_of_stream(name))
+            })?,
+        };
+        let Some(symbol) = symbol else { return Ok(None) };
+        let day = if row.is_time_of_day { self.recordings[self.file].name.day } else { 0 };
+        let day_ns = day.saturating_mul(DAY_NS);
+        let (received_ns, venue_ns) = (row.received_ns.saturating_add(day_ns), row.venue_ns.saturating_add(day_ns));
+        let recorded_us = self.options.keep_times.then(|| self.recorded_us(&row)).transpose()?;
+        let mut quote = row.quote(symbol).map_err(|error| error.to_string())?;
+        if let Some(ts) = recorded_us {
+            quote = quote.with_ts(ts);
+        }
+        let (at, event) = self.clock.advance(received_ns, venue_ns);
+        Ok(Some(Tick { at, event, quote }))
+    }
+
+    /// The venue's time in microseconds since the Unix epoch. Times without a zone are UTC, unless the venue has its own.
+    fn recorded_us(&self, row: &Row<'_>) -> Result<i64, String> {
+        let name = &self.recordings[self.file].name;
+        let midnight_ns = match (row.is_time_of_day, name.day) {
+            (false, _) => 0,
+            (true, 0) => return Err("has a time without a date, and so has the name of the file".to_owned()),
+            (true, day) => day * DAY_NS - name.utc_offset_hours() * HOUR_NS,
+        };
+        Ok(row.venue_ns.saturating_add(midnight_ns).div_euclid(1_000))
+    }
+
+    /// Whether a row is before the start of the first file. Only tables with times since midnight begin late.
+    fn is_before_start(&self, row: &Row<'_>) -> bool {
+        let is_first = self.file == 0 && row.is_time_of_day && !self.from_first_tick;
+        let Some(start) = self.options.csv_start.filter(|_| is_first) else { return false };
+        let local_start = nanos(start) + self.recordings[0].name.utc_offset_hours() * HOUR_NS;
+        row.received_ns < local_start
+    }
+
+    /// The symbol of an instrument that a record names. `None` if it is not played.
+    fn named_symbol(
+        &mut self,
+        instrument: &str,
+        find: impl Fn(&TrackOptions, &Recording, &str) -> Result<Symbol, UnnamedSource>,
+    ) -> Result<Option<Symbol>, String> {
+        if let Some(known) = self.named_symbols.get(instrument) {
+            return Ok(known.clone());
+        }
+        let named = find(&self.options, &self.recordings[self.file], instrument);
+        let wanted = named.as_ref().ok().filter(|symbol| is_wanted(&self.options, symbol)).cloned();
+        if self.named_symbols.len() < NAMES_MAX && instrument.len() <= 2 * Symbol::MAX_BYTES {
+            self.named_symbols.insert(instrument.into(), wanted.clone());
+        }
+        // This error is reported once per instrument. Its further quotes are skipped.
+        named.map(|_| wanted).map_err(|error| error.to_string())
+    }
+
+    /// Reports the first shortened pause of a file. It is not counted as a problem, because the quote is played.
+    fn report_pause(&mut self, problems: &mut Problems, line: u64) {
+        let Some(pause) = self.clock.shortened.take() else { return };
+        if self.pass > 0 || std::mem::replace(&mut self.pause_reported, true) {
+            return;
+        }
+        let what = format!(
+            "the time is {} days after the quote before it, which is probably an error in the data; the playback waits {} s instead \
+             (further long pauses of this file are not reported)",
+            pause.as_secs() / (24 * 3600),
+            PAUSE_SHORTENED.as_secs()
+        );
+        let file = self.recordings[self.file].shown.clone();
+        problems.reported.push(Problem { file, line, kind: BadInput::Line, what });
+    }
+
+    /// Reports a problem, but only in the first pass. Each further pass would have the same problems.
+    fn report(&mut self, problems: &mut Problems, line: u64, kind: BadInput, what: String) {
+        if self.pass > 0 {
+            return;
+        }
+        problems.total += 1;
+        self.problems_of_file += 1;
+        let what = match self.problems_of_file.cmp(&PROBLEMS_REPORTED_MAX) {
+            std::cmp::Ordering::Less => what,
+            std::cmp::Ordering::Equal => format!("{what} (further problems of this file are only counted)"),
+            std::cmp::Ordering::Greater => return,
+        };
+        let file = self.recordings[self.file].shown.clone();
+        problems.reported.push(Problem { file, line, kind, what });
+    }
+}
+
+fn is_wanted(options: &TrackOptions, symbol: &Symbol) -> bool {
+    options.only.is_empty() || options.only.contains(symbol)
+}
+
+/// Converts recorded times to offsets from the start of the playback.
+///
+/// The first tick of a pass has the offset zero in both times. This removes the difference between the clocks of the venue and the
+/// recorder, and keeps all intervals within a recording exact. Offsets never decrease, not even between files and passes.
+#[derive(Debug, Default)]
+struct TrackClock {
+    /// The offset of the newest tick, and the start of the next pass.
+    at: Duration,
+    event: Duration,
+    /// The recorded times of the newest tick in this pass.
+    previous: Option<Recorded>,
+    /// Whether the next tick is the first of another file.
+    crosses_file: bool,
+    /// The receive time from which the recording last went back by more than [`PAUSE_MAX`].
+    went_back_from: Option<i64>,
+    /// The recorded length of the newest pause, if it was shortened.
+    shortened: Option<Duration>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Recorded {
+    received_ns: i64,
+    venue_ns: i64,
+}
+
+impl TrackClock {
+    fn cross_file(&mut self) {
+        self.crosses_file = true;
+    }
+
+    fn begin_pass(&mut self) {
+        self.at += PASS_GAP;
+        // The venue's clock may have run faster than the receiver's. Both offsets start from the same moment again, unless the event time
+        // would decrease.
+        self.event = self.at.max(self.event + Duration::from_micros(1));
+        self.previous = None;
+        self.went_back_from = None;
+        self.crosses_file = false;
+    }
+
+    fn advance(&mut self, received_ns: i64, venue_ns: i64) -> (Duration, Duration) {
+        let now = Recorded { received_ns, venue_ns };
+        let previous = self.previous.replace(now).unwrap_or(now);
+        let recorded = between(previous.received_ns, received_ns);
+        let waited = if std::mem::take(&mut self.crosses_file) {
+            recorded.min(FILE_GAP_MAX)
+        } else if recorded > PAUSE_MAX {
+            self.shortened = Some(recorded);
+            // If the rows of two days are mixed, each change to the later day continues where that day was left.
+            let left = self.went_back_from.map_or(PAUSE_SHORTENED, |left_ns| between(left_ns, received_ns));
+            left.min(PAUSE_SHORTENED)
+        } else {
+            recorded
+        };
+        if between(received_ns, previous.received_ns) > PAUSE_MAX {
+            self.went_back_from = Some(previous.received_ns);
+        }
+        let event = between(previous.venue_ns, venue_ns).saturating_sub(recorded - waited);
+        self.at += waited;
+        // The clock of the venue can be wrong alone.
+        self.event += if event > PAUSE_MAX { waited } else { event };
+        (self.at, self.event)
+    }
+}
+
+/// The time between two recorded moments. Zero if the recorded clock went back.
+fn between(from_ns: i64, to_ns: i64) -> Duration {
+    Duration::from_nanos(u64::try_from(to_ns.saturating_sub(from_ns)).unwrap_or(0))
+}
+
+fn nanos(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ms(value: u64) -> Duration {
+        Duration::from_millis(value)
+    }
+
+    fn feed(clock: &mut TrackClock, received_ms: i64, venue_ms: i64) -> (Duration, Duration) {
+        clock.advance(received_ms * 1_000_000, venue_ms * 1_000_000)
+    }
+
+    #[test]
+    fn times_of_a_pass_start_at_zero_and_keep_their_distances() {
+        let mut clock = TrackClock::default();
+        assert_eq!(feed(&mut clock, 10_000, 11_200), (ms(0), ms(0)), "the difference of the clocks is removed");
+        assert_eq!(feed(&mut clock, 10_040, 11_205), (ms(40), ms(5)));
+        assert_eq!(feed(&mut clock, 10_030, 11_205), (ms(40), ms(5)), "offsets do not decrease if a clock goes back");
+    }
+
+    #[test]
+    fn time_rises_across_passes_and_files() {
+        let mut clock = TrackClock::default();
+        feed(&mut clock, 0, 0);
+        feed(&mut clock, 100, 5_000);
+        clock.begin_pass();
+        let (at, event) = feed(&mut clock, 0, 0);
+        assert_eq!(at, ms(1_100));
+        assert!(event > ms(5_000) && event < ms(5_001), "{event:?}");
+        clock.cross_file();
+        assert_eq!(
+            feed(&mut clock, 3_600_000, 3_600_000).0,
+            ms(2_100),
+            "a pause of one hour between two files becomes one second"
+        );
+        clock.begin_pass();
+        assert_eq!(feed(&mut clock, 0, 0).0, ms(3_100));
+    }
+
+    #[test]
+    fn pauses_of_markets_are_exact_and_impossible_ones_become_a_second() {
+        const DAY: i64 = 86_400_000;
+        let mut clock = TrackClock::default();
+        feed(&mut clock, 0, 0);
+        let holidays = ms(11 * 86_400_000);
+        assert_eq!(feed(&mut clock, 11 * DAY, 11 * DAY), (holidays, holidays));
+        assert_eq!(clock.shortened, None);
+        let later = holidays + ms(1_000);
+        assert_eq!(feed(&mut clock, 40 * DAY, 40 * DAY), (later, later));
+        assert_eq!(clock.shortened.take(), Some(ms(29 * 86_400_000)));
+        assert_eq!(feed(&mut clock, 11 * DAY + 5, 11 * DAY + 5), (later, later), "the wrong date was only in one row");
+        assert_eq!(feed(&mut clock, 11 * DAY + 15, 11 * DAY + 15), (later + ms(10), later + ms(10)));
+        let mixed = later + ms(30);
+        assert_eq!(feed(&mut clock, 40 * DAY + 20, 40 * DAY + 20), (mixed, mixed), "mixed days keep their pace");
+        assert_eq!(
+            feed(&mut clock, 40 * DAY + 30, 400 * DAY),
+            (mixed + ms(10), mixed + ms(10)),
+            "only the venue is wrong"
+        );
+    }
+}

@@ -1,0 +1,35 @@
+//! Quotes and the formats that hold them. This crate is for users: `tickwire-market` re-exports it, except for [`internal`].
+//!
+//! Start with [`Quote`], the input of a publisher, which has a [`Symbol`] and prices that are [`Decimal`]s. [`decode`] reads the bodies of
+//! requests, [`text`] turns files and pipes into lines, and [`table`] reads the layouts of tables.
+//!
+//! This crate has no runtime and no sockets, and knows nothing about owners or stamps.
+
+mod bar;
+mod batch;
+mod decimal;
+pub mod decode;
+mod quote;
+mod rejection;
+mod symbol;
+pub mod table;
+pub mod text;
+mod timestamp;
+
+pub use bar::{Bar, Interval, IntervalError};
+pub use batch::{Batch, Rejected};
+pub use decimal::{Decimal, DecimalError, parse_whole};
+pub use quote::{LastTrade, PublisherMark, Quote, QuoteFields, Sides, Source};
+pub use rejection::{Field, Rejection};
+pub use symbol::{Symbol, SymbolError, TICKER_PREFIX};
+pub use timestamp::{TimeUnit, parse_ts, unix_us_of};
+
+/// Parts that `tickwire-market` and `tickwire-feeds` share with this crate. Other programs have no use for them.
+pub mod internal {
+    pub use crate::{
+        batch::{BatchParts, Indexed},
+        decimal::write_integer,
+        rejection::excerpt,
+        timestamp::{days_from_civil, quote_ts},
+    };
+}

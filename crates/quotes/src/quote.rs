@@ -1,0 +1,370 @@
+//! Quotes: the input of publishers.
+
+use smol_str::SmolStr;
+use tickwire_pubsub::TraceContext;
+
+use crate::{Decimal, Field, Rejection, Symbol};
+
+/// Bid and ask. A quote replaces both together, and a missing side becomes empty. So a quote with only a `bid` makes a one-sided market. Both
+/// sides are empty if the publisher has written that there are no orders.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Sides {
+    /// The best bid.
+    pub bid: Option<Decimal>,
+    /// The best ask.
+    pub ask: Option<Decimal>,
+    /// The size at the bid, if there is a bid.
+    pub bid_size: Option<Decimal>,
+    /// The size at the ask, if there is an ask.
+    pub ask_size: Option<Decimal>,
+}
+
+/// The last trade. A quote replaces price and size together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LastTrade {
+    /// The price.
+    pub price: Decimal,
+    /// The size.
+    pub size: Option<Decimal>,
+}
+
+/// A source of quotes that clients must be told about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Source {
+    /// The simulated feed.
+    Simulated,
+}
+
+impl Source {
+    /// Its name in payloads.
+    #[inline]
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Simulated => "simulated",
+        }
+    }
+
+    /// The source with this name.
+    #[inline]
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        (name == Self::Simulated.as_str()).then_some(Self::Simulated)
+    }
+}
+
+/// The position of a quote in its publisher's stream. A quote is a duplicate if the same publisher already sent the same or a higher number
+/// for the symbol.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PublisherMark {
+    /// The publisher's name, 1 to [`Quote::MARK_BYTES_MAX`] bytes.
+    pub publisher: SmolStr,
+    /// Increases with each quote of the publisher. Gaps are allowed.
+    pub pseq: u64,
+}
+
+/// The fields of a quote before validation.
+#[derive(Debug, Clone)]
+pub struct QuoteFields {
+    /// The instrument.
+    pub symbol: Symbol,
+    /// The best bid.
+    pub bid: Option<Decimal>,
+    /// The best ask.
+    pub ask: Option<Decimal>,
+    /// The size at the bid.
+    pub bid_size: Option<Decimal>,
+    /// The size at the ask.
+    pub ask_size: Option<Decimal>,
+    /// The price of the last trade.
+    pub last: Option<Decimal>,
+    /// The size of the last trade.
+    pub last_size: Option<Decimal>,
+    /// The publisher's time in microseconds since the Unix epoch.
+    pub ts: Option<i64>,
+    /// Makes retries safe: a second quote of the symbol with the same `id` changes nothing.
+    pub id: Option<SmolStr>,
+    /// Makes retries safe with the publisher's own sequence numbers.
+    pub mark: Option<PublisherMark>,
+    /// The source, if clients must be told about it.
+    pub source: Option<Source>,
+}
+
+impl QuoteFields {
+    /// Creates a quote of a symbol without any values.
+    #[must_use]
+    pub fn new(symbol: Symbol) -> Self {
+        Self {
+            symbol,
+            bid: None,
+            ask: None,
+            bid_size: None,
+            ask_size: None,
+            last: None,
+            last_size: None,
+            ts: None,
+            id: None,
+            mark: None,
+            source: None,
+        }
+    }
+
+    /// The number in this field.
+    pub fn number_mut(&mut self, field: Field) -> &mut Option<Decimal> {
+        match field {
+            Field::Bid => &mut self.bid,
+            Field::Ask => &mut self.ask,
+            Field::BidSize => &mut self.bid_size,
+            Field::AskSize => &mut self.ask_size,
+            Field::Last => &mut self.last,
+            Field::LastSize => &mut self.last_size,
+        }
+    }
+
+    /// The number in this field.
+    #[must_use]
+    pub fn number(&self, field: Field) -> Option<Decimal> {
+        match field {
+            Field::Bid => self.bid,
+            Field::Ask => self.ask,
+            Field::BidSize => self.bid_size,
+            Field::AskSize => self.ask_size,
+            Field::Last => self.last,
+            Field::LastSize => self.last_size,
+        }
+    }
+}
+
+/// A valid quote. It replaces bid and ask, the last trade or both. Its prices are positive, and each size has a price.
+#[derive(Debug, Clone)]
+pub struct Quote {
+    symbol: Symbol,
+    sides: Option<Sides>,
+    last: Option<LastTrade>,
+    ts: Option<i64>,
+    id: Option<SmolStr>,
+    mark: Option<PublisherMark>,
+    source: Option<Source>,
+    /// The request that has published it, if that belongs to a trace.
+    trace: Option<Box<TraceContext>>,
+}
+
+impl Quote {
+    /// The longest `id` and the longest publisher name in bytes. Both are stored for some time, so both are limited.
+    pub const MARK_BYTES_MAX: usize = 128;
+    /// The latest allowed time, the end of the year 9999 in microseconds. It also rejects nanoseconds that were sent as microseconds.
+    pub const TS_MAX: i64 = 253_402_300_799_999_999;
+
+    /// Validates the fields. This is the only place that decides what a publisher means by a price or a size of zero:
+    ///
+    /// - A side without orders has the price 0, the size 0 or both. It becomes empty.
+    /// - A last trade with the price 0 was not sent.
+    ///
+    /// # Errors
+    /// If a price is zero and its size is not, a size above zero has no price, there is no price at all, or a time or a mark is out of range.
+    pub fn new(fields: QuoteFields) -> Result<Self, Rejection> {
+        let QuoteFields { symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, mark, source } = fields;
+        let bid = Level::new(Field::Bid, bid, bid_size)?;
+        let ask = Level::new(Field::Ask, ask, ask_size)?;
+        let sides = (bid != Level::Absent || ask != Level::Absent).then(|| Sides {
+            bid: bid.price(),
+            ask: ask.price(),
+            bid_size: bid.size(),
+            ask_size: ask.size(),
+        });
+        let last = Level::new(Field::Last, last, last_size)?;
+        let last = last.price().map(|price| LastTrade { price, size: last.size() });
+        if sides.is_none() && last.is_none() {
+            return Err(Rejection::MissingField("a quote needs bid, ask or last"));
+        }
+        if let Some(ts) = ts.filter(|ts| !(0..=Self::TS_MAX).contains(ts)) {
+            return Err(Rejection::ts(
+                "must be microseconds since 1970, up to the year 9999",
+                ts.to_string().as_bytes(),
+            ));
+        }
+        let mark_fits = |text: &str| (1..=Self::MARK_BYTES_MAX).contains(&text.len());
+        if id.as_deref().is_some_and(|id| !mark_fits(id)) {
+            return Err(Rejection::InvalidMark("id must have 1 to 128 bytes"));
+        }
+        if mark.as_ref().is_some_and(|mark| !mark_fits(&mark.publisher)) {
+            return Err(Rejection::InvalidMark("publisher must have 1 to 128 bytes"));
+        }
+        Ok(Self { symbol, sides, last, ts, id, mark, source, trace: None })
+    }
+
+    /// The instrument.
+    #[inline]
+    #[must_use]
+    pub fn symbol(&self) -> &Symbol {
+        &self.symbol
+    }
+
+    /// Bid and ask, if the quote replaces them.
+    #[inline]
+    #[must_use]
+    pub fn sides(&self) -> Option<&Sides> {
+        self.sides.as_ref()
+    }
+
+    /// The last trade, if the quote replaces it.
+    #[inline]
+    #[must_use]
+    pub fn last(&self) -> Option<&LastTrade> {
+        self.last.as_ref()
+    }
+
+    /// The publisher's time in microseconds since the Unix epoch.
+    #[inline]
+    #[must_use]
+    pub fn ts(&self) -> Option<i64> {
+        self.ts
+    }
+
+    /// The publisher's id of this quote.
+    #[inline]
+    #[must_use]
+    pub fn id(&self) -> Option<&SmolStr> {
+        self.id.as_ref()
+    }
+
+    /// The publisher's name and sequence number of this quote.
+    #[inline]
+    #[must_use]
+    pub fn mark(&self) -> Option<&PublisherMark> {
+        self.mark.as_ref()
+    }
+
+    /// The source, if clients must be told about it.
+    #[inline]
+    #[must_use]
+    pub fn source(&self) -> Option<Source> {
+        self.source
+    }
+
+    /// The request that has published it, if that belongs to a trace.
+    #[inline]
+    #[must_use]
+    pub fn trace(&self) -> Option<TraceContext> {
+        self.trace.as_deref().copied()
+    }
+
+    /// Makes the quote a part of a trace, or of none.
+    #[inline]
+    pub fn set_trace(&mut self, cause: Option<TraceContext>) {
+        self.trace = cause.map(Box::new);
+    }
+
+    /// The same quote with another time, limited to the allowed range. Feeds set the time when they play a quote.
+    #[inline]
+    #[must_use]
+    pub fn with_ts(mut self, ts: i64) -> Self {
+        self.ts = Some(ts.clamp(0, Self::TS_MAX));
+        self
+    }
+}
+
+/// What a publisher has written about a price and its size.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Level {
+    /// Nothing.
+    Absent,
+    /// There are no orders at any price.
+    Empty,
+    /// The price is above zero.
+    Filled { price: Decimal, size: Option<Decimal> },
+}
+
+impl Level {
+    fn new(field: Field, price: Option<Decimal>, size: Option<Decimal>) -> Result<Self, Rejection> {
+        let has_size = size.is_some_and(|size| !size.is_zero());
+        match price {
+            Some(price) if !price.is_zero() => Ok(Self::Filled { price, size }),
+            Some(_) if has_size => Err(Rejection::ZeroPrice { field }),
+            None if has_size => Err(Rejection::MissingField(match field {
+                Field::Bid => "bid_size needs bid",
+                Field::Ask => "ask_size needs ask",
+                _ => "last_size needs last",
+            })),
+            None if size.is_none() => Ok(Self::Absent),
+            _ => Ok(Self::Empty),
+        }
+    }
+
+    fn price(self) -> Option<Decimal> {
+        if let Self::Filled { price, .. } = self { Some(price) } else { None }
+    }
+
+    fn size(self) -> Option<Decimal> {
+        if let Self::Filled { size, .. } = self { size } else { None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fields(numbers: &[(Field, &str)]) -> QuoteFields {
+        let mut fields = QuoteFields::new(Symbol::new("EURUSD").unwrap());
+        for &(field, text) in numbers {
+            *fields.number_mut(field) = Some(text.parse().unwrap());
+        }
+        fields
+    }
+
+    fn code(fields: QuoteFields) -> String {
+        Quote::new(fields).map_or_else(|rejection| rejection.code().to_owned(), |_| "ok".to_owned())
+    }
+
+    #[test]
+    fn quote_needs_a_price_and_sizes_need_their_price() {
+        use Field::{Ask, AskSize, Bid, BidSize, Last, LastSize};
+        assert_eq!(code(fields(&[])), "missing_field");
+        assert_eq!(code(fields(&[(Bid, "1")])), "ok");
+        assert_eq!(code(fields(&[(Bid, "1"), (BidSize, "0")])), "ok");
+        assert_eq!(code(fields(&[(Bid, "2"), (Ask, "1")])), "ok");
+        assert_eq!(code(fields(&[(Bid, "1"), (AskSize, "1")])), "missing_field");
+        assert_eq!(code(fields(&[(LastSize, "1")])), "missing_field");
+        assert_eq!(code(fields(&[(Bid, "0"), (BidSize, "1")])), "invalid_price");
+        assert_eq!(code(fields(&[(Bid, "1"), (Ask, "0.00"), (AskSize, "0.1")])), "invalid_price");
+        assert_eq!(code(fields(&[(Bid, "1"), (Last, "0"), (LastSize, "1")])), "invalid_price");
+        assert_eq!(code(fields(&[(Last, "0.00")])), "missing_field", "it was not sent");
+        assert_eq!(code(fields(&[(Last, "0"), (LastSize, "0")])), "missing_field", "it was not sent");
+    }
+
+    #[test]
+    fn side_without_orders_is_empty_however_it_is_written() {
+        use Field::{Ask, AskSize, Bid, BidSize};
+        let bids = [&[(Bid, "0"), (BidSize, "0.000")][..], &[(Bid, "0.00")], &[(BidSize, "0")], &[]];
+        let asks = [&[(Ask, "0"), (AskSize, "0")][..], &[(Ask, "0")], &[(AskSize, "0")]];
+        for bid in bids {
+            let quote = Quote::new(fields(&[bid, &[(Ask, "1.2"), (AskSize, "5")]].concat())).unwrap();
+            let [ask, ask_size] = ["1.2", "5"].map(|text| Some(text.parse().unwrap()));
+            assert_eq!(quote.sides(), Some(&Sides { ask, ask_size, ..Sides::default() }), "{bid:?}");
+            for ask in asks {
+                let quote = Quote::new(fields(&[bid, ask].concat())).unwrap();
+                assert_eq!(quote.sides(), Some(&Sides::default()), "{bid:?} {ask:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn last_trade_at_zero_counts_as_not_sent() {
+        use Field::{Ask, Bid, Last, LastSize};
+        for last in [&[(Last, "0")][..], &[(Last, "0.0"), (LastSize, "0")], &[(LastSize, "0")]] {
+            let quote = Quote::new(fields(&[&[(Bid, "1"), (Ask, "2")][..], last].concat())).unwrap();
+            assert!(quote.last().is_none() && quote.sides().is_some_and(|sides| sides.bid.is_some()), "{last:?}");
+        }
+    }
+
+    #[test]
+    fn timestamps_and_marks_are_limited() {
+        let bid = || fields(&[(Field::Bid, "1")]);
+        assert_eq!(code(QuoteFields { ts: Some(1_700_000_000_000_000_000), ..bid() }), "invalid_ts");
+        assert_eq!(code(QuoteFields { ts: Some(-1), ..bid() }), "invalid_ts");
+        assert_eq!(code(QuoteFields { id: Some("".into()), ..bid() }), "invalid_mark");
+        assert_eq!(code(QuoteFields { id: Some("x".repeat(129).into()), ..bid() }), "invalid_mark");
+        let mark = Some(PublisherMark { publisher: "".into(), pseq: 1 });
+        assert_eq!(code(QuoteFields { mark, ..bid() }), "invalid_mark");
+    }
+}

@@ -1,0 +1,201 @@
+//! The reasons for rejected quotes.
+
+use crate::{DecimalError, Symbol, SymbolError};
+
+/// The numeric fields of a quote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum Field {
+    /// The best bid.
+    Bid,
+    /// The best ask.
+    Ask,
+    /// The size at the bid.
+    BidSize,
+    /// The size at the ask.
+    AskSize,
+    /// The price of the last trade.
+    Last,
+    /// The size of the last trade.
+    LastSize,
+}
+
+impl Field {
+    /// All fields in the order in which they are written.
+    pub const ALL: [Self; 6] = [Self::Bid, Self::Ask, Self::BidSize, Self::AskSize, Self::Last, Self::LastSize];
+
+    /// Its name in every text format.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Bid => "bid",
+            Self::Ask => "ask",
+            Self::BidSize => "bid_size",
+            Self::AskSize => "ask_size",
+            Self::Last => "last",
+            Self::LastSize => "last_size",
+        }
+    }
+
+    /// Whether the field is a price, which must be positive. A size may be zero.
+    #[must_use]
+    pub const fn is_price(self) -> bool {
+        matches!(self, Self::Bid | Self::Ask | Self::Last)
+    }
+}
+
+impl std::fmt::Display for Field {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+/// The reason why a quote was rejected. The other quotes of its batch are not affected.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Rejection {
+    /// The record does not have the expected format, for example a broken line or a value that is not an object.
+    #[error("{0}")]
+    Malformed(String),
+    /// The symbol is missing or invalid.
+    #[error("symbol: {0}")]
+    InvalidSymbol(#[from] SymbolError),
+    /// A price or a size is not a decimal that can be stored exactly.
+    #[error("{field} {problem}, seen {seen:?}")]
+    InvalidNumber {
+        /// The field.
+        field: Field,
+        /// The problem.
+        problem: DecimalError,
+        /// The start of the text.
+        seen: String,
+    },
+    /// A price is zero, but its size is not.
+    #[error("{field} must be above zero; to write that there are no orders, set its size to 0 too")]
+    ZeroPrice {
+        /// The field.
+        field: Field,
+    },
+    /// The time is invalid.
+    #[error("ts {seen} {problem}")]
+    InvalidTs {
+        /// The problem.
+        problem: &'static str,
+        /// The start of the text.
+        seen: String,
+    },
+    /// `id`, `publisher` or `pseq` is invalid.
+    #[error("{0}")]
+    InvalidMark(&'static str),
+    /// The quote lacks a field that another field needs.
+    #[error("{0}")]
+    MissingField(&'static str),
+    /// The publisher's time is older than the current value's.
+    #[error(
+        "ts {seen} is older than {current}, the time of the current value, so clients would see an old price; market.out_of_order = \"accept\" permits it"
+    )]
+    OutOfOrder {
+        /// The quote's time in microseconds.
+        seen: i64,
+        /// The time of the current value in microseconds: the earlier of its `ts` and its acceptance, or a minute before its acceptance without `ts`.
+        current: i64,
+    },
+    /// The symbol is not in the configured list.
+    #[error("unknown symbol {0}; only symbols in market.listed are accepted")]
+    UnknownSymbol(Symbol),
+    /// The node has reached its limit of symbols.
+    #[error("the node has reached its limit of {limit} symbols; raise market.symbols_max")]
+    TooManySymbols {
+        /// The limit.
+        limit: usize,
+    },
+    /// The node is at capacity.
+    #[error("the node is at capacity")]
+    Busy,
+    /// The owner of the symbol did not answer. It may or may not have accepted the quote.
+    #[error("the owner of the symbol did not answer in time")]
+    OwnerUnreachable,
+    /// The node that got the quote does not own the symbol.
+    #[error("this node does not own the symbol")]
+    NotOwner,
+    /// The shard crashed on this quote.
+    #[error("internal error")]
+    Internal,
+    /// The reason that the owner gave. The owner may have another version.
+    #[error("{message}")]
+    Remote {
+        /// The stable code.
+        code: String,
+        /// The message.
+        message: String,
+        /// Whether the same quote may be accepted later.
+        retryable: bool,
+    },
+}
+
+impl Rejection {
+    /// The stable code in `docs/codes.md`.
+    #[must_use]
+    pub fn code(&self) -> &str {
+        if let Self::Remote { code, .. } = self { code } else { self.label() }
+    }
+
+    /// The code as a metric label. Unknown codes of other nodes become `remote`, so the set of labels is fixed.
+    #[must_use]
+    pub const fn label(&self) -> &'static str {
+        match self {
+            Self::Malformed(_) => "malformed",
+            Self::InvalidSymbol(_) => "invalid_symbol",
+            Self::InvalidNumber { field, .. } | Self::ZeroPrice { field } if field.is_price() => "invalid_price",
+            Self::InvalidNumber { .. } | Self::ZeroPrice { .. } => "invalid_size",
+            Self::InvalidTs { .. } => "invalid_ts",
+            Self::InvalidMark(_) => "invalid_mark",
+            Self::MissingField(_) => "missing_field",
+            Self::OutOfOrder { .. } => "out_of_order",
+            Self::UnknownSymbol(_) => "unknown_symbol",
+            Self::TooManySymbols { .. } => "too_many_symbols",
+            Self::Busy => "busy",
+            Self::OwnerUnreachable => "owner_unreachable",
+            Self::NotOwner => "not_owner",
+            Self::Internal => "internal",
+            Self::Remote { .. } => "remote",
+        }
+    }
+
+    /// Whether the same quote may be accepted if it is sent again later.
+    #[must_use]
+    pub const fn retryable(&self) -> bool {
+        match self {
+            Self::Busy | Self::OwnerUnreachable | Self::NotOwner => true,
+            Self::Remote { retryable, .. } => *retryable,
+            _ => false,
+        }
+    }
+
+    /// The rejection of an invalid number.
+    #[must_use]
+    pub fn number(field: Field, problem: DecimalError, seen: &[u8]) -> Self {
+        Self::InvalidNumber { field, problem, seen: excerpt(seen) }
+    }
+
+    /// The rejection of an invalid time.
+    #[must_use]
+    pub fn ts(problem: &'static str, seen: &[u8]) -> Self {
+        Self::InvalidTs { problem, seen: excerpt(seen) }
+    }
+
+    /// The rejection of a record that does not have the expected format.
+    #[must_use]
+    pub fn malformed(problem: impl Into<String>) -> Self {
+        Self::Malformed(problem.into())
+    }
+}
+
+/// The start of the input: enough to recognise it, and short enough for a log.
+#[must_use]
+pub fn excerpt(seen: &[u8]) -> String {
+    const BYTES_MAX: usize = 40;
+    let mut text = String::from_utf8_lossy(&seen[..seen.len().min(BYTES_MAX)]).into_owned();
+    if seen.len() > BYTES_MAX {
+        text.push('…');
+    }
+    text
+}
