@@ -60,6 +60,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("faults", &[]),
     ("timing", &[]),
     ("store", &[]),
+    ("auth", &["pubsub", "timing"]),
     ("pubsub", &["proto", "faults"]),
     ("quotes", &["proto", "pubsub"]),
     ("feeds", &["quotes", "faults", "timing"]),
@@ -78,7 +79,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "server",
         &[
             "proto", "pubsub", "market", "presence", "workers", "channels", "mqtt", "cluster", "demo", "faults",
-            "timing", "store", "state", "yjs", "broker",
+            "timing", "store", "state", "yjs", "broker", "auth",
         ],
     ),
     ("bench", &["client", "channels", "mqtt", "proto", "pubsub"]),
@@ -128,7 +129,7 @@ fn frameworks_are_used_only_in_allowed_crates() {
         ("axum", &["server"]),
         ("mio", &["workers", "channels", "bench", "server"]),
         ("clap", &["cli"]),
-        ("rustls", &["server", "workers", "channels", "cluster", "feeds", "client", "cli", "store"]),
+        ("rustls", &["auth", "server", "workers", "channels", "cluster", "feeds", "client", "cli", "store"]),
         ("tokio-rustls", &["server", "cluster", "store"]),
         ("tonic", &["proto", "server", "cluster", "bench", "cli"]),
         ("tonic-types", &["server"]),
@@ -204,7 +205,7 @@ fn protobuf_types_stay_in_wire_modules() {
 fn documented_metrics_match_emitted_metrics() {
     let documented = names(&fs::read_to_string(root().join("docs/metrics.md")).unwrap());
     let mut emitted = BTreeSet::new();
-    for krate in ["pubsub", "feeds", "market", "presence", "workers", "channels", "cluster", "server"] {
+    for krate in crates() {
         let sources = files(&root().join("crates").join(krate).join("src"), ".rs");
         for path in sources.into_iter().filter(|path| !path.parent().unwrap().ends_with("tests")) {
             let text = fs::read_to_string(path).unwrap();
@@ -226,9 +227,8 @@ fn documented_metrics_match_emitted_metrics() {
 }
 
 fn is_metric(name: &str) -> bool {
-    name.starts_with("tickwire_")
-        && !["tickwire_server", "tickwire_market", "tickwire_channels", "tickwire_cluster", "tickwire_pubsub"]
-            .contains(&name)
+    // Filters of the log name crates.
+    name.strip_prefix("tickwire_").is_some_and(|rest| !root().join("crates").join(rest).is_dir())
         && name.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_')
 }
 

@@ -6,13 +6,14 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tickwire_auth::{digest_of, digests_equal};
 use tickwire_channels::{Pattern, SocketInfo, handshake::AuthToken};
 use tickwire_timing::RateLimit;
 
 use crate::{
     admission::SocketPermit,
     auth::{AuthError, MissingPermission, Principal, unix_now},
-    config::{Access, ChannelKind, ChannelRule, digest_of, digests_equal},
+    config::{Access, ChannelKind, ChannelRule},
     telemetry,
 };
 

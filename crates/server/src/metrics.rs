@@ -62,12 +62,6 @@ pub(crate) const ALONE: &str = "tickwire_cluster_alone";
 pub(crate) const READY: &str = "tickwire_ready";
 /// Whether the node is being drained, 0 or 1.
 pub(crate) const DRAINING: &str = "tickwire_draining";
-/// Keys that verify tokens, by `source` (secret, file, url).
-pub(crate) const TOKEN_KEYS: &str = "tickwire_token_keys";
-/// Attempts to load keys that verify tokens, by `source` (file, url) and `outcome` (ok, error).
-pub(crate) const TOKEN_KEY_LOADS: &str = "tickwire_token_key_loads_total";
-/// When keys that verify tokens were last loaded successfully, by `source`.
-pub(crate) const TOKEN_KEYS_LOADED: &str = "tickwire_token_keys_loaded_timestamp_seconds";
 /// Rooms whose history is kept.
 pub(crate) const ROOMS: &str = "tickwire_rooms";
 /// Shared states and documents of this node, by `kind` (state, doc).
@@ -159,12 +153,10 @@ pub(crate) fn describe() {
     describe_gauge!(ALONE, Unit::Count, "Whether the node sees no other although there should be some");
     describe_gauge!(READY, Unit::Count, "Whether the node is ready");
     describe_gauge!(DRAINING, Unit::Count, "Whether the node is being drained");
-    describe_gauge!(TOKEN_KEYS, Unit::Count, "Keys that verify tokens, by source");
-    describe_counter!(TOKEN_KEY_LOADS, Unit::Count, "Readings of keys that verify tokens, by source and outcome");
-    describe_gauge!(TOKEN_KEYS_LOADED, Unit::Seconds, "When keys that verify tokens were last read with success");
     describe_gauge!(ROOMS, Unit::Count, "Rooms whose history is kept");
     describe_gauge!(SHARED_TOPICS, Unit::Count, "Shared states and documents of this node, by kind");
     describe_gauge!(COMPUTE_JOBS, Unit::Count, "Jobs that the compute threads run or have waiting");
+    tickwire_auth::metrics::describe();
     tickwire_pubsub::metrics::describe();
     tickwire_market::metrics::describe();
     tickwire_market::bars::metrics::describe();

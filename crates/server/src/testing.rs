@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tickwire_channels::PollId;
 use tickwire_pubsub::NodeId;
 
-use crate::{admission, auth, grpc, http::longpoll::SessionTokens, topics::ticker::read_max_rate};
+use crate::{admission, grpc, http::longpoll::SessionTokens, topics::ticker::read_max_rate};
 
 static SESSION_TOKENS: LazyLock<SessionTokens> =
     LazyLock::new(|| SessionTokens::new([[7; 32]], NodeId::new("fuzz", 1)));
@@ -36,7 +36,7 @@ pub fn issued_session_token(session: [u8; PollId::LEN], now_ms: u64) -> String {
 /// Whether contents are public keys in PEM, and whether they are a JSON Web Key Set.
 #[must_use]
 pub fn are_keys(contents: &[u8]) -> (bool, bool) {
-    (auth::check_pem(contents, None).is_ok(), auth::check_jwks_file(contents).is_ok())
+    (tickwire_auth::check_pem(contents, None).is_ok(), tickwire_auth::check_jwks_file(contents).is_ok())
 }
 
 /// The number of quotes in a gRPC message.

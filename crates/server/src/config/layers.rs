@@ -4,9 +4,9 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::path::Path;
 
+use tickwire_auth::files::{read_file_of, unreadable};
 use tickwire_market::text::to_utf8;
 
-use super::bounded_file::read_bounded;
 use super::flow;
 use super::problem::Origin;
 
@@ -23,9 +23,6 @@ pub(super) const BYTE_ORDER_MARK: char = '\u{feff}';
 pub(super) fn without_line_end(text: &str) -> &str {
     text.trim_start_matches(BYTE_ORDER_MARK).trim_end_matches(LINE_ENDS)
 }
-
-/// Large enough for all keys of a large signer. `auth` has the same limit for key sets from a URL.
-const KEY_FILE_BYTES_MAX: u64 = 256 * 1024;
 
 /// A value with its source.
 #[derive(Clone, Debug)]
@@ -156,31 +153,4 @@ pub(super) fn decode_text(bytes: Vec<u8>) -> std::io::Result<String> {
         Ok(text) => String::from_utf8(to_utf8(text.as_bytes()).into_owned()).map_err(invalid),
         Err(error) => String::from_utf8(to_utf8(error.as_bytes()).into_owned()).map_err(invalid),
     }
-}
-
-/// Reads a file with public keys. The error message is meant to follow the name of a setting.
-pub(crate) fn read_key_file(path: &Path) -> Result<Vec<u8>, String> {
-    Ok(to_utf8(&read_file_of(path, KEY_FILE_BYTES_MAX, "a file with keys")?).into_owned())
-}
-
-/// Reads a file of at most `bytes_max` bytes. `expected` describes the right file in the error message for a larger one.
-pub(super) fn read_file_of(path: &Path, bytes_max: u64, expected: &str) -> Result<Vec<u8>, String> {
-    read_bounded(path, bytes_max).map_err(|error| match error.kind() {
-        std::io::ErrorKind::FileTooLarge => {
-            format!("{} has more than {bytes_max} bytes; name {expected}", path.display())
-        }
-        _ => unreadable(path, &error),
-    })
-}
-
-/// Describes why a file cannot be read, and what to do.
-pub(super) fn unreadable(path: &Path, error: &std::io::Error) -> String {
-    let cure = match error.kind() {
-        std::io::ErrorKind::NotFound => "no such file; check the path",
-        std::io::ErrorKind::PermissionDenied => "permission denied; check the owner and mode of the file",
-        std::io::ErrorKind::IsADirectory => "it is a directory; name a file",
-        std::io::ErrorKind::InvalidData => "it is not UTF-8 text; save it as UTF-8",
-        _ => return format!("cannot read {}: {error}", path.display()),
-    };
-    format!("cannot read {}: {cure}", path.display())
 }

@@ -5,7 +5,6 @@
 //! A new setting needs a method in `added`, a line in `read`, and an explanation in `default.toml`.
 
 mod added;
-mod bounded_file;
 mod calendar;
 mod dev_key;
 mod file;
@@ -19,28 +18,25 @@ mod read;
 mod reader;
 mod render;
 mod restart;
-mod secret;
 mod settings;
 mod units;
 mod values;
 
 use std::path::PathBuf;
 
-pub use self::bounded_file::read_bounded;
+pub use tickwire_auth::files::read_bounded;
+use tickwire_auth::files::{read_file_of, unreadable};
+
 pub use self::dev_key::{DevKey, DevPort};
-pub(crate) use self::layers::read_key_file;
 pub(crate) use self::otlp::OtlpVariables;
 pub use self::overrides::inside_quotes;
 pub use self::problem::{ConfigErrors, Origin, Problem};
-pub(crate) use self::read::STRONG_SECRET_BYTES;
 pub use self::reader::Entry;
-pub use self::secret::Secret;
-pub(crate) use self::secret::{digest_of, digests_equal};
 pub use self::settings::*;
 pub use self::units::{parse_duration, parse_size, show_duration, show_size};
 
 use self::file::parse_file;
-use self::layers::{TreeNode, decode_text, merge, read_file_of, unreadable};
+use self::layers::{TreeNode, decode_text, merge};
 use self::overrides::{from_env, from_set};
 use self::reader::Reader;
 

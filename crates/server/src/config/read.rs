@@ -30,9 +30,6 @@ pub(super) const SECTIONS: [&str; 19] = [
     "feed", "market", "mqtt", "store", "bars", "runtime", "log", "otel",
 ];
 
-/// The minimum length of cluster and token secrets: that of a SHA-256 digest, because they are keys of HMAC-SHA-256.
-pub(crate) const STRONG_SECRET_BYTES: usize = 32;
-
 const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_secs(24 * 3600);
 

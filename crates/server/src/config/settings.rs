@@ -8,6 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::HeaderName;
+pub use tickwire_auth::{
+    Access, AnonymousRights, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope, Secret,
+};
 use tickwire_channels::{Pattern, handshake::Origins};
 use tickwire_cluster::{DiscoveryConfig, MeshTls};
 use tickwire_market::Symbol;
@@ -15,9 +18,7 @@ use tickwire_market::bars::BarAges;
 use tickwire_market::calendar::{Calendar, MarketHours};
 use tickwire_store::{RedisConfig, StoreConfig};
 
-use super::secret::Secret;
 use crate::admission::Network;
-use crate::auth::TokenAlgorithm;
 
 /// `[node]`: the name and zone of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,108 +82,6 @@ pub struct ClusterConfig {
     pub expect: Option<u32>,
     /// Whether the node is unready while there are fewer nodes than `expect`.
     pub require: bool,
-}
-
-/// `[auth]`: authentication and permissions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuthConfig {
-    /// Who may publish quotes.
-    pub publish: PublishMode,
-    /// Permissions of clients without a token.
-    pub anonymous: AnonymousRights,
-    /// API keys.
-    pub keys: Vec<ApiKeyConfig>,
-    /// Client tokens.
-    pub jwt: JwtConfig,
-}
-
-/// Who may publish quotes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PublishMode {
-    /// Clients with an API key that has the scope `publish`.
-    Key,
-    /// Everyone who can reach the port. This is insecure, and meant for trials and closed networks.
-    Open,
-}
-
-/// Permissions of clients without a token. A `[[channel]]` can override them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AnonymousRights {
-    /// Join topics and read quotes.
-    pub read: bool,
-    /// Send in rooms.
-    pub write: bool,
-}
-
-/// `[[auth.key]]`: one API key.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ApiKeyConfig {
-    /// The name of the key in logs.
-    pub name: String,
-    /// The key that clients send.
-    pub secret: Secret,
-    /// Permissions in addition to reading.
-    pub scopes: Vec<Scope>,
-    /// The expiry time in Unix seconds.
-    pub expires: Option<u64>,
-}
-
-/// A permission of an API key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
-    /// Publish quotes and broadcast.
-    Publish,
-    /// Change and debug the running server.
-    Admin,
-    /// Send commands to devices, and follow their events.
-    Devices,
-}
-
-/// `[auth.jwt]`: how client tokens are verified.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct JwtConfig {
-    /// The shared secret of HS256 tokens, at least 32 bytes.
-    pub hs256_secret: Option<Secret>,
-    /// Files with public keys.
-    pub pem: Vec<PemConfig>,
-    /// A file with a JSON Web Key Set.
-    pub jwks_file: Option<PathBuf>,
-    /// The URL of the signer's key set.
-    pub jwks_url: Option<String>,
-    /// How often the URL is fetched again.
-    pub jwks_refresh: Duration,
-    /// The minimum time between two fetches that are triggered by tokens with an unknown key.
-    pub jwks_cooldown: Duration,
-    /// The required value of the claim `iss`. Several accepted values are on one line each.
-    pub issuer: Option<String>,
-    /// The required value of the claim `aud`. Several accepted values are on one line each. If it is not set, tokens with an `aud` are refused, because
-    /// they were issued for another service.
-    pub audience: Option<String>,
-    /// How far the signer's clock may be ahead. This applies to `nbf` only.
-    pub leeway: Duration,
-}
-
-impl JwtConfig {
-    /// The accepted values of the claim `iss`.
-    pub(crate) fn issuers(&self) -> impl Iterator<Item = &str> {
-        self.issuer.iter().flat_map(|values| values.split('\n'))
-    }
-
-    /// The accepted values of the claim `aud`.
-    pub(crate) fn audiences(&self) -> impl Iterator<Item = &str> {
-        self.audience.iter().flat_map(|values| values.split('\n'))
-    }
-}
-
-/// `pem_file`, or one `[[auth.jwt.pem]]`: a PEM file with public keys.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PemConfig {
-    /// The file. It is read again when it changes.
-    pub file: PathBuf,
-    /// The algorithm that its keys must have. `None` accepts all supported types.
-    pub algorithm: Option<TokenAlgorithm>,
-    /// The `kid` of the tokens that the keys verify. `None` means any.
-    pub kid: Option<String>,
 }
 
 /// `[limits]`: limits for single clients and for all clients together.
@@ -384,17 +283,6 @@ pub enum KeyAccess {
     /// The client that has created the record.
     Owner,
     /// No client, only servers.
-    Nobody,
-}
-
-/// Who has a permission on a channel.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
-    /// All clients. A client with a token needs a token that allows it.
-    Anyone,
-    /// Clients whose token allows it.
-    Token,
-    /// No client.
     Nobody,
 }
 

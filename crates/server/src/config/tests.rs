@@ -594,7 +594,7 @@ fn read_all(text: &str) -> super::reader::Findings {
 /// Invalid token keys are found before a node starts.
 #[test]
 fn token_keys_are_validated() {
-    let keys = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/keys");
+    let keys = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../auth/tests/keys");
     let text = format!(
         "[auth.jwt]\npem_file = '{0}/rsa.pem'\njwks_file = '{0}/tokens.json'\njwks_url = 'http://id.example/x'\n\
          [[auth.jwt.pem]]\nfile = '{0}/rsa.pub.pem'\nalgorithm = 'ES256'\n[[auth.jwt.pem]]\nfile = '{0}/none.pem'\n\
@@ -713,6 +713,8 @@ fn issuer_is_one_text_or_a_list_in_every_source() {
     assert_eq!(issuers("Shop, Inc."), ["Shop, Inc."]);
     assert_eq!(issuers("[https://a.example, b.example]"), ["https://a.example", "b.example"]);
     check_problems("auth.jwt.issuer = []", &[], &[], &["auth.jwt.issuer: a list is empty"]);
+    let audiences = load("auth.jwt.audience = ['web', 'phone']", &[], &[]).unwrap().auth.jwt.audience;
+    assert_eq!(audiences.as_deref(), Some("web\nphone"));
 }
 
 #[test]

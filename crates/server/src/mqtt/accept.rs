@@ -35,12 +35,11 @@ use super::{
 use crate::{
     access,
     admission::{Connection, ConnectionLimiter, LimitExceeded},
-    auth::{AuthError, Identity, Principal, is_credential},
+    auth::{AuthError, Identity, Principal, common_name, is_credential},
     http::identify_token,
     lifecycle::Lifecycle,
     listener::into_transport,
     telemetry,
-    tls::common_name,
 };
 
 /// The longest first packet. It has at most a will, a user name and a password, each shorter than 64 KiB.

@@ -8,7 +8,6 @@ use rustls::{
     pki_types::{CertificateDer, pem::PemObject as _},
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
-use x509_cert::der::Decode as _;
 
 use super::identity::{IdentityError, check_authority, provider, read};
 
@@ -37,11 +36,4 @@ impl ClientAuthority {
         })?;
         Ok(Self { verifier, digest: digest(&SHA256, &text).as_ref().to_vec() })
     }
-}
-
-/// The common name in a certificate, which is the name of a device.
-pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
-    let certificate = x509_cert::Certificate::from_der(certificate).ok()?;
-    let name = certificate.tbs_certificate().subject().common_name().ok()??;
-    Some(name.value().into_owned()).filter(|name| !name.is_empty())
 }

@@ -22,7 +22,6 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use self::client_certificate::ClientAuthority;
-pub(crate) use self::client_certificate::common_name;
 pub use self::identity::IdentityError;
 pub(crate) use self::identity::{Identity, check_authority};
 use crate::{config::TlsFiles, metrics};

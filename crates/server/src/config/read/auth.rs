@@ -4,10 +4,10 @@ mod jwt;
 
 use std::collections::HashSet;
 
+use tickwire_auth::digest_of;
 use tickwire_market::parse_ts;
 
 use crate::config::reader::Section;
-use crate::config::secret::digest_of;
 use crate::config::settings::{AnonymousRights, ApiKeyConfig, AuthConfig, PublishMode, Scope};
 use crate::config::units::{UNIX_SECONDS_MAX, show_time};
 use crate::config::values::Setting;
@@ -68,17 +68,6 @@ fn api_key(s: &Section<'_>) -> Option<ApiKeyConfig> {
         s.problem("secret", "is missing; create one with: openssl rand -hex 32");
     }
     Some(ApiKeyConfig { name: name?, secret: secret?, scopes: scopes.unwrap_or_default(), expires })
-}
-
-impl Scope {
-    /// The name in the configuration.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Publish => "publish",
-            Self::Admin => "admin",
-            Self::Devices => "devices",
-        }
-    }
 }
 
 /// Parses a time such as `2027-01-01T00:00:00Z`, with or without quotes, as Unix seconds.

@@ -6,9 +6,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tickwire_auth::STRONG_SECRET_BYTES;
 use tickwire_cluster::{DiscoveryConfig, MeshTls};
 
-use super::{HOUR, STRONG_SECRET_BYTES, Section, millis, secs};
+use super::{HOUR, Section, millis, secs};
 use crate::config::interfaces;
 use crate::config::layers::TreeNode;
 use crate::config::settings::{ClusterConfig, TlsFiles};

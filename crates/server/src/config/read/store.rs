@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use tickwire_store::{EmbeddedConfig, PostgresConfig, RedisConfig, ShardConfig, StoreConfig};
 
 use super::{DAY, Section, secs};
-use crate::config::{secret::Secret, settings::StoreSettings, values::Size};
+use crate::config::{Secret, settings::StoreSettings, values::Size};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {

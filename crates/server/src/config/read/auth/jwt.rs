@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use http::Uri;
 
-use crate::auth::{KeyError, TokenAlgorithm, check_jwks_file, check_pem};
-use crate::config::layers::{Item, TreeNode, read_key_file};
-use crate::config::read::{DAY, STRONG_SECRET_BYTES, secs};
+use tickwire_auth::{KeyError, STRONG_SECRET_BYTES, TokenAlgorithm, check_jwks_file, check_pem, files::read_key_file};
+
+use crate::config::layers::{Item, TreeNode};
+use crate::config::read::{DAY, secs};
 use crate::config::reader::Section;
 use crate::config::settings::{JwtConfig, PemConfig};
 use crate::config::values::Setting;

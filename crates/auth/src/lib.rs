@@ -1,42 +1,50 @@
 //! Authentication and permissions: API keys for publishers and operators, tokens for clients, and the permissions of clients without credentials.
 //!
+//! This crate is internal to the server. Programs use `tickwire_server::auth`.
+//!
 //! [`Auth`] verifies the credentials of a request or socket and returns a [`Principal`], which knows its permissions. Verification is pure: the
 //! time is an argument, in Unix seconds. Only `key_sources` and `fetch` read files and a URL. A token passes `jws` (parsing), `keyring` (signature) and `claims` (expiry and permissions). The `identify_…` methods can wait a moment for newer keys.
 
+mod certificate;
 mod claims;
 mod error;
 mod fetch;
+pub mod files;
 mod jwks;
 mod jws;
 mod key;
 mod key_sources;
 mod keyring;
+pub mod metrics;
 mod mint;
 mod pem;
 mod principal;
 mod refresh;
+mod secret;
+mod settings;
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
-pub use tickwire_channels::Pattern;
+pub use tickwire_pubsub::Pattern;
 
+pub use self::certificate::common_name;
 pub use self::error::{AuthError, MissingPermission, TokenError};
-pub(crate) use self::fetch::update_token_keys;
+pub use self::fetch::update_token_keys;
 pub use self::key::{KeyError, TokenAlgorithm};
-pub(crate) use self::key_sources::{check_jwks_file, check_pem};
+pub use self::key_sources::{check_jwks_file, check_pem};
 pub use self::mint::{Grant, MintError, Signer, mint, mint_with};
 pub use self::pem::SigningKey;
-pub(crate) use self::principal::SavedRights;
-pub use self::principal::{Identity, Principal};
+pub use self::principal::{Identity, Principal, SavedRights};
+pub use self::secret::{STRONG_SECRET_BYTES, Secret, digest_of, digests_equal};
+pub use self::settings::{Access, AnonymousRights, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope};
 
 use self::claims::ClaimRules;
 use self::jws::Jws;
 use self::key_sources::TokenKeys;
 use self::keyring::VerifyError;
-use crate::config::{AnonymousRights, AuthConfig, PublishMode, Scope, digest_of};
 
 /// The header for clients that cannot set `Authorization`.
 const API_KEY_HEADER: &str = "x-api-key";
@@ -68,12 +76,12 @@ impl Auth {
 
     /// Applies a new configuration. Keys that were fetched from the same URL are kept.
     #[must_use]
-    pub(crate) fn with_config(&self, config: &AuthConfig) -> Self {
+    pub fn with_config(&self, config: &AuthConfig) -> Self {
         Self::with_previous(config, Some(self))
     }
 
     fn with_previous(config: &AuthConfig, before: Option<&Self>) -> Self {
-        let key = |config: &crate::config::ApiKeyConfig, secret: &[u8]| {
+        let key = |config: &ApiKeyConfig, secret: &[u8]| {
             let key = Key { name: config.name.as_str().into(), scopes: config.scopes.clone(), expires: config.expires };
             (digest_of(secret), key)
         };
@@ -151,7 +159,7 @@ impl Auth {
     }
 
     /// Whether a request has credentials that [`request`](Self::request) would check.
-    pub(crate) fn has_credentials(headers: &HeaderMap) -> bool {
+    pub fn has_credentials(headers: &HeaderMap) -> bool {
         headers.contains_key(API_KEY_HEADER) || !matches!(bearer_of(headers), Ok(None))
     }
 
@@ -196,7 +204,11 @@ impl Auth {
     }
 
     /// Like [`token`](Self::token). The error says whether [`identify_token`](Self::identify_token) may succeed later.
-    pub(crate) fn try_token(&self, token: &str, now: u64) -> Result<Principal, Rejection> {
+    ///
+    /// # Errors
+    ///
+    /// The token is not valid with the present keys.
+    pub fn try_token(&self, token: &str, now: u64) -> Result<Principal, Rejection> {
         self.token_at(token, now)
     }
 
@@ -218,12 +230,12 @@ impl Auth {
     }
 
     /// A warning for operators if the keys of the URL are missing or may be outdated.
-    pub(crate) fn note(&self) -> Option<String> {
+    pub fn note(&self) -> Option<String> {
         self.token_keys.note()
     }
 
     /// Whether token keys are fetched from a URL.
-    pub(crate) fn has_key_url(&self) -> bool {
+    pub fn has_key_url(&self) -> bool {
         self.token_keys.url().is_some()
     }
 
@@ -243,7 +255,7 @@ impl Auth {
 
 /// Whether a client has sent a credential. Programs write a missing token as one of these words: the socket of a new Phoenix project sends
 /// `token=undefined` for visitors who have not logged in.
-pub(crate) fn is_credential(text: &str) -> bool {
+pub fn is_credential(text: &str) -> bool {
     !matches!(text.trim(), "" | "undefined" | "null" | "nil" | "None")
 }
 
@@ -271,9 +283,12 @@ fn bearer_of(headers: &HeaderMap) -> Result<Option<&str>, AuthError> {
 
 /// A refusal, and whether newer keys could change it.
 #[derive(Debug)]
-pub(crate) struct Rejection {
-    pub(crate) error: AuthError,
-    pub(crate) newer_keys_may_help: bool,
+#[non_exhaustive]
+pub struct Rejection {
+    /// Why the credential is refused.
+    pub error: AuthError,
+    /// Whether the token may be signed with a key that was not fetched yet.
+    pub newer_keys_may_help: bool,
 }
 
 impl From<AuthError> for Rejection {

@@ -13,13 +13,29 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::config::{Access, ApiKeyConfig, Config, Secret};
 
 const NOW: u64 = 1_800_000_000;
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
+/// The settings of a server without keys.
+fn defaults() -> AuthConfig {
+    let jwt = JwtConfig {
+        hs256_secret: None,
+        pem: Vec::new(),
+        jwks_file: None,
+        jwks_url: None,
+        jwks_refresh: Duration::from_secs(600),
+        jwks_cooldown: Duration::from_secs(30),
+        issuer: None,
+        audience: None,
+        leeway: Duration::from_secs(5),
+    };
+    let anonymous = AnonymousRights { read: true, write: false };
+    AuthConfig { publish: PublishMode::Key, anonymous, keys: Vec::new(), jwt }
+}
+
 fn config() -> AuthConfig {
-    let mut config = Config::default().auth;
+    let mut config = defaults();
     config.jwt.hs256_secret = Some(Secret::new(SECRET));
     let key = |name: &str, scopes: &[Scope], expires| ApiKeyConfig {
         name: name.to_owned(),
@@ -339,7 +355,7 @@ fn password_of_a_proxy_does_not_hide_other_credentials() {
 
 #[test]
 fn tokens_are_refused_without_configured_key() {
-    let auth = Auth::new(&Config::default().auth);
+    let auth = Auth::new(&defaults());
     let error = auth.token(&hs256(&json!({"exp": NOW + 60})), NOW).unwrap_err();
     assert_eq!((error.code(), &error), ("token_invalid", &AuthError::TokensOff));
 }
@@ -361,8 +377,8 @@ fn minted_tokens_are_valid_until_expiry() {
     assert_eq!(principal.may_send("room:1", Access::Token), Ok(()));
     assert_eq!(auth().token(&token, NOW + 3605).map(drop), Err(AuthError::TokenExpired));
 
-    assert_eq!(mint(&Config::default().auth.jwt, &grant, NOW), Err(MintError::NoSecret));
-    let weak = crate::config::JwtConfig { hs256_secret: Some(Secret::new("short")), ..jwt.clone() };
+    assert_eq!(mint(&defaults().jwt, &grant, NOW), Err(MintError::NoSecret));
+    let weak = JwtConfig { hs256_secret: Some(Secret::new("short")), ..jwt.clone() };
     assert_eq!(mint(&weak, &grant, NOW), Err(MintError::WeakSecret(5)));
     assert_eq!(mint(&jwt, &Grant { user: String::new(), ..grant }, NOW), Err(MintError::User(0)));
 }

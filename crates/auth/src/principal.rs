@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use tickwire_channels::Pattern;
+use tickwire_pubsub::Pattern;
 
 use super::claims::TokenRights;
 use super::error::{AuthError, MissingPermission};
-use crate::config::{Access, AnonymousRights, Scope};
+use crate::{Access, AnonymousRights, Scope};
 
 /// The sender of a request or the owner of a socket, with or without credentials.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ pub enum Identity {
 
 impl Identity {
     /// The credential as text. It is the same on every node, and different for each credential with a name.
-    pub(crate) fn credential(&self) -> String {
+    pub fn credential(&self) -> String {
         match self {
             Self::Anonymous => String::new(),
             Self::ApiKey(name) => format!("key:{name}"),
@@ -52,10 +52,11 @@ struct Rights {
 
 /// The rights that another node must know to deliver messages to a client that is offline.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct SavedRights {
-    pub(crate) may_use_devices: bool,
+pub struct SavedRights {
+    /// Whether it has the scope `devices`.
+    pub may_use_devices: bool,
     /// The topics that it may read, as patterns.
-    pub(crate) allow: Vec<String>,
+    pub allow: Vec<String>,
 }
 
 const TOKEN: &str = "a client token";
@@ -85,14 +86,14 @@ impl Principal {
     }
 
     /// A device with a client certificate. It may only use its own topics.
-    pub(crate) fn of_certificate(name: Arc<str>) -> Self {
+    pub fn of_certificate(name: Arc<str>) -> Self {
         let rights = Some(Rights { allow: [].into(), publish: [].into() });
         let identity = Identity::Certificate(name);
         Self { identity, scopes: Vec::new(), rights, anonymous: NO_RIGHTS, expires_at: None }
     }
 
     /// The rights to read, for another node.
-    pub(crate) fn save_rights(&self) -> SavedRights {
+    pub fn save_rights(&self) -> SavedRights {
         let allow = self.rights.as_ref().map_or(&[][..], |rights| &rights.allow);
         SavedRights {
             may_use_devices: self.may_use_devices().is_ok(),
@@ -101,7 +102,7 @@ impl Principal {
     }
 
     /// A client that is offline. It has no right to send.
-    pub(crate) fn restore(identity: Identity, saved: SavedRights) -> Self {
+    pub fn restore(identity: Identity, saved: SavedRights) -> Self {
         let scopes = if saved.may_use_devices { vec![Scope::Devices] } else { Vec::new() };
         let allow = saved.allow.iter().filter_map(|pattern| pattern.parse().ok()).collect();
         let rights = (identity != Identity::Anonymous).then(|| Rights { allow, publish: [].into() });
@@ -168,7 +169,7 @@ impl Principal {
     }
 
     /// Whether its token names topics of users. A general right such as `*` is not enough.
-    pub(crate) fn may_send_to_user(&self, topic: &str) -> bool {
+    pub fn may_send_to_user(&self, topic: &str) -> bool {
         let names_users = |pattern: &Pattern| {
             let (Pattern::Exact(text) | Pattern::Prefix(text)) = pattern;
             text.starts_with("user:") && pattern.matches(topic)

@@ -72,7 +72,7 @@ impl Fixture {
             let served = axum::serve(listener, router);
             let _ = ended.run_until_cancelled(async { served.await }).await;
         });
-        let mut config = Config::default().auth;
+        let mut config = defaults();
         config.jwt.jwks_url = Some(url);
         config.jwt.jwks_cooldown = cooldown;
         let auth = Arc::new(Auth::new(&config));
@@ -116,12 +116,11 @@ fn set(name: &str) -> Answer {
 fn token(name: &str) -> String {
     let key = SigningKey::from_pem(text(&format!("{name}.pem")).as_bytes()).unwrap();
     let grant = Grant { user: "ada".to_owned(), allow: vec![], publish: None, ttl: Duration::from_secs(600) };
-    mint_with(super::Signer::Key { key: &key, kid: Some(name) }, &Config::default().auth.jwt, &grant, unix_now())
-        .unwrap()
+    mint_with(super::Signer::Key { key: &key, kid: Some(name) }, &defaults().jwt, &grant, unix_now()).unwrap()
 }
 
 #[tokio::test]
-async fn token_with_unknown_key_tfixturegers_one_fetch() {
+async fn token_with_unknown_key_triggers_one_fetch() {
     let fixture = Fixture::start(set("rsa"), Duration::from_millis(1)).await;
     eventually("the keys are fetched", async || fixture.code(&token("rsa")).await == "ok").await;
     assert_eq!(fixture.fetches(), 1);
@@ -213,8 +212,8 @@ async fn changed_key_files_are_read_again() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("key.pem");
     std::fs::copy(file("rsa.pub.pem"), &path).unwrap();
-    let mut config = Config::default().auth;
-    config.jwt.pem = vec![crate::config::PemConfig { file: path.clone(), ..pem_config("rsa.pub.pem", None) }];
+    let mut config = defaults();
+    config.jwt.pem = vec![PemConfig { file: path.clone(), ..pem_config("rsa.pub.pem", None) }];
     let auth = Arc::new(Auth::new(&config));
     let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
     let kept = Arc::clone(&auth);

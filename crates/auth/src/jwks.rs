@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::key::{KeyError, TokenAlgorithm, VerifyKey};
-use crate::config::STRONG_SECRET_BYTES;
+use crate::STRONG_SECRET_BYTES;
 
 /// The maximum size of a key set. The sets of large signers have about ten kilobytes with their certificates.
 pub(super) const JWKS_BYTES_MAX: usize = 256 << 10;

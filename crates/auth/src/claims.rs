@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::Value;
-use tickwire_channels::Pattern;
+use tickwire_pubsub::Pattern;
 
 use super::error::{AuthError, TokenError};
-use crate::config::JwtConfig;
+use crate::JwtConfig;
 
 /// Each join compares the topic with all patterns.
 pub(super) const PATTERNS_MAX: usize = 256;

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 
-use crate::config::Scope;
+use crate::Scope;
 
 /// Why a credential or request is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

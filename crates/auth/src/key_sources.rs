@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use ::metrics::{counter, gauge};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
+use tickwire_timing::RateLimit;
 use tokio::sync::{Notify, watch};
 
 use super::jwks::{Jwks, JwksOrigin};
@@ -14,18 +15,20 @@ use super::keyring::{KeyRing, RemoteKeys};
 use super::pem;
 use super::refresh::{FetchRequest, Refresh};
 use super::unix_now;
-use crate::config::{JwtConfig, digest_of, read_key_file};
-use crate::metrics;
-use crate::telemetry::Throttle;
+use crate::files::read_key_file;
+use crate::{JwtConfig, digest_of, metrics};
 
 /// How long the verification of a token waits for a newer key set.
 const REFRESH_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// How often a failed fetch is logged. A metric counts all of them.
+const FAILURE_LOG: RateLimit = RateLimit::every(Duration::from_secs(60), 1);
 
 /// Checks a PEM file with public keys, for the configuration.
 ///
 /// # Errors
 /// The file contains no public key, something other than public keys, or a key for another algorithm.
-pub(crate) fn check_pem(contents: &[u8], algorithm: Option<TokenAlgorithm>) -> Result<(), KeyError> {
+pub fn check_pem(contents: &[u8], algorithm: Option<TokenAlgorithm>) -> Result<(), KeyError> {
     read_pem(contents, algorithm, None).map(drop)
 }
 
@@ -33,7 +36,7 @@ pub(crate) fn check_pem(contents: &[u8], algorithm: Option<TokenAlgorithm>) -> R
 ///
 /// # Errors
 /// The file is not a key set, or contains no usable key.
-pub(crate) fn check_jwks_file(contents: &[u8]) -> Result<(), KeyError> {
+pub fn check_jwks_file(contents: &[u8]) -> Result<(), KeyError> {
     Jwks::parse(contents, JwksOrigin::File).map(drop)
 }
 
@@ -56,6 +59,8 @@ pub(super) struct TokenKeys {
     files: Mutex<Vec<FileKeys>>,
     refresh: Mutex<Refresh>,
     last_error: Mutex<Option<String>>,
+    /// The state of [`FAILURE_LOG`].
+    logged_until: Mutex<Instant>,
     request: Notify,
     /// Counts the fetches of the URL that have ended.
     finished: watch::Sender<u64>,
@@ -88,6 +93,7 @@ impl TokenKeys {
             files: Mutex::new(vec![FileKeys::default(); count]),
             refresh: Mutex::new(refresh),
             last_error: Mutex::new(same.and_then(|before| before.last_error.lock().clone())),
+            logged_until: Mutex::new(now),
             request: Notify::new(),
             finished: watch::Sender::new(0),
         };
@@ -186,7 +192,6 @@ impl TokenKeys {
 
     /// Uses the fetched keys. If the fetch failed, the old keys stay in force.
     pub(super) fn finish_fetch(&self, document: Result<Vec<u8>, String>, now: Instant) {
-        static FAILED: Throttle = Throttle::new(Duration::from_secs(60));
         let parsed = document.and_then(|document| {
             Jwks::parse(&document, JwksOrigin::Url).map_err(|error| format!("the document {error}"))
         });
@@ -200,12 +205,10 @@ impl TokenKeys {
             }
             Err(error) => {
                 counter!(metrics::TOKEN_KEY_LOADS, "source" => "url", "outcome" => "error").increment(1);
-                if let Some(held_back) = FAILED.pass(now) {
-                    tracing::error!(
-                        error,
-                        held_back,
-                        "auth.jwt.jwks_url cannot be fetched; the old keys stay in force"
-                    );
+                let mut logged_until = self.logged_until.lock();
+                if let Ok(until) = FAILURE_LOG.take(*logged_until, now, 1) {
+                    *logged_until = until;
+                    tracing::error!(error, "auth.jwt.jwks_url cannot be fetched; the old keys stay in force");
                 }
                 *self.last_error.lock() = Some(error);
             }

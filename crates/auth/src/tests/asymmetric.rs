@@ -6,7 +6,6 @@ use super::super::jwks::{Jwks, JwksOrigin};
 use super::super::key::VerifyKey;
 use super::super::pem;
 use super::*;
-use crate::config::PemConfig;
 
 /// The keys exist only for these tests. Another implementation has signed `tokens.json`.
 pub(super) fn file(name: &str) -> PathBuf {
@@ -23,7 +22,7 @@ pub(super) fn pem_config(name: &str, kid: Option<&str>) -> PemConfig {
 
 /// An [`Auth`] with these key files.
 fn auth_with(pem: Vec<PemConfig>, jwks: Option<&str>) -> Auth {
-    let mut config = Config::default().auth;
+    let mut config = defaults();
     config.jwt.pem = pem;
     config.jwt.jwks_file = jwks.map(file);
     Auth::new(&config)
@@ -35,7 +34,7 @@ fn grant() -> Grant {
 
 pub(super) fn minted(key: &str, kid: Option<&str>) -> String {
     let key = SigningKey::from_pem(text(key).as_bytes()).unwrap();
-    mint_with(Signer::Key { key: &key, kid }, &Config::default().auth.jwt, &grant(), NOW).unwrap()
+    mint_with(Signer::Key { key: &key, kid }, &defaults().jwt, &grant(), NOW).unwrap()
 }
 
 #[track_caller]

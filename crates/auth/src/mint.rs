@@ -6,12 +6,12 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::hmac;
 use serde_json::{Value, json};
-use tickwire_channels::Pattern;
+use tickwire_pubsub::Pattern;
 
 use super::claims::{PATTERNS_MAX, TENANT_PLACEHOLDER, USER_BYTES_MAX};
 use super::key::TokenAlgorithm;
 use super::pem::SigningKey;
-use crate::config::{JwtConfig, STRONG_SECRET_BYTES};
+use crate::{JwtConfig, STRONG_SECRET_BYTES};
 
 /// The tenant of new tokens, if the issuer needs one.
 const TENANT: &str = "development";

@@ -4,6 +4,9 @@ use std::fmt;
 
 use ring::digest;
 
+/// The minimum length of cluster and token secrets: that of a SHA-256 digest, because they are keys of HMAC-SHA-256.
+pub const STRONG_SECRET_BYTES: usize = 32;
+
 /// A secret from the configuration. Its debug output is `***`, so that logs, errors and `config print` cannot contain it.
 #[derive(Clone)]
 pub struct Secret {
@@ -19,17 +22,17 @@ impl Secret {
     }
 
     /// Also accepts the text that version 0.2.0 took for this secret.
-    pub(crate) fn with_released_text(self, text: String) -> Self {
+    pub fn with_released_text(self, text: String) -> Self {
         Self { released_text: (text != self.text).then_some(text), ..self }
     }
 
     /// The text that version 0.2.0 took, if it was another one.
-    pub(crate) fn released_text(&self) -> Option<&[u8]> {
+    pub fn released_text(&self) -> Option<&[u8]> {
         self.released_text.as_deref().map(str::as_bytes)
     }
 
     /// All texts that are accepted for this secret. The first one is the secret itself.
-    pub(crate) fn accepted(&self) -> impl Iterator<Item = &[u8]> {
+    pub fn accepted(&self) -> impl Iterator<Item = &[u8]> {
         std::iter::once(self.expose()).chain(self.released_text())
     }
 
@@ -70,13 +73,13 @@ impl fmt::Debug for Secret {
 
 /// The SHA-256 digest of a secret. Secrets are compared by their digests: even someone who learned a part of a digest from the duration could not
 /// construct a text that has it.
-pub(crate) fn digest_of(text: &[u8]) -> [u8; 32] {
+pub fn digest_of(text: &[u8]) -> [u8; 32] {
     let mut out = [0; 32];
     out.copy_from_slice(digest::digest(&digest::SHA256, text).as_ref());
     out
 }
 
 /// Compares two digests in constant time.
-pub(crate) fn digests_equal(a: &[u8; 32], b: &[u8; 32]) -> bool {
+pub fn digests_equal(a: &[u8; 32], b: &[u8; 32]) -> bool {
     a.iter().zip(b).fold(0u8, |differing, (x, y)| differing | (x ^ y)) == 0
 }

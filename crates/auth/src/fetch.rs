@@ -1,4 +1,4 @@
-//! Keeps the keys of tokens up to date. This is the only part of `auth` that uses the network.
+//! Keeps the keys of tokens up to date. This is the only part of this crate that uses the network.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads changed key files, and fetches the URL when it is due, for the current `Auth`. Runs until cancelled.
-pub(crate) async fn update_token_keys(current: impl Fn() -> Arc<Auth> + Send, cancel: CancellationToken) {
+pub async fn update_token_keys(current: impl Fn() -> Arc<Auth> + Send, cancel: CancellationToken) {
     let mut client = None;
     let mut files_at = Instant::now() + FILES_EVERY;
     while !cancel.is_cancelled() {

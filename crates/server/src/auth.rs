@@ -1,0 +1,7 @@
+//! Authentication and permissions. The rules are in the crate `tickwire-auth`.
+
+pub use tickwire_auth::{
+    Auth, AuthError, Grant, Identity, KeyError, MintError, MissingPermission, Pattern, Principal, Signer, SigningKey,
+    TokenAlgorithm, TokenError, mint, mint_with, unix_now,
+};
+pub(crate) use tickwire_auth::{SavedRights, common_name, is_credential, update_token_keys};
