@@ -14,7 +14,7 @@ use std::{
 
 use futures_util::FutureExt as _;
 use serde_json::json;
-use tickwire_channels::{JoinRequest, Joining, Kind, Refusal, metrics as channels};
+use tickwire_channels::{Workers, metrics as channels};
 use tickwire_faults::{Unit, point};
 use tickwire_market::{Moment, feed::metrics as feeds};
 use tickwire_pubsub::{Member, MemberState, NodeId, Payload, Topic};
@@ -23,18 +23,16 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    cluster::ClusterMode,
+    live::EVENTS_ROOM,
     metrics,
-    observe::{Counters, Observer},
-    telemetry,
-    topics::room::{Entry, PublishError, RoomMessage, RoomRule, Rooms},
+    telemetry::{self, Counters},
+    topic_names::CLUSTER_EVENTS,
+    topics::room::{Entry, PublishError, RoomMessage, Rooms},
 };
 
-/// The topic of the events. No `[[channel]]` applies to it.
-pub(crate) const TOPIC: &str = "events:cluster";
-
-/// How many events are kept, and for how long after the end of all nodes.
-const HISTORY: usize = 1_000;
-const HISTORY_KEEP: Duration = Duration::from_hours(7 * 24);
+/// How many events are kept.
+const HISTORY: usize = EVENTS_ROOM.history;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
@@ -102,45 +100,30 @@ impl Event {
     }
 }
 
-/// The topic for clients of sockets, which have no scope. API keys can follow the events over event streams and gRPC.
-#[derive(Debug)]
-pub(crate) struct EventsKind;
-
-impl Kind for EventsKind {
-    fn join(&self, _: JoinRequest) -> Joining {
-        Refusal::reason("unauthorized").into()
-    }
-}
-
-/// The rule of the room with the events.
-pub(crate) fn room_rule() -> RoomRule {
-    RoomRule { broadcast: Vec::new(), echo: Vec::new(), history: HISTORY, history_keep: HISTORY_KEEP }
-}
-
 /// Publishes events until cancelled. The node works without them, so a panic only causes a pause.
-pub(crate) async fn publish(observer: Arc<Observer>, rooms: Arc<Rooms>, cancel: CancellationToken) {
-    let attempt = || AssertUnwindSafe(publish_until_panic(&observer, &rooms, &cancel)).catch_unwind();
+pub(crate) async fn publish(mode: ClusterMode, workers: Workers, rooms: Arc<Rooms>, cancel: CancellationToken) {
+    let attempt = || AssertUnwindSafe(publish_until_panic(&mode, &workers, &rooms, &cancel)).catch_unwind();
     while attempt().await.is_err() && cancel.run_until_cancelled(tokio::time::sleep(RESTART)).await.is_some() {}
 }
 
-async fn publish_until_panic(observer: &Observer, rooms: &Arc<Rooms>, cancel: &CancellationToken) {
-    let topic = Topic::new(TOPIC).expect("the topic is valid");
+async fn publish_until_panic(mode: &ClusterMode, workers: &Workers, rooms: &Arc<Rooms>, cancel: &CancellationToken) {
+    let topic = Topic::new(CLUSTER_EVENTS).expect("the topic is valid");
     // The node keeps a copy of the recent events as long as it runs.
     let _guard = rooms.subscribe(HISTORY, &topic, Instant::now());
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut watch = Watch::new(observer.peers.local().name.to_string());
+    let mut watch = Watch::new(mode.members().local().name.to_string());
     let (mut unsent, mut looks) = (VecDeque::new(), 0_u32);
     while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
         point(Unit::Upkeep, || "events");
         if looks.is_multiple_of(COUNTERS_EACH) {
             let counters = Counters::new(telemetry::recorder().render());
             // The list is read after the counters, so it has the sockets that they count.
-            unsent.extend(watch.name_slow_clients(&observer.workers.pool().closed_sockets(), Instant::now()));
+            unsent.extend(watch.name_slow_clients(&workers.pool().closed_sockets(), Instant::now()));
             unsent.extend(watch.count(&counters, Instant::now()));
         }
         looks = looks.wrapping_add(1);
-        unsent.extend(watch.follow(observer));
+        unsent.extend(watch.follow(mode));
         while let Some(message) = unsent.front().map(Event::message) {
             let sent = rooms.publish(HISTORY, &topic, message, None, Moment::now()).wait().await;
             if sent == Err(PublishError::Busy) {
@@ -158,7 +141,7 @@ async fn publish_until_panic(observer: &Observer, rooms: &Arc<Rooms>, cancel: &C
 
 /// The recent events, oldest first.
 pub(crate) async fn recent(rooms: &Arc<Rooms>) -> Vec<Entry> {
-    match Topic::new(TOPIC) {
+    match Topic::new(CLUSTER_EVENTS) {
         Ok(topic) => rooms.recent(HISTORY, &topic).await,
         Err(_) => Vec::new(),
     }
@@ -251,11 +234,11 @@ impl Watch {
     }
 
     /// The nodes that have come, gone or changed their state. Only one node of the cluster reports them: the first one that was ready before.
-    fn follow(&mut self, observer: &Observer) -> Vec<Event> {
-        let view = observer.peers.view();
+    fn follow(&mut self, mode: &ClusterMode) -> Vec<Event> {
+        let view = mode.members().view();
         // A node can drain and leave between two looks.
         for (name, (started, state)) in &mut self.members {
-            if observer.has_said_goodbye(&NodeId::new(name, *started)) {
+            if mode.has_said_goodbye(&NodeId::new(name, *started)) {
                 *state = MemberState::Draining;
             }
         }

@@ -2,33 +2,25 @@
 
 mod routes;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use tickwire_channels::{JoinRequest, Joining, Kind, Refusal, Router};
-use tickwire_market::{Market, Symbol};
-use tickwire_presence::Presence;
+use tickwire_market::Symbol;
+use tickwire_pubsub::Pattern;
 
-use self::routes::{Route, Routes};
+pub(crate) use self::routes::Route;
+use self::routes::Routes;
 use crate::{
-    access::{Gate, Gates},
-    auth::Auth,
+    access::Gate,
+    auth::{Auth, AuthError, Principal, TokenError},
     config::{AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig},
-    demo, events,
     mount::{Mount, Transport},
-    mqtt::Hub,
-    renewal::Renewer,
-    topics::{
-        derived::{DerivedKind, DerivedTopic, DerivedTopics},
-        doc::{DocKind, Documents},
-        messages::MessagesKind,
-        occupancy::OccupancyKind,
-        presence::TrackedKind,
-        room::{RoomKind, RoomRule, Rooms},
-        state::{StateKind, States},
-        ticker::TickerKind,
-    },
+    topic_names::DerivedTopic,
 };
+
+/// The settings of the room with the events of the cluster. Its history is kept for a week after the end of all nodes.
+pub(crate) static EVENTS_ROOM: RoomRule =
+    RoomRule { broadcast: Vec::new(), echo: Vec::new(), history: 1_000, history_keep: Duration::from_hours(7 * 24) };
 
 /// The settings in force. A reload replaces them as a whole. Clones share them.
 #[derive(Debug, Clone)]
@@ -62,18 +54,6 @@ pub(crate) struct Snapshot {
     events: Arc<RoomRule>,
 }
 
-/// The parts of the node that channels use.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct ChannelParts<'a> {
-    pub(crate) market: &'a Market,
-    pub(crate) derived: &'a Arc<DerivedTopics>,
-    pub(crate) rooms: &'a Arc<Rooms>,
-    pub(crate) states: &'a Arc<States>,
-    pub(crate) documents: &'a Arc<Documents>,
-    pub(crate) presence: &'a Presence,
-    pub(crate) hub: &'a Arc<Hub>,
-}
-
 /// A `[[channel]]` entry, ready for use.
 #[derive(Debug)]
 pub(crate) struct ChannelSetting {
@@ -84,12 +64,25 @@ pub(crate) struct ChannelSetting {
     pub(crate) room: Option<Arc<RoomRule>>,
 }
 
+/// The settings of a `[[channel]]` entry for its rooms.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RoomRule {
+    /// Events that are sent to everyone else in the room.
+    pub(crate) broadcast: Vec<String>,
+    /// Events whose payload is returned in the reply.
+    pub(crate) echo: Vec<String>,
+    /// Number of recent messages that a client gets when it joins.
+    pub(crate) history: usize,
+    /// An empty room is forgotten when its newest message has this age.
+    pub(crate) history_keep: Duration,
+}
+
 impl Snapshot {
     pub(crate) fn new(config: Config, auth: Arc<Auth>) -> Self {
         let mounts = Mount::all(&config);
         let channels = config.channels.iter().map(ChannelSetting::new).collect();
         let routes = Routes::new(&config);
-        Self { config, auth, mounts, channels, routes, events: Arc::new(events::room_rule()) }
+        Self { config, auth, mounts, channels, routes, events: Arc::new(EVENTS_ROOM.clone()) }
     }
 
     /// The `[[channel]]` entry of a topic. Topics that the server serves itself have none.
@@ -151,36 +144,33 @@ impl Snapshot {
         Mount::find(&self.mounts, path)
     }
 
-    /// The routes from topics to channels, for the socket workers.
-    pub(crate) fn router(&self, parts: &ChannelParts<'_>) -> Router {
-        let demo = demo::routes(&self.config, parts.presence);
-        let gate_of = |route| match route {
-            Route::Channel(index) => Some(self.channels[index].gate),
-            Route::Derived | Route::Occupancy | Route::Operators | Route::Internal => None,
-        };
-        let gates: Gates = self.routes.iter().map(|(pattern, route)| (pattern, gate_of(route))).collect();
-        let renewer = Renewer::new(Arc::clone(&self.auth), gates.clone(), demo.clone());
-        let derived: Arc<dyn Kind> =
-            Arc::new(DerivedKind { topics: Arc::clone(parts.derived), market: parts.market.clone(), gates });
-        self.routes.iter().fold(demo.common(Arc::new(renewer)), |router, (pattern, route)| {
-            let kind: Arc<dyn Kind> = match route {
-                Route::Channel(index) => self.channels[index].kind(parts),
-                Route::Derived => Arc::clone(&derived),
-                Route::Operators => Arc::new(events::EventsKind),
-                Route::Occupancy | Route::Internal => Arc::new(UnmatchedKind),
-            };
-            router.route(pattern, kind)
-        })
+    /// The routes of all topics. The first one that matches a topic applies.
+    pub(crate) fn routes(&self) -> impl Iterator<Item = (Pattern, Route)> {
+        self.routes.iter()
     }
-}
 
-/// Refuses every join as if the topic did not exist.
-#[derive(Debug)]
-struct UnmatchedKind;
+    /// Identifies the user of a socket by a token or API key.
+    pub(crate) async fn identify_token(&self, token: &str) -> Result<Principal, AuthError> {
+        match self.auth.identify_bearer(token).await {
+            // The demo endpoint accepts any text as a token. A text that is not a credential gives the rights of an anonymous client.
+            Err(error) if self.config.demo.enabled && self.is_not_a_credential(&error) => Ok(self.auth.anonymous()),
+            outcome => outcome,
+        }
+    }
 
-impl Kind for UnmatchedKind {
-    fn join(&self, _: JoinRequest) -> Joining {
-        Refusal::reason("unmatched topic").into()
+    /// Whether a refused token cannot be a credential of this node. If keys for tokens are configured, everything with the form of a token counts as
+    /// a credential.
+    fn is_not_a_credential(&self, error: &AuthError) -> bool {
+        let jwt = &self.config.auth.jwt;
+        let has_keys =
+            jwt.hs256_secret.is_some() || !jwt.pem.is_empty() || jwt.jwks_file.is_some() || jwt.jwks_url.is_some();
+        match error {
+            AuthError::KeyUnknown
+            | AuthError::TokensOff
+            | AuthError::TokenInvalid(TokenError::Malformed | TokenError::TooLong { .. }) => true,
+            AuthError::TokenInvalid(_) => !has_keys,
+            _ => false,
+        }
     }
 }
 
@@ -200,25 +190,6 @@ impl ChannelSetting {
             })),
         };
         Self { gate: Gate::new(rule), rule: rule.clone(), room }
-    }
-
-    /// The kind of channel that serves the topics of this entry.
-    fn kind(&self, parts: &ChannelParts<'_>) -> Arc<dyn Kind> {
-        let ChannelParts { market, rooms, states, documents, presence, hub, .. } = *parts;
-        let gate = self.gate;
-        let kind: Arc<dyn Kind> = match (&self.room, &self.rule.kind) {
-            (Some(rule), _) => Arc::new(RoomKind { rooms: Arc::clone(rooms), rule: Arc::clone(rule), gate }),
-            (None, ChannelKind::Occupancy) => Arc::new(OccupancyKind { presence: presence.clone(), gate }),
-            (None, ChannelKind::State(rule)) => {
-                Arc::new(StateKind { states: Arc::clone(states), rule: Arc::new(rule.clone()), gate })
-            }
-            (None, ChannelKind::Doc(rule)) => {
-                Arc::new(DocKind { documents: Arc::clone(documents), rule: Arc::new(*rule), gate })
-            }
-            (None, ChannelKind::Topic { .. }) => Arc::new(MessagesKind { hub: Arc::clone(hub) }),
-            (None, _) => Arc::new(TickerKind { market: market.clone(), gate }),
-        };
-        if self.rule.presence { Arc::new(TrackedKind::new(kind, presence.clone(), gate)) } else { kind }
     }
 }
 

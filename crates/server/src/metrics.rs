@@ -1,4 +1,4 @@
-//! The names of the metrics that this crate emits, and the descriptions of all metrics of the process.
+//! The names of the metrics that this crate emits, and their descriptions.
 
 use std::fmt;
 
@@ -103,7 +103,7 @@ pub(crate) const COMPUTE: &str = "compute";
 pub(crate) const SECONDS: [f64; 16] =
     [0.0001, 0.000_25, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0];
 
-/// Describes all metrics of the process to the exporter and sets the constant ones.
+/// Describes these metrics and those of the other crates to the exporter, and sets the constant ones.
 pub(crate) fn describe() {
     describe_gauge!(BUILD_INFO, "Which build runs, always 1");
     describe_counter!(HTTP_REQUESTS, Unit::Count, "HTTP requests answered, by status and method");
@@ -164,7 +164,6 @@ pub(crate) fn describe() {
     tickwire_channels::metrics::describe();
     tickwire_cluster::metrics::describe();
     tickwire_presence::metrics::describe();
-    crate::mqtt::metrics::describe();
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     counter!(PANICS).absolute(0);
     counter!(DERIVED_UNREAD).increment(0);

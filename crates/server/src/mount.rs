@@ -8,7 +8,6 @@ use tickwire_channels::MountLimits;
 use crate::{
     config::{Config, SocketMount},
     part_settings,
-    topics::doc::Library,
 };
 
 /// A `[[socket]]` entry of the configuration, ready for use.
@@ -27,6 +26,15 @@ pub(crate) enum Transport {
     WebSocket,
     /// `…/longpoll`.
     LongPoll,
+}
+
+/// A client library of Yjs with its own protocol.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Library {
+    /// `y-websocket`: one document, whose name is in the path.
+    YWebsocket(String),
+    /// `@hocuspocus/provider`: many documents, whose names are in the messages.
+    Hocuspocus,
 }
 
 impl Mount {

@@ -11,10 +11,9 @@ use tickwire_market::{
 };
 
 use crate::{
-    config::{Config, SocketMount},
+    config::{Config, RoomBounds, SocketMount},
     layout::Layout,
     memory,
-    topics::room::RoomBounds,
     traces::{self, Traces},
 };
 

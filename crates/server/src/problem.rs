@@ -1,7 +1,5 @@
 //! Errors of the HTTP API, as problem JSON (RFC 9457).
 
-pub(crate) mod event_source;
-
 use std::borrow::Cow;
 
 use axum::{
@@ -11,8 +9,13 @@ use axum::{
 };
 use serde_json::{Map, Value, json};
 
-use self::event_source::RefusalCode;
-use crate::{access, admission::LimitExceeded, auth::AuthError, telemetry};
+use crate::{
+    access,
+    admission::LimitExceeded,
+    auth::AuthError,
+    event_source::{self, RefusalCode},
+    telemetry,
+};
 
 /// An error response with a status, a stable code of `docs/codes.md` and an explanation.
 #[derive(Debug)]

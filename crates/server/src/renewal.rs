@@ -13,7 +13,7 @@ use crate::{
     access::{self, Gate, Gates, SocketOwner},
     auth::{Auth, AuthError, Principal, is_credential, unix_now},
     metrics, telemetry,
-    topics::derived::DerivedTopic,
+    topic_names::DerivedTopic,
 };
 
 /// The name of the event.

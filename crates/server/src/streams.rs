@@ -22,13 +22,12 @@ use crate::{
     admission::{ConnectionLimiter, ConnectionPermit},
     auth::{AuthError, Principal},
     config::ChannelKind,
-    events,
     live::{ChannelSetting, LiveSettings, Snapshot},
     metrics::{self, Counted},
-    mqtt::devices,
     telemetry,
+    topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, DerivedTopicError},
     topics::{
-        derived::{DerivedError, DerivedReader, DerivedSnapshot, DerivedTopic, DerivedTopicError, DerivedTopics},
+        derived::{DerivedError, DerivedReader, DerivedSnapshot, DerivedTopics},
         room::{RoomGuard, Rooms},
         state::{StateGuard, StateSnapshot, States},
     },
@@ -266,11 +265,11 @@ impl StreamRegistry {
             let denied = |cause| SubscribeError::Denied { topic: shown(right), cause };
             client.map_or(Ok(()), |client| setting.gate.check_join(client, right)).map_err(denied)
         };
-        let source = if text == events::TOPIC {
+        let source = if text == CLUSTER_EVENTS {
             let denied = |cause| SubscribeError::Denied { topic: topic(), cause };
             client.map_or(Ok(()), Principal::may_administer).map_err(denied)?;
             TopicSource::Others
-        } else if text == devices::TOPIC {
+        } else if text == DEVICE_EVENTS {
             let denied = |cause| SubscribeError::Denied { topic: topic(), cause };
             client.map_or(Ok(()), Principal::may_use_devices).map_err(denied)?;
             TopicSource::Others

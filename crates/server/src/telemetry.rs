@@ -3,6 +3,7 @@
 //! Both are global. The binary calls [`init`] once, before it builds anything else. Tests build many nodes in one process, which share the
 //! recorder that [`recorder`] installs.
 
+mod counters;
 mod escape;
 mod labels;
 
@@ -32,6 +33,7 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
+pub(crate) use self::counters::Counters;
 pub use self::escape::{PrintableJson, printable};
 use self::labels::ExactLabels;
 use crate::{

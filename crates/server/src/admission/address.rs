@@ -1,13 +1,10 @@
 //! The address of a client behind any number of trusted proxies.
 
-use std::{
-    fmt,
-    net::{IpAddr, Ipv6Addr, SocketAddr},
-    str::FromStr,
-};
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 use http::{HeaderMap, HeaderName};
-use ipnet::IpNet;
+
+use crate::config::network::Network;
 
 /// The proxies whose forwarding header is trusted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,26 +12,6 @@ pub(crate) struct TrustedProxies {
     networks: Vec<Network>,
     /// The header to which each proxy appends the address of its caller, such as `X-Forwarded-For`.
     header: HeaderName,
-}
-
-/// A network or a single address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Network(IpNet);
-
-impl FromStr for Network {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let network = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-        let expected = "is neither a network nor an address, for example \"10.0.0.0/8\" or \"fd00::1\"";
-        network.map(|network| Self(network.trunc())).map_err(|_| expected.to_owned())
-    }
-}
-
-impl fmt::Display for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
 }
 
 /// The client according to the connection and its forwarding header.
@@ -73,7 +50,7 @@ impl TrustedProxies {
     /// Whether an address belongs to a trusted proxy.
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
-        self.networks.iter().any(|network| network.0.contains(&address))
+        self.networks.iter().any(|network| network.contains(&address))
     }
 
     /// The client of a request that came over a connection from `peer`. Each proxy appends the address of its caller, so the last address that

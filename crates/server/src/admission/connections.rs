@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{AddressPermit, Admission, Limit, LimitExceeded, UserPermit, Via};
-use crate::{config::LimitsConfig, problem::event_source};
+use crate::{config::LimitsConfig, event_source};
 
 /// Limits the connections of all public ports together. A reload can change the limits.
 #[derive(Debug)]

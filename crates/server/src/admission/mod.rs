@@ -21,7 +21,6 @@ use http::{HeaderMap, HeaderValue, StatusCode};
 use tickwire_channels::SocketInfo;
 use tickwire_timing::RateLimit;
 
-pub use self::address::Network;
 #[cfg(feature = "testing")]
 pub(crate) use self::address::forwarded_for;
 pub(crate) use self::connections::{Connection, ConnectionLimiter, ConnectionPermit, SocketPermit};

@@ -1,6 +1,6 @@
 //! Builds the parts of a node and connects them.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 
 use axum::Router;
 use opentelemetry_otlp::ExporterBuildError;
@@ -13,10 +13,11 @@ use tickwire_store::StoreConfig;
 use tickwire_workers::{Protocol, WorkerHandle};
 use tokio::{runtime::Handle, sync::broadcast};
 
-use super::{Addresses, App, DevelopmentKey, Node};
+use super::{Addresses, App, DevelopmentKey, Node, channels::ChannelParts};
 use crate::{
     admission::ConnectionLimiter,
     auth::Auth,
+    certificates::IdentityError,
     cluster::{ClusterMode, ClusterService, OwnMovers, PeerClient, RemotePolls, secrets},
     compute::Compute,
     config::{Config, DevKey},
@@ -26,14 +27,15 @@ use crate::{
     layout::Layout,
     lifecycle::{Lifecycle, Tasks},
     listener::{self, BindError, Bound, HttpTimeouts, Port, PortKind, PortParts},
-    live::{self, ChannelParts, LiveSettings, Snapshot},
+    live::{self, LiveSettings, Snapshot},
     mqtt::{Gateway, Hub, HubParts, MqttRows, MqttWorker, Saver},
     observe::{Departures, MemoryHistory, Observer},
     part_settings,
-    persistence::{BarRows, Persistence, RoomRows, SavedRows, SharedRows},
+    persistence::{BarRows, Persistence, RoomRows, SharedRows},
+    saved_rows::SavedRows,
     streams::{StreamParts, StreamRegistry},
     telemetry,
-    tls::{IdentityError, Tls},
+    tls::Tls,
     topics::{
         derived::DerivedTopics,
         doc::Documents,
@@ -87,7 +89,7 @@ impl App {
 
     /// Builds a node that runs alone or in this cluster.
     pub(crate) fn build_in(mode: ClusterMode, config: Config) -> Result<Self, BuildError> {
-        telemetry::recorder();
+        describe_metrics();
         let bind = |kind: PortKind, address| listener::bind(kind.setting(), address);
         let http = bind(PortKind::Http, config.listen.http)?;
         let grpc = bind(PortKind::Grpc, config.listen.grpc)?;
@@ -174,15 +176,16 @@ impl Node {
         let config = Arc::clone(&live.load());
         let saver = config.config.store.place.as_ref().map(|place| Saver::new(place.is_shared()));
         let hub = Arc::new(Hub::new(parts, config.config.mqtt.clone(), config.config.has_mqtt(), saver));
-        let router = live.load().router(&ChannelParts {
-            market: &market,
-            derived: &derived,
-            rooms: &rooms,
-            states: &states,
-            documents: &documents,
-            presence: &presence,
-            hub: &hub,
-        });
+        let channels = ChannelParts {
+            market: market.clone(),
+            derived: Arc::clone(&derived),
+            rooms: Arc::clone(&rooms),
+            states: Arc::clone(&states),
+            documents: Arc::clone(&documents),
+            presence: presence.clone(),
+            hub: Arc::clone(&hub),
+        };
+        let router = channels.router(&live.load());
         let workers = workers(&live.load().config, &layout, router, &pubsub, &limiter, &lifecycle, &hub)?;
         let mqtt = Arc::new(Gateway {
             hub,
@@ -284,6 +287,7 @@ impl Node {
             states,
             documents,
             presence,
+            channels,
             workers,
             cluster,
             sockets,
@@ -305,6 +309,13 @@ impl Node {
             streams.close();
         });
     }
+}
+
+/// Installs the recorder, and describes the metrics of modules that have their own. This resets gauges, so it happens once in a process.
+fn describe_metrics() {
+    static DESCRIBED: Once = Once::new();
+    telemetry::recorder();
+    DESCRIBED.call_once(crate::mqtt::metrics::describe);
 }
 
 /// The nodes of a cluster share the key of their session tokens. A single node uses a random key.

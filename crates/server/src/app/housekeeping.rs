@@ -31,11 +31,11 @@ impl Node {
         self.supervise("store", move |cancel| Arc::clone(&persistence).run(cancel));
         let persistence = Arc::clone(&self.persistence);
         self.supervise("store cache", move |cancel| Arc::clone(&persistence).run_cache(cancel));
-        let (observer, rooms) = (Arc::clone(&self.cluster.observer), Arc::clone(&self.rooms));
         let tasks = &self.lifecycle.backend;
         let cancel = tasks.cancelled().clone();
-        tasks.spawn("memory", Arc::clone(&observer).watch_memory(cancel.clone()));
-        tasks.spawn("events", events::publish(observer, rooms, cancel));
+        tasks.spawn("memory", Arc::clone(&self.cluster.observer).watch_memory(cancel.clone()));
+        tasks
+            .spawn("events", events::publish(self.mode.clone(), self.workers.clone(), Arc::clone(&self.rooms), cancel));
         let (states, live) = (Arc::clone(&self.states), self.live.clone());
         self.supervise("states", move |_| {
             let live = live.clone();

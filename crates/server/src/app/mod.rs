@@ -4,22 +4,23 @@
 //! `http::HttpState` or `cluster::ClusterService`. [`build`] fills these structs.
 
 mod build;
+mod channels;
 mod development_key;
 mod drain;
 mod housekeeping;
 mod join;
 mod node;
+pub(crate) mod reload;
 
 use std::{net::SocketAddr, sync::Arc};
 
 pub use self::build::BuildError;
-use self::development_key::DevelopmentKey;
 pub(crate) use self::node::Node;
+use self::{development_key::DevelopmentKey, reload::Reloader};
 use crate::{
     config::Sources,
     lifecycle::{Failed, Stop, Tasks},
     listener::{self, Port},
-    reload::Reloader,
 };
 
 /// The addresses on which a node listens.
@@ -122,14 +123,8 @@ fn start_reloads(node: &Node, development_key: &DevelopmentKey, sources: Sources
     let reloader = Arc::new(Reloader {
         sources,
         live: node.live.clone(),
-        market: node.market.clone(),
-        derived: Arc::clone(&node.derived),
-        rooms: Arc::clone(&node.rooms),
-        states: Arc::clone(&node.states),
-        documents: Arc::clone(&node.documents),
-        presence: node.presence.clone(),
+        channels: node.channels.clone(),
         workers: node.workers.clone(),
-        hub: Arc::clone(&node.mqtt.hub),
         limiter: Arc::clone(&node.limiter),
         feeds: Arc::clone(&node.feeds),
         tls: node.tls.clone(),

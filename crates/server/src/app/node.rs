@@ -10,6 +10,7 @@ use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, ReaderHub};
 use tokio_util::sync::CancellationToken;
 
+use super::channels::ChannelParts;
 use crate::{
     admin::{self, AdminState},
     admission::ConnectionLimiter,
@@ -43,6 +44,7 @@ pub(crate) struct Node {
     pub(crate) states: Arc<States>,
     pub(crate) documents: Arc<Documents>,
     pub(crate) presence: Presence,
+    pub(super) channels: ChannelParts,
     pub(crate) workers: Workers,
     pub(crate) cluster: Arc<ClusterService>,
     pub(crate) streams: Arc<StreamRegistry>,

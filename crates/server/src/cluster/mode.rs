@@ -141,6 +141,11 @@ impl ClusterMode {
         };
         ClusterReport { members: view.members().iter().map(member).collect(), discovery: None }
     }
+
+    /// Whether a node has left on purpose. An idle node drains within milliseconds, so its goodbye can overtake the state `draining`.
+    pub(crate) fn has_said_goodbye(&self, node: &NodeId) -> bool {
+        matches!(self, Self::Cluster(cluster) if cluster.has_said_goodbye(node))
+    }
 }
 
 /// The secrets that all nodes of the cluster share.

@@ -3,7 +3,6 @@
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +17,8 @@ use tickwire_market::bars::BarAges;
 use tickwire_market::calendar::{Calendar, MarketHours};
 use tickwire_store::{RedisConfig, StoreConfig};
 
-use crate::admission::Network;
+use super::network::Network;
+pub use crate::certificates::TlsFiles;
 
 /// `[node]`: the name and zone of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,17 +46,6 @@ pub struct ListenConfig {
     pub mqtts: Option<SocketAddr>,
     /// TLS on the public ports.
     pub tls: Option<TlsFiles>,
-}
-
-/// `[listen.tls]`: the PEM files for TLS.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TlsFiles {
-    /// The server's certificate, followed by the intermediate certificates.
-    pub cert: PathBuf,
-    /// The private key of the certificate.
-    pub key: PathBuf,
-    /// The authority that signs the certificates of MQTT clients. `None`: clients need no certificate, and cannot use one.
-    pub client_ca: Option<PathBuf>,
 }
 
 /// `[cluster]`: how the node finds and trusts its peers.

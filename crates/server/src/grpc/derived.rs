@@ -4,7 +4,7 @@ use serde::{Deserialize, de::DeserializeOwned};
 use tickwire_proto::v1::{self as pb, subscribe_response::Message};
 use tickwire_pubsub::{Broadcast, Topic};
 
-use crate::{streams::TopicSource, topics::derived::DerivedTopic};
+use crate::{streams::TopicSource, topic_names::DerivedTopic};
 
 /// Whether an event belongs to a derived topic. Rooms cannot be subscribed to over gRPC, so their events do not matter.
 pub(super) fn is_event(event: &str) -> bool {

@@ -22,9 +22,10 @@ use super::{
 use crate::{
     config::ChannelKind,
     idempotency::{UNFINISHED_MAX, fingerprint},
+    live::RoomRule,
     live::Snapshot,
     problem::{HttpProblem, truncated},
-    topics::room::{PublishError, RoomMessage, RoomRule},
+    topics::room::{PublishError, RoomMessage},
 };
 
 /// The maximum length of an event name. All clients on the topic have to read it.

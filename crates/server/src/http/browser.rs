@@ -12,9 +12,10 @@ use tickwire_channels::handshake::Origins;
 
 use super::host;
 use crate::{
+    event_source,
     live::{LiveSettings, Snapshot},
     mount::segments,
-    problem::{HttpProblem, event_source, truncated},
+    problem::{HttpProblem, truncated},
     telemetry,
 };
 

@@ -12,7 +12,7 @@ use super::longpoll::SessionTokens;
 use crate::{
     access::{self, SocketOwner},
     admission::{Connection, ConnectionLimiter, LimitExceeded},
-    auth::{Auth, AuthError, Principal, TokenError, is_credential},
+    auth::{Auth, AuthError, Principal, is_credential},
     cluster::PeerClient,
     demo,
     lifecycle::Lifecycle,
@@ -156,31 +156,7 @@ async fn identify(
     let Some(token) = token_of(params, auth_token) else {
         return live.auth.identify_request(headers).await;
     };
-    identify_token(live, token).await
-}
-
-/// Identifies the user of a socket by a token or API key.
-pub(crate) async fn identify_token(live: &Snapshot, token: &str) -> Result<Principal, AuthError> {
-    match live.auth.identify_bearer(token).await {
-        // The demo endpoint accepts any text as a token. A text that is not a credential gives the rights of an anonymous client.
-        Err(error) if live.config.demo.enabled && is_not_a_credential(&error, live) => Ok(live.auth.anonymous()),
-        outcome => outcome,
-    }
-}
-
-/// Whether a refused token cannot be a credential of this node. If keys for tokens are configured, everything with the form of a token counts as
-/// a credential.
-fn is_not_a_credential(error: &AuthError, live: &Snapshot) -> bool {
-    let jwt = &live.config.auth.jwt;
-    let has_keys =
-        jwt.hs256_secret.is_some() || !jwt.pem.is_empty() || jwt.jwks_file.is_some() || jwt.jwks_url.is_some();
-    match error {
-        AuthError::KeyUnknown
-        | AuthError::TokensOff
-        | AuthError::TokenInvalid(TokenError::Malformed | TokenError::TooLong { .. }) => true,
-        AuthError::TokenInvalid(_) => !has_keys,
-        _ => false,
-    }
+    live.identify_token(token).await
 }
 
 /// Counts and logs a refused handshake, and names the setting that would allow it.

@@ -49,7 +49,7 @@ use tickwire_presence::Presence;
 use tickwire_pubsub::PubSub;
 
 use self::browser::PageRead;
-pub(crate) use self::gateway::{SocketGateway, identify_token};
+pub(crate) use self::gateway::SocketGateway;
 pub(crate) use self::prices::Prices;
 use crate::{
     auth::Principal,

@@ -11,7 +11,7 @@ use hyper::upgrade::OnUpgrade;
 use tickwire_channels::handshake::{self, Policy, Protocols, UpgradeRequest};
 
 use super::{HttpState, gateway, ws};
-use crate::{admission::Connection, problem::HttpProblem};
+use crate::{admission::Connection, listener::into_transport, problem::HttpProblem};
 
 /// The subprotocols in the order of preference. Clients name the first (MQTT-6.0.0-3), and clients of version 3.1 the second.
 const SUBPROTOCOLS: [&str; 2] = ["mqtt", "mqttv3.1"];
@@ -52,7 +52,7 @@ pub(super) fn upgrade(state: &Arc<HttpState>, mut request: Request) -> Response 
     state.sockets.lifecycle.backend.spawn("upgrade", async move {
         // This fails if the client closed the connection before it got the response.
         if let Ok(upgraded) = on_upgrade.await {
-            gateway.serve_websocket(upgraded, connection).await;
+            gateway.serve_websocket(upgraded, connection, into_transport).await;
         }
     });
     ws::switching_protocols(&upgrade.accept, upgrade.protocol, None)

@@ -27,8 +27,9 @@ use tickwire_pubsub::{
 
 use super::{Client, HttpState};
 use crate::{
+    event_source,
     listener::EndlessBody,
-    problem::{HttpProblem, event_source},
+    problem::HttpProblem,
     streams::{ReadableTopic, ReaderEvent, StreamSubscription, SubscribeError, TopicSnapshot},
     telemetry,
     topics::{state::event_position, ticker::read_max_rate},

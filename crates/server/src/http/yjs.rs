@@ -22,8 +22,9 @@ use super::{
 use crate::{
     admission::Connection,
     auth::{AuthError, TokenError},
+    mount::Library,
     mount::Mount,
-    topics::doc::{End, Library, Visitor},
+    topics::doc::{End, Visitor},
 };
 
 /// The read buffer that a connection keeps.

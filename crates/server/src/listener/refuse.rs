@@ -13,8 +13,8 @@ use tokio_rustls::TlsAcceptor;
 use super::{PortKind, prefixed::PrefixedStream, proxy_protocol, upgrade::encode_head};
 use crate::{
     admission::{ConnectionLimiter, LimitExceeded},
+    event_source,
     lifecycle::Tasks,
-    problem::event_source,
     telemetry,
     tls::{Alpn, Tls},
 };

@@ -5,14 +5,12 @@ use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::{
     config::Config,
-    events,
-    mqtt::devices,
-    topics::{derived::DerivedTopic, room::INTERNAL_PREFIX},
+    topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, INTERNAL_PREFIX},
 };
 
 /// The entry or the part of the server that serves a topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Route {
+pub(crate) enum Route {
     /// The `[[channel]]` entry with this index.
     Channel(usize),
     /// Bars, statistics and movers, which have the rights of their ticker.
@@ -33,8 +31,8 @@ impl Routes {
     pub(super) fn new(config: &Config) -> Self {
         let mut routes = vec![
             (Pattern::Prefix(INTERNAL_PREFIX.into()), Route::Internal),
-            (Pattern::Exact(events::TOPIC.into()), Route::Operators),
-            (Pattern::Exact(devices::TOPIC.into()), Route::Operators),
+            (Pattern::Exact(CLUSTER_EVENTS.into()), Route::Operators),
+            (Pattern::Exact(DEVICE_EVENTS.into()), Route::Operators),
         ];
         let mut built_in: Vec<_> = DerivedTopic::patterns().map(|pattern| (pattern, Route::Derived)).collect();
         // Presence publishes the names of occupied topics there. Without presence, applications can use these names.

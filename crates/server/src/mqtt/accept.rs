@@ -36,9 +36,7 @@ use crate::{
     access,
     admission::{Connection, ConnectionLimiter, LimitExceeded},
     auth::{AuthError, Identity, Principal, common_name, is_credential},
-    http::identify_token,
     lifecycle::Lifecycle,
-    listener::into_transport,
     telemetry,
 };
 
@@ -187,8 +185,14 @@ impl Gateway {
         }
     }
 
-    /// Serves a connection whose packets are in WebSocket messages.
-    pub(crate) async fn serve_websocket(&self, upgraded: Upgraded, connection: Connection) {
+    /// Serves a connection whose packets are in WebSocket messages. `into_transport` takes the connection from the HTTP server, with the bytes that were
+    /// already read.
+    pub(crate) async fn serve_websocket(
+        &self,
+        upgraded: Upgraded,
+        connection: Connection,
+        into_transport: impl FnOnce(Upgraded) -> Option<io::Result<(Transport, Bytes)>>,
+    ) {
         let mut stream = TokioIo::new(upgraded);
         let until = Instant::now() + self.hub.live().config.limits.header_timeout;
         let mut framed = Box::<FramedStart>::default();
@@ -341,7 +345,7 @@ impl Gateway {
         let live = self.hub.parts.live.load();
         let password = password.map(std::str::from_utf8).transpose().map_err(|_| Reason::BadCredentials)?;
         let principal = match (password.filter(|password| is_credential(password)), certificate) {
-            (Some(password), _) => Box::pin(identify_token(&live, password)).await?,
+            (Some(password), _) => Box::pin(live.identify_token(password)).await?,
             (None, Some(name)) => Principal::of_certificate(name.into()),
             (None, None) => live.auth.anonymous(),
         };

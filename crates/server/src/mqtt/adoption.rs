@@ -21,7 +21,7 @@ use super::{
     session::{SessionId, SessionKey},
     sessions::WILL_DELAY_S,
 };
-use crate::persistence::SavedRows;
+use crate::saved_rows::SavedRows;
 
 /// How long after the loss of a node its sessions may only be in the store. The others need some seconds to notice that it is gone.
 pub(super) const LOST_NODES_MS: u64 = 60_000;

@@ -22,10 +22,7 @@ use super::{
     session::ClientSession,
     wire::{MqttAnswer, MqttRequest},
 };
-use crate::topics::room::RoomMessage;
-
-/// The topic with the events of devices, for API keys with the scope `devices`.
-pub(crate) const TOPIC: &str = "events:devices";
+use crate::{topic_names::DEVICE_EVENTS, topics::room::RoomMessage};
 
 /// How long a command may take, if the sender says nothing else.
 pub(crate) const COMMAND_DEADLINE: Duration = Duration::from_secs(10);
@@ -172,8 +169,8 @@ impl Hub {
 
     /// Publishes an event of a device. Operators can resume the topic after a pause.
     fn report_device(self: &Arc<Self>, event: &str, device: &str, client_id: &str) {
-        let Ok(topic) = Topic::new(TOPIC) else { return };
-        let history = self.live().room_rule(TOPIC).map_or(0, |rule| rule.history);
+        let Ok(topic) = Topic::new(DEVICE_EVENTS) else { return };
+        let history = self.live().room_rule(DEVICE_EVENTS).map_or(0, |rule| rule.history);
         let payload = json!({"device": device, "client_id": client_id, "at": Moment::now().unix_us}).to_string();
         let message = RoomMessage { event: event.into(), payload: Payload::Json(payload.into()) };
         // It is sent already, or waits for the node that keeps the history.

@@ -23,6 +23,7 @@ use super::{
     all_tickers::AllTickers,
     arrivals::Arrivals,
     catch_up::FormerNodes,
+    channel::to_payload,
     command::{Command, ConnectionAddress},
     devices::Devices,
     directory::Directory,
@@ -41,7 +42,7 @@ use crate::{
     lifecycle::Tasks,
     live::{LiveSettings, Snapshot},
     telemetry,
-    topics::{messages::to_payload, room::Rooms},
+    topics::room::Rooms,
 };
 
 /// The commands of one worker, each with its connection.

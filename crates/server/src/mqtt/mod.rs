@@ -12,11 +12,12 @@ mod adoption;
 mod all_tickers;
 mod arrivals;
 mod catch_up;
+mod channel;
 pub(crate) mod client;
 mod cluster;
 mod command;
 mod delivery;
-pub(crate) mod devices;
+mod devices;
 mod directory;
 mod drain;
 mod encoding;
@@ -44,14 +45,13 @@ pub(crate) mod wire;
 pub(crate) use self::{
     accept::Gateway,
     adoption::MqttRows,
+    channel::MessagesKind,
     devices::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, CommandOutcome, is_device_name},
-    hub::{EVENT, Hub, HubParts},
+    hub::{Hub, HubParts},
     protocol::MqttWorker,
-    rights::{Topics, topic_of},
     rows::PREFIX as ROWS,
     rows_wire::is_readable as is_readable_row,
     saver::Saver,
-    user_messages::{UserDelivery, is_to_user, with_sender},
 };
 
 /// The number of MQTT among the protocols of a worker.

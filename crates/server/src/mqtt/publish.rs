@@ -17,9 +17,10 @@ use super::{
     user_messages::{UserDelivery, is_to_user, with_sender},
 };
 use crate::{
+    live::RoomRule,
     live::Snapshot,
     telemetry,
-    topics::room::{PublishError, RoomMessage, RoomRule},
+    topics::room::{PublishError, RoomMessage},
 };
 
 /// How many messages with QoS 1 and 2 a client may send before they are acknowledged.

@@ -9,8 +9,8 @@ use crate::{
     access::{Gate, TopicOwner},
     auth::Principal,
     config::ChannelKind,
+    live::RoomRule,
     live::Snapshot,
-    topics::room::RoomRule,
 };
 
 /// The kind of a topic, from its `[[channel]]`.

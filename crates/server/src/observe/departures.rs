@@ -11,7 +11,6 @@ use serde_json::json;
 use tickwire_pubsub::{Member, MemberState, NodeId, View};
 
 use super::{Observer, Row, rows::row};
-use crate::cluster::ClusterMode;
 
 /// How long a node is listed after it was lost, and after it has stopped on purpose.
 const LOST_LISTED: Duration = Duration::from_mins(10);
@@ -30,12 +29,7 @@ struct LastSeen {
 impl Observer {
     /// Takes every new view, so that the row of a node is never missing.
     pub(crate) fn view_changed(&self, view: &View) {
-        self.departures.update(view.members(), |node| self.has_said_goodbye(node), Instant::now());
-    }
-
-    /// Whether a node has left on purpose. An idle node drains within milliseconds, so its goodbye can overtake the state `draining`.
-    pub(crate) fn has_said_goodbye(&self, node: &NodeId) -> bool {
-        matches!(&self.mode, ClusterMode::Cluster(cluster) if cluster.has_said_goodbye(node))
+        self.departures.update(view.members(), |node| self.mode.has_said_goodbye(node), Instant::now());
     }
 }
 

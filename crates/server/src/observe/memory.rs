@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::{Counters, Observer};
+use super::Observer;
+use crate::telemetry::Counters;
 use crate::{
     memory::{self, ResidentMemory},
     metrics, mqtt, telemetry,

@@ -4,7 +4,6 @@
 
 mod checks;
 mod columns;
-mod counters;
 mod departures;
 mod memory;
 mod metrics;
@@ -21,7 +20,6 @@ use tickwire_channels::Workers;
 use tickwire_market::{Market, bars::Bars};
 
 pub(crate) use self::{
-    counters::Counters,
     departures::Departures,
     memory::MemoryHistory,
     slow::mark_slow,

@@ -7,7 +7,8 @@ use std::{
 
 use tickwire_channels::LagSnapshot;
 
-use super::{Observer, counters::Counters, threads};
+use super::{Observer, threads};
+use crate::telemetry::Counters;
 
 const WINDOW: Duration = Duration::from_millis(500);
 

@@ -11,11 +11,12 @@ use tickwire_workers::survey::{
 };
 
 use super::{
-    Counters, Observer, Row, View, ViewQuery,
+    Observer, Row, View, ViewQuery,
     memory::MemoryPart,
     sort,
     table::{matches, number},
 };
+use crate::telemetry::Counters;
 use crate::{memory, metrics::REFUSED, telemetry};
 
 /// The topics that are shown of each socket.

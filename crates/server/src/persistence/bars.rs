@@ -26,8 +26,9 @@ use tickwire_timing::Backoff;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::{SavedRows, bar_history::key_range};
+use super::bar_history::key_range;
 use crate::metrics;
+use crate::saved_rows::SavedRows;
 
 pub(super) const PREFIX: &[u8] = b"bars/";
 

@@ -9,9 +9,9 @@ mod cache;
 mod free_space;
 mod nodes;
 mod pending;
+mod readable;
 mod removal;
 mod rooms;
-mod rows;
 mod shared;
 mod status;
 
@@ -40,12 +40,12 @@ pub(crate) use self::{
     bar_history::{StoredHistory, decode_rows as decode_bar_rows},
     bars::BarRows,
     pending::QUOTES,
+    readable::is_readable,
     rooms::RoomRows,
-    rows::{SavedRows, is_readable},
     shared::SharedRows,
     status::describe,
 };
-use crate::{cluster::PeerClient, config::StoreSettings, metrics};
+use crate::{cluster::PeerClient, config::StoreSettings, metrics, saved_rows::SavedRows};
 
 /// How often changed values are saved. After a crash, the changes of this time are missing.
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);

@@ -9,10 +9,10 @@ use tickwire_market::Moment;
 use tickwire_pubsub::{Epoch, Stamp, Topic};
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
-use super::SavedRows;
 use crate::{
     cluster::{decode_room_entry, encode_room_entry},
     live::LiveSettings,
+    saved_rows::SavedRows,
     topics::room::{self, Rooms},
 };
 

@@ -10,7 +10,7 @@ use tickwire_pubsub::Topic;
 use tickwire_state::Update;
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
-use super::SavedRows;
+use crate::saved_rows::SavedRows;
 use crate::topics::shared::{Content, Row, SavedTopic, SharedTopics, UnsavedTopic, decode_position, encode_position};
 
 /// A byte that no topic contains, because it does not occur in UTF-8. It is between the topic and the rest of a key.

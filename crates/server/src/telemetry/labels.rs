@@ -45,7 +45,7 @@ impl<R: Recorder> Recorder for ExactLabels<R> {
 mod tests {
     use ::metrics::{counter, gauge};
 
-    use crate::{observe::Counters, telemetry::recorder};
+    use crate::telemetry::{Counters, recorder};
 
     #[test]
     fn label_values_are_read_back_as_they_were_given() {

@@ -9,7 +9,7 @@ use rustls::{
     server::{WebPkiClientVerifier, danger::ClientCertVerifier},
 };
 
-use super::identity::{IdentityError, check_authority, provider, read};
+use crate::certificates::{IdentityError, check_authority, provider, read};
 
 const SETTING: &str = "client_ca";
 

@@ -1,7 +1,6 @@
 //! TLS on the public ports, with certificates that can be renewed at runtime.
 
 mod client_certificate;
-mod identity;
 
 use std::{
     sync::Arc,
@@ -22,9 +21,10 @@ use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use self::client_certificate::ClientAuthority;
-pub use self::identity::IdentityError;
-pub(crate) use self::identity::{Identity, check_authority};
-use crate::{config::TlsFiles, metrics};
+use crate::{
+    certificates::{self, Identity, IdentityError, TlsFiles},
+    metrics,
+};
 
 /// The protocols that a port offers over TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -167,7 +167,7 @@ impl Served {
 /// TLS 1.2 and 1.3 with the default cipher suites of rustls. Reconnecting clients resume their session with a ticket, which saves a signature for
 /// each and needs no memory on the server. The ticket keys are created with each certificate, so that no session outlives it.
 fn config(certified: CertifiedKey, clients: Option<Arc<dyn ClientCertVerifier>>) -> ServerConfig {
-    let builder = ServerConfig::builder_with_provider(identity::provider())
+    let builder = ServerConfig::builder_with_provider(certificates::provider())
         .with_safe_default_protocol_versions()
         .expect("ring has cipher suites for both versions");
     let builder = match clients {

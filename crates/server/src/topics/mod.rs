@@ -2,7 +2,6 @@
 
 pub(crate) mod derived;
 pub(crate) mod doc;
-pub(crate) mod messages;
 pub(crate) mod occupancy;
 pub(crate) mod presence;
 pub(crate) mod room;

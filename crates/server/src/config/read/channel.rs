@@ -7,13 +7,13 @@ use tickwire_channels::Pattern;
 use tickwire_presence::OCCUPANCY_PREFIX;
 
 use super::{DAY, millis, secs};
+use crate::config::HISTORY_KEEP;
 use crate::config::layers::TreeNode;
 use crate::config::reader::Section;
 use crate::config::settings::{
     Access, AnonymousRights, ChannelKind, ChannelRule, DocConfig, KeyAccess, KeyConfig, StateConfig,
 };
 use crate::config::values::{Setting, Size};
-use crate::topics::room::HISTORY_KEEP;
 
 impl Setting for Pattern {
     fn read(node: &TreeNode) -> Result<Self, String> {

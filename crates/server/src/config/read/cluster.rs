@@ -10,11 +10,11 @@ use tickwire_auth::STRONG_SECRET_BYTES;
 use tickwire_cluster::{DiscoveryConfig, MeshTls};
 
 use super::{HOUR, Section, millis, secs};
+use crate::certificates::{Identity, check_authority};
 use crate::config::interfaces;
 use crate::config::layers::TreeNode;
 use crate::config::settings::{ClusterConfig, TlsFiles};
 use crate::config::values::Setting;
-use crate::tls::{Identity, check_authority};
 
 /// The hint for a missing secret.
 const CREATE_SECRET: &str = "Create one with: openssl rand -hex 32";

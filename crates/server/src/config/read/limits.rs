@@ -7,12 +7,12 @@ use http::HeaderName;
 use tickwire_channels::WorkersConfig;
 
 use super::{DAY, HOUR, Section, millis, secs};
-use crate::admission::Network;
+use crate::certificates::{Identity, check_authority};
+use crate::config::RoomBounds;
 use crate::config::layers::{Item, TreeNode};
+use crate::config::network::Network;
 use crate::config::settings::{LimitsConfig, TlsFiles};
 use crate::config::values::{Setting, Size};
-use crate::tls::{Identity, check_authority};
-use crate::topics::room::RoomBounds;
 
 pub(super) fn limits(s: &Section<'_>) -> LimitsConfig {
     let rate_max = 10_000_000;

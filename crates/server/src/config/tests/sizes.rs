@@ -19,7 +19,7 @@ fn thirty_thousand_keys_are_read_and_reloaded() {
     let config = load(&lines(30_000, key), &[], &[]).unwrap();
     assert_eq!(config.auth.keys.len(), 30_000);
     assert!(entry(&config, "auth.key[29999].name").origin.to_string().ends_with(":149997:8"));
-    assert_eq!(crate::reload::plan(&config, config.clone()).applied, [""; 0]);
+    assert_eq!(crate::app::reload::plan(&config, config.clone()).applied, [""; 0]);
 }
 
 #[test]

@@ -10,8 +10,9 @@ use tickwire_channels::{
 use tickwire_market::Market;
 use tickwire_pubsub::Payload;
 
-use super::{DerivedError, DerivedGuard, DerivedTopic, DerivedTopicError, DerivedTopics};
+use super::{DerivedError, DerivedGuard, DerivedTopics};
 use crate::access::Gates;
+use crate::topic_names::{DerivedTopic, DerivedTopicError};
 
 /// The default and the maximum number of bars in a join reply.
 pub(crate) const BARS: usize = 100;

@@ -11,7 +11,6 @@ mod movers;
 pub(crate) mod payload;
 mod reader;
 mod sent_bars;
-mod topic;
 
 use std::{
     sync::Arc,
@@ -35,11 +34,11 @@ pub(crate) use self::{
     kind::DerivedKind,
     movers::Movers,
     reader::DerivedReader,
-    topic::{DerivedTopic, DerivedTopicError},
 };
 use crate::{
     cluster::{ClusterService, DerivedAnswer},
     telemetry,
+    topic_names::DerivedTopic,
 };
 
 /// How long a client waits for its snapshot while the symbol has no reachable owner.

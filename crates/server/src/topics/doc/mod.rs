@@ -20,7 +20,7 @@ use tickwire_yjs::Message;
 pub(crate) use self::{
     closing::{End, Visitor},
     session::{DocProblem, DocSession, Reaction},
-    socket::{DocSockets, Library},
+    socket::DocSockets,
 };
 use super::{
     shared::{SharedTopics, TopicGuard},

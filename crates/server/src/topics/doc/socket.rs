@@ -34,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{DocProblem, DocSession, Documents, End, Reaction};
 use crate::{
-    access, auth::Principal, cluster::SocketSelector, config::ChannelKind, http::identify_token, live::LiveSettings,
+    access, auth::Principal, cluster::SocketSelector, config::ChannelKind, live::LiveSettings, mount::Library,
     telemetry,
 };
 
@@ -61,15 +61,6 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause before Hocuspocus is asked for the edits that a document lacks. It sends them all each time, so it is not asked at every keystroke.
 const QUESTION_DELAY: Duration = Duration::from_secs(1);
-
-/// A client library with its own protocol.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) enum Library {
-    /// `y-websocket`: one document, whose name is in the path.
-    YWebsocket(String),
-    /// `@hocuspocus/provider`: many documents, whose names are in the messages.
-    Hocuspocus,
-}
 
 /// The parts that the sockets use.
 #[derive(Debug)]
@@ -324,7 +315,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
     async fn open(&mut self, name: &str, token: Option<&str>) -> Result<Scope, DocProblem> {
         let live = self.parts.live.load();
         let principal = match token.filter(|token| !token.is_empty()) {
-            Some(token) => identify_token(&live, token).await.map_err(|error| unauthorized(&error))?,
+            Some(token) => live.identify_token(token).await.map_err(|error| unauthorized(&error))?,
             None => match access::owner(&self.client) {
                 Some(owner) => (*owner.principal()).clone(),
                 None => return Err(unauthorized(&"the connection has no owner")),

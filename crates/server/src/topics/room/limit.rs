@@ -6,7 +6,7 @@ use tickwire_pubsub::Topic;
 
 use crate::{metrics, telemetry::Throttle};
 
-/// A limit of [`RoomBounds`](super::RoomBounds).
+/// A limit of [`RoomBounds`](crate::config::RoomBounds).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum HistoryLimit {
     /// The size of one history.

@@ -11,10 +11,7 @@ mod rooms;
 mod saved;
 mod store;
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Instant};
 
 use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
@@ -27,28 +24,10 @@ pub(crate) use self::{
     guard::RoomGuard,
     history::Entry,
     message::{Origin, PublishError, RoomMessage},
-    relay::INTERNAL_PREFIX,
     rooms::Rooms,
     saved::{ReadSaved, SavedIn, UnsavedMessages},
-    store::RoomBounds,
 };
-use crate::access::Gate;
-
-/// How long the history of an empty room is kept if the configuration does not say it.
-pub(crate) const HISTORY_KEEP: Duration = Duration::from_secs(1800);
-
-/// The settings of a `[[channel]]` entry for its rooms.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RoomRule {
-    /// Events that are sent to everyone else in the room.
-    pub(crate) broadcast: Vec<String>,
-    /// Events whose payload is returned in the reply.
-    pub(crate) echo: Vec<String>,
-    /// Number of recent messages that a client gets when it joins.
-    pub(crate) history: usize,
-    /// An empty room is forgotten when its newest message has this age.
-    pub(crate) history_keep: Duration,
-}
+use crate::{access::Gate, live::RoomRule};
 
 /// A channel of the kind `room`.
 #[derive(Debug)]

@@ -8,10 +8,7 @@ use std::{fmt, sync::Arc};
 use tickwire_pubsub::{Broadcast, NodeId, Sink, Stamp, Topic};
 use tokio::sync::mpsc;
 
-use crate::metrics;
-
-/// The first character of internal topics. Topics of clients cannot begin with it.
-pub(crate) const INTERNAL_PREFIX: &str = "\u{1}";
+use crate::{metrics, topic_names::INTERNAL_PREFIX};
 
 /// Maximum number of relayed messages that wait to be delivered on this node.
 pub(super) const QUEUE_MAX: usize = 8_192;

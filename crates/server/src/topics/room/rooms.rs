@@ -21,7 +21,7 @@ use super::{
     message::{Origin, PublishError, RoomMessage},
     relay::{self, is_stamped_by},
     saved::SavedIn,
-    store::{Room, RoomBounds, RoomStore, StampedMessage},
+    store::{Room, RoomStore, StampedMessage},
 };
 use crate::cluster::{self, CallError, PeerClient, Request, encode_room_message};
 

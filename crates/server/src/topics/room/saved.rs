@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use tickwire_market::Moment;
 use tickwire_pubsub::{Stamp, Topic};
 
-use super::{RoomRule, history::Entry, relay::is_stamped_by, rooms::Rooms};
+use super::{history::Entry, relay::is_stamped_by, rooms::Rooms};
+use crate::live::RoomRule;
 use crate::metrics;
 
 /// How long the store keeps the messages of rooms for which no history is configured. The setting may have been removed by mistake.
@@ -128,7 +129,7 @@ mod tests {
     use tickwire_pubsub::{LoneNode, NodeId, Payload, PubSub};
 
     use super::*;
-    use crate::topics::room::{RoomBounds, RoomMessage};
+    use crate::{config::RoomBounds, topics::room::RoomMessage};
 
     const HISTORY: usize = 3;
     const KEEP: Duration = Duration::from_secs(60);

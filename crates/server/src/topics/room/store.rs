@@ -17,30 +17,15 @@ use parking_lot::Mutex;
 use tickwire_pubsub::{Payload, Stamp, Topic};
 
 use super::{
-    HISTORY_KEEP,
     guard::Listeners,
     history::{Entry, History},
     limit::HistoryLimit,
     saved::{SavedIn, UnsavedMessages, UnsavedRooms},
 };
-use crate::metrics;
-
-/// Limits for the histories of all rooms.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct RoomBounds {
-    /// Maximum number of rooms with a history.
-    pub(crate) rooms_max: usize,
-    /// Maximum size of all histories together.
-    pub(crate) bytes_max: usize,
-    /// Maximum size of one history. A joining client gets all of it in one reply, which must fit well into the socket's `outbox_bytes`.
-    pub(crate) room_bytes_max: usize,
-}
-
-impl Default for RoomBounds {
-    fn default() -> Self {
-        Self { rooms_max: 100_000, bytes_max: 256 << 20, room_bytes_max: 512 << 10 }
-    }
-}
+use crate::{
+    config::{HISTORY_KEEP, RoomBounds},
+    metrics,
+};
 
 /// A room whose history is kept. Each [`RoomGuard`](super::RoomGuard) holds a reference, so that a room is not forgotten while it is in use.
 pub(super) struct Room {

@@ -14,11 +14,12 @@ use tickwire_channels::{
 use tickwire_mqtt::{Message, Qos, Reason};
 use tickwire_pubsub::Payload;
 
-use crate::{
-    access,
-    auth::Principal,
-    mqtt::{EVENT, Hub, Topics, UserDelivery, is_to_user, topic_of, with_sender},
+use super::{
+    hub::{EVENT, Hub},
+    rights::{Topics, topic_of},
+    user_messages::{UserDelivery, is_to_user, with_sender},
 };
+use crate::{access, auth::Principal};
 
 /// The event that sends a message to another user.
 const SEND: &str = "send";

@@ -13,21 +13,17 @@ use std::{
 
 use ::metrics::{counter, gauge};
 use tickwire_channels::{Router, Workers};
-use tickwire_market::Market;
-use tickwire_presence::Presence;
 use tokio_util::sync::CancellationToken;
 
+use super::channels::ChannelParts;
 use crate::{
     admission::ConnectionLimiter,
     config::{Config, ConfigErrors, DevKey, Entry, Origin, Problem, Sources},
     feeds::RunningFeeds,
     lifecycle::Stop,
-    live::{self, ChannelParts, LiveSettings, Snapshot},
-    metrics,
-    mqtt::Hub,
-    part_settings, telemetry,
+    live::{self, LiveSettings, Snapshot},
+    metrics, part_settings, telemetry,
     tls::Tls,
-    topics::{derived::DerivedTopics, doc::Documents, room::Rooms, state::States},
 };
 
 /// How a new configuration changes a running node.
@@ -107,21 +103,15 @@ fn merge<'a>(old: &'a [Entry], new: &'a [Entry]) -> Vec<Setting<'a>> {
 
 /// Reloads the configuration of a running node, and the parts that it changes.
 #[derive(Debug)]
-pub(crate) struct Reloader {
-    pub(crate) sources: Sources,
-    pub(crate) live: LiveSettings,
-    pub(crate) market: Market,
-    pub(crate) derived: Arc<DerivedTopics>,
-    pub(crate) rooms: Arc<Rooms>,
-    pub(crate) states: Arc<States>,
-    pub(crate) documents: Arc<Documents>,
-    pub(crate) presence: Presence,
-    pub(crate) workers: Workers,
-    pub(crate) hub: Arc<Hub>,
-    pub(crate) limiter: Arc<ConnectionLimiter>,
-    pub(crate) feeds: Arc<RunningFeeds>,
-    pub(crate) tls: Option<Arc<Tls>>,
-    pub(crate) development_key: Option<DevKey>,
+pub(super) struct Reloader {
+    pub(super) sources: Sources,
+    pub(super) live: LiveSettings,
+    pub(super) channels: ChannelParts,
+    pub(super) workers: Workers,
+    pub(super) limiter: Arc<ConnectionLimiter>,
+    pub(super) feeds: Arc<RunningFeeds>,
+    pub(super) tls: Option<Arc<Tls>>,
+    pub(super) development_key: Option<DevKey>,
 }
 
 /// New settings that are checked and ready for use.
@@ -135,7 +125,7 @@ struct Prepared {
 
 impl Reloader {
     /// Handles requests to reload until the node ends.
-    pub(crate) async fn run(self: Arc<Self>, stop: Stop, cancel: CancellationToken) {
+    pub(super) async fn run(self: Arc<Self>, stop: Stop, cancel: CancellationToken) {
         while cancel.run_until_cancelled(stop.reload_requested()).await.is_some() {
             let reloaded = self.reload().await;
             count_reload(reloaded.is_ok());
@@ -183,15 +173,7 @@ impl Reloader {
         };
         let level_changed = config.log.level != old.config.log.level;
         let snapshot = Snapshot::new(config, auth);
-        let router = snapshot.router(&ChannelParts {
-            market: &self.market,
-            derived: &self.derived,
-            rooms: &self.rooms,
-            states: &self.states,
-            documents: &self.documents,
-            presence: &self.presence,
-            hub: &self.hub,
-        });
+        let router = self.channels.router(&snapshot);
         if let Some(tls) = &self.tls {
             // The configuration has just checked the files. If they have changed since, the next periodic check reports it.
             let _ = tls.reload();

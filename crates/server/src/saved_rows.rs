@@ -1,14 +1,10 @@
-//! State that is saved in rows beside the quotes.
+//! State that is saved in rows beside the quotes. A subsystem implements [`SavedRows`], and `persistence` calls it.
 
 use std::sync::Arc;
 
 use futures_util::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
-use tickwire_market::{Symbol, bars::is_bar_row, saved_to_json};
-use tickwire_state::{Records, SharedDocument};
+use tickwire_market::Symbol;
 use tickwire_store::{Change, Entry, Store, StoreError};
-
-use super::{QUOTES, bars, rooms, shared};
-use crate::{mqtt, topics::shared::Content};
 
 /// A part of the node that keeps its state in rows of the store.
 pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
@@ -48,24 +44,4 @@ pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
 
     /// The rows that have changed since the last call. `is_last` means that the node stops, so that nothing may be left for later.
     fn take_unsaved(&self, is_last: bool) -> Vec<Change>;
-}
-
-/// Whether the node can read a row. Those of other programs count as readable.
-pub(crate) fn is_readable(row: &Entry) -> bool {
-    if row.key.starts_with(QUOTES) {
-        saved_to_json(row.value.clone()).is_some()
-    } else if row.key.starts_with(rooms::PREFIX) {
-        rooms::decode(row).is_some()
-    } else if row.key.starts_with(bars::PREFIX) {
-        let key = std::str::from_utf8(&row.key[bars::PREFIX.len()..]);
-        key.is_ok_and(|key| is_bar_row(key, row.value.clone()))
-    } else if row.key.starts_with(<Records as Content>::ROWS) {
-        shared::is_readable::<Records>(row)
-    } else if row.key.starts_with(<SharedDocument as Content>::ROWS) {
-        shared::is_readable::<SharedDocument>(row)
-    } else if row.key.starts_with(mqtt::ROWS) {
-        mqtt::is_readable_row(row)
-    } else {
-        true
-    }
 }

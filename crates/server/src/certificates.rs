@@ -1,4 +1,4 @@
-//! Reads a certificate and its private key from PEM files.
+//! Reads a certificate and its private key from PEM files. The configuration checks the files, and `tls` serves them.
 
 use std::{
     io,
@@ -13,22 +13,32 @@ use rustls::{
     pki_types::{CertificateDer, PrivateKeyDer, pem, pem::PemObject as _},
     sign::CertifiedKey,
 };
+use tickwire_auth::files::read_bounded;
 use tickwire_cluster::Validity;
-
-use crate::config::TlsFiles;
 
 /// Certificate chains have a few kilobytes. A larger file is probably a mistake.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
+
+/// `[listen.tls]`: the PEM files for TLS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsFiles {
+    /// The server's certificate, followed by the intermediate certificates.
+    pub cert: PathBuf,
+    /// The private key of the certificate.
+    pub key: PathBuf,
+    /// The authority that signs the certificates of MQTT clients. `None`: clients need no certificate, and cannot use one.
+    pub client_ca: Option<PathBuf>,
+}
 
 /// The certificate of a server with its private key.
 #[derive(Debug)]
 pub(crate) struct Identity {
     /// The certificate chain and the private key.
-    pub(super) certified: CertifiedKey,
+    pub(crate) certified: CertifiedKey,
     /// The validity of the certificate in the chain that expires first.
-    pub(super) validity: Validity,
+    pub(crate) validity: Validity,
     /// The digest of both files.
-    pub(super) digest: Vec<u8>,
+    pub(crate) digest: Vec<u8>,
 }
 
 /// Why a certificate or key file cannot be used.
@@ -148,13 +158,13 @@ pub(crate) fn check_authority(setting: &'static str, file: &Path) -> Result<(), 
 }
 
 /// The cryptography provider. It does not depend on the default that the process has installed.
-pub(super) fn provider() -> Arc<CryptoProvider> {
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-pub(super) fn read(setting: &'static str, file: &Path) -> Result<Vec<u8>, IdentityError> {
+pub(crate) fn read(setting: &'static str, file: &Path) -> Result<Vec<u8>, IdentityError> {
     let unreadable = |cause| IdentityError::Unreadable { setting, file: file.to_owned(), cause };
-    crate::config::read_bounded(file, FILE_BYTES_MAX).map_err(unreadable)
+    read_bounded(file, FILE_BYTES_MAX).map_err(unreadable)
 }
 
 fn damaged(error: &pem::Error) -> String {

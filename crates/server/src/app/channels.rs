@@ -1,0 +1,91 @@
+//! Chooses the kind of channel for each route of the settings in force.
+
+use std::sync::Arc;
+
+use tickwire_channels::{JoinRequest, Joining, Kind, Refusal, Router};
+use tickwire_market::Market;
+use tickwire_presence::Presence;
+
+use crate::{
+    access::Gates,
+    config::ChannelKind,
+    demo,
+    live::{ChannelSetting, Route, Snapshot},
+    mqtt::{Hub, MessagesKind},
+    renewal::Renewer,
+    topics::{
+        derived::{DerivedKind, DerivedTopics},
+        doc::{DocKind, Documents},
+        occupancy::OccupancyKind,
+        presence::TrackedKind,
+        room::{RoomKind, Rooms},
+        state::{StateKind, States},
+        ticker::TickerKind,
+    },
+};
+
+/// The parts of the node that channels use.
+#[derive(Debug, Clone)]
+pub(super) struct ChannelParts {
+    pub(super) market: Market,
+    pub(super) derived: Arc<DerivedTopics>,
+    pub(super) rooms: Arc<Rooms>,
+    pub(super) states: Arc<States>,
+    pub(super) documents: Arc<Documents>,
+    pub(super) presence: Presence,
+    pub(super) hub: Arc<Hub>,
+}
+
+impl ChannelParts {
+    /// The routes from topics to channels, for the socket workers.
+    pub(super) fn router(&self, live: &Snapshot) -> Router {
+        let demo = demo::routes(&live.config, &self.presence);
+        let gate_of = |route| match route {
+            Route::Channel(index) => Some(live.channels[index].gate),
+            Route::Derived | Route::Occupancy | Route::Operators | Route::Internal => None,
+        };
+        let gates: Gates = live.routes().map(|(pattern, route)| (pattern, gate_of(route))).collect();
+        let renewer = Renewer::new(Arc::clone(&live.auth), gates.clone(), demo.clone());
+        let derived: Arc<dyn Kind> =
+            Arc::new(DerivedKind { topics: Arc::clone(&self.derived), market: self.market.clone(), gates });
+        live.routes().fold(demo.common(Arc::new(renewer)), |router, (pattern, route)| {
+            let kind: Arc<dyn Kind> = match route {
+                Route::Channel(index) => self.kind(&live.channels[index]),
+                Route::Derived => Arc::clone(&derived),
+                // Sockets have no scope. API keys can follow the events over event streams and gRPC.
+                Route::Operators => Arc::new(RefusingKind("unauthorized")),
+                Route::Occupancy | Route::Internal => Arc::new(RefusingKind("unmatched topic")),
+            };
+            router.route(pattern, kind)
+        })
+    }
+
+    /// The kind of channel that serves the topics of a `[[channel]]` entry.
+    fn kind(&self, setting: &ChannelSetting) -> Arc<dyn Kind> {
+        let Self { market, rooms, states, documents, presence, hub, .. } = self;
+        let gate = setting.gate;
+        let kind: Arc<dyn Kind> = match (&setting.room, &setting.rule.kind) {
+            (Some(rule), _) => Arc::new(RoomKind { rooms: Arc::clone(rooms), rule: Arc::clone(rule), gate }),
+            (None, ChannelKind::Occupancy) => Arc::new(OccupancyKind { presence: presence.clone(), gate }),
+            (None, ChannelKind::State(rule)) => {
+                Arc::new(StateKind { states: Arc::clone(states), rule: Arc::new(rule.clone()), gate })
+            }
+            (None, ChannelKind::Doc(rule)) => {
+                Arc::new(DocKind { documents: Arc::clone(documents), rule: Arc::new(*rule), gate })
+            }
+            (None, ChannelKind::Topic { .. }) => Arc::new(MessagesKind { hub: Arc::clone(hub) }),
+            (None, _) => Arc::new(TickerKind { market: market.clone(), gate }),
+        };
+        if setting.rule.presence { Arc::new(TrackedKind::new(kind, presence.clone(), gate)) } else { kind }
+    }
+}
+
+/// Refuses every join with this reason.
+#[derive(Debug)]
+struct RefusingKind(&'static str);
+
+impl Kind for RefusingKind {
+    fn join(&self, _: JoinRequest) -> Joining {
+        Refusal::reason(self.0).into()
+    }
+}

@@ -1,0 +1,28 @@
+//! Checks the rows of a store without loading them.
+
+use tickwire_market::{bars::is_bar_row, saved_to_json};
+use tickwire_state::{Records, SharedDocument};
+use tickwire_store::Entry;
+
+use super::{QUOTES, bars, rooms, shared};
+use crate::{mqtt, topics::shared::Content};
+
+/// Whether the node can read a row. Those of other programs count as readable.
+pub(crate) fn is_readable(row: &Entry) -> bool {
+    if row.key.starts_with(QUOTES) {
+        saved_to_json(row.value.clone()).is_some()
+    } else if row.key.starts_with(rooms::PREFIX) {
+        rooms::decode(row).is_some()
+    } else if row.key.starts_with(bars::PREFIX) {
+        let key = std::str::from_utf8(&row.key[bars::PREFIX.len()..]);
+        key.is_ok_and(|key| is_bar_row(key, row.value.clone()))
+    } else if row.key.starts_with(<Records as Content>::ROWS) {
+        shared::is_readable::<Records>(row)
+    } else if row.key.starts_with(<SharedDocument as Content>::ROWS) {
+        shared::is_readable::<SharedDocument>(row)
+    } else if row.key.starts_with(mqtt::ROWS) {
+        mqtt::is_readable_row(row)
+    } else {
+        true
+    }
+}

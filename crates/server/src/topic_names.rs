@@ -1,0 +1,14 @@
+//! The names of the topics that the server serves itself. No `[[channel]]` entry applies to them.
+
+mod derived;
+
+pub(crate) use self::derived::{DerivedTopic, DerivedTopicError};
+
+/// The first character of internal topics. Topics of clients cannot begin with it.
+pub(crate) const INTERNAL_PREFIX: &str = "\u{1}";
+
+/// The events of the cluster.
+pub(crate) const CLUSTER_EVENTS: &str = "events:cluster";
+
+/// The events of devices, for API keys with the scope `devices`.
+pub(crate) const DEVICE_EVENTS: &str = "events:devices";
