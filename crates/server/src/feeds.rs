@@ -2,18 +2,15 @@
 
 mod past;
 
-use std::{
-    sync::{Arc, OnceLock, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use tickwire_market::{
     Decimal, Quote, Symbol,
     feed::{FeedConfig, FeedStatus, Feeds, Offered, QuoteSink, SinkError, simulated::SimulatedPast},
 };
 
+pub(crate) use self::past::SavedMarket;
 use crate::{
-    cluster::ClusterService,
     lifecycle::Tasks,
     part_settings::{FeedSink, MarketSink},
 };
@@ -22,8 +19,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct RunningFeeds {
     sink: MarketSink,
-    /// Weak, because the service shows the status of the feeds.
-    cluster: OnceLock<Weak<ClusterService>>,
+    saved: Arc<SavedMarket>,
     root: Tasks,
     running: parking_lot::Mutex<Vec<Running>>,
 }
@@ -37,13 +33,8 @@ struct Running {
 
 impl RunningFeeds {
     /// No feeds yet. All later ones end with `root`.
-    pub(crate) fn new(sink: MarketSink, root: Tasks) -> Self {
-        Self { sink, cluster: OnceLock::new(), root, running: parking_lot::Mutex::default() }
-    }
-
-    /// Sets the service from which feeds read saved prices and bars. It is built after the feeds.
-    pub(crate) fn read_from(&self, cluster: &Arc<ClusterService>) {
-        self.cluster.get_or_init(|| Arc::downgrade(cluster));
+    pub(crate) fn new(sink: MarketSink, saved: SavedMarket, root: Tasks) -> Self {
+        Self { sink, saved: Arc::new(saved), root, running: parking_lot::Mutex::default() }
     }
 
     /// Runs exactly these feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
@@ -68,8 +59,7 @@ impl RunningFeeds {
             return before.swap_remove(at);
         }
         let tasks = self.root.branch();
-        let cluster = self.cluster.get().cloned().unwrap_or_default();
-        let sink = Arc::new(NodeSink { quotes: self.sink.of_feed(&config.name), cluster });
+        let sink = Arc::new(NodeSink { quotes: self.sink.of_feed(&config.name), saved: Arc::clone(&self.saved) });
         let feed = Feeds::start(vec![config.clone()], &sink, tasks.tracker(), tasks.cancelled());
         Running { config: config.clone(), feed, tasks }
     }
@@ -90,7 +80,7 @@ impl RunningFeeds {
 #[derive(Debug)]
 struct NodeSink {
     quotes: FeedSink,
-    cluster: Weak<ClusterService>,
+    saved: Arc<SavedMarket>,
 }
 
 impl QuoteSink for NodeSink {
@@ -99,13 +89,10 @@ impl QuoteSink for NodeSink {
     }
 
     async fn last_prices(&self, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
-        let Some(cluster) = self.cluster.upgrade() else { return Vec::new() };
-        past::last_prices(&cluster, symbols).await
+        past::last_prices(&self.saved, symbols).await
     }
 
     async fn fill_past(&self, past: SimulatedPast) {
-        if let Some(cluster) = self.cluster.upgrade() {
-            past::fill(&cluster, past).await;
-        }
+        past::fill(&self.saved, past).await;
     }
 }

@@ -1,12 +1,17 @@
 //! Remembers `Idempotency-Key`s, so that a request is executed once however often it is sent.
 //!
-//! This is the memory of one node. `cluster::idempotency` finds the node that owns a key.
+//! This is the memory of one node. [`IdempotencyKeys`] finds the node that owns a key.
+
+mod cluster;
+pub(crate) mod wire;
 
 use std::time::{Duration, Instant};
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use ring::digest::{SHA256, digest};
+
+pub(crate) use self::cluster::IdempotencyKeys;
 
 /// How long a finished request is remembered.
 const AGE_MAX: Duration = Duration::from_secs(600);
@@ -19,7 +24,7 @@ pub(crate) const KEY_BYTES_MAX: usize = 256;
 
 /// The keys of the last minutes. A request with a forgotten key is executed again.
 #[derive(Debug, Default)]
-pub(crate) struct Idempotency(Mutex<HashMap<Key, KeyState>>);
+struct Idempotency(Mutex<HashMap<Key, KeyState>>);
 
 /// A key together with its owner, so that clients cannot see or use up the keys of others.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -48,7 +53,7 @@ pub(crate) fn fingerprint(head: &str, payload: &[u8]) -> [u8; 32] {
 /// What to do with a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Claim {
-    /// The request is new. Execute it, then report the result with [`finish`](Idempotency::finish).
+    /// The request is new. Execute it, then report the result with [`finish`](IdempotencyKeys::finish).
     First,
     /// The request was executed before. Give the same answer.
     Done,
@@ -60,7 +65,7 @@ pub(crate) enum Claim {
 
 impl Idempotency {
     /// Claims a key for a request with this fingerprint, which takes at most this long.
-    pub(crate) fn claim(&self, key: &Key, fingerprint: [u8; 32], lasts: Duration, now: Instant) -> Claim {
+    fn claim(&self, key: &Key, fingerprint: [u8; 32], lasts: Duration, now: Instant) -> Claim {
         let mut keys = self.0.lock();
         let counts = |known: &&KeyState| {
             let age = now.saturating_duration_since(known.claimed_at);
@@ -82,7 +87,7 @@ impl Idempotency {
     }
 
     /// Records the result of the request that claimed the key. After a failure the key can be claimed again.
-    pub(crate) fn finish(&self, key: &Key, done: bool) {
+    fn finish(&self, key: &Key, done: bool) {
         let mut keys = self.0.lock();
         if done {
             if let Some(known) = keys.get_mut(key) {
@@ -94,7 +99,7 @@ impl Idempotency {
     }
 
     /// Forgets old keys.
-    pub(crate) fn sweep(&self, now: Instant) {
+    fn sweep(&self, now: Instant) {
         self.0.lock().retain(|_, known| now.saturating_duration_since(known.claimed_at) < AGE_MAX);
     }
 }

@@ -23,13 +23,14 @@ use tickwire_pubsub::MemberState;
 
 use crate::{
     admission::ConnectionLimiter,
-    cluster::{Answer, ClusterMode, ClusterService, NodeLoad, Request as NodeRequest},
+    cluster::ClusterMode,
     config::DrainConfig,
+    disconnect::Disconnects,
     feeds::RunningFeeds,
     http::{page, path},
     lifecycle::{Check, Lifecycle, TaskCount},
     live::LiveSettings,
-    observe::is_ready,
+    observe::{Observer, is_ready, wire::NodeLoad},
     persistence::Persistence,
     problem::{self, HttpProblem, truncated},
     stored_data::export_stream,
@@ -45,7 +46,8 @@ const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct AdminState {
     pub(crate) live: LiveSettings,
     pub(crate) mode: ClusterMode,
-    pub(crate) cluster: Arc<ClusterService>,
+    pub(crate) observer: Arc<Observer>,
+    pub(crate) disconnects: Arc<Disconnects>,
     pub(crate) limiter: Arc<ConnectionLimiter>,
     pub(crate) streams: Arc<StreamRegistry>,
     pub(crate) feeds: Arc<RunningFeeds>,
@@ -174,7 +176,10 @@ impl FromRequestParts<Arc<AdminState>> for CalledByAddress {
 /// Only fails for problems that a restart solves, so it never depends on other nodes.
 async fn alive(State(state): State<Arc<AdminState>>) -> Response {
     checked(
-        &[Check::new("workers", (!state.cluster.workers.is_healthy()).then(|| "a socket worker has ended".to_owned()))],
+        &[Check::new(
+            "workers",
+            (!state.observer.workers.is_healthy()).then(|| "a socket worker has ended".to_owned()),
+        )],
         false,
     )
 }
@@ -191,7 +196,7 @@ async fn ready(State(state): State<Arc<AdminState>>, request: Request) -> Respon
         .uri()
         .query()
         .is_some_and(|query| query.split('&').any(|pair| pair == "verbose" || pair.starts_with("verbose=")));
-    checked(&state.cluster.observer.checks(), verbose)
+    checked(&state.observer.checks(), verbose)
 }
 
 /// 200 or 503. Failed checks are always listed, the others only with `verbose`.
@@ -216,16 +221,16 @@ fn checked(checks: &[Check], verbose: bool) -> Response {
 async fn metrics(State(state): State<Arc<AdminState>>) -> Response {
     let headers =
         [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8"), (header::CACHE_CONTROL, "no-store")];
-    (headers, state.cluster.observer.metrics()).into_response()
+    (headers, state.observer.metrics()).into_response()
 }
 
 async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
     let report = state.mode.report();
-    let health = state.cluster.observer.cluster_health();
-    let loads = state.cluster.ask_all(NodeRequest::Load, LOAD_TIMEOUT).await;
+    let health = state.observer.cluster_health();
+    let loads = state.observer.loads(LOAD_TIMEOUT).await;
     let load_of = |member: &MemberReport| {
         let answer = loads.iter().find(|answer| answer.node == member.node)?;
-        if let Ok(Answer::Load(load)) = answer.answer { Some(load) } else { None }
+        answer.answer.ok()
     };
     let members: Vec<_> = report.members.iter().map(|member| member_json(&state, member, load_of(member))).collect();
     let discovery = report.discovery.as_ref().map(|discovery| {
@@ -239,7 +244,7 @@ async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
     let feeds: Vec<_> = state.feeds.status().iter().map(feed_json).collect();
     no_store(json!({
         "cluster": state.live.load().config.cluster.name,
-        "node": &*state.cluster.peers.local().name,
+        "node": &*state.observer.peers.local().name,
         "version": env!("CARGO_PKG_VERSION"),
         "expected": health.expected,
         "seen": health.seen,
@@ -264,7 +269,7 @@ fn feed_json(feed: &FeedStatus) -> serde_json::Value {
 
 /// Describes a member. The load is missing if the member does not answer.
 fn member_json(state: &AdminState, member: &MemberReport, load: Option<NodeLoad>) -> serde_json::Value {
-    let is_self = member.node == *state.cluster.peers.local();
+    let is_self = member.node == *state.observer.peers.local();
     let draining = is_self && state.lifecycle.health.is_draining();
     let link = member.link.as_ref().map(|link| {
         json!({
@@ -293,7 +298,7 @@ fn member_json(state: &AdminState, member: &MemberReport, load: Option<NodeLoad>
 }
 
 async fn store(State(state): State<Arc<AdminState>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
-    let described = state.persistence.describe(&state.cluster.peers.view()).await;
+    let described = state.persistence.describe(&state.observer.peers.view()).await;
     described.map(no_store).map_err(|error| {
         let title = "The store does not answer";
         HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, "store_unavailable", title, format!("{error}."))
@@ -310,15 +315,15 @@ async fn export_store(State(state): State<Arc<AdminState>>, _: CalledByAddress) 
 
 async fn memory(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
     let resident = telemetry::resident_bytes();
-    let connections = state.cluster.workers.connections();
-    let parts = state.cluster.observer.memory_parts();
+    let connections = state.observer.workers.connections();
+    let parts = state.observer.memory_parts();
     let parts = parts.iter().map(|part| (part.name, json!({"bytes": part.bytes, "growth_bytes": part.growth})));
     no_store(json!({
         "resident_bytes": resident,
         "parts": parts.collect::<BTreeMap<_, _>>(),
         "connections": connections,
-        "joins": state.cluster.workers.joins(),
-        "symbols": state.cluster.market.symbols(),
+        "joins": state.observer.workers.joins(),
+        "symbols": state.observer.market.symbols(),
         "open_connections_max": state.limiter.open_max(),
         "open_connections": state.limiter.open(),
     }))

@@ -1,6 +1,6 @@
 //! `/observe`: lists of the whole cluster, for `tickwire observe` and scripts.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use axum::{
     extract::{Path, Query, State, rejection::QueryRejection},
@@ -13,14 +13,17 @@ use tickwire_channels::survey::SocketNumber;
 
 use super::{AdminState, CalledByAddress, no_store};
 use crate::{
-    cluster::{Answer, Observed, Request, SocketSelector},
+    disconnect::SocketSelector,
     http::limit,
-    observe::{View, ViewQuery},
+    observe::{Observed, View, ViewQuery},
     problem::{HttpProblem, truncated},
 };
 
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 1_000;
+
+/// How long another node may take to close a socket.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_millis(1_400);
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ViewParams {
@@ -49,7 +52,7 @@ pub(super) async fn show(
     let limit = limit(params.limit, LIMIT, LIMIT_MAX)?;
     let query = ViewQuery::new(view, params.sort.as_deref(), limit).map_err(|error| invalid(format!("{error}.")))?;
     let query = ViewQuery { reverse: params.reverse, filter: params.filter, ..query };
-    let Observed { rows, missing } = state.cluster.observe(&query, params.node.as_deref()).await;
+    let Observed { rows, missing } = state.observer.observe(&query, params.node.as_deref()).await;
     let missing: Vec<_> = missing.iter().map(|(node, reason)| json!({"node": node, "reason": reason})).collect();
     Ok(no_store(json!({
         "view": view.name(),
@@ -70,17 +73,16 @@ pub(super) async fn disconnect(
     let unknown = || HttpProblem::not_found("no_such_socket", format!("There is no socket {:?}.", truncated(&socket)));
     let (worker, number) = socket.split_once('-').ok_or_else(unknown)?;
     let (worker, number) = (worker.parse().map_err(|_| unknown())?, number.parse().map_err(|_| unknown())?);
-    let request = Request::Disconnect(SocketSelector::Number(SocketNumber { worker, number }));
-    let answer = state.cluster.ask_node(request, &node).await;
+    let selector = SocketSelector::Number(SocketNumber { worker, number });
+    let answer = state.disconnects.close_on(&node, selector, DISCONNECT_TIMEOUT).await;
     let Some(answer) = answer else {
         return Err(HttpProblem::not_found("no_such_socket", format!("There is no node {:?}.", truncated(&node))));
     };
-    match answer.answer {
-        Ok(Answer::Done) => {
+    match answer {
+        Ok(()) => {
             tracing::info!(node, socket, "disconnected a socket over the admin port");
             Ok(no_store(json!({"node": node, "disconnected": socket})))
         }
-        Ok(_) => Err(HttpProblem::internal()),
         Err(error) => {
             let title = "The node does not answer";
             let detail = format!("{node} did not disconnect the socket: {error}.");

@@ -8,22 +8,24 @@ use parking_lot::Mutex;
 use tickwire_channels::{Router as ChannelRouter, Workers};
 use tickwire_market::{Clock, Market, MarketConfig, MarketSeams, Moment, bars::Bars, statistics::StatisticsReader};
 use tickwire_presence::Presence;
-use tickwire_pubsub::{NodeId, PubSub, Tracer};
+use tickwire_pubsub::{NodeId, PubSub, Tracer, requests::PeerClient};
 use tickwire_store::StoreConfig;
 use tickwire_workers::{Protocol, WorkerHandle};
-use tokio::{runtime::Handle, sync::broadcast};
+use tokio::runtime::Handle;
 
 use super::{Addresses, App, DevelopmentKey, Node, channels::ChannelParts};
 use crate::{
     admission::ConnectionLimiter,
     auth::Auth,
+    bar_history::BarReader,
     certificates::IdentityError,
-    cluster::{ClusterMode, ClusterService, OwnMovers, PeerClient, RemotePolls, secrets},
+    cluster::{ClusterMode, secrets},
     compute::Compute,
     config::{Config, DevKey},
-    feeds::RunningFeeds,
+    disconnect::Disconnects,
+    feeds::{RunningFeeds, SavedMarket},
     http::{SocketGateway, longpoll::SessionTokens},
-    idempotency::Idempotency,
+    idempotency::IdempotencyKeys,
     layout::Layout,
     lifecycle::{Lifecycle, Tasks},
     listener::{self, BindError, Bound, HttpTimeouts, Port, PortKind, PortParts},
@@ -32,21 +34,19 @@ use crate::{
     observe::{Departures, MemoryHistory, Observer},
     part_settings,
     persistence::{BarRows, Persistence, RoomRows, SharedRows},
+    quotes::Quotes,
     saved_rows::SavedRows,
     streams::{StreamParts, StreamRegistry},
     telemetry,
     tls::Tls,
     topics::{
-        derived::DerivedTopics,
+        derived::{DerivedSource, DerivedTopics},
         doc::Documents,
         room::{Rooms, SavedIn},
         state::States,
     },
     traces::Traces,
 };
-
-/// The disconnected users that a busy socket may have to catch up with.
-const DISCONNECTS_MAX: usize = 256;
 
 /// A node could not be built.
 #[derive(Debug, thiserror::Error)]
@@ -214,8 +214,17 @@ impl Node {
         let cancel = lifecycle.backend.cancelled().clone();
         let saved_bars = Arc::clone(&bar_rows);
         lifecycle.backend.supervise("bars", &lifecycle.stop, move || Arc::clone(&saved_bars).run(cancel.clone()));
+        let statistics = StatisticsReader::new(bars.clone());
+        let quotes = Arc::new(Quotes { peers: peers.clone(), market: market.clone(), bars: bars.clone(), statistics });
+        let bar_reader = Arc::new(BarReader {
+            peers: peers.clone(),
+            quotes: Arc::clone(&quotes),
+            bar_rows,
+            persistence: Arc::clone(&persistence),
+        });
         let feeds = RunningFeeds::new(
             part_settings::MarketSink { market: market.clone(), traces: traces.clone() },
+            SavedMarket { live: live.clone(), quotes: Arc::clone(&quotes), bars: Arc::clone(&bar_reader) },
             lifecycle.backend.branch(),
         );
         let feeds = Arc::new(feeds);
@@ -226,7 +235,7 @@ impl Node {
             workers: workers.clone(),
             hub: Arc::clone(&mqtt.hub),
             market: market.clone(),
-            bars: bars.clone(),
+            bars,
             rooms: Arc::clone(&rooms),
             states: Arc::clone(&states),
             documents: Arc::clone(&documents),
@@ -237,27 +246,8 @@ impl Node {
             persistence: Arc::clone(&persistence),
             lifecycle: lifecycle.clone(),
         });
-        let cluster = Arc::new(ClusterService {
-            peers: peers.clone(),
-            started_at: lifecycle.started_at,
-            workers: workers.clone(),
-            market: market.clone(),
-            statistics: StatisticsReader::new(bars.clone()),
-            bars,
-            movers: OwnMovers::default(),
-            live: live.clone(),
-            bar_rows,
-            observer,
-            rooms: Arc::clone(&rooms),
-            states: Arc::clone(&states),
-            documents: Arc::clone(&documents),
-            hub: Arc::clone(&mqtt.hub),
-            persistence: Arc::clone(&persistence),
-            idempotency: Idempotency::default(),
-            polls: RemotePolls::default(),
-            disconnects: broadcast::Sender::new(DISCONNECTS_MAX),
-        });
-        feeds.read_from(&cluster);
+        let hub = Arc::clone(&mqtt.hub);
+        let disconnects = Disconnects::new(peers.clone(), workers.clone(), move |selector| hub.disconnect(selector));
         let streams = StreamParts {
             live: live.clone(),
             market: market.clone(),
@@ -271,11 +261,16 @@ impl Node {
             limiter: Arc::clone(&limiter),
             workers: workers.clone(),
             lifecycle: lifecycle.clone(),
-            peers,
+            peers: peers.clone(),
             session_tokens,
         });
         Ok(Self {
             streams: Arc::new(StreamRegistry::new(&pubsub, io_threads, streams)),
+            derived_source: Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone())),
+            idempotency: Arc::new(IdempotencyKeys::new(peers.clone())),
+            disconnects: Arc::new(disconnects),
+            remote_polls: Arc::default(),
+            bars: bar_reader,
             feeds,
             bars_workers: Mutex::new(Some(bars_workers)),
             mode,
@@ -289,7 +284,9 @@ impl Node {
             presence,
             channels,
             workers,
-            cluster,
+            peers,
+            quotes,
+            observer,
             sockets,
             mqtt,
             limiter,

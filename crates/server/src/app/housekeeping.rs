@@ -25,15 +25,16 @@ impl Node {
         self.supervise("presence", move |cancel| presence.clone().run(cancel));
         let market = self.market.clone();
         self.supervise("market sweep", move |cancel| market.clone().run(cancel));
-        let (derived, cluster) = (Arc::clone(&self.derived), Arc::clone(&self.cluster));
-        self.supervise("derived topics", move |cancel| Arc::clone(&derived).run(Arc::clone(&cluster), cancel));
+        let derived = Arc::clone(&self.derived);
+        let source = Arc::clone(&self.derived_source);
+        self.supervise("derived topics", move |cancel| Arc::clone(&derived).run(Arc::clone(&source), cancel));
         let persistence = Arc::clone(&self.persistence);
         self.supervise("store", move |cancel| Arc::clone(&persistence).run(cancel));
         let persistence = Arc::clone(&self.persistence);
         self.supervise("store cache", move |cancel| Arc::clone(&persistence).run_cache(cancel));
         let tasks = &self.lifecycle.backend;
         let cancel = tasks.cancelled().clone();
-        tasks.spawn("memory", Arc::clone(&self.cluster.observer).watch_memory(cancel.clone()));
+        tasks.spawn("memory", Arc::clone(&self.observer).watch_memory(cancel.clone()));
         tasks
             .spawn("events", events::publish(self.mode.clone(), self.workers.clone(), Arc::clone(&self.rooms), cancel));
         let (states, live) = (Arc::clone(&self.states), self.live.clone());
@@ -75,7 +76,7 @@ impl Node {
             let live = self.live.load();
             let keep = |topic: &Topic| Some(live.room_rule(topic)?.history_keep);
             self.rooms.sweep(now, keep);
-            self.cluster.idempotency.sweep(now);
+            self.idempotency.sweep(now);
             let health = &self.lifecycle.health;
             if health.is_started() && !health.is_draining() {
                 let expected = live.config.cluster.expect;

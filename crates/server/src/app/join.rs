@@ -4,8 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use tickwire_pubsub::MemberState;
 
-use super::Node;
-use crate::cluster::PeerMessageHandler;
+use super::{Node, inbound::PeerMessageHandler};
 
 /// The longest wait for the claims of linked peers. A peer that hangs loses its link and counts as dead sooner.
 const CLAIMS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -28,11 +27,7 @@ impl Node {
     fn start_links(&self) {
         let rooms = Arc::clone(&self.rooms);
         self.supervise("rooms", move |cancel| Arc::clone(&rooms).listen(cancel));
-        let handler = Arc::new(PeerMessageHandler {
-            pubsub: self.pubsub.clone(),
-            presence: self.presence.clone(),
-            service: Arc::clone(&self.cluster),
-        });
+        let handler = Arc::new(PeerMessageHandler::new(self));
         let mode = self.mode.clone();
         self.supervise("mesh", move |cancel| mode.clone().run(handler.clone(), cancel));
     }

@@ -1,13 +1,14 @@
 //! The composition root: builds a node from its configuration, runs it and drains it.
 //!
 //! Only this module sees all parts of a node. Endpoints and tasks get the parts that they use, in the state struct of their own module, such as
-//! `http::HttpState` or `cluster::ClusterService`. [`build`] fills these structs.
+//! `http::HttpState` or `observe::Observer`. [`build`] fills these structs, and [`inbound`] registers the requests between nodes.
 
 mod build;
 mod channels;
 mod development_key;
 mod drain;
 mod housekeeping;
+mod inbound;
 mod join;
 mod node;
 pub(crate) mod reload;
@@ -101,7 +102,7 @@ impl App {
         }
         node.lifecycle.health.set_started();
         let took = node.lifecycle.started_at.elapsed();
-        tracing::info!(node = %node.cluster.peers.local(), http = %addresses.http, grpc = %addresses.grpc, admin = %addresses.admin, mesh = addresses.mesh.map(tracing::field::display), mqtt = addresses.mqtt.map(tracing::field::display), mqtts = addresses.mqtts.map(tracing::field::display), ?took, "ready");
+        tracing::info!(node = %node.peers.local(), http = %addresses.http, grpc = %addresses.grpc, admin = %addresses.admin, mesh = addresses.mesh.map(tracing::field::display), mqtt = addresses.mqtt.map(tracing::field::display), mqtts = addresses.mqtts.map(tracing::field::display), ?took, "ready");
         stop.drain_requested().await;
         node.drain(&admin_tasks, &root).await;
         development_key.clean_up();

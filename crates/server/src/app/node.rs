@@ -7,25 +7,30 @@ use parking_lot::Mutex;
 use tickwire_channels::Workers;
 use tickwire_market::{Market, bars::BarsWorkers};
 use tickwire_presence::Presence;
-use tickwire_pubsub::{PubSub, ReaderHub};
+use tickwire_pubsub::{PubSub, ReaderHub, requests::PeerClient};
 use tokio_util::sync::CancellationToken;
 
 use super::channels::ChannelParts;
 use crate::{
     admin::{self, AdminState},
     admission::ConnectionLimiter,
-    cluster::{ClusterMode, ClusterService},
+    bar_history::BarReader,
+    cluster::ClusterMode,
+    disconnect::Disconnects,
     feeds::RunningFeeds,
     grpc::{self, GrpcState},
-    http::{self, HttpState, SocketGateway},
+    http::{self, HttpState, SocketGateway, longpoll::RemotePolls},
+    idempotency::IdempotencyKeys,
     lifecycle::Lifecycle,
     live::LiveSettings,
     mqtt::Gateway,
+    observe::Observer,
     persistence::Persistence,
+    quotes::Quotes,
     streams::StreamRegistry,
     tls::Tls,
     topics::{
-        derived::DerivedTopics,
+        derived::{DerivedSource, DerivedTopics},
         doc::{DocSockets, Documents},
         room::Rooms,
         state::States,
@@ -46,7 +51,14 @@ pub(crate) struct Node {
     pub(crate) presence: Presence,
     pub(super) channels: ChannelParts,
     pub(crate) workers: Workers,
-    pub(crate) cluster: Arc<ClusterService>,
+    pub(crate) peers: PeerClient,
+    pub(crate) quotes: Arc<Quotes>,
+    pub(crate) bars: Arc<BarReader>,
+    pub(crate) derived_source: Arc<DerivedSource>,
+    pub(crate) idempotency: Arc<IdempotencyKeys>,
+    pub(crate) disconnects: Arc<Disconnects>,
+    pub(crate) remote_polls: Arc<RemotePolls>,
+    pub(crate) observer: Arc<Observer>,
     pub(crate) streams: Arc<StreamRegistry>,
     pub(crate) sockets: Arc<SocketGateway>,
     pub(crate) mqtt: Arc<Gateway>,
@@ -75,9 +87,15 @@ impl Node {
                 documents: Arc::clone(&self.documents),
                 live: self.live.clone(),
                 readers: ReaderHub::new(&self.pubsub, 1),
-                disconnects: self.cluster.disconnects.clone(),
+                disconnects: self.disconnects.selected.clone(),
             }),
-            cluster: Arc::clone(&self.cluster),
+            peers: self.peers.clone(),
+            quotes: Arc::clone(&self.quotes),
+            bars: Arc::clone(&self.bars),
+            derived_source: Arc::clone(&self.derived_source),
+            idempotency: Arc::clone(&self.idempotency),
+            disconnects: Arc::clone(&self.disconnects),
+            persistence: Arc::clone(&self.persistence),
             streams: Arc::clone(&self.streams),
             sockets: Arc::clone(&self.sockets),
             mqtt: Arc::clone(&self.mqtt),
@@ -96,7 +114,8 @@ impl Node {
             traces: self.traces.clone(),
             hub: Arc::clone(&self.mqtt.hub),
             states: Arc::clone(&self.states),
-            cluster: Arc::clone(&self.cluster),
+            idempotency: Arc::clone(&self.idempotency),
+            observer: Arc::clone(&self.observer),
         };
         grpc::router(&Arc::new(state))
     }
@@ -105,7 +124,8 @@ impl Node {
         admin::router(AdminState {
             live: self.live.clone(),
             mode: self.mode.clone(),
-            cluster: Arc::clone(&self.cluster),
+            observer: Arc::clone(&self.observer),
+            disconnects: Arc::clone(&self.disconnects),
             limiter: Arc::clone(&self.limiter),
             streams: Arc::clone(&self.streams),
             feeds: Arc::clone(&self.feeds),

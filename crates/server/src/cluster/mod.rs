@@ -1,35 +1,23 @@
-//! The server's side of the cluster.
+//! The start and the health of the mesh.
 //!
-//! [`ClusterMode`] joins the cluster, [`PeerClient`] sends requests to other nodes, [`PeerMessageHandler`] receives theirs, and
-//! [`ClusterService`] answers for the whole cluster. [`ClusterHealth`] says whether expected nodes are missing.
+//! [`ClusterMode`] joins the cluster, and [`ClusterHealth`] says whether expected nodes are missing. Each subsystem defines its own requests to other
+//! nodes with [`tickwire_pubsub::requests`], and `app` registers them.
 
-mod bar_history;
-mod client;
-mod derived;
-mod derived_wire;
 mod health;
-mod idempotency;
-mod inbound;
 mod mode;
-mod observe;
-mod read;
-mod service;
 #[cfg(test)]
-mod tests;
-mod wire;
+pub(crate) mod tests;
+
+use tickwire_pubsub::{NodeId, requests::PeerClient};
 
 pub(crate) use self::{
-    bar_history::BarHistory,
-    client::{
-        Answer, CallError, DerivedAnswer, DerivedQuery, LatestWithStatistics, NodeAnswer, NodeLoad, Notice, PeerClient,
-        Refreshed, Request, SocketSelector,
-    },
-    derived::OwnMovers,
     health::{ClusterHealth, ClusterHealthMonitor, HealthChange},
-    inbound::PeerMessageHandler,
     mode::{ClusterMode, secrets},
-    observe::Observed,
-    read::QuotesPage,
-    service::{ClusterService, RemotePolls},
-    wire::{decode_room_entry, decode_room_message, encode_room_entry, encode_room_message},
 };
+
+/// The member with this name, which may be this node.
+pub(crate) fn find_node(peers: &PeerClient, name: &str) -> Option<NodeId> {
+    let view = peers.view();
+    let mut nodes = std::iter::once(peers.local()).chain(view.members().iter().map(|member| &member.node));
+    nodes.find(|node| *node.name == *name).cloned()
+}

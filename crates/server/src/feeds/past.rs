@@ -14,7 +14,11 @@ use tickwire_market::{
 };
 use tickwire_pubsub::MemberState;
 
-use crate::{cluster::ClusterService, http::Prices};
+use crate::{
+    bar_history::BarReader,
+    live::LiveSettings,
+    quotes::{Prices, Quotes},
+};
 
 /// How many prices are read from their owners at the same time.
 const READS_MAX: usize = 64;
@@ -31,13 +35,21 @@ const RETRIES_MAX: usize = 150;
 /// How long the nodes have to send the values from their own folders to the owners, after the last node has become ready.
 const EXCHANGE_TIME: Duration = Duration::from_secs(1);
 
+/// The prices and bars from which a simulated market continues.
+#[derive(Debug)]
+pub(crate) struct SavedMarket {
+    pub(crate) live: LiveSettings,
+    pub(crate) quotes: Arc<Quotes>,
+    pub(crate) bars: Arc<BarReader>,
+}
+
 /// The newest mid prices of those symbols that have one.
-pub(super) async fn last_prices(cluster: &ClusterService, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
-    if !cluster.peers.is_single_node() && cluster.persistence.is_configured() {
+pub(super) async fn last_prices(saved: &SavedMarket, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
+    if !saved.quotes.peers.is_single_node() && saved.live.load().config.store.place.is_some() {
         // A node that never becomes ready must not stop the feed.
-        let _ = tokio::time::timeout(PRICES_TIMEOUT, saved_values_exchanged(cluster)).await;
+        let _ = tokio::time::timeout(PRICES_TIMEOUT, saved_values_exchanged(saved)).await;
     }
-    let market = &cluster.market;
+    let market = &saved.quotes.market;
     let read = |symbol: Symbol| async move {
         let latest = market.latest(&symbol).wait().await.ok()?;
         Some((symbol, Prices::of(&latest).mid()?))
@@ -48,10 +60,10 @@ pub(super) async fn last_prices(cluster: &ClusterService, symbols: Vec<Symbol>) 
 
 /// Waits until all expected nodes have been ready for a while. The first node of a cluster opens its symbols with its own saved values, and newer ones from
 /// other folders replace them a moment later. A market that began before would keep the old prices.
-async fn saved_values_exchanged(cluster: &ClusterService) {
-    let expected = cluster.live.load().config.cluster.expect.unwrap_or(0) as usize;
+async fn saved_values_exchanged(saved: &SavedMarket) {
+    let expected = saved.live.load().config.cluster.expect.unwrap_or(0) as usize;
     let nodes = || {
-        let view = cluster.peers.view();
+        let view = saved.quotes.peers.view();
         let is_complete = view.members().len() >= expected
             && view.members().iter().all(|member| member.state != MemberState::Joining);
         is_complete.then(|| view.members().iter().map(|member| member.node.clone()).collect::<Vec<_>>())
@@ -66,22 +78,22 @@ async fn saved_values_exchanged(cluster: &ClusterService) {
 }
 
 /// Adds the past to the bars of each symbol that has no earlier ones, and brings these bars to the owner of the symbol.
-pub(super) async fn fill(cluster: &ClusterService, past: SimulatedPast) {
+pub(super) async fn fill(saved: &SavedMarket, past: SimulatedPast) {
     let past = Arc::new(past);
-    let is_accepted = |symbol: &&Symbol| cluster.market.config().symbols.take(symbol);
+    let is_accepted = |symbol: &&Symbol| saved.quotes.market.config().symbols.take(symbol);
     let mut waiting: VecDeque<_> = past.symbols().filter(is_accepted).cloned().collect();
     let mut unsent = BTreeSet::new();
     let mut retries = 0;
     while retries < RETRIES_MAX && !(waiting.is_empty() && unsent.is_empty()) {
         let symbol = waiting.pop_front();
         let has_bars = match &symbol {
-            Some(symbol) => has_bars_before(cluster, symbol, past.until()).await,
+            Some(symbol) => has_bars_before(saved, symbol, past.until()).await,
             None => None,
         };
         match (symbol, has_bars) {
             (Some(_), Some(true)) => {}
             (Some(symbol), Some(false)) => {
-                add_bars(cluster, &past, symbol.clone()).await;
+                add_bars(saved, &past, symbol.clone()).await;
                 unsent.insert(symbol);
             }
             (undecided, _) => {
@@ -90,7 +102,7 @@ pub(super) async fn fill(cluster: &ClusterService, past: SimulatedPast) {
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
         }
-        unsent = cluster.market.send_loaded_state(unsent, false);
+        unsent = saved.quotes.market.send_loaded_state(unsent, false);
     }
     if !waiting.is_empty() {
         tracing::warn!(symbols = waiting.len(), "simulated symbols get no past: a store or a node does not answer");
@@ -98,16 +110,17 @@ pub(super) async fn fill(cluster: &ClusterService, past: SimulatedPast) {
 }
 
 /// Whether a symbol has bars before the minute of this time. `None` while a store or a node that may have some does not answer.
-async fn has_bars_before(cluster: &ClusterService, symbol: &Symbol, time: i64) -> Option<bool> {
+async fn has_bars_before(saved: &SavedMarket, symbol: &Symbol, time: i64) -> Option<bool> {
     let interval = Interval::Minute;
     let to = time - time.rem_euclid(interval.micros());
-    let history = cluster.bar_history(symbol, BarsQuery { interval, from: None, to: Some(to), limit: 1 }).await.ok()?;
+    let history =
+        saved.bars.bar_history(symbol, BarsQuery { interval, from: None, to: Some(to), limit: 1 }).await.ok()?;
     let has_bars = !history.bars.is_empty();
     (has_bars || history.missing.is_empty()).then_some(has_bars)
 }
 
-async fn add_bars(cluster: &ClusterService, past: &Arc<SimulatedPast>, symbol: Symbol) {
-    let bars = cluster.bars.clone();
+async fn add_bars(saved: &SavedMarket, past: &Arc<SimulatedPast>, symbol: Symbol) {
+    let bars = saved.quotes.bars.clone();
     let past = Arc::clone(past);
     let began = Instant::now();
     // A panic is logged by its hook, and leaves the symbol without a past.

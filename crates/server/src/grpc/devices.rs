@@ -83,13 +83,13 @@ async fn send_once(
     let device = &request.device;
     let fingerprint = fingerprint(&format!("command:{}:{device}", device.len()), &request.payload);
     let key = Key { owner: principal.identity().credential(), key: std::mem::take(&mut request.idempotency_key) };
-    let claimed = state.cluster.claim_key(key, fingerprint, deadline(&request) + UNFINISHED_MAX).await;
+    let claimed = state.idempotency.claim(key, fingerprint, deadline(&request) + UNFINISHED_MAX).await;
     match claimed.claim {
         Claim::First => {
             let sent = send(state, request).await;
             // After a timeout the device may have done it, so a repetition must not send it again.
             let is_done = sent.as_ref().map_or_else(|error| error.code() == Code::DeadlineExceeded, |_| true);
-            state.cluster.finish_key(claimed, is_done);
+            state.idempotency.finish(claimed, is_done);
             sent
         }
         Claim::Done => Ok(answer(Status::SentBefore, Vec::new())),

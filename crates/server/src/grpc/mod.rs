@@ -42,10 +42,11 @@ use self::{
     health::HealthService,
 };
 use crate::{
-    cluster::ClusterService,
+    idempotency::IdempotencyKeys,
     lifecycle::Lifecycle,
     live::LiveSettings,
     mqtt::Hub,
+    observe::Observer,
     streams::{StreamRegistry, TOPICS_COUNTED},
     topics::state::States,
     traces::Traces,
@@ -71,12 +72,13 @@ pub(crate) struct GrpcState {
     pub(crate) traces: Option<Arc<Traces>>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) states: Arc<States>,
-    pub(crate) cluster: Arc<ClusterService>,
+    pub(crate) idempotency: Arc<IdempotencyKeys>,
+    pub(crate) observer: Arc<Observer>,
 }
 
 /// The routes of the gRPC port.
 pub(crate) fn router(state: &Arc<GrpcState>) -> Router {
-    let health = HealthServer::new(HealthService(Arc::clone(&state.cluster.observer)));
+    let health = HealthServer::new(HealthService(Arc::clone(&state.observer)));
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(tickwire_proto::FILE_DESCRIPTOR_SET)

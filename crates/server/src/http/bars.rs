@@ -18,15 +18,17 @@ use tickwire_market::{
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{
-    Client, HttpState, PathText, Prices,
+    Client, HttpState, PathText,
     large_body::LargeBody,
     limit, may_read,
     quotes::{json_answer, owner_unreachable},
     symbol,
 };
 use crate::{
-    cluster::{Answer, BarHistory, Request},
+    bar_history::BarHistory,
+    observe::wire::ReadLoad,
     problem::{HttpProblem, truncated},
+    quotes::Prices,
     telemetry,
     topics::derived::payload,
 };
@@ -98,7 +100,7 @@ pub(super) async fn read_history(
     symbol: &Symbol,
     query: BarsQuery,
 ) -> Result<BarHistory, HttpProblem> {
-    state.cluster.bar_history(symbol, query).await.map_err(|error| match state.market.check_symbol(symbol) {
+    state.bars.bar_history(symbol, query).await.map_err(|error| match state.market.check_symbol(symbol) {
         Ok(()) => owner_unreachable(&error),
         Err(older_node) => HttpProblem::bad_request("invalid_symbol", format!("{older_node}.")),
     })
@@ -123,13 +125,13 @@ pub(super) async fn check_room(state: &HttpState, symbol: &Symbol) -> Result<(),
 /// every node has room for.
 async fn is_owner_full(state: &HttpState, symbol: &Symbol) -> bool {
     const DEADLINE: Duration = Duration::from_secs(2);
-    let Some(owner) = state.market.owner_elsewhere(symbol) else { return state.cluster.bars.is_full_for(symbol) };
+    let Some(owner) = state.market.owner_elsewhere(symbol) else { return state.quotes.bars.is_full_for(symbol) };
     let hours = state.live.load().config.bars.hours(symbol);
     if hours.is_some_and(|hours| hours.period_at(Moment::now().unix_us).trading_day.is_none()) {
         return false;
     }
-    let load = state.cluster.peers.ask(&owner, &Request::Load, DEADLINE).await;
-    matches!(load, Ok(Answer::Load(load)) if load.symbols > BarsConfig::default().symbols as u64)
+    let load = state.peers.ask(&owner, &ReadLoad, DEADLINE).await;
+    load.is_ok_and(|load| load.symbols > BarsConfig::default().symbols as u64)
 }
 
 fn query(params: &BarsParams, limit_max: usize) -> Result<BarsQuery, HttpProblem> {

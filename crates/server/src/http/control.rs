@@ -11,16 +11,14 @@ use axum::{
 use serde::Deserialize;
 use serde_json::json;
 use tickwire_market::LatestError;
+use tickwire_pubsub::requests::NodeAnswer;
 
 use super::{
     HttpState, PathText, Writer, body,
     quotes::{json_answer, unknown_symbol},
     symbol,
 };
-use crate::{
-    cluster::{Answer, NodeAnswer, Refreshed, Request, SocketSelector},
-    problem::HttpProblem,
-};
+use crate::{disconnect::SocketSelector, problem::HttpProblem, quotes::Refreshed};
 
 /// How long each node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -55,19 +53,15 @@ pub(super) async fn disconnect(
         }
     };
     tracing::info!(by = ?writer.principal.identity(), "disconnecting sockets");
-    let answers = state.cluster.ask_all(Request::Disconnect(selector), DEADLINE).await;
+    let answers = state.disconnects.close_everywhere(selector, DEADLINE).await;
     let nodes: Vec<_> =
         answers.iter().map(|answer| json!({"node": answer.node.name, "result": result(answer)})).collect();
     Ok((StatusCode::ACCEPTED, json_answer(json!({"nodes": nodes}).to_string())).into_response())
 }
 
 /// The result of a request on one node, as a stable code.
-fn result(answer: &NodeAnswer) -> &str {
-    match &answer.answer {
-        Ok(Answer::Refreshed(Refreshed { error: Some(error), .. })) => error,
-        Ok(_) => "ok",
-        Err(error) => error.code(),
-    }
+fn result<A>(answer: &NodeAnswer<A>) -> &'static str {
+    answer.answer.as_ref().map_or_else(|error| error.code(), |_| "ok")
 }
 
 /// `POST /v1/cache/{symbol}/refresh`: has each node read a symbol again from its owner. Returns the position of each node before and after.
@@ -81,7 +75,7 @@ pub(super) async fn refresh(
         HttpProblem::not_found("no_such_path", "The path for refreshing a symbol is /v1/cache/SYMBOL/refresh.")
     })?;
     let symbol = symbol(text)?;
-    let answers = state.cluster.ask_all(Request::Refresh(symbol.clone()), DEADLINE).await;
+    let answers = state.quotes.refresh_everywhere(&symbol, DEADLINE).await;
     let nodes: Vec<_> = answers.iter().map(refreshed).collect();
     Ok(json_answer(json!({"symbol": symbol.as_str(), "nodes": nodes}).to_string()))
 }
@@ -98,7 +92,7 @@ pub(super) async fn remove(
     tracing::info!(%symbol, by = ?writer.principal.identity(), "removing a symbol");
     // A store can have the symbol although no node shows it.
     state.market.forget(vec![symbol.clone()]);
-    let answers = state.cluster.ask_all(Request::AwaitSaved, DEADLINE).await;
+    let answers = state.persistence.saved_everywhere(DEADLINE).await;
     if latest == Err(LatestError::UnknownSymbol) && answers.iter().all(|answer| answer.answer.is_ok()) {
         return Err(unknown_symbol(&symbol));
     }
@@ -107,11 +101,9 @@ pub(super) async fn remove(
     Ok(json_answer(json!({"symbol": symbol.as_str(), "nodes": nodes}).to_string()))
 }
 
-fn refreshed(answer: &NodeAnswer) -> serde_json::Value {
-    let (before, after) = match &answer.answer {
-        Ok(Answer::Refreshed(Refreshed { before, after, .. })) => (before.as_ref(), after.as_ref()),
-        _ => (None, None),
-    };
+fn refreshed(answer: &NodeAnswer<Refreshed>) -> serde_json::Value {
+    let Refreshed { before, after, error } = answer.answer.clone().unwrap_or_default();
+    let result = error.as_deref().unwrap_or_else(|| result(answer));
     let took_us = u64::try_from(answer.took.as_micros()).unwrap_or(u64::MAX);
-    json!({"node": answer.node.name, "result": result(answer), "took_us": took_us, "before": before, "after": after})
+    json!({"node": answer.node.name, "result": result, "took_us": took_us, "before": before, "after": after})
 }

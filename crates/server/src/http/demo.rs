@@ -56,7 +56,7 @@ pub(super) async fn publish_binary(
 pub(super) async fn disconnect(State(state): State<Arc<HttpState>>, request: Request) -> Result<Response, HttpProblem> {
     let Control { params, .. } = control(&state, request).await?;
     let id = required(&params, "id")?.to_owned();
-    demo::disconnect(&state.sockets.workers, &state.pubsub, state.cluster.peers.local(), id);
+    demo::disconnect(&state.sockets.workers, &state.pubsub, state.peers.local(), id);
     Ok(done())
 }
 

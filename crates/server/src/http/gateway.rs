@@ -7,13 +7,13 @@ use tickwire_channels::{
     SocketInfo, WireFormat, Workers,
     handshake::{AuthToken, Params, Policy, ProtocolError, Protocols, Refusal},
 };
+use tickwire_pubsub::requests::PeerClient;
 
 use super::longpoll::SessionTokens;
 use crate::{
     access::{self, SocketOwner},
     admission::{Connection, ConnectionLimiter, LimitExceeded},
     auth::{Auth, AuthError, Principal, is_credential},
-    cluster::PeerClient,
     demo,
     lifecycle::Lifecycle,
     live::{LiveSettings, Snapshot},

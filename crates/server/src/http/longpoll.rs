@@ -6,6 +6,7 @@
 mod body;
 mod remote;
 mod token;
+pub(crate) mod wire;
 
 use std::{sync::Arc, time::SystemTime};
 
@@ -24,7 +25,7 @@ use tickwire_channels::{
 };
 use tickwire_pubsub::NodeId;
 
-pub(crate) use self::token::SessionTokens;
+pub(crate) use self::{remote::RemotePolls, token::SessionTokens};
 use self::{remote::SessionUnreachable, token::SessionAddress};
 use super::{
     SocketGateway,

@@ -16,7 +16,6 @@ mod openapi;
 pub(crate) mod page;
 pub(crate) mod path;
 mod presence;
-mod prices;
 mod quotes;
 mod search;
 mod state;
@@ -46,24 +45,27 @@ use tickwire_channels::handshake;
 use tickwire_faults::{Unit, point};
 use tickwire_market::{Market, Symbol};
 use tickwire_presence::Presence;
-use tickwire_pubsub::PubSub;
+use tickwire_pubsub::{PubSub, requests::PeerClient};
 
 use self::browser::PageRead;
 pub(crate) use self::gateway::SocketGateway;
-pub(crate) use self::prices::Prices;
 use crate::{
     auth::Principal,
-    cluster::ClusterService,
+    bar_history::BarReader,
     demo::DisconnectGuard,
+    disconnect::Disconnects,
+    idempotency::IdempotencyKeys,
     lifecycle::Tasks,
     live::{LiveSettings, Snapshot},
     metrics,
     mount::{Mount, Transport},
     mqtt::Gateway,
+    persistence::Persistence,
     problem::{self, HttpProblem},
+    quotes::Quotes,
     streams::StreamRegistry,
     telemetry,
-    topics::{doc::DocSockets, room::Rooms, state::States},
+    topics::{derived::DerivedSource, doc::DocSockets, room::Rooms, state::States},
     traces::Traces,
 };
 
@@ -77,7 +79,13 @@ pub(crate) struct HttpState {
     pub(crate) rooms: Arc<Rooms>,
     pub(crate) states: Arc<States>,
     pub(crate) documents: Arc<DocSockets>,
-    pub(crate) cluster: Arc<ClusterService>,
+    pub(crate) peers: PeerClient,
+    pub(crate) quotes: Arc<Quotes>,
+    pub(crate) bars: Arc<BarReader>,
+    pub(crate) derived_source: Arc<DerivedSource>,
+    pub(crate) idempotency: Arc<IdempotencyKeys>,
+    pub(crate) disconnects: Arc<Disconnects>,
+    pub(crate) persistence: Arc<Persistence>,
     pub(crate) streams: Arc<StreamRegistry>,
     pub(crate) sockets: Arc<SocketGateway>,
     pub(crate) mqtt: Arc<Gateway>,
@@ -87,7 +95,7 @@ pub(crate) struct HttpState {
 /// The router of the public port. `tasks` own all work that continues after a response.
 pub(crate) fn router(state: Arc<HttpState>, tasks: Tasks) -> Router {
     let tidied = routes().fallback(problem::not_found).with_state(Arc::clone(&state));
-    let local = state.cluster.peers.local();
+    let local = state.peers.local();
     let disconnects = DisconnectGuard::new(&state.live, &state.sockets.workers, &state.pubsub, local).map(Arc::new);
     let entrance = Entrance { state: Arc::clone(&state), tidied: tidied.clone(), tasks, _disconnects: disconnects };
     let unrouted = |State(state): State<Arc<HttpState>>, request: Request| serve_unrouted(state, tidied, request);

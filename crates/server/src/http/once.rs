@@ -35,11 +35,11 @@ pub(super) async fn once<T>(
     let Some(key) = idempotency_key(headers, principal)? else {
         return action().await.map(Once::First);
     };
-    let claimed = state.cluster.claim_key(key, fingerprint, lasts).await;
+    let claimed = state.idempotency.claim(key, fingerprint, lasts).await;
     match claimed.claim {
         Claim::First => {
             let done = action().await;
-            state.cluster.finish_key(claimed, done.is_ok());
+            state.idempotency.finish(claimed, done.is_ok());
             done.map(Once::First)
         }
         Claim::Done => Ok(Once::Repeated),

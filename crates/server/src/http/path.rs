@@ -111,7 +111,7 @@ async fn named(state: &HttpState, uri: &Uri) -> Option<Uri> {
 /// Whether the market has symbols such as `/ES`. Then `//ES` means this symbol even before its first quote, and not `ES`.
 async fn symbols_begin_with_slash(state: &HttpState) -> bool {
     let mut missing = BTreeSet::new();
-    let next = Box::pin(state.cluster.quotes(Some("/".to_owned()), 1, &mut missing)).await;
+    let next = Box::pin(state.quotes.list(Some("/".to_owned()), 1, &mut missing)).await;
     !missing.is_empty() || next.quotes.first().is_some_and(|quote| quote.latest.symbol.as_str().starts_with('/'))
 }
 

@@ -20,7 +20,7 @@ use tickwire_market::{
 use tickwire_pubsub::{NodeId, json::append_members};
 
 use super::{Client, HttpState, PathText, Writer, body, limit, may_read, symbol};
-use crate::{auth::Principal, cluster::QuotesPage, problem::HttpProblem, topics::derived::payload, traces};
+use crate::{auth::Principal, problem::HttpProblem, quotes::QuotesPage, topics::derived::payload, traces};
 
 const ACCEPTED_TYPES: &str = "application/json, application/x-ndjson, text/csv";
 
@@ -162,13 +162,13 @@ impl Listing {
         if self.left == 0 {
             return None;
         }
-        let page = if self.state.cluster.peers.is_single_node() {
+        let page = if self.state.peers.is_single_node() {
             let limit = self.left.min(CHUNK);
-            let quotes = self.state.cluster.own_quotes(self.after.as_deref(), limit);
+            let quotes = self.state.quotes.own_quotes(self.after.as_deref(), limit);
             QuotesPage { is_last: quotes.len() < limit, quotes }
         } else {
             let limit = self.left.min(CLUSTER_CHUNK);
-            Box::pin(self.state.cluster.quotes(self.after.take(), limit, &mut self.missing)).await
+            Box::pin(self.state.quotes.list(self.after.take(), limit, &mut self.missing)).await
         };
         Some(self.write(&page))
     }
@@ -214,7 +214,7 @@ pub(super) async fn one(
     let symbol = symbol(&text)?;
     may_read(&state.live.load(), &client.principal, &symbol)?;
     let latest = state.market.latest(&symbol).wait();
-    let statistics = state.cluster.statistics_of(&symbol).map(Ok);
+    let statistics = state.derived_source.statistics_of(&symbol).map(Ok);
     match future::try_join(latest, statistics).await {
         Ok((latest, statistics)) => {
             let mut out = Vec::new();

@@ -58,8 +58,9 @@ pub(super) async fn symbols(
 }
 
 async fn body(state: &HttpState, symbols: &[Symbol], has_more: bool) -> Vec<u8> {
-    let read =
-        |symbol| async move { join(state.market.latest(symbol).wait(), state.cluster.statistics_of(symbol)).await };
+    let read = |symbol| async move {
+        join(state.market.latest(symbol).wait(), state.derived_source.statistics_of(symbol)).await
+    };
     let reads: Vec<_> = symbols.iter().map(read).collect();
     let quotes: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).collect().await;
     let mut unreachable = Vec::new();

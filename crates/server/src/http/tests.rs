@@ -156,7 +156,7 @@ async fn symbol_beyond_the_memory_for_bars_is_answered_with_the_limit() {
     // The limit for bars is at its minimum if the market has few symbols.
     let app = app_with(&["market.symbols_max=10"]).await;
     let router = app.node().http_router();
-    let bars = &app.node().cluster.bars;
+    let bars = &app.node().quotes.bars;
     let [late, trades] = ["LATE", "TRADES"].map(|name| Symbol::new(name).unwrap());
     for number in (0..).take_while(|_| !(bars.is_full_for(&late) && bars.is_full_for(&trades))) {
         bars.set_symbol_restored(&Symbol::new(&format!("S{number}")).unwrap());

@@ -11,7 +11,7 @@ use futures_util::{
 };
 use smallvec::{SmallVec, smallvec};
 use tickwire_mqtt::{Message, Qos, Reason};
-use tickwire_pubsub::{NodeId, Topic};
+use tickwire_pubsub::{NodeId, Topic, requests::Handlers};
 
 use super::{
     directory::Directory,
@@ -22,7 +22,6 @@ use super::{
     user_messages::is_user_topic,
     wire::{MqttAnswer, MqttRequest, WireMessage},
 };
-use crate::cluster::{Answer, Notice, Request};
 
 /// How long another node may take for a message. The publisher waits for it.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,6 +36,19 @@ const PAGE: usize = 500;
 pub(crate) type Published = Result<Result<usize, Reason>, BoxFuture<'static, Result<usize, Reason>>>;
 
 impl Hub {
+    /// Takes the requests and messages of other nodes, and follows the links to them.
+    pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
+        let hub = Arc::clone(self);
+        handlers.serve(move |from, request: MqttRequest| hub.answer(from, request));
+        let hub = Arc::clone(self);
+        // Nobody waits for the result of a message with QoS 0.
+        handlers.receive(move |_, message: WireMessage| drop(hub.receive(message)));
+        let hub = Arc::clone(self);
+        handlers.on_linked(move |node| hub.linked(node));
+        let hub = Arc::clone(self);
+        handlers.on_unlinked(move |node| hub.unlinked(node));
+    }
+
     /// Publishes a message to the subscribers of all nodes. Returns how many there are. The outer error: the result follows later. `channel` is the topic for
     /// Phoenix clients, if the caller knows it.
     pub(crate) fn publish_everywhere(
@@ -64,9 +76,9 @@ impl Hub {
         let Some(directory) = &self.directory else { return when_saved(sum(&results, is_to_user), saved) };
         // The sender of a message to a user wants to know whether anybody has it.
         if message.qos == Qos::AtMostOnce && !is_to_user {
-            let notice = Notice::Mqtt(WireMessage::new(&message, self.now()));
+            let notice = WireMessage::new(&message, self.now());
             let nodes = directory.nodes_for(&message);
-            let sent = nodes.iter().filter(|node| directory.peers.notify(node, &notice)).count();
+            let sent = nodes.iter().filter(|node| directory.peers.notify(node, &notice).is_ok()).count();
             dropped("node_busy", nodes.len() - sent);
             results.push(Ok(sent));
             return Ok(sum(&results, is_to_user));
@@ -107,7 +119,7 @@ impl Hub {
     fn send(self: &Arc<Self>, node: NodeId, message: &Arc<Message>) -> BoxFuture<'static, Result<usize, Reason>> {
         let Some(directory) = &self.directory else { return ready(Ok(0)).boxed() };
         let number = if message.qos == Qos::ExactlyOnce { fastrand::u64(1..) } else { 0 };
-        let request = Request::Mqtt(MqttRequest::Publish(WireMessage::numbered(message, self.now(), number)));
+        let request = MqttRequest::Publish(WireMessage::numbered(message, self.now(), number));
         let peers = directory.peers.clone();
         let mut asked = peers.ask(&node, &request, PUBLISH_TIMEOUT);
         let (hub, message) = (Arc::clone(self), Arc::clone(message));
@@ -115,9 +127,9 @@ impl Hub {
             let deadline = tokio::time::Instant::now() + PUBLISH_TIMEOUT;
             loop {
                 match asked.await {
-                    Ok(Answer::Mqtt(MqttAnswer::Receivers(count))) => return Ok(usize::try_from(count).unwrap_or(1)),
-                    Ok(Answer::Mqtt(MqttAnswer::Refused(reason))) => return Err(reason),
-                    Ok(Answer::Mqtt(MqttAnswer::Leaving)) => hub.missed.left(&node, hub.now()),
+                    Ok(MqttAnswer::Receivers(count)) => return Ok(usize::try_from(count).unwrap_or(1)),
+                    Ok(MqttAnswer::Refused(reason)) => return Err(reason),
+                    Ok(MqttAnswer::Leaving) => hub.missed.left(&node, hub.now()),
                     _ => {}
                 }
                 if hub.missed.add_for(&node, &message, number) {
@@ -135,7 +147,7 @@ impl Hub {
     }
 
     /// Answers a request of another node. Changes are made before this returns.
-    pub(crate) fn answer(self: &Arc<Self>, from: &NodeId, request: MqttRequest) -> BoxFuture<'static, MqttAnswer> {
+    fn answer(self: &Arc<Self>, from: &NodeId, request: MqttRequest) -> BoxFuture<'static, MqttAnswer> {
         let answer = match request {
             MqttRequest::Command { device, payload, wants_reply, deadline } => {
                 let hub = Arc::clone(self);
@@ -182,7 +194,7 @@ impl Hub {
     }
 
     /// Takes a message of another node.
-    pub(crate) fn receive(&self, message: WireMessage) -> BoxFuture<'static, MqttAnswer> {
+    fn receive(&self, message: WireMessage) -> BoxFuture<'static, MqttAnswer> {
         let now = self.now();
         if !self.is_first_arrival(message.0.number, now) {
             return ready(MqttAnswer::Receivers(1)).boxed();
@@ -213,7 +225,7 @@ impl Hub {
     }
 
     /// A node was linked. Each of the two may have messages and sessions that the other one does not know.
-    pub(crate) fn linked(self: &Arc<Self>, node: &NodeId) {
+    fn linked(self: &Arc<Self>, node: &NodeId) {
         let Some(directory) = &self.directory else { return };
         let announced = directory.announce_all(node);
         self.catching_up.fetch_add(1, Ordering::Relaxed);
@@ -241,7 +253,7 @@ impl Hub {
     }
 
     /// A node cannot be reached any more. Call this while its subscriptions are known.
-    pub(crate) fn unlinked(&self, node: &NodeId) {
+    fn unlinked(&self, node: &NodeId) {
         let Some(directory) = &self.directory else { return };
         if self.nodes().contains(node) {
             self.missed.left(node, self.now());

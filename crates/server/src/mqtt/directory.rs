@@ -14,7 +14,10 @@ use hashbrown::{HashMap, HashSet};
 use parking_lot::{Mutex, RwLock};
 use ring::digest::{Context, SHA256};
 use tickwire_mqtt::{Filter, Message};
-use tickwire_pubsub::{Broadcast, NodeId, PubSub, RequestError, Sink, Subscription, Topic, View};
+use tickwire_pubsub::{
+    Broadcast, NodeId, PubSub, RequestError, Sink, Subscription, Topic, View,
+    requests::{CallError, PeerClient},
+};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -23,7 +26,6 @@ use super::{
     session::SessionId,
     wire::{MqttAnswer, MqttRequest},
 };
-use crate::cluster::{Answer, CallError, PeerClient, Request};
 
 /// How long a client waits for its session, and for the other nodes to learn of its subscriptions.
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -228,11 +230,11 @@ impl Directory {
 
     /// Announces something to one node. If its queue is full, it is linked again, and then gets everything.
     fn tell(&self, node: &NodeId, request: MqttRequest) -> BoxFuture<'static, ()> {
-        let told = self.peers.ask(node, &Request::Mqtt(request), SESSION_TIMEOUT);
+        let told = self.peers.ask(node, &request, SESSION_TIMEOUT);
         let (peers, node) = (self.peers.clone(), node.clone());
         async move {
             if let Err(CallError::Request(RequestError::Full)) = told.await {
-                peers.relink(&node);
+                peers.links().relink(&node);
             }
         }
         .boxed()
@@ -295,10 +297,7 @@ impl Hub {
         request: MqttRequest,
         timeout: Duration,
     ) -> Result<MqttAnswer, CallError> {
-        match self.parts.peers.ask(node, &Request::Mqtt(request), timeout).await? {
-            Answer::Mqtt(answer) => Ok(answer),
-            _ => Err(CallError::NotUnderstood),
-        }
+        self.parts.peers.ask(node, &request, timeout).await
     }
 
     /// Asks a node until it has answered or cannot be reached any more.

@@ -14,7 +14,7 @@ use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
 use tickwire_market::{Market, Moment};
 use tickwire_mqtt::{FilterTree, Message, Qos, Queued, Reason, Retained, Session, SessionLimits};
-use tickwire_pubsub::{Broadcast, NodeId, PubSub, Topic};
+use tickwire_pubsub::{Broadcast, NodeId, PubSub, Topic, requests::PeerClient};
 use tickwire_workers::CommandQueue;
 use tokio::sync::{Notify, Semaphore, SetOnce};
 
@@ -37,7 +37,6 @@ use super::{
     timers::Timers,
 };
 use crate::{
-    cluster::PeerClient,
     config::MqttConfig,
     lifecycle::Tasks,
     live::{LiveSettings, Snapshot},

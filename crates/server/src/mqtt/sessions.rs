@@ -21,7 +21,7 @@ use super::{
     timers::Timer,
     wire::MovedSession,
 };
-use crate::{auth::Principal, cluster::SocketSelector};
+use crate::{auth::Principal, disconnect::SocketSelector};
 
 /// How long a client may at least take to return after its node was lost, before its will is published.
 pub(super) const WILL_DELAY_S: u32 = 5;

@@ -2,11 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
 use tickwire_market::Symbol;
 use tickwire_mqtt::{Filter, Message, Qos, Queued, Reason, SavedSession, SubscribeOptions, Version, Will};
 use tickwire_proto::mesh::v1::{self as pb, server_mqtt_request, server_mqtt_response};
-use tickwire_pubsub::NodeId;
+use tickwire_pubsub::{
+    Lane, NodeId,
+    requests::{Notice, Request, write_message},
+};
 
 use super::{
     devices::CommandOutcome,
@@ -110,15 +114,59 @@ impl PartialEq for MqttAnswer {
 
 impl Eq for MqttAnswer {}
 
+impl Request for MqttRequest {
+    type Answer = MqttAnswer;
+    const NUMBER: u32 = 15;
+    const ANSWER_NUMBER: u32 = 14;
+
+    fn lane(&self) -> Lane {
+        match self {
+            // Large messages must not delay interest and claims.
+            Self::Retained { .. } | Self::Devices | Self::Symbols { .. } | Self::Keep(_) | Self::Missed { .. } => {
+                Lane::Bulk
+            }
+            // Messages from clients use a lane that reports loss.
+            Self::Publish(_) | Self::Command { .. } | Self::KeepForUser { .. } => Lane::Ingest,
+            // Interest uses this lane too, so the other node knows all that was announced before.
+            Self::Announce { .. } | Self::Take(_) => Lane::Control,
+        }
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        write_message(&to_request(self), body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        from_request(pb::ServerMqttRequest::decode(body).ok()?)
+    }
+
+    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
+        write_message(&to_response(answer), body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
+        from_response(pb::ServerMqttResponse::decode(body).ok()?)
+    }
+}
+
+/// As a notice, it is a message with QoS 0 for the clients of the node.
+impl Notice for WireMessage {
+    const NUMBER: u32 = 3;
+
+    fn lane(&self) -> Lane {
+        Lane::Publish
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        write_message(&self.0, body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        pb::ServerMqttMessage::decode(body).ok().map(Self)
+    }
+}
+
 impl WireMessage {
-    pub(crate) fn to_wire(&self) -> pb::ServerMqttMessage {
-        self.0.clone()
-    }
-
-    pub(crate) fn from_wire(message: pb::ServerMqttMessage) -> Self {
-        Self(message)
-    }
-
     /// `now` is the time to which the expiry of messages refers on this node.
     pub(super) fn new(message: &Message, now: u64) -> Self {
         Self(pb::ServerMqttMessage {
@@ -152,7 +200,7 @@ fn qos(level: u32) -> Option<Qos> {
     Qos::new(u8::try_from(level).ok()?)
 }
 
-pub(crate) fn to_request(request: &MqttRequest) -> pb::ServerMqttRequest {
+fn to_request(request: &MqttRequest) -> pb::ServerMqttRequest {
     use server_mqtt_request::Body;
     let body = match request {
         MqttRequest::Publish(message) => Body::Publish(message.0.clone()),
@@ -193,7 +241,7 @@ pub(crate) fn to_request(request: &MqttRequest) -> pb::ServerMqttRequest {
     pb::ServerMqttRequest { body: Some(body) }
 }
 
-pub(crate) fn from_request(request: pb::ServerMqttRequest) -> Option<MqttRequest> {
+fn from_request(request: pb::ServerMqttRequest) -> Option<MqttRequest> {
     use server_mqtt_request::Body;
     Some(match request.body? {
         Body::Publish(message) => MqttRequest::Publish(WireMessage(message)),
@@ -274,7 +322,7 @@ pub(super) fn from_kept(kept: pb::ServerMqttKeep) -> Option<KeptSession> {
     })
 }
 
-pub(crate) fn to_response(answer: &MqttAnswer) -> pb::ServerMqttResponse {
+fn to_response(answer: &MqttAnswer) -> pb::ServerMqttResponse {
     use server_mqtt_response::Body;
     let body = match answer {
         MqttAnswer::Receivers(count) => Body::Receivers(*count),
@@ -299,7 +347,7 @@ pub(crate) fn to_response(answer: &MqttAnswer) -> pb::ServerMqttResponse {
     pb::ServerMqttResponse { body: Some(body) }
 }
 
-pub(crate) fn from_response(response: pb::ServerMqttResponse) -> Option<MqttAnswer> {
+fn from_response(response: pb::ServerMqttResponse) -> Option<MqttAnswer> {
     use server_mqtt_response::Body;
     Some(match response.body? {
         Body::Receivers(count) => MqttAnswer::Receivers(count),

@@ -3,6 +3,7 @@
 //! Each list is a [`View`]. Its rows are JSON objects, so that nodes of different versions can show their rows in one table.
 
 mod checks;
+mod cluster;
 mod columns;
 mod departures;
 mod memory;
@@ -13,21 +14,23 @@ mod slow;
 mod table;
 mod threads;
 mod view;
+pub(crate) mod wire;
 
 use std::{net::SocketAddr, sync::Arc};
 
 use tickwire_channels::Workers;
 use tickwire_market::{Market, bars::Bars};
+use tickwire_pubsub::requests::PeerClient;
 
 pub(crate) use self::{
+    cluster::Observed,
     departures::Departures,
     memory::MemoryHistory,
-    slow::mark_slow,
-    table::{Row, matches, merge, sort},
+    table::{Row, sort},
     view::{View, ViewQuery},
 };
 use crate::{
-    cluster::{ClusterMode, PeerClient},
+    cluster::ClusterMode,
     feeds::RunningFeeds,
     lifecycle::{Check, Lifecycle},
     live::LiveSettings,

@@ -6,6 +6,7 @@ mod background;
 mod bar_history;
 mod bars;
 mod cache;
+mod cluster;
 mod free_space;
 mod nodes;
 mod pending;
@@ -14,6 +15,7 @@ mod removal;
 mod rooms;
 mod shared;
 mod status;
+pub(crate) mod wire;
 
 use std::{
     collections::VecDeque,
@@ -25,6 +27,7 @@ use ::metrics::{counter, gauge};
 use futures_util::TryStreamExt as _;
 use parking_lot::Mutex;
 use tickwire_market::{Market, Symbol, UnsavedValues};
+use tickwire_pubsub::requests::PeerClient;
 use tickwire_store::{Change, Store, StoreConfig, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
 use tokio::{sync::watch, time::MissedTickBehavior};
@@ -45,7 +48,7 @@ pub(crate) use self::{
     shared::SharedRows,
     status::describe,
 };
-use crate::{cluster::PeerClient, config::StoreSettings, metrics, saved_rows::SavedRows};
+use crate::{config::StoreSettings, metrics, saved_rows::SavedRows};
 
 /// How often changed values are saved. After a crash, the changes of this time are missing.
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);

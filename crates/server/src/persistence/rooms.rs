@@ -10,10 +10,12 @@ use tickwire_pubsub::{Epoch, Stamp, Topic};
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
 use crate::{
-    cluster::{decode_room_entry, encode_room_entry},
     live::LiveSettings,
     saved_rows::SavedRows,
-    topics::room::{self, Rooms},
+    topics::room::{
+        self, Rooms,
+        wire::{decode_room_entry, encode_room_entry},
+    },
 };
 
 /// The keys begin with it, followed by the topic, [`TOPIC_END`] and the position of the message.

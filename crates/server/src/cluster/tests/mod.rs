@@ -1,13 +1,8 @@
-//! Tests with several nodes in one process, linked by a simulated network.
+//! Several nodes in one process, linked by a simulated network. The tests of all subsystems use them.
 
-mod calls;
-mod derived;
 mod life;
 mod nodes;
 mod older_node;
-mod reads;
-mod rooms;
-mod states;
 
 use std::sync::Arc;
 
@@ -17,6 +12,7 @@ use tickwire_pubsub::{
     testing::{Endpoint, Network},
 };
 
+pub(crate) use self::nodes::{ADMIN, Guest, PATIENCE, TestCluster, TestNode, eventually};
 use self::older_node::OlderNode;
 
 /// A node in a simulated [`Network`].

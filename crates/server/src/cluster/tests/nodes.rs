@@ -14,36 +14,37 @@ use crate::{
     Addresses, App, Failed,
     app::Node,
     auth::{Grant, mint, unix_now},
-    cluster::{ClusterMode, Request},
+    cluster::ClusterMode,
     config::{Config, Sources},
+    observe::wire::ReadLoad,
 };
 
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
-pub(super) const ADMIN: &str = "admin-key-0123456789abcd";
+pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const ADMIN: &str = "admin-key-0123456789abcd";
 const TOKEN_SECRET: &str = "0123456789abcdef0123456789abcdef";
 
 /// A cluster of running nodes.
-pub(super) struct TestCluster {
-    pub(super) network: Arc<Network>,
-    pub(super) nodes: Vec<TestNode>,
+pub(crate) struct TestCluster {
+    pub(crate) network: Arc<Network>,
+    pub(crate) nodes: Vec<TestNode>,
 }
 
 /// A running node.
-pub(super) struct TestNode {
-    pub(super) id: NodeId,
-    pub(super) node: Arc<Node>,
-    pub(super) addresses: Addresses,
-    pub(super) ended: JoinHandle<Result<(), Failed>>,
+pub(crate) struct TestNode {
+    pub(crate) id: NodeId,
+    pub(crate) node: Arc<Node>,
+    pub(crate) addresses: Addresses,
+    pub(crate) ended: JoinHandle<Result<(), Failed>>,
 }
 
 impl TestCluster {
     /// Starts nodes named `n0`, `n1` and so on with these additional settings, and waits until all are ready.
-    pub(super) async fn start(count: usize, sets: &[&str]) -> Self {
+    pub(crate) async fn start(count: usize, sets: &[&str]) -> Self {
         Self::start_versions(&vec![false; count], sets).await
     }
 
     /// The same with a node for each entry. Those with `true` answer other nodes like version 0.2.0.
-    pub(super) async fn start_versions(are_older: &[bool], sets: &[&str]) -> Self {
+    pub(crate) async fn start_versions(are_older: &[bool], sets: &[&str]) -> Self {
         let mut cluster = Self { network: Network::new(), nodes: Vec::new() };
         for (number, is_older) in (0..).zip(are_older) {
             cluster.add(number, sets, *is_older);
@@ -82,30 +83,30 @@ impl TestCluster {
     }
 
     /// A room that this node owns.
-    pub(super) fn room_of(&self, owner: usize) -> String {
+    pub(crate) fn room_of(&self, owner: usize) -> String {
         self.name_owned_by(owner, "room:")
     }
 
     /// A symbol that this node owns after its first quote.
-    pub(super) fn symbol_of(&self, owner: usize) -> String {
+    pub(crate) fn symbol_of(&self, owner: usize) -> String {
         self.name_owned_by(owner, "SYM")
     }
 
-    pub(super) fn name_owned_by(&self, owner: usize, prefix: &str) -> String {
+    pub(crate) fn name_owned_by(&self, owner: usize, prefix: &str) -> String {
         let view = self.nodes[0].node.mode.members().view();
         let is_owned = |name: &String| view.preferred_owner(name) == Some(&self.nodes[owner].id);
         (0..).map(|number| format!("{prefix}{number}")).find(is_owned).unwrap()
     }
 
     /// Waits until all nodes know the subscriptions of the others. Interest and answers use the same lane, so they arrive in order.
-    pub(super) async fn settle(&self) {
+    pub(crate) async fn settle(&self) {
         for TestNode { node, .. } in &self.nodes {
-            node.cluster.peers.ask_others(&Request::Load, PATIENCE).await;
+            node.peers.ask_others(&ReadLoad, PATIENCE).await;
         }
     }
 
     /// Removes a node without a goodbye, and has the others notice.
-    pub(super) fn crash(&self, index: usize) {
+    pub(crate) fn crash(&self, index: usize) {
         let gone = &self.nodes[index].id;
         self.network.crash(gone);
         for other in self.nodes.iter().filter(|other| other.id != *gone) {
@@ -113,7 +114,7 @@ impl TestCluster {
         }
     }
 
-    pub(super) async fn end(self) {
+    pub(crate) async fn end(self) {
         for TestNode { node, ended, .. } in self.nodes {
             node.lifecycle.stop.request();
             node.lifecycle.stop.request();
@@ -123,24 +124,24 @@ impl TestCluster {
 }
 
 impl TestNode {
-    pub(super) fn http(&self, path: &str) -> String {
+    pub(crate) fn http(&self, path: &str) -> String {
         format!("http://{}{path}", self.addresses.http)
     }
 
-    pub(super) async fn post(&self, path: &str, body: Value, headers: &[(&str, &str)]) -> reqwest::Response {
+    pub(crate) async fn post(&self, path: &str, body: Value, headers: &[(&str, &str)]) -> reqwest::Response {
         let request = reqwest::Client::new().post(self.http(path)).bearer_auth(ADMIN).json(&body);
         let request = headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
         request.send().await.unwrap()
     }
 
-    pub(super) async fn admin(&self, path: &str) -> (u16, String) {
+    pub(crate) async fn admin(&self, path: &str) -> (u16, String) {
         let answer = reqwest::get(format!("http://{}{path}", self.addresses.admin)).await.unwrap();
         (answer.status().as_u16(), answer.text().await.unwrap())
     }
 }
 
 /// Waits until a condition holds.
-pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
     let deadline = tokio::time::Instant::now() + PATIENCE;
     while !holds().await {
         assert!(tokio::time::Instant::now() < deadline, "not so in time: {what}");
@@ -150,20 +151,20 @@ pub(super) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool)
 
 /// A client with one topic, over a WebSocket with the V2 format.
 #[derive(Debug)]
-pub(super) struct Guest {
+pub(crate) struct Guest {
     socket: WebSocketStream<MaybeTlsStream<TcpStream>>,
     topic: String,
     /// The response to the join.
-    pub(super) joined: Value,
+    pub(crate) joined: Value,
 }
 
 impl Guest {
-    pub(super) async fn join(node: &TestNode, topic: &str) -> Self {
+    pub(crate) async fn join(node: &TestNode, topic: &str) -> Self {
         Self::join_with(node, topic, "").await
     }
 
     /// Joins with a token of this user.
-    pub(super) async fn join_as(node: &TestNode, topic: &str, user: &str) -> Self {
+    pub(crate) async fn join_as(node: &TestNode, topic: &str, user: &str) -> Self {
         let grant = Grant {
             user: user.to_owned(),
             allow: vec!["*".parse().unwrap()],
@@ -180,7 +181,7 @@ impl Guest {
 
     /// # Errors
     /// If the server refuses the join; the error is its reply.
-    pub(super) async fn try_join(node: &TestNode, topic: &str, query: &str) -> Result<Self, Value> {
+    pub(crate) async fn try_join(node: &TestNode, topic: &str, query: &str) -> Result<Self, Value> {
         let url = format!("ws://{}/socket/websocket?vsn=2.0.0{query}", node.addresses.http);
         let (socket, _) = tokio_tungstenite::connect_async(url).await.unwrap();
         let mut guest = Self { socket, topic: topic.to_owned(), joined: Value::Null };
@@ -193,25 +194,25 @@ impl Guest {
         Ok(guest)
     }
 
-    pub(super) async fn say(&mut self, event: &str, payload: Value) {
+    pub(crate) async fn say(&mut self, event: &str, payload: Value) {
         let message = json!(["1", "1", self.topic, event, payload]);
         self.socket.send(Message::text(message.to_string())).await.unwrap();
     }
 
     /// The next message, if it arrives within this time.
-    pub(super) async fn next_within(&mut self, time: Duration) -> Option<Value> {
+    pub(crate) async fn next_within(&mut self, time: Duration) -> Option<Value> {
         match tokio::time::timeout(time, self.socket.next()).await.ok()? {
             Some(Ok(Message::Text(text))) => Some(serde_json::from_str(&text).unwrap()),
             other => panic!("expected a text, seen {other:?}"),
         }
     }
 
-    pub(super) async fn next(&mut self) -> Value {
+    pub(crate) async fn next(&mut self) -> Value {
         self.next_within(PATIENCE).await.expect("a message in time")
     }
 
     /// Sends an event and waits for its reply. Returns the messages that arrived before the reply.
-    pub(super) async fn shout(&mut self, payload: Value) -> Vec<Value> {
+    pub(crate) async fn shout(&mut self, payload: Value) -> Vec<Value> {
         self.say("shout", payload).await;
         let mut heard = Vec::new();
         loop {
@@ -225,7 +226,7 @@ impl Guest {
     }
 
     /// The payloads of the next messages.
-    pub(super) async fn hears(&mut self, count: usize) -> Vec<Value> {
+    pub(crate) async fn hears(&mut self, count: usize) -> Vec<Value> {
         let mut heard = Vec::new();
         while heard.len() < count {
             heard.push(self.next().await[4].clone());
@@ -233,7 +234,7 @@ impl Guest {
         heard
     }
 
-    pub(super) async fn closed(&mut self) -> u16 {
+    pub(crate) async fn closed(&mut self) -> u16 {
         match tokio::time::timeout(PATIENCE, self.socket.next()).await.expect("a close in time") {
             Some(Ok(Message::Close(Some(frame)))) => frame.code.into(),
             other => panic!("expected a close frame, seen {other:?}"),

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
+use prost::Message as _;
+use tickwire_proto::mesh::v1::{ServerRequest, server_request::Body};
 use tickwire_pubsub::{Inbound, Lane, NodeId, Part, ProtocolViolation, View};
-
-use crate::cluster::{Request, wire::decode_request};
 
 pub(super) struct OlderNode(pub(super) Arc<dyn Inbound>);
 
@@ -25,9 +25,9 @@ impl Inbound for OlderNode {
 
     fn request(&self, from: &NodeId, lane: Lane, part: Part, request: Bytes) -> BoxFuture<'static, Bytes> {
         let is_unknown = part == Part::Server
-            && match decode_request(request.clone()) {
-                Some(Request::Derived(_)) => true,
-                Some(Request::Bars { query, .. }) => !matches!(query.interval.name(), "1s" | "1m"),
+            && match ServerRequest::decode(request.clone()).unwrap().body {
+                Some(Body::Derived(_)) => true,
+                Some(Body::Bars(request)) => !matches!(request.interval.as_str(), "1s" | "1m"),
                 _ => false,
             };
         if is_unknown { Box::pin(ready(Bytes::new())) } else { self.0.request(from, lane, part, request) }

@@ -13,7 +13,7 @@ use tickwire_market::{
     bars::{Bar, BarsQuery, Interval},
     calendar::MarketHours,
 };
-use tickwire_pubsub::RequestError;
+use tickwire_pubsub::{RequestError, requests::CallError};
 
 use super::{
     super::{
@@ -26,7 +26,7 @@ use super::{
     UdfError, invalid, params, required, resolution,
 };
 use crate::{
-    cluster::{BarHistory, CallError},
+    bar_history::BarHistory,
     problem::{HttpProblem, truncated},
 };
 
@@ -79,7 +79,7 @@ async fn read(state: &HttpState, symbol: &Symbol, query: BarsQuery) -> Result<Ve
     let history = read_history(state, symbol, query).await?;
     let BarHistory { bars, day, missing } = history;
     // Charts take an empty answer for the end of the history. So it must not come from a present node whose store fails.
-    let view = state.cluster.peers.view();
+    let view = state.peers.view();
     if bars.is_empty() && view.members().iter().any(|member| missing.contains(&*member.node.name)) {
         return Err(owner_unreachable(&CallError::Request(RequestError::Timeout)));
     }

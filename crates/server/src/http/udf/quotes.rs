@@ -13,13 +13,13 @@ use tickwire_market::{LatestError, Symbol, statistics::Statistics};
 
 use super::{
     super::{
-        Client, HttpState, Prices, listed_names, may_read,
+        Client, HttpState, listed_names, may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
         symbol,
     },
     UdfError, invalid, params, required,
 };
-use crate::{auth::Principal, problem::HttpProblem};
+use crate::{auth::Principal, problem::HttpProblem, quotes::Prices};
 
 /// The most symbols of a request.
 const SYMBOLS_MAX: usize = 200;
@@ -63,7 +63,7 @@ async fn read(state: &HttpState, principal: &Principal, name: &str) -> Result<Ma
         LatestError::UnknownSymbol => unknown_symbol(&symbol),
         LatestError::OwnerUnreachable => owner_unreachable(&error),
     })?;
-    let statistics = state.cluster.statistics_of(&symbol).await;
+    let statistics = state.derived_source.statistics_of(&symbol).await;
     Ok(values(&symbol, Prices::of(&latest), statistics.as_ref()))
 }
 

@@ -15,7 +15,7 @@ use tickwire_market::{
 
 use super::{
     super::{
-        Client, HttpState, Prices, limit, may_read,
+        Client, HttpState, limit, may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
         search::Search,
         symbol as parse_symbol,
@@ -24,7 +24,7 @@ use super::{
     resolution::{self, Unit},
     session,
 };
-use crate::problem::HttpProblem;
+use crate::{problem::HttpProblem, quotes::Prices};
 
 /// The default and the maximum number of results of a search.
 const RESULTS: usize = 30;
@@ -98,7 +98,7 @@ pub(in super::super) async fn symbol(
 /// prices has at most one digit more than they have.
 async fn places(state: &HttpState, symbol: &Symbol, prices: Prices) -> Result<u32, HttpProblem> {
     let query = BarsQuery { interval: Interval::Hour, from: None, to: None, limit: BARS_READ };
-    let answer = state.cluster.bars(symbol, query).await.map_err(|error| owner_unreachable(&error))?;
+    let answer = state.bars.bars(symbol, query).await.map_err(|error| owner_unreachable(&error))?;
     let mid_prices = answer.bars.iter().flat_map(|bar| [bar.open, bar.high, bar.low, bar.close]);
     let from_bars =
         mid_prices.map(|price| rounded_places(price).unwrap_or_else(|| significant_places(price).saturating_sub(1)));

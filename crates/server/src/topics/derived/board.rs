@@ -20,11 +20,9 @@ use super::{
     movers::{MOVERS, Movers},
     payload,
     sent_bars::{BarChange, SentBars},
+    source::{DerivedAnswer, DerivedQuery},
 };
-use crate::{
-    cluster::{DerivedAnswer, DerivedQuery},
-    metrics::{self, Counted},
-};
+use crate::metrics::{self, Counted};
 
 /// How often bars are read. Statistics and movers are read with every [`SLOW`]th tick.
 pub(super) const TICK: Duration = Duration::from_millis(250);

@@ -3,7 +3,7 @@
 //! The owner of a symbol computes its values. Each node reads those that its own clients have joined, a few times per second and in batches for each
 //! owner. It sends its clients what has changed. So the work depends on the number of joined topics, not on the number of quotes.
 //!
-//! `Board` decides what to read and what to publish. [`DerivedTopics`] runs it.
+//! `Board` decides what to read and what to publish. [`DerivedTopics`] runs it, and [`DerivedSource`] reads the values.
 
 mod board;
 mod kind;
@@ -11,6 +11,10 @@ mod movers;
 pub(crate) mod payload;
 mod reader;
 mod sent_bars;
+mod source;
+#[cfg(test)]
+mod tests;
+pub(crate) mod wire;
 
 use std::{
     sync::Arc,
@@ -28,18 +32,17 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use self::board::{Board, JoinResult, Read, TICK};
+use self::{
+    board::{Board, JoinResult, Read, TICK},
+    source::DerivedAnswer,
+};
 pub(crate) use self::{
     board::{DerivedError, DerivedSnapshot},
     kind::DerivedKind,
-    movers::Movers,
     reader::DerivedReader,
+    source::DerivedSource,
 };
-use crate::{
-    cluster::{ClusterService, DerivedAnswer},
-    telemetry,
-    topic_names::DerivedTopic,
-};
+use crate::{telemetry, topic_names::DerivedTopic};
 
 /// How long a client waits for its snapshot while the symbol has no reachable owner.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -113,7 +116,7 @@ impl DerivedTopics {
     }
 
     /// Reads and publishes until cancelled.
-    pub(crate) async fn run(self: Arc<Self>, cluster: Arc<ClusterService>, cancel: CancellationToken) {
+    pub(crate) async fn run(self: Arc<Self>, source: Arc<DerivedSource>, cancel: CancellationToken) {
         self.board.lock().forget_reads();
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -132,7 +135,7 @@ impl DerivedTopics {
                     self.board.lock().reads_for_tick()
                 }
             };
-            answers.extend(cluster.read_derived(reads, |read: &Read| &read.query));
+            answers.extend(source.read_derived(reads, |read: &Read| &read.query));
         }
     }
 

@@ -34,7 +34,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{DocProblem, DocSession, Documents, End, Reaction};
 use crate::{
-    access, auth::Principal, cluster::SocketSelector, config::ChannelKind, live::LiveSettings, mount::Library,
+    access, auth::Principal, config::ChannelKind, disconnect::SocketSelector, live::LiveSettings, mount::Library,
     telemetry,
 };
 

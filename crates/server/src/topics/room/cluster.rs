@@ -11,22 +11,26 @@ use std::{
 
 use futures_util::{
     FutureExt as _,
-    future::{BoxFuture, Shared},
+    future::{BoxFuture, Shared, ready},
 };
 use parking_lot::Mutex;
 use tickwire_market::Moment;
-use tickwire_pubsub::{Broadcast, NodeId, PubSub, SinkId, Stamp, Topic};
+use tickwire_pubsub::{
+    Broadcast, NodeId, PubSub, SinkId, Stamp, Topic,
+    requests::{Handlers, PeerClient},
+};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     history::Entry,
+    message::Origin,
     relay::{self, Relay},
     rooms::{HOME_TIMEOUT, Rooms},
     saved::SharedHistories,
     store::{Room, StampedMessage},
+    wire::{PublishToRoom, ReadRoom, RoomPublished, decode_room_message},
 };
-use crate::cluster::{Answer, PeerClient, Request, decode_room_message};
 
 /// How long a new home waits for the copies of the other nodes. Most of them have none.
 const COPIES_TIMEOUT: Duration = Duration::from_millis(500);
@@ -89,6 +93,19 @@ impl fmt::Debug for ClusterRooms {
 }
 
 impl Rooms {
+    /// Answers the requests of other nodes, and follows the members of the cluster.
+    pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
+        let rooms = Arc::clone(self);
+        handlers.serve(move |node, PublishToRoom { topic, message, from, history }| {
+            let origin = from.map(|sender| Origin { node: node.clone(), sender });
+            ready(RoomPublished { busy: rooms.publish_as_home(history, &topic, message, origin.as_ref()).is_err() })
+        });
+        let rooms = Arc::clone(self);
+        handlers.serve(move |_, ReadRoom { topic, history, of_home }| rooms.read(history, &topic, of_home));
+        let rooms = Arc::clone(self);
+        handlers.on_view_changed(move |_| rooms.view_changed());
+    }
+
     /// Delivers the messages that the homes relay to the clients of this node, until cancelled.
     pub(crate) async fn listen(self: Arc<Self>, cancel: CancellationToken) {
         let Some(cluster) = &self.cluster else { return cancel.cancelled().await };
@@ -166,7 +183,7 @@ impl Rooms {
         let requested_in = cluster.generation.load(Ordering::Relaxed);
         let home = cluster.peers.preferred_owner(&topic);
         let is_home = home.is_none();
-        let request = Request::ReadRoom { topic: topic.clone(), history, of_home: !is_home };
+        let request = ReadRoom { topic: topic.clone(), history, of_home: !is_home };
         let (answers, saved) = match home {
             Some(home) => (vec![cluster.peers.ask(&home, &request, HOME_TIMEOUT).await], Vec::new()),
             None => {
@@ -185,7 +202,7 @@ impl Rooms {
         // An old copy can have messages that the home has removed, without the ones that followed them.
         let removed = if is_home { known.removed } else { Stamp::default() };
         for answer in answers {
-            let Ok(Answer::Room(entries)) = answer else { continue };
+            let Ok(entries) = answer else { continue };
             entries.iter().for_each(|entry| self.epochs.observe(entry.stamp.epoch));
             self.store.merge(&mut known, entries.into_iter().filter(|entry| entry.stamp > removed));
         }

@@ -10,6 +10,9 @@ mod relay;
 mod rooms;
 mod saved;
 mod store;
+#[cfg(test)]
+mod tests;
+pub(crate) mod wire;
 
 use std::{sync::Arc, time::Instant};
 
@@ -23,7 +26,7 @@ use self::rooms::JoinedRoom;
 pub(crate) use self::{
     guard::RoomGuard,
     history::Entry,
-    message::{Origin, PublishError, RoomMessage},
+    message::{PublishError, RoomMessage},
     rooms::Rooms,
     saved::{ReadSaved, SavedIn, UnsavedMessages},
 };

@@ -11,7 +11,10 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use tickwire_market::{Answer, Moment};
-use tickwire_pubsub::{Broadcast, Busy, EpochClock, NodeId, OriginId, Payload, PubSub, RequestError, Stamp, Topic};
+use tickwire_pubsub::{
+    Broadcast, Busy, EpochClock, NodeId, OriginId, Payload, PubSub, RequestError, Stamp, Topic,
+    requests::{CallError, PeerClient},
+};
 
 use super::{
     cluster::ClusterRooms,
@@ -22,8 +25,9 @@ use super::{
     relay::{self, is_stamped_by},
     saved::SavedIn,
     store::{Room, RoomStore, StampedMessage},
+    wire::{PublishToRoom, RoomPublished, encode_room_message},
 };
-use crate::cluster::{self, CallError, PeerClient, Request, encode_room_message};
+use crate::config::RoomBounds;
 
 /// How long the home of a room may take to answer. A client waits for it.
 pub(super) const HOME_TIMEOUT: Duration = Duration::from_secs(2);
@@ -88,16 +92,16 @@ impl Rooms {
             self.stamp_and_send(history, topic, message, origin.as_ref(), now);
             return Answer::Ready(Ok(()));
         };
-        let request = Request::PublishToRoom { topic: topic.clone(), message: message.clone(), from, history };
+        let request = PublishToRoom { topic: topic.clone(), message: message.clone(), from, history };
         let answer = peers.ask(&home, &request, HOME_TIMEOUT);
         let (rooms, topic) = (Arc::clone(self), topic.clone());
         Answer::Waiting(Box::pin(async move {
             match answer.await {
-                Ok(cluster::Answer::RoomPublished { busy: false }) => Ok(()),
-                Ok(cluster::Answer::RoomPublished { busy: true }) => Err(PublishError::Busy),
+                Ok(RoomPublished { busy: false }) => Ok(()),
+                Ok(RoomPublished { busy: true }) => Err(PublishError::Busy),
                 Err(CallError::Request(RequestError::Timeout)) => Err(PublishError::Timeout),
                 // The home is gone, and may have sent the message before. A repeated message is better than a lost one.
-                Ok(_) | Err(_) => {
+                Err(_) => {
                     rooms.stamp_and_send(history, &topic, message, origin.as_ref(), Moment::now());
                     Ok(())
                 }

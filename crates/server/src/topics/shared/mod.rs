@@ -10,10 +10,11 @@ mod saved;
 mod topic;
 mod topics;
 mod upkeep;
-mod wire;
+pub(crate) mod wire;
 
 pub(crate) use self::{
     content::{Content, Job, News, Row, SharedKind},
+    requests::register,
     saved::{SavedTopic, UnsavedTopic},
     topic::{SharedTopic, TopicGuard},
     topics::{SharedTopics, SubmitError},

@@ -8,18 +8,17 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use tickwire_pubsub::{NodeId, Stamp, Topic};
-use tickwire_state::{Answer, Request};
+use tickwire_pubsub::{NodeId, Stamp, Topic, requests::Handlers};
+use tickwire_state::{Answer, Records, Request, SharedDocument};
 use tokio::sync::oneshot;
 
 use super::{
-    Content, SharedTopic, SharedTopics,
+    Content, SharedKind, SharedTopic, SharedTopics,
     saved::store_node,
     topic::{Ask, Waiting},
     topics::unknown_nodes,
-    wire,
+    wire::{self, SharedRequest},
 };
-use crate::cluster;
 
 /// How long another node may take to answer, and the pause before it is asked again.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -34,9 +33,30 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Larger messages do not travel together with the changes of clients.
 const SMALL_BYTES_MAX: usize = 64 << 10;
 
+/// Answers the requests of other nodes, and follows the members of the cluster. States and documents share one kind of request.
+pub(crate) fn register(
+    states: &Arc<SharedTopics<Records>>,
+    documents: &Arc<SharedTopics<SharedDocument>>,
+    handlers: &mut Handlers,
+) {
+    states.follow_members(handlers);
+    documents.follow_members(handlers);
+    let states = Arc::clone(states);
+    let documents = Arc::clone(documents);
+    handlers.serve(move |from, SharedRequest { kind, topic, message, .. }| match kind {
+        SharedKind::State => states.answer(from, &topic, message),
+        SharedKind::Document => documents.answer(from, &topic, message),
+    });
+}
+
 impl<C: Content> SharedTopics<C> {
+    fn follow_members(self: &Arc<Self>, handlers: &mut Handlers) {
+        let topics = Arc::clone(self);
+        handlers.on_view_changed(move |view| topics.view_changed(view));
+    }
+
     /// Answers the request of another node.
-    pub(crate) fn answer(self: &Arc<Self>, from: &NodeId, name: &Topic, message: Bytes) -> BoxFuture<'static, Bytes> {
+    fn answer(self: &Arc<Self>, from: &NodeId, name: &Topic, message: Bytes) -> BoxFuture<'static, Bytes> {
         let Some(request) = wire::decode_request::<C>(message) else {
             return Box::pin(std::future::ready(Bytes::new()));
         };
@@ -115,14 +135,11 @@ impl<C: Content> SharedTopics<C> {
             Request::Update(_) if has_copy => COPY_TIMEOUT,
             _ => ANSWER_TIMEOUT,
         };
-        let request = cluster::Request::Shared { kind: C::KIND, topic: topic.name.clone(), message, has_copy };
+        let request = SharedRequest { kind: C::KIND, topic: topic.name.clone(), message, has_copy };
         let answer = self.peers.ask(&node, &request, timeout);
         let (this, topic) = (Arc::clone(self), Arc::clone(topic));
         Some(Box::pin(async move {
-            let answer = match answer.await {
-                Ok(cluster::Answer::Shared(answer)) => wire::decode_answer::<C>(answer),
-                _ => None,
-            };
+            let answer = answer.await.ok().and_then(wire::decode_answer::<C>);
             match answer {
                 Some(answer) if !matches!(answer, Answer::NotNow) => {
                     this.update(&topic, |state, clock| state.log.answered(&node, number, answer, clock));

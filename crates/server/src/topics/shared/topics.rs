@@ -14,7 +14,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_channels::{Joined, Joining};
 use tickwire_market::{Answer, Moment};
-use tickwire_pubsub::{EpochClock, MemberState, NodeId, PubSub, Stamp, Topic, View};
+use tickwire_pubsub::{EpochClock, MemberState, NodeId, PubSub, Stamp, Topic, View, requests::PeerClient};
 use tickwire_state::{ChangeId, Clock, Log, Placement, Submission, Ticket, Writer};
 use tokio::{
     runtime::Handle,
@@ -28,7 +28,7 @@ use super::{
     saved::{Saved, store_node},
     topic::{Ask, TopicState, Waiting},
 };
-use crate::{cluster::PeerClient, compute::Compute, lifecycle::Tasks};
+use crate::{compute::Compute, lifecycle::Tasks};
 
 /// How long a client waits for its change. Phoenix clients give up after ten seconds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(9);
@@ -74,7 +74,7 @@ struct Nodes {
 
 impl Nodes {
     fn new(peers: &PeerClient, view: &View, before: &View) -> Self {
-        let is_able = |node: &NodeId| peers.shares_topics(node) || before.is_alive(node);
+        let is_able = |node: &NodeId| peers.links().shares_topics(node) || before.is_alive(node);
         let able = view.members().iter().filter(|member| is_able(&member.node)).cloned();
         let able = Arc::new(View::new(view.local().clone(), able.collect()));
         Self { able, members: view.members().iter().map(|member| member.node.clone()).collect() }

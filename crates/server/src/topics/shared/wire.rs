@@ -2,16 +2,65 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
-    Stamp,
+    Lane, Stamp, Topic,
+    requests::{self, write_message},
     wire::{stamp_from_wire, stamp_to_wire},
 };
 use tickwire_state::{Answer, ChangeId, Numbering, Request, Submission, Update};
 
-use super::Content;
+use super::{Content, SharedKind};
+
+/// A request to the copy of a shared topic on another node.
+#[derive(Debug)]
+pub(crate) struct SharedRequest {
+    pub(super) kind: SharedKind,
+    pub(super) topic: Topic,
+    /// The result of [`encode_request`].
+    pub(super) message: Bytes,
+    /// Whether the request or its answer can be as large as the whole topic.
+    pub(super) has_copy: bool,
+}
+
+impl requests::Request for SharedRequest {
+    type Answer = Bytes;
+    const NUMBER: u32 = 16;
+    const ANSWER_NUMBER: u32 = 15;
+
+    /// Copies of large topics must not delay the changes of clients.
+    fn lane(&self) -> Lane {
+        if self.has_copy { Lane::Bulk } else { Lane::Ingest }
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        let kind = match self.kind {
+            SharedKind::State => pb::server_shared_request::Kind::State,
+            SharedKind::Document => pb::server_shared_request::Kind::Document,
+        };
+        let message = self.message.clone();
+        write_message(&pb::ServerSharedRequest { topic: self.topic.to_string(), message, kind: kind.into() }, body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        let request = pb::ServerSharedRequest::decode(body).ok()?;
+        let kind = match request.kind() {
+            pb::server_shared_request::Kind::State => SharedKind::State,
+            pb::server_shared_request::Kind::Document => SharedKind::Document,
+        };
+        Some(Self { kind, topic: Topic::new(&request.topic).ok()?, message: request.message, has_copy: false })
+    }
+
+    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
+        body.extend_from_slice(answer);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
+        Some(body)
+    }
+}
 
 pub(super) fn encode_request<C: Content>(request: &Request<C>) -> Bytes {
     use pb::shared_message::Body;

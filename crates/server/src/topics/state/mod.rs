@@ -4,6 +4,8 @@ mod change;
 mod content;
 mod ending;
 mod sent;
+#[cfg(test)]
+mod tests;
 mod wire;
 
 use std::{sync::Arc, time::Duration};

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use tickwire_market::Moment;
 use tickwire_pubsub::Topic;
 
-use super::nodes::{Guest, TestCluster};
-use crate::topics::room::Rooms;
+use super::Rooms;
+use crate::cluster::tests::{Guest, TestCluster};
 
 const SILENCE: Duration = Duration::from_millis(200);
 

@@ -6,9 +6,9 @@ use tickwire_market::{Decimal, Latest};
 /// The prices of a quote.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Prices {
-    pub(super) bid: Option<Decimal>,
-    pub(super) ask: Option<Decimal>,
-    pub(super) last: Option<Decimal>,
+    pub(crate) bid: Option<Decimal>,
+    pub(crate) ask: Option<Decimal>,
+    pub(crate) last: Option<Decimal>,
 }
 
 impl Prices {

@@ -1,19 +1,52 @@
 //! Converts the queries of derived topics and their answers to protobuf and back.
 
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
 use tickwire_market::{
     Symbol,
     bars::{BarsQuery, decode_answer as decode_bars, encode_answer as encode_bars},
     statistics::{Statistics, decode_statistics, encode_statistics},
 };
 use tickwire_proto::mesh::v1 as pb;
-
-use super::{
-    client::{DerivedAnswer, DerivedQuery},
-    derived::QUERIES_MAX,
-    wire::{bars_request, read_bars_request},
+use tickwire_pubsub::{
+    Lane,
+    requests::{Request, write_message},
 };
 
-pub(super) fn to_request(queries: &[DerivedQuery]) -> pb::ServerDerivedRequest {
+use super::source::{DerivedAnswer, DerivedQuery, QUERIES_MAX};
+use crate::quotes::wire::{bars_request, read_bars_request};
+
+/// Reads what derived topics need. The answers are in the order of the queries.
+#[derive(Debug)]
+pub(crate) struct ReadDerived(pub(super) Vec<DerivedQuery>);
+
+impl Request for ReadDerived {
+    type Answer = Vec<DerivedAnswer>;
+    const NUMBER: u32 = 12;
+    const ANSWER_NUMBER: u32 = 11;
+
+    fn lane(&self) -> Lane {
+        Lane::Bulk
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        write_message(&to_request(&self.0), body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        from_request(pb::ServerDerivedRequest::decode(body).ok()?).map(Self)
+    }
+
+    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
+        write_message(&to_response(answer), body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
+        from_response(pb::ServerDerived::decode(body).ok()?)
+    }
+}
+
+fn to_request(queries: &[DerivedQuery]) -> pb::ServerDerivedRequest {
     use pb::server_derived_request::{Query, query::Query as Body};
     let query = |query: &DerivedQuery| match query {
         DerivedQuery::Bars { symbol, query } => Body::Bars(bars_request(symbol, query)),
@@ -24,7 +57,7 @@ pub(super) fn to_request(queries: &[DerivedQuery]) -> pb::ServerDerivedRequest {
 }
 
 /// `None` if a query is malformed or unknown, or if there are too many.
-pub(super) fn from_request(request: pb::ServerDerivedRequest) -> Option<Vec<DerivedQuery>> {
+fn from_request(request: pb::ServerDerivedRequest) -> Option<Vec<DerivedQuery>> {
     use pb::server_derived_request::query::Query as Body;
     if request.queries.len() > QUERIES_MAX {
         return None;
@@ -42,7 +75,7 @@ pub(super) fn from_request(request: pb::ServerDerivedRequest) -> Option<Vec<Deri
     request.queries.into_iter().map(query).collect()
 }
 
-pub(super) fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
+fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
     use pb::server_derived::{Answer, Mover, Movers, answer::Answer as Body};
     let mover = |(symbol, statistics): &(Symbol, Statistics)| Mover {
         symbol: symbol.as_str().to_owned(),
@@ -57,7 +90,7 @@ pub(super) fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
     pb::ServerDerived { answers: answers.iter().map(|it| Answer { answer: Some(answer(it)) }).collect() }
 }
 
-pub(super) fn from_response(response: pb::ServerDerived) -> Option<Vec<DerivedAnswer>> {
+fn from_response(response: pb::ServerDerived) -> Option<Vec<DerivedAnswer>> {
     use pb::server_derived::answer::Answer as Body;
     let mover = |mover: pb::server_derived::Mover| {
         Some((Symbol::new(&mover.symbol).ok()?, decode_statistics(mover.statistics).ok()??))

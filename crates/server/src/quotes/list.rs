@@ -1,23 +1,22 @@
-//! Reads quotes from the nodes that own them.
+//! Lists the latest quotes of all nodes.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, time::Instant};
 
-use tickwire_market::{Market, Moment};
-use tickwire_pubsub::{MemberState, NodeId};
+use tickwire_market::{Latest, Market, Moment, statistics::Statistics};
+use tickwire_pubsub::{MemberState, NodeId, requests::NodeAnswer};
 
-use super::{Answer, ClusterService, LatestWithStatistics, NodeAnswer, Request};
-
-/// How long a node may take to answer.
-const DEADLINE: Duration = Duration::from_secs(2);
-
-/// The pause before a request is repeated because its symbol is moving between nodes.
-const RETRY_PAUSE: Duration = Duration::from_millis(5);
+use super::{DEADLINE, Quotes, RETRY_PAUSE, wire::ListQuotes};
 
 /// The smallest number of quotes to request from a node, about 10 KiB.
 const SHARE_MIN: usize = 32;
+
+/// The latest quote of a symbol, with its last 24 hours.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct LatestWithStatistics {
+    pub(crate) latest: Latest,
+    /// `None` without quotes in this time, and from nodes of version 0.2.0.
+    pub(crate) statistics: Option<Statistics>,
+}
 
 /// A part of the list of all quotes.
 #[derive(Debug, PartialEq, Eq)]
@@ -27,7 +26,7 @@ pub(crate) struct QuotesPage {
     pub(crate) is_last: bool,
 }
 
-impl ClusterService {
+impl Quotes {
     /// The latest quotes of this node, sorted by symbol: at most `limit` after the symbol `after`.
     pub(crate) fn own_quotes(&self, after: Option<&str>, limit: usize) -> Vec<LatestWithStatistics> {
         let now = Moment::now().unix_us;
@@ -61,23 +60,18 @@ impl ClusterService {
 
     /// The latest quotes of all nodes, sorted by symbol: at most `limit` after the symbol `after`. Nodes that do not answer are added to
     /// `missing`, and nodes in `missing` are not asked.
-    pub(crate) async fn quotes(
-        &self,
-        after: Option<String>,
-        limit: usize,
-        missing: &mut BTreeSet<NodeId>,
-    ) -> QuotesPage {
+    pub(crate) async fn list(&self, after: Option<String>, limit: usize, missing: &mut BTreeSet<NodeId>) -> QuotesPage {
         // Symbols are spread evenly over the nodes, so this requests only about as many quotes as are needed.
         let nodes = self.peers.view().members().len().max(1);
         let share = (2 * limit / nodes).max(SHARE_MIN).min(limit);
-        let request = Request::Quotes { after: after.clone(), limit: share };
+        let request = ListQuotes { after: after.clone(), limit: share };
         let others = self.ask_until_stable(missing, &request).await;
         let mut lists = vec![self.own_quotes(after.as_deref(), share)];
         for NodeAnswer { node, answer, .. } in others {
             match answer {
-                Ok(Answer::Quotes(quotes)) => lists.push(quotes),
-                answer => {
-                    tracing::debug!(%node, ?answer, "node does not answer; its symbols are missing in a list");
+                Ok(quotes) => lists.push(quotes),
+                Err(error) => {
+                    tracing::debug!(%node, %error, "node does not answer; its symbols are missing in a list");
                     missing.insert(node);
                 }
             }
@@ -86,13 +80,17 @@ impl ClusterService {
     }
 
     /// Asks the other nodes, and asks again if one of them left in between: it may have moved its symbols to a node that had answered before.
-    async fn ask_until_stable(&self, missing: &BTreeSet<NodeId>, request: &Request) -> Vec<NodeAnswer> {
+    async fn ask_until_stable(
+        &self,
+        missing: &BTreeSet<NodeId>,
+        request: &ListQuotes,
+    ) -> Vec<NodeAnswer<Vec<LatestWithStatistics>>> {
         let began = Instant::now();
         loop {
             let answers = self.peers.ask_others_except(missing, request, DEADLINE).await;
             let view = self.peers.view();
             let stays = |node: &NodeId| view.member(node).is_some_and(|member| member.state != MemberState::Draining);
-            let has_left = |answer: &NodeAnswer| answer.answer.is_err() && !stays(&answer.node);
+            let has_left = |answer: &NodeAnswer<_>| answer.answer.is_err() && !stays(&answer.node);
             if began.elapsed() >= DEADLINE || !answers.iter().any(has_left) {
                 return answers;
             }
@@ -120,7 +118,9 @@ fn merge(lists: Vec<Vec<LatestWithStatistics>>, share: usize, limit: usize) -> Q
 
 #[cfg(test)]
 mod tests {
-    use tickwire_market::{Latest, State, Status, Symbol};
+    use std::time::Duration;
+
+    use tickwire_market::{State, Status, Symbol};
     use tickwire_pubsub::Stamp;
 
     use super::*;

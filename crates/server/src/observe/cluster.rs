@@ -6,16 +6,26 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::{
+    FutureExt as _,
+    future::{BoxFuture, ready},
+};
 use serde_json::{Value, json};
 use tickwire_cluster::MemberReport;
 use tickwire_market::{Symbol, TICKER_PREFIX};
-
-use super::{Answer, CallError, ClusterService, NodeAnswer, Request};
-use crate::{
-    events,
-    observe::{Row, View, ViewQuery, mark_slow, matches, merge, sort},
-    topics::room::Entry,
+use tickwire_pubsub::{
+    NodeId,
+    requests::{CallError, Handlers, NodeAnswer},
 };
+
+use super::{
+    Observer, Row, View, ViewQuery,
+    slow::mark_slow,
+    sort,
+    table::{matches, merge},
+    wire::{NodeLoad, ReadLoad},
+};
+use crate::{cluster::find_node, events, topics::room::Entry};
 
 /// How long a node may take. Rates are measured for half a second.
 const DEADLINE: Duration = Duration::from_millis(1_400);
@@ -28,7 +38,32 @@ pub(crate) struct Observed {
     pub(crate) missing: Vec<(String, &'static str)>,
 }
 
-impl ClusterService {
+impl Observer {
+    /// Answers the requests of other nodes, and follows the members of the cluster.
+    pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
+        let observer = Arc::clone(self);
+        handlers.serve(move |_, ReadLoad| ready(observer.load()));
+        let observer = Arc::clone(self);
+        handlers.serve(move |_, query: ViewQuery| observer.own_rows(query));
+        let observer = Arc::clone(self);
+        handlers.on_view_changed(move |view| observer.view_changed(view));
+    }
+
+    /// The loads of all nodes. The deadline applies to each node.
+    pub(crate) async fn loads(&self, deadline: Duration) -> Vec<NodeAnswer<NodeLoad>> {
+        self.peers.ask_all(&ReadLoad, ready(self.load()).boxed(), deadline).await
+    }
+
+    fn load(&self) -> NodeLoad {
+        let count = |number: usize| number as u64;
+        NodeLoad {
+            connections: count(self.workers.connections()),
+            joins: count(self.workers.joins()),
+            symbols: count(self.market.symbols()),
+            uptime_s: self.lifecycle.started_at.elapsed().as_secs(),
+        }
+    }
+
     /// The first rows of all nodes, or of the node with this name.
     pub(crate) async fn observe(self: &Arc<Self>, query: &ViewQuery, node: Option<&str>) -> Observed {
         if query.view == View::Events {
@@ -71,7 +106,7 @@ impl ClusterService {
 
     /// Adds the nodes that have left a short time ago.
     fn add_departed(&self, observed: &mut Observed, only: Option<&str>) {
-        for row in self.observer.departures.rows(Instant::now()) {
+        for row in self.departures.rows(Instant::now()) {
             let name = row.get("node").and_then(Value::as_str);
             if only.is_none() || only == name {
                 // The node may have left while it was asked.
@@ -107,19 +142,18 @@ impl ClusterService {
     }
 
     async fn rows_of(self: &Arc<Self>, query: &ViewQuery, node: Option<&str>) -> Observed {
-        let members = self.observer.mode.report().members;
+        let members = self.mode.report().members;
         let local = members.iter().find(|member| member.node == *self.peers.local());
         let mut observed = Observed { rows: Vec::new(), missing: Vec::new() };
-        let answers = self.ask_some(Request::Observe(query.clone()), node).await;
+        let answers = self.ask_some(query, node).await;
         if answers.is_empty() {
             observed.missing.extend(node.map(|node| (node.to_owned(), "no_such_node")));
         }
-        for NodeAnswer { node: id, answer, .. } in answers {
+        for (id, answer) in answers {
             let member = members.iter().find(|member| member.node == id);
             let rows = match answer {
-                Ok(Answer::Observed(rows)) => rows,
-                answer => {
-                    let error = answer.err().unwrap_or(CallError::NotUnderstood);
+                Ok(rows) => rows,
+                Err(error) => {
                     observed.missing.push((id.name.to_string(), error.code()));
                     // A node is listed even if it does not answer.
                     if query.view == View::Nodes { vec![unanswered(error)] } else { Vec::new() }
@@ -140,25 +174,29 @@ impl ClusterService {
         observed
     }
 
-    async fn ask_some(self: &Arc<Self>, request: Request, only: Option<&str>) -> Vec<NodeAnswer> {
-        match only {
-            Some(name) => self.ask_node(request, name).await.into_iter().collect(),
-            None => self.ask_all(request, DEADLINE).await,
-        }
+    /// Asks all nodes, or the node with this name.
+    async fn ask_some(
+        self: &Arc<Self>,
+        query: &ViewQuery,
+        only: Option<&str>,
+    ) -> Vec<(NodeId, Result<Vec<Row>, CallError>)> {
+        let Some(name) = only else {
+            let answers = self.peers.ask_all(query, self.own_rows(query.clone()), DEADLINE).await;
+            return answers.into_iter().map(|answer| (answer.node, answer.answer)).collect();
+        };
+        let Some(node) = find_node(&self.peers, name) else { return Vec::new() };
+        let is_local = node == *self.peers.local();
+        let answer = if is_local {
+            Ok(self.own_rows(query.clone()).await)
+        } else {
+            self.peers.ask(&node, query, DEADLINE).await
+        };
+        vec![(node, answer)]
     }
 
-    /// Sends a request to the node with this name. `None` if there is no such node.
-    pub(crate) async fn ask_node(self: &Arc<Self>, request: Request, name: &str) -> Option<NodeAnswer> {
-        let local = self.peers.local();
-        let began = Instant::now();
-        let (node, answer) = if *local.name == *name {
-            (local.clone(), Ok(self.answer(local, request).await))
-        } else {
-            let view = self.peers.view();
-            let node = &view.members().iter().find(|member| *member.node.name == *name)?.node;
-            (node.clone(), self.peers.ask(node, &request, DEADLINE).await)
-        };
-        Some(NodeAnswer { node, answer, took: began.elapsed() })
+    fn own_rows(self: &Arc<Self>, query: ViewQuery) -> BoxFuture<'static, Vec<Row>> {
+        let observer = Arc::clone(self);
+        async move { observer.rows(&query).await }.boxed()
     }
 }
 

@@ -1,25 +1,21 @@
 //! Reads bars from the memory of their owner and from the stores of all nodes.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use tickwire_market::{
     Symbol,
     bars::{BarsAnswer, BarsQuery, CompactBars, DayRange, Interval},
 };
-use tickwire_pubsub::RequestError;
+use tickwire_pubsub::requests::{CallError, NodeAnswer, PeerClient};
 
-use super::{Answer, CallError, ClusterService, NodeAnswer, Request};
-use crate::persistence::{StoredHistory, decode_bar_rows};
+use crate::{
+    persistence::{BarRows, Persistence, StoredHistory, decode_bar_rows, wire::ReadBarRows},
+    quotes::Quotes,
+};
 
 /// How long a node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
-
-/// The pause before a request is repeated because its symbol is moving between nodes.
-const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
 /// Bars of any time.
 #[derive(Debug)]
@@ -31,7 +27,16 @@ pub(crate) struct BarHistory {
     pub(crate) missing: BTreeSet<String>,
 }
 
-impl ClusterService {
+/// Reads the bars of the whole cluster.
+#[derive(Debug)]
+pub(crate) struct BarReader {
+    pub(crate) peers: PeerClient,
+    pub(crate) quotes: Arc<Quotes>,
+    pub(crate) bar_rows: Arc<BarRows>,
+    pub(crate) persistence: Arc<Persistence>,
+}
+
+impl BarReader {
     /// The bars of [`bar_history`](Self::bar_history) as a list.
     ///
     /// # Errors
@@ -47,8 +52,9 @@ impl ClusterService {
     /// # Errors
     /// If the owner does not answer in time, or if its version does not have this interval.
     pub(crate) async fn bar_history(&self, symbol: &Symbol, query: BarsQuery) -> Result<BarHistory, CallError> {
-        let BarsAnswer { bars, day, oldest } = self.recent_bars(symbol, query).await?;
-        let (from, to) = (query.from.unwrap_or(i64::MIN), query.to.unwrap_or(i64::MAX));
+        let BarsAnswer { bars, day, oldest } = self.quotes.recent_bars(symbol, query).await?;
+        let from = query.from.unwrap_or(i64::MIN);
+        let to = query.to.unwrap_or(i64::MAX);
         // A part of the oldest bar can be in a store.
         let end = oldest.map_or(to, |oldest| to.min(oldest.saturating_add(1)));
         let mut missing = BTreeSet::new();
@@ -67,7 +73,7 @@ impl ClusterService {
             if self.bar_rows.is_shared() || self.peers.is_single_node() {
                 return Vec::new();
             }
-            self.peers.ask_others(&Request::BarRows { symbol: symbol.clone(), query }, DEADLINE).await
+            self.peers.ask_others(&ReadBarRows { symbol: symbol.clone(), query }, DEADLINE).await
         };
         let (own, others) = tokio::join!(self.bar_rows.read_history(symbol, query), others);
         if own.is_none() {
@@ -77,8 +83,8 @@ impl ClusterService {
         let mut parts = vec![own.map(|StoredHistory { bars, .. }| bars).unwrap_or_default()];
         for NodeAnswer { node, answer, .. } in others {
             match answer {
-                Ok(Answer::BarRows(Some(rows))) if rows.is_empty() => {}
-                Ok(Answer::BarRows(Some(rows))) => parts.push(decode(query.interval, rows).await),
+                Ok(Some(rows)) if rows.is_empty() => {}
+                Ok(Some(rows)) => parts.push(decode(query.interval, rows).await),
                 // Its version has no store.
                 Err(CallError::NotUnderstood) => {}
                 answer => {
@@ -88,32 +94,6 @@ impl ClusterService {
             }
         }
         parts
-    }
-
-    /// The bars that the owner of the symbol has in memory.
-    async fn recent_bars(&self, symbol: &Symbol, query: BarsQuery) -> Result<BarsAnswer, CallError> {
-        match (self.owner_bars(symbol, query).await, query.of_source()) {
-            (Err(CallError::NotUnderstood), Some(source)) => Ok(self.owner_bars(symbol, source).await?.merge(query)),
-            (answer, _) => answer,
-        }
-    }
-
-    async fn owner_bars(&self, symbol: &Symbol, query: BarsQuery) -> Result<BarsAnswer, CallError> {
-        let began = Instant::now();
-        loop {
-            let Some(owner) = self.market.owner_elsewhere(symbol) else { return Ok(self.bars.query(symbol, query)) };
-            let left = DEADLINE.saturating_sub(began.elapsed());
-            let answer = self.peers.ask(&owner, &Request::Bars { symbol: symbol.clone(), query }, left).await;
-            match answer {
-                Ok(Answer::Bars(Some(bars))) => return Ok(bars),
-                // The symbol is moving or has lost its owner. It gets a new owner soon.
-                Ok(Answer::Bars(None)) | Err(CallError::Request(_)) if began.elapsed() < DEADLINE => {
-                    tokio::time::sleep(RETRY_PAUSE).await;
-                }
-                Ok(_) => return Err(CallError::Request(RequestError::Timeout)),
-                Err(error) => return Err(error),
-            }
-        }
     }
 }
 

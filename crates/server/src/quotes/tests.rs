@@ -1,8 +1,11 @@
 //! Reads of symbols that move or whose owner is gone.
 
-use serde_json::{Value, json};
+use std::time::Duration;
 
-use super::nodes::{PATIENCE, TestCluster, TestNode, eventually};
+use serde_json::{Value, json};
+use tickwire_pubsub::Lane;
+
+use crate::cluster::tests::{Guest, PATIENCE, TestCluster, TestNode, eventually};
 
 const MINUTE: i64 = 60_000_000;
 
@@ -96,5 +99,58 @@ async fn list_is_complete_while_symbols_move() {
         let (_, answer) = read(staying, "/v1/quotes?limit=1000").await;
         assert_eq!((answer["quotes"].as_array().unwrap().len(), &answer["missing"]), (SYMBOLS, &Value::Null));
     }
+    cluster.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refresh_reports_the_result_of_each_node() {
+    let cluster = TestCluster::start(3, &[]).await;
+    let quote = json!({"symbol": "EURUSD", "bid": "1.1", "ask": "1.2"});
+    assert_eq!(cluster.nodes[1].post("/v1/quotes", quote, &[]).await.status(), 202);
+    let answer = cluster.nodes[0].post("/v1/cache/EURUSD/refresh", json!({}), &[]).await;
+    let answer: Value = answer.json().await.unwrap();
+    let nodes = answer["nodes"].as_array().unwrap();
+    assert_eq!(nodes.len(), 3);
+    for node in nodes {
+        assert_eq!((&node["result"], &node["after"]), (&json!("ok"), &nodes[0]["after"]), "{answer}");
+        assert_eq!(node["after"]["seq"], 1, "{answer}");
+    }
+    // A node without a link that still counts as alive is reported as unreachable.
+    cluster.network.cut(&cluster.nodes[0].id, &cluster.nodes[2].id);
+    let answer = cluster.nodes[0].post("/v1/cache/NONE/refresh", json!({}), &[]).await;
+    let answer: Value = answer.json().await.unwrap();
+    let results: Vec<_> = answer["nodes"].as_array().unwrap().iter().map(|node| node["result"].clone()).collect();
+    assert!(results[0] != "ok" && results[2] == "unreachable", "{answer}");
+    cluster.end().await;
+}
+
+/// Without a refresh a lost update is only noticed when the next one arrives.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refresh_fetches_lost_updates() {
+    let cluster = TestCluster::start(2, &[]).await;
+    let [a, b] = &cluster.nodes[..] else { panic!("two nodes") };
+    let symbol = cluster.symbol_of(0);
+    let publish = async |bid: u32| {
+        let quote = json!({"symbol": symbol, "bid": bid, "ask": 9});
+        assert_eq!(a.post("/v1/quotes", quote, &[]).await.status(), 202);
+    };
+    publish(1).await;
+    // The owner announces its claim after the first quote. Without this wait the join could be earlier, and its node would fetch the updates
+    // itself.
+    cluster.settle().await;
+    let mut guest = Guest::join(b, &format!("ticker:{symbol}")).await;
+    publish(2).await;
+    assert_eq!(guest.next().await[4]["bid"], "2");
+    cluster.network.set_lossy(&a.id, &b.id, Lane::Publish, true);
+    publish(3).await;
+    publish(4).await;
+    assert_eq!(guest.next_within(Duration::from_millis(100)).await, None);
+    let answer = a.post(&format!("/v1/cache/{symbol}/refresh"), json!({}), &[]).await;
+    let answer: Value = answer.json().await.unwrap();
+    let seqs = |node: &Value| (node["before"]["seq"].clone(), node["after"]["seq"].clone());
+    let seqs: Vec<_> = answer["nodes"].as_array().unwrap().iter().map(seqs).collect();
+    assert_eq!(seqs, [(json!(4), json!(4)), (json!(2), json!(4))], "{answer}");
+    assert_eq!(answer["nodes"][0]["after"], answer["nodes"][1]["after"]);
+    assert_eq!([guest.next().await[4]["seq"].clone(), guest.next().await[4]["seq"].clone()], [3, 4]);
     cluster.end().await;
 }

@@ -1,0 +1,262 @@
+//! The messages between servers have the bytes and the lanes that released versions know.
+
+use std::fmt::Debug;
+
+use futures_util::FutureExt as _;
+use prost::Message as _;
+use tickwire_market::{
+    Decimal,
+    bars::{BarsAnswer, encode_answer as encode_bars},
+    statistics::{Statistics, encode_statistics},
+};
+use tickwire_proto::mesh::v1::{
+    self as pb, server_notice::Body as NoticeBody, server_request::Body as Asked, server_response::Body as Answered,
+};
+use tickwire_pubsub::{
+    Stamp,
+    requests::{Notice, Request, decode_answer, encode_notice, encode_request},
+    wire::stamp_to_wire,
+};
+
+use super::*;
+use crate::{
+    cluster::tests::TestCluster,
+    disconnect::SocketSelector,
+    http::longpoll::wire::{Poll, PollLeft, PollPublish},
+    idempotency::wire::{ClaimKey, KeyDone},
+    mqtt::wire::{MqttRequest, WireMessage},
+    observe::{ViewQuery, wire::ReadLoad},
+    persistence::wire::{AwaitSaved, ReadBarRows},
+    quotes::wire::{ListQuotes, ReadBars, Refresh},
+    topics::{
+        derived::wire::ReadDerived,
+        room::wire::{PublishToRoom, ReadRoom},
+        shared::wire::SharedRequest,
+    },
+};
+
+/// A request and an answer in the generated types, and the lane of the request.
+#[derive(Debug)]
+struct Exchange(Lane, Asked, Answered);
+
+impl Exchange {
+    fn request(&self) -> Bytes {
+        pb::ServerRequest { body: Some(self.1.clone()) }.encode_to_vec().into()
+    }
+
+    fn answer(&self) -> Bytes {
+        pb::ServerResponse { body: Some(self.2.clone()) }.encode_to_vec().into()
+    }
+
+    /// Reads both messages as `R`, and expects that it writes the same bytes again.
+    fn check<R: Request>(&self) {
+        let lane = self.0;
+        let request = self.request();
+        let answer = self.answer();
+        let mut handlers = Handlers::default();
+        handlers.serve(move |_, read: R| {
+            assert_eq!(encode_request(&read), request);
+            assert_eq!(read.lane(), lane);
+            ready(decode_answer::<R>(answer.clone()).unwrap())
+        });
+        assert_eq!(handlers.request(&peer(), self.request()).now_or_never(), Some(self.answer()), "{self:?}");
+    }
+}
+
+fn check_notice<N: Notice + Debug>(lane: Lane, body: NoticeBody) {
+    let bytes = Bytes::from(pb::ServerNotice { body: Some(body) }.encode_to_vec());
+    // The key and the length of a short message have one byte each.
+    let read = N::decode(bytes.slice(2..)).unwrap();
+    assert_eq!(encode_notice(&read), bytes, "{read:?}");
+    assert_eq!(read.lane(), lane, "{read:?}");
+}
+
+fn peer() -> NodeId {
+    NodeId::new("peer", 1)
+}
+
+fn mqtt_message() -> pb::ServerMqttMessage {
+    pb::ServerMqttMessage { topic: "a/b".into(), payload: "x".into(), published_us: 5, ..Default::default() }
+}
+
+fn control_exchanges() -> Vec<Exchange> {
+    use pb::server_disconnect::Whose;
+    let done = || Answered::Done(pb::ServerDone {});
+    let disconnect = |whose| (Asked::Disconnect(pb::ServerDisconnect { whose: Some(whose) }), done());
+    let refresh = |after, error: &str| {
+        let refreshed = pb::ServerRefreshed { before: None, after, error: error.into() };
+        (Asked::Refresh(pb::ServerRefreshRequest { symbol: "EURUSD".into() }), Answered::Refreshed(refreshed))
+    };
+    let claim = |claim| {
+        let request =
+            pb::ServerClaimKey { owner: "key:a".into(), key: "1".into(), fingerprint: vec![3; 32].into(), lasts_ms: 9 };
+        (Asked::ClaimKey(request), Answered::KeyClaimed(pb::ServerKeyClaimed { claim }))
+    };
+    let load = pb::ServerLoad { connections: 1, joins: 2, symbols: 3, uptime_s: 4 };
+    let order = Some(stamp_to_wire(Stamp { seq: 2, ..Stamp::default() }));
+    let entries = vec![pb::ServerRoomEntry { order, event: "a".into(), payload: "1".into(), ts: -1 }];
+    let exchanges = [
+        (Asked::Load(pb::ServerLoadRequest {}), Answered::Load(load)),
+        (Asked::Saved(pb::ServerSavedRequest {}), done()),
+        disconnect(Whose::User("ann".into())),
+        disconnect(Whose::Id("users:ann".into())),
+        disconnect(Whose::Socket(pb::ServerSocketNumber { worker: 0, number: 2 })),
+        refresh(Some(pb::ServerPlace { epoch: "x".into(), seq: 1 }), ""),
+        refresh(None, "unknown_symbol"),
+        (
+            Asked::RoomRead(pb::ServerRoomRead { topic: "room:a".into(), history: 3, of_home: true }),
+            Answered::RoomHistory(pb::ServerRoomHistory { entries }),
+        ),
+    ];
+    let exchanges = exchanges.into_iter().chain((1..=4).map(claim));
+    exchanges.map(|(request, answer)| Exchange(Lane::Control, request, answer)).collect()
+}
+
+fn ingest_exchanges() -> Vec<Exchange> {
+    let publish = pb::ServerRoomPublish {
+        topic: "room:a".into(),
+        event: "shout".into(),
+        payload: "x".into(),
+        binary: true,
+        origin: 0,
+        has_origin: true,
+        history: 3,
+    };
+    let shared = |kind| {
+        let request = pb::ServerSharedRequest { topic: "state:a".into(), message: "x".into(), kind };
+        (Asked::Shared(request), Answered::Shared("y".into()))
+    };
+    let exchanges = [
+        (Asked::RoomPublish(publish), Answered::RoomPublished(pb::ServerRoomPublished { busy: true })),
+        shared(0),
+        shared(1),
+        (
+            Asked::Mqtt(pb::ServerMqttRequest { body: Some(pb::server_mqtt_request::Body::Publish(mqtt_message())) }),
+            Answered::Mqtt(pb::ServerMqttResponse { body: Some(pb::server_mqtt_response::Body::Receivers(2)) }),
+        ),
+    ];
+    exchanges.into_iter().map(|(request, answer)| Exchange(Lane::Ingest, request, answer)).collect()
+}
+
+fn poll_exchanges() -> Vec<Exchange> {
+    let session = || Bytes::from(vec![7; tickwire_channels::PollId::LEN]);
+    let poll = |gone, messages| {
+        let request = pb::ServerPoll { session: session(), number: 5, window_us: 10 };
+        Exchange(Lane::Bulk, Asked::Poll(request), Answered::Polled(pb::ServerPolled { gone, messages }))
+    };
+    let publish = |outcome| {
+        let message = |binary| pb::server_poll_publish::Message { data: "[]".into(), binary };
+        let request = pb::ServerPollPublish { session: session(), messages: vec![message(false), message(true)] };
+        Exchange(Lane::Bulk, Asked::PollPublish(request), Answered::PollPublished(pb::ServerPollPublished { outcome }))
+    };
+    let polls = [poll(false, vec!["[]".into()]), poll(false, Vec::new()), poll(true, Vec::new())];
+    polls.into_iter().chain((1..=3).map(publish)).collect()
+}
+
+fn read_exchanges() -> Vec<Exchange> {
+    use pb::{server_derived::answer::Answer as Value, server_derived_request::query::Query};
+    let [open, high, low, close] = [1, 3, 0, 2].map(|price| Decimal::from_parts(price, 1).unwrap());
+    let statistics = encode_statistics(Some(&Statistics { open, high, low, close, updates: 7, gap: true }));
+    let bars = encode_bars(&BarsAnswer { oldest: Some(4), ..BarsAnswer::default() });
+    let range =
+        || pb::ServerBarsRequest { symbol: "EURUSD".into(), interval: "1m".into(), from: Some(-1), to: None, limit: 9 };
+    let quotes = |after: &str, statistics| {
+        let latest = pb::server_quotes::Latest {
+            symbol: "EURUSD".into(),
+            update: "{}".into(),
+            stamp: Some(stamp_to_wire(Stamp::default())),
+            stale: true,
+            since_us: 5,
+            age_us: 3,
+            statistics,
+        };
+        let request = pb::ServerQuotesRequest { after: after.into(), limit: 5 };
+        (Asked::Quotes(request), Answered::Quotes(pb::ServerQuotes { quotes: vec![latest] }))
+    };
+    let queries = [Query::Bars(range()), Query::Statistics("EURUSD".into()), Query::Movers(5)];
+    let queries = queries.map(|query| pb::server_derived_request::Query { query: Some(query) }).into();
+    let movers = vec![pb::server_derived::Mover { symbol: "EURUSD".into(), statistics: statistics.clone() }];
+    let values = [
+        Value::Elsewhere(true),
+        Value::Bars(bars.clone()),
+        Value::Statistics(Bytes::new()),
+        Value::Statistics(statistics.clone()),
+        Value::Movers(pb::server_derived::Movers { movers }),
+    ];
+    let answers = values.map(|value| pb::server_derived::Answer { answer: Some(value) }).into();
+    let view = pb::ServerObserveRequest {
+        view: "topics".into(),
+        sort: "subscribers".into(),
+        reverse: true,
+        filter: "a".into(),
+        only: vec!["ticker:EURUSD".into()],
+        limit: 7,
+    };
+    let exchanges = [
+        quotes("", Bytes::new()),
+        quotes("A", statistics),
+        (Asked::Bars(range()), Answered::Bars(pb::ServerBars { elsewhere: true, bars: Bytes::new() })),
+        (Asked::Bars(range()), Answered::Bars(pb::ServerBars { elsewhere: false, bars })),
+        (Asked::Derived(pb::ServerDerivedRequest { queries }), Answered::Derived(pb::ServerDerived { answers })),
+        (Asked::BarRows(range()), Answered::BarRows(pb::ServerBarRows { rows: Vec::new(), failed: true })),
+        (Asked::BarRows(range()), Answered::BarRows(pb::ServerBarRows { rows: vec!["x".into()], failed: false })),
+        (Asked::Observe(view), Answered::Observed(pb::ServerObserved { rows: r#"[{"sockets":5}]"#.into() })),
+    ];
+    exchanges.into_iter().map(|(request, answer)| Exchange(Lane::Bulk, request, answer)).collect()
+}
+
+fn exchanges() -> impl Iterator<Item = Exchange> {
+    [control_exchanges(), ingest_exchanges(), poll_exchanges(), read_exchanges()].into_iter().flatten()
+}
+
+/// A new field in `server.proto` does not compile until it is listed here.
+#[test]
+fn messages_have_the_bytes_of_the_generated_types() {
+    for exchange in exchanges() {
+        match exchange.1 {
+            Asked::Load(_) => exchange.check::<ReadLoad>(),
+            Asked::Disconnect(_) => exchange.check::<SocketSelector>(),
+            Asked::Refresh(_) => exchange.check::<Refresh>(),
+            Asked::ClaimKey(_) => exchange.check::<ClaimKey>(),
+            Asked::Poll(_) => exchange.check::<Poll>(),
+            Asked::PollPublish(_) => exchange.check::<PollPublish>(),
+            Asked::RoomPublish(_) => exchange.check::<PublishToRoom>(),
+            Asked::RoomRead(_) => exchange.check::<ReadRoom>(),
+            Asked::Quotes(_) => exchange.check::<ListQuotes>(),
+            Asked::Bars(_) => exchange.check::<ReadBars>(),
+            Asked::Saved(_) => exchange.check::<AwaitSaved>(),
+            Asked::Derived(_) => exchange.check::<ReadDerived>(),
+            Asked::BarRows(_) => exchange.check::<ReadBarRows>(),
+            Asked::Observe(_) => exchange.check::<ViewQuery>(),
+            Asked::Mqtt(_) => exchange.check::<MqttRequest>(),
+            Asked::Shared(_) => exchange.check::<SharedRequest>(),
+        }
+    }
+    for notice in [
+        NoticeBody::KeyDone(pb::ServerKeyDone { owner: "key:a".into(), key: "1".into(), done: true }),
+        NoticeBody::PollLeft(pb::ServerPollLeft { number: 9 }),
+        NoticeBody::Mqtt(mqtt_message()),
+    ] {
+        match notice {
+            NoticeBody::KeyDone(_) => check_notice::<KeyDone>(Lane::Control, notice),
+            NoticeBody::PollLeft(_) => check_notice::<PollLeft>(Lane::Bulk, notice),
+            NoticeBody::Mqtt(_) => check_notice::<WireMessage>(Lane::Publish, notice),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_answers_all_known_requests_and_no_others() {
+    let cluster = TestCluster::start(1, &[]).await;
+    let handler = PeerMessageHandler::new(&cluster.nodes[0].node);
+    for exchange in exchanges() {
+        let answer = handler.request(&peer(), exchange.0, Part::Server, exchange.request()).await;
+        let kind = pb::ServerResponse::decode(answer).unwrap().body.as_ref().map(std::mem::discriminant);
+        assert_eq!(kind, Some(std::mem::discriminant(&exchange.2)), "{exchange:?}");
+    }
+    for unknown in [&b""[..], b"\xff\xff", b"\xfa\x01\x00"].map(Bytes::from_static) {
+        assert_eq!(handler.request(&peer(), Lane::Control, Part::Server, unknown.clone()).await, "");
+        assert!(handler.messages(&peer(), Lane::Control, Part::Server, &[unknown]).is_ok());
+    }
+    cluster.end().await;
+}

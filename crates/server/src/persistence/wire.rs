@@ -1,0 +1,73 @@
+//! The requests to the store of another node, in protobuf.
+
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
+use tickwire_market::{Symbol, bars::BarsQuery};
+use tickwire_proto::mesh::v1 as pb;
+use tickwire_pubsub::{
+    Lane,
+    requests::{Request, write_message},
+};
+
+use crate::quotes::wire::{bars_request, read_bars_request};
+
+/// Asks for an answer as soon as all earlier changes are in the node's store.
+#[derive(Debug)]
+pub(crate) struct AwaitSaved;
+
+/// Reads the rows with the bars of a symbol that the node has in its own store. The answer is `None` if the store does not work.
+#[derive(Debug)]
+pub(crate) struct ReadBarRows {
+    pub(crate) symbol: Symbol,
+    pub(crate) query: BarsQuery,
+}
+
+impl Request for AwaitSaved {
+    type Answer = ();
+    const NUMBER: u32 = 11;
+    const ANSWER_NUMBER: u32 = 2;
+
+    fn lane(&self) -> Lane {
+        Lane::Control
+    }
+
+    fn encode(&self, _: &mut BytesMut) {}
+
+    fn decode(_: Bytes) -> Option<Self> {
+        Some(Self)
+    }
+
+    fn encode_answer((): &(), _: &mut BytesMut) {}
+
+    fn decode_answer(_: Bytes) -> Option<Self::Answer> {
+        Some(())
+    }
+}
+
+impl Request for ReadBarRows {
+    type Answer = Option<Vec<Bytes>>;
+    const NUMBER: u32 = 13;
+    const ANSWER_NUMBER: u32 = 12;
+
+    fn lane(&self) -> Lane {
+        Lane::Bulk
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        write_message(&bars_request(&self.symbol, &self.query), body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        let (symbol, query) = read_bars_request(pb::ServerBarsRequest::decode(body).ok()?)?;
+        Some(Self { symbol, query })
+    }
+
+    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
+        write_message(&pb::ServerBarRows { failed: answer.is_none(), rows: answer.clone().unwrap_or_default() }, body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
+        let pb::ServerBarRows { rows, failed } = pb::ServerBarRows::decode(body).ok()?;
+        Some((!failed).then_some(rows))
+    }
+}

@@ -1,0 +1,171 @@
+//! The requests for quotes and bars, in protobuf. Large answers use the bulk lane, so that they do not delay interest and claims.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
+use tickwire_market::{
+    Latest, State, Status, Symbol,
+    bars::{BarsAnswer, BarsQuery, decode_answer as decode_bars, encode_answer as encode_bars},
+    statistics::{decode_statistics, encode_statistics},
+};
+use tickwire_proto::mesh::v1 as pb;
+use tickwire_pubsub::{
+    Lane,
+    requests::{Request, write_message},
+    wire::{stamp_from_wire, stamp_to_wire},
+};
+
+use super::{
+    list::LatestWithStatistics,
+    refresh::{Refreshed, StreamPosition},
+};
+
+/// Reads a symbol again from its owner.
+#[derive(Debug)]
+pub(crate) struct Refresh(pub(super) Symbol);
+
+/// Reads the latest quotes of the node's symbols, sorted by name, after this name.
+#[derive(Debug)]
+pub(crate) struct ListQuotes {
+    pub(super) after: Option<String>,
+    pub(super) limit: usize,
+}
+
+/// Reads the bars of a symbol from its owner. The answer is `None` if another node owns the symbol.
+#[derive(Debug)]
+pub(crate) struct ReadBars {
+    pub(crate) symbol: Symbol,
+    pub(crate) query: BarsQuery,
+}
+
+impl Request for Refresh {
+    type Answer = Refreshed;
+    const NUMBER: u32 = 3;
+    const ANSWER_NUMBER: u32 = 3;
+
+    fn lane(&self) -> Lane {
+        Lane::Control
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        write_message(&pb::ServerRefreshRequest { symbol: self.0.as_str().to_owned() }, body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        Symbol::new(&pb::ServerRefreshRequest::decode(body).ok()?.symbol).ok().map(Self)
+    }
+
+    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
+        let place = |StreamPosition { epoch, seq }| pb::ServerPlace { epoch, seq };
+        let Refreshed { before, after, error } = answer.clone();
+        let error = error.unwrap_or_default();
+        write_message(&pb::ServerRefreshed { before: before.map(place), after: after.map(place), error }, body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
+        let position = |pb::ServerPlace { epoch, seq }| StreamPosition { epoch, seq };
+        let pb::ServerRefreshed { before, after, error } = pb::ServerRefreshed::decode(body).ok()?;
+        let error = Some(error).filter(|error| !error.is_empty());
+        Some(Refreshed { before: before.map(position), after: after.map(position), error })
+    }
+}
+
+impl Request for ListQuotes {
+    type Answer = Vec<LatestWithStatistics>;
+    const NUMBER: u32 = 9;
+    const ANSWER_NUMBER: u32 = 9;
+
+    fn lane(&self) -> Lane {
+        Lane::Bulk
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        let limit = u32::try_from(self.limit).unwrap_or(u32::MAX);
+        write_message(&pb::ServerQuotesRequest { after: self.after.clone().unwrap_or_default(), limit }, body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        let pb::ServerQuotesRequest { after, limit } = pb::ServerQuotesRequest::decode(body).ok()?;
+        Some(Self { after: Some(after).filter(|after| !after.is_empty()), limit: limit as usize })
+    }
+
+    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
+        write_message(&pb::ServerQuotes { quotes: answer.iter().map(latest_to_wire).collect() }, body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
+        pb::ServerQuotes::decode(body).ok()?.quotes.into_iter().map(latest_from_wire).collect()
+    }
+}
+
+impl Request for ReadBars {
+    type Answer = Option<BarsAnswer>;
+    const NUMBER: u32 = 10;
+    const ANSWER_NUMBER: u32 = 10;
+
+    fn lane(&self) -> Lane {
+        Lane::Bulk
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        write_message(&bars_request(&self.symbol, &self.query), body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        let (symbol, query) = read_bars_request(pb::ServerBarsRequest::decode(body).ok()?)?;
+        Some(Self { symbol, query })
+    }
+
+    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
+        let bars = answer.as_ref().map(encode_bars).unwrap_or_default();
+        write_message(&pb::ServerBars { elsewhere: answer.is_none(), bars }, body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
+        let pb::ServerBars { elsewhere, bars } = pb::ServerBars::decode(body).ok()?;
+        Some(if elsewhere { None } else { Some(decode_bars(bars).ok()?) })
+    }
+}
+
+pub(crate) fn bars_request(symbol: &Symbol, query: &BarsQuery) -> pb::ServerBarsRequest {
+    let BarsQuery { interval, from, to, limit } = *query;
+    pb::ServerBarsRequest {
+        symbol: symbol.as_str().to_owned(),
+        interval: interval.name().to_owned(),
+        from,
+        to,
+        limit: u32::try_from(limit).unwrap_or(u32::MAX),
+    }
+}
+
+pub(crate) fn read_bars_request(request: pb::ServerBarsRequest) -> Option<(Symbol, BarsQuery)> {
+    let pb::ServerBarsRequest { symbol, interval, from, to, limit } = request;
+    let query = BarsQuery { interval: interval.parse().ok()?, from, to, limit: limit as usize };
+    Some((Symbol::new(&symbol).ok()?, query))
+}
+
+fn latest_to_wire(LatestWithStatistics { latest, statistics }: &LatestWithStatistics) -> pb::server_quotes::Latest {
+    pb::server_quotes::Latest {
+        symbol: latest.symbol.as_str().to_owned(),
+        update: latest.quote.clone(),
+        stamp: Some(stamp_to_wire(latest.stamp)),
+        stale: latest.status.state == State::Stale,
+        since_us: latest.status.since_us,
+        age_us: u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX),
+        statistics: encode_statistics(statistics.as_ref()),
+    }
+}
+
+fn latest_from_wire(latest: pb::server_quotes::Latest) -> Option<LatestWithStatistics> {
+    let statistics = decode_statistics(latest.statistics).ok()?;
+    let state = if latest.stale { State::Stale } else { State::Ok };
+    let latest = Latest {
+        symbol: Symbol::new(&latest.symbol).ok()?,
+        quote: latest.update,
+        stamp: stamp_from_wire(&latest.stamp?).ok()?,
+        status: Status { state, since_us: latest.since_us },
+        age: Duration::from_micros(latest.age_us),
+    };
+    Some(LatestWithStatistics { latest, statistics })
+}
