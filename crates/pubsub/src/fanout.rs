@@ -21,7 +21,7 @@ use crate::{
     relay::now,
     relay_tree::Branch,
     routes::Routes,
-    wire::{self, BroadcastEncoder, ReceivedBroadcast, WireError},
+    wire::{self, BroadcastEncoder, ReceivedBroadcast},
 };
 
 /// The number of interested nodes from which a publisher uses relays. With fewer nodes, the second step takes longer than it saves.
@@ -155,17 +155,19 @@ impl Fanout {
         self.is_backlogged.store(!backlog.is_empty(), Ordering::Relaxed);
     }
 
-    /// Passes the messages of a publisher on to the nodes that they name.
-    pub(crate) fn pass_on(
-        &self,
-        publisher: &NodeId,
-        batch: &[ReceivedBroadcast<'_>],
-        arrived: Instant,
-    ) -> Result<(), WireError> {
+    /// Passes the messages of a publisher on to the nodes that they name. Those that cannot be decoded are counted and removed from the batch.
+    pub(crate) fn pass_on(&self, publisher: &NodeId, batch: &mut Vec<ReceivedBroadcast<'_>>, arrived: Instant) {
         let mut unreachable = Vec::new();
         let mut relayed = 0;
-        for received in batch {
-            let Some(received) = received.to_relayed(arrived)? else { continue };
+        batch.retain(|received| {
+            let received = match received.to_relayed(arrived) {
+                Ok(Some(received)) => received,
+                Ok(None) => return true,
+                Err(error) => {
+                    metrics::skipped_message(publisher, Part::PubSub, &error);
+                    return false;
+                }
+            };
             let bytes = received.encode(now());
             for follower in received.pass_to {
                 match self.links.read().get(&follower) {
@@ -174,7 +176,8 @@ impl Fanout {
                 }
                 relayed += 1;
             }
-        }
+            true
+        });
         if relayed > 0 {
             metrics::relayed(relayed);
             self.flush_backlog();
@@ -185,7 +188,6 @@ impl Fanout {
             let report = wire::encode_interest(&InterestChange { unreachable, ..InterestChange::default() });
             let _: Result<(), SendError> = self.peers.send(publisher, Lane::Control, Part::PubSub, report);
         }
-        Ok(())
     }
 
     /// The zones of the linked nodes that can relay.

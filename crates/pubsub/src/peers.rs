@@ -154,7 +154,7 @@ pub trait Peers: Send + Sync + Debug {
     fn relink(&self, peer: &NodeId);
 }
 
-/// A malformed message from a peer. Nothing after it can be trusted, so the link is broken and made again.
+/// A message from a peer after which nothing can be trusted, so the link is broken and made again.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ProtocolViolation(pub String);
@@ -170,7 +170,7 @@ pub trait Inbound: Send + Sync {
     /// Takes messages in order.
     ///
     /// # Errors
-    /// If a message is malformed.
+    /// If the link must be broken. The server never asks for that: it skips messages that it cannot decode.
     fn messages(&self, from: &NodeId, lane: Lane, part: Part, batch: &[Bytes]) -> Result<(), ProtocolViolation>;
 
     /// Handles a request. It must take effect before this returns, or at least in the order of the calls. The future only delivers the answer.

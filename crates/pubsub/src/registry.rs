@@ -246,13 +246,8 @@ impl PubSub {
     }
 
     /// Passes broadcasts of a peer on to the nodes that they name.
-    pub(crate) fn pass_on(
-        &self,
-        from: &NodeId,
-        batch: &[wire::ReceivedBroadcast<'_>],
-        arrived: Instant,
-    ) -> Result<(), wire::WireError> {
-        self.0.fanout.pass_on(from, batch, arrived)
+    pub(crate) fn pass_on(&self, from: &NodeId, batch: &mut Vec<wire::ReceivedBroadcast<'_>>, arrived: Instant) {
+        self.0.fanout.pass_on(from, batch, arrived);
     }
 
     pub(crate) fn relay(&self) -> &Relay {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::{Broadcast, Epoch, Lane, NodeId, PubSub, Stamp, Topic, metrics, reorder::Streams, wire};
+use crate::{Broadcast, Epoch, Lane, NodeId, Part, PubSub, Stamp, Topic, metrics, reorder::Streams, wire};
 
 /// The streams of the topics that other nodes publish, and a notification for new gaps.
 #[derive(Debug, Default)]
@@ -27,36 +27,44 @@ pub(crate) fn now() -> Instant {
 }
 
 impl PubSub {
-    /// Takes broadcasts of [`Lane::Publish`], or interest of [`Lane::Control`], from a peer.
+    /// Takes broadcasts of [`Lane::Publish`], or interest of [`Lane::Control`], from a peer. A message that cannot be decoded is counted and skipped.
     ///
     /// # Errors
-    /// If a message is malformed. The caller must then break the link, because nothing after such a message can be trusted.
+    /// Never. The result remains for programs that were written for earlier versions.
     pub fn receive(&self, from: &NodeId, lane: Lane, batch: &[Bytes]) -> Result<(), wire::WireError> {
+        let skip = |error: wire::WireError| metrics::skipped_message(from, Part::PubSub, &error);
         if lane == Lane::Control {
-            for bytes in batch {
-                self.apply_interest(from, wire::decode_interest(bytes)?);
+            for change in batch.iter().filter_map(|bytes| wire::decode_interest(bytes, skip).map_err(skip).ok()) {
+                self.apply_interest(from, change);
             }
             return Ok(());
         }
         let now = now();
         let mut received = Vec::with_capacity(batch.len());
         for bytes in batch {
-            received.push(wire::ReceivedBroadcast::decode(bytes)?);
+            match wire::ReceivedBroadcast::decode(bytes) {
+                Ok(message) => received.push(message),
+                Err(error) => skip(error),
+            }
         }
         // Other nodes wait for these messages, and passing them on does not need the lock of the streams.
-        self.pass_on(from, &received, now)?;
+        self.pass_on(from, &mut received, now);
         let mut ready = Vec::with_capacity(batch.len());
         let mut streams = self.relay().streams.lock();
         let mut wanted = Vec::with_capacity(batch.len());
         for received in &received {
+            let Ok(name) = received.topic().map_err(skip) else { continue };
             // Without subscribers, the message is dropped: the peer does not know yet that the last one has left.
-            wanted.extend(self.find(received.topic()?).map(|(topic, generation)| (topic, generation, received)));
+            wanted.extend(self.find(name).map(|(topic, generation)| (topic, generation, received)));
         }
         if wanted.len() > 1 {
             streams.prefetch(wanted.iter().map(|(topic, ..)| topic));
         }
         for (topic, generation, received) in wanted {
-            streams.receive(generation, Arc::new(received.to_broadcast(topic, now)?), now, &mut ready);
+            match received.to_broadcast(topic, now) {
+                Ok(message) => streams.receive(generation, Arc::new(message), now, &mut ready),
+                Err(error) => skip(error),
+            }
         }
         self.dispatch(&ready);
         if streams.has_gaps() {

@@ -510,8 +510,8 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
         let again = wire::decode_broadcast(&relayed.encode(now), now);
         (shown(&relayed.message), again.map_or_else(|error| error.to_string(), |again| shown(&again)))
     });
-    let interest = wire::decode_interest(bytes).ok().map(|change| {
-        let again = wire::decode_interest(&wire::encode_interest(&change));
+    let interest = wire::decode_interest(bytes, drop).ok().map(|change| {
+        let again = wire::decode_interest(&wire::encode_interest(&change), drop);
         (format!("{change:?}"), again.map_or_else(|error| error.to_string(), |again| format!("{again:?}")))
     });
     broadcast.into_iter().chain(relayed).chain(interest).collect()

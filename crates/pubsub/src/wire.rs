@@ -305,10 +305,12 @@ pub(crate) fn encode_interest(InterestChange { reset, add, remove, unreachable }
     encoded.encode_to_vec().into()
 }
 
-pub(crate) fn decode_interest(bytes: &Bytes) -> Result<InterestChange, WireError> {
+/// An invalid topic is passed to `skip` and left out, so that the other topics of the message still get their messages.
+pub(crate) fn decode_interest(bytes: &Bytes, skip: impl Fn(WireError)) -> Result<InterestChange, WireError> {
     let encoded = pb::Interest::decode(bytes.clone())?;
-    let topics = |list: &[Bytes]| list.iter().map(|text| topic_from_wire(text)).collect::<Result<Vec<_>, _>>();
-    let (add, remove) = (topics(&encoded.add)?, topics(&encoded.remove)?);
+    let topics = |list: &[Bytes]| list.iter().filter_map(|text| topic_from_wire(text).map_err(&skip).ok()).collect();
+    let add = topics(&encoded.add);
+    let remove = topics(&encoded.remove);
     Ok(InterestChange { reset: encoded.generation != 0, add, remove, unreachable: encoded.unreachable })
 }
 

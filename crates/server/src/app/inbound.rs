@@ -9,7 +9,9 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
 use tickwire_market::Market;
 use tickwire_presence::Presence;
-use tickwire_pubsub::{Inbound, Lane, NodeId, Part, ProtocolViolation, PubSub, View, requests::Handlers};
+use tickwire_pubsub::{
+    Inbound, Lane, NodeId, Part, ProtocolViolation, PubSub, View, metrics::skipped_message, requests::Handlers,
+};
 
 use super::Node;
 use crate::topics::shared;
@@ -59,16 +61,14 @@ impl Inbound for PeerMessageHandler {
     }
 
     fn messages(&self, from: &NodeId, lane: Lane, part: Part, batch: &[Bytes]) -> Result<(), ProtocolViolation> {
-        let violation = |error: &dyn fmt::Display| ProtocolViolation(error.to_string());
         match part {
-            Part::PubSub => self.pubsub.receive(from, lane, batch).map_err(|error| violation(&error)),
-            Part::Market => self.market.receive(from, batch).map_err(|error| violation(&error)),
-            Part::Presence => self.presence.receive(from, batch).map_err(|error| violation(&error)),
-            Part::Server => {
-                batch.iter().for_each(|notice| self.handlers.notice(from, notice.clone()));
-                Ok(())
-            }
+            // Pubsub skips bad messages itself, because it delivers a whole batch under one lock.
+            Part::PubSub => skip_error(from, part, self.pubsub.receive(from, lane, batch)),
+            Part::Market => batch.chunks(1).for_each(|one| skip_error(from, part, self.market.receive(from, one))),
+            Part::Presence => batch.chunks(1).for_each(|one| skip_error(from, part, self.presence.receive(from, one))),
+            Part::Server => batch.iter().for_each(|notice| self.handlers.notice(from, notice.clone())),
         }
+        Ok(())
     }
 
     fn request(&self, from: &NodeId, _: Lane, part: Part, request: Bytes) -> BoxFuture<'static, Bytes> {
@@ -88,5 +88,12 @@ impl Inbound for PeerMessageHandler {
         self.market.view_changed(view);
         self.presence.view_changed();
         self.handlers.view_changed(view);
+    }
+}
+
+/// A new link would not help against a message that cannot be decoded: the peer would send it again, and all other messages would wait each time.
+fn skip_error(from: &NodeId, part: Part, received: Result<(), impl fmt::Display>) {
+    if let Err(error) = received {
+        skipped_message(from, part, &error);
     }
 }

@@ -1,5 +1,7 @@
 //! The messages between servers have the bytes and the lanes that released versions know.
 
+mod skipped;
+
 use std::fmt::Debug;
 
 use futures_util::FutureExt as _;
