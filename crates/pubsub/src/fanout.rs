@@ -1,6 +1,7 @@
 //! Sends broadcasts to the interested nodes, and passes on broadcasts of other publishers.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -14,7 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
-    Broadcast, Class, InterestTable, Lane, NodeId, Part, Peers, Role, SendError, Topic,
+    Broadcast, Class, DroppedTopics, Drops, InterestTable, Lane, NodeId, Part, Peers, Role, SendError, Topic,
     backlog::Backlog,
     interest::InterestChange,
     metrics,
@@ -37,6 +38,7 @@ pub(crate) struct Fanout {
     routes: Mutex<Routes>,
     backlog: Mutex<Backlog>,
     is_backlogged: AtomicBool,
+    drops: Mutex<Drops>,
 }
 
 impl Fanout {
@@ -48,6 +50,7 @@ impl Fanout {
             routes: Mutex::new(Routes::new(peers.relay_seed())),
             backlog: Mutex::default(),
             is_backlogged: AtomicBool::new(false),
+            drops: Mutex::default(),
             peers,
         }
     }
@@ -110,6 +113,8 @@ impl Fanout {
             self.not_sent(&branch.relay, message, error);
             if message.class == Class::Lossless && error == SendError::Full {
                 metrics::dropped(metrics::MESH_PUBLISH_LANE, branch.followers.len() as u64);
+                let mut drops = self.drops.lock();
+                branch.followers.iter().for_each(|node| drops.add(node, &message.topic));
                 return;
             }
             branch.followers.iter().for_each(|node| self.send_to_peer(node, message, bytes.clone()));
@@ -138,7 +143,15 @@ impl Fanout {
             self.is_backlogged.store(true, Ordering::Relaxed);
         } else {
             metrics::dropped(metrics::MESH_PUBLISH_LANE, 1);
+            // The other node notices a broken link itself.
+            if error == SendError::Full {
+                self.drops.lock().add(node, &message.topic);
+            }
         }
+    }
+
+    pub(crate) fn take_drops(&self) -> BTreeMap<NodeId, DroppedTopics> {
+        self.drops.lock().take()
     }
 
     /// Sends the values that wait for room in a peer's lane.
@@ -211,6 +224,11 @@ impl Fanout {
     }
 
     pub(crate) fn apply_interest(&self, from: &NodeId, change: InterestChange) {
+        for unreachable in &change.unreachable {
+            if let Some(node) = self.links.read().get(unreachable) {
+                self.drops.lock().add_all(node, &DroppedTopics::Any);
+            }
+        }
         let mut interest = self.interest.write();
         let mut routes = self.routes.lock();
         routes.report_broken_links(from, &change.unreachable, now());
@@ -240,6 +258,7 @@ impl Fanout {
         }
         self.routes.lock().links_changed(Some(peer));
         self.backlog.lock().remove_peer(peer);
+        self.drops.lock().remove(peer);
     }
 }
 

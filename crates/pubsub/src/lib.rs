@@ -11,6 +11,7 @@ mod backlog;
 mod broadcast;
 mod conflate;
 mod crashes;
+mod drops;
 mod fanout;
 mod interest;
 pub mod json;
@@ -41,6 +42,7 @@ pub use broadcast::{
 };
 pub use conflate::{Cursor, Track};
 pub use crashes::CrashBudget;
+pub use drops::{DroppedTopics, Drops};
 pub use interest::InterestTable;
 pub use members::{Member, MemberState, Members, View};
 pub use node::{LoneNode, NodeId};

@@ -1,6 +1,7 @@
 //! The subscription registry of a node. It delivers batches of messages to the subscribed sinks.
 
 use std::{
+    collections::BTreeMap,
     fmt,
     sync::{
         Arc, OnceLock,
@@ -15,8 +16,8 @@ use smallvec::SmallVec;
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
-    Broadcast, NodeId, Peers, Topic, announcements::Announcements, fanout::Fanout, interest::InterestChange,
-    relay::Relay, trace::Tracer, wire,
+    Broadcast, DroppedTopics, NodeId, Peers, Topic, announcements::Announcements, fanout::Fanout,
+    interest::InterestChange, relay::Relay, trace::Tracer, wire,
 };
 
 /// Receives the messages of the topics that it is subscribed to.
@@ -243,6 +244,13 @@ impl PubSub {
     #[must_use]
     pub fn take_unconfirmed(&self) -> Vec<(Topic, Vec<NodeId>)> {
         self.0.fanout.take_unconfirmed()
+    }
+
+    /// The linked nodes that have missed lossless messages since the last call, because a lane was full or a relay could not reach them. They cannot
+    /// notice this themselves. Call this periodically, and inform them.
+    #[must_use]
+    pub fn take_drops(&self) -> BTreeMap<NodeId, DroppedTopics> {
+        self.0.fanout.take_drops()
     }
 
     /// Passes broadcasts of a peer on to the nodes that they name.
