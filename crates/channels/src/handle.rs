@@ -36,6 +36,7 @@ struct Inner {
     queued: AtomicU32,
     deferred: AtomicU32,
     ended: AtomicBool,
+    interrupted: AtomicBool,
 }
 
 /// The location of a channel in its worker. Socket and slot numbers are reused, identities are not.
@@ -63,14 +64,22 @@ pub(crate) enum ChannelCommand {
     Reply(Option<Ref>, Status, Payload),
     Stop(Stop),
     Renew(Renewal),
+    Interrupt,
     /// A deferred reply panicked with this message.
     Crash(String),
 }
 
 impl ChannelHandle {
     pub(crate) fn new(worker: Arc<Shared>, address: ChannelAddress, topic: Topic) -> Self {
-        let (queued, deferred) = (AtomicU32::new(0), AtomicU32::new(0));
-        Self(Arc::new(Inner { worker, address, topic, queued, deferred, ended: AtomicBool::new(false) }))
+        Self(Arc::new(Inner {
+            worker,
+            address,
+            topic,
+            queued: AtomicU32::new(0),
+            deferred: AtomicU32::new(0),
+            ended: AtomicBool::new(false),
+            interrupted: AtomicBool::new(false),
+        }))
     }
 
     /// The channel's topic.
@@ -105,6 +114,15 @@ impl ChannelHandle {
     /// If too many commands wait, or the channel has ended.
     pub fn stop(&self, stop: Stop) -> Result<(), HandleError> {
         self.send(ChannelCommand::Stop(stop))
+    }
+
+    /// Ends the channel with `phx_error`, so that its client joins again. Unlike [`Stop::Failed`], this does not count as a crash, and it also works
+    /// when too many commands wait.
+    pub fn interrupt(&self) {
+        if !self.is_gone() && !self.0.interrupted.swap(true, Ordering::Relaxed) {
+            self.0.queued.fetch_add(1, Ordering::Relaxed);
+            self.0.worker.send_command(Command::Channel(self.clone(), ChannelCommand::Interrupt));
+        }
     }
 
     /// Continues the whole socket with another credential.

@@ -201,6 +201,10 @@ impl Turn<'_> {
             }
             ChannelCommand::Renew(renewal) => self.renew(key, &renewal),
             ChannelCommand::Stop(stop) => self.stop_channel(key, slot, &stop),
+            ChannelCommand::Interrupt => {
+                self.end_channel(key, slot, Some(Left::Stopped));
+                self.send_stopped(key, slot, &Stop::Failed(String::new()));
+            }
             ChannelCommand::Crash(panic) => self.crash_channel(key, slot, &panic),
         }
     }
