@@ -1345,7 +1345,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -1385,13 +1385,15 @@ pub mod server_request {
         Mqtt(super::ServerMqttRequest),
         #[prost(message, tag = "16")]
         Shared(super::ServerSharedRequest),
+        #[prost(message, tag = "17")]
+        RoomNews(super::ServerRoomNews),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -1430,6 +1432,8 @@ pub mod server_response {
         /// a `SharedAnswer`
         #[prost(bytes, tag = "15")]
         Shared(::prost::bytes::Bytes),
+        #[prost(message, tag = "16")]
+        RoomNoted(super::ServerRoomNoted),
     }
 }
 /// A message to one node that needs no answer.
@@ -1930,10 +1934,28 @@ pub struct ServerRoomPublished {
     /// the message was not sent
     #[prost(bool, tag = "1")]
     pub busy: bool,
+    /// absent from nodes of version 0.3.0
+    #[prost(message, optional, tag = "2")]
+    pub order: ::core::option::Option<Stamp>,
+    #[prost(sint64, tag = "3")]
+    pub ts: i64,
+    /// the message was sent, but no other node is known to have it
+    #[prost(bool, tag = "4")]
+    pub unconfirmed: bool,
+}
+/// Positions of messages that follow each other in one epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerRoomRange {
+    #[prost(message, optional, tag = "1")]
+    pub epoch: ::core::option::Option<Epoch>,
+    #[prost(uint64, tag = "2")]
+    pub first: u64,
+    #[prost(uint64, tag = "3")]
+    pub last: u64,
 }
 /// Reads the history of a room. The home node first adds missing messages from other nodes. Any other node returns only the messages that it
 /// has.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerRoomRead {
     #[prost(string, tag = "1")]
     pub topic: ::prost::alloc::string::String,
@@ -1941,6 +1963,9 @@ pub struct ServerRoomRead {
     pub history: u32,
     #[prost(bool, tag = "3")]
     pub of_home: bool,
+    /// the messages that the requesting node has seen; the answer may leave them out
+    #[prost(message, repeated, tag = "4")]
+    pub known: ::prost::alloc::vec::Vec<ServerRoomRange>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerRoomEntry {
@@ -1954,12 +1979,61 @@ pub struct ServerRoomEntry {
     /// microseconds since the Unix epoch
     #[prost(sint64, tag = "4")]
     pub ts: i64,
+    /// The sender, which does not receive its own message: a hash of its node, and its channel. Both are 0 if the sender is unknown.
+    #[prost(fixed64, tag = "5")]
+    pub sender_node: u64,
+    #[prost(uint64, tag = "6")]
+    pub sender: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerRoomHistory {
     /// oldest first
     #[prost(message, repeated, tag = "1")]
     pub entries: ::prost::alloc::vec::Vec<ServerRoomEntry>,
+    /// all messages that the node has seen, also those that no history keeps
+    #[prost(message, repeated, tag = "2")]
+    pub known: ::prost::alloc::vec::Vec<ServerRoomRange>,
+    #[prost(enumeration = "ServerRoomCoverage", tag = "3")]
+    pub coverage: i32,
+}
+/// Lets a node find out whether its members have missed messages. Nodes of version 0.3.0 do not know this request.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerRoomNews {
+    #[prost(oneof = "server_room_news::News", tags = "1, 2, 3")]
+    pub news: ::core::option::Option<server_room_news::News>,
+}
+/// Nested message and enum types in `ServerRoomNews`.
+pub mod server_room_news {
+    /// The node should have these messages by now. It fetches missing ones before it answers.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Sent {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(message, repeated, tag = "2")]
+        pub known: ::prost::alloc::vec::Vec<super::ServerRoomRange>,
+    }
+    /// Broadcasts for the node were dropped.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Dropped {
+        /// empty: any topic
+        #[prost(string, repeated, tag = "1")]
+        pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum News {
+        #[prost(message, tag = "1")]
+        Sent(Sent),
+        #[prost(message, tag = "2")]
+        Dropped(Dropped),
+        /// the requesting node has sent its last message
+        #[prost(message, tag = "3")]
+        Leaving(super::ServerDone),
+    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerRoomNoted {
+    #[prost(enumeration = "ServerRoomCoverage", tag = "1")]
+    pub coverage: i32,
 }
 /// A message of a room on its way from the home node to the nodes with members of the room. The broadcast that carries it contains its event
 /// and its position.
@@ -2345,6 +2419,41 @@ pub struct ServerMqttSymbols {
 pub struct ServerMqttDevices {
     #[prost(string, repeated, tag = "1")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Whether a node has the messages that another node has named.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ServerRoomCoverage {
+    /// from nodes of version 0.3.0
+    Unspecified = 0,
+    Complete = 1,
+    Incomplete = 2,
+    /// the node has no members in the room
+    Unwanted = 3,
+}
+impl ServerRoomCoverage {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SERVER_ROOM_COVERAGE_UNSPECIFIED",
+            Self::Complete => "SERVER_ROOM_COVERAGE_COMPLETE",
+            Self::Incomplete => "SERVER_ROOM_COVERAGE_INCOMPLETE",
+            Self::Unwanted => "SERVER_ROOM_COVERAGE_UNWANTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SERVER_ROOM_COVERAGE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SERVER_ROOM_COVERAGE_COMPLETE" => Some(Self::Complete),
+            "SERVER_ROOM_COVERAGE_INCOMPLETE" => Some(Self::Incomplete),
+            "SERVER_ROOM_COVERAGE_UNWANTED" => Some(Self::Unwanted),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SharedMessage {

@@ -96,7 +96,8 @@ fn control_exchanges() -> Vec<Exchange> {
     };
     let load = pb::ServerLoad { connections: 1, joins: 2, symbols: 3, uptime_s: 4 };
     let order = Some(stamp_to_wire(Stamp { seq: 2, ..Stamp::default() }));
-    let entries = vec![pb::ServerRoomEntry { order, event: "a".into(), payload: "1".into(), ts: -1 }];
+    let entries =
+        vec![pb::ServerRoomEntry { order, event: "a".into(), payload: "1".into(), ts: -1, ..Default::default() }];
     let exchanges = [
         (Asked::Load(pb::ServerLoadRequest {}), Answered::Load(load)),
         (Asked::Saved(pb::ServerSavedRequest {}), done()),
@@ -106,8 +107,13 @@ fn control_exchanges() -> Vec<Exchange> {
         refresh(Some(pb::ServerPlace { epoch: "x".into(), seq: 1 }), ""),
         refresh(None, "unknown_symbol"),
         (
-            Asked::RoomRead(pb::ServerRoomRead { topic: "room:a".into(), history: 3, of_home: true }),
-            Answered::RoomHistory(pb::ServerRoomHistory { entries }),
+            Asked::RoomRead(pb::ServerRoomRead {
+                topic: "room:a".into(),
+                history: 3,
+                of_home: true,
+                ..Default::default()
+            }),
+            Answered::RoomHistory(pb::ServerRoomHistory { entries, ..Default::default() }),
         ),
     ];
     let exchanges = exchanges.into_iter().chain((1..=4).map(claim));
@@ -129,7 +135,10 @@ fn ingest_exchanges() -> Vec<Exchange> {
         (Asked::Shared(request), Answered::Shared("y".into()))
     };
     let exchanges = [
-        (Asked::RoomPublish(publish), Answered::RoomPublished(pb::ServerRoomPublished { busy: true })),
+        (
+            Asked::RoomPublish(publish),
+            Answered::RoomPublished(pb::ServerRoomPublished { busy: true, ..Default::default() }),
+        ),
         shared(0),
         shared(1),
         (
@@ -224,6 +233,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::PollPublish(_) => exchange.check::<PollPublish>(),
             Asked::RoomPublish(_) => exchange.check::<PublishToRoom>(),
             Asked::RoomRead(_) => exchange.check::<ReadRoom>(),
+            Asked::RoomNews(_) => panic!("no node sends this request"),
             Asked::Quotes(_) => exchange.check::<ListQuotes>(),
             Asked::Bars(_) => exchange.check::<ReadBars>(),
             Asked::Saved(_) => exchange.check::<AwaitSaved>(),

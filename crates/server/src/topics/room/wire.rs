@@ -74,7 +74,7 @@ impl Request for PublishToRoom {
     }
 
     fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
-        write_message(&pb::ServerRoomPublished { busy: answer.busy }, body);
+        write_message(&pb::ServerRoomPublished { busy: answer.busy, ..Default::default() }, body);
     }
 
     fn decode_answer(body: Bytes) -> Option<Self::Answer> {
@@ -95,7 +95,12 @@ impl Request for ReadRoom {
     fn encode(&self, body: &mut BytesMut) {
         let history = u32::try_from(self.history).unwrap_or(u32::MAX);
         write_message(
-            &pb::ServerRoomRead { topic: self.topic.as_str().to_owned(), history, of_home: self.of_home },
+            &pb::ServerRoomRead {
+                topic: self.topic.as_str().to_owned(),
+                history,
+                of_home: self.of_home,
+                ..Default::default()
+            },
             body,
         );
     }
@@ -106,7 +111,10 @@ impl Request for ReadRoom {
     }
 
     fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
-        write_message(&pb::ServerRoomHistory { entries: answer.iter().map(entry_to_wire).collect() }, body);
+        write_message(
+            &pb::ServerRoomHistory { entries: answer.iter().map(entry_to_wire).collect(), ..Default::default() },
+            body,
+        );
     }
 
     fn decode_answer(body: Bytes) -> Option<Self::Answer> {
@@ -151,7 +159,13 @@ fn payload(bytes: Bytes, binary: bool) -> Payload {
 
 fn entry_to_wire(entry: &Entry) -> pb::ServerRoomEntry {
     let order = Some(stamp_to_wire(entry.stamp));
-    pb::ServerRoomEntry { order, event: entry.event.to_string(), payload: entry.payload.clone(), ts: entry.ts }
+    pb::ServerRoomEntry {
+        order,
+        event: entry.event.to_string(),
+        payload: entry.payload.clone(),
+        ts: entry.ts,
+        ..Default::default()
+    }
 }
 
 fn entry_from_wire(entry: pb::ServerRoomEntry) -> Option<Entry> {
