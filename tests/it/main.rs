@@ -8,6 +8,7 @@ mod devices;
 mod drain;
 mod examples;
 mod flows;
+mod layers;
 mod model;
 mod persistence;
 mod refusals;

@@ -1,0 +1,203 @@
+//! The top-level modules of `server` have no import cycle, so each one can be understood without those above it.
+
+use std::{
+    collections::{BTreeMap, VecDeque},
+    fs,
+    path::Path,
+};
+
+use syn::{
+    Attribute, UseTree,
+    visit_mut::{self, VisitMut},
+};
+
+/// For each top-level module, the others that it imports, each with the place of one such import.
+type Graph = BTreeMap<String, BTreeMap<String, String>>;
+
+/// Collects the paths in a crate, outside of its tests.
+struct PathCollector<'a> {
+    /// Returns the code of a module that has its own file.
+    read: &'a dyn Fn(&[String]) -> String,
+    module: Vec<String>,
+    /// Each path with the module that contains it.
+    paths: Vec<(Vec<String>, Vec<String>)>,
+}
+
+impl PathCollector<'_> {
+    fn visit_own_file(&mut self) {
+        self.visit_file_mut(&mut syn::parse_file(&(self.read)(&self.module)).unwrap());
+    }
+
+    fn add(&mut self, path: Vec<String>) {
+        self.paths.push((self.module.clone(), path));
+    }
+
+    fn add_tree(&mut self, mut path: Vec<String>, tree: &UseTree) {
+        match tree {
+            UseTree::Path(inner) => {
+                path.push(inner.ident.to_string());
+                return self.add_tree(path, &inner.tree);
+            }
+            UseTree::Group(group) => return group.items.iter().for_each(|tree| self.add_tree(path.clone(), tree)),
+            UseTree::Name(name) => path.push(name.ident.to_string()),
+            UseTree::Rename(rename) => path.push(rename.ident.to_string()),
+            UseTree::Glob(_) => {}
+        }
+        self.add(path);
+    }
+}
+
+fn is_for_tests(attributes: &[Attribute]) -> bool {
+    let is_test = |attribute: &Attribute| attribute.parse_args::<syn::Ident>().is_ok_and(|name| name == "test");
+    attributes.iter().any(|attribute| attribute.path().is_ident("cfg") && is_test(attribute))
+}
+
+macro_rules! skip_tests {
+    ($($visit:ident: $node:ident),*) => {$(
+        fn $visit(&mut self, node: &mut syn::$node) {
+            if !is_for_tests(&node.attrs) {
+                visit_mut::$visit(self, node);
+            }
+        }
+    )*};
+}
+
+impl VisitMut for PathCollector<'_> {
+    skip_tests!(
+        visit_item_use_mut: ItemUse, visit_item_fn_mut: ItemFn, visit_item_impl_mut: ItemImpl,
+        visit_item_struct_mut: ItemStruct, visit_item_enum_mut: ItemEnum, visit_item_const_mut: ItemConst,
+        visit_impl_item_fn_mut: ImplItemFn, visit_field_mut: Field, visit_variant_mut: Variant, visit_arm_mut: Arm
+    );
+
+    fn visit_item_mod_mut(&mut self, module: &mut syn::ItemMod) {
+        if is_for_tests(&module.attrs) {
+            return;
+        }
+        self.module.push(module.ident.to_string());
+        match module.content {
+            Some(_) => visit_mut::visit_item_mod_mut(self, module),
+            None => self.visit_own_file(),
+        }
+        self.module.pop();
+    }
+
+    fn visit_use_tree_mut(&mut self, tree: &mut UseTree) {
+        self.add_tree(Vec::new(), tree);
+    }
+
+    fn visit_path_mut(&mut self, path: &mut syn::Path) {
+        self.add(path.segments.iter().map(|segment| segment.ident.to_string()).collect());
+        visit_mut::visit_path_mut(self, path);
+    }
+
+    /// The arguments of a macro are only tokens, which are written with spaces between them.
+    fn visit_macro_mut(&mut self, call: &mut syn::Macro) {
+        self.visit_path_mut(&mut call.path);
+        let text = call.tokens.to_string().replace(" :: ", "/");
+        for path in text.split(|letter: char| !letter.is_alphanumeric() && !matches!(letter, '_' | '/')) {
+            self.add(path.split('/').map(str::to_owned).collect());
+        }
+    }
+}
+
+/// The first name below the root of the crate that a path leads to. `None` for paths that cannot leave their module.
+fn root_name(module: &[String], path: &[String]) -> Option<String> {
+    let mut absolute = module.to_vec();
+    path.first().filter(|first| matches!(first.as_str(), "crate" | "super"))?;
+    for segment in path {
+        match segment.as_str() {
+            "crate" => absolute.clear(),
+            "super" => drop(absolute.pop()),
+            _ => absolute.push(segment.clone()),
+        }
+    }
+    absolute.into_iter().next()
+}
+
+fn imports(read: &dyn Fn(&[String]) -> String) -> Graph {
+    let mut collector = PathCollector { read, module: Vec::new(), paths: Vec::new() };
+    collector.visit_own_file();
+    let (of_root, of_modules): (Vec<_>, Vec<_>) = collector.paths.iter().partition(|(module, _)| module.is_empty());
+    // `crate::App` is an import of `app`, if the root exports it from there.
+    let source = |path: &[String]| path.iter().find(|name| !matches!(name.as_str(), "crate" | "self")).cloned();
+    let exports: BTreeMap<_, _> = of_root.iter().filter_map(|(_, path)| Some((path.last()?, source(path)?))).collect();
+    let mut graph = Graph::new();
+    for (module, path) in of_modules {
+        let Some(name) = root_name(module, path) else { continue };
+        let imported = exports.get(&name).cloned().unwrap_or(name);
+        if imported != module[0] {
+            let place = format!("{} uses {}", module.join("::"), path.join("::"));
+            graph.entry(module[0].clone()).or_default().entry(imported).or_insert(place);
+        }
+    }
+    graph
+}
+
+/// The imports that form the shortest cycle through a module.
+fn cycle_through(graph: &Graph, start: &String) -> Option<Vec<String>> {
+    let mut open = VecDeque::from([(start, Vec::new())]);
+    let mut seen = Vec::new();
+    while let Some((module, way)) = open.pop_front() {
+        for (next, place) in graph.get(module).into_iter().flatten() {
+            let way = [way.clone(), vec![place.clone()]].concat();
+            if next == start {
+                return Some(way);
+            }
+            if !seen.contains(&next) {
+                seen.push(next);
+                open.push_back((next, way));
+            }
+        }
+    }
+    None
+}
+
+fn shortest_cycle(graph: &Graph) -> Option<String> {
+    let cycles = graph.keys().filter_map(|module| cycle_through(graph, module));
+    cycles.min_by_key(Vec::len).map(|cycle| cycle.join(", "))
+}
+
+#[test]
+fn modules_of_the_server_have_no_import_cycle() {
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/server/src");
+    let graph = imports(&|module| {
+        let name = if module.is_empty() { "lib".to_owned() } else { module.join("/") };
+        let read = |suffix| fs::read_to_string(sources.join(format!("{name}{suffix}")));
+        read(".rs").or_else(|_| read("/mod.rs")).unwrap_or_else(|error| panic!("{name}: {error}"))
+    });
+    assert!(graph["app"].contains_key("config"), "no imports were found");
+    if let Some(cycle) = shortest_cycle(&graph) {
+        panic!("import cycle: {cycle}; move what they share to a module below them");
+    }
+}
+
+#[test]
+fn cycle_is_found_in_every_form_of_import_but_not_in_tests() {
+    let cycle_with = |code: &str| {
+        shortest_cycle(&imports(&|module| match module.join("::").as_str() {
+            "" => "mod a; mod b; mod c; pub use a::A;".to_owned(),
+            "a" => "use crate::{b::{self, B}, other};".to_owned(),
+            "b" => "mod inner { use super::super::c::*; }".to_owned(),
+            _ => code.to_owned(),
+        }))
+    };
+    for (code, path) in [
+        ("use crate::a;", "crate::a"),
+        ("use super::a::{A as B};", "super::a::A"),
+        ("use crate::A;", "crate::A"),
+        ("fn f() -> Vec<crate::a::A> {}", "crate::a::A"),
+        ("fn f() { assert!(g(crate::a::f())); }", "crate::a::f"),
+    ] {
+        let expected = format!("a uses crate::b::self, b::inner uses super::super::c, c uses {path}");
+        assert_eq!(cycle_with(code), Some(expected), "{code}");
+    }
+    for code in [
+        "/// See [`crate::a`].\nfn f() { g!(\"crate::a\"); }",
+        "#[cfg(test)] mod tests { use crate::a; }",
+        "#[cfg(test)] use crate::a;",
+        "enum E { #[cfg(test)] V(crate::a::A) }",
+        "mod inner { use super::a; }",
+    ] {
+        assert_eq!(cycle_with(code), None, "{code}");
+    }
+}
