@@ -54,7 +54,9 @@ fn documented_metrics_match_code() {
 /// The Rust sources of the crates that refuse requests, without their tests.
 fn sources() -> Vec<String> {
     let mut files = Vec::new();
-    for krate in ["auth", "market", "state", "yjs", "workers", "channels", "server"] {
+    for krate in
+        ["pubsub", "auth", "quotes", "feeds", "market", "broker", "state", "yjs", "workers", "channels", "server"]
+    {
         sources_below(&root().join("crates").join(krate).join("src"), &mut files);
     }
     let untested = |text: String| text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned();
