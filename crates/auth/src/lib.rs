@@ -16,12 +16,12 @@ mod key;
 mod key_sources;
 mod keyring;
 pub mod metrics;
-mod mint;
 mod pem;
 mod principal;
 mod refresh;
 mod secret;
 mod settings;
+mod signing;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -35,11 +35,11 @@ pub use self::error::{AuthError, MissingPermission, TokenError};
 pub use self::fetch::update_token_keys;
 pub use self::key::{KeyError, TokenAlgorithm};
 pub use self::key_sources::{check_jwks_file, check_pem};
-pub use self::mint::{Grant, MintError, Signer, mint, mint_with};
 pub use self::pem::SigningKey;
 pub use self::principal::{Identity, Principal, SavedRights};
 pub use self::secret::{STRONG_SECRET_BYTES, Secret, digest_of, digests_equal};
 pub use self::settings::{Access, AnonymousRights, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope};
+pub use self::signing::{Grant, MintError, Signer, mint, mint_with};
 
 use self::claims::ClaimRules;
 use self::jws::Jws;
