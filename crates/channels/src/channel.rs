@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use smallvec::SmallVec;
 use tickwire_pubsub::{Broadcast, Busy, Payload, PubSub, Stamp, Topic};
 
-pub use crate::handle::{ChannelHandle, HandleError, ReplyHandle};
+pub use crate::handle::{ChannelHandle, HandleError, ReplyHandle, ReservedReply};
 use crate::{close::CloseReason, json, message::Ref, panics::CatchPanic, serializer::Status, socket::SocketInfo};
 
 /// A kind of channel. One kind serves all topics of a route.
@@ -316,6 +316,13 @@ impl<'a> Context<'a> {
     #[must_use]
     pub fn reply_later(&self) -> ReplyHandle {
         ReplyHandle::new(self.handle.clone(), self.msg_ref.clone())
+    }
+
+    /// Reserves the reply to the current event, so that any task can send it later without a failure. It counts as a [deferred](Self::defer) reply.
+    /// `None` if the channel has too many: refuse the event then, before it has any effect.
+    #[must_use]
+    pub fn reserve_reply(&self) -> Option<ReservedReply> {
+        ReservedReply::new(self.handle, self.msg_ref.clone())
     }
 
     /// Replies to the current event with the result of a future. Other events are handled in the meantime. The future continues after the

@@ -230,3 +230,38 @@ impl ReplyHandle {
         self.channel.send(ChannelCommand::Reply(self.msg_ref, status, response))
     }
 }
+
+/// A reply to one event that is sent later, and that always has room. The client receives it after all messages that were published before.
+#[derive(Debug)]
+pub struct ReservedReply {
+    /// `None` after the reply was sent.
+    channel: Option<ChannelHandle>,
+    msg_ref: Option<Ref>,
+}
+
+impl ReservedReply {
+    pub(crate) fn new(channel: &ChannelHandle, msg_ref: Option<Ref>) -> Option<Self> {
+        channel.begin_deferred().then(|| Self { channel: Some(channel.clone()), msg_ref })
+    }
+
+    /// Whether the channel has used up a quarter of its reserved and deferred replies.
+    #[must_use]
+    pub fn is_one_of_many(&self) -> bool {
+        self.channel.as_ref().is_some_and(|it| it.0.deferred.load(Ordering::Relaxed) >= DEFERRED_REPLIES_MAX / 4)
+    }
+
+    /// Sends the reply. It is dropped if the channel has ended.
+    pub fn send(mut self, status: Status, response: Payload) {
+        if let Some(channel) = self.channel.take() {
+            channel.finish_deferred(ChannelCommand::Reply(self.msg_ref.take(), status, response));
+        }
+    }
+}
+
+impl Drop for ReservedReply {
+    fn drop(&mut self) {
+        if let Some(channel) = &self.channel {
+            channel.0.deferred.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}

@@ -41,7 +41,7 @@ mod worker;
 
 pub use channel::{
     Channel, ChannelHandle, Common, Context, Flow, HandleError, JoinRequest, Joined, Joining, Kind, Left, Refusal,
-    Renewal, ReplyHandle, Stop,
+    Renewal, ReplyHandle, ReservedReply, Stop,
 };
 pub use listen::{Endpoint, listen};
 pub use message::Payload;

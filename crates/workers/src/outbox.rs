@@ -22,11 +22,11 @@ use std::{
 
 use bytes::Bytes;
 use smallvec::SmallVec;
-use tickwire_pubsub::{Broadcast, Class, Cursor, OriginId, Role, Stamp};
+use tickwire_pubsub::{Broadcast, Class, Cursor, Epoch, OriginId, Role, Stamp};
 
 use self::{
     burst::PendingBursts,
-    join::{BeforeReply, Join, UpdateLimit},
+    join::{BeforeReply, Join, Numbered, UpdateLimit},
 };
 pub(crate) use self::{
     burst::{BurstId, Bursts},
@@ -196,13 +196,15 @@ impl Outbox {
         result
     }
 
-    /// Removes joins and their messages that may be conflated. Frames that were queued for them stay.
+    /// Removes joins and their messages that may be conflated. Frames that were queued for them stay, and so do changes in front of
+    /// a frame.
     pub(crate) fn close_joins(&mut self, slots: &[u32], bursts: &Bursts) {
         let is_open = |joins: &[Option<Box<Join>>], slot: u32| matches!(joins.get(slot as usize), Some(Some(_)));
         if !slots.iter().any(|slot| is_open(&self.joins, *slot)) {
             return;
         }
         self.flush_to_queue(bursts);
+        self.keep_changes(slots);
         for slot in slots {
             self.joins.get_mut(*slot as usize).and_then(Option::take);
         }
@@ -308,6 +310,18 @@ impl Outbox {
         let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
         let Some(limit) = &mut join.update_limit else { return };
         let (update, status) = limit.release(now);
+        self.queue_released(slot, update, status);
+    }
+
+    /// Queues the held update of a join at once if it [merges](Broadcast::merges) changes, because a reply that follows may refer to them.
+    pub(crate) fn release_changes(&mut self, slot: u32) {
+        let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
+        let Some(limit) = &mut join.update_limit else { return };
+        let (update, status) = limit.release_changes();
+        self.queue_released(slot, update, status);
+    }
+
+    fn queue_released(&mut self, slot: u32, update: Option<Numbered>, status: Option<Arc<Broadcast>>) {
         if let Some((message, number)) = update {
             self.queue_latest(slot, Role::Update, &message, number);
         }
@@ -352,6 +366,7 @@ impl Outbox {
 
     /// Keeps only the newest message of each join and role. This is the last attempt before a slow socket is closed.
     pub(crate) fn compact(&mut self) {
+        self.merge_changes();
         let Self { encoding, entries, joins, front_number, bytes, .. } = self;
         for (index, entry) in entries.iter_mut().enumerate() {
             let Entry::Latest { message, slot, .. } = entry else { continue };
@@ -363,6 +378,23 @@ impl Outbox {
             };
             if newest.is_some_and(|entry_number| index_of(entry_number, *front_number) > index) {
                 *bytes -= entry.remove(encoding);
+            }
+        }
+    }
+
+    /// Replaces all updates of a join that [merge](Broadcast::merges) changes with the newest one, in the place of the oldest one. Replies between
+    /// them may refer to the changes, and must not overtake them.
+    fn merge_changes(&mut self) {
+        let Self { encoding, entries, joins, front_number, bytes, .. } = self;
+        for index in 0..entries.len() {
+            let Some((slot, epoch)) = entries[index].changes() else { continue };
+            let Some(Some(join)) = joins.get_mut(slot as usize) else { continue };
+            let Some(newest) = join.newest_update.map(|number| index_of(number, *front_number)) else { continue };
+            if newest < index {
+                *bytes -= entries[index].remove(encoding);
+            } else if entries.get(newest).and_then(Entry::changes) == Some((slot, epoch)) {
+                entries.swap(index, newest);
+                join.newest_update = Some(*front_number + index as u64);
             }
         }
     }
@@ -401,6 +433,13 @@ impl Entry {
     /// Leaves an empty entry in its place. Returns the length that it had.
     fn remove(&mut self, encoding: &Encoding) -> usize {
         std::mem::replace(self, Self::Removed).len(encoding)
+    }
+
+    /// The slot and the epoch of an update that [merges](Broadcast::merges) changes.
+    fn changes(&self) -> Option<(u32, Epoch)> {
+        let Self::Latest { message, slot, .. } = self else { return None };
+        let has_changes = message.merges.is_some() && message.class == Class::Latest(Role::Update);
+        Some((*slot, message.stamp.filter(|_| has_changes)?.epoch))
     }
 
     fn len(&self, encoding: &Encoding) -> usize {

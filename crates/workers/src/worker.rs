@@ -126,6 +126,15 @@ impl Worker {
         self.sockets.push(key, frame);
     }
 
+    /// Queues a reply on a joined topic. If the topic's updates [merge](tickwire_pubsub::Broadcast::merges) changes, the reply follows all that were
+    /// delivered, also one that waits for the join's interval.
+    pub fn push_reply(&mut self, key: usize, slot: u32, frame: Bytes) {
+        if let Some(socket) = self.sockets.get_mut(key) {
+            socket.outbox.release_changes(slot);
+            self.sockets.push(key, frame);
+        }
+    }
+
     /// Queues data that may overtake other data if the client reads slowly.
     pub fn push_control(&mut self, key: usize, frame: Bytes) {
         if let Some(socket) = self.sockets.get_mut(key) {
@@ -207,7 +216,7 @@ impl Worker {
         self.sockets.handle_offer_result(Subscriber { socket: key, slot }, outcome);
     }
 
-    /// Ends a subscription. Merged updates that wait are dropped, other messages are still written.
+    /// Ends a subscription. Updates that wait are dropped, unless they are changes in front of a reply. Other messages are still written.
     pub fn unsubscribe(&mut self, key: usize, slot: u32) {
         self.unsubscribe_slots(key, &[slot]);
     }

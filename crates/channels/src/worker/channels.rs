@@ -162,8 +162,9 @@ impl Turn<'_> {
         let Some(entry) = socket.channels.get(slot as usize).and_then(Option::as_ref) else { return };
         let join_ref = socket.session.push_ref(slot);
         let reply = Reply { join_ref, msg_ref, topic: entry.handle.topic(), status, response };
+        let wire = socket.info.wire();
         match socket.info.format.reply(&reply) {
-            Ok(encoded) => self.push(key, encoded),
+            Ok(encoded) => self.worker.push_reply(key, slot, encoded.into_frame_for(wire)),
             Err(error) => self.crash_unencodable(key, slot, &error),
         }
     }

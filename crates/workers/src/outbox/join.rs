@@ -106,11 +106,13 @@ pub(super) struct UpdateLimit {
     update: Option<Numbered>,
     /// A status that followed a held update. It must not overtake that update.
     status: Option<Arc<Broadcast>>,
+    /// Whether the timer of an update that was released early still runs. It serves the next held update.
+    has_spare_timer: bool,
 }
 
 impl UpdateLimit {
     pub(super) fn new(min_interval: Duration, now: Instant) -> Self {
-        Self { min_interval, next_at: now, update: None, status: None }
+        Self { min_interval, next_at: now, update: None, status: None, has_spare_timer: false }
     }
 
     /// Holds a message back if it must wait. `None`: it can be queued now.
@@ -133,13 +135,22 @@ impl UpdateLimit {
             }
             Role::Update if self.update.is_none() && now >= self.next_at => {
                 self.next_at = now + self.min_interval;
+                self.has_spare_timer = false;
                 None
             }
             Role::Update => {
                 let first = self.update.replace((Arc::clone(message), number)).is_none();
-                Some(if first { OfferResult::HeldUntil(self.next_at) } else { OfferResult::Accepted })
+                let needs_timer = first && !std::mem::take(&mut self.has_spare_timer);
+                Some(if needs_timer { OfferResult::HeldUntil(self.next_at) } else { OfferResult::Accepted })
             }
         }
+    }
+
+    /// Returns the held messages before the end of the interval, if the update merges changes.
+    pub(super) fn release_changes(&mut self) -> (Option<Numbered>, Option<Arc<Broadcast>>) {
+        let Some(update) = self.update.take_if(|(message, _)| message.merges.is_some()) else { return (None, None) };
+        self.has_spare_timer = true;
+        (Some(update), self.status.take())
     }
 
     /// Returns the held messages if the interval has passed.

@@ -1,7 +1,7 @@
 use std::io::{self, Write};
 
 use proptest::prelude::*;
-use tickwire_pubsub::{Epoch, Payload, Topic, Track};
+use tickwire_pubsub::{MergedUpdates, Payload, Topic, Track};
 
 use super::*;
 use crate::lag_histogram::LagHistogram;
@@ -93,6 +93,19 @@ fn text(topic: &str, event: &str, seq: u64, n: u64) -> String {
     format!("[null,null,\"{topic}\",\"{event}\",{{\"q\":{seq}{n}}}]")
 }
 
+/// A topic whose updates do not replace the earlier ones.
+struct Changes;
+
+impl MergedUpdates for Changes {
+    fn payload(&self, _: u64, _: u64) -> Payload {
+        Payload::empty()
+    }
+
+    fn newest(&self) -> u64 {
+        0
+    }
+}
+
 /// An outbox with one join, whose snapshot was taken before the first update.
 struct Fixture {
     outbox: Outbox,
@@ -113,6 +126,17 @@ impl Fixture {
         let message = message("a", Role::Update, stamp(1, seq));
         let number = self.track.receive(stamp(1, seq)).unwrap();
         self.outbox.offer(0, &message, number, self.now, self.now)
+    }
+
+    fn change(&mut self, seq: u64) -> OfferResult {
+        let message = message("a", Role::Update, stamp(1, seq)).covering(0).merged_by(Arc::new(Changes));
+        let number = self.track.receive(stamp(1, seq)).unwrap();
+        self.outbox.offer(0, &Arc::new(message), number, self.now, self.now)
+    }
+
+    fn reply(&mut self) {
+        self.outbox.release_changes(0);
+        self.outbox.push(Bytes::from_static(b"\x81\x01r"));
     }
 
     fn other(&mut self, role: Role, stamp: Stamp) {
@@ -337,6 +361,52 @@ fn compaction_keeps_the_newest_message_of_each_role() {
     fixture.outbox.push(Bytes::from_static(b"\x81\x01r"));
     fixture.outbox.compact();
     assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 50, 50), text("a", "t", 50, 1), "r".into()]);
+}
+
+#[test]
+fn compaction_keeps_changes_in_front_of_their_replies() {
+    let mut fixture = Fixture::new(None);
+    for seq in 1..=3 {
+        fixture.change(seq);
+        fixture.reply();
+    }
+    fixture.outbox.block();
+    fixture.outbox.compact();
+    fixture.change(4);
+    assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 4, 4), "r".into(), "r".into(), "r".into()]);
+}
+
+#[test]
+fn closing_a_join_keeps_the_changes_in_front_of_a_reply() {
+    let mut fixture = Fixture::new(None);
+    fixture.block();
+    fixture.change(1);
+    fixture.change(2);
+    fixture.reply();
+    fixture.outbox.close_joins(&[0], &Bursts::default());
+    assert_eq!(Pipe::all(&mut fixture.outbox), ["x".into(), text("a", "u", 2, 2), "r".into()]);
+}
+
+#[test]
+fn reply_follows_changes_that_wait_for_the_interval() {
+    let mut fixture = Fixture::new(Some(Duration::from_secs(1)));
+    let end = fixture.now + Duration::from_secs(1);
+    fixture.change(1);
+    assert_eq!(fixture.change(2), OfferResult::HeldUntil(end));
+    fixture.reply();
+    assert_eq!(fixture.change(3), OfferResult::Accepted, "one timer is enough for an interval");
+    assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 1, 1), text("a", "u", 2, 1), "r".into()]);
+    fixture.outbox.release_held(0, end);
+    assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 3, 1)]);
+}
+
+#[test]
+fn reply_does_not_end_the_interval_of_values() {
+    let mut fixture = Fixture::new(Some(Duration::from_secs(1)));
+    fixture.update(1);
+    fixture.update(2);
+    fixture.reply();
+    assert_eq!(Pipe::all(&mut fixture.outbox), [text("a", "u", 1, 1), "r".into()]);
 }
 
 #[test]

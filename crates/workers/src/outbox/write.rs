@@ -219,6 +219,19 @@ impl Outbox {
         Ok(())
     }
 
+    /// Turns the changes of joins that end into frames, if a reply may follow them. Without them, the client would resume from the position in the reply,
+    /// and never get them.
+    pub(super) fn keep_changes(&mut self, slots: &[u32]) {
+        let last_frame = self.entries.iter().rposition(|entry| matches!(entry, Entry::Frame(_))).unwrap_or(0);
+        for entry in self.entries.range_mut(..last_frame) {
+            if entry.changes().is_some_and(|(slot, _)| slots.contains(&slot)) {
+                let frame = piece_of(entry, self.encoding, &mut self.joins).0.bytes().clone();
+                self.bytes = self.bytes + frame.len() - entry.len(self.encoding);
+                *entry = Entry::Lossless(frame);
+            }
+        }
+    }
+
     fn restore_cursors(&mut self, cursor_updates: &[Option<CursorUpdate>], from: usize) {
         for cursor_update in cursor_updates[from..].iter().rev().flatten() {
             if let Some(Some(join)) = self.joins.get_mut(cursor_update.slot as usize) {
