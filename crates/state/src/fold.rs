@@ -30,6 +30,18 @@ pub trait Fold: Debug + Default + Send + 'static {
         Ok(())
     }
 
+    /// The newest position that the conditions of a change name. The change can only be applied after it.
+    fn seen_position(change: &Self::Change) -> u64 {
+        let _ = change;
+        0
+    }
+
+    /// The position of the change that a condition has failed on. `None` for other refusals.
+    fn conflict_position(refusal: &Self::Refusal) -> Option<u64> {
+        let _ = refusal;
+        None
+    }
+
     /// The changes after a position. `None` if that is no longer known.
     fn since(&self, after: u64) -> Option<Self::Part>;
 

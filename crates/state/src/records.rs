@@ -377,6 +377,17 @@ impl Fold for Records {
         seen.find(|(_, seq)| !is_known(epoch, *seq)).map_or(Ok(()), |(key, _)| Err(self.conflict(key)))
     }
 
+    fn seen_position(change: &Change) -> u64 {
+        change.conditions.iter().map(|(_, seq)| *seq).max().unwrap_or_default()
+    }
+
+    fn conflict_position(refusal: &Refusal) -> Option<u64> {
+        match refusal {
+            Refusal::Conflict { seq, .. } => Some(*seq),
+            Refusal::NotOwner(_) | Refusal::RecordTooLarge(_) | Refusal::Full => None,
+        }
+    }
+
     fn since(&self, after: u64) -> Option<RecordsPart> {
         if after < self.forgotten {
             return None;

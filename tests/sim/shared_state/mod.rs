@@ -1,20 +1,24 @@
 //! Records and documents that clients of several nodes change while nodes and links fail. The logs are real; network, clients and the detection of
 //! failures are simulated here, because a log needs nothing else.
 
+mod conditions;
+mod editors;
+mod stores;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     hash::{DefaultHasher, Hash as _, Hasher as _},
     ops::RangeBounds,
     sync::Arc,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use fastrand::Rng;
 use serde_json::{Value, json};
-use tickwire_pubsub::{EpochClock, Member, MemberState, NodeId, View};
+use tickwire_pubsub::{EpochClock, Member, MemberState, NodeId, Stamp, View};
 use tickwire_state::{
-    Answer, Change, ChangeId, ChangeRequest, Clock, DocumentChange, Edit, Fold, KeyRule, Limits, Log, Operation,
-    Output, Placement, Records, Request, SharedDocument, Submission, Ticket, Writer,
+    Answer, Change, ChangeId, ChangeRequest, Clock, DocumentChange, Edit, EventSchedule, Fold, KeyRule, Limits, Log,
+    Operation, Output, Placement, Records, Request, SharedDocument, Submission, Ticket, Writer,
 };
 use tickwire_yjs::Update;
 use yrs::{Text as _, Transact as _};
@@ -34,6 +38,11 @@ const DETECTION_US: u64 = 1_500_000;
 
 /// The longest time that changes gather before they leave a node.
 const GATHERING_US: u64 = 20_000;
+
+/// The home asks the shared store like a node with this name.
+fn store_node() -> NodeId {
+    NodeId::new("", 1)
+}
 
 /// The content of a topic, as the simulation needs it.
 trait Subject: Fold {
@@ -187,9 +196,12 @@ struct Node<F: Subject> {
     log: Log<F>,
     /// Requests of this node without an answer.
     pending: BTreeSet<u64>,
-    waiting: BTreeMap<Ticket, Waiting>,
+    waiting: BTreeMap<Ticket, Waiting<F>>,
     /// The state that the clients of the node see, and its position. `None` until they have joined.
-    seen: Option<(F::Seen, u64)>,
+    seen: Option<(F::Seen, Stamp)>,
+    schedule: EventSchedule<Reply>,
+    /// When [`Event::Tick`] is scheduled.
+    tick_at: Option<Instant>,
     is_frozen: bool,
     /// The events that wait until the node is no longer frozen.
     held: Vec<Event<F>>,
@@ -197,7 +209,38 @@ struct Node<F: Subject> {
     will_send: bool,
 }
 
-enum Waiting {
+impl<F: Subject> Node<F> {
+    /// Lets the reply to an editor wait for its event.
+    fn reply(&mut self, attempt: u64, submission: &Submission<F>, result: Result<u64, F::Refusal>, now_us: i64) {
+        let (verdict, seq) = match result {
+            Ok(seq) => (Verdict::Applied, seq),
+            Err(refusal) => {
+                let is_unknown = self.log.is_outcome_unknown(submission, &refusal, now_us);
+                (if is_unknown { Verdict::Unknown } else { Verdict::Conflict }, F::conflict_position(&refusal).unwrap())
+            }
+        };
+        let position = Stamp { seq, ..self.log.position() };
+        self.schedule.add_reply(Reply { attempt, verdict, position }, seq, 0);
+    }
+}
+
+/// The reply to one attempt of an editor.
+struct Reply {
+    attempt: u64,
+    verdict: Verdict,
+    position: Stamp,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Applied,
+    Conflict,
+    Unknown,
+}
+
+enum Waiting<F: Subject> {
+    /// The attempt of an editor.
+    Editor(u64, Submission<F>),
     Node(NodeId, u64),
     Client(u64),
     /// Several clients send this change. Only one of them may succeed.
@@ -214,6 +257,8 @@ enum Event<F: Subject> {
     /// The node did not run for a while.
     Resumed,
     SendGathered,
+    /// The clients may get the next event.
+    Tick,
 }
 
 struct World<F: Subject> {
@@ -227,6 +272,17 @@ struct World<F: Subject> {
     sides: BTreeMap<&'static str, u8>,
     was_split: bool,
     is_gathering: bool,
+    /// The shortest time between two events.
+    tick: Duration,
+    /// The longest time that a message takes.
+    delay_max_us: u64,
+    /// A node to which requests take half of their time limit.
+    lagging: Option<&'static str>,
+    has_shared_store: bool,
+    /// The requests to the shared store, with their numbers.
+    store_reads: Vec<(NodeId, u64)>,
+    /// The replies that editors have got, each with the position of the last event before it.
+    replies: Vec<(Reply, Stamp)>,
     /// The numbers of confirmed changes.
     confirmed: BTreeSet<u64>,
     hash: DefaultHasher,
@@ -234,7 +290,14 @@ struct World<F: Subject> {
 
 impl<F: Subject> World<F> {
     fn new(seed: u64) -> Self {
-        let mut world = Self {
+        let mut world = Self::without_nodes(seed);
+        NAMES.iter().for_each(|name| world.start(name));
+        world.run(2_000);
+        world
+    }
+
+    fn without_nodes(seed: u64) -> Self {
+        Self {
             random: Rng::with_seed(seed),
             start: Instant::now(),
             now_us: 1_000_000,
@@ -244,12 +307,15 @@ impl<F: Subject> World<F> {
             sides: BTreeMap::new(),
             was_split: false,
             is_gathering: false,
+            tick: Duration::ZERO,
+            delay_max_us: 5_000,
+            lagging: None,
+            has_shared_store: false,
+            store_reads: Vec::new(),
+            replies: Vec::new(),
             confirmed: BTreeSet::new(),
             hash: DefaultHasher::new(),
-        };
-        NAMES.iter().for_each(|name| world.start(name));
-        world.run(2_000);
-        world
+        }
     }
 
     /// A world whose nodes let changes gather, as busy nodes do.
@@ -271,14 +337,44 @@ impl<F: Subject> World<F> {
     }
 
     fn start(&mut self, name: &'static str) {
+        self.start_from(name, None);
+    }
+
+    /// Starts a node with the content of its own store.
+    fn start_from(&mut self, name: &'static str, saved: Option<tickwire_state::Update<F>>) {
         let id = NodeId::new(name, self.now_us);
         let epochs = EpochClock::new(&id);
         let clock = Clock { now_us: self.now_us as i64, now: self.start, epochs: &epochs };
         // Clients cannot connect before the node knows the others.
-        let mut log = Log::new(id.clone(), Placement::new(&self.view(&id), TOPIC), clock);
+        let placement = self.placement(&id);
+        let mut log = match saved {
+            None => Log::new(id.clone(), placement, clock),
+            Some(saved) => {
+                // The node reads its store while it waits for the others.
+                let alone = Placement { home: id.clone(), backups: Vec::new(), others: vec![NodeId::new(" ", 1)] };
+                let mut log = Log::new(id.clone(), alone, clock);
+                log.restore(saved, clock);
+                drop(log.take_outputs());
+                log.place(placement, clock);
+                log
+            }
+        };
         log.set_gathering(self.is_gathering);
-        let (pending, waiting, held) = (BTreeSet::new(), BTreeMap::new(), Vec::new());
-        let node = Node { id, epochs, log, pending, waiting, seen: None, is_frozen: false, held, will_send: false };
+        let mut schedule = EventSchedule::default();
+        schedule.set_tick(self.tick);
+        let node = Node {
+            id,
+            epochs,
+            log,
+            pending: BTreeSet::new(),
+            waiting: BTreeMap::new(),
+            seen: None,
+            schedule,
+            tick_at: None,
+            is_frozen: false,
+            held: Vec::new(),
+            will_send: false,
+        };
         self.nodes.insert(name, node);
         self.nodes_changed(10_000);
         self.join(name);
@@ -336,6 +432,12 @@ impl<F: Subject> World<F> {
         View::new(local.clone(), others.chain([own]).collect())
     }
 
+    fn placement(&self, local: &NodeId) -> Placement {
+        let mut placement = Placement::new(&self.view(local), TOPIC);
+        placement.others.extend(self.has_shared_store.then(store_node));
+        placement
+    }
+
     /// Lets a client of the node join.
     fn join(&mut self, name: &str) {
         let ticket = Ticket(self.number());
@@ -352,12 +454,16 @@ impl<F: Subject> World<F> {
         self.send(name, Waiting::Client(number), change);
     }
 
-    fn send(&mut self, name: &str, waiting: Waiting, change: F::Change) {
-        let (ticket, id) = (Ticket(self.number()), ChangeId(self.number().into()));
+    fn send(&mut self, name: &str, waiting: Waiting<F>, change: F::Change) {
+        let id = ChangeId(self.number().into());
+        self.send_submission(name, waiting, Submission { id, change: Arc::new(change) });
+    }
+
+    fn send_submission(&mut self, name: &str, waiting: Waiting<F>, submission: Submission<F>) {
+        let ticket = Ticket(self.number());
         let (now_us, now) = (self.now_us as i64, self.start);
         let Some(node) = self.nodes.get_mut(name).filter(|node| !node.is_frozen) else { return };
         node.waiting.insert(ticket, waiting);
-        let submission = Submission { id, change: Arc::new(change) };
         assert!(node.log.submit(submission, ticket, Clock { now_us, now, epochs: &node.epochs }));
         self.handle_outputs(name);
     }
@@ -372,11 +478,15 @@ impl<F: Subject> World<F> {
         let id = node.id.clone();
         for output in node.log.take_outputs() {
             match output {
+                Output::Ask { node: to, number, .. } if to == store_node() => {
+                    self.store_reads.push((id.clone(), number))
+                }
                 Output::Ask { node: to, number, request } => {
                     self.nodes.get_mut(name).unwrap().pending.insert(number);
                     self.schedule(TIMEOUT_US, &id, Event::Failed(to.clone(), number));
                     if self.reaches(&id, &to) {
-                        let delay = self.random.u64(100..5_000);
+                        let delay = self.random.u64(100..self.delay_max_us);
+                        let delay = if self.lagging == Some(&*to.name) { TIMEOUT_US / 2 } else { delay };
                         self.schedule(delay, &to, Event::Request(id.clone(), number, request));
                     }
                 }
@@ -384,13 +494,16 @@ impl<F: Subject> World<F> {
                     let waiting = self.nodes.get_mut(name).unwrap().waiting.remove(&ticket);
                     let Some(Waiting::Node(to, number)) = waiting else { panic!("{name} answers nobody") };
                     if self.reaches(&id, &to) {
-                        let delay = self.random.u64(100..5_000);
+                        let delay = self.random.u64(100..self.delay_max_us);
                         self.schedule(delay, &to, Event::Answer(id.clone(), number, answer));
                     }
                 }
                 Output::Reply(ticket, result) => {
-                    let waiting = self.nodes.get_mut(name).unwrap().waiting.remove(&ticket);
-                    match (waiting, result) {
+                    let node = self.nodes.get_mut(name).unwrap();
+                    match (node.waiting.remove(&ticket), result) {
+                        (Some(Waiting::Editor(attempt, submission)), result) => {
+                            node.reply(attempt, &submission, result, self.now_us as i64);
+                        }
                         (Some(Waiting::Client(0)), Ok(_)) | (Some(Waiting::Rival(_)), Err(_)) => {}
                         (Some(Waiting::Client(number)), Ok(_)) => drop(self.confirmed.insert(number)),
                         (Some(Waiting::Client(number)), Err(refusal)) => {
@@ -409,7 +522,7 @@ impl<F: Subject> World<F> {
                         panic!("{name} lets nobody join")
                     };
                     let seen = node.log.content().read();
-                    node.seen = Some((seen.clone(), node.log.position().seq));
+                    node.seen = Some((seen.clone(), node.log.position()));
                     if !self.was_split {
                         check_confirmed::<F>(&confirmed, &seen);
                     }
@@ -425,16 +538,26 @@ impl<F: Subject> World<F> {
         self.push(name);
     }
 
-    /// Sends the clients of a node the new changes.
+    /// Sends the clients of a node the new changes, and the replies that follow them.
     fn push(&mut self, name: &str) {
-        let Some(Node { log, seen: Some((seen, position)), .. }) = self.nodes.get_mut(name) else { return };
-        let last = log.position().seq;
-        assert!(last >= *position, "the clients of {name} go back from {position} to {last}");
-        if last == *position {
-            return;
+        let now = self.start + Duration::from_micros(self.now_us);
+        let Some(Node { id, log, seen, schedule, tick_at, .. }) = self.nodes.get_mut(name) else { return };
+        let last = log.position();
+        let next = schedule.next_event(last.seq, seen.is_some(), now);
+        if let Some((seen, position)) = seen {
+            assert!(last.seq >= position.seq, "the clients of {name} go back from {position:?} to {last:?}");
+            if let Ok(Some(after)) = next {
+                log.content().advance(seen, after);
+                *position = last;
+            }
+            self.replies.extend(schedule.take_replies().into_iter().map(|reply| (reply, *position)));
         }
-        log.content().advance(seen, *position);
-        *position = last;
+        if let Err(at) = next
+            && tick_at.replace(at) != Some(at)
+        {
+            let id = id.clone();
+            self.schedule(u64::try_from((at - now).as_micros()).unwrap(), &id, Event::Tick);
+        }
     }
 
     fn run(&mut self, ms: u64) {
@@ -448,14 +571,16 @@ impl<F: Subject> World<F> {
     }
 
     fn handle(&mut self, to: &NodeId, event: Event<F>) {
-        let (ticket, view, now_us, now) = (Ticket(self.number()), self.view(to), self.now_us as i64, self.start);
+        let ticket = Ticket(self.number());
+        let placement = matches!(event, Event::NodesChanged).then(|| self.placement(to));
         let Some(node) = self.nodes.get_mut(&*to.name).filter(|node| node.id == *to) else { return };
         if node.is_frozen {
             return node.held.push(event);
         }
-        let clock = Clock { now_us, now, epochs: &node.epochs };
+        let clock = Clock { now_us: self.now_us as i64, now: self.start, epochs: &node.epochs };
         match event {
-            Event::NodesChanged => node.log.place(Placement::new(&view, TOPIC), clock),
+            Event::NodesChanged => node.log.place(placement.unwrap(), clock),
+            Event::Tick => {}
             Event::Resumed => node.log.resumed(clock),
             Event::SendGathered => {
                 node.will_send = false;

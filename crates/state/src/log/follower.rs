@@ -3,13 +3,14 @@
 use std::collections::VecDeque;
 
 use hashbrown::HashSet;
+use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
 
 use super::{
-    Clock, Log, Role,
+    Clock, Log, Outcome, Role,
     message::{Answer, Output, Request, Submission, Ticket, Update},
 };
-use crate::fold::Fold;
+use crate::{fold::Fold, mutation::StateMutation};
 
 /// The number and size of the changes in one request to the home. A larger change is sent alone.
 const BATCH_MAX: usize = 1_000;
@@ -30,8 +31,9 @@ pub(super) struct Following<F: Fold> {
     is_up: bool,
     /// Clients that wait for the content.
     pub(super) joins: Vec<Ticket>,
-    /// Applied changes, with their positions, that have not reached this node yet. A client that reads here after the reply must find its change.
-    pub(super) applied: Vec<(u64, Ticket)>,
+    /// Replies that name positions which this node has not reached yet. A client that reads here after the reply must find its change, or the record
+    /// of its conflict.
+    pub(super) replies: Vec<(Ticket, Outcome<F>)>,
 }
 
 impl<F: Fold> Default for Following<F> {
@@ -44,14 +46,18 @@ impl<F: Fold> Default for Following<F> {
             follow_request: None,
             is_up: false,
             joins: Vec::new(),
-            applied: Vec::new(),
+            replies: Vec::new(),
         }
     }
 }
 
 impl<F: Fold> Following<F> {
-    pub(super) fn new(queue: VecDeque<(Submission<F>, Ticket)>, joins: Vec<Ticket>) -> Self {
-        Self { queue, joins, ..Self::default() }
+    pub(super) fn new(
+        queue: VecDeque<(Submission<F>, Ticket)>,
+        joins: Vec<Ticket>,
+        replies: Vec<(Ticket, Outcome<F>)>,
+    ) -> Self {
+        Self { queue, joins, replies, ..Self::default() }
     }
 
     pub(super) fn is_up(&self) -> bool {
@@ -64,12 +70,12 @@ impl<F: Fold> Following<F> {
     }
 
     pub(super) fn is_unused(&self) -> bool {
-        self.queue.is_empty() && self.joins.is_empty() && self.applied.is_empty()
+        self.queue.is_empty() && self.joins.is_empty() && self.replies.is_empty()
     }
 
     pub(super) fn cancel(&mut self, ticket: Ticket) {
         self.joins.retain(|join| *join != ticket);
-        self.applied.retain(|(_, waiting)| *waiting != ticket);
+        self.replies.retain(|(waiting, _)| *waiting != ticket);
         if let Some(index) = self.queue.iter().skip(self.sent).position(|(_, waiting)| *waiting == ticket) {
             self.queue.remove(self.sent + index);
         } else if self.queue.iter().any(|(_, waiting)| *waiting == ticket) {
@@ -152,19 +158,27 @@ impl<F: Fold> Log<F> {
                 following.apply_request = None;
                 if results.len() == following.sent {
                     let answered = following.queue.drain(..std::mem::take(&mut following.sent)).zip(results);
-                    for ((_, ticket), result) in answered {
-                        match result {
-                            Ok(seq) if self.has_clients && seq > self.numbering.last.seq => {
-                                following.applied.push((seq, ticket));
-                            }
-                            result => self.outputs.push(Output::Reply(ticket, result)),
-                        }
-                    }
+                    following.replies.extend(answered.map(|((_, ticket), result)| (ticket, result)));
+                    self.send_replies();
                 }
                 self.forward();
             }
             _ => self.failed_follower(number),
         }
+    }
+
+    /// Replies to the clients whose positions this copy has reached. A node without clients gets no updates, so it does not wait for them.
+    fn send_replies(&mut self) {
+        let Role::Follower(following) = &mut self.role else { return };
+        let is_reached = |outcome: &Outcome<F>| {
+            let seq = match outcome {
+                Ok(seq) => Some(*seq),
+                Err(refusal) => F::conflict_position(refusal).filter(|_| !mutated(StateMutation::ConflictBeforeCopy)),
+            };
+            !self.has_clients || seq.is_none_or(|seq| seq <= self.numbering.last.seq)
+        };
+        let reached = following.replies.extract_if(.., |(_, outcome)| is_reached(outcome));
+        self.outputs.extend(reached.map(|(ticket, outcome)| Output::Reply(ticket, outcome)));
     }
 
     pub(super) fn failed_follower(&mut self, number: u64) {
@@ -174,6 +188,7 @@ impl<F: Fold> Log<F> {
             self.follow();
         } else if following.apply_request == Some(number) {
             (following.apply_request, following.sent) = (None, 0);
+            self.has_repeated = true;
             self.forward();
         }
     }
@@ -198,25 +213,22 @@ impl<F: Fold> Log<F> {
     fn receive(&mut self, update: Update<F>, clock: Clock<'_>) -> bool {
         let (current, theirs) = (self.numbering.last, update.numbering());
         if update.last.epoch == current.epoch && update.last.seq <= current.seq {
+            self.take_older_ids(&update);
+            self.send_replies();
             return true;
         }
         let follows = update.after.is_none_or(|after| after.epoch == current.epoch && after.seq <= current.seq);
         if !follows || !theirs.includes(current) {
             return false;
         }
+        self.take_ids(&update, None);
         self.content.receive(update.part, update.after.is_none(), update.last.seq, clock.now);
         self.numbering.last = update.last;
         if update.past.is_some() {
             self.numbering.past = theirs.past;
         }
-        for (id, seq) in update.recent {
-            self.recent.add(id, seq, update.last_at_us);
-        }
         (self.last_at_us, self.used_at) = (self.last_at_us.max(update.last_at_us), clock.now);
-        if let Role::Follower(following) = &mut self.role {
-            let arrived = following.applied.extract_if(.., |(seq, _)| *seq <= update.last.seq);
-            self.outputs.extend(arrived.map(|(seq, ticket)| Output::Reply(ticket, Ok(seq))));
-        }
+        self.send_replies();
         true
     }
 

@@ -4,7 +4,11 @@ use std::sync::Arc;
 
 use tickwire_pubsub::{NodeId, Stamp, View};
 
-use crate::{fold::Fold, numbering::Numbering, recent::ChangeId};
+use crate::{
+    fold::Fold,
+    numbering::Numbering,
+    recent::{ChangeId, Gap},
+};
 
 /// The nodes that matter for a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +68,7 @@ pub struct Update<F: Fold> {
     pub past: Option<Vec<Stamp>>,
     /// The content.
     pub part: F::Part,
-    /// The ids and positions of recent changes.
+    /// The ids and positions of recent changes. An entry that belongs to no change can name the ids that the sender lacks.
     pub recent: Vec<(ChangeId, u64)>,
     /// The time of the newest change.
     pub last_at_us: i64,
@@ -75,6 +79,30 @@ impl<F: Fold> Update<F> {
     pub(super) fn numbering(&self) -> Numbering {
         Numbering { last: self.last, past: self.past.iter().flatten().copied().collect() }
     }
+
+    /// The ids that the sender lacks. `None` if the update has only its newest ids.
+    pub(super) fn gap(&self) -> Option<Gap> {
+        Gap::of(&self.recent).or(self.after.is_none().then(Gap::default))
+    }
+
+    /// Prepares content that was read from a store. The rows of version 0.3.0 have no ids, and do not say so.
+    pub(super) fn restored(mut self) -> Self {
+        if Gap::of(&self.recent).is_none() {
+            self.recent.push(Gap::whole(self.last.seq, self.last_at_us).to_entry());
+        }
+        self
+    }
+}
+
+/// Whether the changes up to a position are safe from the failure of one node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Confirmation {
+    /// Other nodes have them, or there are none.
+    Confirmed,
+    /// A backup lacks some of them.
+    Pending,
+    /// Some of them may have been taken back, because another home had continued without them.
+    Withdrawn,
 }
 
 /// A request to another node with the same topic.

@@ -14,14 +14,16 @@ mod message;
 
 use std::time::{Duration, Instant};
 
+use tickwire_faults::mutated;
 use tickwire_pubsub::{EpochClock, NodeId, Stamp};
 
-pub use self::message::{Answer, Output, Placement, Request, Submission, Ticket, Update};
+pub use self::message::{Answer, Confirmation, Output, Placement, Request, Submission, Ticket, Update};
 use self::{follower::Following, home::Home};
 use crate::{
     fold::{Accepted, Fold},
+    mutation::StateMutation,
     numbering::Numbering,
-    recent::RecentChanges,
+    recent::{ChangeId, RecentChanges},
 };
 
 /// How many changes may wait for the home. It has to answer once for all that wait at the same time.
@@ -48,7 +50,14 @@ pub struct Log<F: Fold> {
     /// Whether changes for other nodes wait for [`send_gathered`](Self::send_gathered).
     is_gathering: bool,
     has_gathered: bool,
+    /// Whether this node may have sent one of its waiting changes more than once.
+    has_repeated: bool,
+    /// The position at which this node has last taken back changes without a reply.
+    withdrawn_at: u64,
 }
+
+/// The position of a change, or why it was refused.
+type Outcome<F> = Result<u64, <F as Fold>::Refusal>;
 
 #[derive(Debug)]
 enum Role<F: Fold> {
@@ -75,6 +84,8 @@ impl<F: Fold> Log<F> {
             has_new_copy: false,
             is_gathering: false,
             has_gathered: false,
+            has_repeated: false,
+            withdrawn_at: 0,
         };
         log.place(placement, clock);
         log
@@ -179,12 +190,14 @@ impl<F: Fold> Log<F> {
     /// Notes that the nodes have changed.
     pub fn place(&mut self, placement: Placement, clock: Clock<'_>) {
         let before = std::mem::replace(&mut self.placement, placement);
+        self.has_repeated |= before.home != self.placement.home;
         match (&self.role, self.placement.home == self.local) {
             (Role::Home(_), true) => self.nodes_changed(&before, clock),
             (Role::Home(_), false) => self.resign(),
             (Role::Follower(_), true) => self.take_over(clock),
             (Role::Follower(following), false) => {
                 if before.home != self.placement.home || !following.is_up() {
+                    self.has_repeated = true;
                     self.follow_new_home();
                 }
             }
@@ -219,6 +232,10 @@ impl<F: Fold> Log<F> {
 
     /// Takes a change of a client of this node. Returns `false` if too many are waiting; nothing happens then.
     pub fn submit(&mut self, submission: Submission<F>, ticket: Ticket, clock: Clock<'_>) -> bool {
+        self.has_repeated &= match &self.role {
+            Role::Home(home) => home.waiting() > 0,
+            Role::Follower(following) => !following.is_unused(),
+        };
         match &mut self.role {
             Role::Home(home) if home.waiting() >= WAITING_MAX => return false,
             Role::Home(home) if !home.is_settled() => home.park(home::Parked::Change(submission, ticket)),
@@ -240,6 +257,49 @@ impl<F: Fold> Log<F> {
         match &mut self.role {
             Role::Home(home) => home.cancel(ticket),
             Role::Follower(following) => following.cancel(ticket),
+        }
+    }
+
+    /// Forgets the clients that no longer wait until the content is ready.
+    pub fn cancel_joins(&mut self, is_cancelled: impl Fn(Ticket) -> bool) {
+        match &mut self.role {
+            Role::Home(home) => home.cancel_joins(is_cancelled),
+            Role::Follower(following) => following.joins.retain(|ticket| !is_cancelled(*ticket)),
+        }
+    }
+
+    /// The position of a recent change that this copy contains.
+    #[must_use]
+    pub fn position_of(&self, id: ChangeId) -> Option<u64> {
+        self.recent.find(id)
+    }
+
+    /// Whether a conflict in an [`Output::Reply`] proves nothing, because an earlier attempt of the same change may have been applied. Ask before the
+    /// next call of [`submit`](Self::submit).
+    #[must_use]
+    pub fn is_outcome_unknown(&self, submission: &Submission<F>, refusal: &F::Refusal, now_us: i64) -> bool {
+        let Submission { id, change } = submission;
+        if F::conflict_position(refusal).is_none() || !(id.is_of_client() || self.has_repeated) {
+            return false;
+        }
+        let lacks_ids = self.recent.has_gap_after(F::seen_position(change), now_us);
+        // The home that has given the client its position can return, and then the condition may hold.
+        let is_known = |epoch: &str, seq| self.numbering.find(epoch, seq).is_some();
+        let has_lost_position = self.content.check_positions(change, is_known).is_err();
+        self.recent.find(*id).is_some()
+            || (lacks_ids && !mutated(StateMutation::MissingIdsIgnored))
+            || (has_lost_position && !mutated(StateMutation::LostPositionIsConflict))
+    }
+
+    /// Whether the store may get the content that this node had at a position. A change that only the home and its store have would return with them
+    /// after a crash, although the next home has refused it in the meantime.
+    #[must_use]
+    pub fn confirmation(&self, seq: u64) -> Confirmation {
+        match &self.role {
+            _ if mutated(StateMutation::UnconfirmedSaved) => Confirmation::Confirmed,
+            _ if seq < self.withdrawn_at => Confirmation::Withdrawn,
+            Role::Home(home) if !home.is_confirmed(&self.placement, self.numbering.last, seq) => Confirmation::Pending,
+            Role::Home(_) | Role::Follower(_) => Confirmation::Confirmed,
         }
     }
 
@@ -321,12 +381,30 @@ impl<F: Fold> Log<F> {
 
     /// Continues with saved content.
     pub fn restore(&mut self, update: Update<F>, clock: Clock<'_>) {
+        let update = update.restored();
         match self.role {
             Role::Home(_) => {
                 self.absorb(update, clock);
                 self.update_followers();
             }
             Role::Follower(_) => self.restore_follower(update, clock),
+        }
+    }
+
+    /// Takes the ids of content that includes this copy. Call it before the position changes.
+    fn take_ids(&mut self, update: &Update<F>, merged_at: Option<u64>) {
+        if let Some(gap) = update.gap() {
+            let own = self.numbering.last;
+            self.recent.fill_gap(&update.recent, gap, update.last.seq);
+            self.recent.add_gap(gap, if own.epoch == update.last.epoch { own.seq } else { 0 });
+        }
+        self.recent.add_all(&update.recent, merged_at, update.last_at_us);
+    }
+
+    /// Takes missing ids from content that this copy includes.
+    fn take_older_ids(&mut self, update: &Update<F>) {
+        if let Some(gap) = update.gap().filter(|_| update.last.epoch == self.numbering.last.epoch) {
+            self.recent.fill_gap(&update.recent, gap, update.last.seq);
         }
     }
 
@@ -351,12 +429,12 @@ impl<F: Fold> Log<F> {
         self.content.saved(seq);
     }
 
-    /// The position, with an empty content.
+    /// The position and the ids of the newest changes, with an empty content. The store keeps this beside the content.
     #[must_use]
     pub fn position_only(&self) -> Update<F> {
         let (last, last_at_us) = (self.numbering.last, self.last_at_us);
         let past = Some(self.numbering.past.iter().copied().collect());
-        Update { after: None, last, past, part: F::default().everything(), recent: Vec::new(), last_at_us }
+        Update { after: None, last, past, part: F::default().everything(), recent: self.recent.newest(), last_at_us }
     }
 
     /// The whole content.
@@ -367,7 +445,7 @@ impl<F: Fold> Log<F> {
             last: self.numbering.last,
             past: Some(self.numbering.past.iter().copied().collect()),
             part: self.content.everything(),
-            recent: self.recent.since(0),
+            recent: self.recent.all(),
             last_at_us: self.last_at_us,
         }
     }

@@ -3,7 +3,6 @@ use std::sync::Arc;
 use super::*;
 use crate::{
     change::{Change, ChangeRequest, KeyRule, Limits, Operation},
-    recent::ChangeId,
     records::Records,
 };
 
@@ -31,6 +30,18 @@ fn placement(local: &str, names: &[&str]) -> Placement {
     Placement { home: id(names[0]), backups: names.get(1).map(|name| id(name)).into_iter().collect(), others }
 }
 
+fn change(json: &str) -> Change {
+    let request = ChangeRequest::read(json.as_bytes()).unwrap();
+    let operation = |(key, action)| Operation { key, action, rule: KeyRule::default() };
+    Change {
+        operations: request.operations.into_iter().map(operation).collect(),
+        conditions: request.conditions,
+        epoch: request.epoch,
+        writer: None,
+        limits: Limits { record_bytes: 1_000, records: 1_000, bytes: 1_000_000 },
+    }
+}
+
 impl Nodes {
     fn new(names: &[&str]) -> Self {
         let now = Instant::now();
@@ -51,16 +62,7 @@ impl Nodes {
 
     fn submit(&mut self, node: usize, json: &str) {
         self.last_number += 1;
-        let request = ChangeRequest::read(json.as_bytes()).unwrap();
-        let operation = |(key, action)| Operation { key, action, rule: KeyRule::default() };
-        let change = Change {
-            operations: request.operations.into_iter().map(operation).collect(),
-            conditions: request.conditions,
-            epoch: request.epoch,
-            writer: None,
-            limits: Limits { record_bytes: 1_000, records: 1_000, bytes: 1_000_000 },
-        };
-        let submission = Submission { id: ChangeId(self.last_number.into()), change: Arc::new(change) };
+        let submission = Submission { id: ChangeId(self.last_number.into()), change: Arc::new(change(json)) };
         let ticket = Ticket(self.last_number);
         assert!(self.with(node, |log, clock| log.submit(submission, ticket, clock)));
     }
@@ -280,4 +282,53 @@ fn position_of_a_lost_change_is_a_conflict() {
     nodes.deliver(1, |_| true);
     let accepted: Vec<_> = nodes.nodes[1].replies.iter().map(Result::is_ok).collect();
     assert_eq!(accepted, [true, false, true]);
+}
+
+#[test]
+fn changes_that_nobody_waits_for_do_not_pile_up_behind_a_silent_backup() {
+    let mut nodes = Nodes::new(&["home", "backup", "other"]);
+    nodes.submit(0, r#"{"put":{"a":1}}"#);
+    nodes.nodes[0].log.cancel(Ticket(1));
+    nodes.submit(2, r#"{"put":{"b":1}}"#);
+    for _ in 0..5 {
+        nodes.deliver(2, |_| true);
+        nodes.with(2, |log, clock| log.failed(&id("home"), log.last_request, clock));
+    }
+    assert!(matches!(&nodes.nodes[0].log.role, Role::Home(home) if home.waiting() == 1));
+}
+
+#[test]
+fn cancelled_join_gets_no_answer() {
+    let mut nodes = Nodes::new(&["home", "backup"]);
+    for node in 0..2 {
+        nodes.with(node, |log, clock| {
+            log.resumed(clock);
+            log.wait_until_ready(Ticket(1));
+            log.wait_until_ready(Ticket(2));
+            log.cancel_joins(|ticket| ticket == Ticket(1));
+        });
+    }
+    assert!(matches!(&nodes.nodes[0].log.role, Role::Home(home) if home.waiting() == 1));
+    assert!(matches!(&nodes.nodes[1].log.role, Role::Follower(following) if following.joins == [Ticket(2)]));
+}
+
+#[test]
+fn conflict_is_unclear_only_while_an_earlier_attempt_is_possible() {
+    let mut before = Nodes::new(&["home"]);
+    before.submit(0, r#"{"put":{"a":1}}"#);
+    before.submit(0, r#"{"put":{"a":2}}"#);
+    // Version 0.3.0 saves no ids.
+    let saved = Update { recent: Vec::new(), ..before.nodes[0].log.everything() };
+    let mut nodes = Nodes::new(&["home"]);
+    nodes.with(0, |log, clock| log.restore(saved, clock));
+    nodes.submit(0, r#"{"put":{"a":3}}"#);
+    let is_unknown = |id: ChangeId, seen: u64, now_us: i64| {
+        let change = Arc::new(change(&format!(r#"{{"put":{{"a":4}},"if":{{"a":{seen}}}}}"#)));
+        let conflict = crate::Refusal::Conflict { key: "a".into(), record: None, seq: 3 };
+        nodes.nodes[0].log.is_outcome_unknown(&Submission { id, change }, &conflict, now_us)
+    };
+    assert!(is_unknown(ChangeId::of_client(9), 1, 10));
+    assert!(!is_unknown(ChangeId::of_client(9), 2, 10), "the node has the ids of all later changes");
+    assert!(!is_unknown(ChangeId::of_client(9), 1, 61_000_000), "nobody repeats a change after a minute");
+    assert!(!is_unknown(ChangeId::of_node(9), 1, 10), "a change without a name was sent once");
 }

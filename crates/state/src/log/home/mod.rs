@@ -1,7 +1,7 @@
 //! The node that gives the changes of a topic their order.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     time::{Duration, Instant},
 };
 
@@ -9,7 +9,7 @@ use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{NodeId, Stamp};
 
 use super::{
-    Clock, Log, Role,
+    Clock, Log, Outcome, Role,
     message::{Answer, Output, Placement, Request, Submission, Ticket, Update},
 };
 use crate::fold::{Accepted, Fold};
@@ -26,10 +26,14 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 pub(super) struct Home<F: Fold> {
     /// The requests for the copies of other nodes. Everybody waits until they are answered.
     reading: BTreeMap<NodeId, Reading>,
+    /// The content of the shared store, until the nodes have answered.
+    saved: Option<Box<Update<F>>>,
     parked: VecDeque<Parked<F>>,
     /// The nodes that want to become the home. They get the copy of this one as soon as it has stopped taking changes.
     successors: Vec<Successor>,
     followers: BTreeMap<NodeId, Follower>,
+    /// The nodes that have appeared, until their first update. They may come from a store, which has only the newest ids of changes.
+    newcomers: BTreeSet<NodeId>,
     /// Changes that not all backups have.
     unconfirmed: VecDeque<Unconfirmed<F>>,
     /// The position of the newest change with a reply. Later ones may still get lost.
@@ -41,6 +45,7 @@ pub(super) struct Home<F: Fold> {
 pub(super) enum Parked<F: Fold> {
     Join(Ticket),
     Change(Submission<F>, Ticket),
+    Reply(Ticket, Outcome<F>),
     Changes { node: NodeId, changes: Vec<Submission<F>>, ticket: Ticket },
     Follow { node: NodeId, have: Stamp, has_clients: bool, ticket: Ticket },
 }
@@ -69,8 +74,8 @@ struct Unconfirmed<F: Fold> {
 /// A request that waits until the backups have a change.
 #[derive(Debug)]
 enum Waiting<F: Fold> {
-    Client { submission: Submission<F>, ticket: Ticket, result: Result<u64, F::Refusal> },
-    Node(Vec<Result<u64, F::Refusal>>, Ticket),
+    Client { submission: Submission<F>, ticket: Ticket, result: Outcome<F> },
+    Node { node: NodeId, results: Vec<Outcome<F>>, ticket: Ticket },
 }
 
 /// A node with a copy.
@@ -106,9 +111,11 @@ impl<F: Fold> Default for Home<F> {
     fn default() -> Self {
         Self {
             reading: BTreeMap::new(),
+            saved: None,
             parked: VecDeque::new(),
             successors: Vec::new(),
             followers: BTreeMap::new(),
+            newcomers: BTreeSet::new(),
             unconfirmed: VecDeque::new(),
             kept: Stamp::default(),
         }
@@ -138,10 +145,27 @@ impl<F: Fold> Home<F> {
         self.kept = Stamp { epoch: last.epoch, seq: seq.max(self.kept.seq) };
     }
 
-    pub(super) fn cancel(&mut self, ticket: Ticket) {
-        self.parked.retain(
-            |parked| !matches!(parked, Parked::Join(waiting) | Parked::Change(_, waiting) if *waiting == ticket),
-        );
+    pub(super) fn cancel(&mut self, cancelled: Ticket) {
+        self.parked.retain(|parked| match parked {
+            Parked::Join(ticket) | Parked::Change(_, ticket) | Parked::Reply(ticket, _) => *ticket != cancelled,
+            Parked::Changes { .. } | Parked::Follow { .. } => true,
+        });
+        // The caller no longer counts its size, so it must not wait for a backup that does not answer.
+        self.unconfirmed.retain(|it| !matches!(it.waiting, Waiting::Client { ticket, .. } if ticket == cancelled));
+    }
+
+    pub(super) fn cancel_joins(&mut self, is_cancelled: impl Fn(Ticket) -> bool) {
+        self.parked.retain(|parked| !matches!(parked, Parked::Join(ticket) if is_cancelled(*ticket)));
+    }
+
+    /// Removes the request of a node that waits for the backups. A node has one open request, so it has given up the earlier one when it sends another.
+    fn take_request_of(&mut self, sender: &NodeId) -> Option<Ticket> {
+        let (index, ticket) = self.unconfirmed.iter().enumerate().find_map(|(index, it)| match &it.waiting {
+            Waiting::Node { node, ticket, .. } if node == sender => Some((index, *ticket)),
+            Waiting::Node { .. } | Waiting::Client { .. } => None,
+        })?;
+        self.unconfirmed.remove(index);
+        Some(ticket)
     }
 
     /// Whether all backups have a change. `last` is the position of the home.
@@ -160,8 +184,17 @@ impl<F: Fold> Log<F> {
         if !home.is_settled() {
             return;
         }
+        if let Some(saved) = home.saved.take() {
+            self.absorb(*saved, clock);
+            return self.settle(clock);
+        }
+        let last = self.numbering.last.seq;
         for parked in std::mem::take(&mut home.parked) {
             match parked {
+                // The change is missing if no node with a copy of it has answered.
+                Parked::Reply(ticket, result) => {
+                    self.outputs.push(Output::Reply(ticket, result.map(|seq| seq.min(last))));
+                }
                 Parked::Join(ticket) => self.outputs.push(Output::Ready(ticket)),
                 Parked::Change(submission, ticket) => self.take_change(submission, ticket, clock),
                 Parked::Changes { node, changes, ticket } => self.take_changes(&node, changes, ticket, clock),
@@ -213,11 +246,17 @@ impl<F: Fold> Log<F> {
         if !home.is_settled() {
             return self.park_request(Parked::Changes { node: node.clone(), changes, ticket });
         }
+        if let Some(earlier) = home.take_request_of(node) {
+            self.outputs.push(Output::Answer(earlier, Answer::NotNow));
+        }
         let results: Vec<_> = changes.iter().map(|submission| self.apply(submission, clock)).collect();
         let Role::Home(home) = &mut self.role else { return };
         let newest = (!results.is_empty()).then_some(self.numbering.last.seq);
         match newest.filter(|seq| !home.is_confirmed(&self.placement, self.numbering.last, *seq)) {
-            Some(seq) => home.unconfirmed.push_back(Unconfirmed { seq, waiting: Waiting::Node(results, ticket) }),
+            Some(seq) => {
+                let waiting = Waiting::Node { node: node.clone(), results, ticket };
+                home.unconfirmed.push_back(Unconfirmed { seq, waiting });
+            }
             None => {
                 home.keep(self.numbering.last, newest.unwrap_or_default());
                 self.outputs.push(Output::Answer(ticket, Answer::Applied(results)));
@@ -227,7 +266,7 @@ impl<F: Fold> Log<F> {
     }
 
     /// Applies a change, unless it was applied before. Returns its position.
-    fn apply(&mut self, submission: &Submission<F>, clock: Clock<'_>) -> Result<u64, F::Refusal> {
+    fn apply(&mut self, submission: &Submission<F>, clock: Clock<'_>) -> Outcome<F> {
         let known = self.recent.find(submission.id).filter(|_| !mutated(Mutation::ChangeRepeated));
         if let Some(seq) = known {
             return Ok(seq);
@@ -295,7 +334,7 @@ impl<F: Fold> Log<F> {
         let Some(follower) = home.followers.get_mut(node) else { return };
         let Some(ticket) = follower.follow.take() else { return };
         let has = std::mem::replace(&mut follower.sent, self.numbering.last);
-        let missed = Answer::Missed(Box::new(self.update_after(has)));
+        let missed = Answer::Missed(Box::new(self.update_for(node, has)));
         self.outputs.push(Output::Answer(ticket, missed));
     }
 
@@ -309,7 +348,12 @@ impl<F: Fold> Log<F> {
         }
     }
 
-    fn update_after(&self, has: Stamp) -> Update<F> {
+    /// The changes for a node that has this position.
+    fn update_for(&mut self, node: &NodeId, has: Stamp) -> Update<F> {
+        let is_new = match &mut self.role {
+            Role::Home(home) => home.newcomers.remove(node),
+            Role::Follower(_) => false,
+        };
         let missed = if has == Stamp::default() { None } else { self.content.since(has.seq) };
         let Some(part) = missed else { return self.everything() };
         let is_same_epoch = has.epoch == self.numbering.last.epoch;
@@ -319,7 +363,7 @@ impl<F: Fold> Log<F> {
             past: (!is_same_epoch).then(|| self.numbering.past.iter().copied().collect()),
             part,
             // The numbers of two epochs can overlap.
-            recent: self.recent.since(if is_same_epoch { has.seq } else { 0 }),
+            recent: if is_same_epoch && !is_new { self.recent.since(has.seq) } else { self.recent.all() },
             last_at_us: self.last_at_us,
         }
     }
@@ -348,7 +392,8 @@ impl<F: Fold> Log<F> {
         }
         let due: Vec<_> = due.map(|(node, follower)| (node.clone(), follower.sent)).collect();
         for (node, sent) in due {
-            let number = self.ask(&node, Request::Update(Box::new(self.update_after(sent))));
+            let update = self.update_for(&node, sent);
+            let number = self.ask(&node, Request::Update(Box::new(update)));
             if let Role::Home(home) = &mut self.role
                 && let Some(follower) = home.followers.get_mut(&node)
             {
@@ -427,7 +472,9 @@ impl<F: Fold> Log<F> {
                     self.recent.replied(submission.id);
                     self.outputs.push(Output::Reply(ticket, result));
                 }
-                Waiting::Node(results, ticket) => self.outputs.push(Output::Answer(ticket, Answer::Applied(results))),
+                Waiting::Node { results, ticket, .. } => {
+                    self.outputs.push(Output::Answer(ticket, Answer::Applied(results)));
+                }
             }
         }
     }

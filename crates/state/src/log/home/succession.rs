@@ -16,6 +16,7 @@ use crate::{
         follower::Following,
         message::{Answer, Output, Placement, Request, Ticket, Update},
     },
+    mutation::StateMutation,
     numbering::Numbering,
 };
 
@@ -51,11 +52,14 @@ impl<F: Fold> Log<F> {
     /// Becomes the home. Other nodes may have later changes.
     pub(in crate::log) fn take_over(&mut self, clock: Clock<'_>) {
         let Role::Follower(following) = std::mem::replace(&mut self.role, Role::Home(Home::default())) else { return };
-        let Following { queue, joins, applied, .. } = following;
-        // Another node has applied them, and this one reads its copy before it shows anything.
-        self.outputs.extend(applied.into_iter().map(|(seq, ticket)| Output::Reply(ticket, Ok(seq))));
+        let Following { queue, joins, mut replies, .. } = following;
+        if mutated(StateMutation::ReplyBeforeReading) {
+            self.outputs.extend(replies.drain(..).map(|(ticket, result)| Output::Reply(ticket, result)));
+        }
+        // The former home has answered these, and its changes are in the copies of other nodes.
+        let replies = replies.into_iter().map(|(ticket, result)| Parked::Reply(ticket, result));
         let changes = queue.into_iter().map(|(submission, ticket)| Parked::Change(submission, ticket));
-        let parked = changes.chain(joins.into_iter().map(Parked::Join)).collect();
+        let parked = replies.chain(changes).chain(joins.into_iter().map(Parked::Join)).collect();
         let others = if mutated(Mutation::CopiesUnread) { Vec::new() } else { self.placement.others.clone() };
         let reading = self.read_copies(others, clock);
         self.role = Role::Home(Home { reading, parked, kept: self.numbering.last, ..Home::default() });
@@ -64,10 +68,34 @@ impl<F: Fold> Log<F> {
 
     fn read_copies(&mut self, nodes: Vec<NodeId>, clock: Clock<'_>) -> BTreeMap<NodeId, Reading> {
         let read = |node: NodeId| {
-            let number = self.ask(&node, Request::Read(self.numbering.clone()));
+            let number = self.ask_for_copy(&node, clock);
             (node, Reading { number, since: clock.now })
         };
         nodes.into_iter().map(read).collect()
+    }
+
+    /// A node sends no copy if the request includes its position. So a home that lacks the ids of changes names no position.
+    fn ask_for_copy(&mut self, node: &NodeId, clock: Clock<'_>) -> u64 {
+        let lacks_ids = self.recent.has_gap_after(0, clock.now_us);
+        let known = if lacks_ids { Numbering::default() } else { self.numbering.clone() };
+        self.ask(node, Request::Read(known))
+    }
+
+    /// Handles the answer of the shared store, which the home asks like a node.
+    ///
+    /// Its content counts after the copies of all nodes, and so only if none of them includes it. The store has fewer ids, no dropped records, and
+    /// can have late rows of a former home.
+    pub fn answered_by_store(&mut self, store: &NodeId, number: u64, saved: Option<Update<F>>, clock: Clock<'_>) {
+        let Role::Home(home) = &mut self.role else { return };
+        if home.reading.get(store).is_none_or(|reading| reading.number != number) {
+            return;
+        }
+        home.saved = saved.map(|saved| Box::new(saved.restored()));
+        if let Some(saved) = home.saved.take_if(|_| mutated(StateMutation::StoreBeforeNodes)) {
+            self.absorb(*saved, clock);
+        }
+        self.used_at = clock.now;
+        self.leave_out(store, number, clock);
     }
 
     /// Nodes have joined or left, and this node is still the home. The new ones may have been the home before, or on the other side of a split.
@@ -76,8 +104,10 @@ impl<F: Fold> Log<F> {
         let new: Vec<_> = new.cloned().collect();
         let reading = self.read_copies(new, clock);
         let Role::Home(home) = &mut self.role else { return };
+        home.newcomers.extend(reading.keys().cloned());
         home.reading.extend(reading);
         let others = &self.placement.others;
+        home.newcomers.retain(|node| others.contains(node));
         home.reading.retain(|node, _| others.contains(node));
         // A node that was away only from the view of this one still expects all updates.
         let is_replaced = |node: &NodeId| others.iter().any(|other| other.name == node.name && other != node);
@@ -89,24 +119,27 @@ impl<F: Fold> Log<F> {
     /// Another node becomes the home. It gets the changes that the backups may not have, once more.
     pub(in crate::log) fn resign(&mut self) {
         let Role::Home(home) = std::mem::replace(&mut self.role, Role::Follower(Following::default())) else { return };
-        let (mut queue, mut joins) = (VecDeque::new(), Vec::new());
+        let mut queue = VecDeque::new();
+        let mut joins = Vec::new();
+        let mut replies = Vec::new();
         let mut later = |ticket| self.outputs.push(Output::Answer(ticket, Answer::NotNow));
         for Unconfirmed { waiting, .. } in home.unconfirmed {
             match waiting {
                 Waiting::Client { submission, ticket, .. } => queue.push_back((submission, ticket)),
-                Waiting::Node(_, ticket) => later(ticket),
+                Waiting::Node { ticket, .. } => later(ticket),
             }
         }
         for parked in home.parked {
             match parked {
                 Parked::Join(ticket) => joins.push(ticket),
                 Parked::Change(submission, ticket) => queue.push_back((submission, ticket)),
+                Parked::Reply(ticket, result) => replies.push((ticket, result)),
                 Parked::Changes { ticket, .. } | Parked::Follow { ticket, .. } => later(ticket),
             }
         }
         home.followers.into_values().filter_map(|follower| follower.follow).for_each(later);
         home.successors.into_iter().for_each(|successor| self.answer_successor(&successor));
-        self.role = Role::Follower(Following::new(queue, joins));
+        self.role = Role::Follower(Following::new(queue, joins, replies));
         self.follow_new_home();
     }
 
@@ -157,7 +190,7 @@ impl<F: Fold> Log<F> {
         if clock.now.saturating_duration_since(since) >= READING_MAX {
             return self.leave_out(node, number, clock);
         }
-        let number = self.ask(node, Request::Read(self.numbering.clone()));
+        let number = self.ask_for_copy(node, clock);
         if let Role::Home(home) = &mut self.role {
             home.reading.insert(node.clone(), Reading { number, since });
         }
@@ -180,7 +213,7 @@ impl<F: Fold> Log<F> {
         for Unconfirmed { waiting, .. } in std::mem::take(&mut home.unconfirmed) {
             match waiting {
                 Waiting::Client { submission, ticket, .. } => home.park(Parked::Change(submission, ticket)),
-                Waiting::Node(_, ticket) => self.outputs.push(Output::Answer(ticket, Answer::NotNow)),
+                Waiting::Node { ticket, .. } => self.outputs.push(Output::Answer(ticket, Answer::NotNow)),
             }
         }
     }
@@ -190,26 +223,27 @@ impl<F: Fold> Log<F> {
         let theirs = copy.numbering();
         clock.epochs.observe(copy.last.epoch);
         if self.numbering.includes(copy.last) {
-            return;
+            return self.take_older_ids(&copy);
         }
         self.has_new_copy = true;
-        let mut seq = copy.last.seq;
         if theirs.includes(self.numbering.last) {
-            self.content.receive(copy.part, true, seq, clock.now);
+            self.take_ids(&copy, Some(copy.last.seq));
+            self.content.receive(copy.part, true, copy.last.seq, clock.now);
             self.numbering = theirs;
         } else {
             self.open_epoch(clock);
-            seq = seq.max(self.numbering.last.seq) + 1;
+            let seq = copy.last.seq.max(self.numbering.last.seq) + 1;
+            let gap = copy.gap().unwrap_or_default();
             if matches!(&self.role, Role::Home(home) if theirs.includes(home.kept)) {
                 self.take_unconfirmed();
+                self.withdrawn_at = seq;
                 self.content.replace(copy.part, seq, clock.now);
             } else if !mutated(Mutation::SplitUnmerged) {
                 self.content.merge(copy.part, seq, clock.now);
             }
             self.numbering.merge(&theirs, seq);
-        }
-        for (id, applied_at) in copy.recent {
-            self.recent.add_merged(id, applied_at, seq, copy.last_at_us);
+            self.recent.add_gap(gap, 0);
+            self.recent.add_all(&copy.recent, Some(seq), copy.last_at_us);
         }
         (self.last_at_us, self.used_at) = (self.last_at_us.max(copy.last_at_us), clock.now);
         if let Role::Home(home) = &mut self.role {

@@ -1,0 +1,26 @@
+//! Deliberate bugs in the rules for conditions. They compile to nothing in a release.
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in the replies to conditional changes. The simulator must find each of them.
+    #[non_exhaustive]
+    StateMutation:
+
+    /// A reply does not wait for the tick of the event that contains its change.
+    ReplyBeforeEvent,
+    /// A follower passes on a conflict before its copy has the record that the conflict names.
+    ConflictBeforeCopy,
+    /// A follower that becomes the home replies before it has read the changes that the former home has confirmed.
+    ReplyBeforeReading,
+    /// The store gets no ids of recent changes.
+    IdsUnsaved,
+    /// A node that lacks ids does not get them from copies whose positions it knows.
+    IdsOfKnownCopiesIgnored,
+    /// A repeated change is a conflict although the node lacks the ids that would tell.
+    MissingIdsIgnored,
+    /// A repeated change is a conflict although a lost home can still return with it.
+    LostPositionIsConflict,
+    /// A home saves changes before the backups have them.
+    UnconfirmedSaved,
+    /// A new home prefers the rows of the shared store to the copy of a node with the same position.
+    StoreBeforeNodes,
+}
