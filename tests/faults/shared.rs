@@ -7,13 +7,14 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{SinkExt as _, StreamExt as _};
+use futures_util::{SinkExt as _, StreamExt as _, future::join_all};
 use serde_json::{Value, json};
 use tickwire_tests::{
     PUBLISH_KEY, Signal,
     cluster::{Cluster, Plan},
     eventually,
     network::Network,
+    soon,
 };
 use tickwire_yjs::{Message, SyncMessage};
 use tokio_tungstenite::tungstenite::Message as WebSocketMessage;
@@ -311,6 +312,109 @@ async fn rolling_restart_loses_no_change() {
     }
     progress(&editors).await;
     editors.conclude("rolling restart", false).await;
+}
+
+/// A Phoenix client that counts up a record of its own copy, with the position of its last reply or event. Returns the number of its confirmed steps.
+async fn count_in_own_copy(node: SocketAddr, topic: &str, params: Value, attempts: usize) -> u64 {
+    let url = format!("ws://{node}/socket/websocket?vsn=2.0.0");
+    let (mut socket, _) = tokio_tungstenite::connect_async(url).await.unwrap();
+    let mut request = json!(["1", "join", topic, "phx_join", params]);
+    let mut count = 0;
+    let mut seen = 0;
+    let mut confirmed = 0;
+    for _ in 0..=attempts {
+        socket.send(WebSocketMessage::text(request.to_string())).await.unwrap();
+        let reply = loop {
+            let text = soon("a message", socket.next()).await.unwrap().unwrap().into_text().unwrap();
+            let message: Value = serde_json::from_str(&text).unwrap();
+            let is_join = message[1] == "join";
+            if message[3] == "phx_reply" && !is_join {
+                break message[4].clone();
+            }
+            let (change, records) = if is_join { (&message[4]["response"], "state") } else { (&message[4], "put") };
+            count = change[records]["count"].as_u64().unwrap_or(count);
+            seen = change["seq"].as_u64().unwrap();
+            if is_join {
+                break json!({"response": {"seq": seen}});
+            }
+        };
+        let seq = reply["response"]["seq"].as_u64().unwrap();
+        assert!(seq <= seen, "{topic}: {reply} precedes its event; the last one had the position {seen}");
+        confirmed += u64::from(reply["status"] == "ok");
+        request = json!(["1", "change", topic, "change", {"put": {"count": count + 1}, "if": {"count": seq}}]);
+    }
+    confirmed
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn conditions_with_the_position_of_a_reply_lose_no_update() {
+    let channels = r#"channel=[{pattern="state:1",kind="state",write="anyone",tick="30ms"},{pattern="state:2",kind="state",write="anyone",tick="60s"},{pattern="state:*",kind="state",write="anyone"}]"#;
+    for size in [1, 3] {
+        let cluster = Cluster::start(Plan::new(size).with(&[channels])).await;
+        let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.place.http).collect();
+        let cases = [(0, json!({}), 20), (1, json!({}), 20), (2, json!({}), 2), (3, json!({"max_rate": "60s"}), 20)];
+        for (number, params, attempts) in cases {
+            let topic = format!("state:{number}");
+            let client = |node: &SocketAddr| count_in_own_copy(*node, &topic, params.clone(), attempts);
+            let confirmed: u64 = join_all(nodes.iter().cycle().take(3).map(client)).await.into_iter().sum();
+            let has_all = async || (read(nodes[0], number).await?["count"] == confirmed).then_some(());
+            eventually("the count has all confirmed steps", has_all).await;
+        }
+    }
+}
+
+/// Creates a record, in a change that can be repeated. Returns the status and the answer.
+async fn create(http: &reqwest::Client, node: SocketAddr, number: u64) -> (u16, Value) {
+    let key = number.to_string();
+    let request = http.patch(format!("http://{node}/v1/state/0")).bearer_auth(PUBLISH_KEY);
+    let answer = request.json(&json!({"put": {&key: 1}, "if": {&key: 0}, "id": key})).send().await.unwrap();
+    (answer.status().as_u16(), answer.json().await.unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeated_change_is_no_conflict_after_restarts_from_a_store() {
+    // More than the store has ids for.
+    const CHANGES: u64 = 80;
+    let folder = tempfile::tempdir().unwrap();
+    let path = |node: usize| format!("store.path={}", folder.path().join(node.to_string()).display());
+    let sets_of_each = (0..2).map(|node| vec!["store.kind=embedded".to_owned(), path(node)]).collect();
+    let mut cluster = Cluster::start(Plan { sets_of_each, ..Plan::new(2).with(&SETTINGS) }).await;
+    let node = cluster.nodes[0].place.http;
+    let http = reqwest::Client::builder().pool_max_idle_per_host(0).build().unwrap();
+    let mut positions = Vec::new();
+    for number in 0..CHANGES {
+        let (status, answer) = create(&http, node, number).await;
+        assert_eq!(status, 200, "{answer}");
+        positions.push(answer["seq"].clone());
+    }
+    // One of the two is the home. Each gets the older ids from the other.
+    for restarted in 0..2 {
+        cluster.nodes[restarted].drain().await;
+        cluster.start_again(restarted).await;
+        cluster.agree().await;
+        let (status, answer) = create(&http, node, 0).await;
+        assert_eq!((status, &answer["seq"]), (200, &positions[0]), "{answer}");
+    }
+    cluster.nodes[1].drain().await;
+    cluster.nodes[0].drain().await;
+    cluster.start_all_again().await;
+    let (status, answer) = create(&http, node, CHANGES - 1).await;
+    assert_eq!((status, Some(&answer["seq"])), (200, positions.last()), "{answer}");
+    let (status, answer) = create(&http, node, 1).await;
+    assert_eq!((status, &answer["code"], &answer["record"]), (409, &json!("outcome_unknown"), &json!(1)), "{answer}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn replayed_answer_has_the_position_of_its_own_change() {
+    let cluster = Cluster::start(Plan::new(1).with(&SETTINGS)).await;
+    let url = cluster.nodes[0].url("/v1/state/0");
+    let mut positions = Vec::new();
+    for key in ["first", "second", "third", "second"] {
+        let request = reqwest::Client::new().patch(&url).bearer_auth(PUBLISH_KEY).header("idempotency-key", key);
+        let answer = request.json(&json!({"put": {"name": key}})).send().await.unwrap();
+        positions.push(answer.json::<Value>().await.unwrap()["seq"].take());
+    }
+    assert_eq!(positions, [1, 2, 3, 2]);
 }
 
 #[test]

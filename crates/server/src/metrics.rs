@@ -66,6 +66,8 @@ pub(crate) const DRAINING: &str = "tickwire_draining";
 pub(crate) const ROOMS: &str = "tickwire_rooms";
 /// Shared states and documents of this node, by `kind` (state, doc).
 pub(crate) const SHARED_TOPICS: &str = "tickwire_shared_topics";
+/// The size of the changes and replies of shared topics that wait, by `kind`.
+pub(crate) const SHARED_WAITING_BYTES: &str = "tickwire_shared_waiting_bytes";
 /// Jobs that the compute threads run or have waiting.
 pub(crate) const COMPUTE_JOBS: &str = "tickwire_compute_jobs";
 
@@ -155,6 +157,7 @@ pub(crate) fn describe() {
     describe_gauge!(DRAINING, Unit::Count, "Whether the node is being drained");
     describe_gauge!(ROOMS, Unit::Count, "Rooms whose history is kept");
     describe_gauge!(SHARED_TOPICS, Unit::Count, "Shared states and documents of this node, by kind");
+    describe_gauge!(SHARED_WAITING_BYTES, Unit::Bytes, "Changes and replies of shared topics that wait, by kind");
     describe_gauge!(COMPUTE_JOBS, Unit::Count, "Jobs that the compute threads run or have waiting");
     tickwire_auth::metrics::describe();
     tickwire_pubsub::metrics::describe();

@@ -85,7 +85,7 @@ fn not_changed(problem: ChangeProblem) -> GrpcError {
     let ChangeProblem { code, message, current } = problem;
     let error = match code {
         "busy" | "home_timeout" => GrpcError::new(Code::Unavailable, code, message).retryable(),
-        "conflict" => GrpcError::new(Code::Aborted, code, message),
+        "conflict" | "outcome_unknown" => GrpcError::new(Code::Aborted, code, message),
         "state_full" => GrpcError::new(Code::ResourceExhausted, code, message),
         _ => GrpcError::new(Code::InvalidArgument, code, message),
     };

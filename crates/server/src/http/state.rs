@@ -10,7 +10,8 @@ use axum::{
 };
 use serde_json::Value;
 use tickwire_channels::json::canonical;
-use tickwire_pubsub::Topic;
+use tickwire_pubsub::{Stamp, Topic};
+use tickwire_state::ChangeId;
 
 use super::{
     Client, HttpState, PathText, Writer, body,
@@ -71,7 +72,20 @@ pub(super) async fn change(
     };
     Ok(match once(&state, &headers, &writer.principal, fingerprint, UNFINISHED_MAX, apply).await? {
         Once::First(position) => json_answer(position_of(position)),
-        Once::Repeated => replayed(json_answer(position_of(guard.read(|state| state.log.position())))),
+        Once::Repeated => {
+            let id = read_change(&json, &rule, None).ok().and_then(|(_, id)| id).or(repeated);
+            replayed(json_answer(position_of(first_position(&guard, id))))
+        }
+    })
+}
+
+/// The position of a change that was applied before, or the lowest one if it is forgotten. With a later position in `if`, its sender would overwrite
+/// the changes in between.
+fn first_position(guard: &StateGuard, id: Option<ChangeId>) -> Stamp {
+    guard.read(|state| {
+        let last = state.log.position();
+        let seq = id.and_then(|id| state.log.position_of(id)).unwrap_or(last.seq.min(1));
+        Stamp { seq, ..last }
     })
 }
 
@@ -107,6 +121,7 @@ fn not_changed(problem: ChangeProblem) -> HttpProblem {
                 .header(header::RETRY_AFTER, HeaderValue::from_static("1"))
         }
         "conflict" => HttpProblem::new(StatusCode::CONFLICT, code, "A record has changed", detail),
+        "outcome_unknown" => HttpProblem::new(StatusCode::CONFLICT, code, "The change may have been applied", detail),
         "invalid_change" => HttpProblem::bad_request(code, detail),
         _ => HttpProblem::new(StatusCode::UNPROCESSABLE_ENTITY, code, "The change is not possible", detail),
     };

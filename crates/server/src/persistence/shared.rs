@@ -84,14 +84,14 @@ impl<C: Content> SavedRows for SharedRows<C> {
         let mut collected = self.collected.lock();
         // While the store does not work, later changes stay in the topics.
         if collected.is_empty() {
-            *collected = self.topics.take_unsaved(self.is_shared);
+            *collected = self.topics.take_unsaved(false);
         }
     }
 
     fn take_unsaved(&self, is_last: bool) -> Vec<Change> {
         let mut collected = std::mem::take(&mut *self.collected.lock());
         if is_last {
-            collected.extend(self.topics.take_unsaved(self.is_shared));
+            collected.extend(self.topics.take_unsaved(true));
         }
         collected.iter().flat_map(changes).collect()
     }

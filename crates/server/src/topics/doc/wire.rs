@@ -89,11 +89,28 @@ fn edit_to_wire(edit: &Edit, writer: &Writer) -> pb::DocumentChange {
 
 fn edit_from_wire(change: pb::DocumentChange) -> Option<(Edit, Arc<Writer>)> {
     use document_change::Edit as Wire;
+    // A document keeps its newest edits. A slice would keep the whole message, with all other edits in it.
+    let own = |bytes: Bytes| Bytes::copy_from_slice(&bytes);
     let edit = match change.edit? {
-        Wire::Update(update) => Edit::Update(Update::check(update).ok()?),
-        Wire::Offline(update) => Edit::Offline(Update::check(update).ok()?),
-        Wire::Cursors(update) => Edit::Cursors(update),
-        Wire::Leave(update) => Edit::Leave(update),
+        Wire::Update(update) => Edit::Update(Update::check(own(update)).ok()?),
+        Wire::Offline(update) => Edit::Offline(Update::check(own(update)).ok()?),
+        Wire::Cursors(update) => Edit::Cursors(own(update)),
+        Wire::Leave(update) => Edit::Leave(own(update)),
     };
     Some((edit, writer_from_wire(change.writer?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn edits_of_another_node_do_not_keep_their_message() {
+        let update = Update::check(Bytes::from_static(&[1, 1, 1, 0, 4, 1, 1, b't', 1, b'a', 0])).unwrap();
+        let writer = Arc::new(Writer { node: (1, 1), channel: 1, user: None });
+        let recent = vec![Recorded { seq: 1, edit: Edit::Update(update), writer }];
+        let message = encode_part(&DocumentPart { whole: None, recent });
+        let part = decode_part(message.clone()).unwrap();
+        assert!(message.is_unique() && part.recent.len() == 1);
+    }
 }

@@ -120,4 +120,12 @@ pub(crate) trait News<C: Content>: Debug + Send + 'static {
         has_clients: bool,
         now: Instant,
     ) -> Result<Vec<Arc<Broadcast>>, Instant>;
+
+    /// Sends the replies that have waited for the messages which [`take`](Self::take) has returned.
+    fn send_replies(&mut self) {}
+
+    /// The size of the replies that wait for the next message.
+    fn waiting_bytes(&self) -> usize {
+        0
+    }
 }

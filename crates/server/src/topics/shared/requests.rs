@@ -165,12 +165,11 @@ impl<C: Content> SharedTopics<C> {
                 };
                 if let Some(Ok(saved)) = saved {
                     return this.update(&topic, |state, clock| {
-                        let (position, copy) = saved.map_or((Stamp::default(), None), |saved| {
+                        let saved = saved.map(|saved| {
                             state.log.maintain(|content| content.found_in_store(&saved.rows));
-                            (saved.update.last, Some(Box::new(saved.update)))
+                            saved.update
                         });
-                        let answer = Answer::Have { position, has_clients: false, copy };
-                        state.log.answered(&store_node(), number, answer, clock);
+                        state.log.answered_by_store(&store_node(), number, saved, clock);
                     });
                 }
                 if topic.read(|state| state.log.position()) != Stamp::default() {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tickwire_pubsub::{NodeId, Topic};
-use tickwire_state::Update;
+use tickwire_state::{Confirmation, Update};
 use tickwire_store::StoreError;
 
 use super::{Content, SharedTopic, SharedTopics, topic::TopicState};
@@ -98,26 +98,29 @@ impl<C: Content> SharedTopics<C> {
         }
     }
 
-    /// The changes since the last call. In a shared store, only the home saves a topic.
-    pub(crate) fn take_unsaved(&self, only_home: bool) -> Vec<UnsavedTopic<C>> {
+    /// The changes since the last call that the backups have, or all if the node stops. In a shared store, only the home saves a topic.
+    pub(crate) fn take_unsaved(&self, is_last: bool) -> Vec<UnsavedTopic<C>> {
         let mut unsaved = std::mem::take(&mut *self.saved.removed.lock());
         let changed = std::mem::take(&mut *self.saved.unsaved.lock());
         for topic in changed {
             let mut state = topic.state.lock();
             state.is_unsaved = false;
-            if only_home && !state.log.is_home() {
+            if self.saved.is_shared() && !state.log.is_home() {
                 // The next home saves everything, because it does not know the content of the store.
                 state.saved_seq = 0;
+                state.unconfirmed = None;
                 state.log.saved(u64::MAX);
                 continue;
             }
+            unsaved.extend(take_confirmed(&mut state, is_last));
             let last = state.log.position().seq;
-            if last != state.saved_seq {
-                let after = state.saved_seq;
-                unsaved.push(unsaved_part(&topic.name, &mut state, after, false));
-                state.saved_seq = last;
+            if state.unconfirmed.is_none() && last != state.saved_seq {
+                let after = std::mem::replace(&mut state.saved_seq, last);
+                state.unconfirmed = Some(unsaved_part(&topic.name, &mut state, after, false));
                 state.log.saved(last);
+                unsaved.extend(take_confirmed(&mut state, is_last));
             }
+            self.note_unsaved(&topic, &mut state);
         }
         unsaved
     }
@@ -129,9 +132,24 @@ impl<C: Content> SharedTopics<C> {
 
     /// Has the next call of [`take_unsaved`](Self::take_unsaved) look at a topic if it has changed.
     pub(super) fn note_unsaved(&self, topic: &Arc<SharedTopic<C>>, state: &mut TopicState<C>) {
-        if self.saved.is_on && !state.is_unsaved && state.log.position().seq != state.saved_seq {
+        let has_changes = state.log.position().seq != state.saved_seq || state.unconfirmed.is_some();
+        if self.saved.is_on && !state.is_unsaved && has_changes {
             state.is_unsaved = true;
             self.saved.unsaved.lock().push(Arc::clone(topic));
+        }
+    }
+}
+
+/// The changes that have waited for the backups, if the store may get them now.
+fn take_confirmed<C: Content>(state: &mut TopicState<C>, is_last: bool) -> Option<UnsavedTopic<C>> {
+    let seq = state.unconfirmed.as_ref()?.position.last.seq;
+    match state.log.confirmation(seq) {
+        Confirmation::Pending if !is_last => None,
+        Confirmation::Confirmed | Confirmation::Pending => state.unconfirmed.take(),
+        Confirmation::Withdrawn => {
+            state.unconfirmed = None;
+            state.saved_seq = 0;
+            None
         }
     }
 }

@@ -5,10 +5,10 @@ use std::{fmt, sync::Arc, time::Instant};
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_pubsub::{NodeId, Stamp, Topic};
-use tickwire_state::{Answer, Fold, Log, Output, Request, Ticket};
+use tickwire_state::{Answer, Fold, Log, Output, Request, Submission, Ticket};
 use tokio::sync::oneshot;
 
-use super::{Content, SharedTopics, SubmitError};
+use super::{Content, SharedTopics, SubmitError, UnsavedTopic};
 
 /// A topic with its content on this node.
 pub(crate) struct SharedTopic<C: Content> {
@@ -29,6 +29,8 @@ pub(crate) struct TopicState<C: Content> {
     pub(super) is_joined: bool,
     /// The position of the content that the store has, or gets next.
     pub(super) saved_seq: u64,
+    /// Changes for the store that wait until the backups have them.
+    pub(super) unconfirmed: Option<UnsavedTopic<C>>,
     /// Whether the topic is in the list for the store.
     pub(super) is_unsaved: bool,
     /// Whether the compute threads have a job for this topic.
@@ -49,9 +51,15 @@ type SubmitResult<C> = Result<Stamp, SubmitError<<C as Fold>::Refusal>>;
 /// A request that waits for an answer of the log.
 pub(super) enum Waiting<C: Content> {
     Node(oneshot::Sender<Answer<C>>),
-    /// With the size of the change.
-    Client(oneshot::Sender<SubmitResult<C>>, usize),
+    Client(WaitingChange<C>),
     Join(oneshot::Sender<()>),
+}
+
+/// The change of a client, until it has a result.
+pub(super) struct WaitingChange<C: Content> {
+    pub(super) sender: oneshot::Sender<SubmitResult<C>>,
+    pub(super) submission: Submission<C>,
+    pub(super) bytes: usize,
 }
 
 /// A request to another node.
@@ -70,7 +78,7 @@ impl<C: Content> SharedTopic<C> {
 
 impl<C: Content> TopicState<C> {
     /// Answers everybody who has waited. Returns the requests to other nodes.
-    pub(super) fn handle_outputs(&mut self) -> Vec<Ask<C>> {
+    pub(super) fn handle_outputs(&mut self, now_us: i64) -> Vec<Ask<C>> {
         let mut asks = Vec::new();
         for output in self.log.take_outputs() {
             match output {
@@ -82,10 +90,8 @@ impl<C: Content> TopicState<C> {
                     }
                 }
                 Output::Reply(ticket, result) => {
-                    if let Some(waiting) = self.remove_client(ticket) {
-                        let position = self.log.position();
-                        let result = result.map(|seq| Stamp { seq, ..position });
-                        let _ = waiting.send(result.map_err(|refusal| SubmitError::Refused(refusal, position)));
+                    if let Some(WaitingChange { sender, submission, .. }) = self.remove_client(ticket) {
+                        let _ = sender.send(self.result(&submission, result, now_us));
                     }
                 }
                 Output::Ready(ticket) => {
@@ -99,11 +105,31 @@ impl<C: Content> TopicState<C> {
         asks
     }
 
+    fn result(&self, submission: &Submission<C>, result: Result<u64, C::Refusal>, now_us: i64) -> SubmitResult<C> {
+        let position = self.log.position();
+        match result {
+            Ok(seq) => Ok(Stamp { seq, ..position }),
+            Err(refusal) if self.log.is_outcome_unknown(submission, &refusal, now_us) => {
+                Err(SubmitError::Unknown(refusal, position))
+            }
+            Err(refusal) => Err(SubmitError::Refused(refusal, position)),
+        }
+    }
+
     /// The client that waits for the result of a change.
-    pub(super) fn remove_client(&mut self, ticket: Ticket) -> Option<oneshot::Sender<SubmitResult<C>>> {
-        let Some(Waiting::Client(waiting, bytes)) = self.waiting.remove(&ticket) else { return None };
-        self.waiting_bytes -= bytes;
+    pub(super) fn remove_client(&mut self, ticket: Ticket) -> Option<WaitingChange<C>> {
+        let Some(Waiting::Client(waiting)) = self.waiting.remove(&ticket) else { return None };
+        self.waiting_bytes -= waiting.bytes;
         Some(waiting)
+    }
+
+    /// Forgets the joins that have timed out. Their clients try it again and again while the home or the store does not answer.
+    pub(super) fn forget_cancelled_joins(&mut self) {
+        let before = self.waiting.len();
+        self.waiting.retain(|_, waiting| !matches!(waiting, Waiting::Join(sender) if sender.is_closed()));
+        if self.waiting.len() < before {
+            self.log.cancel_joins(|ticket| !self.waiting.contains_key(&ticket));
+        }
     }
 }
 

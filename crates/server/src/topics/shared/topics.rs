@@ -26,7 +26,7 @@ use super::{
     gathering::{self, Departure, Gathering},
     pauses::Pauses,
     saved::{Saved, store_node},
-    topic::{Ask, TopicState, Waiting},
+    topic::{Ask, TopicState, Waiting, WaitingChange},
 };
 use crate::{compute::Compute, lifecycle::Tasks};
 
@@ -86,6 +86,8 @@ impl Nodes {
 pub(crate) enum SubmitError<R> {
     /// It was refused. With the position of the content.
     Refused(R, Stamp),
+    /// This attempt was refused, but an earlier one of the same change may have been applied.
+    Unknown(R, Stamp),
     /// Too many changes are waiting. It was not applied.
     Busy,
     /// The home has not answered. It may have applied the change.
@@ -175,8 +177,10 @@ impl<C: Content> SharedTopics<C> {
                 return false;
             }
             state.waiting_bytes += bytes;
-            state.waiting.insert(ticket, Waiting::Client(sender, bytes));
-            let is_taken = state.log.submit(Submission { id, change: Arc::new(change) }, ticket, clock);
+            let submission = Submission { id, change: Arc::new(change) };
+            let waiting = WaitingChange { sender, submission: submission.clone(), bytes };
+            state.waiting.insert(ticket, Waiting::Client(waiting));
+            let is_taken = state.log.submit(submission, ticket, clock);
             if !is_taken {
                 state.remove_client(ticket);
             }
@@ -280,7 +284,7 @@ impl<C: Content> SharedTopics<C> {
         state.log.set_gathering(is_gathering);
         let result = act(&mut state, clock);
         self.gather(topic, &mut state, now.instant);
-        let asks = state.handle_outputs();
+        let asks = state.handle_outputs(now.unix_us);
         // The topic stays locked, so that the clients get everything in its order.
         let wakes_at = self.send_news(topic, &mut state, has_listeners, now.instant);
         self.note_unsaved(topic, &mut state);
@@ -310,7 +314,7 @@ impl<C: Content> SharedTopics<C> {
         let (this, topic) = (Arc::clone(self), Arc::clone(topic));
         self.spawn(async move {
             tokio::time::sleep_until(at.into()).await;
-            this.update(&topic, |state, _| state.wakes_at = None);
+            this.update(&topic, |state, _| state.wakes_at.take_if(|wakes_at| *wakes_at == at));
         });
     }
 
@@ -322,19 +326,19 @@ impl<C: Content> SharedTopics<C> {
         has_listeners: bool,
         now: Instant,
     ) -> Option<Instant> {
-        match state.sent.take(topic, &state.log, has_listeners, now) {
+        let wakes_at = match state.sent.take(topic, &state.log, has_listeners, now) {
             Ok(news) => {
                 if !news.is_empty() {
                     self.pubsub.dispatch(&news);
                 }
                 None
             }
-            Err(_) if state.wakes_at.is_some() => None,
-            Err(at) => {
-                state.wakes_at = Some(at);
-                Some(at)
-            }
-        }
+            // A reply that waits can move the time forward.
+            Err(at) if state.wakes_at.is_some_and(|wakes_at| wakes_at <= at) => None,
+            Err(at) => Some(*state.wakes_at.insert(at)),
+        };
+        state.sent.send_replies();
+        wakes_at
     }
 
     /// The nodes of a topic.
@@ -388,6 +392,7 @@ impl<C: Content> SharedTopics<C> {
             clients: 0,
             is_joined: false,
             saved_seq: 0,
+            unconfirmed: None,
             is_unsaved: false,
             is_computing: false,
             has_lost_nodes: false,
@@ -403,7 +408,7 @@ impl<C: Content> SharedTopics<C> {
     }
 
     /// Runs a task until the node stops. Workers call this too, and they have no runtime.
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let (_runtime, cancelled) = (self.runtime.enter(), self.tasks.cancelled().clone());
         self.tasks.spawn("shared topics", async move {
             cancelled.run_until_cancelled(task).await;

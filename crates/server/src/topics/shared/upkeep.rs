@@ -7,9 +7,9 @@ use std::{
 
 use ::metrics::gauge;
 use tickwire_market::Moment;
-use tickwire_pubsub::Topic;
+use tickwire_pubsub::{Stamp, Topic};
 
-use super::{Content, SharedTopic, SharedTopics, saved::unsaved_part, topic::TopicState};
+use super::{Content, News as _, SharedTopic, SharedTopics, saved::unsaved_part, topic::TopicState};
 use crate::metrics;
 
 /// How often a node makes sure that the home still sends it new changes.
@@ -36,12 +36,12 @@ impl<C: Content> SharedTopics<C> {
                 // Topics with other references are in use.
                 next.clear();
                 self.refresh();
-                self.report_count();
+                self.report();
             }
             // Created before the check, so that it gets the notification of each later topic.
             let first_topic = self.first_topic.notified();
             if self.topics.lock().is_empty() {
-                self.report_count();
+                self.report();
                 self.tasks.cancelled().run_until_cancelled(first_topic).await;
                 refreshed_at = Instant::now();
                 continue;
@@ -56,8 +56,12 @@ impl<C: Content> SharedTopics<C> {
         }
     }
 
-    fn report_count(&self) {
-        gauge!(metrics::SHARED_TOPICS, "kind" => C::KIND.as_str()).set(self.topics.lock().len() as f64);
+    fn report(&self) {
+        let topics = self.all();
+        let waiting = |state: &mut TopicState<C>| state.waiting_bytes + state.sent.waiting_bytes();
+        let bytes: usize = topics.iter().map(|topic| topic.read(waiting)).sum();
+        gauge!(metrics::SHARED_TOPICS, "kind" => C::KIND.as_str()).set(topics.len() as f64);
+        gauge!(metrics::SHARED_WAITING_BYTES, "kind" => C::KIND.as_str()).set(bytes as f64);
     }
 
     /// Has a task of its own, because the other work can take long.
@@ -145,17 +149,26 @@ impl<C: Content> SharedTopics<C> {
     /// Asks the homes for missed changes, and forgets topics that this node does not need.
     pub(super) fn refresh(self: &Arc<Self>) {
         for topic in self.all() {
-            self.update(&topic, |state, clock| state.log.refresh(clock));
+            self.update(&topic, |state, clock| {
+                state.forget_cancelled_joins();
+                state.log.refresh(clock);
+            });
         }
+        // While the store does not take removals, topics stay in the table, which has a limit.
+        let is_store_late = !self.saved.removed.lock().is_empty();
         // New references are created only while the table is locked.
         self.topics.lock().retain(|name, topic| {
             // Nobody may wait for the table because one topic is busy.
             let Some(mut state) = topic.state.try_lock() else { return true };
             let is_kept = Arc::strong_count(topic) > 1 || state.clients > 0 || !state.log.is_removable();
-            if !is_kept && self.saved.is_on && (!self.saved.is_shared() || state.log.is_home()) {
+            let has_rows = self.saved.is_on && state.log.position() != Stamp::default();
+            if is_kept || !has_rows || (self.saved.is_shared() && !state.log.is_home()) {
+                return is_kept;
+            }
+            if !is_store_late {
                 self.saved.removed.lock().push(unsaved_part(name, &mut state, 0, true));
             }
-            is_kept
+            is_store_late
         });
     }
 }

@@ -148,9 +148,9 @@ pub(super) fn decode_answer<C: Content>(bytes: Bytes) -> Option<Answer<C>> {
     })
 }
 
-/// The position of a topic for the store.
+/// The position of a topic for the store, with the ids of its newest changes.
 pub(crate) fn encode_position<C: Content>(position: &Update<C>) -> Bytes {
-    pb::SharedUpdate { part: Bytes::new(), recent: Vec::new(), ..update_to_wire(position) }.encode_to_vec().into()
+    pb::SharedUpdate { part: Bytes::new(), ..update_to_wire(position) }.encode_to_vec().into()
 }
 
 /// Reads the position of a topic, without its content.

@@ -14,7 +14,7 @@ use crate::{
     topics::shared::SubmitError,
 };
 
-/// Why a change was not applied: a stable code, a description, and the data for another attempt.
+/// Why a change was not confirmed: a stable code, a description, and the data for another attempt.
 #[derive(Debug, Clone)]
 pub(crate) struct ChangeProblem {
     pub(crate) code: &'static str,
@@ -42,8 +42,9 @@ impl ChangeProblem {
 
 impl From<SubmitError<Refusal>> for ChangeProblem {
     fn from(error: SubmitError<Refusal>) -> Self {
+        let is_unknown = matches!(error, SubmitError::Unknown(..));
         let (refusal, position) = match error {
-            SubmitError::Refused(refusal, position) => (refusal, position),
+            SubmitError::Refused(refusal, position) | SubmitError::Unknown(refusal, position) => (refusal, position),
             SubmitError::Busy => return Self::new("busy", "too many changes are waiting; nothing was changed"),
             SubmitError::Timeout => {
                 return Self::new(
@@ -57,13 +58,15 @@ impl From<SubmitError<Refusal>> for ChangeProblem {
             Refusal::Conflict { key, record, seq } => {
                 let record = record.and_then(|json| RawValue::from_string(json.to_string()).ok());
                 let current = json!({"key": key, "record": record, "epoch": position.epoch.tag().as_str(), "seq": seq});
-                Self {
-                    current: Some(current),
-                    ..Self::new(
-                        code,
-                        format!("{key:?} has changed in the meantime, or the position in `if` is unknown"),
-                    )
-                }
+                let cause = format!("{key:?} has changed in the meantime, or the position in `if` is unknown");
+                let problem = match is_unknown {
+                    true => Self::new(
+                        "outcome_unknown",
+                        format!("{cause}; if the change was sent before, that attempt may have been applied"),
+                    ),
+                    false => Self::new(code, cause),
+                };
+                Self { current: Some(current), ..problem }
             }
             Refusal::NotOwner(key) => Self::new(code, format!("{key:?} belongs to another client")),
             Refusal::RecordTooLarge(key) => {

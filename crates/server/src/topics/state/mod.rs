@@ -12,20 +12,20 @@ use std::{sync::Arc, time::Duration};
 
 use serde_json::json;
 use tickwire_channels::{
-    Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
+    Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, ReservedReply, Status, channel::reason_payload,
 };
 use tickwire_market::{Answer, Since};
 use tickwire_pubsub::{Payload, Stamp};
-use tickwire_state::{Action, Change, KeyRule, Operation, Records, Writer};
+use tickwire_state::{Action, Change, Fold as _, KeyRule, Operation, Records, Writer};
 
-use self::ending::EndingRecords;
 pub(crate) use self::{
     change::{ChangeProblem, change_id, read_change},
     sent::{StateSnapshot, event_position, position_json as position_of},
     wire::{writer_from_wire, writer_to_wire},
 };
+use self::{ending::EndingRecords, sent::Reply};
 use super::{
-    shared::{SharedTopics, SubmitError, TopicGuard},
+    shared::{SharedTopic, SharedTopics, SubmitError, TopicGuard},
     ticker::read_params,
 };
 use crate::{access::Gate, config::StateConfig, telemetry};
@@ -111,18 +111,24 @@ impl Channel for StateChannel {
                 return Flow::Continue;
             }
         };
+        let Some(reserved) = context.reserve_reply() else {
+            context.reply(Status::Error, ChangeProblem::from(SubmitError::Busy).to_payload());
+            return Flow::Continue;
+        };
         let answered = self.ending.add(&change, &self.guard);
-        match self.guard.topics().submit(self.guard.topic(), change, id) {
-            Answer::Ready(result) => {
-                drop(answered);
-                let (status, response) = to_reply(result);
-                context.reply(status, response);
+        let states = self.guard.topics();
+        let topic = self.guard.topic();
+        match states.submit(topic, change, id) {
+            Answer::Ready(result) => reply(states, topic, reserved, result),
+            Answer::Waiting(result) => {
+                let owned_states = Arc::clone(states);
+                let topic = Arc::clone(topic);
+                states.spawn(async move {
+                    let result = result.await;
+                    drop(answered);
+                    reply(&owned_states, &topic, reserved, result);
+                });
             }
-            Answer::Waiting(result) => context.defer(async move {
-                let result = result.await;
-                drop(answered);
-                to_reply(result)
-            }),
         }
         Flow::Continue
     }
@@ -148,9 +154,22 @@ impl Drop for StateChannel {
     }
 }
 
-fn to_reply(result: Result<Stamp, SubmitError<tickwire_state::Refusal>>) -> (Status, Payload) {
-    match result.map_err(ChangeProblem::from) {
+/// Replies to a change after the client has got the events up to the position in the reply.
+fn reply(
+    states: &Arc<States>,
+    topic: &Arc<SharedTopic<Records>>,
+    reserved: ReservedReply,
+    result: Result<Stamp, SubmitError<tickwire_state::Refusal>>,
+) {
+    let seq = match &result {
+        Ok(position) => Some(position.seq),
+        Err(SubmitError::Refused(refusal, _) | SubmitError::Unknown(refusal, _)) => Records::conflict_position(refusal),
+        Err(SubmitError::Busy | SubmitError::Timeout) => None,
+    };
+    let (status, response) = match result.map_err(ChangeProblem::from) {
         Ok(position) => (Status::Ok, Payload::Json(sent::position_json(position).into())),
         Err(problem) => (Status::Error, problem.to_payload()),
-    }
+    };
+    let reply = Reply { reserved, status, response };
+    states.update(topic, |state, _| state.sent.add_reply(reply, seq.unwrap_or_default()));
 }

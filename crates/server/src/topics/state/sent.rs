@@ -8,9 +8,10 @@ use std::{
 
 use bytes::Bytes;
 use serde::Deserialize;
+use tickwire_channels::{ReservedReply, Status};
 use tickwire_market::Since;
 use tickwire_pubsub::{Broadcast, Epoch, EpochClock, MergedUpdates, Payload, Role, Stamp};
-use tickwire_state::{Log, Records};
+use tickwire_state::{EventSchedule, Log, Records};
 
 use super::{CHANGE, StateGuard};
 use crate::topics::shared::{News, SharedTopic};
@@ -29,17 +30,34 @@ pub(crate) struct SentChanges {
     number: u64,
     /// The position of the state after each of the last messages, the newest one last.
     positions: VecDeque<u64>,
-    /// The shortest time between two messages.
-    tick: Duration,
-    sent_at: Option<Instant>,
+    schedule: EventSchedule<Reply>,
     /// The last merged message, because many slow clients can need the same.
     merged: Option<(u64, u64, Payload)>,
+}
+
+/// The reply to a change of a client.
+#[derive(Debug)]
+pub(super) struct Reply {
+    pub(super) reserved: ReservedReply,
+    pub(super) status: Status,
+    pub(super) response: Payload,
 }
 
 impl SentChanges {
     /// Sets the shortest time between two messages.
     pub(crate) fn set_tick(&mut self, tick: Duration) {
-        self.tick = tick;
+        self.schedule.set_tick(tick);
+    }
+
+    /// Lets a reply follow the message with the position that it names.
+    pub(super) fn add_reply(&mut self, reply: Reply, seq: u64) {
+        // A client that sends many changes in one tick must not run out of replies.
+        let is_urgent = reply.reserved.is_one_of_many();
+        let bytes = reply.response.bytes().len();
+        self.schedule.add_reply(reply, seq, bytes);
+        if is_urgent {
+            self.schedule.hurry();
+        }
     }
 
     fn last(&self) -> u64 {
@@ -51,11 +69,11 @@ impl News<Records> for SentChanges {
     fn new(epochs: &EpochClock) -> Self {
         let epoch = epochs.open(0);
         let positions = VecDeque::from([0]);
-        Self { epoch, number: 0, positions, tick: Duration::ZERO, sent_at: None, merged: None }
+        Self { epoch, number: 0, positions, schedule: EventSchedule::default(), merged: None }
     }
 
     fn tick(&self) -> Duration {
-        self.tick
+        self.schedule.tick()
     }
 
     fn take(
@@ -65,19 +83,14 @@ impl News<Records> for SentChanges {
         has_clients: bool,
         now: Instant,
     ) -> Result<Vec<Arc<Broadcast>>, Instant> {
-        let (before, seq) = (self.last(), log.position().seq);
-        if seq == before {
+        let seq = log.position().seq;
+        let Some(before) = self.schedule.next_event(seq, has_clients, now)? else {
+            if seq != self.last() {
+                self.positions = VecDeque::from([seq]);
+                self.merged = None;
+            }
             return Ok(Vec::new());
-        }
-        if !has_clients {
-            (self.positions, self.merged) = (VecDeque::from([seq]), None);
-            return Ok(Vec::new());
-        }
-        // The first change after a pause is sent at once.
-        if let Some(due) = self.sent_at.map(|at| at + self.tick).filter(|due| *due > now) {
-            return Err(due);
-        }
-        self.sent_at = Some(now);
+        };
         self.number += 1;
         self.positions.push_back(seq);
         if self.positions.len() > POSITIONS_MAX {
@@ -87,6 +100,16 @@ impl News<Records> for SentChanges {
         let payload = Payload::Json(change_json(log, before).into());
         let message = Broadcast::latest(topic.name.clone(), CHANGE.into(), payload, Role::Update, stamp, now);
         Ok(vec![Arc::new(message.merged_by(Arc::clone(topic) as Arc<dyn MergedUpdates>))])
+    }
+
+    fn send_replies(&mut self) {
+        for Reply { reserved, status, response } in self.schedule.take_replies() {
+            reserved.send(status, response);
+        }
+    }
+
+    fn waiting_bytes(&self) -> usize {
+        self.schedule.waiting_bytes()
     }
 }
 
