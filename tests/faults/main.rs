@@ -20,6 +20,7 @@ mod moves;
 mod partition;
 mod presence;
 mod readiness;
+mod rooms;
 mod rotation;
 mod scene;
 mod shared;

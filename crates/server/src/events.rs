@@ -14,6 +14,7 @@ use std::{
 
 use futures_util::FutureExt as _;
 use serde_json::json;
+use tickwire_broker::rooms::RoomEntry;
 use tickwire_channels::{Workers, metrics as channels};
 use tickwire_faults::{Unit, point};
 use tickwire_market::{Moment, feed::metrics as feeds};
@@ -28,7 +29,7 @@ use crate::{
     metrics,
     telemetry::{self, Counters},
     topic_names::CLUSTER_EVENTS,
-    topics::room::{Entry, PublishError, RoomMessage, Rooms},
+    topics::room::{PublishError, RoomMessage, Rooms},
 };
 
 /// How many events are kept.
@@ -140,9 +141,9 @@ async fn publish_until_panic(mode: &ClusterMode, workers: &Workers, rooms: &Arc<
 }
 
 /// The recent events, oldest first.
-pub(crate) async fn recent(rooms: &Arc<Rooms>) -> Vec<Entry> {
+pub(crate) async fn recent(rooms: &Arc<Rooms>) -> Vec<RoomEntry> {
     match Topic::new(CLUSTER_EVENTS) {
-        Ok(topic) => rooms.recent(HISTORY, &topic).await,
+        Ok(topic) => rooms.rules.recent(HISTORY, &topic).await,
         Err(_) => Vec::new(),
     }
 }

@@ -64,6 +64,8 @@ pub(crate) const READY: &str = "tickwire_ready";
 pub(crate) const DRAINING: &str = "tickwire_draining";
 /// Rooms whose history is kept.
 pub(crate) const ROOMS: &str = "tickwire_rooms";
+/// Members of rooms that had to join again because they may have missed a message, by `cause`.
+pub(crate) const ROOM_INTERRUPTIONS: &str = "tickwire_room_interruptions_total";
 /// Shared states and documents of this node, by `kind` (state, doc).
 pub(crate) const SHARED_TOPICS: &str = "tickwire_shared_topics";
 /// The size of the changes and replies of shared topics that wait, by `kind`.
@@ -156,6 +158,7 @@ pub(crate) fn describe() {
     describe_gauge!(READY, Unit::Count, "Whether the node is ready");
     describe_gauge!(DRAINING, Unit::Count, "Whether the node is being drained");
     describe_gauge!(ROOMS, Unit::Count, "Rooms whose history is kept");
+    describe_counter!(ROOM_INTERRUPTIONS, Unit::Count, "Members of rooms that may have missed a message, by cause");
     describe_gauge!(SHARED_TOPICS, Unit::Count, "Shared states and documents of this node, by kind");
     describe_gauge!(SHARED_WAITING_BYTES, Unit::Bytes, "Changes and replies of shared topics that wait, by kind");
     describe_gauge!(COMPUTE_JOBS, Unit::Count, "Jobs that the compute threads run or have waiting");
@@ -173,6 +176,9 @@ pub(crate) fn describe() {
     counter!(TLS_RELOADS, "outcome" => "failed").increment(0);
     gauge!(RELOAD_OK).set(1.0);
     counter!(HTTP_REQUESTS, "status" => "200", "method" => "GET").increment(0);
+    for cause in tickwire_broker::rooms::Interruption::ALL {
+        counter!(ROOM_INTERRUPTIONS, "cause" => cause.as_str()).increment(0);
+    }
     tickwire_pubsub::metrics::dropped(ROOM_HISTORY, 0);
     tickwire_pubsub::metrics::dropped(ROOM_RELAY, 0);
     tickwire_pubsub::metrics::dropped(COMPUTE, 0);

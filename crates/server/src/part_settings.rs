@@ -3,6 +3,7 @@
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use rustix::process::{Resource, Rlimit};
+use tickwire_broker::rooms::RoomBounds;
 use tickwire_channels::{MountLimits, WorkersConfig, websocket};
 use tickwire_market::{
     AttractionConfig, Batch, Market, Quote, Rejection,
@@ -11,7 +12,7 @@ use tickwire_market::{
 };
 
 use crate::{
-    config::{Config, RoomBounds, SocketMount},
+    config::{Config, SocketMount},
     layout::Layout,
     memory,
     traces::{self, Traces},
@@ -81,6 +82,7 @@ pub(crate) fn room_bounds(config: &Config) -> RoomBounds {
         rooms_max: config.rooms_max().unwrap_or(default.rooms_max),
         bytes_max: config.rooms_bytes().unwrap_or(default.bytes_max),
         room_bytes_max: config.room_history_bytes().unwrap_or(default.room_bytes_max),
+        ..default
     }
 }
 

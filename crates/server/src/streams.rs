@@ -28,7 +28,7 @@ use crate::{
     topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, DerivedTopicError},
     topics::{
         derived::{DerivedError, DerivedReader, DerivedSnapshot, DerivedTopics},
-        room::{RoomGuard, Rooms},
+        room::{Rooms, StreamRooms},
         state::{StateGuard, StateSnapshot, States},
     },
 };
@@ -103,6 +103,8 @@ pub(crate) enum StreamEnd {
     TokenExpired,
     /// The stream has reached `limits.max_connection_age`. The client may reconnect to another node.
     MaxConnectionAge,
+    /// Messages of a room may be missing, because of a fault in the cluster.
+    MessagesMissed,
     /// The node is draining.
     Shutdown,
     /// A bug in the server; see its log.
@@ -116,6 +118,7 @@ impl StreamEnd {
             Self::SlowConsumer => "slow_consumer",
             Self::TokenExpired => "token_expired",
             Self::MaxConnectionAge => "max_connection_age",
+            Self::MessagesMissed => "messages_missed",
             Self::Shutdown => "shutdown",
             Self::Crashed => "internal_error",
         }
@@ -156,7 +159,7 @@ pub(crate) struct StreamRegistry {
     live: LiveSettings,
     market: Market,
     derived: Arc<DerivedTopics>,
-    /// Rooms with a history, whose messages come from other nodes. `None` on a single node.
+    /// The rooms, whose messages may come from other nodes. `None` on a single node.
     remote_rooms: Option<Arc<Rooms>>,
     states: Arc<States>,
     limiter: Arc<ConnectionLimiter>,
@@ -298,13 +301,6 @@ impl StreamRegistry {
         Ok(ReadableTopic { topic: Topic::new(text).map_err(|_| unmatched())?, source })
     }
 
-    /// Has this node receive the messages of a room with a history from the owner of the room, as long as the result is held.
-    fn receive_room(&self, topic: &Topic) -> Option<RoomGuard> {
-        let rooms = self.remote_rooms.as_ref()?;
-        let history = self.live.load().room_rule(topic)?.history;
-        rooms.subscribe(history, topic, Instant::now())
-    }
-
     fn count(&self, deliveries: &[Delivery]) {
         let now = Instant::now();
         for delivery in deliveries {
@@ -330,8 +326,7 @@ pub(crate) struct StreamSubscription {
     active_at: Instant,
     /// Wakes the stream at the first time at which it has to act without a message. It is not moved with each message; see `wake_at`.
     timer: Option<Pin<Box<Sleep>>>,
-    /// Keeps the messages of rooms coming from their owners.
-    rooms: Vec<RoomGuard>,
+    rooms: StreamRooms,
     states: Vec<StateGuard>,
     derived: DerivedReader,
     _counted: Counted,
@@ -371,7 +366,7 @@ impl StreamSubscription {
             keep_alive: None,
             active_at: Instant::now(),
             timer: None,
-            rooms: Vec::new(),
+            rooms: StreamRooms::default(),
             states: Vec::new(),
             derived: DerivedReader::default(),
             _counted: Counted::new(metrics::STREAMS, "transport", transport),
@@ -394,7 +389,10 @@ impl StreamSubscription {
         ReadableTopic { topic, source }: &ReadableTopic,
         since: Option<&Since>,
     ) -> Result<Option<TopicSnapshot>, SubscribeError> {
-        self.rooms.extend(self.registry.receive_room(topic));
+        let history = self.registry.live.load().room_rule(topic).map(|rule| rule.history);
+        if let (Some(rooms), Some(history)) = (&self.registry.remote_rooms, history) {
+            self.rooms.join(rooms, history, topic).await;
+        }
         let Some(subscription) = self.queue.subscribe(topic) else { return Ok(None) };
         let (snapshot, floor) = match source {
             TopicSource::Ticker(symbol) => {
@@ -445,6 +443,9 @@ impl StreamSubscription {
         }
         if self.retires_at.is_some_and(|time| time <= now) {
             return Poll::Ready(Err(StreamEnd::MaxConnectionAge));
+        }
+        if self.rooms.is_interrupted(context.waker()) {
+            return Poll::Ready(Err(StreamEnd::MessagesMissed));
         }
         let due = loop {
             let due = self.queue.take(context.waker(), now.into(), into).map_err(|end| match end {

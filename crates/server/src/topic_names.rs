@@ -2,10 +2,9 @@
 
 mod derived;
 
-pub(crate) use self::derived::{DerivedTopic, DerivedTopicError};
+pub(crate) use tickwire_broker::rooms::INTERNAL_PREFIX;
 
-/// The first character of internal topics. Topics of clients cannot begin with it.
-pub(crate) const INTERNAL_PREFIX: &str = "\u{1}";
+pub(crate) use self::derived::{DerivedTopic, DerivedTopicError};
 
 /// The events of the cluster.
 pub(crate) const CLUSTER_EVENTS: &str = "events:cluster";

@@ -5,6 +5,7 @@ use std::sync::{Arc, Once};
 use axum::Router;
 use opentelemetry_otlp::ExporterBuildError;
 use parking_lot::Mutex;
+use tickwire_broker::rooms::SavedIn;
 use tickwire_channels::{Router as ChannelRouter, Workers};
 use tickwire_market::{Clock, Market, MarketConfig, MarketSeams, Moment, bars::Bars, statistics::StatisticsReader};
 use tickwire_presence::Presence;
@@ -42,7 +43,7 @@ use crate::{
     topics::{
         derived::{DerivedSource, DerivedTopics},
         doc::Documents,
-        room::{Rooms, SavedIn},
+        room::Rooms,
         state::States,
     },
     traces::Traces,
@@ -344,8 +345,7 @@ fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config) -> Arc<Rooms> {
         Some(store) if store.is_shared() && !peers.is_single_node() => SavedIn::SharedStore,
         Some(_) => SavedIn::OwnStore,
     };
-    let rooms = Rooms::new(pubsub.clone(), peers.local(), part_settings::room_bounds(config)).saved_in(saved_in);
-    Arc::new(if peers.is_single_node() { rooms } else { rooms.with_cluster(peers.clone()) })
+    Arc::new(Rooms::new(pubsub.clone(), peers.clone(), part_settings::room_bounds(config), saved_in))
 }
 
 fn workers(

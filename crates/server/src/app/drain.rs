@@ -50,7 +50,7 @@ impl Node {
             tracing::warn!("drain time for requests is over; open requests were aborted");
         }
         self.hand_over_sessions(deadline / 4).await;
-        self.hand_over_states(deadline / 4).await;
+        tokio::join!(self.hand_over_states(deadline / 4), self.rooms.hand_over(deadline / 4));
         self.feeds.end().await;
         self.leave_cluster().await;
         self.lifecycle.backend.end().await;

@@ -75,7 +75,7 @@ impl Node {
             let now = Instant::now();
             let live = self.live.load();
             let keep = |topic: &Topic| Some(live.room_rule(topic)?.history_keep);
-            self.rooms.sweep(now, keep);
+            self.rooms.rules.sweep(now, keep);
             self.idempotency.sweep(now);
             let health = &self.lifecycle.health;
             if health.is_started() && !health.is_draining() {

@@ -30,7 +30,7 @@ impl PeerMessageHandler {
     pub(super) fn new(node: &Node) -> Self {
         let mut handlers = Handlers::default();
         node.mqtt.hub.register(&mut handlers);
-        node.rooms.register(&mut handlers);
+        node.rooms.rules.register(&mut handlers);
         shared::register(&node.states, &node.documents, &mut handlers);
         node.quotes.register(&mut handlers);
         node.derived_source.register(&mut handlers);

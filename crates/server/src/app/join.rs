@@ -26,7 +26,7 @@ impl Node {
 
     fn start_links(&self) {
         let rooms = Arc::clone(&self.rooms);
-        self.supervise("rooms", move |cancel| Arc::clone(&rooms).listen(cancel));
+        self.supervise("rooms", move |cancel| Arc::clone(&rooms).run(cancel));
         let handler = Arc::new(PeerMessageHandler::new(self));
         let mode = self.mode.clone();
         self.supervise("mesh", move |cancel| mode.clone().run(handler.clone(), cancel));

@@ -19,7 +19,6 @@ mod read;
 mod reader;
 mod render;
 mod restart;
-mod rooms;
 mod settings;
 mod units;
 mod values;
@@ -34,7 +33,6 @@ pub(crate) use self::otlp::OtlpVariables;
 pub use self::overrides::inside_quotes;
 pub use self::problem::{ConfigErrors, Origin, Problem};
 pub use self::reader::Entry;
-pub(crate) use self::rooms::{HISTORY_KEEP, RoomBounds};
 pub use self::settings::*;
 pub use self::units::{parse_duration, parse_size, show_duration, show_size};
 

@@ -210,6 +210,12 @@ impl From<StreamEnd> for GrpcError {
                 "max_connection_age: the stream has reached its maximum age; call again, possibly to another node",
             )
             .retryable(),
+            StreamEnd::MessagesMissed => Self::new(
+                Code::Unavailable,
+                ended.as_str(),
+                "messages_missed: messages may be missing after a fault in the cluster; call again",
+            )
+            .retryable(),
             StreamEnd::Shutdown => Self::new(
                 Code::Unavailable,
                 ended.as_str(),

@@ -101,7 +101,9 @@ fn room_of<'a>(live: &'a Snapshot, topic: &str) -> Result<&'a RoomRule, HttpProb
 fn not_sent(cause: PublishError) -> HttpProblem {
     let detail = "The node that owns this room did not answer in time; the message may have been sent.";
     match cause {
-        PublishError::Busy => HttpProblem::busy("The node is overloaded; nothing was sent."),
+        PublishError::Busy => {
+            HttpProblem::busy("The node is overloaded, or cannot reach the node that owns this room; nothing was sent.")
+        }
         PublishError::Timeout => {
             HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, cause.code(), "Another node does not answer", detail)
                 .header(header::RETRY_AFTER, HeaderValue::from_static("1"))

@@ -11,6 +11,7 @@ use futures_util::{
     future::{BoxFuture, ready},
 };
 use serde_json::{Value, json};
+use tickwire_broker::rooms::RoomEntry;
 use tickwire_cluster::MemberReport;
 use tickwire_market::{Symbol, TICKER_PREFIX};
 use tickwire_pubsub::{
@@ -25,7 +26,7 @@ use super::{
     table::{matches, merge},
     wire::{NodeLoad, ReadLoad},
 };
-use crate::{cluster::find_node, events, topics::room::Entry};
+use crate::{cluster::find_node, events};
 
 /// How long a node may take. Rates are measured for half a second.
 const DEADLINE: Duration = Duration::from_millis(1_400);
@@ -119,7 +120,7 @@ impl Observer {
 
     /// The recent events of the cluster.
     async fn event_rows(&self, query: &ViewQuery, node: Option<&str>) -> Vec<Row> {
-        let row = |event: Entry| {
+        let row = |event: RoomEntry| {
             let mut row: Row = serde_json::from_slice(&event.payload).unwrap_or_default();
             row.extend([("event".to_owned(), json!(&*event.event)), ("at".to_owned(), json!(event.ts))]);
             row

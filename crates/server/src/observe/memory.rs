@@ -114,7 +114,7 @@ impl Observer {
             // Those that are kept for clients that resume.
             ("updates", counted(tickwire_market::metrics::RING_BYTES)),
             ("bars", self.bars.memory() as u64),
-            ("rooms", self.rooms.memory() as u64),
+            ("rooms", self.rooms.rules.memory() as u64),
             ("states", self.states.memory() as u64),
             ("documents", self.documents.memory() as u64),
             ("presence", counted(tickwire_presence::metrics::BYTES)),

@@ -30,11 +30,7 @@ use crate::{
     observe::{ViewQuery, wire::ReadLoad},
     persistence::wire::{AwaitSaved, ReadBarRows},
     quotes::wire::{ListQuotes, ReadBars, Refresh},
-    topics::{
-        derived::wire::ReadDerived,
-        room::wire::{PublishToRoom, ReadRoom},
-        shared::wire::SharedRequest,
-    },
+    topics::{derived::wire::ReadDerived, shared::wire::SharedRequest},
 };
 
 /// A request and an answer in the generated types, and the lane of the request.
@@ -95,9 +91,6 @@ fn control_exchanges() -> Vec<Exchange> {
         (Asked::ClaimKey(request), Answered::KeyClaimed(pb::ServerKeyClaimed { claim }))
     };
     let load = pb::ServerLoad { connections: 1, joins: 2, symbols: 3, uptime_s: 4 };
-    let order = Some(stamp_to_wire(Stamp { seq: 2, ..Stamp::default() }));
-    let entries =
-        vec![pb::ServerRoomEntry { order, event: "a".into(), payload: "1".into(), ts: -1, ..Default::default() }];
     let exchanges = [
         (Asked::Load(pb::ServerLoadRequest {}), Answered::Load(load)),
         (Asked::Saved(pb::ServerSavedRequest {}), done()),
@@ -106,39 +99,28 @@ fn control_exchanges() -> Vec<Exchange> {
         disconnect(Whose::Socket(pb::ServerSocketNumber { worker: 0, number: 2 })),
         refresh(Some(pb::ServerPlace { epoch: "x".into(), seq: 1 }), ""),
         refresh(None, "unknown_symbol"),
-        (
-            Asked::RoomRead(pb::ServerRoomRead {
-                topic: "room:a".into(),
-                history: 3,
-                of_home: true,
-                ..Default::default()
-            }),
-            Answered::RoomHistory(pb::ServerRoomHistory { entries, ..Default::default() }),
-        ),
     ];
     let exchanges = exchanges.into_iter().chain((1..=4).map(claim));
     exchanges.map(|(request, answer)| Exchange(Lane::Control, request, answer)).collect()
 }
 
+fn room_exchanges() -> Vec<Exchange> {
+    let publish = pb::ServerRoomPublish { topic: "room:a".into(), history: 3, ..Default::default() };
+    let read = pb::ServerRoomRead { topic: "room:a".into(), history: 3, ..Default::default() };
+    let news = pb::ServerRoomNews { news: Some(pb::server_room_news::News::Leaving(pb::ServerDone {})) };
+    vec![
+        Exchange(Lane::Publish, Asked::RoomPublish(publish), Answered::RoomPublished(Default::default())),
+        Exchange(Lane::Control, Asked::RoomRead(read), Answered::RoomHistory(Default::default())),
+        Exchange(Lane::Publish, Asked::RoomNews(news), Answered::RoomNoted(Default::default())),
+    ]
+}
+
 fn ingest_exchanges() -> Vec<Exchange> {
-    let publish = pb::ServerRoomPublish {
-        topic: "room:a".into(),
-        event: "shout".into(),
-        payload: "x".into(),
-        binary: true,
-        origin: 0,
-        has_origin: true,
-        history: 3,
-    };
     let shared = |kind| {
         let request = pb::ServerSharedRequest { topic: "state:a".into(), message: "x".into(), kind };
         (Asked::Shared(request), Answered::Shared("y".into()))
     };
     let exchanges = [
-        (
-            Asked::RoomPublish(publish),
-            Answered::RoomPublished(pb::ServerRoomPublished { busy: true, ..Default::default() }),
-        ),
         shared(0),
         shared(1),
         (
@@ -217,7 +199,9 @@ fn read_exchanges() -> Vec<Exchange> {
 }
 
 fn exchanges() -> impl Iterator<Item = Exchange> {
-    [control_exchanges(), ingest_exchanges(), poll_exchanges(), read_exchanges()].into_iter().flatten()
+    [control_exchanges(), room_exchanges(), ingest_exchanges(), poll_exchanges(), read_exchanges()]
+        .into_iter()
+        .flatten()
 }
 
 /// A new field in `server.proto` does not compile until it is listed here.
@@ -231,9 +215,8 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::ClaimKey(_) => exchange.check::<ClaimKey>(),
             Asked::Poll(_) => exchange.check::<Poll>(),
             Asked::PollPublish(_) => exchange.check::<PollPublish>(),
-            Asked::RoomPublish(_) => exchange.check::<PublishToRoom>(),
-            Asked::RoomRead(_) => exchange.check::<ReadRoom>(),
-            Asked::RoomNews(_) => panic!("no node sends this request"),
+            // The crate `broker` has these types, and compares their bytes.
+            Asked::RoomPublish(_) | Asked::RoomRead(_) | Asked::RoomNews(_) => {}
             Asked::Quotes(_) => exchange.check::<ListQuotes>(),
             Asked::Bars(_) => exchange.check::<ReadBars>(),
             Asked::Saved(_) => exchange.check::<AwaitSaved>(),

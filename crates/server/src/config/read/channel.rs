@@ -3,11 +3,11 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
+use tickwire_broker::rooms::HISTORY_KEEP;
 use tickwire_channels::Pattern;
 use tickwire_presence::OCCUPANCY_PREFIX;
 
 use super::{DAY, millis, secs};
-use crate::config::HISTORY_KEEP;
 use crate::config::layers::TreeNode;
 use crate::config::reader::Section;
 use crate::config::settings::{

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use http::HeaderName;
+use tickwire_broker::rooms::RoomBounds;
 use tickwire_channels::WorkersConfig;
 
 use super::{DAY, HOUR, Section, millis, secs};
 use crate::certificates::{Identity, check_authority};
-use crate::config::RoomBounds;
 use crate::config::layers::{Item, TreeNode};
 use crate::config::network::Network;
 use crate::config::settings::{LimitsConfig, TlsFiles};

@@ -1,34 +1,26 @@
 //! The `room` kind: a plain channel of a Phoenix application. For each client event, the configuration says whether it is sent to everyone else,
-//! returned to the client, or both. Clients that join get the recent messages.
+//! returned to the client, or both. Clients that join get the recent messages. [`tickwire_broker::rooms`] has the rules.
 
-mod cluster;
-mod guard;
-mod history;
-mod limit;
-mod message;
-mod relay;
+mod host;
 mod rooms;
-mod saved;
-mod store;
+mod stream;
 #[cfg(test)]
 mod tests;
-pub(crate) mod wire;
 
 use std::{sync::Arc, time::Instant};
 
+use tickwire_broker::rooms::{JoinedHistory, MaybeReady, RoomGuard};
+pub(crate) use tickwire_broker::rooms::{PublishError, RoomMessage};
 use tickwire_channels::{
-    Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
+    Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload, json,
 };
 use tickwire_market::{Answer, Moment};
-use tickwire_pubsub::Payload;
+use tickwire_pubsub::{Payload, Stamp};
 
-use self::rooms::JoinedRoom;
 pub(crate) use self::{
-    guard::RoomGuard,
-    history::Entry,
-    message::{PublishError, RoomMessage},
+    host::{ReadSaved, to_now},
     rooms::Rooms,
-    saved::{ReadSaved, SavedIn, UnsavedMessages},
+    stream::StreamRooms,
 };
 use crate::{access::Gate, live::RoomRule};
 
@@ -48,30 +40,55 @@ impl Kind for RoomKind {
         if !self.gate.may_join(&request.socket, &request.topic) {
             return Refusal::reason("unauthorized").into();
         }
-        let (rooms, rule, gate) = (Arc::clone(&self.rooms), Arc::clone(&self.rule), self.gate);
-        let joined = move |JoinedRoom { reply, floor, guard }| {
+        let rooms = Arc::clone(&self.rooms);
+        let rule = Arc::clone(&self.rule);
+        let gate = self.gate;
+        let joined = move |((reply, floor), guard)| {
             let joined = Joined::new(RoomChannel { rooms, rule, gate, _guard: guard }).reply(reply);
             match floor {
                 Some(floor) => joined.floor(floor),
                 None => joined,
             }
         };
-        match self.rooms.join(self.rule.history, &request.topic, Instant::now()) {
-            Answer::Ready(room) => joined(room).into(),
-            Answer::Waiting(room) => Joining::later(async move { Ok(joined(room.await)) }),
+        let JoinRequest { topic, handle, .. } = request;
+        match self.rooms.rules.join(self.rule.history, &topic, Instant::now(), move || handle.interrupt(), join_reply) {
+            MaybeReady::Ready(room) => joined(room).into(),
+            MaybeReady::Waiting(room) => Joining::later(async move { Ok(joined(room.await)) }),
         }
     }
+}
+
+/// The reply to a join, and the position up to which it has the messages.
+fn join_reply(history: Option<JoinedHistory<'_>>) -> (Payload, Option<Stamp>) {
+    let Some(history) = history else { return (Payload::empty(), None) };
+    let mut out = b"{\"history\":[".to_vec();
+    for (index, entry) in history.entries().enumerate() {
+        out.extend_from_slice(if index == 0 { b"{\"event\":" } else { b",{\"event\":" });
+        json::write_string(&mut out, &entry.event);
+        out.extend_from_slice(b",\"payload\":");
+        out.extend_from_slice(&entry.payload);
+        out.extend_from_slice(b",\"ts\":");
+        out.extend_from_slice(entry.ts.to_string().as_bytes());
+        out.push(b'}');
+    }
+    out.push(b']');
+    if let Some(limit) = history.limit {
+        out.extend_from_slice(b",\"limited_by\":");
+        json::write_string(&mut out, host::setting_of(limit));
+    }
+    out.push(b'}');
+    (Payload::Json(out.into()), history.floor())
 }
 
 struct RoomChannel {
     rooms: Arc<Rooms>,
     rule: Arc<RoomRule>,
     gate: Gate,
-    _guard: Option<RoomGuard>,
+    _guard: RoomGuard,
 }
 
 impl RoomChannel {
-    /// Handles an event of a client. The answer is ready at once, unless another node is the home of the room.
+    /// Handles an event of a client. The answer is ready at once, unless another node must get the message first.
     fn answer(&self, event: &str, payload: &Payload, context: &Context<'_>) -> Answer<Result<Payload, &'static str>> {
         let contains_event = |events: &[String]| events.iter().any(|known| known == event);
         let broadcasts = contains_event(&self.rule.broadcast);

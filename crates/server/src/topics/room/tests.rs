@@ -1,15 +1,9 @@
 //! Rooms in a cluster.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use tickwire_market::Moment;
-use tickwire_pubsub::Topic;
 
-use super::Rooms;
 use crate::cluster::tests::{Guest, TestCluster};
 
 const SILENCE: Duration = Duration::from_millis(200);
@@ -108,66 +102,39 @@ async fn room_history_survives_the_crash_of_its_owner() {
     cluster.end().await;
 }
 
-/// A room without clients and with one message, of which another node has an old copy.
-struct RoomWithCopy {
-    cluster: TestCluster,
-    topic: Topic,
-}
-
-impl RoomWithCopy {
-    const HISTORY: usize = 20;
-
-    /// `age` is the time since the message was sent.
-    async fn new(age: Duration) -> Self {
-        let cluster = TestCluster::start(2, &[]).await;
-        let topic = Topic::new(&cluster.room_of(0)).unwrap();
-        let room = Self { cluster, topic };
-        room.publish(json!("old")).await;
-        let mut copy = room.home().read(Self::HISTORY, &room.topic, false).await;
-        copy[0].ts -= i64::try_from(age.as_micros()).unwrap();
-        let other = &room.cluster.nodes[1].node;
-        let live = other.live.load();
-        other.rooms.restore(vec![(room.topic.clone(), copy)], |topic| live.room_rule(topic).cloned(), Moment::now());
-        room
-    }
-
-    fn home(&self) -> &Arc<Rooms> {
-        &self.cluster.nodes[0].node.rooms
-    }
-
-    async fn publish(&self, payload: Value) {
-        let path = format!("/v1/topics/{}/broadcast", self.topic);
-        let answer = self.cluster.nodes[0].post(&path, json!({"event": "shout", "payload": payload}), &[]).await;
-        assert_eq!(answer.status(), 202);
-    }
-
-    /// The number of messages that the home has after it has asked the other node.
-    async fn completed(&self) -> usize {
-        self.home().view_changed();
-        self.home().read(Self::HISTORY, &self.topic, true).await.len()
-    }
-}
-
+/// A room without a history cannot tell what its members have missed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn old_copy_of_a_room_leaves_no_gap() {
-    let room = RoomWithCopy::new(Duration::ZERO).await;
-    assert_eq!(room.completed().await, 1);
-    room.publish(json!("x".repeat(600_000))).await;
-    assert_eq!(room.completed().await, 0, "the history keeps neither the large message nor those before it");
-    room.cluster.end().await;
+async fn members_of_a_room_without_history_get_an_error_when_a_node_crashes() {
+    let cluster = TestCluster::start(2, &[]).await;
+    let mut ann = Guest::join(&cluster.nodes[0], "hall:1").await;
+    let mut stream = reqwest::get(cluster.nodes[0].http("/v1/stream?topics=hall:1")).await.unwrap();
+    cluster.crash(1);
+    assert_eq!(ann.next().await[3], "phx_error");
+    let mut events = Vec::new();
+    while let Some(chunk) = stream.chunk().await.unwrap() {
+        events.extend_from_slice(&chunk);
+    }
+    let events = String::from_utf8(events).unwrap();
+    assert!(events.contains("event: close") && events.contains("messages_missed"), "{events}");
+    ann.say("phx_join", json!({})).await;
+    assert_eq!(ann.next().await[4]["status"], "ok");
+    cluster.end().await;
 }
 
+/// Otherwise two nodes would give its messages their order.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn copy_of_a_room_keeps_its_age() {
-    let minutes = |minutes: u64| Duration::from_secs(minutes * 60);
-    let room = RoomWithCopy::new(minutes(20)).await;
-    room.home().sweep(Instant::now(), |_| Some(Duration::ZERO));
-    assert_eq!(room.completed().await, 1);
-    room.home().sweep(Instant::now(), |_| Some(minutes(25)));
-    assert_eq!(room.home().read(RoomWithCopy::HISTORY, &room.topic, false).await.len(), 1);
-    room.home().sweep(Instant::now(), |_| Some(minutes(15)));
-    assert_eq!(room.home().read(RoomWithCopy::HISTORY, &room.topic, false).await.len(), 0);
-    room.cluster.end().await;
+async fn message_is_refused_while_the_living_home_cannot_be_reached() {
+    let cluster = TestCluster::start(2, &[]).await;
+    let room = cluster.room_of(1);
+    let mut ann = Guest::join(&cluster.nodes[0], &room).await;
+    let mut bob = Guest::join(&cluster.nodes[1], &room).await;
+    cluster.network.cut(&cluster.nodes[0].id, &cluster.nodes[1].id);
+    ann.say("shout", json!("refused")).await;
+    assert_eq!(ann.next().await[4], json!({"status": "error", "response": {"reason": "busy"}}));
+    bob.shout(json!("missed")).await;
+    cluster.network.link(&cluster.nodes[0].id, &cluster.nodes[1].id);
+    assert_eq!(ann.hears(1).await, [json!("missed")]);
+    cluster.end().await;
 }
 
 /// Servers use internal topics to distribute room messages.
