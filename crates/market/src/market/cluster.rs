@@ -14,7 +14,8 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{
-    Epoch, Lane, MemberState, NodeId, RequestError, Role, SendError, Stamp, Topic, View, wire::WireError,
+    Epoch, Lane, MemberState, NodeId, Part, RequestError, Role, SendError, Stamp, Topic, View,
+    metrics::skipped_message, wire::WireError,
 };
 use tickwire_quotes::internal::BatchParts;
 use tokio::sync::Notify;
@@ -216,13 +217,15 @@ impl Market {
         symbols.iter().filter(|symbol| self.0.publisher.pubsub.is_wanted_here(&symbol.ticker_topic())).count()
     }
 
-    /// Handles one-way messages from the market of a peer, in order.
+    /// Handles one-way messages from the market of a peer, in order. A message that cannot be decoded is counted and skipped.
     ///
     /// # Errors
-    /// If a message is malformed. The caller must then close the link.
+    /// Never.
     pub fn receive(&self, from: &NodeId, batch: &[Bytes]) -> Result<(), WireError> {
         for bytes in batch {
-            match decode_message(bytes, self.0.publisher.clock.now())? {
+            let decoded = decode_message(bytes, self.0.publisher.clock.now());
+            let Ok(message) = decoded.inspect_err(|error| skipped_message(from, Part::Market, error)) else { continue };
+            match message {
                 Message::Claims { claims, complete } => {
                     self.apply_claims(from, &claims);
                     if complete {
@@ -707,7 +710,7 @@ impl Market {
     ) -> impl Future<Output = Option<Vec<u32>>> + use<> {
         let request = wire::encode_handover(symbols, now);
         let timeout = self.0.config.owner_timeout;
-        let answer = self.0.publisher.peers.request(to, Lane::Ingest, tickwire_pubsub::Part::Market, request, timeout);
+        let answer = self.0.publisher.peers.request(to, Lane::Ingest, Part::Market, request, timeout);
         let all = (0..).take(symbols.len()).collect();
         async move {
             match answer.await {

@@ -269,6 +269,24 @@ async fn replica_from_before_the_removal_does_not_bring_a_symbol_back() {
 }
 
 #[tokio::test]
+async fn undecodable_message_is_counted_and_the_rest_of_its_batch_is_applied() {
+    let (_network, a, _b) = pair();
+    let b = NodeId::new("b", 1);
+    let claim = |name| {
+        let claim = Claim { epoch: crate::fixtures::epoch(7), handovers: 0, owner: b.clone() };
+        encode_claims(&[ClaimMessage { symbol: symbol(name), claim, seq: 0, fresh: None }], false, crate::Moment::now())
+    };
+    let batch = [claim("A3"), Bytes::from_static(b"\xff\xff"), claim("A5")];
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    ::metrics::with_local_recorder(&recorder, || a.market.receive(&b, &batch)).unwrap();
+    for name in ["A3", "A5"] {
+        assert_eq!(a.market.owner_elsewhere(&symbol(name)), Some(b.clone()), "{name}");
+    }
+    let rendered = recorder.handle().render();
+    assert!(rendered.contains(r#"_skipped_total{kind="message"} 1"#), "{rendered}");
+}
+
+#[tokio::test]
 async fn forwarded_quote_is_not_forwarded_again() {
     let (_network, a, _b) = pair();
     let sent = [Indexed { index: 0, quote: quote("B3", 1) }];
