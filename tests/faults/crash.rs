@@ -2,7 +2,12 @@
 
 use std::time::Duration;
 
-use tickwire_tests::{Signal, cluster::Plan, eventually, load::Seen};
+use tickwire_tests::{
+    Signal,
+    cluster::Plan,
+    eventually,
+    load::{Pace, Seen},
+};
 use tokio::{net::TcpStream, time::sleep};
 
 use crate::scene::{Scene, slow_tests_enabled};
@@ -37,6 +42,25 @@ async fn last_value_survives_crash_of_owner() {
     sleep(Duration::from_millis(300)).await;
     scene.cluster.nodes[1].kill().await;
     scene.conclude().await;
+}
+
+/// Only one node has a client. The other survivor takes symbols over from replicas that are some quotes behind.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn client_sees_no_older_value_after_crash_of_owner() {
+    // Otherwise the symbols would move to the node that gets their quotes.
+    let plan = Plan::new(3).with(&["market.attract_max=0"]);
+    let mut scene = Scene::start("kill -9 between two replicas", plan).await;
+    scene.publish_at_pace(&[0], Pace { every: Duration::from_millis(25), batch: 1 });
+    scene.watch_at(0).await;
+    scene.wait_for_updates().await;
+    scene.cluster.nodes[2].kill().await;
+    scene.wait_for_new_values().await;
+    scene
+        .conclude_with(|seen| {
+            assert!(seen.epochs > seen.symbols, "expected new epochs: {seen:?}");
+            assert_eq!(seen.older, 0, "{seen:?}");
+        })
+        .await;
 }
 
 /// Publishers of the killed node continue through another node.

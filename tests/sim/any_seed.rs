@@ -1,8 +1,9 @@
 //! Scenarios that must succeed with every seed. The test suite runs a few seeds, `make sim` many, and `make sim-long` new ones for hours.
 
-use std::{env, ops::Range};
+use std::{env, fmt::Debug, ops::Range};
 
-use tickwire_faults::{Mutation, mutate};
+use tickwire_faults::{ActiveMutation, AttractionMutation, Mutation, MutationKind, mutate};
+use tickwire_market::TakeoverMutation;
 
 use crate::scenarios::{
     Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values, goodbye_with_a_quote_in_flight,
@@ -20,12 +21,18 @@ pub(crate) fn seeds() -> Range<u64> {
     first.unwrap_or(0)..first.unwrap_or(0) + runs
 }
 
+/// Activates the mutation with this name, if the list has it.
+fn mutate_named<M: MutationKind + Debug>(list: &[M], name: &str) -> Option<ActiveMutation> {
+    list.iter().find(|mutation| format!("{mutation:?}") == name).copied().map(mutate)
+}
+
 /// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
 pub(crate) fn try_all(scenario: Scenario) {
     let name = env::var("TICKWIRE_SIM_MUTATION").unwrap_or_default();
-    let mutation = Mutation::ALL.iter().find(|mutation| format!("{mutation:?}") == name);
-    assert!(name.is_empty() || mutation.is_some(), "TICKWIRE_SIM_MUTATION={name} is not a known mutation");
-    let _active = mutation.copied().map(mutate);
+    let active = mutate_named(Mutation::ALL, &name)
+        .or_else(|| mutate_named(AttractionMutation::ALL, &name))
+        .or_else(|| mutate_named(TakeoverMutation::ALL, &name));
+    assert!(name.is_empty() || active.is_some(), "TICKWIRE_SIM_MUTATION={name} is not a known mutation");
     let failed: Vec<_> = seeds().filter_map(|seed| Some((seed, failure(scenario, seed)?))).collect();
     failed.iter().for_each(|(seed, failure)| println!("seed {seed}: {failure}"));
     let Some((first, _)) = failed.first() else { return };

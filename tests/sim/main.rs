@@ -23,6 +23,7 @@ mod node;
 mod publisher;
 mod scenarios;
 mod shared_state;
+mod takeover;
 mod watcher;
 mod world;
 mod zones;

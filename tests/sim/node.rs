@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -11,8 +12,8 @@ use tickwire_cluster::testing::{Observer, PeerNotice};
 use tickwire_market::Market;
 use tickwire_presence::Presence;
 use tickwire_pubsub::{
-    Inbound, Lane, Member, MemberState, Members, NodeId, Part, Peers as _, ProtocolViolation, PubSub, View,
-    testing::Endpoint,
+    Inbound, Lane, Member, MemberState, Members, NodeId, Part, Peers as _, ProtocolViolation, PubSub, RequestError,
+    View, testing::Endpoint,
 };
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -30,6 +31,8 @@ pub(crate) struct Node {
     pub(crate) market: Market,
     pub(crate) presence: Presence,
     pub(crate) ledger: Arc<Ledger>,
+    /// Whether the answers of this node wait for its earlier messages in the lane for claims.
+    pub(crate) orders_answers: bool,
     /// Cancelled when the clients of the node are disconnected.
     pub(crate) disconnected: CancellationToken,
     /// Cancelled when the node stops.
@@ -176,14 +179,33 @@ impl Inbound for Node {
         }
     }
 
-    fn request(&self, from: &NodeId, _: Lane, _: Part, bytes: Bytes) -> BoxFuture<'static, Bytes> {
+    fn request(&self, from: &NodeId, lane: Lane, part: Part, bytes: Bytes) -> BoxFuture<'static, Bytes> {
         if !self.members.is_linked(from) {
             return Box::pin(std::future::pending());
         }
-        self.market.handle_request(from, bytes)
+        if part == Part::Server {
+            return Box::pin(std::future::ready(Bytes::new()));
+        }
+        let answer = self.market.handle_request(from, bytes);
+        if !self.orders_answers || lane != Lane::Control {
+            return answer;
+        }
+        let endpoint = Arc::clone(&self.endpoint);
+        let from = from.clone();
+        Box::pin(async move { if is_flushed(&endpoint, &from, lane).await { answer.await } else { Bytes::new() } })
     }
 
     fn view_changed(&self, _: &Arc<View>) {
         // Ignored: the simulated nodes detect members on their own.
+    }
+}
+
+/// Waits until the messages in a lane have arrived. `false` if the link breaks first.
+async fn is_flushed(endpoint: &Endpoint, to: &NodeId, lane: Lane) -> bool {
+    loop {
+        match endpoint.request(to, lane, Part::Server, Bytes::new(), Duration::from_secs(60)).await {
+            Err(RequestError::Full) => tokio::time::sleep(Duration::from_millis(1)).await,
+            answer => return answer.is_ok(),
+        }
     }
 }

@@ -1,9 +1,12 @@
 //! A client that follows one symbol, reconnects to another node when its node is gone, and checks every message.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use serde_json::{Value, json};
-use tickwire_market::{JoinRequest, Since, Symbol};
+use tickwire_market::{JoinRequest, Resume, Since, Symbol};
 use tickwire_presence::PresenceGuard;
 use tickwire_pubsub::{Class, Delivery, Epoch, ReaderQueue, Role, Stamp, Topic};
 
@@ -28,6 +31,9 @@ pub(crate) struct Seen {
     /// The number of updates that were lost: `seq` jumped by more than `n`.
     pub(crate) lost: u64,
 }
+
+/// The client that stays with one living node, in scenarios that expect rising values.
+pub(crate) const WITNESS: usize = 0;
 
 /// The topic on which all clients are present.
 pub(crate) fn lobby() -> Topic {
@@ -75,7 +81,14 @@ impl Watcher {
         subscription.start(joined.floor);
         let mut presence = self.track_presence(node);
         let reply: Value = serde_json::from_slice(&joined.to_json()).unwrap();
+        let before = self.seen.bid;
         self.handle_reply(&reply, joined.floor);
+        // Without an owner, a node can only offer what its own clients have seen.
+        if joined.resume != Resume::OwnerUnreachable {
+            let seen = self.shared.seen.lock().unwrap().get(&(WITNESS, self.symbol.clone())).map(|seen| seen.bid);
+            let least = if self.name == WITNESS { before } else { before.min(seen.unwrap_or_default()) };
+            self.check_rising(least, &reply["quote"]);
+        }
         self.last = joined.floor.unwrap_or_default();
         let end = tokio::time::sleep(duration);
         tokio::pin!(end);
@@ -141,6 +154,18 @@ impl Watcher {
         self.shared.record_seen(self.name, &self.symbol, &self.seen);
     }
 
+    /// A value must not be older than one that this client has seen, unless that one was lost with its node.
+    fn check_rising(&self, least: u64, quote: &Value) {
+        let shown = if quote.is_null() { 0 } else { bid(quote) };
+        let is_expected = self.shared.expects_rising_values.load(Ordering::Relaxed);
+        assert!(
+            !is_expected || shown >= least,
+            "{}: client {} goes back from {least} to {shown}",
+            self.symbol,
+            self.name
+        );
+    }
+
     fn record_quote(&mut self, quote: &Value) {
         self.seen.bid = bid(quote);
         self.seen.best = self.seen.best.max(self.seen.bid);
@@ -172,9 +197,11 @@ impl Watcher {
                     ));
                     self.seen.lost += stamp.seq - expected_seq;
                 }
+                self.check_rising(self.seen.best, &payload);
                 self.record_quote(&payload);
             }
             Role::Snapshot => {
+                self.check_rising(self.seen.best, &payload["quote"]);
                 if !payload["quote"].is_null() {
                     self.record_quote(&payload["quote"]);
                 }

@@ -49,6 +49,8 @@ pub(crate) struct Shared {
     /// The node that all publishers use while it accepts clients.
     entrance: Mutex<Option<&'static str>>,
     has_stopped_publishing: AtomicBool,
+    /// Whether clients check that their values never go back.
+    pub(crate) expects_rising_values: AtomicBool,
     started: Instant,
     /// The newest accepted quote of each symbol.
     pub(crate) acknowledged: Mutex<BTreeMap<Symbol, u64>>,
@@ -171,6 +173,7 @@ impl World {
                 gone: Mutex::default(),
                 entrance: Mutex::default(),
                 has_stopped_publishing: AtomicBool::new(false),
+                expects_rising_values: AtomicBool::new(false),
                 started: Instant::now(),
                 acknowledged: Mutex::default(),
                 quoted: Mutex::default(),
@@ -211,6 +214,12 @@ impl World {
     pub(crate) fn use_relays(&mut self) {
         self.has_relays = true;
         self.network.set_relays(|_| true);
+    }
+
+    /// Lets clients check that their values never go back. This needs the order of real links, where an answer follows the earlier
+    /// messages of its lane. Call it before the first node starts.
+    pub(crate) fn expect_rising_values(&mut self) {
+        self.shared.expects_rising_values.store(true, Ordering::Relaxed);
     }
 
     /// Lets nodes save their values. Call it before the first node starts.
@@ -269,6 +278,7 @@ impl World {
             market: Market::new(config, seams),
             presence,
             ledger: Arc::clone(&self.shared.ledger),
+            orders_answers: self.shared.expects_rising_values.load(Ordering::Relaxed),
             disconnected: ended.child_token(),
             ended,
         });
@@ -398,6 +408,13 @@ impl World {
         let (Some(from), Some(to)) = (self.node(from), self.node(to)) else { return };
         self.shared.log(&format!("{} no longer receives messages from {}", to.id, from.id));
         self.network.blackhole(&from.id, &to.id);
+    }
+
+    /// Breaks the link between two nodes.
+    pub(crate) fn cut(&mut self, one: &str, other: &str) {
+        let Some((one, other)) = self.node(one).zip(self.node(other)) else { return };
+        self.shared.log(&format!("the link between {} and {} breaks", one.id, other.id));
+        self.network.cut(&one.id, &other.id);
     }
 
     /// Breaks a random link.

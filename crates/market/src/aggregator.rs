@@ -2,7 +2,7 @@
 
 use std::{
     cell::OnceCell,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     ops::Bound,
     sync::{
         Arc,
@@ -20,7 +20,7 @@ use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Since, State,
     Status, Symbol, TapUpdate,
     dedupe::{PublisherMarks, RecentIds},
-    ownership::{Arrivals, Directory, Owner, SymbolReplica},
+    ownership::{Arrivals, Directory, Owner, SymbolReplica, Withheld},
     publication::Publications,
     update_ring::Ring,
     value::Value,
@@ -30,6 +30,7 @@ mod attraction;
 mod forgotten;
 mod ownership;
 mod saved;
+mod withheld;
 
 /// The result for a quote that was not rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,6 +111,8 @@ struct SymbolState {
     arrivals: Arrivals,
     /// The node that gets the symbol next, because its quotes arrive there.
     promised_to: Option<Box<NodeId>>,
+    /// Set while clients must not see this epoch yet.
+    withheld: Option<Box<Withheld>>,
 }
 
 impl SymbolState {
@@ -122,7 +125,28 @@ impl SymbolState {
 
     fn set_state(&mut self, state: State, since_us: i64, out: &mut Publications<'_>) {
         self.status = Status { state, since_us };
-        out.push(&self.topic, Role::Status, self.stamp, || self.status.to_json());
+        if self.withheld.is_none() {
+            out.push(&self.topic, Role::Status, self.stamp, || self.status.to_json());
+        }
+    }
+
+    /// Publishes the snapshot with which clients begin the current epoch, unless it is withheld.
+    fn publish_snapshot(&self, now: Moment, out: &mut Publications<'_>) {
+        if self.withheld.is_none() {
+            out.push(&self.topic, Role::Snapshot, self.stamp, || self.snapshot(now).to_json());
+        }
+    }
+
+    /// Replaces the epoch and keeps the value.
+    fn enter_epoch(&mut self, epoch: Epoch) {
+        if self.stamp.seq > 0 {
+            self.inherited = self.stamp;
+        }
+        self.stamp = Stamp { epoch, seq: 0 };
+        self.tag = epoch.tag();
+        self.handovers = 0;
+        self.ring = Ring::default();
+        self.payload.take();
     }
 
     /// Adds the symbol to those whose newest values still have to be saved.
@@ -204,6 +228,8 @@ pub(crate) struct Aggregator {
     unsaved: Option<Vec<Symbol>>,
     /// Symbols that another node should own.
     misplaced: Vec<Symbol>,
+    /// The symbols whose epochs are withheld.
+    withheld: BTreeSet<Symbol>,
     /// `false` if no symbol is here because its quotes arrive here.
     may_have_attracted: bool,
     /// A quote of this symbol crashes the shard when the symbol is half updated.
@@ -241,6 +267,7 @@ impl Aggregator {
             replicas_due: Vec::new(),
             unsaved: None,
             misplaced: Vec::new(),
+            withheld: BTreeSet::new(),
             may_have_attracted: false,
             #[cfg(test)]
             crash_on: None,
@@ -297,9 +324,13 @@ impl Aggregator {
             return Err(Rejection::OutOfOrder { seen, current });
         }
         let value = state.value.with(quote);
+        let is_withheld = state.withheld.is_some();
         out.cause = quote.trace();
         self.stamp(slot, value, quote.mark(), now, out);
         self.set_live(slot, now, out);
+        if is_withheld {
+            self.note_withheld_quote(slot, quote, now, out);
+        }
         if let Some(id) = quote.id() {
             self.ids.insert(serial, id, now.instant);
         }
@@ -333,8 +364,12 @@ impl Aggregator {
             self.replicas_due.push(state.symbol.clone());
         }
         state.mark_unsaved(&mut self.unsaved);
-        let scratch = &mut self.scratch;
-        out.push(&state.topic, Role::Update, stamp, || value.to_json(scratch, &state.symbol, stamp.seq, &state.tag));
+        if state.withheld.is_none() {
+            let scratch = &mut self.scratch;
+            out.push(&state.topic, Role::Update, stamp, || {
+                value.to_json(scratch, &state.symbol, stamp.seq, &state.tag)
+            });
+        }
         self.enforce_ring_limit();
     }
 
@@ -393,15 +428,21 @@ impl Aggregator {
             status: Status { state: State::Stale, since_us: self.opened.unix_us },
             arrivals: Arrivals::Unknown,
             promised_to: None,
+            withheld: None,
         };
+        let continues = state.resumes;
         if let Some(replica) = replica {
             state.inherit(replica, now, self.config.stale_after);
         }
+        let slot = self.insert(state);
+        if continues {
+            self.withhold(slot, now);
+        }
         // Clients that joined before the first quote were given another epoch.
         if self.reopened || self.directory.is_some() {
-            out.push(&state.topic, Role::Snapshot, state.stamp, || state.snapshot(now).to_json());
+            self.symbols[slot as usize].publish_snapshot(now, out);
         }
-        Ok(self.insert(state))
+        Ok(slot)
     }
 
     /// Adds a symbol to the shard.
@@ -459,15 +500,11 @@ impl Aggregator {
         (self.epoch, self.tag, self.opened, self.reopened) = (epoch, epoch.tag(), now, true);
         self.ring_bytes = 0;
         for (_, state) in &mut self.symbols {
-            state.stamp = Stamp { epoch, seq: 0 };
-            state.tag = self.tag;
-            state.handovers = 0;
+            state.enter_epoch(epoch);
             if self.directory.is_some() {
                 self.new_claims.push(state.symbol.clone());
             }
-            state.ring = Ring::default();
-            state.payload.take();
-            out.push(&state.topic, Role::Snapshot, state.stamp, || state.snapshot(now).to_json());
+            state.publish_snapshot(now, out);
         }
     }
 

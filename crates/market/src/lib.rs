@@ -38,7 +38,7 @@ pub use market::{
     JoinRefusal, JoinRequest, LatestError, Market, MarketSeams, SavedSymbol, UnsavedValues, saved_at, saved_to_json,
 };
 pub use older_nodes::OlderNodeError;
-pub use ownership::AttractionConfig;
+pub use ownership::{AttractionConfig, TakeoverMutation};
 pub use snapshot::{JoinSnapshot, Latest, Resume, Since, SinceError, State, Status};
 pub use tap::{TapUpdate, UpdateTap};
 pub use tickwire_feeds as feed;

@@ -10,6 +10,7 @@ mod maintenance;
 mod publisher_clocks;
 mod remote;
 mod saved;
+mod takeover;
 #[cfg(feature = "testing")]
 mod unfinished;
 
@@ -268,7 +269,7 @@ impl Market {
     pub fn latest(&self, symbol: &Symbol) -> Answer<Result<Latest, LatestError>> {
         {
             let shard = self.shard(symbol).lock();
-            if shard.owner(symbol) == Owner::This {
+            if shard.owner(symbol) == Owner::This && !shard.is_withheld(symbol) {
                 let latest = shard.latest(symbol.as_str(), self.0.publisher.clock.now());
                 return Answer::Ready(latest.ok_or(LatestError::UnknownSymbol));
             }

@@ -28,6 +28,8 @@ pub const SHARD_RESTARTS: &str = "tickwire_shard_restarts_total";
 pub const HANDOVERS: &str = "tickwire_symbols_handed_over_total";
 /// Symbols that this node took over because their owner was gone.
 pub const TAKEOVERS: &str = "tickwire_symbols_taken_over_total";
+/// Symbols whose new epoch was shown although a node had not reported its last value in time.
+pub const SHOWN_UNCONFIRMED: &str = "tickwire_symbols_shown_unconfirmed_total";
 /// Symbols that this node gave up because of a higher claim.
 pub const YIELDS: &str = "tickwire_symbols_yielded_total";
 /// Symbols whose derived state, such as bars, was sent to the next owner, by `outcome`: `taken` or `lost`.
@@ -60,14 +62,22 @@ pub fn describe() {
     describe_counter!(SNAPSHOTS, Unit::Count, "Snapshots for joining clients by the result of the resume");
     describe_counter!(HANDOVERS, Unit::Count, "Symbols handed over to another owner, by outcome");
     describe_counter!(TAKEOVERS, Unit::Count, "Symbols taken over because their owner was gone");
+    describe_counter!(SHOWN_UNCONFIRMED, Unit::Count, "Symbols shown in a new epoch without the answers of all nodes");
     describe_counter!(YIELDS, Unit::Count, "Symbols given up because of a higher claim");
     describe_counter!(DERIVED_SENT, Unit::Count, "Symbols whose derived state was sent to the next owner, by outcome");
     describe_counter!(GAPS, Unit::Count, "Gaps in the updates of other nodes, by outcome");
     describe_counter!(MESSAGES_UNSENT, Unit::Count, "Messages to the markets of other nodes that could not be sent");
     // These counters exist from the start, so that alerts can see their first increase.
-    for name in
-        [QUOTES_INGESTED, QUOTES_DUPLICATE, QUOTES_FORWARDED, SHARD_RESTARTS, TAKEOVERS, YIELDS, MESSAGES_UNSENT]
-    {
+    for name in [
+        QUOTES_INGESTED,
+        QUOTES_DUPLICATE,
+        QUOTES_FORWARDED,
+        SHARD_RESTARTS,
+        TAKEOVERS,
+        SHOWN_UNCONFIRMED,
+        YIELDS,
+        MESSAGES_UNSENT,
+    ] {
         counter!(name).increment(0);
     }
 }
@@ -109,6 +119,10 @@ pub(crate) fn taken_over(symbols: usize) {
     if symbols > 0 {
         counter!(TAKEOVERS).increment(symbols as u64);
     }
+}
+
+pub(crate) fn shown_unconfirmed(symbols: usize) {
+    counter!(SHOWN_UNCONFIRMED).increment(symbols as u64);
 }
 
 pub(crate) fn yielded() {

@@ -14,6 +14,7 @@ use tickwire_pubsub::{
     Broadcast, CrashBudget, EpochClock, Lane, NodeId, Part, Payload, Peers, PubSub, Role, SendError, Stamp, Topic,
 };
 use tickwire_quotes::internal::Indexed;
+use tokio::sync::Notify;
 
 use crate::{
     Clock, IngestReport, Moment, Rejection, Symbol, TapUpdate, UpdateTap,
@@ -37,6 +38,8 @@ pub(crate) struct ShardPublisher {
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) taps: Vec<Arc<dyn UpdateTap>>,
     pub(crate) crashes: CrashBudget,
+    /// Wakes the task that ends withheld epochs. Each of them begins with a claim.
+    pub(crate) announced: Notify,
     update: Arc<str>,
     snapshot: Arc<str>,
     status: Arc<str>,
@@ -51,7 +54,8 @@ impl ShardPublisher {
         taps: Vec<Arc<dyn UpdateTap>>,
     ) -> Self {
         let [update, snapshot, status] = ["update", "snapshot", "status"].map(Arc::from);
-        Self { pubsub, peers, clock, epochs, taps, crashes: CrashBudget::new(CRASHES_MAX), update, snapshot, status }
+        let crashes = CrashBudget::new(CRASHES_MAX);
+        Self { pubsub, peers, clock, epochs, taps, crashes, announced: Notify::new(), update, snapshot, status }
     }
 
     /// Builds a message for the topic of a symbol.
@@ -84,10 +88,11 @@ impl ShardPublisher {
         for peer in self.peers.nodes() {
             self.send_claims(&peer, message.clone());
         }
+        self.announced.notify_one();
     }
 
-    /// Sends claims to another node. A node that misses a claim may take the wrong node for the owner. So if the queue is full, the link is
-    /// replaced, and the new link starts with all claims.
+    /// Sends claims, or the values that answer them, to another node. A node that misses a claim may take the wrong node for the owner. So
+    /// if the queue is full, the link is replaced, and the new link starts with all claims.
     pub(crate) fn send_claims(&self, peer: &NodeId, claims: bytes::Bytes) {
         if self.send(peer, Lane::Control, claims) == Err(SendError::Full) {
             self.peers.relink(peer);

@@ -1,5 +1,7 @@
 //! The current value of a symbol and its JSON.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::{Deserialize, de::IgnoredAny};
 use tickwire_pubsub::{EpochTag, json::append_members};
@@ -32,9 +34,11 @@ impl Value {
         }
     }
 
-    /// Parses the value in a payload of `update` or `snapshot`. Only an update has a symbol, and every update has a value.
-    pub(crate) fn from_json(payload: &[u8]) -> Option<Self> {
+    /// Parses the value in a payload of `update` or `snapshot`. Only an update has a symbol, and every update has a value. Also returns
+    /// the age that the value had when the payload was written.
+    pub(crate) fn from_json(payload: &[u8]) -> Option<(Self, Duration)> {
         let shown: PayloadFields = serde_json::from_slice(payload).ok()?;
+        let age = Duration::from_micros(shown.age_us.unwrap_or_default());
         let PayloadFields { symbol, bid, ask, bid_size, ask_size, last, last_size, ts, source, .. } = match shown.quote
         {
             Some(quote) => *quote,
@@ -46,7 +50,7 @@ impl Value {
             Sides { bid: number(bid), ask: number(ask), bid_size: number(bid_size), ask_size: number(ask_size) };
         let last = price.map(|price| LastTrade { price, size });
         let source = source.as_deref().and_then(Source::named);
-        symbol.map(|_| Self { sides, last, ts, source, is_known: true })
+        symbol.map(|_| (Self { sides, last, ts, source, is_known: true }, age))
     }
 
     fn is_crossed(&self) -> bool {
@@ -100,6 +104,7 @@ impl Value {
 #[serde(default)]
 struct PayloadFields {
     quote: Option<Box<PayloadFields>>,
+    age_us: Option<u64>,
     symbol: Option<IgnoredAny>,
     bid: Option<String>,
     ask: Option<String>,
@@ -149,7 +154,7 @@ mod tests {
         let stamp = Stamp { epoch: Epoch { clock: 1, incarnation: 2, node: 3 }, seq: 7 };
         let symbol = Symbol::new("EURUSD").unwrap();
         let text = value.to_json(&mut Vec::new(), &symbol, stamp.seq, &stamp.epoch.tag());
-        assert_eq!(Value::from_json(&text), Some(value), "the JSON must decode to the same value");
+        assert_eq!(Value::from_json(&text), Some((value, Duration::ZERO)), "the JSON must decode to the same value");
         let parsed: serde_json::Value = serde_json::from_slice(&text).unwrap();
         assert_eq!(parsed["epoch"], stamp.epoch.tag().as_str());
         String::from_utf8_lossy(&text).replace(stamp.epoch.tag().as_str(), "E")

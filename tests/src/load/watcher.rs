@@ -71,6 +71,8 @@ pub struct Seen {
     pub unresumed: u64,
     /// Snapshots with a new epoch.
     pub epochs: u64,
+    /// Values that were older than one that the client had seen before.
+    pub older: u64,
     /// Subscribed symbols.
     pub symbols: u64,
 }
@@ -91,6 +93,7 @@ impl Seen {
         self.resumed += other.resumed;
         self.unresumed += other.unresumed;
         self.epochs += other.epochs;
+        self.older += other.older;
         self.symbols += other.symbols;
     }
 }
@@ -288,13 +291,14 @@ impl Reader {
         self.number(&update.quote, &update.mark);
     }
 
-    fn number(&self, quote: &Quote, mark: &Mark) {
+    fn number(&mut self, quote: &Quote, mark: &Mark) {
         let number = quote.bid.as_deref().and_then(|bid| bid.parse().ok()).unwrap_or_default();
         self.log.place(&self.symbol, mark, number);
         let mut pulses = self.pulses.lock().unwrap();
         let now = Instant::now();
         let new = Pulse { number, at: now, longest: Duration::ZERO, is_live: true };
         let pulse = pulses.entry(self.symbol.clone()).or_insert(new);
+        self.seen.older += u64::from(number < pulse.number);
         if number > pulse.number {
             pulse.longest = pulse.longest.max(now - pulse.at);
             (pulse.number, pulse.at) = (number, now);

@@ -34,6 +34,7 @@ impl Aggregator {
         let state = &mut self.symbols[slot as usize];
         (state.value, state.marks) = (Value::default(), PublisherMarks::default());
         state.status = Status { state: State::Stale, since_us: now.unix_us };
+        state.withheld = None;
         self.continue_in(next, slot, now, out);
         self.remove(slot);
         if self.directory.is_none() {

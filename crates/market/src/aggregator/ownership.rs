@@ -10,12 +10,14 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashSet;
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{Epoch, MemberState, NodeId, Role, Stamp, View};
+use tickwire_pubsub::{Epoch, MemberState, NodeId, Stamp, View};
 
 use super::{Aggregator, SymbolState, attraction::Destination};
 use crate::{
-    Moment, State, Status, Symbol,
-    ownership::{Arrivals, Claim, ClaimMessage, ClaimOutcome, Freshness, HandoverState, Owner, SymbolReplica},
+    Moment, State, Status, Symbol, TakeoverMutation,
+    ownership::{
+        Arrivals, Claim, ClaimMessage, ClaimOutcome, Directory, Freshness, HandoverState, Owner, SymbolReplica,
+    },
     publication::Publications,
     update_ring::Ring,
 };
@@ -38,7 +40,7 @@ pub(crate) struct ClaimEffect {
 }
 
 impl SymbolState {
-    /// Continues from the last value of another epoch.
+    /// Continues from the last value of another epoch. The symbol must be new, or must enter a new epoch next.
     pub(super) fn inherit(&mut self, replica: SymbolReplica, now: Moment, stale_after: Duration) {
         let is_live = now.since(replica.accepted) < stale_after;
         self.status = if is_live {
@@ -48,6 +50,7 @@ impl SymbolState {
         };
         (self.value, self.accepted, self.marks, self.inherited) =
             (replica.value, replica.accepted, replica.marks, replica.stamp);
+        self.stamp.seq = 0;
     }
 
     pub(super) fn replica(&self) -> SymbolReplica {
@@ -69,15 +72,23 @@ impl SymbolState {
         ClaimMessage { symbol: self.symbol.clone(), claim: self.claim(owner), seq: self.stamp.seq, fresh }
     }
 
-    /// Whether a replica from another epoch has a newer value. If this epoch continues that one and has no updates yet, the sequence
+    /// Whether a replica from another epoch has a newer value. If this epoch continues that one and has no quotes yet, the sequence
     /// numbers decide. Otherwise the freshness decides.
     pub(super) fn is_missing(&self, replica: &SymbolReplica) -> bool {
         let is_inherited = replica.stamp.epoch == self.inherited.epoch;
-        if replica.stamp.epoch == self.stamp.epoch || (is_inherited && replica.stamp.seq <= self.inherited.seq) {
+        let is_known =
+            replica.stamp.epoch == self.stamp.epoch || (is_inherited && replica.stamp.seq <= self.inherited.seq);
+        if is_known || !replica.value.is_known {
             return false;
         }
+        let has_quote = self.stamp.seq > 0 && self.withheld.as_ref().is_none_or(|withheld| withheld.has_quote());
         let own = Freshness::new(self.value.ts, self.accepted);
-        !self.value.is_known || (is_inherited && self.stamp.seq == 0) || replica.freshness().is_newer_than(&own)
+        !self.value.is_known || (is_inherited && !has_quote) || replica.freshness().is_newer_than(&own)
+    }
+
+    /// Whether another node may have to get this symbol.
+    pub(super) fn may_move(&self, directory: &Directory) -> bool {
+        self.promised_to.is_some() || directory.better_owner(&self.symbol).is_some()
     }
 }
 
@@ -151,6 +162,12 @@ impl Aggregator {
         self.directory.as_ref().is_some_and(|directory| directory.claim_of(symbol).is_some())
     }
 
+    /// Whether a claim names the living node that owns its symbol instead of this one.
+    pub(crate) fn has_other_owner(&self, message: &ClaimMessage) -> bool {
+        let known = self.directory.as_ref().and_then(|directory| directory.claim_of(&message.symbol));
+        known == Some(&message.claim) && !self.index.contains_key(&message.symbol)
+    }
+
     /// The symbols that other nodes have claimed.
     pub(crate) fn claimed(&self) -> impl Iterator<Item = &Symbol> {
         self.directory.iter().flat_map(|directory| directory.claims().map(|(symbol, _)| symbol))
@@ -199,10 +216,8 @@ impl Aggregator {
         if mutated(Mutation::ReplicasRemovedEarly) {
             directory.remove_unneeded_replicas(now.instant);
         }
-        let may_move =
-            |state: &&SymbolState| state.promised_to.is_some() || directory.better_owner(&state.symbol).is_some();
         let states = self.symbols.iter().map(|(_, state)| state);
-        self.misplaced = states.filter(may_move).map(|state| state.symbol.clone()).collect();
+        self.misplaced = states.filter(|state| state.may_move(directory)).map(|state| state.symbol.clone()).collect();
         if ready_nodes_changed {
             self.replicas_due.clear();
             for (_, state) in &mut self.symbols {
@@ -330,6 +345,8 @@ impl Aggregator {
                 if now.since(accepted) < self.config.stale_after {
                     self.set_live(slot, accepted, out);
                 }
+            } else {
+                self.complete_withheld(slot, &replica, now, out);
             }
             return None;
         }
@@ -354,6 +371,10 @@ impl Aggregator {
         while leaving.len() < HANDOVER_SYMBOLS_MAX && updates < HANDOVER_UPDATES_MAX {
             let Some(symbol) = self.misplaced.pop() else { break };
             let Some(&slot) = self.index.get(&symbol) else { continue };
+            // The next owner would show the value at once.
+            if self.is_withheld(&symbol) && !mutated(TakeoverMutation::WithheldSymbolHandedOver) {
+                continue;
+            }
             let Some(destination) = self.take_destination(slot) else { continue };
             let state = &self.symbols[slot as usize];
             // A symbol that left and came back can be in the list twice.
@@ -421,9 +442,13 @@ impl Aggregator {
         let slot = self.restore(handover, now, out);
         let state = &mut self.symbols[slot as usize];
         state.resumes = true;
-        if replaced.is_some() {
+        let is_newer = |replica: &SymbolReplica| state.is_missing(replica) && replica.value != state.value;
+        if replaced.iter().chain(&kept).any(is_newer) {
+            // Clients have seen a newer value than this epoch has, so they must not get its snapshot.
+            self.start_new_epoch(slot, now, out);
+        } else if replaced.is_some() {
             // Subscribers of the replaced epoch know no other epoch, and there may never be another update.
-            out.push(&state.topic, Role::Snapshot, state.stamp, || state.snapshot(now).to_json());
+            state.publish_snapshot(now, out);
         }
         for replica in replaced.into_iter().chain(kept) {
             self.merge_replica(replica, now, out);
@@ -475,11 +500,12 @@ impl Aggregator {
         self.state(symbol).map(|state| state.stamp)
     }
 
-    /// Starts a new epoch of a symbol with its current value.
+    /// Starts a new epoch of a symbol with its current value. Clients of other nodes may have seen a newer one.
     fn start_new_epoch(&mut self, slot: u32, now: Moment, out: &mut Publications<'_>) {
         let Some(directory) = &self.directory else { return };
         let epoch = directory.open_epoch(now);
         self.new_claims.push(self.symbols[slot as usize].symbol.clone());
+        self.withhold(slot, now);
         self.continue_in(epoch, slot, now, out);
     }
 
@@ -487,11 +513,9 @@ impl Aggregator {
     pub(super) fn continue_in(&mut self, epoch: Epoch, slot: u32, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
         self.ring_bytes -= state.ring.bytes();
-        (state.stamp, state.tag, state.handovers) = (Stamp { epoch, seq: 0 }, epoch.tag(), 0);
-        state.ring = Ring::default();
-        state.payload.take();
+        state.enter_epoch(epoch);
         state.mark_unsaved(&mut self.unsaved);
-        out.push(&state.topic, Role::Snapshot, state.stamp, || state.snapshot(now).to_json());
+        state.publish_snapshot(now, out);
     }
 
     /// The highest known claim of another node to a symbol.
@@ -523,6 +547,7 @@ impl Aggregator {
             status,
             arrivals: if is_attracted { Arrivals::Attracted(now.instant) } else { Arrivals::Unknown },
             promised_to: None,
+            withheld: None,
         };
         self.ring_bytes += state.ring.bytes();
         let slot = self.insert(state);
@@ -554,6 +579,7 @@ impl Aggregator {
         let state = self.symbols.remove(slot as usize);
         self.index.remove(&state.symbol);
         self.names.remove(&state.symbol);
+        self.withheld.remove(&state.symbol);
         self.ring_bytes -= state.ring.bytes();
         state
     }

@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// The most claims or replicas in one message, about 60 KiB.
-const CLAIMS_PER_MESSAGE: usize = 1_000;
+pub(super) const CLAIMS_PER_MESSAGE: usize = 1_000;
 
 /// The state that the market keeps about other nodes.
 #[derive(Debug)]
@@ -124,7 +124,7 @@ impl PeerState {
 impl Market {
     /// Handles a new link to a peer: sends it all claims of this node.
     pub fn linked(&self, peer: &NodeId) {
-        self.0.peer_state.awaiting_claims.lock().insert(peer.clone(), BTreeMap::new());
+        self.0.peer_state.awaiting_claims.lock().entry(peer.clone()).or_default();
         let mut claims = Vec::new();
         for shard in &self.0.shards {
             let mut shard = shard.lock();
@@ -294,6 +294,9 @@ impl Market {
                         // This happens under the shard's lock, because the symbol may come back at once.
                         self.pass_stream(newest);
                     }
+                    if aggregator.has_other_owner(message) {
+                        self.end_earlier_epochs(&message.symbol, message.claim.epoch);
+                    }
                     effect
                 };
                 let Some(effect) = self.shard(&message.symbol).update(&self.0.publisher, apply) else { continue };
@@ -313,15 +316,16 @@ impl Market {
                 if previous != Some(owner) {
                     self.0.publisher.pubsub.publisher_changed(&message.symbol.ticker_topic());
                 }
-                let replica = self.check_for_gap(message);
-                newer.entry(owner.clone()).or_default().extend(effect.newer.into_iter().chain(replica));
+                self.check_for_gap(message);
+                let shown = self.report_for(message, self.0.publisher.clock.now());
+                newer.entry(owner.clone()).or_default().extend(effect.newer.into_iter().chain(shown));
             }
         }
         let now = self.0.publisher.clock.now();
         if !higher.is_empty() {
             self.0.publisher.send_claims(from, encode_claims(&higher, false, now));
         }
-        self.send_replicas(newer);
+        self.send_reports(newer);
     }
 
     /// A peer takes this node for the owner of a symbol. Returns a later claim in the name of that peer, which a lost handover has left here. Until the
@@ -335,14 +339,13 @@ impl Market {
         (last.claim.owner == *peer && last.claim.epoch > message.claim.epoch).then_some(last)
     }
 
-    /// Compares a claim with the updates that the clients of this node have seen. If they miss updates, these are requested later. If they
-    /// have seen more than the owner knows, returns the newer value for the owner.
-    fn check_for_gap(&self, message: &ClaimMessage) -> Option<SymbolReplica> {
+    /// Compares a claim with the updates that the clients of this node have seen. If they miss updates, these are requested later.
+    fn check_for_gap(&self, message: &ClaimMessage) {
         let (topic, pubsub) = (message.symbol.ticker_topic(), &self.0.publisher.pubsub);
         let marked_stale = self.0.peer_state.marked_stale.lock().remove(&message.symbol);
         self.0.peer_state.unanswered.lock().remove(&message.symbol);
         if !pubsub.is_wanted_here(&topic) {
-            return None;
+            return;
         }
         let (now, stamp) = (self.0.publisher.clock.now(), Stamp { epoch: message.claim.epoch, seq: message.seq });
         let at = pubsub.position(&topic);
@@ -354,9 +357,6 @@ impl Market {
                 .insert(message.symbol.clone(), SuspectedGap { claimed: stamp, since: now.instant, marked_stale });
             self.0.peer_state.gap_suspected.notify_one();
         }
-        let replica =
-            SymbolReplica::from_broadcast(&message.symbol, &*pubsub.last_before(&topic, message.claim.epoch)?, now)?;
-        message.fresh.is_none_or(|fresh| replica.freshness().is_newer_than(&fresh)).then_some(replica)
     }
 
     /// Repeats the claims to symbols whose newest update went through other nodes. If one of these nodes has lost it, the followers notice the gap,
@@ -391,6 +391,9 @@ impl Market {
                 let shard = self.shard(&symbol).lock();
                 let (Some(claim), Some(stamp)) = (shard.own_claim(&symbol), shard.stamp_of(&symbol)) else { continue };
                 claims.push(claim);
+                if shard.is_withheld(&symbol) {
+                    continue;
+                }
                 let now = publisher.clock.now();
                 let status = shard.snapshot(&symbol, None, now).status;
                 let message = publisher.message(topic, Role::Status, status.to_json(), stamp, now);
@@ -443,7 +446,8 @@ impl Market {
         for shard in &self.0.shards {
             shard.update(&self.0.publisher, |aggregator, now, out| {
                 // This covers all dead owners, not only the latest. The node that was told about an earlier death may be dead as well.
-                for replica in self.last_delivered(&aggregator.without_owner(view), now) {
+                let symbols = aggregator.without_owner(view);
+                for replica in symbols.iter().filter_map(|symbol| self.shown_before(symbol, Epoch::LAST, now)) {
                     match view.preferred_owner(replica.symbol.as_str()) {
                         Some(owner) if owner != view.local() => lost.entry(owner.clone()).or_default().push(replica),
                         _ => aggregator.keep_replica(replica),
@@ -465,18 +469,6 @@ impl Market {
             self.0.publisher.pubsub.publishers_changed();
         }
         self.0.peer_state.handover_due.notify_one();
-    }
-
-    /// The values that the clients of this node have seen last.
-    fn last_delivered(&self, symbols: &[Symbol], now: crate::Moment) -> Vec<SymbolReplica> {
-        let replica = |symbol: &Symbol| {
-            SymbolReplica::from_broadcast(
-                symbol,
-                &*self.0.publisher.pubsub.last_before(&symbol.ticker_topic(), Epoch::LAST)?,
-                now,
-            )
-        };
-        symbols.iter().filter_map(replica).collect()
     }
 
     /// Resolves when all linked peers have sent their claims. After that this node may own symbols.
@@ -544,7 +536,9 @@ impl Market {
                             wire::encode_snapshot(Some(snapshot))
                         }
                         Err(_) => {
-                            self.send_known_claims(from, std::iter::once(&symbol));
+                            if !self.shard(&symbol).lock().is_withheld(&symbol) {
+                                self.send_known_claims(from, std::iter::once(&symbol));
+                            }
                             wire::encode_not_owner()
                         }
                     }
@@ -612,6 +606,10 @@ impl Market {
         for (state, position) in symbols.into_iter().zip(0..) {
             let symbol = state.newest.symbol.clone();
             let accept = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
+                let epoch = state.newest.stamp.epoch;
+                if let Some(shown) = self.shown_before(&symbol, epoch, now).filter(|_| self.is_before(&symbol, epoch)) {
+                    aggregator.keep_replica(shown);
+                }
                 let is_taken = aggregator.accept_handover(state, now, out);
                 if is_taken {
                     self.complete_stream(aggregator, &symbol, now);
@@ -635,6 +633,9 @@ impl Market {
     fn complete_stream(&self, aggregator: &Aggregator, symbol: &Symbol, now: crate::Moment) {
         let (topic, pubsub) = (symbol.ticker_topic(), &self.0.publisher.pubsub);
         let (Some(at), Some(stamp)) = (pubsub.position(&topic), aggregator.stamp_of(symbol)) else { return };
+        if aggregator.is_withheld(symbol) {
+            return;
+        }
         let message = |role, payload, stamp| self.0.publisher.message(topic.clone(), role, payload, stamp, now);
         let missing = match aggregator.updates_after(symbol, at) {
             Some(updates) => updates.into_iter().map(|(stamp, update)| message(Role::Update, update, stamp)).collect(),
@@ -647,7 +648,9 @@ impl Market {
     /// the link to its owner broke. The first ones have no value and no epoch yet.
     fn correct_stale_status(&self, aggregator: &Aggregator, symbol: &Symbol, now: crate::Moment) {
         let had_no_owner = self.0.peer_state.joined_without_owner.lock().remove(symbol);
-        if !self.0.peer_state.marked_stale.lock().remove(symbol) && !had_no_owner {
+        let was_stale = self.0.peer_state.marked_stale.lock().remove(symbol) || had_no_owner;
+        // The snapshot that reveals a withheld epoch has the status.
+        if !was_stale || aggregator.is_withheld(symbol) {
             return;
         }
         self.send_snapshot_and_status(symbol, &aggregator.snapshot(symbol, None, now), now);

@@ -1,10 +1,10 @@
 //! Removes symbols from all nodes.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{Epoch, Lane, NodeId, Role, Stamp};
+use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Role, Stamp};
 
 use super::Market;
 use crate::{
@@ -75,7 +75,7 @@ impl Market {
             if !self.0.members.is_lone() {
                 // This happens under the shard's lock, because the symbol may come back at once.
                 match is_owner {
-                    true if is_removed => self.pass_empty_stream(&removal.symbol, next),
+                    true if is_removed => self.pass_empty_stream(&removal.symbol, next, now),
                     true => {}
                     false => self.show_removal(removal, now),
                 }
@@ -90,31 +90,38 @@ impl Market {
     }
 
     /// This node published the symbol. The node that publishes its next quote can be another one.
-    fn pass_empty_stream(&self, symbol: &Symbol, epoch: Epoch) {
-        let (topic, pubsub) = (symbol.ticker_topic(), &self.0.publisher.pubsub);
-        pubsub.pass_stream(&topic, Stamp { epoch, seq: 0 });
+    fn pass_empty_stream(&self, symbol: &Symbol, epoch: Epoch, now: Moment) {
+        let pubsub = &self.0.publisher.pubsub;
+        // Otherwise this node would report a removed value to the next owner.
+        pubsub.keep_shown(self.empty_snapshot(symbol, epoch, now));
+        pubsub.pass_stream(&symbol.ticker_topic(), Stamp { epoch, seq: 0 });
         self.expect_owner(symbol);
     }
 
     /// Clients of this node can show an old value whose owner does not know the removal, or is gone.
     fn show_removal(&self, Forgotten { symbol, epoch, .. }: &Forgotten, now: Moment) {
-        let (topic, publisher) = (symbol.ticker_topic(), &self.0.publisher);
-        let stamp = Stamp { epoch: *epoch, seq: 0 };
-        if publisher.pubsub.position(&topic).is_some_and(|at| at.epoch < *epoch) {
-            let snapshot = JoinSnapshot {
-                quote: None,
-                epoch: epoch.tag(),
-                seq: 0,
-                floor: Some(stamp),
-                resume: Resume::NotAsked,
-                missed: Vec::new(),
-                status: Status { state: State::Stale, since_us: now.unix_us },
-                age: None,
-            };
-            let message = publisher.message(topic.clone(), Role::Snapshot, snapshot.to_json(), stamp, now);
-            publisher.pubsub.fill(&topic, vec![message], false);
-        }
+        let topic = symbol.ticker_topic();
+        let pubsub = &self.0.publisher.pubsub;
+        let is_shown = pubsub.position(&topic).is_some_and(|at| at.epoch < *epoch);
+        // If the topic has no subscribers, this drops the value that they have seen last.
+        pubsub.fill(&topic, Vec::from_iter(is_shown.then(|| self.empty_snapshot(symbol, *epoch, now))), false);
         self.expect_owner(symbol);
+    }
+
+    /// The message that tells clients that a symbol has no value any more.
+    fn empty_snapshot(&self, symbol: &Symbol, epoch: Epoch, now: Moment) -> Arc<Broadcast> {
+        let stamp = Stamp { epoch, seq: 0 };
+        let snapshot = JoinSnapshot {
+            quote: None,
+            epoch: epoch.tag(),
+            seq: 0,
+            floor: Some(stamp),
+            resume: Resume::NotAsked,
+            missed: Vec::new(),
+            status: Status { state: State::Stale, since_us: now.unix_us },
+            age: None,
+        };
+        self.0.publisher.message(symbol.ticker_topic(), Role::Snapshot, snapshot.to_json(), stamp, now)
     }
 
     /// No node owns the symbol any more, until its next quote.

@@ -73,6 +73,7 @@ impl Market {
             cancel.run_until_cancelled(self.run_gap_repair()),
             cancel.run_until_cancelled(self.run_suspected_gap_checks()),
             cancel.run_until_cancelled(self.run_derived_transfer()),
+            cancel.run_until_cancelled(self.run_takeovers()),
         );
     }
 

@@ -8,7 +8,7 @@ use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Part, Role, Stamp};
 use super::Market;
 use crate::{
     JoinSnapshot, Resume, Since, State, Status, Symbol, metrics,
-    ownership::{Owner, SymbolReplica},
+    ownership::{Owner, SymbolReplica, wire::encode_replicas},
     wire::{self, SnapshotResponse},
 };
 
@@ -30,7 +30,7 @@ pub(super) enum SnapshotOutcome {
 }
 
 impl Market {
-    /// The snapshot if this node owns the symbol. Otherwise the error has the node to ask, if one is ready.
+    /// The snapshot if this node owns the symbol. Otherwise the error has the node to ask, if one is ready to answer.
     pub(super) fn local_snapshot(
         &self,
         symbol: &Symbol,
@@ -38,6 +38,7 @@ impl Market {
     ) -> Result<JoinSnapshot, Option<NodeId>> {
         let shard = self.shard(symbol).lock();
         match shard.owner(symbol) {
+            Owner::This if shard.is_withheld(symbol) => Err(None),
             Owner::This => {
                 let snapshot = shard.snapshot(symbol, since, self.0.publisher.clock.now());
                 // The shard's lock ensures that no claim comes in between.
@@ -70,6 +71,8 @@ impl Market {
     async fn request_until_answered(&self, symbol: &Symbol, since: Option<Since>) -> SnapshotOutcome {
         let request = wire::encode_snapshot_request(symbol, since.as_ref());
         let (topic, timeout) = (symbol.ticker_topic(), self.0.config.owner_timeout);
+        // A newer value that the owner gets before the next request.
+        let mut shown = None;
         loop {
             let owner = match self.local_snapshot(symbol, since.as_ref()) {
                 Ok(snapshot) => return SnapshotOutcome::Snapshot(snapshot),
@@ -78,6 +81,10 @@ impl Market {
             if let Some(owner) = owner {
                 // This uses the same lane. So the owner knows that this node follows the symbol before it takes the snapshot.
                 self.0.publisher.pubsub.tell_publisher(&owner, &topic);
+                let has_reported = shown.take().is_some_and(|shown: SymbolReplica| {
+                    let report = encode_replicas(std::iter::once(&shown), self.0.publisher.clock.now());
+                    self.0.publisher.send(&owner, Lane::Control, report).is_ok()
+                });
                 let answer =
                     self.0.publisher.peers.request(&owner, Lane::Control, Part::Market, request.clone(), timeout).await;
                 match answer.map(wire::decode_snapshot) {
@@ -89,7 +96,9 @@ impl Market {
                             // This node has become the owner in the meantime, and its own snapshot is newer.
                             continue;
                         }
-                        if !self.is_outdated(symbol, &snapshot) || !self.report_later_epoch(symbol, &snapshot, &owner) {
+                        // An owner that has got the value decides which one is newer.
+                        shown = self.shown_newer_than(symbol, &snapshot).filter(|_| !has_reported);
+                        if !self.report_later_epoch(symbol, &snapshot, &owner) && shown.is_none() {
                             return SnapshotOutcome::Snapshot(snapshot);
                         }
                     }
@@ -169,6 +178,11 @@ impl Market {
         {
             // The lock prevents the symbol from moving to another node during the check.
             let shard = self.shard(symbol).lock();
+            if shard.is_withheld(symbol) {
+                // Its clients get a snapshot with the status in a moment.
+                pubsub.end_stream(&topic);
+                return true;
+            }
             if pubsub.is_wanted_here(&topic) && shard.owner(symbol) == Owner::This && shard.stamp_of(symbol).is_none() {
                 // No node owns the symbol, and this one has no value from which it could continue.
                 self.joined_without_owner(symbol);
@@ -199,7 +213,6 @@ impl Market {
             (at, asked) = self.request_missing(symbol).await;
         }
         match asked {
-            SnapshotOutcome::Snapshot(snapshot) if self.has_earlier_epoch(symbol, &snapshot) => false,
             SnapshotOutcome::Snapshot(snapshot) => {
                 self.deliver_missing(symbol, at, snapshot, with_status);
                 true
@@ -240,14 +253,6 @@ impl Market {
         (at, self.request_snapshot(symbol, since, CATCH_UP_TIMEOUT).await)
     }
 
-    /// Whether the clients of this node already follow a later epoch than the snapshot has. Then two nodes own the symbol for a moment, and the other
-    /// one will keep it.
-    fn is_outdated(&self, symbol: &Symbol, snapshot: &JoinSnapshot) -> bool {
-        let at = self.0.publisher.pubsub.position(&symbol.ticker_topic());
-        let floor = snapshot.floor.filter(|_| !snapshot.has_no_owner());
-        at.zip(floor).is_some_and(|(at, floor)| at.epoch > floor.epoch)
-    }
-
     /// Whether this node knows a later epoch than the owner had when it sent a snapshot. Clients that followed the later one would ignore the updates of
     /// this owner. So it gets the later claim, and starts a new epoch.
     fn report_later_epoch(&self, symbol: &Symbol, snapshot: &JoinSnapshot, owner: &NodeId) -> bool {
@@ -258,12 +263,6 @@ impl Market {
             self.send_known_claims(owner, std::iter::once(symbol));
         }
         is_later
-    }
-
-    /// The same for a snapshot of the current owner.
-    fn has_earlier_epoch(&self, symbol: &Symbol, snapshot: &JoinSnapshot) -> bool {
-        let owner = self.shard(symbol).lock().owner(symbol);
-        matches!(owner, Owner::Other(owner) if self.report_later_epoch(symbol, snapshot, &owner))
     }
 
     /// Converts a snapshot to the messages that the clients miss. Also returns whether no update is lost.

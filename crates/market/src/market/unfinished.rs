@@ -14,6 +14,8 @@ impl Market {
         );
         unfinished.extend(peer_state.marked_stale.lock().iter().map(|symbol| format!("{symbol} is marked stale")));
         unfinished.extend(peer_state.suspected_gaps.lock().iter().map(|(symbol, gap)| format!("{symbol}: {gap:?}")));
+        let withheld = self.0.shards.iter().flat_map(|shard| shard.lock().withheld_claims());
+        unfinished.extend(withheld.map(|claim| format!("{} is withheld", claim.symbol)));
         if !peer_state.derived_transfer.is_idle() {
             unfinished.push(format!("derived state has not been sent: {:?}", peer_state.derived_transfer));
         }

@@ -73,6 +73,11 @@ impl Directory {
         self.view.member(self.view.local()).map(|member| member.state)
     }
 
+    /// Whether another node is alive.
+    pub(crate) fn has_peers(&self) -> bool {
+        self.view.members().len() > 1
+    }
+
     /// Records the epoch of another owner. Epochs that are opened here afterwards are later.
     pub(crate) fn observe(&self, epoch: Epoch) {
         self.epochs.observe(epoch);

@@ -45,11 +45,12 @@ pub(crate) struct SymbolReplica {
 impl SymbolReplica {
     /// The replica that corresponds to the last message that this node delivered to its clients.
     pub(crate) fn from_broadcast(symbol: &Symbol, message: &Broadcast, now: Moment) -> Option<Self> {
+        let (value, age) = Value::from_json(message.payload.bytes())?;
         Some(Self {
             symbol: symbol.clone(),
             stamp: message.stamp?,
-            value: Value::from_json(message.payload.bytes())?,
-            accepted: now.at(message.accepted_at),
+            value,
+            accepted: now.at(message.accepted_at).before(age),
             marks: PublisherMarks::default(),
         })
     }

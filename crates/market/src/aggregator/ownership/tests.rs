@@ -1,13 +1,12 @@
 //! Ownership rules of a shard. There are two nodes, `a` and `b`. The first letter of a symbol names the node that should own it.
 
-use tickwire_pubsub::{Epoch, EpochClock, Member};
+use tickwire_pubsub::{Epoch, EpochClock, Member, Role};
 
 use super::*;
 use crate::{
     MarketConfig,
     aggregator::{Applied, SymbolBudget},
-    fixtures::{epoch, quote, quote_with, symbol},
-    ownership::Directory,
+    fixtures::{epoch, json_field, quote, quote_with, symbol},
 };
 
 fn node(name: &str) -> NodeId {
@@ -98,6 +97,7 @@ fn owner_opens_an_epoch_above_a_later_epoch_whose_owner_is_gone() {
     assert_eq!(shard.take_due_replicas().len(), 1);
     let published = act(&mut shard, |shard, now, out| {
         shard.merge_replica(replica("A3", 2, far), now, out);
+        assert!(shard.reveal(&symbol("A3"), shard.stamp_of(&symbol("A3")).unwrap().epoch, now, out));
         out.take()
     });
     assert!(shard.stamp_of(&symbol("A3")).unwrap().epoch > later(far));
@@ -172,4 +172,93 @@ fn subscribers_of_a_replaced_epoch_get_a_snapshot_of_the_new_one() {
     let messages: Vec<_> =
         out.take().iter().map(|publication| (publication.role, publication.stamp.epoch.clock)).collect();
     assert_eq!(messages, [(Role::Snapshot, u64::MAX / 2)]);
+}
+
+/// A shard that has taken `A3` over from a replica, and has published nothing.
+fn taken_over(replica: SymbolReplica) -> Aggregator {
+    let mut shard = shard();
+    assert_eq!(shown(&mut shard, |shard, now, out| drop(shard.merge_replica(replica, now, out))), []);
+    assert!(shard.is_withheld(&symbol("A3")));
+    shard
+}
+
+/// The role and the bid of each message that an action publishes.
+fn shown(
+    shard: &mut Aggregator,
+    action: impl FnOnce(&mut Aggregator, Moment, &mut Publications<'_>),
+) -> Vec<(Role, String)> {
+    let published = act(shard, |shard, now, out| {
+        action(shard, now, out);
+        out.take()
+    });
+    let bid = |payload: &[u8]| crate::value::Value::from_json(payload).and_then(|(value, _)| value.sides.bid);
+    published
+        .iter()
+        .map(|message| (message.role, bid(&message.payload).unwrap_or(crate::Decimal::ZERO).to_string()))
+        .collect()
+}
+
+fn reveal(shard: &mut Aggregator) -> Vec<(Role, String)> {
+    let epoch = shard.stamp_of(&symbol("A3")).unwrap().epoch;
+    shown(shard, |shard, now, out| assert!(shard.reveal(&symbol("A3"), epoch, now, out)))
+}
+
+/// Another value of the epoch that [`replica`] has with the clock 7. It seems older, as delays between nodes can cause.
+fn report(shard: &mut Aggregator, bid: u64, seq: u64) {
+    let mut replica = replica("A3", bid, 7);
+    replica.stamp.seq = seq;
+    replica.accepted = replica.accepted.before(Duration::from_secs(1));
+    assert_eq!(shown(shard, |shard, now, out| drop(shard.merge_replica(replica, now, out))), []);
+}
+
+#[test]
+fn new_epoch_begins_with_the_latest_reported_value() {
+    let mut shard = taken_over(replica("A3", 1, 7));
+    for (bid, seq) in [(2, 6), (4, 8), (3, 7)] {
+        report(&mut shard, bid, seq);
+    }
+    assert_eq!(reveal(&mut shard), [(Role::Snapshot, "4".to_owned())]);
+}
+
+#[test]
+fn new_quote_is_shown_without_waiting_for_other_nodes() {
+    for ts in [None, Some(Moment::now().unix_us + 500_000)] {
+        let mut shard = taken_over(replica("A3", 1, 7));
+        let quote = quote_with("A3", 2, |fields| fields.ts = ts);
+        let published = shown(&mut shard, |shard, now, out| drop(shard.apply(&quote, now, out)));
+        assert_eq!(published, [(Role::Snapshot, "2".to_owned())], "{ts:?}");
+        assert!(shard.withheld_claims().is_empty());
+    }
+}
+
+#[test]
+fn trade_after_a_takeover_does_not_bring_back_an_old_bid() {
+    let mut shard = taken_over(replica("A3", 1, 7));
+    let trade = quote_with("A3", 1, |fields| {
+        fields.bid = None;
+        fields.last = Some("9".parse().unwrap());
+    });
+    assert_eq!(shown(&mut shard, |shard, now, out| drop(shard.apply(&trade, now, out).unwrap())), []);
+    report(&mut shard, 2, 6);
+    assert_eq!(reveal(&mut shard), [(Role::Snapshot, "2".to_owned())]);
+    assert_eq!(json_field(&shard.latest("A3", Moment::now()).unwrap().quote, "last"), "9");
+}
+
+#[test]
+fn late_report_does_not_replace_the_quotes_of_an_epoch_in_between() {
+    let mut shard = taken_over(replica("A3", 1, 7));
+    publish(&mut shard, "A3", 5);
+    act(&mut shard, |shard, now, out| shard.apply_claim(&claimed("A3", u64::MAX / 2, "gone"), now, out));
+    report(&mut shard, 2, 6);
+    assert_eq!(reveal(&mut shard), [(Role::Snapshot, "5".to_owned())]);
+}
+
+#[test]
+fn handover_of_an_older_value_than_clients_have_seen_is_not_shown() {
+    let mut shard = shard();
+    let mut older = state("A3", 1, u64::MAX / 2);
+    older.newest.accepted = older.newest.accepted.before(Duration::from_secs(1));
+    publish(&mut shard, "A3", 2);
+    assert_eq!(shown(&mut shard, |shard, now, out| assert!(shard.accept_handover(older, now, out))), []);
+    assert_eq!(reveal(&mut shard), [(Role::Snapshot, "2".to_owned())]);
 }

@@ -286,6 +286,19 @@ async fn undecodable_message_is_counted_and_the_rest_of_its_batch_is_applied() {
     assert!(rendered.contains(r#"_skipped_total{kind="message"} 1"#), "{rendered}");
 }
 
+/// Without a time in the quote, only its age says whether another value is newer.
+#[test]
+fn value_in_a_snapshot_keeps_its_age() {
+    let (market, _, clock) = crate::fixtures::lone_market(MarketConfig::default());
+    let accepted = clock.now();
+    take(&market, vec![quote("A3", 1)]);
+    clock.advance(Duration::from_secs(3));
+    let snapshot = market.local_snapshot(&symbol("A3"), None).unwrap();
+    let topic = symbol("A3").ticker_topic();
+    let message = market.0.publisher.message(topic, Role::Snapshot, snapshot.to_json(), Stamp::default(), clock.now());
+    assert_eq!(SymbolReplica::from_broadcast(&symbol("A3"), &message, clock.now()).unwrap().accepted, accepted);
+}
+
 #[tokio::test]
 async fn forwarded_quote_is_not_forwarded_again() {
     let (_network, a, _b) = pair();
