@@ -21,6 +21,7 @@ mod ledger;
 mod mutations;
 mod node;
 mod publisher;
+mod rooms;
 mod scenarios;
 mod shared_state;
 mod takeover;
