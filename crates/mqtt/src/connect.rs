@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::{
-    DecodeError, Dialect, ErrorKind, Message, Properties, Qos, Version, is_valid_topic, packet::forwarded,
+    DecodeError, Dialect, ErrorKind, Message, Properties, Qos, Version, Will, is_valid_topic, packet::forwarded,
     properties::id, reader::Reader,
 };
 
@@ -36,17 +36,6 @@ pub struct Connect<'a> {
     pub alias_max: u16,
     /// Whether the client uses an authentication method of version 5, which this server does not support.
     pub has_auth_method: bool,
-}
-
-/// The last will of a connection.
-#[derive(Debug)]
-pub struct Will {
-    /// The message.
-    pub message: Message,
-    /// How long the message stays valid after it was published, in seconds.
-    pub expiry: Option<u32>,
-    /// How many seconds the server waits for the client to return.
-    pub delay: u32,
 }
 
 const CONNECT: [u8; 9] = [

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use crate::{
-    Connect, DecodeError, Dialect, ErrorKind, Properties, Qos, Version, is_valid_topic,
+    Connect, DecodeError, Dialect, ErrorKind, Properties, Qos, RetainHandling, Version, is_valid_topic,
     properties::id,
     reader::{Reader, variable},
 };
@@ -105,17 +105,6 @@ pub struct SubscribeOptions {
     pub retain_as_published: bool,
     /// Whether the client wants the retained messages.
     pub retain_handling: RetainHandling,
-}
-
-/// When a subscription delivers the retained messages.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RetainHandling {
-    /// Whenever the client subscribes.
-    Always,
-    /// If the subscription is new.
-    IfNew,
-    /// Never.
-    Never,
 }
 
 /// The end of a connection.

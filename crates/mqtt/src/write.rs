@@ -1,8 +1,10 @@
 //! The packets that servers send.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+pub use tickwire_broker::frame::{Publishing, publish};
+use tickwire_broker::frame::{put_text, put_variable, variable_len};
 
-use crate::{Message, Qos, Reason, ReturnCode, Version, properties::id, reason::ReasonPacket};
+use crate::{Qos, Reason, ReturnCode, Version, properties::id, reason::ReasonPacket};
 
 /// The answer to a CONNECT that was accepted.
 #[derive(Debug, Default, Clone, Copy)]
@@ -21,23 +23,6 @@ pub struct Accepted<'a> {
     pub packet_max: u32,
     /// The largest number that may stand for a topic.
     pub alias_max: u16,
-}
-
-/// How one subscriber receives a message.
-#[derive(Debug, Default, Clone, Copy)]
-pub struct Publishing<'a> {
-    /// The level and the packet identifier. `None`: QoS 0.
-    pub acknowledged: Option<(Qos, u16)>,
-    /// Whether it was sent before.
-    pub dup: bool,
-    /// Whether it is marked as retained.
-    pub retain: bool,
-    /// After how many seconds it is of no use any more.
-    pub expiry: Option<u32>,
-    /// The numbers of the subscriptions that it belongs to.
-    pub subscription_ids: &'a [u32],
-    /// A number that stands for the topic, and whether the client knows it.
-    pub alias: Option<(u16, bool)>,
 }
 
 /// An answer to a client's packet.
@@ -93,47 +78,6 @@ pub fn refused(version: Version, reason: Reason) -> Bytes {
         Version::V3 => Bytes::copy_from_slice(&[0x20, 2, 0, ReturnCode::from(reason) as u8]),
         Version::V5 => packet(0x20, &[0, reason.code_in(ReasonPacket::ConnAck)], Some(&[]), &[]),
     }
-}
-
-/// Delivers a message.
-#[must_use]
-pub fn publish(version: Version, message: &Message, how: Publishing<'_>) -> Bytes {
-    let (qos, packet_id) = how.acknowledged.map_or((Qos::AtMostOnce, None), |(qos, packet_id)| (qos, Some(packet_id)));
-    let header = 0x30 | u8::from(how.dup) << 3 | (qos as u8) << 1 | u8::from(how.retain);
-    let mut own = BytesMut::new();
-    if version == Version::V5 {
-        if let Some(expiry) = how.expiry {
-            own.put_u8(id::MESSAGE_EXPIRY);
-            own.put_u32(expiry);
-        }
-        if let Some((alias, _)) = how.alias {
-            own.put_u8(id::TOPIC_ALIAS);
-            own.put_u16(alias);
-        }
-        for &number in how.subscription_ids {
-            own.put_u8(id::SUBSCRIPTION_ID);
-            put_variable(&mut own, number);
-        }
-    }
-    let properties_len = own.len() + message.properties.len();
-    let properties_size = if version == Version::V5 { variable_len(properties_len) + properties_len } else { 0 };
-    let id_size = if packet_id.is_some() { 2 } else { 0 };
-    let topic = if matches!(how.alias, Some((_, true))) { "" } else { &*message.topic };
-    let len = 2 + topic.len() + id_size + properties_size + message.payload.len();
-    let mut frame = BytesMut::with_capacity(1 + variable_len(len) + len);
-    frame.put_u8(header);
-    put_variable(&mut frame, u32::try_from(len).unwrap_or(u32::MAX));
-    put_text(&mut frame, topic);
-    if let Some(packet_id) = packet_id {
-        frame.put_u16(packet_id);
-    }
-    if version == Version::V5 {
-        put_variable(&mut frame, u32::try_from(properties_len).unwrap_or(u32::MAX));
-        frame.put_slice(&own);
-        frame.put_slice(&message.properties);
-    }
-    frame.put_slice(&message.payload);
-    frame.freeze()
 }
 
 /// Acknowledges a packet of the delivery of a message.
@@ -196,32 +140,6 @@ fn packet(header: u8, fields: &[u8], properties: Option<&[u8]>, payload: &[u8]) 
     }
     packet.put_slice(payload);
     packet.freeze()
-}
-
-/// Texts come from packets, so they are shorter than 64 KiB.
-fn put_text(out: &mut BytesMut, text: &str) {
-    out.put_u16(u16::try_from(text.len()).unwrap_or(u16::MAX));
-    out.put_slice(text.as_bytes());
-}
-
-fn put_variable(out: &mut BytesMut, mut value: u32) {
-    loop {
-        let [.., last] = value.to_be_bytes();
-        value >>= 7;
-        if value == 0 {
-            return out.put_u8(last & 0x7f);
-        }
-        out.put_u8(last | 0x80);
-    }
-}
-
-const fn variable_len(value: usize) -> usize {
-    match value {
-        0..0x80 => 1,
-        0x80..0x4000 => 2,
-        0x4000..0x20_0000 => 3,
-        _ => 4,
-    }
 }
 
 #[cfg(test)]

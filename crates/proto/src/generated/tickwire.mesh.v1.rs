@@ -2056,7 +2056,10 @@ pub struct ServerRoomMessage {
 /// Only nodes that follow the topics of the MQTT directory get these requests.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerMqttRequest {
-    #[prost(oneof = "server_mqtt_request::Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(
+        oneof = "server_mqtt_request::Body",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+    )]
     pub body: ::core::option::Option<server_mqtt_request::Body>,
 }
 /// Nested message and enum types in `ServerMqttRequest`.
@@ -2086,13 +2089,36 @@ pub mod server_mqtt_request {
         /// Asks for the symbols that the node owns, unless this is the fingerprint of their list.
         #[prost(fixed64, tag = "10")]
         Symbols(u64),
+        /// The others only go to nodes with the capability `sessions`.
+        ///
+        /// asks the node to give its copy of a session
+        #[prost(message, tag = "11")]
+        Claim(super::ServerMqttTake),
+        /// The answer means that the node has saved the session, and that the other nodes know its subscriptions.
+        #[prost(message, tag = "12")]
+        Give(super::ServerMqttKeep),
+        #[prost(message, tag = "13")]
+        Forward(super::ServerMqttForward),
+        #[prost(message, tag = "14")]
+        Barrier(super::ServerMqttBarrier),
+        /// the last retained messages of a lost node
+        #[prost(message, tag = "15")]
+        Retain(super::ServerMqttRetained),
+        /// asks when a device with this name connected last
+        #[prost(string, tag = "16")]
+        NewestConnection(::prost::alloc::string::String),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerMqttResponse {
+    /// With `receivers`: the directory keys of the shared subscriptions in which a member has got the message, and of those left to other nodes.
+    #[prost(fixed64, repeated, tag = "14")]
+    pub served_groups: ::prost::alloc::vec::Vec<u64>,
+    #[prost(fixed64, repeated, tag = "15")]
+    pub declined_groups: ::prost::alloc::vec::Vec<u64>,
     #[prost(
         oneof = "server_mqtt_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
     )]
     pub body: ::core::option::Option<server_mqtt_response::Body>,
 }
@@ -2126,7 +2152,56 @@ pub mod server_mqtt_response {
         Leaving(bool),
         #[prost(message, tag = "11")]
         Symbols(super::ServerMqttSymbols),
+        /// ask again soon
+        #[prost(bool, tag = "12")]
+        Busy(bool),
+        /// when the client connected last
+        #[prost(sint64, tag = "13")]
+        ConnectedUs(i64),
     }
+}
+/// Messages that reached a node after it gave their session away.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerMqttForward {
+    /// the credential
+    #[prost(string, tag = "1")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub client_id: ::prost::alloc::string::String,
+    /// when the client connected last to the sending node
+    #[prost(sint64, tag = "3")]
+    pub connected_us: i64,
+    #[prost(message, repeated, tag = "4")]
+    pub queued: ::prost::alloc::vec::Vec<server_mqtt_session::Queued>,
+    /// messages of the client that were published in the meantime
+    #[prost(message, repeated, tag = "5")]
+    pub receipts: ::prost::alloc::vec::Vec<ServerMqttReceipt>,
+    #[prost(uint32, tag = "6")]
+    pub hops: u32,
+}
+/// Asks for an answer as soon as all messages that the node has sent so far have arrived.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerMqttBarrier {
+    /// the requesting node has no sessions left, and stops
+    #[prost(bool, tag = "1")]
+    pub is_last: bool,
+}
+/// A message with QoS 2 that its client has not released.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerMqttReceipt {
+    #[prost(uint32, tag = "1")]
+    pub packet_id: u32,
+    #[prost(message, optional, tag = "2")]
+    pub id: ::core::option::Option<ServerMqttMessageId>,
+    #[prost(bool, tag = "3")]
+    pub is_published: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerMqttMessageId {
+    #[prost(sint64, tag = "1")]
+    pub published_us: i64,
+    #[prost(fixed64, tag = "2")]
+    pub fingerprint: u64,
 }
 /// Announces the sessions of a node, and its subscriptions by their first levels. Each is a hash of 64 bits.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2162,6 +2237,12 @@ pub struct ServerMqttMessage {
     /// with QoS 2, the same for each attempt to send it
     #[prost(uint64, tag = "8")]
     pub number: u64,
+    /// Only for one member of the shared subscription with this directory key.
+    #[prost(fixed64, optional, tag = "9")]
+    pub only_group: ::core::option::Option<u64>,
+    /// Of a missed message: the shared subscriptions in which a member has it.
+    #[prost(fixed64, repeated, tag = "10")]
+    pub served_groups: ::prost::alloc::vec::Vec<u64>,
 }
 /// Asks for the session of a client that the requesting node has too. The node closes its own connection and forgets the session.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2182,6 +2263,12 @@ pub struct ServerMqttTake {
     /// the asking node only needs messages that arrived after its first request
     #[prost(bool, tag = "6")]
     pub has_taken: bool,
+    /// the client does not continue its session
+    #[prost(bool, tag = "7")]
+    pub is_clean: bool,
+    /// the copy of the requesting node may be out of date
+    #[prost(bool, tag = "8")]
+    pub is_restored: bool,
 }
 /// The session of a client that is offline, from a node that stops.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2206,6 +2293,25 @@ pub struct ServerMqttKeep {
     /// is published after its delay, unless the client returns
     #[prost(message, optional, tag = "8")]
     pub will: ::core::option::Option<ServerMqttWill>,
+    /// The others are only set in `give`.
+    #[prost(uint32, tag = "9")]
+    pub expiry_s: u32,
+    #[prost(uint64, tag = "10")]
+    pub offline_ms: u64,
+    #[prost(uint64, tag = "11")]
+    pub will_in_ms: u64,
+    /// the client may have a newer connection
+    #[prost(bool, tag = "12")]
+    pub is_will_doubtful: bool,
+    /// messages that the session has got lately
+    #[prost(message, repeated, tag = "13")]
+    pub known: ::prost::alloc::vec::Vec<ServerMqttMessageId>,
+    /// the copy may be out of date
+    #[prost(bool, tag = "14")]
+    pub is_restored: bool,
+    /// the store may have another copy
+    #[prost(bool, tag = "15")]
+    pub is_unread: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerMqttSession {
@@ -2228,6 +2334,17 @@ pub struct ServerMqttSession {
     /// the session has all messages that other nodes have kept for it
     #[prost(bool, tag = "7")]
     pub has_all_of_former_node: bool,
+    #[prost(message, repeated, tag = "8")]
+    pub receipts: ::prost::alloc::vec::Vec<ServerMqttReceipt>,
+    /// all lost nodes whose messages the session still needs
+    #[prost(message, repeated, tag = "9")]
+    pub former_nodes: ::prost::alloc::vec::Vec<ServerMqttNode>,
+    /// when the client last asked for a new session
+    #[prost(sint64, tag = "10")]
+    pub clean_us: i64,
+    /// when the session last continued without its newest copy
+    #[prost(sint64, tag = "11")]
+    pub gap_us: i64,
 }
 /// Nested message and enum types in `ServerMqttSession`.
 pub mod server_mqtt_session {
@@ -2314,6 +2431,7 @@ pub struct ServerMqttSavedSession {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerMqttWill {
+    /// `published_us` is the last time at which the client was known to be connected, or 0
     #[prost(message, optional, tag = "1")]
     pub message: ::core::option::Option<ServerMqttMessage>,
     #[prost(uint32, tag = "2")]

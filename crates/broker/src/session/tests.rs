@@ -99,3 +99,39 @@ fn messages_of_the_client_with_qos_2_are_known_until_released() {
     assert!(session.released(7) && !session.released(7));
     assert!(session.receive(7));
 }
+
+#[test]
+fn repeats_obey_the_limit_of_the_new_connection() {
+    let mut session = Session::default();
+    for text in ["a", "b", "c"] {
+        session.push(queued(text, Qos::AtLeastOnce), LIMITS);
+    }
+    assert_eq!(deliver(&mut session, 10), ["a1", "b2", "c3"]);
+    session.connected();
+    session.push(queued("now", Qos::AtMostOnce), LIMITS);
+    assert_eq!(deliver(&mut session, 2), ["a1!", "b2!", "now"]);
+    session.finish(1);
+    assert_eq!(deliver(&mut session, 2), ["c3!"]);
+}
+
+#[test]
+fn merge_revives_no_released_packet_identifier() {
+    let mut session = Session::default();
+    session.receive(7);
+    let older = session.save();
+    session.released(7);
+    session.merge(older);
+    assert!(session.receive(7));
+}
+
+#[test]
+fn deliveries_of_another_copy_keep_their_free_packet_identifiers() {
+    let mut session = Session::default();
+    session.push(queued("own", Qos::ExactlyOnce), LIMITS);
+    assert_eq!(deliver(&mut session, 10), ["own1"]);
+    let sent = vec![(1, Some(queued("a", Qos::ExactlyOnce))), (8, None), (9, Some(queued("b", Qos::ExactlyOnce)))];
+    let mut other = SavedSession { sent, ..SavedSession::default() };
+    session.continue_deliveries(&mut other);
+    session.merge(other);
+    assert_eq!(deliver(&mut session, 10), ["release8", "b9!", "a2"]);
+}

@@ -1,11 +1,15 @@
 //! The messages of one client, which outlive its connections.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use hashbrown::HashSet;
 use smallvec::SmallVec;
+use tickwire_faults::mutated;
 
-use crate::{Message, Qos};
+use crate::{BrokerMutation, Message, MessageId, Qos};
 
 /// How many messages with QoS 1 and 2 a client gets before it acknowledges one, if it allows more.
 const UNACKNOWLEDGED_MAX: usize = 100;
@@ -17,6 +21,11 @@ pub struct SessionLimits {
     pub messages: usize,
     /// The memory of the waiting messages.
     pub bytes: usize,
+}
+
+impl SessionLimits {
+    /// For queues whose callers keep their own limits.
+    pub(crate) const NONE: Self = Self { messages: usize::MAX, bytes: usize::MAX };
 }
 
 /// A message for one client.
@@ -58,6 +67,29 @@ struct Sent {
     queued: Option<Queued>,
 }
 
+/// A message with QoS 2 that its client has not released.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Receipt {
+    /// `None` if version 0.3.0 has received it.
+    pub(crate) id: Option<MessageId>,
+    pub(crate) stage: ReceiptStage,
+}
+
+/// How far the publication of a message has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReceiptStage {
+    /// This node publishes it.
+    UnderWay,
+    /// Some subscribers may have it. If the client repeats it, it is published again with the same id.
+    Unconfirmed,
+    /// All subscribers have it.
+    Published,
+}
+
+impl Receipt {
+    pub(crate) const WITHOUT_ID: Self = Self { id: None, stage: ReceiptStage::Published };
+}
+
 /// The messages of a session on their way to another node.
 #[derive(Debug, Default, Clone)]
 pub struct SavedSession {
@@ -88,8 +120,8 @@ pub struct Session {
     /// How many of the deliveries in `sent` must be repeated on a new connection, the last ones of the list.
     to_repeat: usize,
     last_id: u16,
-    /// The packet identifiers of the client's messages with QoS 2 that it has not released.
-    received: HashSet<u16>,
+    /// The client's messages with QoS 2 that it has not released, by their packet identifiers.
+    pub(crate) received: BTreeMap<u16, Receipt>,
 }
 
 impl Session {
@@ -97,7 +129,9 @@ impl Session {
     #[must_use]
     pub fn save(&self) -> SavedSession {
         let sent = self.sent.iter().map(|sent| (sent.packet_id, sent.queued.clone())).collect();
-        let received = self.received.iter().copied().collect();
+        // The client must repeat the others.
+        let published = self.received.iter().filter(|(_, receipt)| receipt.stage == ReceiptStage::Published);
+        let received = published.map(|(packet_id, _)| *packet_id).collect();
         SavedSession { sent, waiting: self.waiting.iter().cloned().collect(), received }
     }
 
@@ -111,22 +145,58 @@ impl Session {
             to_repeat: sent.len(),
             sent: sent.into_iter().map(|(packet_id, queued)| Sent { packet_id, queued }).collect(),
             waiting: waiting.into(),
-            received: received.into_iter().collect(),
+            received: received.into_iter().map(|packet_id| (packet_id, Receipt::WITHOUT_ID)).collect(),
             last_id,
             ..Self::default()
         }
     }
 
-    /// Adds the messages of another copy of the session that this one does not have. Afterwards they are in the order in which they were published.
+    /// Adds the messages of an older copy of the session that this one does not have. Afterwards they are in the order in which they were published.
+    /// The packet identifiers that the older copy has received do not count: the client may have released them since.
     pub fn merge(&mut self, other: SavedSession) {
         let known: HashSet<_> = self.undelivered().map(|(queued, _)| queued.message.id()).collect();
         let sent = other.sent.into_iter().filter_map(|(_, queued)| queued);
+        let before = self.waiting.len();
         for queued in sent.chain(other.waiting).filter(|queued| !known.contains(&queued.message.id())) {
             self.bytes += queued.message.len();
             self.waiting.push_back(queued);
         }
-        self.waiting.make_contiguous().sort_by_key(|queued| queued.message.published_us);
-        self.received.extend(other.received);
+        if self.waiting.len() > before {
+            self.waiting.make_contiguous().sort_by_key(|queued| queued.message.published_us);
+        }
+    }
+
+    /// Continues the deliveries with QoS 2 that another copy has begun, under their packet identifiers. The client may be in the middle of them.
+    /// Deliveries whose identifier is in use here stay in the other copy.
+    pub(crate) fn continue_deliveries(&mut self, other: &mut SavedSession) {
+        other.sent.retain_mut(|(packet_id, queued)| {
+            let is_exactly_once = queued.as_ref().is_none_or(|queued| queued.qos == Qos::ExactlyOnce);
+            let is_continued = is_exactly_once && self.sent.iter().all(|sent| sent.packet_id != *packet_id);
+            if is_continued {
+                self.sent.push_back(Sent { packet_id: *packet_id, queued: queued.take() });
+                self.to_repeat += 1;
+            }
+            !is_continued
+        });
+    }
+
+    /// Removes waiting messages with QoS 1 and 2, the oldest first, and returns them. `is_meant` also gets the memory of all that are left.
+    pub(crate) fn remove_waiting(&mut self, mut is_meant: impl FnMut(&Queued, usize) -> bool) -> Vec<Queued> {
+        let mut removed = Vec::new();
+        self.waiting.retain(|queued| {
+            let is_removed = is_meant(queued, self.bytes);
+            if is_removed {
+                self.bytes -= queued.message.len();
+                removed.push(queued.clone());
+            }
+            !is_removed
+        });
+        removed
+    }
+
+    /// The next packet identifiers follow this one.
+    pub(crate) fn continue_after(&mut self, packet_id: u16) {
+        self.last_id = packet_id;
     }
 
     /// The messages with QoS 1 and 2 that the client may not have, and their packet identifiers if they were sent.
@@ -185,8 +255,11 @@ impl Session {
 
     /// The next packet for the client. `None`: there is none, or it must acknowledge something first. `now` is in milliseconds.
     pub fn next(&mut self, receive_maximum: u16, now: u64) -> Option<Delivery> {
-        if self.to_repeat > 0 {
-            let sent = &self.sent[self.sent.len() - self.to_repeat];
+        // The new connection may allow fewer unacknowledged messages than the one before (MQTT-3.3.4-9).
+        let repeated = self.sent.len() - self.to_repeat;
+        let may_repeat = repeated < usize::from(receive_maximum) || mutated(BrokerMutation::RepeatsUnlimited);
+        if self.to_repeat > 0 && may_repeat {
+            let sent = &self.sent[repeated];
             self.to_repeat -= 1;
             return Some(match &sent.queued {
                 Some(queued) => {
@@ -244,12 +317,12 @@ impl Session {
 
     /// The client has sent a message with QoS 2. Returns whether it is new.
     pub fn receive(&mut self, packet_id: u16) -> bool {
-        self.received.insert(packet_id)
+        self.received.insert(packet_id, Receipt::WITHOUT_ID).is_none()
     }
 
     /// The client will not send this message with QoS 2 again. Returns whether it was known.
     pub fn released(&mut self, packet_id: u16) -> bool {
-        self.received.remove(&packet_id)
+        self.received.remove(&packet_id).is_some()
     }
 }
 

@@ -4,7 +4,31 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
-use crate::{Qos, Version, write};
+use crate::{Version, frame};
+
+/// How often a message may arrive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum Qos {
+    /// At most once.
+    AtMostOnce,
+    /// At least once.
+    AtLeastOnce,
+    /// Exactly once.
+    ExactlyOnce,
+}
+
+impl Qos {
+    /// The level for a number of the protocol.
+    #[must_use]
+    pub const fn new(level: u8) -> Option<Self> {
+        match level {
+            0 => Some(Self::AtMostOnce),
+            1 => Some(Self::AtLeastOnce),
+            2 => Some(Self::ExactlyOnce),
+            _ => None,
+        }
+    }
+}
 
 /// Tells messages apart: when a message was published, and a fingerprint of its topic and payload. It is the same on every node and in every version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -105,8 +129,43 @@ impl Message {
     #[must_use]
     pub fn plain_frame(&self, version: Version) -> &Bytes {
         self.frames[usize::from(version == Version::V5)]
-            .get_or_init(|| write::publish(version, self, write::Publishing::default()))
+            .get_or_init(|| frame::publish(version, self, frame::Publishing::default()))
     }
+}
+
+/// The last will of a connection.
+#[derive(Debug)]
+pub struct Will {
+    /// The message.
+    pub message: Message,
+    /// How long the message stays valid after it was published, in seconds.
+    pub expiry: Option<u32>,
+    /// How many seconds the server waits for the client to return.
+    pub delay: u32,
+}
+
+impl Clone for Will {
+    fn clone(&self) -> Self {
+        Self { message: self.message.copy(), expiry: self.expiry, delay: self.delay }
+    }
+}
+
+/// The same message with another expiry time. Between nodes it is the time that is left, because each node has its own clock.
+fn with_expiry(message: Arc<Message>, change: impl FnOnce(u64) -> u64) -> Arc<Message> {
+    match message.expires_at {
+        Some(at) => Arc::new(message.copy().expiring(Some(change(at)))),
+        None => message,
+    }
+}
+
+/// A message for another node.
+pub(crate) fn leaving(message: Arc<Message>, now: u64) -> Arc<Message> {
+    with_expiry(message, |at| at.saturating_sub(now).max(1))
+}
+
+/// A message from another node.
+pub(crate) fn arrived(message: Arc<Message>, now: u64) -> Arc<Message> {
+    with_expiry(message, |left| now.saturating_add(left))
 }
 
 #[cfg(test)]

@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, ops::Bound, sync::Arc};
 
 use bytes::Bytes;
+use tickwire_faults::mutated;
 
-use crate::{Filter, Message, Qos};
+use crate::{BrokerMutation, Filter, Message, Qos};
 
 /// How many topics are compared with a filter in one go.
 const TOPICS_PER_SEARCH: usize = 1_000;
@@ -72,11 +73,14 @@ impl Retained {
 
     /// Replaces the message of its topic, unless that is newer. An empty one only removes the message before. Returns whether the message is new.
     pub fn set(&mut self, message: Arc<Message>) -> bool {
-        let known = self.changed_at(&message.topic);
-        if known.is_some_and(|known| known > message.published_us) {
+        // Two nodes may publish in the same microsecond. The payload then decides, so that all nodes keep the same message.
+        let payload = self.messages.get(&*message.topic).map_or(&[][..], |known| &known.payload);
+        let known = self.changed_at(&message.topic).map(|at| (at, payload));
+        let new = Some((message.published_us, &message.payload[..]));
+        if known > new && !mutated(BrokerMutation::RetainedByArrival) {
             return false;
         }
-        let is_new = known != Some(message.published_us);
+        let is_new = known != new;
         if message.is_empty() {
             self.removed.insert(Arc::clone(&message.topic), message.published_us);
         } else {
@@ -235,6 +239,17 @@ mod tests {
         assert_eq!(retained.page("", 9).iter().map(|message| message.published_us).collect::<Vec<_>>(), [2]);
         retained.forget_removed(3);
         assert!(retained.page("", 9).is_empty());
+    }
+
+    #[test]
+    fn messages_of_the_same_microsecond_have_one_order() {
+        for payloads in [["a", "b", ""], ["", "b", "a"]] {
+            let mut retained = Retained::default();
+            for payload in payloads {
+                retained.set(message("t", payload));
+            }
+            assert_eq!(&retained.get("t").unwrap().payload[..], b"b");
+        }
     }
 
     #[test]

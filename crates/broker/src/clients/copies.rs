@@ -1,0 +1,302 @@
+//! Makes one session of its copies.
+//!
+//! The copy with the newest connection continues, with its subscriptions and its table of received messages. It gets the undelivered messages of the
+//! other copy, except those that it has had.
+
+use std::sync::Arc;
+
+use hashbrown::HashSet;
+
+use super::{
+    ClientSession, CloseCause, DepartureStage, FormerNode, LastWill, Lineage, Phase, Rank, SessionId, SessionState,
+    Signal, Subscribed, Subscriber,
+};
+use crate::{
+    Broker, DropReason, FilterTree, Message, MessageId, SavedRights, SavedSession, Session, message,
+    session::{Receipt, ReceiptStage},
+    wait::Pending,
+};
+
+/// A session outside of a node: on its way, or in the store.
+#[derive(Debug, Clone)]
+pub(crate) struct SessionCopy {
+    pub(crate) id: SessionId,
+    pub(crate) lineage: Lineage,
+    pub(crate) rights: SavedRights,
+    pub(crate) subscriptions: Vec<Subscribed>,
+    pub(crate) messages: SavedSession,
+    pub(crate) receipts: Vec<(u16, Receipt)>,
+    pub(crate) known: Vec<MessageId>,
+    pub(crate) former_nodes: Vec<FormerNode>,
+    /// How many seconds the session is kept without a connection.
+    pub(crate) expiry: u32,
+    /// How much of this time is left.
+    pub(crate) expires_in_ms: u64,
+    pub(crate) offline_ms: u64,
+    /// Its time counts from now.
+    pub(crate) will: Option<Box<LastWill>>,
+    pub(crate) is_restored: bool,
+    pub(crate) is_unread: bool,
+    /// Whether the store has its messages.
+    pub(crate) is_saved: bool,
+}
+
+impl SessionCopy {
+    fn rank(&self) -> Rank {
+        Rank { connected_us: self.lineage.connected_us, is_connected: false, is_original: !self.is_restored }
+    }
+
+    /// The copy for another node.
+    pub(crate) fn leaving(self, now: u64) -> Self {
+        self.with_messages(|message| message::leaving(message, now))
+    }
+
+    /// The copy from another node.
+    pub(crate) fn arrived(self, now: u64) -> Self {
+        self.with_messages(|message| message::arrived(message, now))
+    }
+
+    fn with_messages(mut self, change: impl Fn(Arc<Message>) -> Arc<Message>) -> Self {
+        let SavedSession { sent, waiting, .. } = &mut self.messages;
+        for queued in sent.iter_mut().filter_map(|(_, queued)| queued.as_mut()).chain(waiting) {
+            queued.message = change(Arc::clone(&queued.message));
+        }
+        self
+    }
+
+    pub(crate) fn undelivered_ids(&self) -> impl Iterator<Item = MessageId> {
+        self.messages.undelivered().map(|queued| queued.message.id())
+    }
+}
+
+impl Broker {
+    /// A copy of a session, without its known ids.
+    pub(crate) fn copy_of(&self, session: &ClientSession, state: &SessionState) -> SessionCopy {
+        let now = self.now();
+        let receipts = state.messages.received.iter().map(|(packet_id, receipt)| match receipt.stage {
+            ReceiptStage::UnderWay => (*packet_id, Receipt { stage: ReceiptStage::Unconfirmed, ..*receipt }),
+            ReceiptStage::Unconfirmed | ReceiptStage::Published => (*packet_id, *receipt),
+        });
+        let mut will = state.will.clone();
+        if let Some(will) = &mut will {
+            // A doubtful will has no time while it is checked.
+            will.due_at = if will.due_at == u64::MAX { 0 } else { will.due_at.saturating_sub(now) };
+        }
+        let offline_us = if state.has_connection() { 0 } else { self.host.unix_us() - state.disconnected_us };
+        SessionCopy {
+            id: session.id.clone(),
+            lineage: state.lineage,
+            rights: self.host.save_rights(&state.credential),
+            subscriptions: state.subscriptions.to_subscribed(),
+            messages: state.messages.save(),
+            receipts: receipts.collect(),
+            known: Vec::new(),
+            former_nodes: state.former_nodes.iter().filter(|former| !former.has_all).cloned().collect(),
+            expiry: state.expiry,
+            expires_in_ms: state.ends_at.saturating_sub(now),
+            offline_ms: u64::try_from(offline_us / 1_000).unwrap_or(0),
+            will,
+            is_restored: state.is_restored,
+            is_unread: state.is_unread,
+            is_saved: false,
+        }
+    }
+
+    /// Moves the messages, the known ids and the will of a session into a copy. The subscriptions stay too.
+    pub(crate) fn take_copy(&self, session: &ClientSession, state: &mut SessionState) -> SessionCopy {
+        let copy = SessionCopy { known: state.known.to_vec(), ..self.copy_of(session, state) };
+        self.counted(state, |state| {
+            state.messages = Session::default();
+            state.known = Default::default();
+        });
+        state.will = None;
+        state.is_unread = false;
+        copy
+    }
+
+    /// Adds a copy to the session of its client, which is created if there is none. The error returns the copy: there are too many sessions.
+    pub(crate) fn merge(
+        self: &Arc<Self>,
+        copy: Box<SessionCopy>,
+        pending: &mut Pending,
+    ) -> Result<Arc<ClientSession>, Box<SessionCopy>> {
+        loop {
+            let credential = || self.host.restore_rights(&copy.id.owner, copy.rights.clone());
+            let Some(session) = self.session_or_insert(&copy.id, credential) else { return Err(copy) };
+            let mut tree = self.subscribers.write();
+            let mut state = session.state.lock();
+            if !state.has_ended() {
+                self.merge_locked(&mut tree, &session, &mut state, *copy, pending);
+                drop(state);
+                return Ok(session);
+            }
+        }
+    }
+
+    /// Like [`merge`](Self::merge), for a copy that no other node can take. It is counted if it is lost.
+    pub(crate) fn merge_or_drop(self: &Arc<Self>, copy: SessionCopy, pending: &mut Pending) {
+        match self.merge(Box::new(copy), pending) {
+            Ok(session) => self.settle_soon(&session),
+            Err(copy) => {
+                self.dropped(DropReason::TooManySessions, copy.messages.undelivered().count(), &copy.id.client_id);
+            }
+        }
+    }
+
+    fn merge_locked(
+        self: &Arc<Self>,
+        tree: &mut FilterTree<Subscriber>,
+        session: &Arc<ClientSession>,
+        state: &mut SessionState,
+        copy: SessionCopy,
+        pending: &mut Pending,
+    ) {
+        if state.departure().is_some() && copy.lineage.connected_us < state.lineage.connected_us {
+            // The subscriptions that have stayed here are newer.
+            self.hold_again(session, state);
+        }
+        let is_saved = copy.is_saved;
+        let arriving: Vec<_> = copy.undelivered_ids().collect();
+        state.is_stored = true;
+        state.has_saved_messages = true;
+        state.has_copies = self.cluster.is_some();
+        if state.is_held() && state.rank() > copy.rank() {
+            self.absorb(tree, session, state, copy);
+        } else {
+            self.replace(tree, session, state, copy);
+        }
+        self.shed(session, state);
+        self.forget_unheld_messages(session, state, arriving);
+        self.announce_session(session, state);
+        self.save_session(session, state, pending);
+        if !is_saved {
+            self.save_messages(session, state, pending);
+        }
+        self.schedule(session, state);
+        state.wake();
+    }
+
+    /// Continues with a copy that is newer than the session of this node.
+    fn replace(
+        self: &Arc<Self>,
+        tree: &mut FilterTree<Subscriber>,
+        session: &Arc<ClientSession>,
+        state: &mut SessionState,
+        copy: SessionCopy,
+    ) {
+        if state.has_connection() {
+            state.signal(Signal::Close(CloseCause::TakenOver));
+            self.detach(session, state);
+        }
+        let mut own = self.take_copy(session, state);
+        let mut replaced: Vec<_> = own.undelivered_ids().collect();
+        match state.enter(Phase::Held) {
+            Phase::Held => {}
+            Phase::Left(departure) => {
+                own.subscriptions.clear();
+                if let DepartureStage::Taken(given) = departure.stage {
+                    replaced.extend(given.undelivered_ids().filter(|_| !self.has_shared_store()));
+                }
+            }
+            Phase::Empty | Phase::Ended => own.subscriptions.clear(),
+        }
+        self.install(tree, session, state, copy);
+        self.absorb(tree, session, state, own);
+        self.forget_unheld_messages(session, state, replaced);
+    }
+
+    fn install(
+        &self,
+        tree: &mut FilterTree<Subscriber>,
+        session: &Arc<ClientSession>,
+        state: &mut SessionState,
+        copy: SessionCopy,
+    ) {
+        let now = self.now();
+        let undelivered: Vec<_> = copy.undelivered_ids().collect();
+        self.counted(state, |state| {
+            state.messages = Session::restore(copy.messages);
+            state.messages.received.extend(copy.receipts);
+            if self.cluster.is_some() {
+                state.known.extend(copy.known.into_iter().chain(undelivered));
+            }
+        });
+        self.skip_packet_ids(state);
+        state.lineage = copy.lineage;
+        state.expiry = copy.expiry.min(self.limits.session_expiry_max);
+        state.ends_at = now.saturating_add(copy.expires_in_ms);
+        let offline_us = i64::try_from(copy.offline_ms).unwrap_or(i64::MAX).saturating_mul(1_000);
+        state.disconnected_us = self.host.unix_us().saturating_sub(offline_us).max(1);
+        state.will = copy.will;
+        state.will.iter_mut().for_each(|will| will.due_at = now.saturating_add(will.due_at));
+        state.is_restored = copy.is_restored;
+        if state.opening_us.is_none() {
+            state.credential = self.host.restore_rights(&session.id.owner, copy.rights);
+        }
+        self.set_subscriptions(tree, session, state, copy.subscriptions);
+        self.inherit(session, state, &copy.former_nodes, copy.is_unread);
+    }
+
+    /// Adds what an older copy has and the session lacks.
+    fn absorb(
+        self: &Arc<Self>,
+        tree: &mut FilterTree<Subscriber>,
+        session: &Arc<ClientSession>,
+        state: &mut SessionState,
+        mut older: SessionCopy,
+    ) {
+        let connected_us = older.lineage.connected_us;
+        if connected_us < state.lineage.clean_us || older.expiry == 0 && connected_us < state.lineage.connected_us {
+            // That session has ended.
+            return self.pass_to_other_members(&older);
+        }
+        // Both copies may have had connections since they parted, so the time of the older one says nothing.
+        let is_other_branch = state.is_restored || older.lineage.gap_us != state.lineage.gap_us;
+        if is_other_branch && self.add_missing_subscriptions(tree, session, state, &older.subscriptions) {
+            state.signal(Signal::Subscribed);
+        }
+        let undelivered: HashSet<_> = older.undelivered_ids().collect();
+        let finished: HashSet<_> = older.known.iter().filter(|id| !undelivered.contains(*id)).copied().collect();
+        let own: HashSet<_> = state.messages.undelivered().map(|(queued, _)| queued.message.id()).collect();
+        let is_new = |message: &Message| {
+            let id = message.id();
+            !state.known.contains(&id) && !own.contains(&id)
+        };
+        older.messages.sent.retain(|(_, queued)| queued.as_ref().is_none_or(|queued| is_new(&queued.message)));
+        older.messages.waiting.retain(|queued| is_new(&queued.message));
+        let delivered = self.counted(state, |state| {
+            if is_other_branch {
+                state.messages.continue_deliveries(&mut older.messages);
+            }
+            state.messages.merge(older.messages);
+            if self.cluster.is_some() {
+                state.known.extend(older.known.into_iter().chain(undelivered));
+            }
+            // A retained message is sent again for each new subscription.
+            state.messages.remove_waiting(|queued, _| !queued.retain && finished.contains(&queued.message.id()))
+        });
+        delivered.iter().for_each(|queued| self.forget_message(session, state, queued));
+        self.inherit(session, state, &older.former_nodes, older.is_unread);
+    }
+
+    /// Continues the searches of a copy for its messages.
+    fn inherit(&self, session: &Arc<ClientSession>, state: &mut SessionState, nodes: &[FormerNode], is_unread: bool) {
+        for former in nodes.iter().filter(|former| !former.has_all) {
+            self.follow_former_node(session, state, &former.node);
+        }
+        if is_unread {
+            self.read_later(session, state);
+        }
+    }
+
+    /// Drops the oldest messages of a session that has more than two full copies could have.
+    fn shed(&self, session: &ClientSession, state: &mut SessionState) {
+        let max = self.limits.session_bytes.saturating_mul(2);
+        if state.messages.waiting_bytes() > max {
+            let is_too_much = |queued: &crate::Queued, bytes| bytes > max.max(queued.message.len());
+            let lost = self.counted(state, |state| state.messages.remove_waiting(is_too_much));
+            lost.iter().for_each(|queued| self.forget_message(session, state, queued));
+            self.dropped(DropReason::QueueFull, lost.len(), &session.id.client_id);
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! The way of a message through a session: into its queue, to the client, and until its acknowledgement.
+
+use std::sync::{Arc, atomic::Ordering};
+
+use smallvec::SmallVec;
+use tickwire_faults::mutated;
+
+use super::{ClientSession, Connection, Phase, SessionState};
+use crate::{
+    Broker, BrokerMutation, Delivery, DropReason, Found, Message, MessageId, Qos, Queued, SessionLimits, wait::Pending,
+};
+
+/// How many searches without a result for retained messages run before other clients have their turn.
+const SEARCHES_PER_TURN: usize = 4;
+
+/// The memory of the known ids of all sessions. Beyond it, each session remembers only a few.
+const KNOWN_BYTES_MAX: usize = 64 << 20;
+
+/// Writes the packets of one connection. The session is locked meanwhile, so these methods must not call the broker.
+pub trait Outlet {
+    /// Whether it takes another packet. The rest stays in the session, where it can be kept for the next connection.
+    fn has_room(&mut self) -> bool;
+
+    /// Writes a message. `now` is the time to which its expiry refers. `false`: the client cannot get it, and it counts as delivered.
+    fn send(&mut self, queued: &Queued, packet_id: Option<u16>, is_repeat: bool, now: u64) -> bool;
+
+    /// Tells the client again that the server will not repeat a message with QoS 2.
+    fn release(&mut self, packet_id: u16);
+}
+
+/// The result of [`Connection::flush`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[must_use]
+pub enum Flushed {
+    /// A signal follows when there is more.
+    Done,
+    /// Flush again when the outlet has room.
+    Full,
+}
+
+impl Connection {
+    /// Sends waiting messages until the outlet has enough, or none is left.
+    pub fn flush(&self, outlet: &mut dyn Outlet) -> Flushed {
+        let Some(mut state) = self.state() else { return Flushed::Done };
+        let broker = &self.broker;
+        let now = broker.now();
+        let window = self.window;
+        state.is_flush_due = false;
+        let mut searches = 0;
+        while outlet.has_room() {
+            match broker.counted(&mut state, |state| state.messages.next(window, now)) {
+                Some(Delivery::Release(packet_id)) => outlet.release(packet_id),
+                Some(Delivery::Expired(queued)) => {
+                    broker.forget_message(&self.session, &state, &queued);
+                    broker.dropped(DropReason::Expired, 1, &self.session.id.client_id);
+                }
+                Some(Delivery::Publish { queued, packet_id, dup }) => {
+                    if queued.qos == Qos::ExactlyOnce && !dup {
+                        // With another packet identifier, the client would take a repeat for a new message.
+                        broker.save_delivery(&self.session, &mut state, &queued, packet_id);
+                    }
+                    if !outlet.send(&queued, packet_id, dup, now)
+                        && let Some(packet_id) = packet_id
+                    {
+                        state.messages.finish(packet_id);
+                        broker.forget_message(&self.session, &state, &queued);
+                    }
+                }
+                None if state.replays.is_empty() => return Flushed::Done,
+                // The replay continues when the client has acknowledged a message.
+                None if state.messages.waiting_bytes() > broker.limits.session_bytes / 2 => return Flushed::Done,
+                None if searches == SEARCHES_PER_TURN => {
+                    state.wake();
+                    return Flushed::Done;
+                }
+                None => searches += usize::from(!broker.replay_one(&mut state)),
+            }
+        }
+        state.is_flush_due = true;
+        Flushed::Full
+    }
+
+    /// The client has ended the delivery of a message: it has the message with QoS 1, has completed it with QoS 2, or has refused it. Returns whether
+    /// there was such a delivery. The client may then get more.
+    pub fn finish(&self, packet_id: u16, is_accepted: bool) -> bool {
+        let Some(mut state) = self.state() else { return false };
+        let Some(finished) = state.messages.finish(packet_id) else { return false };
+        match finished {
+            Some(queued) => {
+                self.broker.delivered(&self.session, &mut state, &queued);
+                drop(state);
+                if is_accepted {
+                    self.broker.devices.acknowledged(&queued.message.topic);
+                }
+            }
+            None => self.broker.save_session(&self.session, &mut state, &mut Pending::default()),
+        }
+        true
+    }
+
+    /// The client has a message with QoS 2, and waits for its release. Returns whether there is such a delivery. `None` if the connection has ended:
+    /// the client must get no release then, because the next connection repeats the message.
+    #[must_use]
+    pub fn confirm(&self, packet_id: u16) -> Option<bool> {
+        let mut state = self.state()?;
+        let released = state.messages.release(packet_id);
+        if let Some(Some(queued)) = &released {
+            self.broker.delivered(&self.session, &mut state, queued);
+            self.broker.save_session(&self.session, &mut state, &mut Pending::default());
+        }
+        Some(released.is_some())
+    }
+}
+
+impl Broker {
+    /// Gives a session one message, once for each subscription that needs its own packet. Returns whether the session exists.
+    pub(crate) fn deliver(
+        self: &Arc<Self>,
+        session: &Arc<ClientSession>,
+        messages: SmallVec<[Queued; 1]>,
+        pending: &mut Pending,
+    ) -> bool {
+        let mut state = session.state.lock();
+        match &state.phase {
+            Phase::Empty | Phase::Ended => return false,
+            Phase::Left(_) if state.is_forwarding() => self.forward_messages(session, &state, messages, pending),
+            Phase::Held | Phase::Left(_) => self.enqueue(session, &mut state, messages, pending),
+        }
+        true
+    }
+
+    /// Adds one message to the queue of a session, unless the session has had it. A full queue drops its oldest messages.
+    pub(crate) fn enqueue(
+        &self,
+        session: &Arc<ClientSession>,
+        state: &mut SessionState,
+        mut messages: SmallVec<[Queued; 1]>,
+        pending: &mut Pending,
+    ) {
+        if !state.has_connection() {
+            messages.retain(|queued| queued.qos > Qos::AtMostOnce);
+        }
+        if messages.first().is_none_or(|queued| self.has_had(session, state, &queued.message)) {
+            return;
+        }
+        for queued in messages {
+            self.save_message(session, state, &queued, pending);
+            let limits = self.queue_limits(state);
+            let lost = self.counted(state, |state| state.messages.push(queued, limits));
+            lost.iter().for_each(|queued| self.forget_message(session, state, queued));
+            self.dropped(DropReason::QueueFull, lost.len(), &session.id.client_id);
+        }
+        state.wake();
+    }
+
+    /// Bytes limit the queue of a connected client, and the number of messages too that of an offline one. A queue that is longer after a
+    /// disconnect or a merge does not grow, but it is not cut either.
+    fn queue_limits(&self, state: &SessionState) -> SessionLimits {
+        let is_connected = state.has_connection() || state.opening_us.is_some();
+        let messages = match is_connected && !mutated(BrokerMutation::CountLimitsConnected) {
+            true => usize::MAX,
+            false => self.limits.session_messages.max(state.messages.waiting_messages()),
+        };
+        SessionLimits { messages, bytes: self.limits.session_bytes.max(state.messages.waiting_bytes()) }
+    }
+
+    /// Whether a message that must not replace another one has no room in the queue of a client.
+    pub(crate) fn is_full(&self, session: &ClientSession) -> bool {
+        let state = session.state.lock();
+        state.messages.waiting_messages() >= self.limits.session_messages
+            || state.messages.waiting_bytes() >= self.limits.session_bytes
+    }
+
+    /// Whether a session has had a message before. If not, it remembers the message from now on, if that may arrive again.
+    pub(crate) fn has_had(&self, session: &Arc<ClientSession>, state: &mut SessionState, message: &Message) -> bool {
+        let Some(id) = self.id_to_remember(state, message) else { return false };
+        let has_had = state.known.contains(&id);
+        if !has_had {
+            self.remember(session, state, id);
+        }
+        has_had
+    }
+
+    /// Messages with QoS 1 may arrive twice, so their ids are only worth their cost while repeats are likely.
+    fn id_to_remember(&self, state: &SessionState, message: &Message) -> Option<MessageId> {
+        let cluster = self.cluster.as_ref()?;
+        let is_needed = match message.qos {
+            Qos::AtMostOnce => false,
+            Qos::AtLeastOnce => state.has_copies || cluster.is_catching_up(),
+            Qos::ExactlyOnce => true,
+        };
+        is_needed.then(|| message.id())
+    }
+
+    fn remember(&self, session: &Arc<ClientSession>, state: &mut SessionState, id: MessageId) {
+        let is_memory_short = self.known_bytes.load(Ordering::Relaxed) > KNOWN_BYTES_MAX;
+        self.counted(state, |state| state.known.insert(id, is_memory_short));
+        if state.sweep_at == 0 {
+            self.schedule(session, state);
+        }
+    }
+
+    /// The client has a message. It may have waited for long, and an older copy of the session may still have it.
+    fn delivered(&self, session: &Arc<ClientSession>, state: &mut SessionState, queued: &Queued) {
+        self.forget_message(session, state, queued);
+        match self.id_to_remember(state, &queued.message) {
+            Some(id) if mutated(BrokerMutation::FinishedForgotten) => state.known.remove(&id),
+            Some(id) => self.remember(session, state, id),
+            None => {}
+        }
+    }
+
+    /// Queues the next retained message of a new subscription, if the client may read it. Returns whether the search has found one.
+    fn replay_one(&self, state: &mut SessionState) -> bool {
+        let Some(replay) = state.replays.front_mut() else { return false };
+        let found = self.retained.read().next(&replay.subscribed.filter, replay.after.as_deref());
+        let has_found = matches!(found, Found::Message(_));
+        match found {
+            Found::End => drop(state.replays.pop_front()),
+            Found::NotYet(topic) => replay.after = Some(topic),
+            Found::Message(message) => {
+                replay.after = Some(Arc::clone(&message.topic));
+                let queued = Queued { retain: true, ..replay.subscribed.queued(&message) };
+                if self.host.may_read(&state.credential, &message.topic) {
+                    self.counted(state, |state| state.messages.push(queued, SessionLimits::NONE));
+                }
+            }
+        }
+        has_found
+    }
+}

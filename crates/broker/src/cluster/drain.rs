@@ -1,0 +1,104 @@
+//! Gives the sessions of a node that stops to other nodes. Clients that are online have taken theirs along.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream};
+use tickwire_pubsub::{MemberState, NodeId};
+
+use super::{Cluster, Request, links::ANSWER_TIMEOUT};
+use crate::{Broker, clients::ClientSession};
+
+/// How many sessions are on their way at once.
+const AT_ONCE: usize = 256;
+
+/// How often the sessions are offered. Some are refused, come back, or are busy with their wills.
+const ROUNDS: usize = 20;
+const ROUND_PAUSE: Duration = Duration::from_millis(50);
+
+impl Broker {
+    /// Sends all sessions to the nodes that continue. Call it when the gateways have closed their connections. Returns how many could not be sent.
+    pub async fn hand_over_sessions(self: &Arc<Self>) -> usize {
+        let Some(cluster) = &self.cluster else { return 0 };
+        if self.successors(cluster).is_empty() && self.saver.is_some() {
+            // The node continues them when it starts again.
+            return 0;
+        }
+        self.is_leaving.store(true, Ordering::Relaxed);
+        for round in 0..ROUNDS {
+            // The wills and the messages of the last clients have arrived after this.
+            cluster.flights.barrier().await;
+            let sessions = self.held_sessions();
+            let successors = self.successors(cluster);
+            if sessions.is_empty() || successors.is_empty() {
+                break;
+            }
+            if round > 0 {
+                self.host.sleep(ROUND_PAUSE).await;
+            }
+            let moves: Vec<_> = sessions.into_iter().zip(successors.into_iter().cycle().skip(round)).collect();
+            stream::iter(moves)
+                .for_each_concurrent(AT_ONCE, async |(session, to)| self.give_offline(&session, &to).await)
+                .await;
+        }
+        let left = self.held_sessions().len();
+        if left == 0 {
+            self.say_goodbye(cluster).await;
+        }
+        left
+    }
+
+    fn held_sessions(&self) -> Vec<Arc<ClientSession>> {
+        self.sessions_where(|session| session.state.lock().is_held())
+    }
+
+    /// The nodes that can take sessions. Those of version 0.3.0 only get some if there are no others.
+    fn successors(&self, cluster: &Cluster) -> Vec<NodeId> {
+        let view = self.peers.view();
+        let mut nodes = cluster.directory.nodes();
+        nodes.retain(|node| view.member(node).is_some_and(|member| member.state == MemberState::Ready));
+        if nodes.iter().any(|node| self.is_current_version(node)) {
+            nodes.retain(|node| self.is_current_version(node));
+        }
+        nodes
+    }
+
+    async fn give_offline(self: &Arc<Self>, session: &Arc<ClientSession>, to: &NodeId) {
+        let is_current = self.is_current_version(to);
+        if !is_current && !self.refuses_messages.swap(true, Ordering::Relaxed) {
+            // Messages that were on their way have arrived when this lock is free.
+            drop(self.subscribers.write());
+        }
+        let giving = {
+            let mut state = session.state.lock();
+            if !state.is_held() || state.has_connection() || state.is_publishing_will || state.opening_us.is_some() {
+                return;
+            }
+            match is_current {
+                true => self.depart(session, &mut state, to).left_future(),
+                false => self.send_to_keep(session, &mut state, to).right_future(),
+            }
+        };
+        giving.await;
+    }
+
+    /// Tells the other nodes that nothing is left here, so that they keep no messages for this node. Without it, they treat the node as lost, and the new
+    /// holders ask for these messages.
+    async fn say_goodbye(&self, cluster: &Cluster) {
+        let nodes = cluster.directory.nodes();
+        let needs_messages =
+            |session: &ClientSession| session.state.lock().former_nodes.iter().any(|former| !former.has_all);
+        if nodes.iter().all(|node| self.is_current_version(node))
+            && self.sessions_where(needs_messages).is_empty()
+            && self.pass_barrier(cluster).await
+            && self.held_sessions().is_empty()
+        {
+            let request = Request::Barrier { is_last: true };
+            join_all(nodes.iter().map(|node| self.peers.ask(node, &request, ANSWER_TIMEOUT))).await;
+        }
+        // Messages that this node still forwards or passes on.
+        cluster.flights.barrier().await;
+    }
+}

@@ -1,0 +1,48 @@
+//! Deliberate bugs in the rules of sessions.
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in the rules of sessions. The simulator must find each of them.
+    #[non_exhaustive]
+    BrokerMutation:
+
+    /// A node acknowledges a message for a session that it has given away, and does not forward it.
+    LateMessageAcknowledged,
+    /// A node forgets a session that it has given away before the other nodes know the new holder.
+    KeyWithdrawnEarly,
+    /// Messages are not kept for a node that is away.
+    MissedForgotten,
+    /// A session is copied for another node while its connection still gets and acknowledges messages.
+    SnapshotBeforeClose,
+    /// A session does not remember the messages that its client has got.
+    FinishedForgotten,
+    /// A packet identifier that the client releases after a move counts as received again.
+    ReleasedRevived,
+    /// A message with QoS 2 that its client repeats at another node gets a new id.
+    RepeatedUnderNewId,
+    /// Nodes that both have a session do not compare their copies.
+    OlderConnectionStays,
+    /// A new connection is accepted while the will of the one before is on its way.
+    WillAfterAccept,
+    /// The will of a node that was away gets the present time, although its client may be connected elsewhere.
+    WillOfLivingSession,
+    /// The retained message that arrives last remains.
+    RetainedByArrival,
+    /// Each node with a member of a shared subscription delivers the message.
+    TwoMembersServed,
+    /// A node never forgets where a session has gone.
+    NoteNeverEnds,
+    /// The directory key of a session stays when the session ends.
+    DirectoryKeyLeaks,
+    /// A message that each node has left to the others reaches no member of its shared subscription.
+    GroupUnserved,
+    /// The messages of a shared subscription end with the session of their member.
+    EndedMemberKeepsMessages,
+    /// A command goes to the oldest connection of its device.
+    OldestConnectionCommanded,
+    /// The number of waiting messages is limited for connected clients too.
+    CountLimitsConnected,
+    /// Messages are repeated on a new connection without regard to its limit of unacknowledged messages.
+    RepeatsUnlimited,
+    /// A session that should end with its connection continues if a new connection takes it over.
+    EndedSessionContinues,
+}

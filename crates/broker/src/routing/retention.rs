@@ -1,0 +1,161 @@
+//! Keeps the retained messages of all nodes equal. Every node gets each of them, and nodes read those of each other when they are linked.
+
+use std::{collections::VecDeque, sync::Arc};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tickwire_pubsub::NodeId;
+
+use super::Refusal;
+use crate::{
+    Broker, Message, Qos,
+    cluster::{Answer, Cluster, Request},
+    message::{arrived, leaving},
+    wait::Pending,
+};
+
+/// How many retained messages another node reads at once.
+const PAGE: usize = 500;
+
+/// How long a node remembers that a retained message was removed. A node that was away for longer may bring it back.
+const REMOVED_KEPT_US: i64 = 24 * 3_600 * 1_000_000;
+
+/// How long a message may be on its way from a node that is lost.
+const RECENT_MS: u64 = 15_000;
+/// The memory of the recent topics. Beyond it, the oldest are forgotten.
+const RECENT_BYTES_MAX: usize = 1 << 20;
+/// How many recent messages are sent in one request.
+const RECENT_AT_ONCE: usize = 16;
+
+/// The topics of the last retained messages from other nodes. A node that is lost may have sent them to only some of the others.
+#[derive(Debug, Default)]
+pub(crate) struct RecentlyRetained(Mutex<RecentTopics>);
+
+#[derive(Debug, Default)]
+struct RecentTopics {
+    topics: VecDeque<RecentTopic>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct RecentTopic {
+    from: NodeId,
+    topic: Arc<str>,
+    at: u64,
+}
+
+impl RecentTopic {
+    fn bytes(&self) -> usize {
+        size_of::<Self>() + self.topic.len()
+    }
+}
+
+impl RecentlyRetained {
+    pub(super) fn add(&self, from: &NodeId, topic: &Arc<str>, now: u64) {
+        let mut recent = self.0.lock();
+        let new = RecentTopic { from: from.clone(), topic: Arc::clone(topic), at: now };
+        recent.bytes += new.bytes();
+        recent.topics.push_back(new);
+        while let Some(oldest) = recent.topics.front()
+            && (recent.bytes > RECENT_BYTES_MAX || oldest.at + RECENT_MS < now)
+        {
+            recent.bytes -= oldest.bytes();
+            recent.topics.pop_front();
+        }
+    }
+
+    fn topics_from(&self, node: &NodeId) -> Vec<Arc<str>> {
+        let recent = self.0.lock();
+        let from_node = recent.topics.iter().filter(|recent| recent.from == *node);
+        let mut topics: Vec<_> = from_node.map(|recent| Arc::clone(&recent.topic)).collect();
+        topics.sort_unstable();
+        topics.dedup();
+        topics
+    }
+}
+
+impl Broker {
+    /// The retained message of a topic.
+    #[must_use]
+    pub fn retained_on(&self, topic: &str) -> Option<Arc<Message>> {
+        self.retained.read().get(topic).cloned()
+    }
+
+    /// Keeps a message that is published now. `is_origin` means that it comes from a client of this node.
+    pub(super) fn retain(&self, message: &Arc<Message>, is_origin: bool, pending: &mut Pending) -> Result<(), Refusal> {
+        let mut retained = self.retained.write();
+        let is_full = retained.len() >= self.limits.retained || retained.bytes() >= self.limits.retained_bytes;
+        if is_full && !message.is_empty() && retained.get(&message.topic).is_none() {
+            return Err(Refusal::NoRoom);
+        }
+        retained.set(Arc::clone(message));
+        // An older message must not replace a newer one that waits to be saved.
+        let is_newest = retained.changed_at(&message.topic) == Some(message.published_us);
+        if is_newest && (is_origin || !self.has_shared_store()) {
+            self.save_retained(message, pending);
+        }
+        if retained.removed_len() > self.limits.retained {
+            self.forget_retained(retained.forget_older_removals());
+        }
+        Ok(())
+    }
+
+    /// Adds retained messages that another node has.
+    pub(crate) fn add_retained(&self, messages: Vec<Arc<Message>>) {
+        let now = self.now();
+        for message in messages {
+            let message = arrived(message, now);
+            let mut retained = self.retained.write();
+            if retained.set(Arc::clone(&message)) && !self.has_shared_store() {
+                self.save_retained(&message, &mut Pending::default());
+            }
+        }
+    }
+
+    /// The next retained messages for another node.
+    pub(crate) fn retained_page(&self, after: &str) -> Vec<Arc<Message>> {
+        let now = self.now();
+        let page = self.retained.read().page(after, PAGE);
+        page.into_iter().map(|message| leaving(message, now)).collect()
+    }
+
+    /// Reads the retained messages of a node.
+    pub(crate) async fn read_retained(&self, node: &NodeId) {
+        let mut after = String::new();
+        loop {
+            let Ok(Answer::Retained(messages)) = self.ask_patiently(node, &Request::Retained { after }).await else {
+                return;
+            };
+            let Some(last) = messages.last() else { return };
+            after = last.topic.to_string();
+            self.add_retained(messages);
+        }
+    }
+
+    /// Sends the last retained messages of a lost node to the others.
+    pub(crate) async fn spread_retained_of(&self, cluster: &Cluster, lost: &NodeId) {
+        for topics in cluster.recently_retained.topics_from(lost).chunks(RECENT_AT_ONCE) {
+            let now = self.now();
+            let messages = topics.iter().filter_map(|topic| self.retained_or_removal(topic));
+            let request = Request::Retain(messages.map(|message| leaving(message, now)).collect());
+            for node in cluster.directory.nodes().iter().filter(|node| self.is_current_version(node)) {
+                // A node that cannot be reached reads all messages when it is linked again.
+                let _ = self.ask_patiently(node, &request).await;
+            }
+        }
+    }
+
+    fn retained_or_removal(&self, topic: &Arc<str>) -> Option<Arc<Message>> {
+        let retained = self.retained.read();
+        let removal = Message::new(Arc::clone(topic), Bytes::new(), Bytes::new(), Qos::AtMostOnce, true);
+        retained.get(topic).cloned().or_else(|| Some(Arc::new(removal.published_at(retained.changed_at(topic)?))))
+    }
+
+    /// Forgets messages that have expired, and which retained messages were removed long ago.
+    pub(crate) fn tidy_retained(&self) {
+        let mut retained = self.retained.write();
+        let mut forgotten = retained.remove_expired(self.now());
+        forgotten.extend(retained.forget_removed(self.host.unix_us() - REMOVED_KEPT_US));
+        self.forget_retained(forgotten);
+    }
+}

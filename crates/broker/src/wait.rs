@@ -1,0 +1,149 @@
+//! Ways to wait for other tasks, without a runtime.
+
+use std::{
+    future::poll_fn,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::Poll,
+};
+
+use futures_channel::oneshot;
+use futures_util::task::AtomicWaker;
+use parking_lot::RwLock;
+
+/// Ends a wait when it is dropped.
+pub(crate) type Hold = oneshot::Sender<()>;
+
+/// Resolves when its [`Hold`] is dropped.
+pub(crate) type Released = oneshot::Receiver<()>;
+
+/// Wakes one task. A call before the task waits is not lost.
+#[derive(Debug, Default)]
+pub(crate) struct Wakeup {
+    is_due: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl Wakeup {
+    pub(crate) fn wake(&self) {
+        if !self.is_due.swap(true, Ordering::AcqRel) {
+            self.waker.wake();
+        }
+    }
+
+    pub(crate) async fn woken(&self) {
+        poll_fn(|context| {
+            self.waker.register(context.waker());
+            if self.is_due.swap(false, Ordering::AcqRel) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+}
+
+/// The work that an acknowledgement waits for: rows on their way to the store, and messages on their way to the new holder of a session.
+#[derive(Debug, Default)]
+pub(crate) struct Pending {
+    is_awaited: bool,
+    shared: Option<(Arc<Hold>, Released)>,
+}
+
+impl Pending {
+    pub(crate) fn new(is_awaited: bool) -> Self {
+        Self { is_awaited, shared: None }
+    }
+
+    /// Adds work, which ends when the result is dropped. `None` if nobody waits for it.
+    pub(crate) fn hold(&mut self) -> Option<Arc<Hold>> {
+        if !self.is_awaited {
+            return None;
+        }
+        let (hold, _) = self.shared.get_or_insert_with(|| {
+            let (hold, released) = oneshot::channel();
+            (Arc::new(hold), released)
+        });
+        Some(Arc::clone(hold))
+    }
+
+    /// `None` if there is nothing to wait for.
+    pub(crate) fn finish(self) -> Option<Released> {
+        Some(self.shared?.1)
+    }
+}
+
+/// Waits for the end of work, if there is any.
+pub(crate) async fn done(work: Option<Released>) {
+    if let Some(work) = work {
+        // Nothing is ever sent.
+        let _ = work.await;
+    }
+}
+
+/// The messages and sessions that this node has sent to others, until they have arrived or are kept for later.
+#[derive(Debug)]
+pub(crate) struct Flights(RwLock<(Arc<Flight>, Released)>);
+
+/// Shared by everything that was sent between two barriers.
+#[derive(Debug)]
+pub(crate) struct Flight {
+    /// The next barrier waits for this flight too.
+    next: OnceLock<Arc<Flight>>,
+    _hold: Hold,
+}
+
+impl Flight {
+    fn new() -> (Arc<Self>, Released) {
+        let (hold, released) = oneshot::channel();
+        (Arc::new(Self { next: OnceLock::new(), _hold: hold }), released)
+    }
+}
+
+impl Drop for Flight {
+    fn drop(&mut self) {
+        // A long chain must not need a deep stack.
+        let mut next = self.next.take();
+        while let Some(mut flight) = next.and_then(Arc::into_inner) {
+            next = flight.next.take();
+        }
+    }
+}
+
+impl Default for Flights {
+    fn default() -> Self {
+        Self(RwLock::new(Flight::new()))
+    }
+}
+
+impl Flights {
+    /// Barriers that begin later wait until the result is dropped.
+    pub(crate) fn begin(&self) -> Arc<Flight> {
+        Arc::clone(&self.0.read().0)
+    }
+
+    /// Resolves when all flights that have begun so far have ended.
+    pub(crate) fn barrier(&self) -> impl Future<Output = ()> + use<> {
+        let mut current = self.0.write();
+        let (earlier, released) = std::mem::replace(&mut *current, Flight::new());
+        earlier.next.get_or_init(|| Arc::clone(&current.0));
+        done(Some(released))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn barrier_waits_for_all_earlier_flights_and_for_no_later_one() {
+        let flights = Flights::default();
+        let early = flights.begin();
+        let mut barriers: Vec<_> = (0..50_000).map(|_| Box::pin(flights.barrier())).collect();
+        let _late = flights.begin();
+        assert!(barriers.iter_mut().all(|barrier| barrier.now_or_never().is_none()));
+        drop(early);
+        assert!(barriers.iter_mut().all(|barrier| barrier.now_or_never().is_some()));
+    }
+}
