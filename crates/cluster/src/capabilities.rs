@@ -21,6 +21,8 @@ pub(crate) struct Capabilities {
     pub(crate) symbols: bool,
     /// Knows that symbols can move to the node where their quotes arrive.
     pub(crate) attract: bool,
+    /// Hands the sessions of devices over with forwarding and a barrier.
+    pub(crate) sessions: bool,
 }
 
 impl Capabilities {
@@ -34,6 +36,7 @@ impl Capabilities {
         open: true,
         symbols: true,
         attract: true,
+        sessions: true,
     };
 
     pub(crate) fn write(self) -> Vec<String> {
@@ -46,6 +49,7 @@ impl Capabilities {
             ("open", self.open),
             ("symbols", self.symbols),
             ("attract", self.attract),
+            ("sessions", self.sessions),
         ];
         named.into_iter().filter(|(_, is_named)| *is_named).map(|(name, _)| name.to_owned()).collect()
     }
@@ -64,6 +68,7 @@ impl Capabilities {
                 "open" => capabilities.open = true,
                 "symbols" => capabilities.symbols = true,
                 "attract" => capabilities.attract = true,
+                "sessions" => capabilities.sessions = true,
                 _ => unknown += 1,
             }
         }

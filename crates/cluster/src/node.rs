@@ -255,6 +255,10 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.attract)
     }
 
+    fn hands_over_sessions(&self, node: &NodeId) -> bool {
+        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.sessions)
+    }
+
     fn relink(&self, peer: &NodeId) {
         if let Some(link) = self.mesh.links.load().get(peer) {
             link.cancel.cancel();

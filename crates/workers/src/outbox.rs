@@ -12,6 +12,7 @@
 
 mod burst;
 mod join;
+mod rewrite;
 mod write;
 
 use std::{
@@ -27,6 +28,7 @@ use tickwire_pubsub::{Broadcast, Class, Cursor, Epoch, OriginId, Role, Stamp};
 use self::{
     burst::PendingBursts,
     join::{BeforeReply, Join, Numbered, UpdateLimit},
+    rewrite::{Rewrite, Rewrites},
 };
 pub(crate) use self::{
     burst::{BurstId, Bursts},
@@ -61,6 +63,7 @@ pub(crate) struct Outbox {
     /// The number of updates that were replaced by newer ones before they were written.
     merged: u64,
     joins: Vec<Option<Box<Join>>>,
+    rewrites: Rewrites,
 }
 
 enum Entry {
@@ -105,6 +108,7 @@ impl Outbox {
             written: 0,
             merged: 0,
             joins: Vec::new(),
+            rewrites: Rewrites::default(),
         }
     }
 
@@ -171,6 +175,11 @@ impl Outbox {
         self.joins[slot] = Some(Box::new(Join::new(origin)));
     }
 
+    /// Changes each frame of a join before it is written.
+    pub(crate) fn rewrite_frames(&mut self, slot: u32, rewrite: Rewrite) {
+        self.rewrites.set(slot, rewrite);
+    }
+
     /// Starts to send published messages, after the join's reply has been queued. Messages that were collected in the meantime come first.
     /// Messages that `floor` covers are omitted.
     pub(crate) fn start_join(
@@ -207,6 +216,7 @@ impl Outbox {
         self.keep_changes(slots);
         for slot in slots {
             self.joins.get_mut(*slot as usize).and_then(Option::take);
+            self.rewrites.remove(*slot);
         }
         for entry in &mut self.entries {
             if matches!(entry, Entry::Latest { slot, .. } if !is_open(&self.joins, *slot)) {
@@ -226,7 +236,7 @@ impl Outbox {
     /// Adds a whole burst of a join's topic, to be written before the turn ends. `false`: the caller must [offer](Self::offer) the messages one
     /// by one, because other data waits or the join does not need exactly these messages.
     pub(crate) fn queue_burst(&mut self, slot: u32, id: BurstId, bursts: &mut Bursts) -> bool {
-        if self.blocked || !self.entries.is_empty() {
+        if self.blocked || !self.entries.is_empty() || self.rewrites.get(slot).is_some() {
             return false;
         }
         let Some(Some(join)) = self.joins.get(slot as usize) else { return false };
@@ -285,7 +295,8 @@ impl Outbox {
         }
         match message.class {
             Class::Lossless => {
-                if let Some(frame) = self.encoding.frame(message).cloned() {
+                if let Some(frame) = self.encoding.frame(message) {
+                    let frame = self.rewrites.get(slot).map_or_else(|| frame.clone(), |rewrite| rewrite(frame));
                     self.append(Entry::Lossless(frame));
                 }
                 OfferResult::Accepted

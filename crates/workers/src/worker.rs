@@ -204,6 +204,13 @@ impl Worker {
         socket.subscriptions[slot_index] = Some(Subscribed { topic: topic.clone(), index });
     }
 
+    /// Has each shared frame of a subscription changed for this socket before it is written. Call it before [`start`](Self::start).
+    pub fn rewrite_frames(&mut self, key: usize, slot: u32, rewrite: impl Fn(&[u8]) -> Bytes + Send + 'static) {
+        if let Some(socket) = self.sockets.get_mut(key) {
+            socket.outbox.rewrite_frames(slot, Box::new(rewrite));
+        }
+    }
+
     /// Starts to deliver the messages of a subscription, first those that were kept. Messages up to `floor` are omitted, because the client has
     /// them. With an interval, the client receives at most one update in this time.
     pub fn start(&mut self, key: usize, slot: u32, floor: Option<Stamp>, min_interval: Option<Duration>) {

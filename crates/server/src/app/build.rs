@@ -25,13 +25,14 @@ use crate::{
     config::{Config, DevKey},
     disconnect::Disconnects,
     feeds::{RunningFeeds, SavedMarket},
+    gateways::mqtt::{AllTickers, Gateway, MqttWorker},
     http::{SocketGateway, longpoll::SessionTokens},
     idempotency::IdempotencyKeys,
     layout::Layout,
     lifecycle::{Lifecycle, Tasks},
     listener::{self, BindError, Bound, HttpTimeouts, Port, PortKind, PortParts},
     live::{self, LiveSettings, Snapshot},
-    mqtt::{Gateway, Hub, HubParts, MqttRows, MqttWorker, Saver},
+    messages::{BrokerRows, Hub, HubParts},
     observe::{Departures, MemoryHistory, Observer},
     part_settings,
     persistence::{BarRows, Persistence, RoomRows, SharedRows},
@@ -174,9 +175,7 @@ impl Node {
             peers: peers.clone(),
             tasks: lifecycle.backend.clone(),
         };
-        let config = Arc::clone(&live.load());
-        let saver = config.config.store.place.as_ref().map(|place| Saver::new(place.is_shared()));
-        let hub = Arc::new(Hub::new(parts, config.config.mqtt.clone(), config.config.has_mqtt(), saver));
+        let hub = Arc::new(Hub::new(parts));
         let channels = ChannelParts {
             market: market.clone(),
             derived: Arc::clone(&derived),
@@ -187,9 +186,12 @@ impl Node {
             hub: Arc::clone(&hub),
         };
         let router = channels.router(&live.load());
-        let workers = workers(&live.load().config, &layout, router, &pubsub, &limiter, &lifecycle, &hub)?;
+        let tickers = Arc::<AllTickers>::default();
+        let mqtt = |worker: &WorkerHandle| MqttWorker::new(Arc::clone(&hub), Arc::clone(&tickers), worker);
+        let workers = workers(&live.load().config, &layout, router, &pubsub, &limiter, &lifecycle, mqtt)?;
         let mqtt = Arc::new(Gateway {
             hub,
+            tickers,
             limiter: Arc::clone(&limiter),
             workers: workers.clone(),
             lifecycle: lifecycle.clone(),
@@ -201,7 +203,7 @@ impl Node {
         let room_rows = RoomRows::new(Arc::clone(&rooms), live.clone());
         let state_rows = SharedRows::new(Arc::clone(&states), is_shared && !peers.is_single_node());
         let doc_rows = SharedRows::new(Arc::clone(&documents), is_shared && !peers.is_single_node());
-        let mqtt_rows = MqttRows(Arc::clone(&mqtt.hub));
+        let mqtt_rows = BrokerRows(Arc::clone(&mqtt.hub.broker));
         let saved_rows: Vec<Box<dyn SavedRows>> = vec![
             Box::new(Arc::clone(&bar_rows)),
             Box::new(room_rows),
@@ -313,7 +315,7 @@ impl Node {
 fn describe_metrics() {
     static DESCRIBED: Once = Once::new();
     telemetry::recorder();
-    DESCRIBED.call_once(crate::mqtt::metrics::describe);
+    DESCRIBED.call_once(crate::messages::metrics::describe);
 }
 
 /// The nodes of a cluster share the key of their session tokens. A single node uses a random key.
@@ -355,13 +357,13 @@ fn workers(
     pubsub: &PubSub,
     limiter: &Arc<ConnectionLimiter>,
     lifecycle: &Lifecycle,
-    hub: &Arc<Hub>,
+    mqtt: impl Fn(&WorkerHandle) -> MqttWorker,
 ) -> Result<Workers, BuildError> {
     let mut workers = part_settings::workers(config, layout);
     let limiter = Arc::clone(limiter);
     workers.join_limit = Some(Arc::new(move |socket, now| limiter.admission.join(socket, now)));
     let mqtt = |worker: &WorkerHandle| {
-        let mqtt = config.has_mqtt().then(|| MqttWorker::new(Arc::clone(hub), worker));
+        let mqtt = config.has_mqtt().then(|| mqtt(worker));
         mqtt.into_iter().map(|mqtt| Box::new(mqtt) as Box<dyn Protocol>).collect()
     };
     Workers::start_with(workers, router, pubsub, &Handle::current(), lifecycle.backend.tracker(), mqtt)

@@ -11,7 +11,7 @@ use crate::{
     config::ChannelKind,
     demo,
     live::{ChannelSetting, Route, Snapshot},
-    mqtt::{Hub, MessagesKind},
+    messages::{Hub, MessagesKind},
     renewal::Renewer,
     topics::{
         derived::{DerivedKind, DerivedTopics},

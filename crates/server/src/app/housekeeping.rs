@@ -49,8 +49,14 @@ impl Node {
         });
         self.supervise("heartbeat", measure_delay);
         if self.live.load().config.has_mqtt() {
-            let hub = Arc::clone(&self.mqtt.hub);
-            self.supervise("mqtt", move |cancel| Arc::clone(&hub).run(cancel));
+            let mqtt = Arc::clone(&self.mqtt);
+            self.supervise("mqtt", move |cancel| {
+                let mqtt = Arc::clone(&mqtt);
+                async move {
+                    let broker = Arc::clone(&mqtt.hub.broker).run(Box::pin(cancel.clone().cancelled_owned()));
+                    tokio::join!(broker, mqtt.tickers.run(&mqtt.hub, &cancel));
+                }
+            });
         }
         let live = self.live.clone();
         self.supervise("token keys", move |cancel| {

@@ -29,7 +29,7 @@ impl PeerMessageHandler {
     /// Each subsystem with messages between nodes has one line here. They learn of links and members in this order.
     pub(super) fn new(node: &Node) -> Self {
         let mut handlers = Handlers::default();
-        node.mqtt.hub.register(&mut handlers);
+        node.mqtt.hub.broker.register(&mut handlers);
         node.rooms.rules.register(&mut handlers);
         shared::register(&node.states, &node.documents, &mut handlers);
         node.quotes.register(&mut handlers);

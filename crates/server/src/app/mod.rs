@@ -94,7 +94,10 @@ impl App {
             () = node.join_cluster() => {}
             () = stop.drain_requested() => {}
         }
-        let _ = node.mqtt.hub.has_joined.set(());
+        tokio::select! {
+            () = node.mqtt.hub.broker.join() => {}
+            () = stop.drain_requested() => {}
+        }
         let feeds = node.live.load().config.feeds.clone();
         node.feeds.replace(&feeds).await;
         if let Some(sources) = sources {

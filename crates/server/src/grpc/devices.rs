@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::stream;
+use tickwire_broker::{CommandOutcome, is_device_name};
 use tickwire_proto::v1::{self as pb, send_command_response::Status};
 use tonic::{Code, Request};
 
@@ -10,7 +11,7 @@ use super::{Answers, GrpcState, Incoming, call::Call, error::GrpcError, read::on
 use crate::{
     auth::Principal,
     idempotency::{Claim, KEY_BYTES_MAX, Key, UNFINISHED_MAX, fingerprint},
-    mqtt::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, CommandOutcome, is_device_name},
+    messages::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX},
 };
 
 /// `ListDevices`
@@ -22,7 +23,7 @@ pub(super) async fn list(
     let principal = state.live.load().auth.identify_request(request.metadata().as_ref()).await?;
     principal.may_use_devices()?;
     call.with_deadline(only(request.into_inner())).await?;
-    let devices = call.with_deadline(async { Ok(state.hub.all_devices().await) }).await?;
+    let devices = call.with_deadline(async { Ok(state.hub.broker.all_devices().await) }).await?;
     Ok(Box::pin(stream::iter([Ok(pb::ListDevicesResponse { devices })])))
 }
 
@@ -108,7 +109,7 @@ async fn send(state: &Arc<GrpcState>, request: pb::SendCommandRequest) -> Result
     let deadline = deadline(&request);
     let pb::SendCommandRequest { device, payload, reply, .. } = request;
     let failed = |code, reason, message: String| Err(GrpcError::new(code, reason, message));
-    match state.hub.send_command(&device, payload, reply, deadline).await {
+    match state.hub.broker.send_command(&device, payload, reply, deadline).await {
         CommandOutcome::Sent => Ok(answer(Status::Sent, Vec::new())),
         CommandOutcome::Delivered => Ok(answer(Status::Delivered, Vec::new())),
         CommandOutcome::Replied(reply) => Ok(answer(Status::Replied, reply.to_vec())),

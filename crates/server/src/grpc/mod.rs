@@ -45,7 +45,7 @@ use crate::{
     idempotency::IdempotencyKeys,
     lifecycle::Lifecycle,
     live::LiveSettings,
-    mqtt::Hub,
+    messages::Hub,
     observe::Observer,
     streams::{StreamRegistry, TOPICS_COUNTED},
     topics::state::States,

@@ -12,6 +12,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
+use tickwire_broker::{CommandOutcome, is_device_name};
 
 use super::{
     Client, HttpState, Writer, body,
@@ -20,7 +21,7 @@ use super::{
 use crate::{
     config::{parse_duration, show_duration},
     idempotency::{UNFINISHED_MAX, fingerprint},
-    mqtt::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, CommandOutcome, is_device_name},
+    messages::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX},
     problem::HttpProblem,
 };
 
@@ -37,7 +38,7 @@ pub(super) struct CommandParams {
 /// `GET /v1/devices`: the devices that are connected to any node.
 pub(super) async fn list(State(state): State<Arc<HttpState>>, client: Client) -> Result<Response, HttpProblem> {
     client.principal.may_use_devices()?;
-    let devices = state.mqtt.hub.all_devices().await;
+    let devices = state.mqtt.hub.broker.all_devices().await;
     Ok(([(header::CACHE_CONTROL, "no-store")], axum::Json(json!({"devices": devices}))).into_response())
 }
 
@@ -75,7 +76,7 @@ pub(super) async fn command(
     })?;
     let fingerprint = fingerprint(&format!("command:{}:{device}", device.len()), &payload);
     let send = async || {
-        let outcome = state.mqtt.hub.send_command(&device, payload, reply, deadline).await;
+        let outcome = state.mqtt.hub.broker.send_command(&device, payload, reply, deadline).await;
         answer(&device, outcome)
     };
     let lasts = deadline + UNFINISHED_MAX;

@@ -31,9 +31,9 @@ use super::{
 };
 use crate::{
     admission::{Connection, Via},
+    gateways::mqtt::Gateway,
     lifecycle::Tasks,
     metrics::{self, Counted},
-    mqtt::Gateway,
     telemetry::Throttle,
 };
 

@@ -36,8 +36,8 @@ pub(crate) use self::{
 };
 use crate::{
     admission::{ConnectionLimiter, LimitExceeded},
+    gateways::mqtt::Gateway,
     lifecycle::Tasks,
-    mqtt::Gateway,
     problem::HttpProblem,
     tls::{Alpn, Tls},
 };

@@ -51,9 +51,9 @@ use super::{
 };
 use crate::{
     admission::{Connection, ConnectionLimiter, LimitExceeded, Via},
+    gateways::mqtt::Gateway,
     lifecycle::Tasks,
     metrics::{self, Counted},
-    mqtt::Gateway,
     tls::Tls,
 };
 

@@ -15,7 +15,7 @@ use super::Observer;
 use crate::telemetry::Counters;
 use crate::{
     memory::{self, ResidentMemory},
-    metrics, mqtt, telemetry,
+    messages, metrics, telemetry,
 };
 
 /// How often the memory is measured, and how many measurements show its growth.
@@ -108,7 +108,12 @@ impl Observer {
         self.hub.sample();
         let counters = Counters::new(telemetry::recorder().render());
         let counted = |name| Counters::whole(counters.sum(name));
-        let of_mqtt = [mqtt::metrics::QUEUED_BYTES, mqtt::metrics::RETAINED_BYTES, mqtt::metrics::MISSED_BYTES];
+        let of_mqtt = [
+            messages::metrics::QUEUED_BYTES,
+            messages::metrics::RETAINED_BYTES,
+            messages::metrics::MISSED_BYTES,
+            messages::metrics::KNOWN_BYTES,
+        ];
         let mut parts = vec![
             ("sockets", sockets.sockets as u64),
             // Those that are kept for clients that resume.

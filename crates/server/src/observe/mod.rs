@@ -34,7 +34,7 @@ use crate::{
     feeds::RunningFeeds,
     lifecycle::{Check, Lifecycle},
     live::LiveSettings,
-    mqtt::Hub,
+    messages::Hub,
     persistence::Persistence,
     topics::{doc::Documents, room::Rooms, state::States},
 };

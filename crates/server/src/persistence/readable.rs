@@ -5,7 +5,7 @@ use tickwire_state::{Records, SharedDocument};
 use tickwire_store::Entry;
 
 use super::{QUOTES, bars, rooms, shared};
-use crate::{mqtt, topics::shared::Content};
+use crate::topics::shared::Content;
 
 /// Whether the node can read a row. Those of other programs count as readable.
 pub(crate) fn is_readable(row: &Entry) -> bool {
@@ -20,8 +20,8 @@ pub(crate) fn is_readable(row: &Entry) -> bool {
         shared::is_readable::<Records>(row)
     } else if row.key.starts_with(<SharedDocument as Content>::ROWS) {
         shared::is_readable::<SharedDocument>(row)
-    } else if row.key.starts_with(mqtt::ROWS) {
-        mqtt::is_readable_row(row)
+    } else if row.key.starts_with(tickwire_broker::ROWS) {
+        tickwire_broker::is_readable_row(&row.key, &row.value)
     } else {
         true
     }

@@ -125,6 +125,12 @@ impl Client {
         self.expect(SUBACK).await.pop().unwrap()
     }
 
+    /// Subscribes with version 5, these properties and these options.
+    async fn subscribe_with(&mut self, filter: &str, properties: &[u8], options: u8) {
+        self.send(&packet(SUBSCRIBE, &[&[0, 1], properties, &text(filter), &[options]])).await;
+        assert_eq!(self.expect(SUBACK).await.pop(), Some(options & 3));
+    }
+
     /// Publishes with QoS 1, and returns the code of the PUBACK.
     async fn publish(&mut self, topic: &str, retain: bool) -> u8 {
         let header = PUBLISH | 2 | u8::from(retain);
@@ -201,6 +207,95 @@ async fn bridge_gets_messages_of_others_with_their_retain_flag_and_no_echo() {
     bridge.publish("hall/own", false).await;
     Client::open(&node, V3_1_1, "other").await.publish("hall/other", true).await;
     assert_eq!(bridge.expect(PUBLISH | 1).await, [text("hall/other"), b"1".to_vec()].concat());
+    node.end().await;
+}
+
+const ROOMS: &str =
+    r#"channel=[{pattern = "room:*", kind = "room", join = "token", write = "token", broadcast = ["say"]}]"#;
+const IDENTIFIER_7: [u8; 3] = [2, 0x0b, 7];
+const NO_LOCAL: u8 = 0x04;
+const NO_RETAINED: u8 = 0x20;
+
+fn contains(bytes: &[u8], part: &[u8]) -> bool {
+    bytes.windows(part.len()).any(|window| window == part)
+}
+
+#[tokio::test]
+async fn room_obeys_no_local_and_the_subscription_identifier() {
+    let node = start(&[ROOMS]).await;
+    let mut client = Client::open(&node, V5, "bridge").await;
+    client.subscribe_with("room/a", &IDENTIFIER_7, NO_LOCAL).await;
+    assert_eq!(client.publish("room/a", false).await, 0);
+    let mut other = Client::open(&node, V5, "other").await;
+    other.send(&packet(PUBLISH, &[&text("room/a"), &[0], b"2"])).await;
+    let message = client.expect(PUBLISH).await;
+    assert!(message.ends_with(b"2") && contains(&message, &IDENTIFIER_7[1..]), "{message:x?}");
+    node.end().await;
+}
+
+#[tokio::test]
+async fn room_refuses_a_retained_message() {
+    let node = start(&[ROOMS]).await;
+    assert_eq!(Client::open(&node, V5, "five").await.publish("room/a", true).await, 0x83);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn ticker_obeys_retain_handling_and_the_subscription_identifier() {
+    let node = start(&[]).await;
+    publish_symbols(&node, 1, "1").await;
+    let mut with_retained = Client::open(&node, V5, "first").await;
+    with_retained.subscribe_with("ticker/S0", &IDENTIFIER_7, 0).await;
+    assert!(contains(&with_retained.expect(PUBLISH | 1).await, &IDENTIFIER_7[1..]));
+    let mut client = Client::open(&node, V5, "second").await;
+    client.subscribe_with("ticker/S0", &IDENTIFIER_7, NO_RETAINED).await;
+    // The answer shows that the subscription has begun.
+    client.send(&PINGREQ).await;
+    client.expect(PINGRESP).await;
+    publish_symbols(&node, 1, "2").await;
+    let update = client.expect(PUBLISH).await;
+    assert!(contains(&update, br#""bid":"2""#) && contains(&update, &IDENTIFIER_7[1..]), "{update:x?}");
+    node.end().await;
+}
+
+#[tokio::test]
+async fn first_level_can_be_a_mac_address() {
+    let node = start(&[]).await;
+    let mut subscriber = Client::open(&node, V3_1_1, "subscriber").await;
+    assert_eq!(subscriber.subscribe("aa:bb:cc/+").await, 0);
+    Client::open(&node, V3_1_1, "sensor").await.publish("aa:bb:cc/temp", false).await;
+    assert_eq!(subscriber.expect(PUBLISH).await, [text("aa:bb:cc/temp"), b"1".to_vec()].concat());
+    assert_eq!(Client::open(&node, V5, "five").await.publish("device:other/commands", false).await, 0x90);
+    node.end().await;
+}
+
+#[tokio::test]
+async fn connack_names_a_shortened_session_expiry() {
+    let node = start(&["mqtt.session_expiry_max=60s"]).await;
+    let an_hour = [5, 0x11, 0, 0, 0x0e, 0x10];
+    let connect = packet(0x10, &[V5, &[0xc0, 0, 0], &an_hour, &text("five"), &text("x"), &text(PUBLISHER)]);
+    let stream = BufReader::new(TcpStream::connect(node.addresses.mqtt.unwrap()).await.unwrap());
+    let mut client = Client { stream, protocol: V5 };
+    client.send(&connect).await;
+    assert!(contains(&client.expect(CONNACK).await, &[0x11, 0, 0, 0, 60]));
+    node.end().await;
+}
+
+/// The subscriber acknowledges nothing until all messages wait for it.
+#[tokio::test]
+async fn connected_subscriber_gets_a_burst_beyond_the_count_for_offline_clients() {
+    const BURST: usize = 4_000;
+    let node = start(&[]).await;
+    let mut subscriber = Client::open(&node, V5, "subscriber").await;
+    subscriber.subscribe_with("home/#", &[0], 1).await;
+    let mut publisher = Client::open(&node, V5, "publisher").await;
+    for _ in 0..BURST {
+        assert_eq!(publisher.publish("home/a", false).await, 0);
+    }
+    for _ in 0..BURST {
+        let message = subscriber.expect(PUBLISH | 2).await;
+        subscriber.send(&packet(PUBACK, &[&message[text("home/a").len()..][..2]])).await;
+    }
     node.end().await;
 }
 

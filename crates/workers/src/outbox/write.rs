@@ -175,10 +175,16 @@ impl Outbox {
     fn write_some(&mut self, socket: &mut impl Write, tally: &mut Tally) -> io::Result<()> {
         let mut cursor_updates: SmallVec<[Option<CursorUpdate>; FRAMES_PER_WRITE]> = SmallVec::new();
         let result = {
-            let Self { encoding, entries, joins, .. } = self;
+            let Self { encoding, entries, joins, rewrites, .. } = self;
             let mut pieces: SmallVec<[Piece<'_>; FRAMES_PER_WRITE]> = SmallVec::new();
             for entry in entries.iter().take(FRAMES_PER_WRITE) {
-                let (piece, cursor_update) = piece_of(entry, encoding, joins);
+                let (mut piece, cursor_update) = piece_of(entry, encoding, joins);
+                if let Entry::Latest { slot, .. } = entry
+                    && let Some(rewrite) = rewrites.get(*slot)
+                    && !piece.bytes().is_empty()
+                {
+                    piece = Piece::Own(rewrite(piece.bytes()));
+                }
                 pieces.push(piece);
                 cursor_updates.push(cursor_update);
             }

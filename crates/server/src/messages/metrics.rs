@@ -21,6 +21,12 @@ pub(crate) const QUEUED: &str = "tickwire_mqtt_queued_messages";
 pub(crate) const QUEUED_BYTES: &str = "tickwire_mqtt_queued_bytes";
 /// The memory of the messages that wait for nodes that cannot be reached.
 pub(crate) const MISSED_BYTES: &str = "tickwire_mqtt_missed_bytes";
+/// The memory of the messages on their way to other nodes.
+pub(crate) const SENDING_BYTES: &str = "tickwire_mqtt_sending_bytes";
+/// The memory of the ids by which sessions recognise repeated messages.
+pub(crate) const KNOWN_BYTES: &str = "tickwire_mqtt_known_ids_bytes";
+/// The keys of all nodes in the directory of sessions and subscriptions.
+pub(crate) const DIRECTORY_KEYS: &str = "tickwire_mqtt_directory_keys";
 /// Changes of sessions and messages that are not in the store yet.
 pub(crate) const UNSAVED: &str = "tickwire_mqtt_unsaved_changes";
 /// Messages that clients have published.
@@ -33,12 +39,12 @@ pub(crate) const DROPPED: &str = "tickwire_mqtt_dropped_total";
 pub(crate) const REFUSED: &str = "tickwire_mqtt_refused_total";
 
 /// Counters that are updated for each message.
-pub(super) struct Counters {
-    pub(super) published: Counter,
-    pub(super) delivered: Counter,
+pub(crate) struct Counters {
+    pub(crate) published: Counter,
+    pub(crate) delivered: Counter,
 }
 
-pub(super) static COUNTERS: LazyLock<Counters> =
+pub(crate) static COUNTERS: LazyLock<Counters> =
     LazyLock::new(|| Counters { published: counter!(PUBLISHED), delivered: counter!(DELIVERED) });
 
 /// Registers the descriptions of all metrics.
@@ -55,14 +61,32 @@ pub(crate) fn describe() {
         Unit::Bytes,
         "Memory of the MQTT messages that wait for nodes that cannot be reached"
     );
+    describe_gauge!(SENDING_BYTES, Unit::Bytes, "Memory of the MQTT messages on their way to other nodes");
+    describe_gauge!(KNOWN_BYTES, Unit::Bytes, "Memory of the ids by which MQTT sessions recognise repeated messages");
+    describe_gauge!(
+        DIRECTORY_KEYS,
+        Unit::Count,
+        "Keys of all nodes in the directory of MQTT sessions and subscriptions"
+    );
     describe_gauge!(UNSAVED, Unit::Count, "Changes of MQTT sessions and messages that are not in the store yet");
     describe_counter!(PUBLISHED, Unit::Count, "Messages that MQTT clients have published");
     describe_counter!(DELIVERED, Unit::Count, "Messages sent to MQTT clients, without those of tickers and rooms");
     describe_counter!(DROPPED, Unit::Count, "MQTT messages that were not delivered, by reason");
     describe_counter!(REFUSED, Unit::Count, "What MQTT clients were refused, by reason");
-    for name in
-        [SESSIONS, CONNECTIONS, SUBSCRIPTIONS, RETAINED, RETAINED_BYTES, QUEUED, QUEUED_BYTES, MISSED_BYTES, UNSAVED]
-    {
+    for name in [
+        SESSIONS,
+        CONNECTIONS,
+        SUBSCRIPTIONS,
+        RETAINED,
+        RETAINED_BYTES,
+        QUEUED,
+        QUEUED_BYTES,
+        SENDING_BYTES,
+        MISSED_BYTES,
+        KNOWN_BYTES,
+        DIRECTORY_KEYS,
+        UNSAVED,
+    ] {
         gauge!(name).set(0.0);
     }
     for reason in [
@@ -81,14 +105,14 @@ pub(crate) fn describe() {
     LazyLock::force(&COUNTERS);
 }
 
-pub(super) fn dropped(reason: &'static str, messages: usize) {
+pub(crate) fn dropped(reason: &'static str, messages: usize) {
     if messages > 0 {
         counter!(DROPPED, "reason" => reason).increment(messages as u64);
     }
 }
 
 /// Counts a refusal. Returns its code for the log.
-pub(super) fn refused(reason: Reason) -> &'static str {
+pub(crate) fn refused(reason: Reason) -> &'static str {
     let code = match reason {
         Reason::NotAuthorized => "mqtt_not_authorized",
         Reason::BadCredentials | Reason::BadAuthenticationMethod => "mqtt_bad_credentials",

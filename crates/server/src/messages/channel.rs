@@ -7,19 +7,22 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use tickwire_broker::{Filter, Message, Published, Qos, Refusal as MessageRefusal, UserDelivery};
 use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
     json::canonical,
 };
-use tickwire_mqtt::{Message, Qos, Reason};
 use tickwire_pubsub::Payload;
 
 use super::{
-    hub::{EVENT, Hub},
+    hub::Hub,
     rights::{Topics, topic_of},
-    user_messages::{UserDelivery, is_to_user, with_sender},
+    users::{is_to_user, with_sender},
 };
 use crate::{access, auth::Principal};
+
+/// The event of these messages for Phoenix clients.
+pub(super) const EVENT: &str = "message";
 
 /// The event that sends a message to another user.
 const SEND: &str = "send";
@@ -39,16 +42,15 @@ impl Kind for MessagesKind {
             return Refusal::reason("unauthorized").into();
         }
         let joined = Joined::new(MessagesChannel { hub: Arc::clone(&self.hub) });
-        let joined = match self.hub.retained_on(&topic_of(&request.topic)) {
+        let joined = match self.hub.broker.retained_on(&topic_of(&request.topic)) {
             Some(message) => joined.push(EVENT, to_payload(&message.payload)),
             None => joined,
         };
-        if !is_to_user(&request.topic) {
-            return joined.into();
-        }
-        let (hub, topic) = (Arc::clone(&self.hub), request.topic);
+        let of_user = is_to_user(&request.topic).then(|| Filter::new(&topic_of(&request.topic)).ok()).flatten();
+        let Some(filter) = of_user.filter(|filter| !filter.has_wildcard()) else { return joined.into() };
+        let broker = Arc::clone(&self.hub.broker);
         Joining::later(async move {
-            let kept = hub.take_kept_messages_of(&topic).await;
+            let kept = broker.take_kept_messages(&filter).await;
             Ok(kept.iter().fold(joined, |joined, message| joined.push(EVENT, to_payload(&message.payload))))
         })
     }
@@ -68,14 +70,14 @@ struct ToUser<'a> {
 }
 
 /// A message on its way to a user, or why it is refused.
-type Sending = Result<BoxFuture<'static, Result<UserDelivery, Reason>>, &'static str>;
+type Sending = Result<BoxFuture<'static, Result<UserDelivery, MessageRefusal>>, &'static str>;
 
 /// Sends a message on the topic of a user.
 fn send_to_user(hub: &Arc<Hub>, sender: Option<&Arc<Principal>>, name: &str, payload: &[u8]) -> Sending {
     let sender = sender.filter(|sender| Topics(&hub.live()).may_send(sender, name).is_ok()).ok_or("unauthorized")?;
     let payload = with_sender(payload, sender).ok_or("invalid payload")?;
     let message = Message::new(topic_of(name).into(), payload, Bytes::new(), Qos::AtLeastOnce, false);
-    Ok(hub.send_to_user(message, None))
+    Ok(Box::pin(hub.broker.send_to_user(message)))
 }
 
 /// Sends a message to another user. Phoenix clients only send on topics that they have joined, and nobody joins the topic of somebody else.
@@ -84,12 +86,12 @@ fn send_to_another(hub: &Arc<Hub>, sender: Option<&Arc<Principal>>, payload: &[u
     send_to_user(hub, sender, &format!("user:{}", message.to), message.payload.get().as_bytes())
 }
 
-fn answer_to_sender(sent: Result<UserDelivery, Reason>) -> (Status, Payload) {
+fn answer_to_sender(sent: Result<UserDelivery, MessageRefusal>) -> (Status, Payload) {
     match sent {
         Ok(UserDelivery::Delivered) => (Status::Ok, Payload::empty()),
         Ok(UserDelivery::Kept) => (Status::Ok, Payload::Json(Bytes::from_static(br#"{"kept":true}"#))),
         Ok(UserDelivery::Offline) => (Status::Error, reason_payload("offline")),
-        Err(Reason::QuotaExceeded) => (Status::Error, reason_payload("queue_full")),
+        Err(MessageRefusal::NoRoom | MessageRefusal::NodeFull) => (Status::Error, reason_payload("queue_full")),
         Err(_) => (Status::Error, reason_payload("busy")),
     }
 }
@@ -120,13 +122,13 @@ impl Channel for MessagesChannel {
             (EVENT, true) => {
                 let topic = topic_of(context.topic()).into();
                 let message = Message::new(topic, bytes.clone(), Bytes::new(), Qos::AtLeastOnce, false);
-                let answer = |published: Result<usize, Reason>| match published {
+                let answer = |published: Result<usize, MessageRefusal>| match published {
                     Ok(_) => (Status::Ok, Payload::empty()),
                     Err(_) => (Status::Error, reason_payload("busy")),
                 };
-                match self.hub.publish_everywhere(message, None, None) {
-                    Ok(published) => answer(published),
-                    Err(sending) => {
+                match self.hub.broker.publish(message) {
+                    Published::Now(published) => answer(published),
+                    Published::Later(sending) => {
                         context.defer(async move { answer(sending.await) });
                         return Flow::Continue;
                     }

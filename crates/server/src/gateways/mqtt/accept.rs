@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use tickwire_broker::{ConnectRefusal, Connecting};
 use tickwire_channels::{CloseCode, Workers, websocket::close_frame};
 use tickwire_mqtt::{
     Connect, DecodeError, Dialect, Packet, PacketLength, Reason, Version, Will, has_too_many_levels, write,
@@ -21,15 +22,9 @@ use tokio_rustls::server::TlsStream;
 
 use super::{
     PROTOCOL,
+    all_tickers::AllTickers,
     client::MqttClient,
-    hub::Hub,
-    metrics,
-    moves::FoundSession,
     publish::{ALIAS_MAX, RECEIVE_MAXIMUM},
-    rights::{Place, ShownTopic, Topics, name_of},
-    session::SessionId,
-    sessions::Attached,
-    user_messages::is_to_user,
     websocket::{self, FramedStart},
 };
 use crate::{
@@ -37,6 +32,7 @@ use crate::{
     admission::{Connection, ConnectionLimiter, LimitExceeded},
     auth::{AuthError, Identity, Principal, common_name, is_credential},
     lifecycle::Lifecycle,
+    messages::{Hub, Place, ShownTopic, Topics, is_to_user, metrics, session_id},
     telemetry,
 };
 
@@ -54,6 +50,7 @@ const GOODBYE: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct Gateway {
     pub(crate) hub: Arc<Hub>,
+    pub(crate) tickers: Arc<AllTickers>,
     pub(crate) limiter: Arc<ConnectionLimiter>,
     pub(crate) workers: Workers,
     pub(crate) lifecycle: Lifecycle,
@@ -122,6 +119,16 @@ impl From<AuthError> for Refused {
             _ => Reason::BadCredentials,
         };
         Self { reason, cause: error.to_string() }
+    }
+}
+
+impl From<ConnectRefusal> for Refused {
+    fn from(refusal: ConnectRefusal) -> Self {
+        let reason = match refusal {
+            ConnectRefusal::TooManySessions => Reason::QuotaExceeded,
+            ConnectRefusal::Unavailable => Reason::ServerUnavailable,
+        };
+        Self { reason, cause: refusal.to_string() }
     }
 }
 
@@ -253,9 +260,6 @@ impl Gateway {
         dialect: Dialect,
         Arrival { connection, certificate, framed }: Arrival,
     ) -> Result<MqttClient, Refused> {
-        if !self.hub.is_alone() {
-            self.hub.has_joined.wait().await;
-        }
         if self.lifecycle.refuses_sockets() {
             return Err(Reason::ServerUnavailable.into());
         }
@@ -267,10 +271,7 @@ impl Gateway {
             // MQTT-3.1.3-8
             return Err(Reason::InvalidClientId.into());
         }
-        if *principal.identity() == Identity::User(None) {
-            connect.session_expiry = 0;
-        }
-        let will = connect.will.take().filter(|will| !will.message.topic.starts_with(BRIDGE_STATES)).map(Arc::new);
+        let will = connect.will.take().filter(|will| !will.message.topic.starts_with(BRIDGE_STATES));
         if let Some(will) = &will {
             self.check_will(&principal, will).map_err(|reason| Refused {
                 reason,
@@ -279,22 +280,20 @@ impl Gateway {
         }
         let permit = self.limiter.admit_socket(&connection, principal.user().map(|user| &**user))?;
         let chosen = connect.client_id.is_empty().then(|| format!("auto-{:032x}", fastrand::u128(..)));
-        let id = SessionId::new(&principal, chosen.as_deref().unwrap_or(connect.client_id));
-        if !self.hub.has_room(&id) {
-            return Err(Reason::QuotaExceeded.into());
-        }
-        let found = match self.hub.is_alone() {
-            true => FoundSession::default(),
-            false => Box::pin(self.hub.find_session(&id)).await,
+        let connecting = Connecting {
+            id: session_id(&principal, chosen.as_deref().unwrap_or(connect.client_id)),
+            credential: Arc::clone(&principal) as _,
+            is_clean: connect.clean_start,
+            // Nobody could continue the session of a token without a user.
+            expiry: if *principal.identity() == Identity::User(None) { 0 } else { connect.session_expiry },
+            will,
+            window: connect.receive_maximum,
         };
-        let taken_from = found.taken_from.clone();
-        let Attached { session, number, is_present } =
-            self.hub.attach(id, Arc::clone(&principal), &connect, found, will.as_ref())?;
-        self.hub.announce_session(&session, number, taken_from);
+        let (session, is_present) = self.hub.broker.connect(connecting).await?;
         let limits = &self.hub.limits;
         let keep_alive_max = u16::try_from(limits.keep_alive_max.as_secs()).unwrap_or(u16::MAX);
         let keep_alive = if connect.keep_alive == 0 { keep_alive_max } else { connect.keep_alive.min(keep_alive_max) };
-        let expiry = self.hub.session_expiry(connect.session_expiry);
+        let expiry = session.expiry();
         let accepted = write::Accepted {
             // Version 3.1 reserves this byte, and its clients may take any value for an error.
             session_present: is_present && !dialect.is_3_1(),
@@ -310,12 +309,9 @@ impl Gateway {
             version: connect.version,
             dialect,
             is_websocket: framed.is_some(),
-            session,
-            number,
+            connection: session,
             accepted: write::accepted(connect.version, accepted),
             framed: Mutex::new(framed),
-            will: Mutex::new(will),
-            receive_maximum: connect.receive_maximum,
             alias_max: connect.alias_max,
             packet_max: connect.packet_max.map_or(usize::MAX, |max| max as usize),
             own_packet_max: limits.packet_bytes,
@@ -331,7 +327,8 @@ impl Gateway {
     /// A client may only have a will that it could also publish itself.
     fn check_will(&self, principal: &Principal, will: &Will) -> Result<(), Reason> {
         let live = self.hub.live();
-        let name = name_of(&will.message.topic).filter(|_| !has_too_many_levels(&will.message.topic));
+        let name =
+            Topics(&live).name_for_rights(&will.message.topic).filter(|_| !has_too_many_levels(&will.message.topic));
         let name = name.ok_or(Reason::InvalidTopic)?;
         match Topics(&live).may_send(principal, &name) {
             Ok(Place::Messages) if !is_to_user(&name) => Ok(()),
@@ -370,8 +367,7 @@ impl Gateway {
         });
         if let Err(error) = adopted {
             telemetry::refused("not_adopted", "socket refused", &error);
-            let will = client.will.lock().take();
-            self.hub.detach(&client.session, client.number, will);
+            client.connection.close();
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{borrow::Cow, fmt, sync::Arc};
 
+use tickwire_broker::Route;
 use tickwire_market::{Symbol, TICKER_PREFIX};
 use tickwire_mqtt::{Filter, LEVELS_MAX, Reason, has_too_many_levels};
 
@@ -45,7 +46,7 @@ pub(crate) fn topic_of(name: &str) -> String {
 }
 
 /// A refused topic or filter in the log: its beginning, and the limit if it has too many levels.
-pub(super) struct ShownTopic<'a>(pub(super) &'a str);
+pub(crate) struct ShownTopic<'a>(pub(crate) &'a str);
 
 impl fmt::Display for ShownTopic<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -65,6 +66,20 @@ impl fmt::Display for ShownTopic<'_> {
 pub(crate) struct Topics<'a>(pub(crate) &'a Snapshot);
 
 impl Topics<'_> {
+    /// The name by which the rights to a topic are checked. Other protocols have no name for a topic with a colon in its first level, such as a MAC
+    /// address. It gets one with `%3A` instead, unless it looks like a name with its own rules: `ticker:EURUSD` is a mistake for `ticker/EURUSD`.
+    pub(crate) fn name_for_rights(self, topic: &str) -> Option<Cow<'_, str>> {
+        if let Some(name) = name_of(topic) {
+            return Some(name);
+        }
+        let (first, rest) = topic.split_at(topic.find('/').unwrap_or(topic.len()));
+        let name = first.replace(':', "%3A") + &rest.replacen('/', ":", 1);
+        let is_ordinary = TopicOwner::of(topic).is_none()
+            && std::ptr::eq(self.0.mqtt_channel_of(topic)?, self.0.mqtt_channel_of(&name)?)
+            && matches!(self.find(&name), Ok((Place::Messages, _)));
+        is_ordinary.then_some(Cow::Owned(name))
+    }
+
     /// Checks whether a client may receive the messages of a topic, by its name.
     ///
     /// # Errors
@@ -94,7 +109,7 @@ impl Topics<'_> {
             let owned_by_another = owned_below(filter.prefix(), |owner| !owner.admits(principal));
             return if owned_by_another { Err(Reason::NotAuthorized) } else { Ok(Place::Messages) };
         }
-        self.may_read(principal, &name_of(filter.levels()).ok_or(Reason::InvalidFilter)?)
+        self.may_read(principal, &self.name_for_rights(filter.levels()).ok_or(Reason::InvalidFilter)?)
     }
 
     /// Finds the kind of a topic and its rights.
@@ -116,9 +131,15 @@ impl Topics<'_> {
     }
 }
 
-/// Whether all topics that begin with these levels belong to the client.
-pub(crate) fn owns_all_below(principal: &Principal, prefix: &str) -> bool {
-    owned_below(prefix, |owner| owner.admits(principal))
+/// How the messages of a subscription reach a client that may have it.
+pub(crate) fn route_of(principal: &Principal, filter: &Filter, place: &Place) -> Route {
+    match place {
+        Place::Ticker(_) | Place::Room(_) => Route::Gateway,
+        Place::Messages if filter.has_wildcard() && !owned_below(filter.prefix(), |owner| owner.admits(principal)) => {
+            Route::Checked
+        }
+        Place::Messages => Route::Session,
+    }
 }
 
 /// Whether all topics that begin with these levels have one owner, and it is such an owner.

@@ -4,28 +4,28 @@ use std::{collections::VecDeque, sync::Arc};
 
 use ::metrics::{Gauge, gauge};
 use bytes::Bytes;
+use tickwire_broker::{Address, CloseCause, Signal};
 use tickwire_channels::websocket::{Decoder, Incoming, close_frame, pong_frame};
 use tickwire_mqtt::{Ack, DecodeError, Disconnect, Packet, PacketLength, Reason, Version, write};
 use tickwire_workers::{CloseReason, Protocol, Worker, WorkerHandle, catch_panic};
 
 use super::{
+    all_tickers::AllTickers,
     client::{MqttClient, reason_of},
-    command::{Command, ConnectionAddress},
-    hub::{Hub, WorkerQueue},
+    command::{Command, WorkerQueue},
     live_topics::FollowedTopics,
-    metrics,
     publish::{PendingAck, SentTopic},
-    rights::ShownTopic,
-    session::ConnectionPlace,
     websocket,
 };
+use crate::messages::{Hub, ShownTopic, metrics};
 
 /// The MQTT connections of one worker.
 pub(crate) struct MqttWorker {
     pub(super) hub: Arc<Hub>,
+    pub(super) tickers: Arc<AllTickers>,
     pub(super) handle: WorkerHandle,
     pub(super) queue: Arc<WorkerQueue>,
-    commands: VecDeque<(ConnectionAddress, Command)>,
+    commands: VecDeque<(Address, Command)>,
     sockets: Vec<Option<Box<Socket>>>,
     connections: Gauge,
 }
@@ -46,6 +46,8 @@ pub(super) struct Socket {
     /// The topics that the client knows by their numbers, which begin with 1.
     pub(super) own_aliases: Vec<Arc<str>>,
     pub(super) followed: FollowedTopics,
+    /// Whether the client has published with QoS 2 on this connection.
+    pub(super) has_exactly_once: bool,
     /// Why the server closes the connection, if the general reason is not enough.
     end: Option<Reason>,
 }
@@ -56,13 +58,12 @@ pub(super) fn socket_memory() -> usize {
 }
 
 impl MqttWorker {
-    pub(crate) fn new(hub: Arc<Hub>, handle: &WorkerHandle) -> Self {
-        let queue = Arc::new(handle.command_queue());
-        hub.add_worker(Arc::clone(&queue));
+    pub(crate) fn new(hub: Arc<Hub>, tickers: Arc<AllTickers>, handle: &WorkerHandle) -> Self {
         Self {
             hub,
+            tickers,
             handle: handle.clone(),
-            queue,
+            queue: Arc::new(WorkerQueue(handle.command_queue())),
             commands: VecDeque::new(),
             sockets: Vec::new(),
             connections: gauge!(metrics::CONNECTIONS),
@@ -146,8 +147,8 @@ impl Turn<'_> {
             Ok(Packet::PubRec(ack)) => self.received(key, client, ack),
             Ok(Packet::PubRel(ack)) => self.released(key, client, ack),
             Ok(Packet::PubComp(ack)) => self.finished(key, client, ack),
-            Ok(Packet::Subscribe(subscribe)) => self.subscribe(key, &subscribe),
-            Ok(Packet::Unsubscribe { packet_id, filters }) => self.unsubscribe(key, packet_id, &filters),
+            Ok(Packet::Subscribe(subscribe)) => self.subscribe(key, client, &subscribe),
+            Ok(Packet::Unsubscribe { packet_id, filters }) => self.unsubscribe(key, client, packet_id, &filters),
             Ok(Packet::PingReq) => self.worker.push_control(key, client.frame(write::PINGRESP)),
             Ok(Packet::Disconnect(disconnect)) => self.disconnected(key, client, disconnect),
             Ok(Packet::Connect(_) | Packet::Auth) => {
@@ -159,18 +160,9 @@ impl Turn<'_> {
 
     /// The client has ended the delivery of a message.
     fn finished(&mut self, key: usize, client: &MqttClient, ack: Ack) {
-        let finished = client.session.state.lock().messages.finish(ack.packet_id);
-        let Some(delivered) = finished else { return };
-        match delivered {
-            Some(queued) => {
-                self.mqtt.hub.forget_message(&client.session, &queued);
-                if ack.code < 0x80 {
-                    self.mqtt.hub.devices.acknowledged(&queued.message.topic);
-                }
-            }
-            None => self.mqtt.hub.save_qos_2(&client.session),
+        if client.connection.finish(ack.packet_id, ack.code < 0x80) {
+            self.flush(key);
         }
-        self.flush(key);
     }
 
     /// The client has received a message with QoS 2.
@@ -178,30 +170,19 @@ impl Turn<'_> {
         if ack.code >= 0x80 {
             return self.finished(key, client, ack);
         }
-        let released = client.session.state.lock().messages.release(ack.packet_id);
-        let reason = if released.is_some() { Reason::Success } else { Reason::PacketIdNotFound };
-        if let Some(queued) = released.flatten() {
-            self.mqtt.hub.forget_message(&client.session, &queued);
-            self.mqtt.hub.save_qos_2(&client.session);
-        }
+        let Some(is_known) = client.connection.confirm(ack.packet_id) else { return };
+        let reason = if is_known { Reason::Success } else { Reason::PacketIdNotFound };
         let release = write::ack(client.version, write::AckKind::PubRel, ack.packet_id, reason);
         self.worker.push(key, client.frame(release));
     }
 
     fn disconnected(&mut self, key: usize, client: &MqttClient, disconnect: Disconnect) {
-        if let Some(expiry) = disconnect.session_expiry {
-            let mut state = client.session.state.lock();
-            if state.expiry == 0 && expiry != 0 {
-                drop(state);
-                return self.violation(key, DecodeError::protocol("the session cannot be kept any more"));
-            }
-            if state.connection == client.number {
-                state.expiry = self.mqtt.hub.session_expiry(expiry);
-            }
+        if disconnect.session_expiry.is_some_and(|expiry| !client.connection.set_expiry(expiry)) {
+            return self.violation(key, DecodeError::protocol("the session cannot be kept any more"));
         }
         if disconnect.code == Reason::Success.code() {
             // MQTT-3.14.4-3
-            client.will.lock().take();
+            client.connection.discard_will();
         }
         self.worker.close_by_client(key);
     }
@@ -238,26 +219,33 @@ impl Turn<'_> {
     pub(super) fn refused(&mut self, key: usize, reason: Reason, what: &'static str, topic: &str) {
         let Some(client) = self.mqtt.socket(key).map(|socket| Arc::clone(&socket.client)) else { return };
         let code = metrics::refused(reason);
-        let client_id = &client.session.id.client_id;
+        let client_id = &client.connection.id().client_id;
         let topic = ShownTopic(topic);
         crate::telemetry::refused(code, what, &format_args!("{topic} from {client_id:?} at {}", client.peer));
     }
 
-    fn run_command(&mut self, address: ConnectionAddress, command: Command) {
+    fn run_command(&mut self, address: Address, command: Command) {
         let key = address.key;
-        let is_current = self.mqtt.socket(key).is_some_and(|socket| socket.client.number == address.number);
+        let is_current = self.mqtt.socket(key).is_some_and(|socket| socket.client.address(key) == address);
         if !is_current || !self.worker.is_open(key) {
             return;
         }
         match command {
-            Command::Flush => self.flush(key),
+            Command::Signal(Signal::Flush) => self.flush(key),
+            // The packets that the client has sent before its new connection are read first.
+            Command::Signal(Signal::Close(CloseCause::TakenOver)) => {
+                self.mqtt.queue.send(address, Command::Close(Reason::SessionTakenOver));
+            }
+            Command::Signal(Signal::Close(CloseCause::Operator)) => self.close(key, Reason::AdministrativeAction),
+            Command::Signal(Signal::Published { packet_id, result }) => self.published_later(key, packet_id, result),
+            Command::Signal(Signal::Subscribed) => self.follow_again(key),
             Command::Close(reason) => self.close(key, reason),
-            Command::Published { packet_id, reason } => self.published_later(key, packet_id, reason),
-            Command::Subscribed { answer, next } => self.subscribed(key, answer, next),
+            Command::Subscribed { answer, added } => self.subscribed(key, answer, added),
             Command::Symbols(symbols) => self.add_symbols(key, symbols),
             Command::FollowSymbols => self.follow_symbols(key),
-            Command::Joined { slot, filter, answer } => {
-                self.joined(key, slot, &filter, *answer);
+            Command::Joined { slot, joined } => {
+                let (subscription, answer) = *joined;
+                self.joined(key, slot, &subscription, answer);
                 self.owner_answered(key);
             }
         }
@@ -281,24 +269,16 @@ impl Protocol for MqttWorker {
             acks: VecDeque::new(),
             own_aliases: Vec::new(),
             followed: FollowedTopics::default(),
+            has_exactly_once: false,
             end: None,
         }));
         self.connections.increment(1.0);
         worker.push(key, client.frame(client.accepted.clone()));
-        let is_current = {
-            let mut state = client.session.state.lock();
-            let is_current = state.connection == client.number && !state.has_ended && state.moved.is_none();
-            if is_current {
-                state.place = ConnectionPlace::Worker(self.handle.index(), key);
-                state.is_flush_due = false;
-            }
-            is_current
-        };
+        let is_current = client.connection.open(Arc::clone(&self.queue) as _, key);
         let mut turn = Turn { worker, mqtt: self };
         if !is_current {
             return turn.close(key, Reason::SessionTakenOver);
         }
-        turn.mqtt.hub.device_connected(&client.session);
         turn.follow_again(key);
         turn.flush(key);
         if let Some(packets) = first {
@@ -317,9 +297,10 @@ impl Protocol for MqttWorker {
     fn closing(&mut self, _worker: &mut Worker, key: usize, reason: CloseReason) -> Option<Bytes> {
         let socket = self.sockets.get_mut(key)?.take()?;
         let client = &socket.client;
-        self.hub.device_disconnected(&client.session, client.number);
-        let will = client.will.lock().take();
-        self.hub.detach(&client.session, client.number, will);
+        client.connection.close();
+        if socket.followed.is_used() {
+            self.tickers.unwatch(client.connection.number());
+        }
         let code = reason.code()?;
         let packet = match (reason, client.version) {
             // A text is not MQTT, and neither is the answer.
@@ -339,7 +320,7 @@ impl Protocol for MqttWorker {
     }
 
     fn take_commands(&mut self) {
-        self.queue.take(&mut self.commands);
+        self.queue.0.take(&mut self.commands);
     }
 
     fn run_commands(&mut self, worker: &mut Worker) {
@@ -352,7 +333,7 @@ impl Protocol for MqttWorker {
     }
 
     fn exit(&mut self) {
-        self.queue.close();
+        self.queue.0.close();
         self.commands.clear();
     }
 }

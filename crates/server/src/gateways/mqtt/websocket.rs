@@ -62,3 +62,13 @@ pub(super) fn frame(packet: &[u8]) -> Bytes {
     frame.put_slice(packet);
     frame.freeze()
 }
+
+/// The packet in a message that [`frame`] has made.
+pub(super) fn content(frame: &[u8]) -> &[u8] {
+    let header = match frame.get(1) {
+        Some(126) => 4,
+        Some(127) => 10,
+        _ => 2,
+    };
+    frame.get(header..).unwrap_or_default()
+}

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tickwire_mqtt::{Message, Qos, Version};
+use tickwire_mqtt::{Message, Packet, Qos, Version, write};
 use tickwire_pubsub::{Broadcast, Class, Payload, RARE_FRAME_SLOTS, Role, json::append_members};
 use tickwire_workers::{ENCODINGS, Encoding};
 
-use super::{rights::topic_of, websocket};
+use super::websocket;
+use crate::messages::topic_of;
 
 /// The encodings and slots before these belong to the Phoenix protocol.
 const FIRST: usize = 6;
@@ -79,6 +80,18 @@ fn encode(number: usize, message: &Broadcast, payload: Bytes) -> Option<Bytes> {
     Some(if is_websocket { websocket::frame(packet) } else { packet.clone() })
 }
 
+/// A shared frame of version 5 with the subscription identifiers of one client.
+pub(super) fn with_numbers(frame: &[u8], is_websocket: bool, numbers: &[u32]) -> Bytes {
+    let packet = if is_websocket { websocket::content(frame) } else { frame };
+    let Ok(Packet::Publish(publish)) = Packet::read(Version::V5, packet) else { return Bytes::copy_from_slice(frame) };
+    let payload = Bytes::copy_from_slice(publish.payload);
+    let message =
+        Message::new(publish.topic.into(), payload, publish.forwarded().unwrap_or_default(), Qos::AtMostOnce, false);
+    let packet =
+        write::publish(Version::V5, &message, write::Publishing { subscription_ids: numbers, ..Default::default() });
+    if is_websocket { websocket::frame(&packet) } else { packet }
+}
+
 /// The name of an event as the user property `event`.
 pub(super) fn event_property(event: &str) -> Bytes {
     let Ok(len) = u16::try_from(event.len()) else { return Bytes::new() };
@@ -115,6 +128,21 @@ mod tests {
         assert_eq!(packet("snapshot", Some(Role::Snapshot), snapshot, 1).as_deref(), Some(r#"{"bid":"2"}"#));
         assert_eq!(packet("snapshot", Some(Role::Snapshot), r#"{"quote":null}"#, 1), None);
         assert_eq!(packet("status", Some(Role::Status), r#"{"state":"ok"}"#, 1), None);
+    }
+
+    #[test]
+    fn subscription_identifiers_are_added_to_frames_of_any_length() {
+        for bytes in [1, 200, 70_000] {
+            let message = Message::new("a".into(), vec![7; bytes].into(), event_property("e"), Qos::AtMostOnce, false);
+            let shared = message.plain_frame(Version::V5);
+            let own = write::publish(
+                Version::V5,
+                &message,
+                write::Publishing { subscription_ids: &[300], ..Default::default() },
+            );
+            assert_eq!(with_numbers(shared, false, &[300]), own);
+            assert_eq!(with_numbers(&websocket::frame(shared), true, &[300]), websocket::frame(&own));
+        }
     }
 
     #[test]

@@ -9,18 +9,17 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tickwire_mqtt::{Dialect, Reason, Version, Will, write};
+use tickwire_broker::{Address, Broker, Connection};
+use tickwire_mqtt::{Dialect, Reason, Version, write};
 use tickwire_pubsub::Topic;
 use tickwire_workers::{Client, CloseReason, Encoding};
 
 use super::{
     encoding,
     protocol::socket_memory,
-    rights::name_of,
-    session::ClientSession,
     websocket::{self, FramedStart},
 };
-use crate::{admission::SocketPermit, auth::Principal};
+use crate::{admission::SocketPermit, auth::Principal, messages::name_of};
 
 /// A connection whose first packet was accepted.
 pub(crate) struct MqttClient {
@@ -29,15 +28,11 @@ pub(crate) struct MqttClient {
     pub(super) dialect: Dialect,
     pub(super) is_websocket: bool,
     pub(super) principal: Arc<Principal>,
-    pub(super) session: Arc<ClientSession>,
-    /// The number of the connection.
-    pub(super) number: u64,
+    pub(super) connection: Connection,
     /// The answer to the first packet.
     pub(super) accepted: Bytes,
     /// The bytes after its first packet over WebSocket, until a worker takes them.
     pub(super) framed: Mutex<Option<Box<FramedStart>>>,
-    pub(super) will: Mutex<Option<Arc<Will>>>,
-    pub(super) receive_maximum: u16,
     /// How many topics may be replaced by numbers.
     pub(super) alias_max: u16,
     /// The longest packet that the client accepts.
@@ -71,6 +66,11 @@ pub(super) fn reason_of(reason: CloseReason) -> Reason {
 }
 
 impl MqttClient {
+    /// The address of the connection, if its worker has it under this key.
+    pub(super) fn address(&self, key: usize) -> Address {
+        Address { key, number: self.connection.number() }
+    }
+
     /// A packet as the client expects it: alone, or in a WebSocket frame.
     pub(super) fn frame(&self, packet: Bytes) -> Bytes {
         if self.is_websocket && !packet.is_empty() { websocket::frame(&packet) } else { packet }
@@ -87,7 +87,7 @@ impl Client for MqttClient {
     }
 
     fn id(&self) -> Option<&str> {
-        Some(&self.session.id.client_id)
+        Some(&self.connection.id().client_id)
     }
 
     fn protocol(&self) -> &'static str {
@@ -127,16 +127,22 @@ impl Client for MqttClient {
     }
 
     fn memory(&self, _subscriptions: usize) -> usize {
-        size_of::<Self>() + size_of::<ClientSession>() + socket_memory()
+        size_of::<Self>() + Broker::SESSION_BYTES + socket_memory()
     }
 
     fn own_subscriptions(&self) -> usize {
-        self.session.state.lock().subscriptions.routed().count()
+        let mut count = 0;
+        self.connection.subscriptions(|_, is_routed| count += usize::from(is_routed));
+        count
     }
 
     fn own_topics(&self, limit: usize) -> Vec<Topic> {
-        let state = self.session.state.lock();
-        let filters = state.subscriptions.routed().take(limit);
-        filters.filter_map(|filter| Topic::new(&name_of(filter.as_str())?).ok()).collect()
+        let mut topics = Vec::new();
+        self.connection.subscriptions(|subscribed, is_routed| {
+            if is_routed && topics.len() < limit {
+                topics.extend(name_of(subscribed.filter.as_str()).and_then(|name| Topic::new(&name).ok()));
+            }
+        });
+        topics
     }
 }

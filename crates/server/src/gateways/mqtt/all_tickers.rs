@@ -1,27 +1,23 @@
 //! Subscriptions with wildcards that select tickers, such as `ticker/#`. The client follows all symbols that exist, and new ones within a second.
 
-use std::{
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
+use tickwire_broker::{Address, Subscribed};
 use tickwire_market::{Symbol, TICKER_PREFIX};
-use tickwire_mqtt::{Filter, fingerprint};
+use tickwire_mqtt::Filter;
 use tickwire_pubsub::NodeId;
 use tokio::{sync::Notify, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    command::{Command, ConnectionAddress},
-    directory::SESSION_TIMEOUT,
-    hub::Hub,
+    client::MqttClient,
+    command::{Command, WorkerQueue},
+    live_topics::LiveSubscription,
     protocol::Turn,
-    rights::{Topics, topic_of},
-    session::ClientSession,
-    wire::{MqttAnswer, MqttRequest},
 };
+use crate::messages::{Hub, Topics, fingerprint_of_symbols, topic_of};
 
 /// How often new symbols are looked for.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -41,18 +37,18 @@ pub(super) struct SymbolQueue {
 
 /// The symbols of all nodes, while a client wants to know them.
 #[derive(Debug, Default)]
-pub(super) struct AllTickers {
-    state: Mutex<State>,
+pub(crate) struct AllTickers {
+    state: Mutex<KnownSymbols>,
     is_due: Notify,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct KnownSymbols {
     known: HashSet<Symbol>,
     /// The fingerprint of the last list of each node.
     lists: HashMap<NodeId, u64>,
-    /// By the address of the session, which cannot be used again before it is removed here.
-    clients: HashMap<usize, Weak<ClientSession>>,
+    /// By the numbers of their connections.
+    clients: HashMap<u64, (Arc<WorkerQueue>, Address)>,
 }
 
 /// Whether a filter can select tickers.
@@ -61,92 +57,83 @@ fn selects_tickers(filter: &Filter) -> bool {
     filter.has_wildcard() && filter.group().is_none() && matches!(first, "#" | "+" | "ticker")
 }
 
-/// A fingerprint of a list that does not depend on its order.
-fn fingerprint_of(symbols: &[Symbol]) -> u64 {
-    let each = symbols.iter().map(|symbol| fingerprint(&[symbol.as_str().as_bytes()]));
-    each.fold(symbols.len() as u64, u64::wrapping_add)
+/// The subscriptions of a client that can select tickers.
+fn wildcards_of(client: &MqttClient) -> Vec<Subscribed> {
+    let mut wildcards = Vec::new();
+    client.connection.subscriptions(|subscribed, _| {
+        if selects_tickers(&subscribed.filter) {
+            wildcards.push(subscribed.clone());
+        }
+    });
+    wildcards
 }
 
-impl Hub {
-    /// A client has a subscription that may select tickers.
-    pub(super) fn watch_tickers(&self, session: &Arc<ClientSession>, filter: &Filter) {
-        if !selects_tickers(filter) {
-            return;
+impl AllTickers {
+    /// A connection does not need the symbols any more.
+    pub(super) fn unwatch(&self, connection: u64) {
+        let mut state = self.state.lock();
+        if state.clients.remove(&connection).is_some() && state.clients.is_empty() {
+            *state = KnownSymbols::default();
         }
-        let mut state = self.all_tickers.state.lock();
-        state.clients.entry(Arc::as_ptr(session).addr()).or_insert_with(|| Arc::downgrade(session));
-        let known = state.known.iter().cloned().collect();
-        drop(state);
-        self.send_symbols(session, known);
-        self.all_tickers.is_due.notify_one();
-    }
-
-    fn send_symbols(&self, session: &ClientSession, symbols: Vec<Symbol>) {
-        self.command(&session.state.lock(), Command::Symbols(symbols));
     }
 
     /// Looks for new symbols until cancelled, while any client wants to know them.
-    pub(super) async fn run_all_tickers(&self, cancel: &CancellationToken) {
+    pub(crate) async fn run(&self, hub: &Hub, cancel: &CancellationToken) {
         let mut ticks = tokio::time::interval(INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let due = async |ticks: &mut tokio::time::Interval| {
             tokio::select! {
                 _ = ticks.tick() => {}
-                () = self.all_tickers.is_due.notified() => {}
+                () = self.is_due.notified() => {}
             }
         };
         while cancel.run_until_cancelled(due(&mut ticks)).await.is_some() {
-            let has_clients = {
-                let mut state = self.all_tickers.state.lock();
-                state.clients.retain(|_, client| client.upgrade().is_some_and(|session| has_tickers(&session)));
-                if state.clients.is_empty() {
-                    *state = State::default();
-                }
-                !state.clients.is_empty()
-            };
+            let has_clients = !self.state.lock().clients.is_empty();
             if has_clients {
-                cancel.run_until_cancelled(self.find_symbols()).await;
+                cancel.run_until_cancelled(self.find_symbols(hub)).await;
             }
         }
     }
 
-    async fn find_symbols(&self) {
-        let local = self.parts.peers.local().clone();
-        self.add_symbols(&local, self.parts.market.owned_symbols());
-        for node in self.nodes() {
-            let known = self.all_tickers.state.lock().lists.get(&node).copied().unwrap_or(0);
-            let request = MqttRequest::Symbols { known };
-            if let Ok(MqttAnswer::Symbols(symbols)) = self.ask(&node, request, SESSION_TIMEOUT).await
-                && !symbols.is_empty()
-            {
-                self.add_symbols(&node, symbols);
+    async fn find_symbols(&self, hub: &Hub) {
+        self.add_symbols(hub.parts.peers.local(), hub.parts.market.owned_symbols());
+        for node in hub.broker.other_nodes() {
+            let known = self.state.lock().lists.get(&node).copied().unwrap_or(0);
+            let symbols = hub.broker.symbols_of(&node, known).await;
+            if !symbols.is_empty() {
+                self.add_symbols(&node, symbols.iter().filter_map(|symbol| Symbol::new(symbol).ok()).collect());
             }
         }
     }
 
     fn add_symbols(&self, node: &NodeId, symbols: Vec<Symbol>) {
-        let mut state = self.all_tickers.state.lock();
-        state.lists.insert(node.clone(), fingerprint_of(&symbols));
+        let mut state = self.state.lock();
+        if state.clients.is_empty() {
+            return;
+        }
+        state.lists.insert(node.clone(), fingerprint_of_symbols(&symbols));
         let new: Vec<_> = symbols.into_iter().filter(|symbol| state.known.insert(symbol.clone())).collect();
-        let clients: Vec<_> = state.clients.values().filter_map(Weak::upgrade).collect();
+        let clients: Vec<_> = state.clients.values().filter(|_| !new.is_empty()).cloned().collect();
         drop(state);
-        if !new.is_empty() {
-            clients.iter().for_each(|session| self.send_symbols(session, new.clone()));
+        for (queue, address) in clients {
+            queue.send(address, Command::Symbols(new.clone()));
         }
     }
-
-    /// The symbols of this node, unless the asking node knows them.
-    pub(super) fn own_symbols(&self, known: u64) -> Vec<Symbol> {
-        let symbols = self.parts.market.owned_symbols();
-        if fingerprint_of(&symbols) == known { Vec::new() } else { symbols }
-    }
-}
-
-fn has_tickers(session: &ClientSession) -> bool {
-    session.state.lock().subscriptions.routed().any(selects_tickers)
 }
 
 impl Turn<'_> {
+    /// The client has a subscription that may select tickers.
+    pub(super) fn watch_tickers(&mut self, key: usize, filter: &Filter) {
+        let Some(socket) = self.mqtt.socket(key).filter(|_| selects_tickers(filter)) else { return };
+        let address = socket.client.address(key);
+        let mut state = self.mqtt.tickers.state.lock();
+        state.clients.insert(address.number, (Arc::clone(&self.mqtt.queue), address));
+        let known = state.known.iter().cloned().collect();
+        drop(state);
+        self.mqtt.tickers.is_due.notify_one();
+        self.add_symbols(key, known);
+    }
+
     /// Notes symbols that the client's wildcards may select.
     pub(super) fn add_symbols(&mut self, key: usize, symbols: Vec<Symbol>) {
         let Some(socket) = self.mqtt.socket(key) else { return };
@@ -170,12 +157,12 @@ impl Turn<'_> {
     /// Follows the next symbols in a later turn, once the ones before have their first values.
     fn schedule_symbols(&mut self, key: usize) {
         let Some(socket) = self.mqtt.socket(key) else { return };
-        let address = ConnectionAddress { key, number: socket.client.number };
+        let address = socket.client.address(key);
         let queue = socket.followed.symbols();
         if queue.symbols.is_empty() {
             queue.symbols.shrink_to_fit();
         } else if queue.unanswered == 0 && !std::mem::replace(&mut queue.is_due, true) {
-            self.mqtt.queue.send((address, Command::FollowSymbols));
+            self.mqtt.queue.send(address, Command::FollowSymbols);
         }
     }
 
@@ -186,20 +173,22 @@ impl Turn<'_> {
         let queue = socket.followed.symbols();
         queue.is_due = false;
         let symbols: Vec<Symbol> = queue.symbols.extract_if(|_| true).take(SYMBOLS_AT_ONCE).collect();
-        let filters: Vec<Filter> = {
-            let state = client.session.state.lock();
-            state.subscriptions.routed().filter(|filter| selects_tickers(filter)).cloned().collect()
-        };
-        let hub = Arc::clone(&self.mqtt.hub);
-        let live = hub.live();
+        let wildcards = wildcards_of(&client);
+        let live = self.mqtt.hub.live();
         for symbol in symbols {
             let name = format!("{TICKER_PREFIX}{symbol}");
             let topic = topic_of(&name);
-            if !filters.iter().any(|filter| filter.matches(&topic)) {
-                continue;
-            }
-            if let (Ok(filter), Ok(place)) = (Filter::new(&topic), Topics(&live).may_read(&client.principal, &name)) {
-                self.follow_unless_known(key, &filter, place);
+            let selecting = || wildcards.iter().filter(|subscribed| subscribed.filter.matches(&topic));
+            if selecting().next().is_some()
+                && let (Ok(filter), Ok(place)) = (Filter::new(&topic), Topics(&live).may_read(&client.principal, &name))
+            {
+                let subscription = LiveSubscription {
+                    filter,
+                    no_local: false,
+                    wants_retained: selecting().any(|subscribed| subscribed.wants_retained(true)),
+                    numbers: selecting().filter_map(|subscribed| subscribed.number).collect(),
+                };
+                self.follow_unless_known(key, subscription, place);
             }
         }
         self.schedule_symbols(key);
@@ -211,15 +200,17 @@ impl Turn<'_> {
             return;
         }
         let Some(socket) = self.mqtt.socket(key) else { return };
-        let state = socket.client.session.state.lock();
-        let is_selected = |topic: &Filter| {
-            state.subscriptions.iter().any(|subscription| {
-                let filter = &subscription.subscribed.filter;
-                filter == topic || selects_tickers(filter) && filter.matches(topic.as_str())
-            })
-        };
-        let unselected: Vec<_> = socket.followed.filters().filter(|topic| !is_selected(topic)).cloned().collect();
-        drop(state);
-        self.unfollow(key, &unselected);
+        let wildcards = wildcards_of(&socket.client);
+        let is_selected = |topic: &Filter| wildcards.iter().any(|subscribed| subscribed.filter.matches(topic.as_str()));
+        let mut unselected: HashSet<_> =
+            socket.followed.filters().filter(|topic| !is_selected(topic)).cloned().collect();
+        socket.client.connection.subscriptions(|subscribed, _| {
+            unselected.remove(&subscribed.filter);
+        });
+        if wildcards.is_empty() {
+            let connection = socket.client.connection.number();
+            self.mqtt.tickers.unwatch(connection);
+        }
+        self.unfollow(key, &unselected.into_iter().collect::<Vec<_>>());
     }
 }

@@ -4,19 +4,46 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hashbrown::HashMap;
+use smallvec::SmallVec;
+use tickwire_broker::Subscribed;
 use tickwire_market::{Answer, JoinRefusal, JoinRequest, JoinSnapshot};
 use tickwire_mqtt::{Filter, Message, Qos, write};
 use tickwire_pubsub::{OriginId, Topic};
 
-use super::{
-    all_tickers::SymbolQueue,
-    command::{Command, ConnectionAddress},
-    protocol::Turn,
-    rights::{Place, Topics, name_of},
-};
+use super::{all_tickers::SymbolQueue, client::MqttClient, command::Command, encoding, protocol::Turn};
+use crate::messages::{Place, Topics, name_of};
 
 /// No message excludes this receiver.
 const NOBODY: OriginId = OriginId(0);
+
+/// The sender of a client's messages in rooms. Phoenix channels count from the other end of the numbers.
+pub(super) fn origin_of(client: &MqttClient) -> OriginId {
+    OriginId(u64::MAX - client.connection.number())
+}
+
+/// How a client wants the messages of one ticker or room.
+#[derive(Debug, Clone)]
+pub(super) struct LiveSubscription {
+    /// The topic.
+    pub(super) filter: Filter,
+    /// Whether the client does not want its own messages.
+    pub(super) no_local: bool,
+    /// Whether it wants the newest value of a ticker, as its retained message.
+    pub(super) wants_retained: bool,
+    /// The subscription identifiers that the messages carry.
+    pub(super) numbers: SmallVec<[u32; 1]>,
+}
+
+impl LiveSubscription {
+    pub(super) fn of(subscribed: &Subscribed, is_new: bool) -> Self {
+        Self {
+            filter: subscribed.filter.clone(),
+            no_local: subscribed.no_local,
+            wants_retained: subscribed.wants_retained(is_new),
+            numbers: subscribed.number.into_iter().collect(),
+        }
+    }
+}
 
 /// The tickers and rooms that a connection follows, each in a slot of its worker.
 #[derive(Debug, Default)]
@@ -31,6 +58,11 @@ struct Slots {
 }
 
 impl FollowedTopics {
+    /// Whether the connection has ever followed anything.
+    pub(super) fn is_used(&self) -> bool {
+        self.0.is_some()
+    }
+
     pub(super) fn contains(&self, filter: &Filter) -> bool {
         self.0.as_ref().is_some_and(|slots| slots.by_filter.contains_key(filter))
     }
@@ -72,52 +104,64 @@ impl FollowedTopics {
 }
 
 impl Turn<'_> {
-    /// Follows a ticker that a wildcard selects, unless the client has it already.
-    pub(super) fn follow_unless_known(&mut self, key: usize, filter: &Filter, place: Place) {
-        if self.mqtt.socket(key).is_some_and(|socket| !socket.followed.contains(filter)) {
-            self.follow(key, filter, place);
+    /// Follows a ticker or a room, unless the client has it already.
+    pub(super) fn follow_unless_known(&mut self, key: usize, subscription: LiveSubscription, place: Place) {
+        if self.mqtt.socket(key).is_some_and(|socket| !socket.followed.contains(&subscription.filter)) {
+            self.follow(key, subscription, place);
         }
     }
 
     /// Follows a ticker or a room. A ticker's newest value arrives as its retained message.
-    pub(super) fn follow(&mut self, key: usize, filter: &Filter, place: Place) {
-        let Some(topic) = name_of(filter.levels()).and_then(|name| Topic::new(&name).ok()) else { return };
+    pub(super) fn follow(&mut self, key: usize, subscription: LiveSubscription, place: Place) {
+        let Some(topic) = name_of(subscription.filter.levels()).and_then(|name| Topic::new(&name).ok()) else { return };
         let Some(socket) = self.mqtt.socket(key) else { return };
         // A client that subscribes again wants the newest value again.
-        let (slot, was_known) = socket.followed.add(filter);
-        let number = socket.client.number;
+        let (slot, was_known) = socket.followed.add(&subscription.filter);
+        let client = &socket.client;
+        let address = client.address(key);
         if was_known {
             self.worker.unsubscribe(key, slot);
         }
-        self.worker.subscribe(key, slot, &topic, NOBODY);
+        self.worker.subscribe(key, slot, &topic, if subscription.no_local { origin_of(client) } else { NOBODY });
+        if !subscription.numbers.is_empty() {
+            let numbers = subscription.numbers.clone();
+            let is_websocket = client.is_websocket;
+            self.worker.rewrite_frames(key, slot, move |frame| encoding::with_numbers(frame, is_websocket, &numbers));
+        }
         let Place::Ticker(symbol) = place else { return self.worker.start(key, slot, None, None) };
         match self.mqtt.hub.parts.market.join(JoinRequest { symbol, since: None, merge_missed: false }) {
-            Answer::Ready(answer) => self.joined(key, slot, filter, answer),
+            Answer::Ready(answer) => self.joined(key, slot, &subscription, answer),
             Answer::Waiting(answer) => {
                 self.owner_asked(key);
-                let (queue, address) = (Arc::clone(&self.mqtt.queue), ConnectionAddress { key, number });
-                let filter = filter.clone();
+                let queue = Arc::clone(&self.mqtt.queue);
                 self.mqtt.handle.spawn(async move {
-                    queue.send((address, Command::Joined { slot, filter, answer: Box::new(answer.await) }));
+                    let answer = answer.await;
+                    queue.send(address, Command::Joined { slot, joined: Box::new((subscription, answer)) });
                 });
             }
         }
     }
 
     /// Sends the newest value of a ticker, and then every later one.
-    pub(super) fn joined(&mut self, key: usize, slot: u32, filter: &Filter, answer: Result<JoinSnapshot, JoinRefusal>) {
+    pub(super) fn joined(
+        &mut self,
+        key: usize,
+        slot: u32,
+        subscription: &LiveSubscription,
+        answer: Result<JoinSnapshot, JoinRefusal>,
+    ) {
         let Some(socket) = self.mqtt.socket(key) else { return };
         // The client may have ended this subscription since, and begun another one.
-        let followed = socket.followed.at(slot);
-        if followed.is_none_or(|followed| !followed.is_clone_of(filter)) {
+        let filter = &subscription.filter;
+        if socket.followed.at(slot).is_none_or(|followed| !followed.is_clone_of(filter)) {
             return;
         }
         let client = &socket.client;
         // A symbol without a quote may get one later.
         let (quote, floor) = answer.map_or((None, None), |snapshot| (snapshot.quote, snapshot.floor));
-        if let Some(quote) = quote {
+        if let Some(quote) = quote.filter(|_| subscription.wants_retained) {
             let message = Message::new(filter.levels().into(), quote, Bytes::new(), Qos::AtMostOnce, true);
-            let how = write::Publishing { retain: true, ..write::Publishing::default() };
+            let how = write::Publishing { retain: true, subscription_ids: &subscription.numbers, ..Default::default() };
             self.worker.push(key, client.frame(write::publish(client.version, &message, how)));
         }
         self.worker.start(key, slot, floor, None);
@@ -133,17 +177,16 @@ impl Turn<'_> {
     /// Follows the tickers and rooms of a session that continues on this connection.
     pub(super) fn follow_again(&mut self, key: usize) {
         let Some(client) = self.mqtt.socket(key).map(|socket| Arc::clone(&socket.client)) else { return };
-        let filters: Vec<_> = {
-            let state = client.session.state.lock();
-            state.subscriptions.iter().map(|subscription| subscription.subscribed.filter.clone()).collect()
-        };
-        let hub = Arc::clone(&self.mqtt.hub);
-        let live = hub.parts.live.load();
-        for filter in filters {
-            match Topics(&live).may_subscribe(&client.principal, &filter) {
-                Ok(Place::Messages) => hub.watch_tickers(&client.session, &filter),
-                Err(_) => {}
-                Ok(place) => self.follow(key, &filter, place),
+        let mut subscriptions = Vec::new();
+        client.connection.subscriptions(|subscribed, is_routed| subscriptions.push((subscribed.clone(), is_routed)));
+        for (subscribed, is_routed) in subscriptions {
+            if is_routed {
+                self.watch_tickers(key, &subscribed.filter);
+                continue;
+            }
+            match Topics(&self.mqtt.hub.live()).may_subscribe(&client.principal, &subscribed.filter) {
+                Ok(Place::Messages) | Err(_) => {}
+                Ok(place) => self.follow_unless_known(key, LiveSubscription::of(&subscribed, true), place),
             }
         }
     }

@@ -1,0 +1,3 @@
+//! The protocols of devices. A gateway turns packets into calls of the broker and back, and has no rule of sessions.
+
+pub(crate) mod mqtt;

@@ -1,0 +1,21 @@
+//! Messages of devices and users. This module connects the broker with rights, Phoenix clients, rooms, metrics and the store.
+//!
+//! `ticker/EURUSD` is the topic `ticker:EURUSD` of all other protocols. Its `[[channel]]` sets its kind. Only topics of the kind `topic` have sessions and
+//! retained messages. Tickers and rooms send their messages to the socket directly, as they do to Phoenix clients.
+
+mod channel;
+mod host;
+mod hub;
+pub(crate) mod metrics;
+mod rights;
+mod rows;
+mod users;
+
+pub(crate) use self::{
+    channel::MessagesKind,
+    host::{fingerprint_of_symbols, session_id},
+    hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Hub, HubParts},
+    rights::{Place, ShownTopic, Topics, name_of, route_of, topic_of},
+    rows::BrokerRows,
+    users::{is_to_user, with_sender},
+};
