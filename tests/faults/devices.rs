@@ -3,10 +3,11 @@
 use std::{net::SocketAddr, time::Duration};
 
 use tickwire_tests::{
-    Signal,
+    Signal, binary,
     cluster::{Cluster, Plan, free_port},
     databases::{Database, Kind},
     network::Network,
+    versions::{LONG_JOIN_TIMEOUT, newest_release},
 };
 
 use crate::{
@@ -16,7 +17,7 @@ use crate::{
 };
 
 /// A plan whose nodes accept MQTT clients, and the addresses for them.
-fn with_mqtt(mut plan: Plan) -> (Plan, Vec<SocketAddr>) {
+pub(crate) fn with_mqtt(mut plan: Plan) -> (Plan, Vec<SocketAddr>) {
     let addresses: Vec<_> =
         plan.places.iter().map(|(place, _)| SocketAddr::new(place.http.ip(), free_port())).collect();
     plan.sets_of_each = addresses.iter().map(|address| vec![format!("listen.mqtt={address}")]).collect();
@@ -116,6 +117,30 @@ async fn rolling_restart_loses_no_message() {
         fleet.wait_for_acknowledgements().await;
     }
     fleet.conclude("rolling restart").await;
+}
+
+/// Sessions move between both versions in both directions, with and without a connection. Publishing pauses during a restart, because version 0.3.0
+/// can lose messages that are on their way.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the last release"]
+async fn sessions_survive_an_upgrade_and_a_rollback() {
+    let old = newest_release().program;
+    let (plan, nodes) = with_mqtt(Plan { program: old.clone(), ..Plan::new(3) }.with(&[LONG_JOIN_TIMEOUT]));
+    let mut cluster = Cluster::start(plan).await;
+    let mut fleet = Fleet::start(12, &nodes).await;
+    for program in [binary(), old] {
+        for node in 0..3 {
+            (0..12).for_each(|device| fleet.set_online(device, device % 2 == node % 2));
+            fleet.publish_at(&nodes[node..]);
+            fleet.wait_for_acknowledgements().await;
+            fleet.stop_publishing().await;
+            cluster.nodes[node].drain().await;
+            cluster.nodes[node].program.clone_from(&program);
+            cluster.start_again(node).await;
+            cluster.agree().await;
+        }
+    }
+    fleet.conclude("upgrade and rollback").await;
 }
 
 /// Devices that lose their node connect to the other side. So a device can have a session on both.

@@ -42,6 +42,8 @@ pub(crate) struct Fleet {
     ledger: Arc<Ledger>,
     devices: Vec<Device>,
     publishers: Vec<JoinHandle<()>>,
+    /// How many publishers have started. Each has its own message numbers.
+    started: usize,
     is_publishing: Arc<AtomicBool>,
 }
 
@@ -74,7 +76,7 @@ impl Fleet {
         let devices: Vec<_> = devices.collect();
         let subscribed = async || ledger.received.lock().len() == devices.len();
         assert!(eventually_or(subscribed).await, "not all devices have subscribed");
-        Self { ledger, devices, publishers: Vec::new(), is_publishing: Arc::new(AtomicBool::new(true)) }
+        Self { ledger, devices, publishers: Vec::new(), started: 0, is_publishing: Arc::new(AtomicBool::new(true)) }
     }
 
     /// Disconnects a device, or lets it return.
@@ -84,7 +86,9 @@ impl Fleet {
 
     /// Publishes to all devices in turn, through the first of these nodes that works.
     pub(crate) fn publish_at(&mut self, nodes: &[SocketAddr]) {
-        let publisher = self.publishers.len();
+        let publisher = self.started;
+        self.started += 1;
+        self.is_publishing.store(true, Ordering::Relaxed);
         let publish = run_publisher(
             publisher,
             nodes.to_vec(),
@@ -102,12 +106,17 @@ impl Fleet {
         assert!(eventually_or(async || count() >= before + 50).await, "publishers get no acknowledgements");
     }
 
-    /// Ends the test: every acknowledged message must arrive.
-    pub(crate) async fn conclude(self, fault: &str) {
+    /// Ends all publishers.
+    pub(crate) async fn stop_publishing(&mut self) {
         self.is_publishing.store(false, Ordering::Relaxed);
-        for publisher in self.publishers {
+        for publisher in self.publishers.drain(..) {
             publisher.await.unwrap();
         }
+    }
+
+    /// Ends the test: every acknowledged message must arrive.
+    pub(crate) async fn conclude(mut self, fault: &str) {
+        self.stop_publishing().await;
         self.devices.iter().for_each(|device| device.is_online.store(true, Ordering::Relaxed));
         let missing = || -> BTreeMap<usize, Vec<u64>> {
             let received = self.ledger.received.lock();

@@ -15,6 +15,7 @@ mod deploy;
 mod devices;
 mod fleet;
 mod freeze;
+mod handover;
 mod market;
 mod moves;
 mod partition;

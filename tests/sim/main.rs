@@ -13,6 +13,7 @@
 
 mod any_seed;
 mod attraction;
+mod broker;
 mod detector;
 mod disks;
 mod final_checks;

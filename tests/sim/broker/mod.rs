@@ -1,0 +1,88 @@
+//! The real brokers of three nodes with clients that move, under slowness, restarts, freezes, partitions and crashes, with and without a store.
+//!
+//! [`checks`] has the invariants, [`scenarios`] the random runs, and [`cases`] the direct ones. `TICKWIRE_SIM_STORY=1` prints the events of a run.
+#![expect(clippy::disallowed_methods, reason = "tasks end with the runtime of their run")]
+
+mod any_seed;
+mod cases;
+mod checks;
+mod client;
+mod gateway;
+mod ledger;
+mod links;
+mod node;
+mod rules;
+mod scenarios;
+mod world;
+
+use std::env;
+
+use tickwire_broker::BrokerMutation;
+use tickwire_faults::mutate;
+
+use crate::{
+    any_seed::seeds,
+    scenarios::{Scenario, failure},
+};
+
+/// How many seeds may be tried until a mutation is found.
+const SEEDS_PER_MUTATION: u64 = 150;
+
+/// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
+fn try_all(scenario: Scenario) {
+    let name = env::var("TICKWIRE_SIM_MUTATION").unwrap_or_default();
+    let _active = BrokerMutation::ALL.iter().find(|mutation| format!("{mutation:?}") == name).copied().map(mutate);
+    let failed: Vec<_> = seeds().filter_map(|seed| Some((seed, failure(scenario, seed)?))).collect();
+    failed.iter().for_each(|(seed, failure)| println!("seed {seed}: {failure}"));
+    let Some((first, _)) = failed.first() else { return };
+    panic!("{} seeds fail; `make sim SEED={first} ONLY=broker::` runs the first one again with its log", failed.len());
+}
+
+/// The scenario that must find a mutation, and a part of the message of the invariant that fails.
+fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
+    use BrokerMutation::*;
+    match mutation {
+        LateMessageAcknowledged | KeyWithdrawnEarly => (cases::move_behind_a_slow_publisher, "has not got"),
+        MissedForgotten => (scenarios::faults, "has not got"),
+        SnapshotBeforeClose => (cases::move_with_a_backlog, "got"),
+        FinishedForgotten => (cases::move_behind_a_slow_publisher, "times with QoS 2"),
+        ReleasedRevived => (cases::release_at_another_node, "has not got"),
+        RepeatedUnderNewId => (cases::repeat_at_another_node, "times with QoS 2"),
+        OlderConnectionStays => (cases::will_behind_a_partition, "one holder"),
+        WillAfterAccept => (cases::quick_returns_of_a_device, "arrives after"),
+        WillOfLivingSession => (cases::will_behind_a_partition, "has replaced"),
+        RetainedByArrival => (scenarios::faults, "different retained messages"),
+        TwoMembersServed => (scenarios::slow_nodes, "2 members have got"),
+        NoteNeverEnds => (scenarios::moves_and_restarts, "one holder"),
+        DirectoryKeyLeaks => (scenarios::slow_nodes, "nothing stays in memory"),
+        GroupUnserved => (scenarios::moves_and_restarts, "no member has got"),
+        EndedMemberKeepsMessages => (cases::member_ends, "the other member has the jobs"),
+        OldestConnectionCommanded => (cases::command_after_restarts, "Timeout"),
+        CountLimitsConnected => (cases::burst_to_full_subscribers, "left == right"),
+        RepeatsUnlimited => (cases::repeats_within_the_window, "left == right"),
+        EndedSessionContinues => (cases::takeover_of_a_clean_session, "left == right"),
+        other => panic!("no scenario finds {other:?}"),
+    }
+}
+
+#[test]
+fn each_mutation_breaks_its_invariant() {
+    let is_missed = |mutation: &&BrokerMutation| {
+        let (scenario, invariant) = finder(**mutation);
+        let _active = mutate(**mutation);
+        let finds = |seed: &u64| failure(scenario, *seed).is_some_and(|failure| failure.contains(invariant));
+        let seed = (0..SEEDS_PER_MUTATION).find(finds);
+        println!("{mutation:?}: {invariant:?} with the seed {seed:?}");
+        seed.is_none()
+    };
+    let missed: Vec<_> = BrokerMutation::ALL.iter().filter(is_missed).collect();
+    assert!(missed.is_empty(), "these mutations are not found: {missed:?}");
+}
+
+/// A failure can only be analysed if its seed reproduces it.
+#[test]
+fn same_seed_gives_the_same_run() {
+    for seed in 0..3 {
+        assert_eq!(scenarios::faults(seed), scenarios::faults(seed));
+    }
+}

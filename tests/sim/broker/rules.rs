@@ -1,0 +1,83 @@
+//! The direct scenarios, each with a few seeds.
+
+use super::{cases, try_all};
+
+#[test]
+fn late_messages_follow_their_session_once() {
+    try_all(cases::move_behind_a_slow_publisher);
+}
+
+#[test]
+fn former_connection_ends_before_its_session_is_copied() {
+    try_all(cases::move_with_a_backlog);
+}
+
+#[test]
+fn released_packet_identifier_is_free_after_a_move() {
+    try_all(cases::release_at_another_node);
+}
+
+#[test]
+fn repeat_at_another_node_is_the_same_message() {
+    try_all(cases::repeat_at_another_node);
+}
+
+#[test]
+fn will_comes_before_the_next_connection() {
+    try_all(cases::quick_returns_of_a_device);
+}
+
+#[test]
+fn end_of_the_session_decides_on_a_delayed_will() {
+    try_all(cases::delayed_wills);
+}
+
+#[test]
+fn will_of_a_cut_off_node_replaces_no_newer_message() {
+    try_all(cases::will_behind_a_partition);
+}
+
+#[test]
+fn command_reaches_the_newest_connection() {
+    try_all(cases::command_after_restarts);
+}
+
+#[test]
+fn session_without_expiry_ends_at_its_takeover() {
+    try_all(cases::takeover_of_a_clean_session);
+}
+
+#[test]
+fn repeats_obey_the_window_of_the_new_connection() {
+    try_all(cases::repeats_within_the_window);
+}
+
+#[test]
+fn full_subscriber_loses_only_its_own_copies() {
+    try_all(cases::burst_to_full_subscribers);
+}
+
+#[test]
+fn full_node_acknowledges_nothing() {
+    try_all(cases::full_node);
+}
+
+#[test]
+fn messages_of_an_ended_member_go_to_another_one() {
+    try_all(cases::member_ends);
+}
+
+#[test]
+fn kept_messages_reach_their_user_once() {
+    try_all(cases::absent_user);
+}
+
+#[test]
+fn former_holder_returns_no_own_message() {
+    try_all(cases::no_echo_after_a_move);
+}
+
+#[test]
+fn sessions_move_between_versions_in_both_directions() {
+    try_all(cases::downgrade_and_upgrade);
+}
