@@ -25,6 +25,8 @@ const SETS: &[&str] = &[
     "market.shards=1",
     // The quotes must be forwarded in every batch.
     "market.attract_max=0",
+    // Only a room with a history has a home.
+    r#"channel=[{pattern="ticker:*",kind="ticker"},{pattern="room:*",kind="room",join="anyone",write="anyone",broadcast=["shout"],history=20}]"#,
 ];
 
 /// The names of the nodes decide which one owns a symbol.
@@ -44,16 +46,13 @@ pub(crate) struct Cluster {
     pub(crate) other: Server,
     /// The symbols that belong to `owner`.
     pub(crate) symbols: Vec<String>,
+    /// A room whose home is `owner`.
+    pub(crate) room: String,
 }
 
 /// Measures a cost in a new cluster. Only an error leads to another attempt, never a high cost.
 pub(crate) fn with_retries(binary: &Path, measure: fn(&mut Cluster) -> Result<Count>) -> Result<Count> {
-    let attempt = || -> Result<Count> {
-        let mut cluster = Cluster::start(binary)?;
-        let cost = measure(&mut cluster)?;
-        cluster.check_owner()?;
-        Ok(cost)
-    };
+    let attempt = || -> Result<Count> { measure(&mut Cluster::start(binary)?) };
     for _ in 1..ATTEMPTS {
         match attempt() {
             Ok(cost) => return Ok(cost),
@@ -80,11 +79,14 @@ impl Cluster {
         let other = start(OTHER, &meshes[1])?;
         wait_for_peer(&owner)?;
         wait_for_peer(&other)?;
-        Ok(Self { owner, other, symbols: owned_symbols() })
+        let symbols = owned((0..SYMBOLS).map(symbol)).take(OWNED).collect();
+        let room =
+            owned((0..SYMBOLS).map(|number| format!("room:{number}"))).next().context("no room has this home")?;
+        Ok(Self { owner, other, symbols, room })
     }
 
     /// Checks that the symbols have not moved. Otherwise the measured work would not have crossed the link.
-    fn check_owner(&self) -> Result<()> {
+    pub(crate) fn check_owner(&self) -> Result<()> {
         let members = members(&self.owner)?;
         let local = members.iter().find(|member| member["self"] == true).context("a node does not list itself")?;
         let owned = &local["symbols_owned"];
@@ -96,11 +98,12 @@ impl Cluster {
     }
 }
 
-fn owned_symbols() -> Vec<String> {
+/// The keys that belong to [`OWNER`].
+fn owned(keys: impl Iterator<Item = String>) -> impl Iterator<Item = String> {
     let member =
         |name: &str| Member { node: NodeId::new(name, 0), state: MemberState::Ready, zone: "".into(), linked: true };
     let view = View::new(NodeId::new(OWNER, 0), vec![member(OWNER), member(OTHER)]);
-    (0..SYMBOLS).map(symbol).filter(|symbol| view.preferred_owner(symbol) == Some(view.local())).take(OWNED).collect()
+    keys.filter(move |key| view.preferred_owner(key) == Some(view.local()))
 }
 
 fn wait_for_peer(node: &Server) -> Result<()> {

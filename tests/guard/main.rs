@@ -11,6 +11,7 @@
 mod budget;
 mod callgrind;
 mod cluster;
+mod device;
 mod publisher;
 mod scenarios;
 mod server;

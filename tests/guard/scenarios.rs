@@ -46,6 +46,9 @@ const FOLLOWERS: usize = 100;
 const FOLLOWED: usize = 10;
 /// The number of quotes in a batch.
 pub(crate) const BATCH: usize = 500;
+/// The payload of a message in a room.
+pub(crate) const CHAT_MESSAGE: &str =
+    r#"{"body":"a message of ordinary length, such as people write to one another all day"}"#;
 
 pub(crate) const ALL: &[Scenario] = &[
     Scenario {
@@ -189,6 +192,21 @@ pub(crate) const ALL: &[Scenario] = &[
         what: "a quote in an array of 500 at its owner, and its update to a socket at another node; 10 symbols",
         method: Method::Windows(|binary| cluster::with_retries(binary, windows::updates_between_nodes)),
     },
+    Scenario {
+        name: "mqtt_qos0",
+        what: "a message with QoS 0 from one device to another, one at a time",
+        method: Method::Windows(|binary| windows::device_messages(binary, 0)),
+    },
+    Scenario {
+        name: "mqtt_qos1",
+        what: "as mqtt_qos0, with QoS 1 and both acknowledgements",
+        method: Method::Windows(|binary| windows::device_messages(binary, 1)),
+    },
+    Scenario {
+        name: "room_message",
+        what: "a message in a room, from a socket at one node to a socket at the room's home, for both nodes",
+        method: Method::Windows(|binary| cluster::with_retries(binary, windows::room_messages)),
+    },
 ];
 
 impl Scenario {
@@ -267,10 +285,9 @@ fn room(server: &Server, rounds: usize) -> Result<()> {
     for socket in &mut sockets {
         socket.join("room:guard")?;
     }
-    let message = r#"{"body":"a message of ordinary length, such as people write to one another all day"}"#;
     let (first, others) = sockets.split_first_mut().expect("there are several sockets");
     for _ in 0..rounds {
-        first.ask("room:guard", "shout", message)?;
+        first.ask("room:guard", "shout", CHAT_MESSAGE)?;
         others.iter_mut().try_for_each(|socket| socket.deliveries("shout", 1))?;
     }
     Ok(())

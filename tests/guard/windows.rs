@@ -3,55 +3,85 @@
 //! The start of a cluster costs another amount each time, so the difference of two runs would not repeat. The timers of a node also add
 //! instructions for each second, and more seconds pass on a busy machine. Both only ever add, so the cheapest window is the result.
 
-use std::path::Path;
+use std::{net::SocketAddr, path::Path};
 
 use anyhow::Result;
 use tickwire_proto::v1 as pb;
+use tickwire_tests::cluster::free_port;
 
 use crate::{
     callgrind::Count,
     cluster::Cluster,
+    device::{Device, KEY},
     publisher::{Body, HttpPublisher, SYMBOLS, quote},
-    scenarios::{BATCH, batch},
+    scenarios::{BATCH, CHAT_MESSAGE, batch},
     server::Server,
     socket::{Format, Socket},
 };
 
 const WINDOWS: usize = 4;
 
-/// The work in a window. A step is one request, and a piece is one of its quotes.
+/// The work in a window. A step is one request, and a piece is one of its quotes or messages.
 #[derive(Debug, Clone, Copy)]
 struct Window {
     steps: usize,
     pieces_per_step: usize,
 }
 
-const SINGLE_QUOTES: Window = Window { steps: 300, pieces_per_step: 1 };
+const ONE_BY_ONE: Window = Window { steps: 300, pieces_per_step: 1 };
 const BATCHES: Window = Window { steps: 4, pieces_per_step: BATCH };
 
 pub(crate) fn single_quotes(binary: &Path) -> Result<Count> {
     let mut server = Server::start_uncounted(binary, &[])?;
     let mut publisher = HttpPublisher::connect(&server)?;
     publisher.publish(Body::Json, &batch(0, SYMBOLS))?;
-    cheapest(&mut [&mut server], SINGLE_QUOTES, |step| publisher.publish(Body::Json, &batch(SYMBOLS + step, 1)))
+    cheapest(&mut [&mut server], ONE_BY_ONE, |step| publisher.publish(Body::Json, &batch(SYMBOLS + step, 1)))
 }
 
 pub(crate) fn forwarded_quotes(cluster: &mut Cluster) -> Result<Count> {
-    let Cluster { owner, other, symbols } = cluster;
+    let Cluster { owner, other, symbols, .. } = cluster;
     let mut publisher = HttpPublisher::connect(other)?;
     publisher.publish(Body::Json, &batch_of(symbols, 0))?;
-    cheapest(&mut [owner, other], BATCHES, |step| publisher.publish(Body::Json, &batch_of(symbols, step + 1)))
+    let cost =
+        cheapest(&mut [owner, other], BATCHES, |step| publisher.publish(Body::Json, &batch_of(symbols, step + 1)))?;
+    cluster.check_owner()?;
+    Ok(cost)
 }
 
 pub(crate) fn updates_between_nodes(cluster: &mut Cluster) -> Result<Count> {
-    let Cluster { owner, other, symbols } = cluster;
+    let Cluster { owner, other, symbols, .. } = cluster;
     let mut publisher = HttpPublisher::connect(owner)?;
     publisher.publish(Body::Json, &batch_of(symbols, 0))?;
     let mut socket = Socket::open(other.http, Format::V2)?.skipping_status();
     symbols.iter().try_for_each(|symbol| socket.join(&format!("ticker:{symbol}")))?;
-    cheapest(&mut [owner, other], BATCHES, |step| {
+    let cost = cheapest(&mut [owner, other], BATCHES, |step| {
         publisher.publish(Body::Json, &batch_of(symbols, step + 1))?;
         socket.deliveries("update", BATCH)
+    })?;
+    cluster.check_owner()?;
+    Ok(cost)
+}
+
+pub(crate) fn device_messages(binary: &Path, qos: u8) -> Result<Count> {
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    let listen = format!("listen.mqtt={address}");
+    let key = format!(r#"auth.key=[{{"name":"guard","secret":"{KEY}","scopes":["publish"]}}]"#);
+    let mut server = Server::start_uncounted(binary, &[&listen, &key])?;
+    let mut subscriber = Device::connect(address, "display", qos)?;
+    subscriber.subscribe()?;
+    let mut sensor = Device::connect(address, "sensor", qos)?;
+    cheapest(&mut [&mut server], ONE_BY_ONE, |_| sensor.send_reading(&mut subscriber))
+}
+
+pub(crate) fn room_messages(cluster: &mut Cluster) -> Result<Count> {
+    let Cluster { owner, other, room, .. } = cluster;
+    let mut reader = Socket::open(owner.http, Format::V2)?;
+    reader.join(room)?;
+    let mut writer = Socket::open(other.http, Format::V2)?;
+    writer.join(room)?;
+    cheapest(&mut [owner, other], ONE_BY_ONE, |_| {
+        writer.ask(room, "shout", CHAT_MESSAGE)?;
+        reader.deliveries("shout", 1)
     })
 }
 
