@@ -79,6 +79,12 @@ fn each_mutation_breaks_its_invariant() {
     assert!(missed.is_empty(), "these mutations are not found: {missed:?}");
 }
 
+/// A session began empty while its holder was frozen. The old copy then met it on a node that it was just leaving.
+#[test]
+fn subscriptions_survive_a_merge_of_three_copies() {
+    scenarios::faults(50_023);
+}
+
 /// A failure can only be analysed if its seed reproduces it.
 #[test]
 fn same_seed_gives_the_same_run() {

@@ -253,6 +253,8 @@ impl Broker {
         // Both copies may have had connections since they parted, so the time of the older one says nothing.
         let is_other_branch = state.is_restored || older.lineage.gap_us != state.lineage.gap_us;
         if is_other_branch && self.add_missing_subscriptions(tree, session, state, &older.subscriptions) {
+            // A third copy may lack these subscriptions although its client has not ended them. So this one begins a branch too.
+            state.lineage.gap_us = state.lineage.gap_us.max(older.lineage.gap_us).saturating_add(1);
             state.signal(Signal::Subscribed);
         }
         let undelivered: HashSet<_> = older.undelivered_ids().collect();
