@@ -140,3 +140,30 @@ async fn will_comes_before_the_messages_of_the_next_connection() {
     late.subscribe("status/1", 0).await;
     assert!(late.expect(PUBLISH | RETAIN).await.ends_with(b"online"));
 }
+
+/// Most of the rooms have their home on another node than their only member.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn device_gets_the_messages_of_rooms_with_a_history_from_their_homes() {
+    let (plan, nodes) = with_mqtt(Plan::new(3));
+    let channels = r#"channel=[{pattern="room:*",kind="room",write="anyone",broadcast=["say"],history=10}]"#;
+    let _cluster = Cluster::start(plan.with(&[channels])).await;
+    let mut reader = Client::connect(nodes[0], "reader", None).await;
+    let mut writer = Client::connect(nodes[1], "writer", None).await;
+    for room in (0..8).map(|number| format!("room/{number}")) {
+        reader.subscribe(&room, 0).await;
+        // The subscription reaches the home a moment after its acknowledgement.
+        let writing = async {
+            let mut ticks = tokio::time::interval(Duration::from_millis(50));
+            loop {
+                ticks.tick().await;
+                writer.send(PUBLISH, &[&text(&room), b"{}"]).await;
+            }
+        };
+        tokio::select! {
+            message = reader.expect(PUBLISH) => assert!(message.starts_with(&text(&room))),
+            () = writing => {}
+        }
+        // Further messages of this room must not be taken for answers.
+        reader = Client::connect(nodes[0], &room, None).await;
+    }
+}

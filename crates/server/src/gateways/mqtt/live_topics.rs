@@ -1,11 +1,11 @@
 //! Tickers and rooms. The worker delivers their messages to the socket directly, and merges the updates of tickers for slow clients.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use tickwire_broker::Subscribed;
+use tickwire_broker::{Subscribed, rooms::RoomGuard};
 use tickwire_market::{Answer, JoinRefusal, JoinRequest, JoinSnapshot};
 use tickwire_mqtt::{Filter, Message, Qos, write};
 use tickwire_pubsub::{OriginId, Topic};
@@ -55,6 +55,8 @@ struct Slots {
     filters: Vec<Option<Filter>>,
     free: Vec<u32>,
     symbols: SymbolQueue,
+    /// By slot. Without a guard, a node gets no messages of a room with a history from its home.
+    rooms: HashMap<u32, RoomGuard>,
 }
 
 impl FollowedTopics {
@@ -94,10 +96,15 @@ impl FollowedTopics {
         (slot, known.is_some())
     }
 
+    fn hold_room(&mut self, slot: u32, guard: RoomGuard) {
+        self.0.get_or_insert_default().rooms.insert(slot, guard);
+    }
+
     fn remove(&mut self, filter: &Filter) -> Option<u32> {
         let slots = self.0.as_mut()?;
         let slot = slots.by_filter.remove(filter)?;
         slots.filters[slot as usize] = None;
+        slots.rooms.remove(&slot);
         slots.free.push(slot);
         Some(slot)
     }
@@ -127,6 +134,12 @@ impl Turn<'_> {
             let numbers = subscription.numbers.clone();
             let is_websocket = client.is_websocket;
             self.worker.rewrite_frames(key, slot, move |frame| encoding::with_numbers(frame, is_websocket, &numbers));
+        }
+        if let Place::Room(rule) = &place
+            && let Some(guard) = self.mqtt.hub.parts.rooms.subscribe(rule.history, &topic, Instant::now())
+            && let Some(socket) = self.mqtt.socket(key)
+        {
+            socket.followed.hold_room(slot, guard);
         }
         let Place::Ticker(symbol) = place else { return self.worker.start(key, slot, None, None) };
         match self.mqtt.hub.parts.market.join(JoinRequest { symbol, since: None, merge_missed: false }) {
