@@ -91,6 +91,8 @@ impl App {
         serve(&node, public, &admin_tasks);
         node.start_housekeeping();
         tokio::select! {
+            // The drain needs the tasks that the first poll starts.
+            biased;
             () = node.join_cluster() => {}
             () = stop.drain_requested() => {}
         }

@@ -101,6 +101,10 @@ impl RoomChannel {
         if !self.gate.may_write(context.socket(), context.topic()) {
             return Answer::Ready(Err("unauthorized"));
         }
+        // `busy` must mean that nothing was sent.
+        if context.reserve_reply().is_none() {
+            return Answer::Ready(Err("busy"));
+        }
         let message = RoomMessage { event: event.into(), payload: payload.clone() };
         let from = Some(context.handle().origin());
         let to_reply = move |sent: Result<(), PublishError>| sent.map(|()| response).map_err(PublishError::code);
