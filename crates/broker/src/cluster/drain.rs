@@ -21,6 +21,10 @@ const ROUND_PAUSE: Duration = Duration::from_millis(50);
 impl Broker {
     /// Sends all sessions to the nodes that continue. Call it when the gateways have closed their connections. Returns how many could not be sent.
     pub async fn hand_over_sessions(self: &Arc<Self>) -> usize {
+        // A session ends, and leaves the store, only when its will is published.
+        while !self.sessions_where(|session| session.state.lock().is_publishing_will).is_empty() {
+            self.host.sleep(ROUND_PAUSE).await;
+        }
         let Some(cluster) = &self.cluster else { return 0 };
         if self.successors(cluster).is_empty() && self.saver.is_some() {
             // The node continues them when it starts again.

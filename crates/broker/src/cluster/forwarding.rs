@@ -189,8 +189,14 @@ impl Broker {
         }
         state.has_copies = true;
         self.schedule(session, state);
-        // The client may have unsubscribed here.
-        let is_wanted = |queued: &Queued| state.subscriptions.selecting(&queued.message.topic).next().is_some();
+        // The client may have unsubscribed here, or have fewer rights than at its former node.
+        let is_wanted = |queued: &Queued| {
+            let topic = &*queued.message.topic;
+            state.subscriptions.iter().any(|known| {
+                known.subscribed.filter.matches(topic)
+                    && known.checked_with.as_ref().is_none_or(|credential| self.host.may_read(credential, topic))
+            })
+        };
         let messages = forward.messages.into_iter().filter(is_wanted).collect();
         let mut pending = Pending::new(true);
         self.enqueue(session, state, messages, &mut pending);

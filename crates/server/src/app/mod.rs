@@ -96,10 +96,8 @@ impl App {
             () = node.join_cluster() => {}
             () = stop.drain_requested() => {}
         }
-        tokio::select! {
-            () = node.mqtt.hub.broker.join() => {}
-            () = stop.drain_requested() => {}
-        }
+        // Also before a drain: connecting devices wait for it, and it takes at most one round of answers.
+        node.mqtt.hub.broker.join().await;
         let feeds = node.live.load().config.feeds.clone();
         node.feeds.replace(&feeds).await;
         if let Some(sources) = sources {
