@@ -73,7 +73,16 @@ impl Retained {
 
     /// Replaces the message of its topic, unless that is newer. An empty one only removes the message before. Returns whether the message is new.
     pub fn set(&mut self, message: Arc<Message>) -> bool {
-        // Two nodes may publish in the same microsecond. The payload then decides, so that all nodes keep the same message.
+        let known = self.changed_at(&message.topic);
+        let new = Some(message.published_us);
+        if known <= new {
+            self.replace(message);
+        }
+        known < new
+    }
+
+    /// Like [`set`](Self::set), but of two messages of the same microsecond, the payload decides. So all nodes keep the same one.
+    pub(crate) fn merge(&mut self, message: Arc<Message>) -> bool {
         let payload = self.messages.get(&*message.topic).map_or(&[][..], |known| &known.payload);
         let known = self.changed_at(&message.topic).map(|at| (at, payload));
         let new = Some((message.published_us, &message.payload[..]));
@@ -81,6 +90,11 @@ impl Retained {
             return false;
         }
         let is_new = known != new;
+        self.replace(message);
+        is_new
+    }
+
+    fn replace(&mut self, message: Arc<Message>) {
         if message.is_empty() {
             self.removed.insert(Arc::clone(&message.topic), message.published_us);
         } else {
@@ -93,7 +107,6 @@ impl Retained {
             self.bytes += message.len();
             self.messages.insert(Arc::clone(&message.topic), message);
         }
-        is_new
     }
 
     /// The next message that a filter selects, after a topic.
@@ -246,7 +259,7 @@ mod tests {
         for payloads in [["a", "b", ""], ["", "b", "a"]] {
             let mut retained = Retained::default();
             for payload in payloads {
-                retained.set(message("t", payload));
+                retained.merge(message("t", payload));
             }
             assert_eq!(&retained.get("t").unwrap().payload[..], b"b");
         }

@@ -553,8 +553,13 @@ mod tests {
     /// A session as version 0.3.0 writes it, with a will and a lost node.
     fn kept_by_older_version() -> pb::ServerMqttKeep {
         let message = to_message(&Message::new("a/b".into(), "x".into(), Bytes::new(), Qos::ExactlyOnce, true));
-        let queued =
-            |packet_id, message| server_mqtt_session::Queued { message, qos: 1, packet_id, ..Default::default() };
+        // A delivery that only waits for its end has neither a message nor a QoS.
+        let queued = |packet_id, message: Option<_>| server_mqtt_session::Queued {
+            qos: message.is_some().into(),
+            message,
+            packet_id,
+            ..Default::default()
+        };
         let session = pb::ServerMqttSession {
             subscriptions: vec![server_mqtt_session::Subscription { filter: "a/#".into(), options: 0x16, number: 5 }],
             queued: vec![queued(3, Some(message.clone())), queued(4, None), queued(0, Some(message.clone()))],

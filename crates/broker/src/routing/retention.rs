@@ -88,7 +88,7 @@ impl Broker {
         if is_full && !message.is_empty() && retained.get(&message.topic).is_none() {
             return Err(Refusal::NoRoom);
         }
-        retained.set(Arc::clone(message));
+        retained.merge(Arc::clone(message));
         // An older message must not replace a newer one that waits to be saved.
         let is_newest = retained.changed_at(&message.topic) == Some(message.published_us);
         if is_newest && (is_origin || !self.has_shared_store()) {
@@ -106,7 +106,7 @@ impl Broker {
         for message in messages {
             let message = arrived(message, now);
             let mut retained = self.retained.write();
-            if retained.set(Arc::clone(&message)) && !self.has_shared_store() {
+            if retained.merge(Arc::clone(&message)) && !self.has_shared_store() {
                 self.save_retained(&message, &mut Pending::default());
             }
         }

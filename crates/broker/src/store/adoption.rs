@@ -66,7 +66,7 @@ impl Broker {
             let now = Now::of(&*self.host);
             for row in &page {
                 match wire::decode_retained(&row.value, now) {
-                    Some(SavedMessage::Valid(message)) => drop(self.retained.write().set(message)),
+                    Some(SavedMessage::Valid(message)) => drop(self.retained.write().merge(message)),
                     Some(SavedMessage::Expired) => forget_expired(saver, row),
                     None => unreadable += 1,
                 }
