@@ -119,8 +119,8 @@ async fn rolling_restart_loses_no_message() {
     fleet.conclude("rolling restart").await;
 }
 
-/// Sessions move between both versions in both directions, with and without a connection. Publishing pauses during a restart, because version 0.3.0
-/// can lose messages that are on their way.
+/// Sessions and their messages move between both versions in both directions. Their devices are offline, and publishing pauses during a restart,
+/// because version 0.3.0 can lose sessions and messages that are on their way.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the last release"]
 async fn sessions_survive_an_upgrade_and_a_rollback() {
@@ -128,9 +128,9 @@ async fn sessions_survive_an_upgrade_and_a_rollback() {
     let (plan, nodes) = with_mqtt(Plan { program: old.clone(), ..Plan::new(3) }.with(&[LONG_JOIN_TIMEOUT]));
     let mut cluster = Cluster::start(plan).await;
     let mut fleet = Fleet::start(12, &nodes).await;
+    (0..12).for_each(|device| fleet.set_online(device, false));
     for program in [binary(), old] {
         for node in 0..3 {
-            (0..12).for_each(|device| fleet.set_online(device, device % 2 == node % 2));
             fleet.publish_at(&nodes[node..]);
             fleet.wait_for_acknowledgements().await;
             fleet.stop_publishing().await;

@@ -142,11 +142,15 @@ async fn run_device(device: usize, nodes: Vec<SocketAddr>, ledger: Arc<Ledger>, 
             tokio::time::sleep(PAUSE).await;
         }
         let (client, mut events) = connect(&format!("device-{device}"), node);
+        let mut is_accepted = false;
         while is_online.load(Ordering::Relaxed) {
-            match tokio::time::timeout(PAUSE, events.poll()).await {
+            // A poll that is cancelled gives up a connection that waits for its CONNACK.
+            let patience = if is_accepted { PAUSE } else { ACK_TIMEOUT };
+            match tokio::time::timeout(patience, events.poll()).await {
                 Err(_) => {}
                 Ok(Err(_)) => break,
                 Ok(Ok(Event::Incoming(Packet::ConnAck(_)))) => {
+                    is_accepted = true;
                     // A node without a store may have lost the session.
                     client.subscribe(topic(device), QoS::AtLeastOnce).await.unwrap();
                 }
