@@ -21,22 +21,33 @@ pub(crate) fn seeds() -> Range<u64> {
     first.unwrap_or(0)..first.unwrap_or(0) + runs
 }
 
-/// Activates the mutation with this name, if the list has it.
-fn mutate_named<M: MutationKind + Debug>(list: &[M], name: &str) -> Option<ActiveMutation> {
+/// The name in `TICKWIRE_SIM_MUTATION`, or an empty one.
+fn mutation_name() -> String {
+    env::var("TICKWIRE_SIM_MUTATION").unwrap_or_default()
+}
+
+/// Activates the mutation that `TICKWIRE_SIM_MUTATION` names, if the list has it.
+pub(crate) fn mutate_named<M: MutationKind + Debug>(list: &[M]) -> Option<ActiveMutation> {
+    let name = mutation_name();
     list.iter().find(|mutation| format!("{mutation:?}") == name).copied().map(mutate)
 }
 
-/// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
-pub(crate) fn try_all(scenario: Scenario) {
-    let name = env::var("TICKWIRE_SIM_MUTATION").unwrap_or_default();
-    let active = mutate_named(Mutation::ALL, &name)
-        .or_else(|| mutate_named(AttractionMutation::ALL, &name))
-        .or_else(|| mutate_named(TakeoverMutation::ALL, &name));
-    assert!(name.is_empty() || active.is_some(), "TICKWIRE_SIM_MUTATION={name} is not a known mutation");
-    let failed: Vec<_> = seeds().filter_map(|seed| Some((seed, failure(scenario, seed)?))).collect();
+/// Runs each seed and lists those that fail. With an active mutation, these seeds find it. `options` complete the command that repeats a seed.
+pub(crate) fn try_seeds(options: &str, failure: impl Fn(u64) -> Option<String>) {
+    let failed: Vec<_> = seeds().filter_map(|seed| Some((seed, failure(seed)?))).collect();
     failed.iter().for_each(|(seed, failure)| println!("seed {seed}: {failure}"));
     let Some((first, _)) = failed.first() else { return };
-    panic!("{} seeds fail; `make sim SEED={first}` runs the first one again with its log", failed.len());
+    panic!("{} seeds fail; `make sim SEED={first}{options}` runs the first one again with its log", failed.len());
+}
+
+/// Runs a scenario with each seed, and with the named mutation of the market or the cluster.
+pub(crate) fn try_all(scenario: Scenario) {
+    let name = mutation_name();
+    let active = mutate_named(Mutation::ALL)
+        .or_else(|| mutate_named(AttractionMutation::ALL))
+        .or_else(|| mutate_named(TakeoverMutation::ALL));
+    assert!(name.is_empty() || active.is_some(), "TICKWIRE_SIM_MUTATION={name} is not a known mutation");
+    try_seeds("", |seed| failure(scenario, seed));
 }
 
 #[test]

@@ -15,13 +15,11 @@ mod rules;
 mod scenarios;
 mod world;
 
-use std::env;
-
 use tickwire_broker::BrokerMutation;
 use tickwire_faults::mutate;
 
 use crate::{
-    any_seed::seeds,
+    any_seed::{mutate_named, try_seeds},
     scenarios::{Scenario, failure},
 };
 
@@ -30,12 +28,8 @@ const SEEDS_PER_MUTATION: u64 = 150;
 
 /// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
 fn try_all(scenario: Scenario) {
-    let name = env::var("TICKWIRE_SIM_MUTATION").unwrap_or_default();
-    let _active = BrokerMutation::ALL.iter().find(|mutation| format!("{mutation:?}") == name).copied().map(mutate);
-    let failed: Vec<_> = seeds().filter_map(|seed| Some((seed, failure(scenario, seed)?))).collect();
-    failed.iter().for_each(|(seed, failure)| println!("seed {seed}: {failure}"));
-    let Some((first, _)) = failed.first() else { return };
-    panic!("{} seeds fail; `make sim SEED={first} ONLY=broker::` runs the first one again with its log", failed.len());
+    let _active = mutate_named(BrokerMutation::ALL);
+    try_seeds(" ONLY=broker::", |seed| failure(scenario, seed));
 }
 
 /// The scenario that must find a mutation, and a part of the message of the invariant that fails.

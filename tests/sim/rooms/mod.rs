@@ -8,8 +8,6 @@ mod old_copies;
 mod scenarios;
 mod world;
 
-use std::env;
-
 use tickwire_broker::rooms::RoomMutation;
 use tickwire_faults::mutate;
 
@@ -17,7 +15,7 @@ use self::scenarios::{
     Scenario, broken_links, crash, failure, full_lanes, full_queues, join_during_a_gap, late_answers, long_freeze,
     no_faults, partition, random_faults, rolling_restart, slow_messages_to_a_former_home,
 };
-use crate::any_seed::seeds;
+use crate::any_seed::{mutate_named, try_seeds};
 
 /// The most seeds that are tried for a mutation.
 const SEEDS: u64 = 200;
@@ -52,13 +50,8 @@ const FOUND: &[(RoomMutation, Scenario, u64, &str)] = &[
 
 /// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
 fn try_all(scenario: Scenario) {
-    let name = env::var("TICKWIRE_SIM_MUTATION").unwrap_or_default();
-    let mutation = RoomMutation::ALL.iter().find(|mutation| format!("{mutation:?}") == name);
-    let _active = mutation.copied().map(mutate);
-    let failed: Vec<_> = seeds().filter_map(|seed| Some((seed, failure(scenario, seed)?))).collect();
-    failed.iter().for_each(|(seed, failure)| println!("seed {seed}: {failure}"));
-    let Some((first, _)) = failed.first() else { return };
-    panic!("{} seeds fail; `make sim SEED={first}` runs the first one again with its log", failed.len());
+    let _active = mutate_named(RoomMutation::ALL);
+    try_seeds("", |seed| failure(scenario, seed));
 }
 
 mod any_seed {

@@ -1,6 +1,6 @@
 //! Conditional changes while nodes fail and return from their stores. No update is lost, and no change that was applied counts as a conflict.
 
-use std::{collections::BTreeMap, env, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::json;
 use tickwire_faults::mutate;
@@ -14,7 +14,7 @@ use super::{
     stores::{Saver, Store},
 };
 use crate::{
-    any_seed::seeds,
+    any_seed::{mutate_named, try_seeds},
     scenarios::{Scenario, failure},
 };
 
@@ -275,14 +275,8 @@ fn late_row(seed: u64) -> u64 {
 
 /// Runs a scenario with each seed. With `TICKWIRE_SIM_MUTATION`, it lists the seeds that find the mutation.
 fn try_all(scenario: Scenario) {
-    let name = env::var("TICKWIRE_SIM_MUTATION").unwrap_or_default();
-    let Some(mutation) = StateMutation::ALL.iter().find(|mutation| format!("{mutation:?}") == name) else {
-        return crate::any_seed::try_all(scenario);
-    };
-    let _active = mutate(*mutation);
-    let failed: Vec<_> = seeds().filter_map(|seed| Some((seed, failure(scenario, seed)?))).collect();
-    failed.iter().for_each(|(seed, failure)| println!("seed {seed}: {failure}"));
-    assert!(failed.is_empty(), "{} seeds find {mutation:?}", failed.len());
+    let Some(_active) = mutate_named(StateMutation::ALL) else { return crate::any_seed::try_all(scenario) };
+    try_seeds("", |seed| failure(scenario, seed));
 }
 
 #[test]
