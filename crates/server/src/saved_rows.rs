@@ -39,7 +39,7 @@ pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
     fn forget(&self, _: &Symbol) {}
 
     /// Prepares [`take_unsaved`](Self::take_unsaved), which runs at a low priority. What clients wait for may be locked only here: a thread of low
-    /// priority can keep a lock for seconds if the others are busy.
+    /// priority keeps a lock much longer if the others are busy.
     fn collect_unsaved(&self) {}
 
     /// The rows that have changed since the last call. `is_last` means that the node stops, so that nothing may be left for later.

@@ -295,8 +295,6 @@ impl Persistence {
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
             let mut save = Box::pin(self.save(false));
             let Some(saved) = cancel.run_until_cancelled(&mut save).await else {
-                // No client can be delayed any more, and the time is short.
-                self.background.iter().for_each(Background::hurry);
                 // This save has values that the last one will not have.
                 is_stuck = tokio::time::timeout(LAST_SAVE_TIMEOUT, save).await.is_err();
                 break;
@@ -316,7 +314,6 @@ impl Persistence {
             self.state.lock().problem = None;
             gauge!(metrics::STORE_UP).set(1.0);
         }
-        self.background.iter().for_each(Background::hurry);
         // A store that does not answer must not delay the end of the node.
         let is_saved =
             !is_stuck && matches!(tokio::time::timeout(LAST_SAVE_TIMEOUT, self.save(true)).await, Ok(Ok(())));
