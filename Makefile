@@ -289,6 +289,11 @@ SCALE := $(TARGET)/profiling/examples/scale
 bench-bars: build ## Compare with DuckDB and PostgreSQL how long it takes to read a year of bars, and how much space it needs (3 minutes)
 	deploy/bench-bars "$(TARGET)/release/tickwire" "$(TARGET)/tools/bench-bars"
 
+.PHONY: bench-mqtt
+bench-mqtt: build ## Compare the memory of devices and the CPU time of their messages with Mosquitto, and time a change of nodes (3 minutes)
+	@$(MOSQUITTO)
+	ulimit -n "$$(ulimit -Hn)"; python3 deploy/peers/mqtt.py "$(TARGET)/release/tickwire"
+
 .PHONY: scale
 scale: ## Write docs/scale.md: clusters of 3 to 200 nodes by a model with measured costs (some minutes)
 	$(CARGO) build --profile profiling --quiet --package tickwire-tests --example scale
