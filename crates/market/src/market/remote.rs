@@ -15,8 +15,8 @@ use crate::{
 /// The pause before the next request, if the owner is not known yet or the node does not know that it owns the symbol.
 const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
-/// How long updates are held back while earlier ones are requested.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(250);
+/// How long updates are held back while earlier ones are requested. A busy owner needs several hundred milliseconds to answer.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The result of a request for a snapshot.
 #[derive(Debug)]
