@@ -677,9 +677,9 @@ impl Market {
                 } else {
                     HandoverRound::Incomplete
                 };
-                let count = symbols.len();
+                let offered = symbols.iter().map(|state| state.newest.symbol.clone()).collect();
                 self.finish_handover(&to, symbols, refused);
-                self.0.peer_state.derived_transfer.finished(count);
+                self.handover_ended(offered);
             }
         }
         round
@@ -696,7 +696,7 @@ impl Market {
         let released = aggregator.release_misplaced(now, accepts).into_iter();
         let send = |(to, symbols): (NodeId, Vec<HandoverState>)| {
             self.0.peer_state.moved_symbols.note(&symbols, now);
-            self.0.peer_state.derived_transfer.started(symbols.len());
+            self.0.peer_state.derived_transfer.started(symbols.iter().map(|state| state.newest.symbol.clone()));
             for HandoverState { newest, .. } in &symbols {
                 self.pass_stream(newest);
             }
@@ -732,8 +732,6 @@ impl Market {
             refused.unwrap_or_else(|| (0..).take(symbols.len()).collect()).into_iter().collect();
         metrics::handed_over("taken", symbols.len().saturating_sub(refused.len()));
         metrics::handed_over(if is_refused { "refused" } else { "unknown" }, refused.len());
-        let taken = symbols.iter().zip(0..).filter(|(_, position)| !refused.contains(position));
-        self.transfer_derived(taken.map(|(state, _)| state.newest.symbol.clone()));
         if refused.is_empty() {
             return;
         }

@@ -40,27 +40,22 @@ pub(super) struct DerivedTransfer {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The number of symbols in handovers that have no answer yet.
-    handovers: usize,
+    /// The symbols in handovers that have no answer yet. Their state stays, because the next owner may refuse them.
+    offered: BTreeSet<Symbol>,
     /// Symbols that were handed over.
     symbols: Vec<Symbol>,
     is_sending: bool,
 }
 
 impl DerivedTransfer {
-    /// Records the start of a handover with this many symbols.
-    pub(super) fn started(&self, symbols: usize) {
-        self.state.lock().handovers += symbols;
-    }
-
-    /// Records the end of a handover with this many symbols.
-    pub(super) fn finished(&self, symbols: usize) {
-        self.state.lock().handovers -= symbols;
+    /// Records the start of a handover.
+    pub(super) fn started(&self, symbols: impl Iterator<Item = Symbol>) {
+        self.state.lock().offered.extend(symbols);
     }
 
     pub(super) fn is_idle(&self) -> bool {
         let state = self.state.lock();
-        state.handovers == 0 && state.symbols.is_empty() && !state.is_sending
+        state.offered.is_empty() && state.symbols.is_empty() && !state.is_sending
     }
 }
 
@@ -75,6 +70,19 @@ impl Market {
         if self.stateful_taps().next().is_some() {
             let transfer = &self.0.peer_state.derived_transfer;
             transfer.state.lock().symbols.extend(symbols);
+            transfer.changed.notify_one();
+        }
+    }
+
+    /// Records the end of a handover. The state of the symbols that have moved follows them.
+    pub(super) fn handover_ended(&self, symbols: Vec<Symbol>) {
+        let transfer = &self.0.peer_state.derived_transfer;
+        let mut state = transfer.state.lock();
+        for symbol in &symbols {
+            state.offered.remove(symbol);
+        }
+        if self.stateful_taps().next().is_some() {
+            state.symbols.extend(symbols);
             transfer.changed.notify_one();
         }
     }
@@ -192,7 +200,12 @@ impl Market {
     }
 
     fn remove_states(&self, symbol: &Symbol) -> impl Iterator<Item = DerivedState> {
-        self.stateful_taps().filter_map(|(name, tap)| {
+        // A handover begins under the shard's lock, so both facts belong to one moment.
+        let shard = self.shard(symbol).lock();
+        let has_moved = matches!(shard.owner(symbol), Owner::Other(_))
+            && !self.0.peer_state.derived_transfer.state.lock().offered.contains(symbol);
+        drop(shard);
+        self.stateful_taps().filter(move |_| has_moved).filter_map(|(name, tap)| {
             let state = tap.remove_state(symbol)?;
             Some(DerivedState { symbol: symbol.clone(), tap: name.into(), state })
         })

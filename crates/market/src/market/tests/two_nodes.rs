@@ -465,6 +465,34 @@ async fn state_of_every_tap_follows_a_symbol_to_its_next_owner() {
     }
 }
 
+/// After a pause, a former owner sends its old state while the symbol is on its way back to it.
+#[tokio::test(start_paused = true)]
+async fn state_stays_until_the_next_owner_has_taken_its_symbol() {
+    let network = Network::new();
+    let tap = StatefulTap::new("bars");
+    let a = start_with(&network, &NodeId::new("a", 1), vec![tap.clone()]);
+    assert_eq!(take(&a.market, vec![quote("B3", 1)]).accepted, 1);
+    let silent = Arc::new(StubNode::default());
+    network.add_node(&NodeId::new("b", 1), silent.clone(), MemberState::Ready);
+    let handover = async {
+        while a.market.owner_elsewhere(&symbol("B3")).is_none() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        a.market.accept_derived(vec![wire::DerivedState {
+            symbol: symbol("B3"),
+            tap: "bars".into(),
+            state: "old".into(),
+        }]);
+        tokio::time::sleep(MarketConfig::default().owner_timeout / 2).await;
+    };
+    tokio::select! {
+        () = a.market.clone().run(CancellationToken::new()) => unreachable!("it was not cancelled"),
+        done = tokio::time::timeout(Duration::from_secs(20), handover) => done.expect("the handover begins within 20 s"),
+    }
+    assert_eq!(tap.merged(), [("B3".to_owned(), "old".to_owned())]);
+    assert!(tap.updates.lock().contains_key(&symbol("B3")), "the state has left before the symbol");
+}
+
 /// A node that was away has the state of symbols on its disk that other nodes own now.
 #[tokio::test(start_paused = true)]
 async fn loaded_state_goes_to_the_owners_of_its_symbols() {
