@@ -27,6 +27,8 @@ tickwire_faults::mutations! {
     WillOfLivingSession,
     /// The retained message that arrives last remains.
     RetainedByArrival,
+    /// A retained message that has waited in its socket during a pause of the node gets the present time.
+    BacklogIsNew,
     /// Each node with a member of a shared subscription delivers the message.
     TwoMembersServed,
     /// A node never forgets where a session has gone.

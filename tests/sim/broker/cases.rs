@@ -148,6 +148,25 @@ pub(super) fn will_behind_a_partition(seed: u64) -> u64 {
     })
 }
 
+/// A frozen node reads a message long after its client has repeated it at another node, and retained a newer one.
+pub(super) fn retained_message_in_a_frozen_node(seed: u64) -> u64 {
+    World::run(seed, setup(seed), async |world| {
+        let meter = world.connect(Profile::named("meter"), 0).await;
+        let change_nodes = async {
+            world.run.pause(10..20).await;
+            meter.publish("kept/level", Qos::AtLeastOnce, true);
+            world.run.pause(3_100..3_200).await;
+            meter.move_to(1, Leaving::Closing);
+            let newest = meter.publish("kept/level", Qos::AtLeastOnce, true);
+            world.until_idle(&meter).await;
+            newest
+        };
+        let ((), newest) = tokio::join!(biased; world.freeze(0), change_nodes);
+        world.conclude(Weather::Broken).await;
+        assert_eq!(world.retained(1, "kept/level"), Some(newest), "the older message has returned");
+    })
+}
+
 /// A device restarts with a new client identifier each time. Its old connections are dead, but no node knows that.
 pub(super) fn command_after_restarts(seed: u64) -> u64 {
     World::run(seed, setup(seed), async |world| {

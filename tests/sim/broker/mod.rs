@@ -46,6 +46,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         WillAfterAccept => (cases::quick_returns_of_a_device, "arrives after"),
         WillOfLivingSession => (cases::will_behind_a_partition, "has replaced"),
         RetainedByArrival => (scenarios::faults, "different retained messages"),
+        BacklogIsNew => (cases::retained_message_in_a_frozen_node, "the older message has returned"),
         TwoMembersServed => (scenarios::slow_nodes, "2 members have got"),
         NoteNeverEnds => (scenarios::moves_and_restarts, "one holder"),
         DirectoryKeyLeaks => (scenarios::slow_nodes, "nothing stays in memory"),

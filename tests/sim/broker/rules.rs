@@ -38,6 +38,11 @@ fn will_of_a_cut_off_node_replaces_no_newer_message() {
 }
 
 #[test]
+fn backlog_of_a_frozen_node_replaces_no_newer_message() {
+    try_all(cases::retained_message_in_a_frozen_node);
+}
+
+#[test]
 fn command_reaches_the_newest_connection() {
     try_all(cases::command_after_restarts);
 }

@@ -5,6 +5,7 @@
 
 use std::{
     collections::BTreeMap,
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -36,6 +37,12 @@ const TICK_MS: u64 = 500;
 
 /// The node counts as paused if it has not looked at its timers for so long. Links break after a longer silence.
 const PAUSE_MS: u64 = 1_500;
+
+/// During a longer pause, a client may have left its unread messages here and continued at another node.
+const LONG_PAUSE_MS: u64 = 3_000;
+
+/// How long gateways may take to read what has arrived during a pause.
+const BACKLOG_MS: u64 = 1_000;
 
 /// How long a known id is remembered at least. A client repeats its unacknowledged messages within this time after a move.
 const SWEEP_MS: u64 = 15_000;
@@ -77,6 +84,8 @@ pub(crate) struct Timers {
     ticked_at: AtomicU64,
     /// Until this time, the node may not know what has happened during a pause.
     waking_until: AtomicU64,
+    /// From the latest possible beginning of the last long pause until its backlog is read.
+    long_pause: Mutex<Range<u64>>,
 }
 
 impl Timers {
@@ -86,11 +95,24 @@ impl Timers {
         ticked_at > 0 && now > ticked_at + PAUSE_MS || now < self.waking_until.load(Ordering::Relaxed)
     }
 
+    /// When a long pause began, if the packets that are read now may have waited since then.
+    pub(crate) fn backlog_since(&self, now: u64) -> Option<u64> {
+        let ticked_at = self.ticked_at.load(Ordering::Acquire);
+        if ticked_at > 0 && now > ticked_at + LONG_PAUSE_MS {
+            return Some(ticked_at + TICK_MS);
+        }
+        let pause = self.long_pause.lock();
+        pause.contains(&now).then_some(pause.start)
+    }
+
     /// Returns the sessions whose timers are due.
     fn tick(&self, now: u64) -> Vec<Arc<ClientSession>> {
         let ticked_at = self.ticked_at.load(Ordering::Relaxed);
         if ticked_at > 0 && now > ticked_at + PAUSE_MS {
             self.waking_until.store(now + RETURN_TIME_MS, Ordering::Relaxed);
+        }
+        if ticked_at > 0 && now > ticked_at + LONG_PAUSE_MS {
+            *self.long_pause.lock() = ticked_at + TICK_MS..now + BACKLOG_MS;
         }
         self.ticked_at.store(now.max(1), Ordering::Release);
         let mut due = self.due.lock();

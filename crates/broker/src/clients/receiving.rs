@@ -65,6 +65,10 @@ impl Connection {
         let mut is_repeat = false;
         if packet_id.is_some() || message.retain {
             let Some(mut state) = self.state() else { return Receiving::Closed };
+            if message.retain {
+                message.published_us = broker.time_in_backlog(&state).unwrap_or(published_us);
+                state.retained_us = message.published_us;
+            }
             if let Some(packet_id) = packet_id.filter(|_| message.qos == Qos::ExactlyOnce) {
                 let id = match receive(&mut state, packet_id, message.id()) {
                     Attempt::First(id) => id,
@@ -180,6 +184,18 @@ impl Broker {
         }
         self.save_session(session, state, &mut Pending::default());
         true
+    }
+
+    /// The time of a retained message that may have waited in its socket during a pause: the beginning of that pause. Its client may have retained
+    /// newer ones at another node since then. `None` if the message gets the present time.
+    fn time_in_backlog(&self, state: &SessionState) -> Option<i64> {
+        if self.cluster.is_none() || mutated(BrokerMutation::BacklogIsNew) {
+            return None;
+        }
+        let now = self.now();
+        let waited_ms = now - self.timers.backlog_since(now)?;
+        let paused_us = self.host.unix_us() - 1_000 * waited_ms.cast_signed();
+        (state.lineage.connected_us < paused_us).then(|| paused_us.max(state.retained_us + 1))
     }
 
     /// The will of a client must be newer than its own retained message on the same topic, whatever time the will gets.

@@ -136,6 +136,8 @@ pub(crate) struct SessionState {
     pub(crate) lineage: Lineage,
     /// When the newest connection ended, in microseconds since the Unix epoch. 0 before that.
     pub(crate) disconnected_us: i64,
+    /// The time of the last message that the client has retained at this node, in microseconds since the Unix epoch.
+    pub(crate) retained_us: i64,
     /// How many seconds the session is kept without a connection.
     pub(crate) expiry: u32,
     /// When the session ends unless the client returns, in milliseconds.
@@ -183,6 +185,7 @@ impl SessionState {
             opening_us: None,
             lineage: Lineage::default(),
             disconnected_us: 0,
+            retained_us: 0,
             expiry: 0,
             ends_at: 0,
             sweep_at: 0,
