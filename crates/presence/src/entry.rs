@@ -50,7 +50,7 @@ pub struct Entry {
 }
 
 /// The node that owns an entry, in 16 bytes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Origin {
     node: u64,
     incarnation: u64,

@@ -76,9 +76,10 @@ fn diff(changes: &[Change]) -> Payload {
     let joined = sorted(|change| if let Change::Joined(entry) = change { Some(entry) } else { None });
     let mut left = sorted(|change| if let Change::Left(entry) = change { Some(entry) } else { None });
     // After a short disconnect, the same entries join again. They must not be reported as leaves.
+    let id = |entry: &Entry| (entry.origin, entry.version);
     let is_present: HashMap<_, _> =
-        changes.iter().map(|change| (change.entry().version, matches!(change, Change::Joined(_)))).collect();
-    left.retain(|entry| !is_present[&entry.version]);
+        changes.iter().map(|change| (id(change.entry()), matches!(change, Change::Joined(_)))).collect();
+    left.retain(|entry| !is_present[&id(entry)]);
     let mut out = Vec::with_capacity(32 + changes.len() * 96);
     out.extend_from_slice(b"{\"joins\":");
     write_keys(&mut out, joined.into_iter());
@@ -86,4 +87,26 @@ fn diff(changes: &[Change]) -> Payload {
     write_keys(&mut out, left.into_iter());
     out.push(b'}');
     Payload::Json(out.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+    use tickwire_pubsub::NodeId;
+
+    use super::*;
+    use crate::entry::Origin;
+
+    fn first_entry_of(node: &str, key: &str) -> Arc<Entry> {
+        let topic = Topic::new("room:a").unwrap();
+        let origin = Origin::of(&NodeId::new(node, 1));
+        Arc::new(Entry { topic, key: key.into(), meta: "{}".into(), origin, version: 1, previous: 0 })
+    }
+
+    #[test]
+    fn join_at_another_node_hides_no_leave() {
+        let changes = [Change::Left(first_entry_of("a", "ann")), Change::Joined(first_entry_of("b", "bob"))];
+        let diff: Value = serde_json::from_slice(diff(&changes).bytes()).unwrap();
+        assert!(diff["leaves"]["ann"].is_object() && diff["joins"]["bob"].is_object(), "{diff}");
+    }
 }
