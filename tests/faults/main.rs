@@ -9,6 +9,7 @@
 mod abuse;
 mod attraction;
 mod balancers;
+mod bars;
 mod crash;
 mod crowd;
 mod deploy;

@@ -91,7 +91,7 @@ impl Members {
 }
 
 /// Freezes a node until the first one has given it up.
-async fn freeze(cluster: &Cluster, index: usize) {
+pub(crate) async fn freeze(cluster: &Cluster, index: usize) {
     cluster.nodes[index].signal(Signal::STOP);
     eventually("the frozen node is given up", async || {
         let view = cluster.nodes[0].admin("/cluster").await?;
