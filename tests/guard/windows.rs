@@ -29,7 +29,8 @@ struct Window {
 }
 
 const ONE_BY_ONE: Window = Window { steps: 300, pieces_per_step: 1 };
-const BATCHES: Window = Window { steps: 4, pieces_per_step: BATCH };
+/// The nodes wait up to a second for each dump. In a shorter window, their timers in that time would be a tenth of the cost.
+const BATCHES: Window = Window { steps: 16, pieces_per_step: BATCH };
 
 pub(crate) fn single_quotes(binary: &Path) -> Result<Count> {
     let mut server = Server::start_uncounted(binary, &[])?;
