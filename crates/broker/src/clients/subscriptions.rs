@@ -7,7 +7,7 @@ use std::sync::{
 
 use super::{ClientSession, Connection, SessionState};
 use crate::{
-    Broker, Credential, Filter, FilterTree, Message, Qos, Queued, Route,
+    Broker, Credential, Filter, FilterTree, Host, Message, Qos, Queued, Route,
     cluster::DirectoryKey,
     routing::Group,
     wait::{Pending, done},
@@ -66,7 +66,7 @@ pub enum SubscribeRefusal {
 pub(crate) struct Subscription {
     pub(crate) subscribed: Subscribed,
     /// The rights that are checked for each topic, if the filter may select topics that the client may not read.
-    pub(crate) checked_with: Option<Credential>,
+    checked_with: Option<Credential>,
     /// Of a shared subscription.
     pub(crate) group: Option<Box<Group>>,
     /// Its position among the subscribers of the filter. It only changes while the tree of filters is locked.
@@ -118,6 +118,11 @@ impl Subscribed {
 }
 
 impl Subscription {
+    /// Whether the client may read a topic that the filter selects.
+    pub(crate) fn may_read(&self, host: &dyn Host, topic: &str) -> bool {
+        self.checked_with.as_ref().is_none_or(|credential| host.may_read(credential, topic))
+    }
+
     fn position(&self) -> u32 {
         self.position.load(Ordering::Relaxed)
     }

@@ -192,10 +192,10 @@ impl Broker {
         // The client may have unsubscribed here, or have fewer rights than at its former node.
         let is_wanted = |queued: &Queued| {
             let topic = &*queued.message.topic;
-            state.subscriptions.iter().any(|known| {
-                known.subscribed.filter.matches(topic)
-                    && known.checked_with.as_ref().is_none_or(|credential| self.host.may_read(credential, topic))
-            })
+            state
+                .subscriptions
+                .iter()
+                .any(|known| known.subscribed.filter.matches(topic) && known.may_read(&*self.host, topic))
         };
         let messages = forward.messages.into_iter().filter(is_wanted).collect();
         let mut pending = Pending::new(true);

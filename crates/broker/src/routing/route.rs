@@ -49,9 +49,8 @@ impl Broker {
         let must_fit = is_user_topic(&message.topic);
         let is_own = |subscriber: &Subscriber| from.is_some_and(|from| Arc::ptr_eq(from, &subscriber.session));
         let wants = |subscriber: &Subscriber| {
-            let checked_with = subscriber.subscription.checked_with.as_ref();
             is_meant(&subscriber.session)
-                && checked_with.is_none_or(|credential| self.host.may_read(credential, &message.topic))
+                && subscriber.subscription.may_read(&*self.host, &message.topic)
                 && (!must_fit || subscriber.can_get(message))
         };
         let mut routed = Routed::default();
