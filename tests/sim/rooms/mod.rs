@@ -38,6 +38,7 @@ const FOUND: &[(RoomMutation, Scenario, u64, &str)] = &[
     (RoomMutation::OfferIgnored, slow_messages_to_a_former_home, 0, "is not in the history"),
     (RoomMutation::FollowersUninformed, partition, 0, "has missed"),
     (RoomMutation::HistoryLeftBehind, rolling_restart, 0, "is not in the history"),
+    (RoomMutation::FormerHomeWaits, random_faults, 100_104, "has missed"),
     (RoomMutation::NoRetry, late_answers, 0, "has missed"),
     (RoomMutation::DropsUnreported, full_lanes, 0, "has missed"),
     (RoomMutation::RelayOverflowIgnored, full_queues, 0, "has missed"),

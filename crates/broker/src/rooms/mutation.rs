@@ -36,6 +36,8 @@ tickwire_faults::mutations! {
     FollowersUninformed,
     /// A former home does not offer its messages to the new one.
     HistoryLeftBehind,
+    /// A former home answers a follower only after a round with the new home, which may wait for that answer.
+    FormerHomeWaits,
     /// A failed comparison is not repeated.
     NoRetry,
     /// A node is not informed about broadcasts that did not fit into its lane.

@@ -69,6 +69,10 @@ impl Rounds {
 
     pub(super) fn finish(&mut self) {
         self.finished = self.started;
+        self.wake_waiters();
+    }
+
+    fn wake_waiters(&mut self) {
         std::mem::take(&mut self.waiters).into_iter().for_each(Waker::wake);
     }
 
@@ -146,6 +150,7 @@ impl Replica {
             self.home = Some(home.clone());
             self.is_stale = true;
             self.has_read_saved = false;
+            self.rounds.wake_waiters();
             self.has_news |= std::mem::take(&mut self.is_responsible) && !mutated(RoomMutation::HistoryLeftBehind);
         }
     }

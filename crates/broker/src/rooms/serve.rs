@@ -1,6 +1,6 @@
 //! Answers the requests of other nodes.
 
-use std::sync::Arc;
+use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll};
 
 use tickwire_faults::mutated;
 use tickwire_pubsub::{DroppedTopics, NodeId, Topic, requests::Handlers};
@@ -75,7 +75,14 @@ impl Rooms {
         let Some(compared) = self.compared(&room) else { return MaybeReady::Ready(self.copy(&room, &request)) };
         let rooms = Arc::clone(self);
         MaybeReady::Waiting(Box::pin(async move {
-            compared.await;
+            // The next round of a former home asks the new one, whose own round may wait for this answer.
+            let has_other_home = || room.state.lock().parts().1.home.as_ref() != Some(&rooms.local);
+            let mut compared = pin!(compared);
+            poll_fn(|context| match compared.as_mut().poll(context) {
+                Poll::Pending if !has_other_home() || mutated(RoomMutation::FormerHomeWaits) => Poll::Pending,
+                _ => Poll::Ready(()),
+            })
+            .await;
             rooms.copy(&room, &request)
         }))
     }
