@@ -14,7 +14,7 @@ use crate::{
 const SEEDS: u64 = 32;
 
 /// The scenario that finds a mutation, the first seed to try, and a part of the message. If a change of the code makes these seeds miss it, `make sim
-/// MUTATION=NoRing` lists the seeds that find it.
+/// MUTATION=NoRing` lists the seeds that find it. Choose a quick one: with a mutation, some seeds keep the nodes busy for minutes.
 const FOUND: &[(Mutation, Scenario, u64, &str)] = &[
     (Mutation::SeqAgain, rolling_restart, 0, "used for two quotes"),
     (Mutation::NoRing, rolling_restart, 3, "lost updates"),
@@ -35,11 +35,11 @@ const FOUND: &[(Mutation, Scenario, u64, &str)] = &[
     (Mutation::RelayedUnconfirmed, lost_relays, 37, "shows an old value"),
     (Mutation::SilenceIsRefusal, interrupted_handover, 139, "shows the wrong state"),
     (Mutation::LastClaimHolds, faults_before_the_close, 111, "wrong owner"),
-    (Mutation::OwnClaimForgotten, lost_handover, 0, "no quote is accepted"),
+    (Mutation::OwnClaimForgotten, lost_handover, 3, "no quote is accepted"),
     (Mutation::NoDoubt, faults_before_the_close, 20, "shows an old value"),
     (Mutation::TakenOverInSilence, faults_before_the_close, 15, "shows the wrong state"),
     (Mutation::DimmedForGood, faults_before_the_close, 27, "shows the wrong state"),
-    (Mutation::ClockAlone, faults_before_the_close, 123, "shows the wrong state"),
+    (Mutation::ClockAlone, faults_before_the_close, 54, "shows the wrong state"),
     (Mutation::InterestLost, rolling_restart, 0, "wrong interest"),
     (Mutation::NewOwnerUntold, random_faults, 0, "wrong interest"),
     (Mutation::NewFollowerUnconfirmed, last_handover, 167, "shows an old value"),
