@@ -23,6 +23,8 @@ tickwire_faults::mutations! {
     OlderConnectionStays,
     /// A new connection is accepted while the will of the one before is on its way.
     WillAfterAccept,
+    /// Of two connections that begin at the same time on different nodes, both are accepted.
+    RivalAccepted,
     /// The will of a node that was away gets the present time, although its client may be connected elsewhere.
     WillOfLivingSession,
     /// The retained message that arrives last remains.
@@ -47,4 +49,10 @@ tickwire_faults::mutations! {
     RepeatsUnlimited,
     /// A session that should end with its connection continues if a new connection takes it over.
     EndedSessionContinues,
+    /// A session that a node of version 0.3.0 has given away can lose against the copy that this node still has.
+    GivenSessionReturns,
+    /// The late messages that a node of version 0.3.0 has of a session count as the whole session, so its subscriptions end.
+    RemainderTakenForSession,
+    /// A node that stops does not count the messages that it keeps for absent nodes.
+    MissedEndUncounted,
 }

@@ -1,16 +1,16 @@
 //! Direct scenarios for single rules. The seed decides the store and the delays.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use tickwire_broker::{CommandOutcome, DropReason, Filter, Limits, Message, Qos, Refusal, UserDelivery};
+use tickwire_broker::{CommandOutcome, DropReason, Filter, Limits, Message, Qos, Refusal, StoreKind, UserDelivery};
 
 use super::{
     checks::Weather,
     client::{Client, Leaving, Profile},
     links::Activity,
     node::{LIMITS, Setup},
-    scenarios::setup,
+    scenarios::{setup, setup_with_skew},
     world::{NODES, World},
 };
 
@@ -109,6 +109,24 @@ pub(super) fn quick_returns_of_a_device(seed: u64) -> u64 {
             world.until_idle(&device).await;
         }
         assert_eq!(world.run.ledger().wills.len(), 7);
+        world.conclude(Weather::Linked).await;
+    })
+}
+
+/// An impatient device tries one node after the other, while one of them is slow. Its attempts overtake each other.
+pub(super) fn simultaneous_connections(seed: u64) -> u64 {
+    World::run(seed, setup_with_skew(seed), async |world| {
+        let is_clean = world.run.chance(70);
+        let expiry = if is_clean { 0 } else { 60 };
+        let device = world.connect(Profile { is_clean, expiry, ..device(0) }, 0).await;
+        world.network.set_slow(&world.node(world.run.index(NODES)).id, true);
+        for _ in 0..3 {
+            for _ in 0..4 {
+                device.move_to(world.balancer.choose(), Leaving::Vanishing);
+                world.run.pause(0..100).await;
+            }
+            world.until_idle(&device).await;
+        }
         world.conclude(Weather::Linked).await;
     })
 }
@@ -307,5 +325,58 @@ pub(super) fn downgrade_and_upgrade(seed: u64) -> u64 {
         }
         assert_eq!(roamer.state().new_sessions, 1);
         world.conclude(Weather::Broken).await;
+    })
+}
+
+/// A node of version 0.3.0 holds a session until it reads that its successor has it. It stops after that, so its copy must never win. Here the answer is
+/// lost, and the copy comes back from its store.
+pub(super) fn older_node_still_has_its_copy(seed: u64) -> u64 {
+    World::run(seed, Setup { store: Some(StoreKind::Own), ..setup(seed) }, async |world| {
+        let older = world.run.index(NODES);
+        world.stop(older).await;
+        world.start(older, false).await;
+        world.connect(subscriber("sleeper"), older).await.leave(Leaving::Closing);
+        world.run.pause(500..1_000).await;
+        let node = world.node(older);
+        world.others(older).iter().for_each(|other| world.network.blackhole(other, &node.id));
+        let broker = Arc::clone(&node.broker);
+        node.process.spawn(Box::pin(async move { assert_eq!(broker.hand_over_sessions().await, 0) }));
+        let sessions = |world: &World| world.usages().iter().map(|usage| usage.sessions).sum::<usize>();
+        world.until("a successor has the session", || sessions(world) == 2).await;
+        world.kill(older).await;
+        world.start(older, false).await;
+        world.until("one copy is left", || sessions(world) == 1).await;
+        assert!(world.usages()[older].sessions == 0, "the session has returned");
+        world.conclude(Weather::Broken).await;
+    })
+}
+
+/// A client leaves a node of version 0.3.0 that drains. That node may give the session to a third one before it is asked for it.
+pub(super) fn move_during_the_drain_of_an_older_node(seed: u64) -> u64 {
+    World::run(seed, setup(seed), async |world| {
+        world.stop(0).await;
+        world.start(0, false).await;
+        let roamer = world.connect(subscriber("roamer"), 0).await;
+        roamer.leave(Leaving::Closing);
+        world.run.pause(500..1_000).await;
+        let broker = Arc::clone(&world.node(0).broker);
+        roamer.move_to(1 + world.run.index(2), Leaving::Closing);
+        assert_eq!(broker.hand_over_sessions().await, 0);
+        world.until_idle(&roamer).await;
+        world.restart(0).await;
+        let writer = world.connect(Profile::named("writer"), 0).await;
+        publish(world, &writer, "bus/a", Qos::AtLeastOnce, 2).await;
+        world.conclude(Weather::Broken).await;
+    })
+}
+
+/// A node stops while it keeps messages for one that has crashed.
+pub(super) fn drain_with_missed_messages(seed: u64) -> u64 {
+    World::run(seed, setup(seed), async |world| {
+        let writer = world.connect(Profile::named("writer"), 0).await;
+        world.kill(2).await;
+        publish(world, &writer, "bus/a", Qos::AtLeastOnce, 3).await;
+        world.stop(0).await;
+        assert_eq!(world.run.ledger().dropped, [(DropReason::NodeUnreachable, 3)]);
     })
 }

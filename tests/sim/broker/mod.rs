@@ -44,6 +44,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         RepeatedUnderNewId => (cases::repeat_at_another_node, "times with QoS 2"),
         OlderConnectionStays => (cases::will_behind_a_partition, "one holder"),
         WillAfterAccept => (cases::quick_returns_of_a_device, "arrives after"),
+        RivalAccepted => (cases::simultaneous_connections, "follows"),
         WillOfLivingSession => (cases::will_behind_a_partition, "has replaced"),
         RetainedByArrival => (scenarios::faults, "different retained messages"),
         BacklogIsNew => (cases::retained_message_in_a_frozen_node, "the older message has returned"),
@@ -56,6 +57,9 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         CountLimitsConnected => (cases::burst_to_full_subscribers, "left == right"),
         RepeatsUnlimited => (cases::repeats_within_the_window, "left == right"),
         EndedSessionContinues => (cases::takeover_of_a_clean_session, "left == right"),
+        GivenSessionReturns => (cases::older_node_still_has_its_copy, "has returned"),
+        RemainderTakenForSession => (cases::move_during_the_drain_of_an_older_node, "has not got"),
+        MissedEndUncounted => (cases::drain_with_missed_messages, "left == right"),
         other => panic!("no scenario finds {other:?}"),
     }
 }

@@ -28,6 +28,11 @@ fn will_comes_before_the_next_connection() {
 }
 
 #[test]
+fn no_will_follows_a_connection_that_began_at_the_same_time() {
+    try_all(cases::simultaneous_connections);
+}
+
+#[test]
 fn end_of_the_session_decides_on_a_delayed_will() {
     try_all(cases::delayed_wills);
 }
@@ -85,4 +90,19 @@ fn former_holder_returns_no_own_message() {
 #[test]
 fn sessions_move_between_versions_in_both_directions() {
     try_all(cases::downgrade_and_upgrade);
+}
+
+#[test]
+fn session_does_not_return_to_the_older_node_that_gave_it() {
+    try_all(cases::older_node_still_has_its_copy);
+}
+
+#[test]
+fn subscriptions_survive_a_move_during_the_drain_of_an_older_node() {
+    try_all(cases::move_during_the_drain_of_an_older_node);
+}
+
+#[test]
+fn stopping_node_counts_the_messages_for_absent_ones() {
+    try_all(cases::drain_with_missed_messages);
 }

@@ -18,7 +18,7 @@ pub(super) fn setup(seed: u64) -> Setup {
 }
 
 /// Clocks may differ while nodes are linked. Otherwise they decide which connection is the newest.
-fn setup_with_skew(seed: u64) -> Setup {
+pub(super) fn setup_with_skew(seed: u64) -> Setup {
     Setup { skew_ms: if seed.is_multiple_of(2) { 0 } else { 200 }, ..setup(seed) }
 }
 

@@ -96,7 +96,7 @@ impl World {
         self.balancer.node(index)
     }
 
-    fn others(&self, index: usize) -> Vec<NodeId> {
+    pub(super) fn others(&self, index: usize) -> Vec<NodeId> {
         (0..NODES).filter(|other| *other != index).map(|other| self.node(other).id.clone()).collect()
     }
 
@@ -256,6 +256,13 @@ impl World {
 
     /// Kills a node, and starts it again some seconds later.
     pub(super) async fn crash(&mut self, index: usize) {
+        self.kill(index).await;
+        self.pass(1..9_000).await;
+        self.start(index, true).await;
+    }
+
+    /// Kills a node, and waits until the others take it for dead.
+    pub(super) async fn kill(&self, index: usize) {
         let node = self.node(index);
         self.run.tell(format_args!("{} crashes", node.id));
         node.process.set(Activity::Dead);
@@ -268,8 +275,6 @@ impl World {
         }
         self.clients_lose(index);
         self.lose(index, &self.others(index)).await;
-        self.pass(1..9_000).await;
-        self.start(index, true).await;
     }
 
     fn clients_lose(&self, index: usize) {

@@ -10,7 +10,7 @@ use tickwire_faults::mutated;
 use super::{ClientSession, Connection, LastWill, Phase, SessionId, SessionState, state::ConnectionPlace};
 use crate::{
     Broker, BrokerMutation, Credential, Will,
-    cluster::Gathered,
+    cluster::{Gathered, Settled},
     wait::{Pending, done},
 };
 
@@ -92,11 +92,10 @@ impl Broker {
         drop(opening);
         // The client may connect to another node as soon as it has the answer. That node must find the session, here or through its former holder.
         // If the client has just connected to another node too, the two nodes find each other now.
-        if is_lasting && !gathered.has_forwarder && self.cluster.is_some() {
-            Box::pin(self.settle(&session)).await;
-        }
-        if self.is_leaving.load(Ordering::Relaxed) {
-            // A node that stops claims no session, so the client may have another connection.
+        let may_have_rivals = is_lasting && !gathered.has_forwarder && self.cluster.is_some();
+        let has_rival = may_have_rivals && Box::pin(self.settle_connection(&session)).await != Settled::Alone;
+        // A node that stops claims no session, so its client may have another connection too.
+        if has_rival || self.is_leaving.load(Ordering::Relaxed) {
             connection.discard_will();
             return Err(ConnectRefusal::Unavailable);
         }

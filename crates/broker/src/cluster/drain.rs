@@ -6,10 +6,11 @@ use std::{
 };
 
 use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream};
+use tickwire_faults::mutated;
 use tickwire_pubsub::{MemberState, NodeId};
 
 use super::{Cluster, Request, links::ANSWER_TIMEOUT};
-use crate::{Broker, clients::ClientSession};
+use crate::{Broker, BrokerMutation, DropReason, clients::ClientSession};
 
 /// How many sessions are on their way at once.
 const AT_ONCE: usize = 256;
@@ -26,6 +27,7 @@ impl Broker {
             self.host.sleep(ROUND_PAUSE).await;
         }
         let Some(cluster) = &self.cluster else { return 0 };
+        self.count_missed_as_lost(cluster);
         if self.successors(cluster).is_empty() && self.saver.is_some() {
             // The node continues them when it starts again.
             return 0;
@@ -52,6 +54,16 @@ impl Broker {
             self.say_goodbye(cluster).await;
         }
         left
+    }
+
+    /// The messages for absent nodes end with this one. A node that has started again has fetched the messages for its earlier run.
+    fn count_missed_as_lost(&self, cluster: &Cluster) {
+        let linked = cluster.directory.nodes();
+        for (node, messages) in cluster.missed.waiting() {
+            if linked.iter().all(|other| other.name != node.name) && !mutated(BrokerMutation::MissedEndUncounted) {
+                self.dropped(DropReason::NodeUnreachable, messages, &node.name);
+            }
+        }
     }
 
     fn held_sessions(&self) -> Vec<Arc<ClientSession>> {

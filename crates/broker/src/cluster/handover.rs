@@ -52,6 +52,17 @@ struct ClaimRound {
     has_ended: bool,
 }
 
+/// The result of a comparison with the copies on other nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Settled {
+    /// No node that has answered holds another copy.
+    Alone,
+    /// A client connects to another node, or that node gives its copy away. It compares the copies after that.
+    Undecided,
+    /// Another node or another connection gets the session.
+    Outdone,
+}
+
 impl Broker {
     /// Brings the copies of a session to this node, for a client that connects since `since_us`. If it wants a clean session, they end instead.
     pub(crate) async fn gather(
@@ -290,19 +301,35 @@ impl Broker {
         }
     }
 
+    /// Waits until a new connection is the only one of its session. If it were accepted earlier, the will of another one could follow.
+    pub(crate) async fn settle_connection(self: &Arc<Self>, session: &Arc<ClientSession>) -> Settled {
+        let deadline = self.now() + millis(ANSWER_TIMEOUT);
+        let mut pause = PAUSES[0];
+        loop {
+            match self.settle(session).await {
+                _ if mutated(BrokerMutation::RivalAccepted) => return Settled::Alone,
+                Settled::Undecided if self.now() < deadline => self.host.sleep(pause).await,
+                settled => return settled,
+            }
+            pause = PAUSES[1].min(2 * pause);
+        }
+    }
+
     /// Makes one session of the copies on all linked nodes. Each holder looks for the others after they know of it, so at least one of two holders finds
     /// the other.
-    pub(crate) async fn settle(self: &Arc<Self>, session: &Arc<ClientSession>) {
-        let Some(cluster) = &self.cluster else { return };
+    pub(crate) async fn settle(self: &Arc<Self>, session: &Arc<ClientSession>) -> Settled {
+        let mut settled = Settled::Alone;
+        let Some(cluster) = &self.cluster else { return settled };
         cluster.joined().await;
         done(self.session_confirmation(session)).await;
         let mut nodes = self.other_holders(session);
         while let Some(node) = nodes.last().filter(|_| !mutated(BrokerMutation::OlderConnectionStays)) {
-            let Some(claim) = self.claim_of(session) else { return };
+            let Some(claim) = self.claim_of(session) else { return Settled::Outdone };
             let rank = claim.rank;
             match self.claim_from(node, claim).await {
                 Ok(Answer::Newer) if !self.is_current_version(node) => {
-                    return self.yield_to_older(session, node, rank).await;
+                    self.yield_to_older(session, node, rank).await;
+                    return Settled::Outdone;
                 }
                 // That node claims the session now.
                 Ok(Answer::Newer) => {
@@ -310,8 +337,10 @@ impl Broker {
                     if state.rank() == rank {
                         state.will = None;
                     }
-                    return self.schedule(session, &mut state);
+                    self.schedule(session, &mut state);
+                    return Settled::Outdone;
                 }
+                Ok(Answer::Busy) => settled = Settled::Undecided,
                 Ok(Answer::Session(Some(copy))) => {
                     self.add_taken(session, *copy);
                     self.take_late_messages(session);
@@ -324,6 +353,7 @@ impl Broker {
             }
             nodes.pop();
         }
+        settled
     }
 
     /// `None` if this node need not claim the session: it does not hold it, will compare it later, or gives it away itself.
@@ -339,7 +369,9 @@ impl Broker {
             self.wait_for_catch_up(cluster, node).await;
         }
         let on_both = self.sessions_where(|session| self.other_holders(session).contains(node));
-        let settle = async |session: Arc<ClientSession>| self.settle(&session).await;
+        let settle = async |session: Arc<ClientSession>| {
+            self.settle(&session).await;
+        };
         stream::iter(on_both).for_each_concurrent(AT_ONCE, settle).await;
     }
 }

@@ -4,7 +4,7 @@
 //! not return, the nodes that continue its sessions ask.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -204,6 +204,13 @@ impl MissedMessages {
             self.returned(&mut log, node);
         }
         (page, last)
+    }
+
+    /// The nodes that are away, each with the number of messages that wait for it.
+    pub(crate) fn waiting(&self) -> BTreeMap<NodeId, usize> {
+        let log = self.log.lock();
+        let count = |away: &Away| usize::try_from(log.end() - away.first.max(log.first)).unwrap_or(usize::MAX);
+        log.away.iter().map(|(node, away)| (node.clone(), count(away))).collect()
     }
 
     /// Forgets nodes that have been away for long.

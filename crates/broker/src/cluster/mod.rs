@@ -18,7 +18,7 @@ pub(crate) mod wire;
 
 pub(crate) use self::{
     directory::DirectoryKey,
-    handover::Gathered,
+    handover::{Gathered, Settled},
     links::Cluster,
     requests::{Answer, Request, WireMessage},
 };

@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
 
 use super::{
@@ -13,7 +14,7 @@ use super::{
     requests::Claim,
 };
 use crate::{
-    Broker, Session,
+    Broker, BrokerMutation, Session,
     broker::millis,
     clients::{ClientSession, DepartureStage, FormerNode, Phase, Rank, SessionCopy, SessionState},
     wait::Pending,
@@ -119,6 +120,8 @@ impl Broker {
         copy.rights = self.host.save_rights(&state.credential);
         copy.expiry = self.limits.session_expiry_max;
         copy.expires_in_ms = 1_000 * u64::from(copy.expiry);
+        // A node that has given the session to a third one answers without its subscriptions. They arrive with the copy of that node.
+        copy.is_restored = copy.subscriptions.is_empty() && !mutated(BrokerMutation::RemainderTakenForSession);
         if state.opening_us.is_none() {
             rank_below(&mut copy, &state);
         }
@@ -184,11 +187,13 @@ impl Broker {
     /// Continues the session of a client that is offline. If its node stops, the others keep the messages that it refuses.
     pub(super) fn keep(self: &Arc<Self>, mut copy: SessionCopy, from: &NodeId) {
         copy.former_nodes.push(FormerNode { node: from.clone(), has_all: false });
-        if let Some(session) = self.session(&copy.id) {
-            let state = session.state.lock();
-            if state.has_connection() {
-                rank_below(&mut copy, &state);
-            }
+        let session = self.session(&copy.id);
+        match session.as_ref().map(|session| session.state.lock()) {
+            Some(state) if state.has_connection() => rank_below(&mut copy, &state),
+            Some(state) if state.lineage.connected_us > copy.lineage.connected_us => {}
+            _ if mutated(BrokerMutation::GivenSessionReturns) => {}
+            // The other node holds its copy until it reads the answer. If that copy won a comparison, the session would return to a node that stops.
+            _ => copy.lineage.connected_us = copy.lineage.connected_us.saturating_add(1),
         }
         self.merge_or_drop(copy.arrived(self.now()), &mut Pending::default());
     }
