@@ -84,6 +84,39 @@ async fn will_with_a_delay_survives_a_restart() {
     assert_eq!(soon("the will", will).await, "gone");
 }
 
+/// The one retained message that fits is that of another topic.
+#[tokio::test]
+async fn full_retained_store_acknowledges_nothing_and_still_delivers_a_will() {
+    let (_server, address) = start(&["mqtt.retained=1"]).await;
+    let options = |name: &str| {
+        let mut options = MqttOptions::new(name, address.ip().to_string(), address.port());
+        options.set_credentials("any", PUBLISH_KEY);
+        options
+    };
+    let (operator, mut watched) = AsyncClient::new(options("operator"), 10);
+    operator.subscribe("hall/state", QoS::AtLeastOnce).await.unwrap();
+    operator.publish("hall/name", QoS::AtLeastOnce, true, "north").await.unwrap();
+    while !matches!(watched.poll().await.unwrap(), Event::Incoming(Packet::PubAck(_))) {}
+    let mut with_will = options("sensor");
+    with_will.set_last_will(rumqttc::LastWill::new("hall/state", "gone", QoS::AtLeastOnce, true));
+    let (sensor, mut events) = AsyncClient::new(with_will, 10);
+    sensor.publish("hall/state", QoS::AtLeastOnce, true, "here").await.unwrap();
+    let end = async {
+        while let Ok(event) = events.poll().await {
+            assert!(!matches!(event, Event::Incoming(Packet::PubAck(_))), "the message is acknowledged");
+        }
+    };
+    soon("the end of the connection", end).await;
+    let will = async {
+        loop {
+            if let Event::Incoming(Packet::Publish(message)) = watched.poll().await.unwrap() {
+                return message.payload;
+            }
+        }
+    };
+    assert_eq!(soon("the will", will).await, "gone");
+}
+
 #[tokio::test]
 async fn command_over_grpc_reaches_its_device_once() {
     let (server, address) = start(&[]).await;

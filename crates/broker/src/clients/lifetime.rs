@@ -303,7 +303,16 @@ impl Broker {
         let message = message.expiring(expiry.map(|seconds| self.after(seconds)));
         let published_us = time.unwrap_or_else(|| self.publication_time(&message));
         let origin = Origin { is_awaited: true, ..Origin::default() };
-        match self.publish_everywhere(Arc::new(message.published_at(published_us)), origin) {
+        let message = Arc::new(message.published_at(published_us));
+        let mut published = self.publish_everywhere(Arc::clone(&message), origin);
+        if message.retain && matches!(published, Published::Now(Err(Refusal::NoRoom))) {
+            // Nobody can repeat a will, so the present subscribers get it anyway.
+            self.dropped(DropReason::Refused, 1, &session.id.client_id);
+            let mut unretained = message.copy().expiring(message.expires_at);
+            unretained.retain = false;
+            published = self.publish_everywhere(Arc::new(unretained), origin);
+        }
+        match published {
             Published::Now(result) => self.will_published(session, result),
             Published::Later(sending) => {
                 let broker = Arc::clone(self);

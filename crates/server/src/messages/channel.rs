@@ -83,6 +83,9 @@ fn send_to_user(hub: &Arc<Hub>, sender: Option<&Arc<Principal>>, name: &str, pay
 /// Sends a message to another user. Phoenix clients only send on topics that they have joined, and nobody joins the topic of somebody else.
 fn send_to_another(hub: &Arc<Hub>, sender: Option<&Arc<Principal>>, payload: &[u8]) -> Sending {
     let message: ToUser<'_> = serde_json::from_slice(payload).map_err(|_| "invalid payload")?;
+    if message.to.is_empty() {
+        return Err("invalid payload");
+    }
     send_to_user(hub, sender, &format!("user:{}", message.to), message.payload.get().as_bytes())
 }
 

@@ -39,6 +39,7 @@ pub(super) struct SentTopic {
 pub(super) struct PendingAck {
     packet_id: u16,
     kind: write::AckKind,
+    is_retained: bool,
     /// `None` until the message was published.
     verdict: Option<Verdict>,
 }
@@ -47,27 +48,41 @@ pub(super) struct PendingAck {
 #[derive(Debug, Clone, Copy)]
 struct Verdict {
     reason: Reason,
-    /// Whether the node may soon accept the message. If only its topic or its user has no room, the next messages must not wait.
-    is_temporary: bool,
+    /// Why the broker has not taken it.
+    refusal: Option<Refusal>,
+}
+
+impl Verdict {
+    /// Whether the node could not take the message. A user with a full queue loses only the own copy, so the sender's next messages must not wait.
+    fn needs_repeat(self, is_retained: bool) -> bool {
+        self.refusal.is_some_and(|refusal| refusal != Refusal::NoRoom || is_retained)
+    }
 }
 
 impl From<Reason> for Verdict {
     fn from(reason: Reason) -> Self {
-        Self { reason, is_temporary: false }
+        Self { reason, refusal: None }
     }
 }
 
 impl From<Result<usize, Refusal>> for Verdict {
     fn from(result: Result<usize, Refusal>) -> Self {
-        match result {
-            Ok(0) => Reason::NoMatchingSubscribers.into(),
-            Ok(_) => Reason::Success.into(),
-            Err(Refusal::NoRoom) => Reason::QuotaExceeded.into(),
-            Err(Refusal::NodeFull) => Self { reason: Reason::QuotaExceeded, is_temporary: true },
-            Err(Refusal::Unreachable | Refusal::Leaving) => {
-                Self { reason: Reason::ImplementationSpecific, is_temporary: true }
-            }
-        }
+        let reason = match result {
+            Ok(0) => Reason::NoMatchingSubscribers,
+            Ok(_) => Reason::Success,
+            Err(Refusal::NoRoom | Refusal::NodeFull) => Reason::QuotaExceeded,
+            Err(Refusal::Unreachable | Refusal::Leaving) => Reason::ImplementationSpecific,
+        };
+        Self { reason, refusal: result.err() }
+    }
+}
+
+/// The cause of a refusal for the log, with the settings that can end it.
+fn cause_of(refusal: Refusal) -> String {
+    match refusal {
+        Refusal::NodeFull => format!("{refusal}; see mqtt.queued_messages and mqtt.queued_bytes"),
+        Refusal::NoRoom => format!("{refusal}; see mqtt.retained, mqtt.retained_bytes and offline_messages"),
+        Refusal::Unreachable | Refusal::Leaving => refusal.to_string(),
     }
 }
 
@@ -96,7 +111,7 @@ impl Turn<'_> {
                 return self.close(key, Reason::ReceiveMaximumExceeded);
             }
             let kind = if is_exactly_once { write::AckKind::PubRec } else { write::AckKind::PubAck };
-            socket.acks.push_back(PendingAck { packet_id, kind, verdict: None });
+            socket.acks.push_back(PendingAck { packet_id, kind, is_retained: publish.retain, verdict: None });
         }
         COUNTERS.published.increment(1);
         let properties = match publish.forwarded() {
@@ -108,7 +123,13 @@ impl Turn<'_> {
         let message = Message::new(Arc::clone(&topic), payload, properties, publish.qos, publish.retain);
         let Some(verdict) = self.publish_to(key, client, message.expiring(expires_at), &publish) else { return };
         if verdict.reason.is_error() {
-            self.refused(key, verdict.reason, "a message of an MQTT client is refused", &topic);
+            let cause = verdict.refusal.map(|refusal| format!("{topic} ({})", cause_of(refusal)));
+            self.refused(
+                key,
+                verdict.reason,
+                "a message of an MQTT client is refused",
+                cause.as_deref().unwrap_or(&topic),
+            );
             if publish.qos == Qos::AtMostOnce || client.version == Version::V3 {
                 dropped("refused", 1);
             }
@@ -218,7 +239,8 @@ impl Turn<'_> {
         let verdict = Verdict::from(result);
         if let (Err(refusal), Some(socket)) = (result, self.mqtt.socket(key)) {
             let client = &socket.client;
-            let from = format_args!("from {:?} at {}: {refusal}", client.connection.id().client_id, client.peer);
+            let cause = cause_of(refusal);
+            let from = format_args!("from {:?} at {}: {cause}", client.connection.id().client_id, client.peer);
             telemetry::refused(refused(verdict.reason), "a message of an MQTT client is refused", &from);
             if client.version == Version::V3 {
                 dropped("refused", 1);
@@ -238,9 +260,9 @@ impl Turn<'_> {
             }
         }
         let client = &socket.client;
-        while let Some(&PendingAck { packet_id, kind, verdict: Some(verdict) }) = socket.acks.front() {
+        while let Some(&PendingAck { packet_id, kind, is_retained, verdict: Some(verdict) }) = socket.acks.front() {
             socket.acks.pop_front();
-            if client.version == Version::V3 && verdict.is_temporary {
+            if client.version == Version::V3 && verdict.needs_repeat(is_retained) {
                 // Version 3.1.1 knows no other way to tell the client that it must send the message again.
                 return self.close(key, verdict.reason);
             }
