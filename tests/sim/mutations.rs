@@ -39,7 +39,7 @@ const FOUND: &[(Mutation, Scenario, u64, &str)] = &[
     (Mutation::NoDoubt, faults_before_the_close, 20, "shows an old value"),
     (Mutation::TakenOverInSilence, faults_before_the_close, 15, "shows the wrong state"),
     (Mutation::DimmedForGood, faults_before_the_close, 27, "shows the wrong state"),
-    (Mutation::ClockAlone, faults_before_the_close, 54, "shows the wrong state"),
+    (Mutation::ClockAlone, faults_before_the_close, 10, "has unfinished work"),
     (Mutation::InterestLost, rolling_restart, 0, "wrong interest"),
     (Mutation::NewOwnerUntold, random_faults, 0, "wrong interest"),
     (Mutation::NewFollowerUnconfirmed, last_handover, 167, "shows an old value"),
