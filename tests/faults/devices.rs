@@ -1,6 +1,6 @@
 //! MQTT devices during faults: every acknowledged message arrives.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
 use tickwire_tests::{
     Signal, binary,
@@ -119,31 +119,39 @@ async fn rolling_restart_loses_no_message() {
     fleet.conclude("rolling restart").await;
 }
 
-/// Sessions and their messages move between both versions in both directions. Their devices are offline, and publishing pauses during a restart,
-/// because version 0.3.0 can lose sessions and messages that are on their way. On an overloaded machine, a session is sometimes lost anyway.
+/// Sessions and their messages move between both versions in both directions, with and without a connection. The test avoids two faults of version 0.3.0:
+///
+/// - It can lose a session that it hands to a node of the same version while it drains. So only the last node of the upgrade has sessions.
+/// - It can lose messages that are on their way while a session moves. So publishing pauses during a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the last release"]
 async fn sessions_survive_an_upgrade_and_a_rollback() {
-    if !slow_tests_enabled("sessions_survive_an_upgrade_and_a_rollback") {
-        return;
-    }
+    const DEVICES: usize = 18;
     let old = newest_release().program;
-    let (plan, nodes) = with_mqtt(Plan { program: old.clone(), ..Plan::new(3) }.with(&[LONG_JOIN_TIMEOUT]));
+    let (plan, nodes) = with_mqtt(Plan::new(3).with(&[LONG_JOIN_TIMEOUT]));
     let mut cluster = Cluster::start(plan).await;
-    let mut fleet = Fleet::start(12, &nodes).await;
-    (0..12).for_each(|device| fleet.set_online(device, false));
-    for program in [binary(), old] {
-        for node in 0..3 {
-            fleet.publish_at(&nodes[node..]);
-            fleet.wait_for_acknowledgements().await;
-            fleet.stop_publishing().await;
-            cluster.nodes[node].drain().await;
-            cluster.nodes[node].program.clone_from(&program);
-            cluster.start_again(node).await;
-            cluster.agree().await;
-        }
+    replace(&mut cluster, 2, old.clone()).await;
+    let mut fleet = Fleet::start(DEVICES, &nodes).await;
+    // A third of the devices stays offline, a third stays online, and a third comes and goes. Each node has all kinds.
+    let is_online = |device: usize, step: usize| [false, true, step % 2 == 1][device / 3 % 3];
+    (0..DEVICES).for_each(|device| fleet.set_online(device, is_online(device, 0)));
+    for (step, (node, program)) in [(2, binary()), (0, old.clone()), (1, old.clone()), (2, old)].into_iter().enumerate()
+    {
+        fleet.publish_at(&nodes[node..]);
+        fleet.wait_for_acknowledgements().await;
+        fleet.stop_publishing().await;
+        (0..DEVICES).for_each(|device| fleet.set_online(device, is_online(device, step + 1)));
+        replace(&mut cluster, node, program).await;
     }
     fleet.conclude("upgrade and rollback").await;
+}
+
+/// Drains a node, and starts it again with another program.
+async fn replace(cluster: &mut Cluster, node: usize, program: PathBuf) {
+    cluster.nodes[node].drain().await;
+    cluster.nodes[node].program = program;
+    cluster.start_again(node).await;
+    cluster.agree().await;
 }
 
 /// Devices that lose their node connect to the other side. So a device can have a session on both.
