@@ -16,6 +16,7 @@ mod deploy;
 mod devices;
 mod fleet;
 mod freeze;
+mod growth;
 mod handover;
 mod market;
 mod moves;

@@ -148,7 +148,8 @@ impl Scene {
         self.phoenix = Some(PhoenixClients::start(&socket, &self.numbers.symbols[..6]).await);
     }
 
-    async fn watch(&mut self, name: String, url: String) {
+    /// Starts a client that subscribes to all symbols at this address.
+    pub(crate) async fn watch(&mut self, name: String, url: String) {
         // A snapshot from before the first quote has a different epoch than the first quote. The checks would count that as a change of epoch.
         let has_begun = async || self.numbers.acknowledged().iter().all(|number| *number > 0).then_some(());
         eventually("every symbol has a quote", has_begun).await;

@@ -13,6 +13,7 @@
 
 mod any_seed;
 mod attraction;
+mod balance;
 mod broker;
 mod detector;
 mod disks;

@@ -6,6 +6,7 @@
 //!
 //! This crate deliberately never decodes a payload. Each part of a node defines its own messages.
 
+pub mod balance;
 mod capabilities;
 mod config;
 mod dial;

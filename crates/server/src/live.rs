@@ -13,7 +13,7 @@ use self::routes::Routes;
 use crate::{
     access::Gate,
     auth::{Auth, AuthError, Principal, TokenError},
-    config::{AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig},
+    config::{AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig},
     mount::{Mount, Transport},
     topic_names::DerivedTopic,
 };
@@ -45,6 +45,8 @@ impl LiveSettings {
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) config: Config,
+    /// `None` if the balance is turned off.
+    pub(crate) balance: Option<BalanceConfig>,
     pub(crate) auth: Arc<Auth>,
     pub(crate) mounts: Vec<Arc<Mount>>,
     /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the entry of a topic.
@@ -82,7 +84,15 @@ impl Snapshot {
         let mounts = Mount::all(&config);
         let channels = config.channels.iter().map(ChannelSetting::new).collect();
         let routes = Routes::new(&config);
-        Self { config, auth, mounts, channels, routes, events: Arc::new(EVENTS_ROOM.clone()) }
+        Self {
+            balance: config.balance(),
+            config,
+            auth,
+            mounts,
+            channels,
+            routes,
+            events: Arc::new(EVENTS_ROOM.clone()),
+        }
     }
 
     /// The `[[channel]]` entry of a topic. Topics that the server serves itself have none.
@@ -112,6 +122,11 @@ impl Snapshot {
     pub(crate) fn is_for_readers_of_all_tickers(&self, symbol: &Symbol) -> bool {
         let join = |topic: &str| self.channel_of(topic).map(|setting| setting.rule.join);
         join(&symbol.ticker_topic()) == join(&DerivedTopic::Movers.ticker_topic())
+    }
+
+    /// Whether `limits.max_connection_age` applies to the sockets of the workers.
+    pub(crate) fn sockets_have_max_age(&self) -> bool {
+        !self.balance.is_some_and(|balance| balance.replaces_max_age)
     }
 
     /// The settings of a room. `None` if the topic is not a room.

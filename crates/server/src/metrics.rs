@@ -58,6 +58,8 @@ pub(crate) const HEARTBEAT_DELAY: &str = "tickwire_heartbeat_delay_seconds";
 pub(crate) const MEMBERS: &str = "tickwire_cluster_members";
 /// Whether the node sees no other node although it expects some, 0 or 1.
 pub(crate) const ALONE: &str = "tickwire_cluster_alone";
+/// Sockets that were closed because the node had more than its share.
+pub(crate) const BALANCE_CLOSED: &str = "tickwire_balance_closed_total";
 /// Whether the node is ready, 0 or 1.
 pub(crate) const READY: &str = "tickwire_ready";
 /// Whether the node is being drained, 0 or 1.
@@ -155,6 +157,7 @@ pub(crate) fn describe() {
     describe_histogram!(HEARTBEAT_DELAY, Unit::Seconds, "How late the node's own heartbeat came");
     describe_gauge!(MEMBERS, Unit::Count, "Members of the cluster, by state");
     describe_gauge!(ALONE, Unit::Count, "Whether the node sees no other although there should be some");
+    describe_counter!(BALANCE_CLOSED, Unit::Count, "Sockets closed because the node had more than its share");
     describe_gauge!(READY, Unit::Count, "Whether the node is ready");
     describe_gauge!(DRAINING, Unit::Count, "Whether the node is being drained");
     describe_gauge!(ROOMS, Unit::Count, "Rooms whose history is kept");
@@ -172,6 +175,7 @@ pub(crate) fn describe() {
     tickwire_presence::metrics::describe();
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     counter!(PANICS).absolute(0);
+    counter!(BALANCE_CLOSED).increment(0);
     counter!(DERIVED_UNREAD).increment(0);
     counter!(TLS_RELOADS, "outcome" => "failed").increment(0);
     gauge!(RELOAD_OK).set(1.0);

@@ -122,10 +122,15 @@ impl Worker {
     pub(crate) fn drain(&mut self, spread: Duration) {
         let open = self.sockets.slab.iter().filter(|(_, socket)| socket.is_open());
         let sockets: Vec<usize> = open.map(|(key, _)| key).collect();
+        self.set_timers_evenly(sockets, spread, TimerKind::Drain);
+    }
+
+    /// Sets a timer for each of these sockets. The first one fires at once, and the last one before `spread` is over.
+    pub(crate) fn set_timers_evenly(&mut self, sockets: Vec<usize>, spread: Duration, kind: TimerKind) {
         let Ok(count) = u32::try_from(sockets.len()) else { return };
         for (index, key) in (0..).zip(sockets) {
             let at = spread * index / count;
-            self.sockets.set_timer(key, self.now + at, TimerKind::Drain);
+            self.sockets.set_timer(key, self.now + at, kind);
         }
     }
 }

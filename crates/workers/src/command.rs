@@ -5,7 +5,9 @@ use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::{client::Client, link::Link, protocol::ProtocolNumber, surveying::Survey, wakeup::WakeupFlag};
+use crate::{
+    client::Client, link::Link, protocol::ProtocolNumber, retiring::Retirement, surveying::Survey, wakeup::WakeupFlag,
+};
 
 /// The capacity for commands that is kept after a burst.
 const COMMANDS_KEPT: usize = 4_096;
@@ -14,6 +16,7 @@ const COMMANDS_KEPT: usize = 4_096;
 pub(crate) enum Command {
     Adopt(Box<Adoption>),
     Drain(Duration),
+    Retire(Box<Retirement>),
     /// Close the socket with this number.
     Disconnect(u64),
     Survey(Box<Survey>),

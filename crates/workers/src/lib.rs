@@ -28,6 +28,7 @@ mod panics;
 mod pool;
 mod protocol;
 mod read;
+mod retiring;
 mod shared;
 mod socket;
 mod sockets;

@@ -32,6 +32,8 @@ pub(crate) enum TimerKind {
     HeldUpdate(u32),
     /// Close this socket, because the node is draining.
     Drain,
+    /// Close this socket, so that its client reconnects to another node.
+    Retire,
     /// Check whether the client still reads the data in front of its close frame. Disconnect it at the latest at `until`.
     Linger { until: Instant },
 }

@@ -135,6 +135,7 @@ impl EventLoop {
         match command {
             Command::Adopt(adoption) => self.adopt(*adoption),
             Command::Drain(spread) => self.worker.drain(spread),
+            Command::Retire(retirement) => self.worker.retire(*retirement),
             Command::Disconnect(number) => {
                 if let Some(key) = self.worker.key_of(number) {
                     self.worker.sockets.schedule_close(key, CloseReason::Disconnected);
@@ -237,6 +238,7 @@ impl Worker {
                 }
             }
             TimerKind::Drain => self.sockets.schedule_close(key, CloseReason::Shutdown),
+            TimerKind::Retire => self.sockets.schedule_close(key, CloseReason::MaxConnectionAge),
             TimerKind::Linger { until } => self.check_linger(key, until),
         }
     }

@@ -48,6 +48,7 @@ impl Node {
             Arc::clone(&documents).run(move |topic| live.load().doc_rule(topic)?.keep)
         });
         self.supervise("heartbeat", measure_delay);
+        self.start_balance();
         if self.live.load().config.has_mqtt() {
             let mqtt = Arc::clone(&self.mqtt);
             self.supervise("mqtt", move |cancel| {

@@ -3,6 +3,7 @@
 //! Only this module sees all parts of a node. Endpoints and tasks get the parts that they use, in the state struct of their own module, such as
 //! `http::HttpState` or `observe::Observer`. [`build`] fills these structs, and [`inbound`] registers the requests between nodes.
 
+mod balance;
 mod build;
 mod channels;
 mod development_key;

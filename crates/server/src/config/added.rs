@@ -3,11 +3,36 @@
 //! [`Config`] and its sections have only public fields, so a new field would break programs that construct them. A new setting is read and checked
 //! in `read` like all others, which records it in [`Config::entries`]. A method here returns its value from there.
 
-use serde::de::DeserializeOwned;
+use std::time::Duration;
 
-use super::{Config, parse_size};
+use serde::de::DeserializeOwned;
+use tickwire_cluster::balance::BalanceRule;
+
+use super::{Config, parse_duration, parse_size};
+
+/// `[balance]`.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct BalanceConfig {
+    pub(crate) rule: BalanceRule,
+    /// The time between two rounds.
+    pub(crate) interval: Duration,
+    /// Whether `limits.max_connection_age` spares the sockets that the balance can move.
+    pub(crate) replaces_max_age: bool,
+}
 
 impl Config {
+    /// `[balance]`, unless it is turned off.
+    pub(crate) fn balance(&self) -> Option<BalanceConfig> {
+        let duration = |key| parse_duration(&self.added::<String>(key)?);
+        let mut rule = BalanceRule::default();
+        rule.delay = duration("balance.delay")?;
+        rule.step = self.added("balance.step")?;
+        rule.tolerance = self.added("balance.tolerance")?;
+        let interval = duration("balance.interval")?;
+        let replaces_max_age = self.added("balance.replaces_max_age")?;
+        self.added::<bool>("balance.enabled")?.then_some(BalanceConfig { rule, interval, replaces_max_age })
+    }
+
     /// `limits.rooms`: the number of rooms whose history a node keeps.
     pub(crate) fn rooms_max(&self) -> Option<usize> {
         self.added("limits.rooms")

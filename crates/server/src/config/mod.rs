@@ -28,6 +28,7 @@ use std::path::PathBuf;
 pub use tickwire_auth::files::read_bounded;
 use tickwire_auth::files::{read_file_of, unreadable};
 
+pub(crate) use self::added::BalanceConfig;
 pub use self::dev_key::{DevKey, DevPort};
 pub(crate) use self::otlp::OtlpVariables;
 pub use self::overrides::inside_quotes;

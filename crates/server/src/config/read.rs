@@ -1,6 +1,7 @@
 //! Reads all settings from the merged tree: their defaults, their limits, and the rules between them.
 
 mod auth;
+mod balance;
 mod bars;
 mod channel;
 mod cluster;
@@ -25,9 +26,9 @@ use super::settings::*;
 use super::values::Setting;
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 19] = [
-    "node", "listen", "cluster", "auth", "limits", "drain", "demo", "examples", "socket", "channel", "presence",
-    "feed", "market", "mqtt", "store", "bars", "runtime", "log", "otel",
+pub(super) const SECTIONS: [&str; 20] = [
+    "node", "listen", "cluster", "auth", "limits", "drain", "balance", "demo", "examples", "socket", "channel",
+    "presence", "feed", "market", "mqtt", "store", "bars", "runtime", "log", "otel",
 ];
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -49,6 +50,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     let auth = root.section("auth", auth::auth);
     let limits = root.section("limits", limits::limits);
     let drain = root.section("drain", |s| drain(s, cluster.discovery.is_some()));
+    root.section("balance", balance::balance);
     let demo = root.section("demo", |s| DemoConfig { enabled: s.value("enabled", false) });
     let examples = root.section("examples", |s| ExamplesConfig { enabled: s.value("enabled", false) });
     let mut sockets = socket::sockets(root, listen.http);

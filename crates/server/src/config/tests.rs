@@ -718,6 +718,16 @@ fn issuer_is_one_text_or_a_list_in_every_source() {
 }
 
 #[test]
+fn balance_is_on_by_default_and_follows_its_settings() {
+    let balance = |sets: &[&str]| load("", &[], sets).unwrap().balance();
+    let default = balance(&[]).unwrap();
+    assert_eq!((default.rule, default.interval.as_secs(), default.replaces_max_age), (Default::default(), 30, false));
+    let rule = balance(&["balance.delay=90s", "balance.step=1", "balance.tolerance=0"]).unwrap().rule;
+    assert_eq!((rule.delay.as_secs(), rule.step, rule.tolerance), (90, 1.0, 0));
+    assert_eq!(balance(&["balance.enabled=false"]), None);
+}
+
+#[test]
 fn history_of_a_room_must_fit_into_the_outbox() {
     assert_eq!(Config::default().room_history_bytes(), Some(512 << 10));
     assert_eq!(load("limits.outbox_bytes = '8MiB'", &[], &[]).unwrap().room_history_bytes(), Some(4 << 20));

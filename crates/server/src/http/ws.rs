@@ -79,10 +79,13 @@ impl SocketGateway {
         let peer = connection.peer;
         let request = ConnectRequest { connection, format, params, is_session: false, auth_token };
         match self.authorize(mount, headers, request).await {
-            Ok(info) => UpgradeDecision {
-                response: switching_protocols(&accept, protocol, deflate),
-                socket: Some(Arc::new(SocketInfo { deflate, ..info })),
-            },
+            Ok(info) => {
+                let retires_at = info.retires_at.filter(|_| self.live.load().sockets_have_max_age());
+                UpgradeDecision {
+                    response: switching_protocols(&accept, protocol, deflate),
+                    socket: Some(Arc::new(SocketInfo { deflate, retires_at, ..info })),
+                }
+            }
             Err(error) => {
                 error.report(peer);
                 refused(with_reason(empty(error.status()), error.code()))

@@ -318,7 +318,7 @@ impl Gateway {
             idle_timeout: Duration::from_millis(1_500 * u64::from(keep_alive)),
             messages_per_second: NonZeroU32::new(self.hub.parts.live.load().config.limits.messages_per_second),
             expires_at: access::expiry(&principal),
-            retires_at: self.limiter.retires_at(),
+            retires_at: self.limiter.retires_at().filter(|_| self.hub.parts.live.load().sockets_have_max_age()),
             principal,
             _permit: permit,
         })
