@@ -157,6 +157,11 @@ service:
   # -- Networks that may connect, for type `LoadBalancer`.
   loadBalancerSourceRanges: []
 
+app:
+  # -- TCP ports of an image with own code: `[{name: gateway, port: 7000}]`. `name` is the name in `App::port`. An entry can also have `tls: true`,
+  # a `servicePort` (by default `port`) and a `nodePort`. The program's own settings belong in `config.app`.
+  ports: []
+
 # -- `PreferDualStack` or `RequireDualStack`, for both Services.
 ipFamilyPolicy: ""
 # -- Address on which the nodes listen. Use `"[::]"` if pods have IPv6 addresses, with or without IPv4.

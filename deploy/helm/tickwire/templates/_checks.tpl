@@ -74,7 +74,30 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- $_ := set $ports $port $key }}
 {{- end }}
 {{- end }}
-{{- if and $values.service.mqttsPort (not $values.tls.existingSecret) (not ((($values.config).listen).tls).cert) }}
+{{- $hasCertificate := or $values.tls.existingSecret ((($values.config).listen).tls).cert }}
+{{- $podPorts := list 1883 4000 4001 4040 4100 8883 }}
+{{- $listeners := list }}
+{{- range $index, $own := ($values.app).ports }}
+{{- $key := printf "app.ports[%d]" $index }}
+{{- if has (int .port) $podPorts }}
+{{- fail (printf "%s.port is %v, which the node or another entry uses. Set a different port." $key .port) }}
+{{- end }}
+{{- $podPorts = append $podPorts (int .port) }}
+{{- $port := .servicePort | default .port | int | toString }}
+{{- if hasKey $ports $port }}
+{{- fail (printf "%s needs port %s of the Service, which is already in use. Set a different servicePort." $key $port) }}
+{{- end }}
+{{- $_ := set $ports $port $key }}
+{{- $listener := list .name (not .tls) }}
+{{- if has $listener $listeners }}
+{{- fail (printf "%s repeats the name %q. A name can have one port with TLS and one without." $key .name) }}
+{{- end }}
+{{- $listeners = append $listeners $listener }}
+{{- if and .tls (not $hasCertificate) }}
+{{- fail (printf "%s.tls needs a certificate. Set tls.existingSecret." $key) }}
+{{- end }}
+{{- end }}
+{{- if and $values.service.mqttsPort (not $hasCertificate) }}
 {{- fail "service.mqttsPort needs a certificate. Set tls.existingSecret, or use service.mqttPort, which has no TLS." }}
 {{- end }}
 {{- if and $values.podMonitor.enabled $values.serviceMonitor.enabled }}
@@ -132,6 +155,8 @@ listen.http: the ports of a pod are fixed; set service.port, and bindAddress for
 listen.grpc: the ports of a pod are fixed; set service.grpcPort, and bindAddress for IPv6
 listen.mqtt: the ports of a pod are fixed; set service.mqttPort, and bindAddress for IPv6
 listen.mqtts: the ports of a pod are fixed; set service.mqttsPort, and bindAddress for IPv6
+listen.app: set app.ports, which also opens the ports of the Service
+listen.app_tls: set app.ports, which also opens the ports of the Service
 listen.admin: the ports of a pod are fixed
 listen.mesh: the ports of a pod are fixed
 node.id: the chart sets it to the name of the pod

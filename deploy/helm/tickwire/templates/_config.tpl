@@ -36,19 +36,24 @@ log:
   format: json
 {{- if $values.autoscaling.enabled }}
 limits:
-  # Connections last long: without this, a new node would get only new clients.
+  # For event streams, gRPC subscriptions and documents, which the balance does not move. `tickwire.nodeEnv` exempts sockets.
   max_connection_age: 1h
 {{- end }}
-{{- if and (include "tickwire.hasProxyProtocol" .) (or $values.service.mqttPort $values.service.mqttsPort) }}
-# The other ports recognise the header without a setting.
+{{- if and (include "tickwire.hasProxyProtocol" .) (or $values.service.mqttPort $values.service.mqttsPort ($values.app).ports) }}
+# This also applies to the ports of own code. The other ports recognise the header without a setting.
 mqtt:
   proxy_protocol: true
 {{- end }}
+{{- $listen := dict }}
 {{- if $values.tls.existingSecret }}
-listen:
-  tls:
-    cert: {{ $secrets }}/public/tls.crt
-    key: {{ $secrets }}/public/tls.key
+{{- $_ := set $listen "tls" (dict "cert" (printf "%s/public/tls.crt" $secrets) "key" (printf "%s/public/tls.key" $secrets)) }}
+{{- end }}
+{{- range ($values.app).ports }}
+{{- $address := dict .name (printf "%s:%d" $values.bindAddress (int .port)) }}
+{{- $_ := merge $listen (dict (ternary "app" "app_tls" (not .tls)) $address) }}
+{{- end }}
+{{- with $listen }}
+listen: {{ toJson . }}
 {{- end }}
 {{- if or $values.auth.keys $values.auth.tokens.existingSecret }}
 auth:

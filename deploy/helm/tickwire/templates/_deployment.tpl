@@ -129,6 +129,9 @@ spec:
             {{- if $values.service.mqttsPort }}
             - {name: mqtts, containerPort: 8883}
             {{- end }}
+            {{- range ($values.app).ports }}
+            - {name: app-{{ int .port }}, containerPort: {{ int .port }}}
+            {{- end }}
             - {name: admin, containerPort: 4040}
             {{- if $values.cluster.enabled }}
             # Gossip uses the same port over UDP. It is not listed, because Helm merges ports by number and would drop one of the two.
@@ -241,6 +244,11 @@ readinessProbe:
 - name: TICKWIRE_LISTEN__{{ $listener }}
   value: "{{ $values.bindAddress }}:{{ $port }}"
 {{- end }}
+{{- if and $values.autoscaling.enabled (not (include "tickwire.hasOwnMaxAge" .)) }}
+# Images up to 0.3.0 have no balance. They would refuse this key in the file, but they ignore the variable and keep the maximum age.
+- name: TICKWIRE_BALANCE__REPLACES_MAX_AGE
+  value: "true"
+{{- end }}
 {{- $store := include "tickwire.storeKind" .root }}
 {{- if ne $store "none" }}
 - name: TICKWIRE_STORE__KIND
@@ -252,6 +260,17 @@ readinessProbe:
 - name: TICKWIRE_STORE__URL_FILE
   value: /run/secrets/tickwire/store/url
 {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Not empty if the values decide on the maximum age of sockets. */}}
+{{- define "tickwire.hasOwnMaxAge" -}}
+{{- range $config := list .root.Values.config .config }}
+{{- if hasKey (($config).limits | default dict) "max_connection_age" }}true{{ end }}
+{{- if hasKey (($config).balance | default dict) "replaces_max_age" }}true{{ end }}
+{{- end }}
+{{- range .root.Values.extraEnv }}
+{{- if eq .name "TICKWIRE_LIMITS__MAX_CONNECTION_AGE" }}true{{ end }}
 {{- end }}
 {{- end }}
 

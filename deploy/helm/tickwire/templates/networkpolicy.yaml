@@ -24,6 +24,9 @@ spec:
         {{- if $.Values.service.mqttsPort }}
         - {port: mqtts}
         {{- end }}
+        {{- range ($.Values.app).ports }}
+        - {port: app-{{ int .port }}}
+        {{- end }}
       {{- with .clients }}
       from:
         {{- toYaml . | nindent 8 }}

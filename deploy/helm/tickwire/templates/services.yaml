@@ -63,6 +63,14 @@ spec:
       nodePort: {{ . }}
       {{- end }}
     {{- end }}
+    {{- range ($values.app).ports }}
+    - name: app-{{ int .port }}
+      port: {{ .servicePort | default .port }}
+      targetPort: app-{{ int .port }}
+      {{- with .nodePort }}
+      nodePort: {{ . }}
+      {{- end }}
+    {{- end }}
 {{- end }}
 ---
 # For discovery between nodes and for Prometheus, not for clients.

@@ -332,6 +332,31 @@ tests:
     asserts:
       - notMatchRegex: {path: "data['tickwire.toml']", pattern: max_connection_age}
 
+  - it: leaves sockets to the balance with autoscaling, in a way that older images accept
+    template: nodes.yaml
+    set: {autoscaling.enabled: true}
+    asserts:
+      - documentIndex: 0
+        matchRegex: {path: "data['tickwire.toml']", pattern: 'max_connection_age = "1h"'}
+      - documentIndex: 0
+        notMatchRegex: {path: "data['tickwire.toml']", pattern: balance}
+      - documentIndex: 1
+        contains: {path: "spec.template.spec.containers[0].env", content: {name: TICKWIRE_BALANCE__REPLACES_MAX_AGE, value: "true"}}
+  - it: keeps a maximum age from the configuration for sockets
+    template: nodes.yaml
+    set: {autoscaling.enabled: true, config: {limits: {max_connection_age: 30m}}}
+    asserts: &socketsKeepTheirAge
+      - documentIndex: 1
+        notContains: {path: "spec.template.spec.containers[0].env", any: true, content: {name: TICKWIRE_BALANCE__REPLACES_MAX_AGE}}
+  - it: keeps a maximum age from the environment for sockets
+    template: nodes.yaml
+    set: {autoscaling.enabled: true, extraEnv: [{name: TICKWIRE_LIMITS__MAX_CONNECTION_AGE, value: 30m}]}
+    asserts: *socketsKeepTheirAge
+  - it: does not override balance.replaces_max_age
+    template: nodes.yaml
+    set: {autoscaling.enabled: true, config: {balance: {replaces_max_age: false}}}
+    asserts: *socketsKeepTheirAge
+
   - it: creates a PodDisruptionBudget with autoscaling from a single node
     template: disruption.yaml
     set: {autoscaling: {enabled: true, minReplicas: 1}}
@@ -584,6 +609,59 @@ tests:
     set: {config: {listen: {mqtt: "0.0.0.0:1883"}}}
     asserts:
       - failedTemplate: {errorPattern: "config.listen.mqtt: the ports of a pod are fixed; set service.mqttPort"}
+
+  - it: opens the ports of own code
+    templates: [nodes.yaml, services.yaml, networkpolicy.yaml]
+    set:
+      networkPolicy.enabled: true
+      tls.existingSecret: public
+      app.ports:
+        - {name: gateway, port: 7000}
+        - {name: meter_v2, port: 7001}
+        - {name: gateway, port: 7443, tls: true, servicePort: 443, nodePort: 30443}
+    asserts:
+      - template: nodes.yaml
+        documentIndex: 0
+        matchRegex:
+          path: "data['tickwire.toml']"
+          pattern: '\[listen.app\]\ngateway = "0.0.0.0:7000"\nmeter_v2 = "0.0.0.0:7001"\n\n\[listen.app_tls\]\ngateway = "0.0.0.0:7443"\n\n\[listen.tls\]'
+      - template: nodes.yaml
+        documentIndex: 1
+        contains: {path: "spec.template.spec.containers[0].ports", content: {name: app-7443, containerPort: 7443}}
+      - template: services.yaml
+        documentIndex: 0
+        contains: {path: spec.ports, content: {name: app-7000, port: 7000, targetPort: app-7000}}
+      - template: services.yaml
+        documentIndex: 0
+        contains: {path: spec.ports, content: {name: app-7443, port: 443, targetPort: app-7443, nodePort: 30443}}
+      - template: networkpolicy.yaml
+        equal: {path: "spec.ingress[0].ports", value: [{port: http}, {port: grpc}, {port: app-7000}, {port: app-7001}, {port: app-7443}]}
+  - it: refuses a port of own code that the node uses
+    template: nodes.yaml
+    set: {app.ports: [{name: gateway, port: 4040}]}
+    asserts:
+      - failedTemplate: {errorPattern: "app.ports\\[0\\].port is 4040, which the node or another entry uses"}
+  - it: refuses a port of own code that the Service uses
+    template: nodes.yaml
+    set: {app.ports: [{name: gateway, port: 7000, servicePort: 4000}]}
+    asserts:
+      - failedTemplate: {errorPattern: "needs port 4000 of the Service"}
+  - it: refuses two ports of own code with one name
+    template: nodes.yaml
+    set: {app.ports: [{name: gateway, port: 7000}, {name: gateway, port: 7001, tls: false}]}
+    asserts:
+      - failedTemplate: {errorPattern: "app.ports\\[1\\] repeats the name"}
+  - it: refuses a port of own code with TLS if there is no certificate
+    template: nodes.yaml
+    set: {app.ports: [{name: gateway, port: 7443, tls: true}]}
+    asserts:
+      - failedTemplate: {errorPattern: "app.ports\\[0\\].tls needs a certificate"}
+  - it: passes the settings of own code on
+    template: nodes.yaml
+    set: {config: {app: {desk: fx, limits: {orders: 5}}}}
+    asserts:
+      - documentIndex: 0
+        matchRegex: {path: "data['tickwire.toml']", pattern: '\[app\]\ndesk = "fx"\n\n\[app.limits\]\norders = 5'}
 
   - it: lets KEDA take over the Deployment from the HorizontalPodAutoscaler
     template: autoscaling.yaml
