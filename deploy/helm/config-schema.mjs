@@ -69,6 +69,8 @@ export function configSchema(toml) {
     // Several kinds of channels and feeds can have the same key.
     properties[key] = key in properties && JSON.stringify(properties[key]) !== JSON.stringify(setting) ? {} : setting;
   }
+  // Only a program with own code knows the keys of this table.
+  root.properties.app = { type: ["object", "null"] };
   return root;
 }
 
