@@ -50,7 +50,7 @@ fn files(folder: &Path, suffix: &str) -> Vec<PathBuf> {
 
 fn rust_sources() -> impl Iterator<Item = (PathBuf, String)> {
     let root = root();
-    let folders = ["crates", "tests", "fuzz"].map(|folder| files(&root.join(folder), ".rs"));
+    let folders = ["crates", "examples", "tests", "fuzz"].map(|folder| files(&root.join(folder), ".rs"));
     folders.into_iter().flatten().map(|path| (path.clone(), fs::read_to_string(path).unwrap()))
 }
 
@@ -83,7 +83,10 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("bench", &["client", "channels", "mqtt", "proto", "pubsub"]),
-    ("cli", &["server", "client", "bench", "quotes", "feeds", "proto", "pubsub"]),
+    ("commands", &["server", "client"]),
+    ("tickwire", &["server", "commands"]),
+    ("testing", &["server", "client"]),
+    ("cli", &["commands", "server", "client", "bench", "quotes", "feeds", "proto", "pubsub"]),
 ];
 
 #[test]
@@ -128,8 +131,11 @@ fn frameworks_are_used_only_in_allowed_crates() {
     let allowed_crates: [(&str, &[&str]); 8] = [
         ("axum", &["server"]),
         ("mio", &["workers", "channels", "bench", "server"]),
-        ("clap", &["cli"]),
-        ("rustls", &["auth", "server", "workers", "channels", "cluster", "feeds", "client", "cli", "store"]),
+        ("clap", &["cli", "commands", "tickwire"]),
+        (
+            "rustls",
+            &["auth", "server", "workers", "channels", "cluster", "feeds", "client", "commands", "testing", "store"],
+        ),
         ("tokio-rustls", &["server", "cluster", "store"]),
         ("tonic", &["proto", "server", "cluster", "bench", "cli"]),
         ("tonic-types", &["server"]),
@@ -241,7 +247,8 @@ fn names(text: &str) -> BTreeSet<String> {
 #[test]
 fn no_absolute_paths_of_a_machine() {
     let root = root();
-    let folders = ["crates", "tests", "fuzz", "docs", "deploy", "proto", "config"].map(|folder| root.join(folder));
+    let folders =
+        ["crates", "examples", "tests", "fuzz", "docs", "deploy", "proto", "config"].map(|folder| root.join(folder));
     for suffix in [".rs", ".md", ".toml", ".ts", ".mjs", ".proto", ".json"] {
         for path in folders.iter().flat_map(|folder| files(folder, suffix)) {
             let text = fs::read_to_string(&path).unwrap_or_default();

@@ -59,6 +59,7 @@ pub struct Auth {
     anonymous: AnonymousRights,
     /// With `auth.publish = "open"`, everyone has the scope `publish`.
     open: bool,
+    keeps_claims: bool,
 }
 
 #[derive(Debug)]
@@ -80,6 +81,12 @@ impl Auth {
         Self::with_previous(config, Some(self))
     }
 
+    /// Lets each principal keep [all claims](Principal::claims) of its token. This costs memory for each client.
+    #[must_use]
+    pub fn keeping_claims(self) -> Self {
+        Self { keeps_claims: true, ..self }
+    }
+
     fn with_previous(config: &AuthConfig, before: Option<&Self>) -> Self {
         let key = |config: &ApiKeyConfig, secret: &[u8]| {
             let key = Key { name: config.name.as_str().into(), scopes: config.scopes.clone(), expires: config.expires };
@@ -93,6 +100,7 @@ impl Auth {
             claims: ClaimRules::new(&config.jwt),
             anonymous: config.anonymous,
             open: config.publish == PublishMode::Open,
+            keeps_claims: before.is_some_and(|before| before.keeps_claims),
         }
     }
 
@@ -220,8 +228,9 @@ impl Auth {
         }
         let token = Jws::parse(token).map_err(AuthError::from)?;
         ring.verify(&token)?;
-        let rights = self.claims.read(&token.claims().map_err(AuthError::from)?, now)?;
-        Ok(Principal::of_token(rights, self.scopes(&[])))
+        let claims = token.claims().map_err(AuthError::from)?;
+        let rights = self.claims.read(&claims, now)?;
+        Ok(Principal::of_token(rights, self.scopes(&[]), self.keeps_claims.then(|| claims.into())))
     }
 
     /// The keys that verify tokens.

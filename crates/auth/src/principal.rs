@@ -17,6 +17,7 @@ pub struct Principal {
     rights: Option<Rights>,
     anonymous: AnonymousRights,
     expires_at: Option<u64>,
+    claims: Option<Arc<[u8]>>,
 }
 
 /// How a principal was authenticated.
@@ -63,7 +64,7 @@ const TOKEN: &str = "a client token";
 
 impl Principal {
     pub(super) fn anonymous(anonymous: AnonymousRights, scopes: Vec<Scope>) -> Self {
-        Self { identity: Identity::Anonymous, scopes, rights: None, anonymous, expires_at: None }
+        Self { identity: Identity::Anonymous, scopes, rights: None, anonymous, expires_at: None, claims: None }
     }
 
     /// An API key can read everything. Its scopes grant further permissions.
@@ -71,10 +72,10 @@ impl Principal {
         let all: Arc<[Pattern]> = [Pattern::all()].into();
         let publish = if scopes.contains(&Scope::Publish) { all.clone() } else { [].into() };
         let rights = Some(Rights { allow: all, publish });
-        Self { identity: Identity::ApiKey(name), scopes, rights, anonymous: NO_RIGHTS, expires_at }
+        Self { identity: Identity::ApiKey(name), scopes, rights, anonymous: NO_RIGHTS, expires_at, claims: None }
     }
 
-    pub(super) fn of_token(token: TokenRights, scopes: Vec<Scope>) -> Self {
+    pub(super) fn of_token(token: TokenRights, scopes: Vec<Scope>, claims: Option<Arc<[u8]>>) -> Self {
         let rights = Some(Rights { allow: token.allow, publish: token.publish });
         Self {
             identity: Identity::User(token.user),
@@ -82,6 +83,7 @@ impl Principal {
             rights,
             anonymous: NO_RIGHTS,
             expires_at: Some(token.expires_at),
+            claims,
         }
     }
 
@@ -89,7 +91,7 @@ impl Principal {
     pub fn of_certificate(name: Arc<str>) -> Self {
         let rights = Some(Rights { allow: [].into(), publish: [].into() });
         let identity = Identity::Certificate(name);
-        Self { identity, scopes: Vec::new(), rights, anonymous: NO_RIGHTS, expires_at: None }
+        Self { identity, scopes: Vec::new(), rights, anonymous: NO_RIGHTS, expires_at: None, claims: None }
     }
 
     /// The rights to read, for another node.
@@ -106,7 +108,7 @@ impl Principal {
         let scopes = if saved.may_use_devices { vec![Scope::Devices] } else { Vec::new() };
         let allow = saved.allow.iter().filter_map(|pattern| pattern.parse().ok()).collect();
         let rights = (identity != Identity::Anonymous).then(|| Rights { allow, publish: [].into() });
-        Self { identity, scopes, rights, anonymous: NO_RIGHTS, expires_at: None }
+        Self { identity, scopes, rights, anonymous: NO_RIGHTS, expires_at: None, claims: None }
     }
 
     /// How the principal was authenticated.
@@ -129,6 +131,11 @@ impl Principal {
             Identity::User(user) => user.as_ref(),
             Identity::Anonymous | Identity::ApiKey(_) | Identity::Certificate(_) => None,
         }
+    }
+
+    /// The claims of the token as JSON, if they are [kept](crate::Auth::keeping_claims).
+    pub fn claims(&self) -> Option<&[u8]> {
+        self.claims.as_deref()
     }
 
     /// The time at which the credentials expire, in Unix seconds. Open sockets are closed then.

@@ -233,7 +233,7 @@ struct Common {
 #[command(next_help_heading = "Server")]
 struct ServerArgs {
     /// The URL of the server's socket
-    #[arg(long, env = "TICKWIRE_URL", default_value = "ws://127.0.0.1:4000/socket", value_parser = super::watch::parse_url)]
+    #[arg(long, env = "TICKWIRE_URL", default_value = "ws://127.0.0.1:4000/socket", value_parser = remote::parse_socket_url)]
     url: Options,
     /// The URL of the server's gRPC port
     #[arg(long, env = "TICKWIRE_GRPC_URL", default_value = "grpc://127.0.0.1:4001", value_parser = Url::parse)]
@@ -320,13 +320,11 @@ fn parse_rate(text: &str) -> Result<Rate, String> {
     }
 }
 
-impl From<BenchError> for Failure {
-    fn from(error: BenchError) -> Self {
-        match error {
-            BenchError::Unreachable { .. } => Self::Unreachable(error.to_string()),
-            BenchError::Option(problem) => Self::Usage(problem),
-            BenchError::Refused { .. } | BenchError::Machine { .. } | BenchError::TimedOut(_) => Self::failed(error),
-        }
+fn failure(error: BenchError) -> Failure {
+    match error {
+        BenchError::Unreachable { .. } => Failure::Unreachable(error.to_string()),
+        BenchError::Option(problem) => Failure::Usage(problem),
+        BenchError::Refused { .. } | BenchError::Machine { .. } | BenchError::TimedOut(_) => Failure::failed(error),
     }
 }
 
@@ -384,7 +382,8 @@ impl ServerArgs {
             Target::peer(peer)
         } else {
             let key = self.key.find(&self.grpc)?;
-            let target = Target::tickwire(self.url.token(self.token), self.grpc.grpc_origin()?, key, via)?;
+            let target =
+                Target::tickwire(self.url.token(self.token), self.grpc.grpc_origin()?, key, via).map_err(failure)?;
             target.admin(self.admin.origin())
         };
         Ok(target.pid(self.pid).other_nodes(self.node))
@@ -455,7 +454,7 @@ async fn measure_and_print(target: &Target, load: &Load, measure: &Measure) -> O
         opened.map_err(|error| cannot_write(path, error))?;
     }
     warn_of_debug_build();
-    let report = Box::pin(tickwire_bench::run(target, load)).await?;
+    let report = Box::pin(tickwire_bench::run(target, load)).await.map_err(failure)?;
     print_report(&report, load, measure)
 }
 
@@ -490,7 +489,7 @@ fn cannot_write(path: &Path, error: std::io::Error) -> Failure {
 fn limit(options: LimitServer) -> Result<Target, Failure> {
     let program = std::env::current_exe()
         .map_err(|error| Failure::Failed(anyhow::Error::from(error).context("find this program")))?;
-    Ok(Target::limit(&program, options)?)
+    Target::limit(&program, options).map_err(failure)
 }
 
 /// Runs the minimal loop until the process that started it ends or closes its standard input.
@@ -503,7 +502,7 @@ fn limit_server(options: LimitServer) -> Outcome {
     let wait_for_end = || {
         let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
     };
-    Ok(options.run(announce, wait_for_end)?)
+    options.run(announce, wait_for_end).map_err(failure)
 }
 
 #[cfg(test)]

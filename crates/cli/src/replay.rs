@@ -95,12 +95,10 @@ fn split_mapping(text: &str) -> Option<(&str, &str)> {
     Some((&text[..end], &text[end + 1..]))
 }
 
-impl From<ReplayError> for Failure {
-    fn from(error: ReplayError) -> Self {
-        match error {
-            ReplayError::Recording(_) | ReplayError::Unnamed(_) => Self::usage(error),
-            ReplayError::NoQuotes { .. } | ReplayError::Sink(_) => Self::failed(error),
-        }
+fn failure(error: ReplayError) -> Failure {
+    match error {
+        ReplayError::Recording(_) | ReplayError::Unnamed(_) => Failure::usage(error),
+        ReplayError::NoQuotes { .. } | ReplayError::Sink(_) => Failure::failed(error),
     }
 }
 
@@ -124,7 +122,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
     let problems = view.finish();
     let progress = match (played, sink.failure()) {
         (_, Some(failure)) => return Err(failure),
-        (played, None) => played?,
+        (played, None) => played.map_err(failure)?,
     };
     report(&args, &progress, &problems, &sink, began.elapsed())?;
     if progress.accepted == 0 && !interrupted {
@@ -156,7 +154,7 @@ fn open(args: &Args) -> Result<Replay, Failure> {
     if args.from_start || args.keep_times {
         config.csv_start = None;
     }
-    let replay = Replay::open(config)?;
+    let replay = Replay::open(config).map_err(failure)?;
     check_mappings(&args.mappings, &replay)?;
     Ok(replay)
 }

@@ -33,7 +33,7 @@ pub(crate) struct Args {
     #[arg(required = true, value_name = "TOPIC", value_parser = parse_topic)]
     topics: Vec<String>,
     /// The URL of the server's socket
-    #[arg(long, env = "TICKWIRE_URL", default_value = "ws://127.0.0.1:4000/socket", value_parser = parse_url)]
+    #[arg(long, env = "TICKWIRE_URL", default_value = "ws://127.0.0.1:4000/socket", value_parser = remote::parse_socket_url)]
     url: Options,
     /// The client token
     #[arg(long, env = "TICKWIRE_TOKEN", hide_env_values = true, value_parser = crate::plain::parse)]
@@ -52,10 +52,6 @@ pub(crate) struct Args {
     /// Stop after this time
     #[arg(long = "for", value_name = "TIME", value_parser = remote::parse_time)]
     duration: Option<Duration>,
-}
-
-pub(crate) fn parse_url(text: &str) -> Result<Options, String> {
-    Options::new(crate::plain::plain(text.trim())).map_err(|error| error.to_string())
 }
 
 /// A message of a topic. Topics are identified by their index on the command line.

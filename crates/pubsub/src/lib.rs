@@ -30,7 +30,6 @@ mod reorder;
 pub mod requests;
 mod routes;
 mod stamp;
-#[cfg(feature = "testing")]
 pub mod testing;
 mod topic;
 mod trace;

@@ -20,9 +20,9 @@ use tokio::{
     time::Instant,
 };
 
-use crate::{
-    Broadcast, Inbound, Lane, Member, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View, wire,
-};
+#[cfg(feature = "testing")]
+use crate::{Broadcast, wire};
+use crate::{Inbound, Lane, Member, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View};
 
 /// Nodes that are connected by queues, one per direction and lane. With a paused clock, the seed of the [`Conditions`] determines the whole run.
 pub struct Network {
@@ -495,6 +495,7 @@ impl fmt::Debug for Network {
 
 /// Decodes bytes as each kind of message between nodes. Returns the content of each valid message, before and after encoding it again. The residence
 /// time is left out, because it differs.
+#[cfg(feature = "testing")]
 #[must_use]
 pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
     let now = std::time::Instant::now();

@@ -140,6 +140,23 @@ async fn publish_until_panic(mode: &ClusterMode, workers: &Workers, rooms: &Arc<
     }
 }
 
+/// Publishes one event now. It is dropped if the node is at capacity.
+pub(crate) fn publish_one(
+    rooms: Arc<Rooms>,
+    name: &'static str,
+    node: &str,
+    detail: &str,
+    count: u64,
+) -> impl Future<Output = ()> + use<> {
+    let message = Event { name, node: node.to_owned(), detail: detail.to_owned(), count, client: None }.message();
+    async move {
+        let topic = Topic::new(CLUSTER_EVENTS).expect("the topic is valid");
+        if rooms.publish(HISTORY, &topic, message, None, Moment::now()).wait().await == Err(PublishError::Busy) {
+            tickwire_pubsub::metrics::dropped("events", 1);
+        }
+    }
+}
+
 /// The recent events, oldest first.
 pub(crate) async fn recent(rooms: &Arc<Rooms>) -> Vec<RoomEntry> {
     match Topic::new(CLUSTER_EVENTS) {

@@ -33,6 +33,8 @@ mod messages;
 mod metrics;
 mod mount;
 mod observe;
+#[doc(hidden)]
+pub mod own;
 mod part_settings;
 mod persistence;
 mod problem;

@@ -51,6 +51,8 @@ pub(crate) struct Snapshot {
     pub(crate) mounts: Vec<Arc<Mount>>,
     /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the entry of a topic.
     pub(crate) channels: Vec<ChannelSetting>,
+    /// The rules of the program's own channels, in their order. Only Phoenix clients can use their topics.
+    pub(crate) own_channels: Vec<ChannelRule>,
     routes: Routes,
     /// The rule of the room with the events of the cluster.
     events: Arc<RoomRule>,
@@ -80,26 +82,39 @@ pub(crate) struct RoomRule {
 }
 
 impl Snapshot {
-    pub(crate) fn new(config: Config, auth: Arc<Auth>) -> Self {
+    /// `own` has the patterns of the program's own channels.
+    pub(crate) fn new(config: Config, auth: Arc<Auth>, own: Vec<Pattern>) -> Self {
         let mounts = Mount::all(&config);
         let channels = config.channels.iter().map(ChannelSetting::new).collect();
-        let routes = Routes::new(&config);
+        let configured = config.own_channels();
+        let rule = |pattern| {
+            let rule = configured.iter().find(|rule| rule.pattern == pattern);
+            rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
+        };
+        let own_channels: Vec<_> = own.into_iter().map(rule).collect();
+        let routes = Routes::new(&config, &own_channels);
         Self {
             balance: config.balance(),
             config,
             auth,
             mounts,
             channels,
+            own_channels,
             routes,
             events: Arc::new(EVENTS_ROOM.clone()),
         }
     }
 
-    /// The `[[channel]]` entry of a topic. Topics that the server serves itself have none.
+    /// The entry or the part of the server that serves a topic.
+    pub(crate) fn route_of(&self, topic: &str) -> Option<Route> {
+        self.routes.find(topic)
+    }
+
+    /// The `[[channel]]` entry of a topic. Topics that the server or own code serves have none.
     pub(crate) fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
         match self.routes.find(topic)? {
             Route::Channel(index) => Some(&self.channels[index]),
-            Route::Derived | Route::Occupancy | Route::Operators | Route::Internal => None,
+            Route::Own(_) | Route::Derived | Route::Occupancy | Route::Operators | Route::Internal => None,
         }
     }
 
@@ -114,7 +129,7 @@ impl Snapshot {
                 let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
                 catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
             }
-            Route::Operators | Route::Internal => None,
+            Route::Own(_) | Route::Operators | Route::Internal => None,
         }
     }
 
@@ -134,7 +149,7 @@ impl Snapshot {
         match self.routes.find(topic)? {
             Route::Channel(index) => self.channels[index].room.as_ref(),
             Route::Operators => Some(&self.events),
-            Route::Derived | Route::Occupancy | Route::Internal => None,
+            Route::Own(_) | Route::Derived | Route::Occupancy | Route::Internal => None,
         }
     }
 

@@ -13,7 +13,7 @@ use std::{
     io::IsTerminal as _,
     panic::PanicHookInfo,
     sync::{
-        OnceLock,
+        Once, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -33,9 +33,8 @@ use tracing_subscriber::{
     util::SubscriberInitExt as _,
 };
 
-pub(crate) use self::counters::Counters;
 pub use self::escape::{PrintableJson, printable};
-use self::labels::ExactLabels;
+pub(crate) use self::{counters::Counters, labels::ExactLabels};
 use crate::{
     config::{LogConfig, LogFormat},
     metrics,
@@ -63,7 +62,7 @@ pub enum TelemetryError {
 /// `color` is set.
 ///
 /// # Errors
-/// If the level is not valid, or the process already has a logger.
+/// If the level is not valid, or the process already has a logger. In the second case, everything else is installed.
 pub fn init(config: &LogConfig, color: bool) -> Result<(), TelemetryError> {
     let filter = EnvFilter::try_new(&config.level)
         .map_err(|source| TelemetryError::Level { seen: config.level.clone(), source })?;
@@ -88,11 +87,29 @@ pub fn init(config: &LogConfig, color: bool) -> Result<(), TelemetryError> {
         let lines = lines.with_writer(|| PrintableJson::new(std::io::stderr()));
         registry.with(lines.json().flatten_event(true).with_current_span(true).with_span_list(false)).try_init()
     };
-    started.map_err(|_| TelemetryError::Taken)?;
-    let _ = FILTER.set(handle);
+    if started.is_ok() {
+        let _ = FILTER.set(handle);
+    }
     recorder();
-    std::panic::set_hook(Box::new(log_panic));
-    Ok(())
+    install_panic_hook();
+    started.map_err(|_| TelemetryError::Taken)
+}
+
+/// Logs and counts panics. A hook that the program has set is called too.
+fn install_panic_hook() {
+    static INSTALLED: Once = Once::new();
+    INSTALLED.call_once(|| {
+        let former = std::panic::take_hook();
+        // The default hook would repeat each panic as plain text, without a limit. It is in place again now, so it can be recognised.
+        let default = std::panic::take_hook();
+        let is_default = std::ptr::eq(&raw const *former, &raw const *default);
+        std::panic::set_hook(Box::new(move |info| {
+            log_panic(info);
+            if !is_default {
+                former(info);
+            }
+        }));
+    });
 }
 
 /// Writes the message or another field of a text line. Any of them can contain text from a client.
@@ -137,8 +154,12 @@ pub(crate) fn recorder() -> &'static PrometheusHandle {
             .expect("the buckets are not empty")
             .build_recorder();
         let handle = recorder.handle();
-        // This only fails in a test that has installed its own recorder. That test does not read this one.
-        let _ = ::metrics::set_global_recorder(ExactLabels(recorder));
+        if ::metrics::set_global_recorder(ExactLabels(recorder)).is_err() {
+            tracing::error!(
+                "the program has installed its own recorder of the crate `metrics`, so /metrics lacks most metrics of the node; remove it, and use \
+                 Node::counter"
+            );
+        }
         metrics::describe();
         metrics_process::Collector::default().describe();
         handle

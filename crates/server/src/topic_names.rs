@@ -9,5 +9,8 @@ pub(crate) use self::derived::{DerivedTopic, DerivedTopicError};
 /// The events of the cluster.
 pub(crate) const CLUSTER_EVENTS: &str = "events:cluster";
 
+/// The beginning of the topics of the shared states of own code.
+pub(crate) const OWN_STATE_PREFIX: &str = "app-state:";
+
 /// The events of devices, for API keys with the scope `devices`.
 pub(crate) const DEVICE_EVENTS: &str = "events:devices";

@@ -101,17 +101,29 @@ impl Traces {
         (fastrand::f64() < self.sample).then(|| self.begin("feed", None)).flatten()
     }
 
+    /// Begins a span of own code. Without a cause, it begins a trace if that is sampled.
+    pub(crate) fn own(&self, name: &'static str, cause: Option<TraceContext>) -> Option<TracedRequest> {
+        match cause {
+            Some(cause) => Some(self.open(name, SpanKind::Internal, Some(span_of(cause)))),
+            None => (fastrand::f64() < self.sample).then(|| self.begin(name, None)).flatten(),
+        }
+    }
+
     fn begin(&self, name: &'static str, parent: Option<SpanContext>) -> Option<TracedRequest> {
         {
             let (now, mut used_until) = (Instant::now(), self.used_until.lock());
             *used_until = self.limit.take(*used_until, now, 1).ok()?;
         }
+        Some(self.open(name, SpanKind::Server, parent))
+    }
+
+    fn open(&self, name: &'static str, kind: SpanKind, parent: Option<SpanContext>) -> TracedRequest {
         let parent = parent.map_or_else(Context::new, |parent| Context::new().with_remote_span_context(parent));
-        let builder = SpanBuilder::from_name(name).with_kind(SpanKind::Server);
+        let builder = SpanBuilder::from_name(name).with_kind(kind);
         let span = self.tracer.build_with_context(builder, &parent);
         let log = tracing::error_span!("trace", trace_id = %span.span_context().trace_id());
         counter!(metrics::SPANS, "outcome" => "recorded").increment(1);
-        Some(TracedRequest { span, log })
+        TracedRequest { span, log }
     }
 
     /// Sends the last spans.
@@ -127,9 +139,14 @@ impl Traces {
 
 impl TracedRequest {
     /// The cause of the messages that follow from the request.
-    fn cause(&self) -> TraceContext {
+    pub(crate) fn cause(&self) -> TraceContext {
         let context = self.span.span_context();
         TraceContext { trace: context.trace_id().to_bytes(), span: context.span_id().to_bytes() }
+    }
+
+    /// Log lines within this span have the id of the trace.
+    pub(crate) fn log(&self) -> tracing::Span {
+        self.log.clone()
     }
 
     /// Ends the span with the result of the request.
@@ -144,8 +161,7 @@ impl TracedRequest {
 
 impl Tracer for Traces {
     fn delivered(&self, TracedDelivery { cause, topic, accepted_at, sockets }: TracedDelivery) {
-        let (trace, span) = (TraceId::from_bytes(cause.trace), SpanId::from_bytes(cause.span));
-        let cause = SpanContext::new(trace, span, TraceFlags::SAMPLED, true, TraceState::default());
+        let cause = span_of(cause);
         let now = SystemTime::now();
         let started_at = now.checked_sub(accepted_at.elapsed()).unwrap_or(now);
         let attributes = vec![
@@ -158,6 +174,16 @@ impl Tracer for Traces {
         self.tracer.build_with_context(builder.with_attributes(attributes), &context).end_with_timestamp(now);
         counter!(metrics::SPANS, "outcome" => "recorded").increment(1);
     }
+}
+
+fn span_of(TraceContext { trace, span }: TraceContext) -> SpanContext {
+    SpanContext::new(
+        TraceId::from_bytes(trace),
+        SpanId::from_bytes(span),
+        TraceFlags::SAMPLED,
+        true,
+        TraceState::default(),
+    )
 }
 
 /// Publishes quotes. If their request is traced, so is the way of the first one.

@@ -3,17 +3,16 @@
 use tickwire_bench::{Rate, Target, Via};
 use tickwire_client::Options;
 
-use super::{Measure, ScenarioLoad};
+use super::{Measure, ScenarioLoad, failure};
 use crate::{
     failure::{Failure, Outcome},
-    remote::{KeyArg, Url},
-    watch,
+    remote::{self, KeyArg, Url},
 };
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// The URL of the socket of the node where quotes are published
-    #[arg(long, value_name = "URL", env = "TICKWIRE_URL", default_value = "ws://127.0.0.1:4000/socket", value_parser = watch::parse_url)]
+    #[arg(long, value_name = "URL", env = "TICKWIRE_URL", default_value = "ws://127.0.0.1:4000/socket", value_parser = remote::parse_socket_url)]
     from: Options,
     /// The URL of the gRPC port of that node
     #[arg(long, env = "TICKWIRE_GRPC_URL", default_value = "grpc://127.0.0.1:4001", value_parser = Url::parse)]
@@ -22,7 +21,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "URL", default_value = "http://127.0.0.1:4040", value_parser = Url::parse_admin)]
     admin: Url,
     /// The URL of the socket of another node; may be given several times
-    #[arg(long, value_name = "URL", required = true, value_parser = watch::parse_url)]
+    #[arg(long, value_name = "URL", required = true, value_parser = remote::parse_socket_url)]
     to: Vec<Options>,
     /// The process ids of the nodes, --from first. By default, the processes that listen at the sockets
     #[arg(long)]
@@ -66,7 +65,7 @@ pub(super) async fn run(args: Args) -> Outcome {
     let key = key.find(&grpc)?;
     let grpc = grpc.grpc_origin()?;
     let target = |socket: Options| {
-        Target::tickwire(socket.token(token.clone()), grpc.clone(), key.clone(), Via::Grpc).map_err(Failure::from)
+        Target::tickwire(socket.token(token.clone()), grpc.clone(), key.clone(), Via::Grpc).map_err(failure)
     };
     let sockets_of = std::iter::once(from).chain(to);
     let mut nodes = sockets_of.map(target).collect::<Result<Vec<_>, _>>()?;
@@ -74,6 +73,6 @@ pub(super) async fn run(args: Args) -> Outcome {
     nodes[0] = nodes[0].clone().admin(admin.origin());
     let load = mesh_load(sockets, symbols, rate).with(&measure);
     super::warn_of_debug_build();
-    let report = Box::pin(tickwire_bench::mesh(&nodes[0], &nodes[1..], &load, owned)).await?;
+    let report = Box::pin(tickwire_bench::mesh(&nodes[0], &nodes[1..], &load, owned)).await.map_err(failure)?;
     super::print_report(&report, &load, &measure)
 }

@@ -119,16 +119,16 @@ async fn run_row(row: &Row, args: &Args) -> Result<Report, Failure> {
     match row.against {
         RowTarget::Tickwire(via) => {
             let server = Server::start(args.server_cpu, &args.set).await?;
-            Ok(tickwire_bench::run(&server.target(via)?, &row.load).await?)
+            tickwire_bench::run(&server.target(via)?, &row.load).await.map_err(super::failure)
         }
         RowTarget::Cluster { nodes, owned } => {
             let servers = Server::start_cluster(nodes, args.server_cpu, &args.set).await?;
             let targets = servers.iter().map(|server| server.target(Via::Grpc)).collect::<Result<Vec<_>, _>>()?;
-            Ok(tickwire_bench::mesh(&targets[0], &targets[1..], &row.load, owned).await?)
+            tickwire_bench::mesh(&targets[0], &targets[1..], &row.load, owned).await.map_err(super::failure)
         }
         RowTarget::Limit { per_call } => {
             let options = LimitServer { sockets: row.load.sockets, per_call, cpu: args.server_cpu };
-            Ok(tickwire_bench::run(&super::limit(options)?, &row.load).await?)
+            tickwire_bench::run(&super::limit(options)?, &row.load).await.map_err(super::failure)
         }
     }
 }

@@ -29,6 +29,8 @@ pub(crate) enum View {
     Feeds,
     /// Refusals, crashes, slow clients, and nodes that come and go
     Events,
+    /// The channels, tasks and calls of your own program, with their failures
+    Tasks,
 }
 
 /// How a value is shown.

@@ -1345,7 +1345,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -1387,13 +1387,17 @@ pub mod server_request {
         Shared(super::ServerSharedRequest),
         #[prost(message, tag = "17")]
         RoomNews(super::ServerRoomNews),
+        #[prost(message, tag = "18")]
+        Call(super::ServerCall),
+        #[prost(message, tag = "19")]
+        Singleton(super::ServerSingletonRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -1434,6 +1438,10 @@ pub mod server_response {
         Shared(::prost::bytes::Bytes),
         #[prost(message, tag = "16")]
         RoomNoted(super::ServerRoomNoted),
+        #[prost(message, tag = "17")]
+        Called(super::ServerCalled),
+        #[prost(message, tag = "18")]
+        Singleton(super::ServerSingleton),
     }
 }
 /// A message to one node that needs no answer.
@@ -1502,6 +1510,90 @@ pub mod server_shared_request {
             match value {
                 "KIND_STATE" => Some(Self::State),
                 "KIND_DOCUMENT" => Some(Self::Document),
+                _ => None,
+            }
+        }
+    }
+}
+/// Runs a function that the program of the node has added.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerCall {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// JSON
+    #[prost(bytes = "bytes", tag = "2")]
+    pub arguments: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub deadline_ms: u64,
+    #[prost(bool, tag = "4")]
+    pub by_operator: bool,
+    /// the ids of a trace and a span; empty if the call is not traced
+    #[prost(bytes = "bytes", tag = "5")]
+    pub trace: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerCalled {
+    /// JSON
+    #[prost(bytes = "bytes", tag = "1")]
+    pub answer: ::prost::bytes::Bytes,
+    /// a stable code; empty after a success
+    #[prost(string, tag = "2")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+}
+/// Asks whether the sender may run a singleton.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerSingletonRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerSingleton {
+    #[prost(enumeration = "server_singleton::Stance", tag = "1")]
+    pub stance: i32,
+}
+/// Nested message and enum types in `ServerSingleton`.
+pub mod server_singleton {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Stance {
+        /// the program of the node has no such singleton
+        Unknown = 0,
+        Yields = 1,
+        Precedes = 2,
+        Runs = 3,
+    }
+    impl Stance {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unknown => "STANCE_UNKNOWN",
+                Self::Yields => "STANCE_YIELDS",
+                Self::Precedes => "STANCE_PRECEDES",
+                Self::Runs => "STANCE_RUNS",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STANCE_UNKNOWN" => Some(Self::Unknown),
+                "STANCE_YIELDS" => Some(Self::Yields),
+                "STANCE_PRECEDES" => Some(Self::Precedes),
+                "STANCE_RUNS" => Some(Self::Runs),
                 _ => None,
             }
         }

@@ -1,5 +1,6 @@
 //! The admin port: health, metrics and administration.
 
+mod calls;
 #[cfg(heap_profile)]
 mod heap;
 mod messages;
@@ -83,6 +84,7 @@ fn routes() -> Router<Arc<AdminState>> {
         .route("/observe/messages", get(messages::follow))
         .route("/observe/{view}", get(observe::show))
         .route("/observe/sockets/{node}/{socket}", delete(observe::disconnect))
+        .route("/calls/{name}", post(calls::run))
         .route("/drain", post(drain))
         .method_not_allowed_fallback(problem::wrong_method)
 }

@@ -20,7 +20,7 @@ use crate::{
     auth::Auth,
     bar_history::BarReader,
     certificates::IdentityError,
-    cluster::{ClusterMode, secrets},
+    cluster::{ClusterMode, SimulatedCluster, SimulatedNode, secrets},
     compute::Compute,
     config::{Config, DevKey},
     disconnect::Disconnects,
@@ -34,6 +34,7 @@ use crate::{
     live::{self, LiveSettings, Snapshot},
     messages::{BrokerRows, Hub, HubParts},
     observe::{Departures, MemoryHistory, Observer},
+    own::{Own, OwnParts, Program},
     part_settings,
     persistence::{BarRows, Persistence, RoomRows, SharedRows},
     quotes::Quotes,
@@ -84,13 +85,29 @@ impl App {
     /// # Errors
     /// If a port cannot be bound, or a key or certificate cannot be used.
     pub async fn build(config: Config) -> Result<Self, BuildError> {
+        Self::build_program(config, Program::default(), None).await
+    }
+
+    /// The same for a program with own code, which has [read](Program::load) the configuration. Tests can give the node a simulated network.
+    ///
+    /// # Errors
+    /// Like [`build`](Self::build).
+    #[doc(hidden)]
+    pub async fn build_program(
+        config: Config,
+        program: Program,
+        simulated: Option<&SimulatedCluster>,
+    ) -> Result<Self, BuildError> {
         let id = NodeId::new(&config.node.id, Moment::now().unix_us.unsigned_abs());
-        let mode = ClusterMode::bind(&config, &id).await?;
-        Self::build_in(mode, config)
+        let mode = match simulated {
+            Some(cluster) => ClusterMode::Simulated(SimulatedNode::new(&cluster.0, &id)),
+            None => ClusterMode::bind(&config, &id).await?,
+        };
+        Self::build_in(mode, config, Arc::new(program))
     }
 
     /// Builds a node that runs alone or in this cluster.
-    pub(crate) fn build_in(mode: ClusterMode, config: Config) -> Result<Self, BuildError> {
+    pub(crate) fn build_in(mode: ClusterMode, config: Config, program: Arc<Program>) -> Result<Self, BuildError> {
         describe_metrics();
         let bind = |kind: PortKind, address| listener::bind(kind.setting(), address);
         let http = bind(PortKind::Http, config.listen.http)?;
@@ -108,7 +125,7 @@ impl App {
         };
         let development_key = DevelopmentKey::create(&config, &addresses);
         let root = Tasks::new();
-        let node = Arc::new(Node::build(mode, config, addresses.admin, development_key.key(), &root)?);
+        let node = Arc::new(Node::build(mode, config, program, addresses.admin, development_key.key(), &root)?);
         node.close_streams_on_drain();
         let limits = &node.live.load().config.limits;
         let parts = PortParts {
@@ -133,6 +150,7 @@ impl Node {
     fn build(
         mode: ClusterMode,
         config: Config,
+        program: Arc<Program>,
         admin: std::net::SocketAddr,
         development_key: Option<&DevKey>,
         root: &Tasks,
@@ -163,8 +181,9 @@ impl Node {
         let limiter =
             ConnectionLimiter::new(config.limits.connections_for(part_settings::open_files()), &config.limits);
         let limiter = Arc::new(limiter);
-        let auth = Arc::new(Auth::new(&live::accepted_credentials(&config, development_key)));
-        let snapshot = Snapshot::new(config, auth);
+        let auth = Auth::new(&live::accepted_credentials(&config, development_key));
+        let auth = Arc::new(if program.has_own_code() { auth.keeping_claims() } else { auth });
+        let snapshot = Snapshot::new(config, auth, program.patterns());
         let derived = DerivedTopics::new(pubsub.clone(), peers.local());
         let live = LiveSettings::new(snapshot);
         let parts = HubParts {
@@ -176,7 +195,19 @@ impl Node {
             tasks: lifecycle.backend.clone(),
         };
         let hub = Arc::new(Hub::new(parts));
+        let parts = OwnParts {
+            live: live.clone(),
+            peers: peers.clone(),
+            market: market.clone(),
+            presence: presence.clone(),
+            rooms: Arc::clone(&rooms),
+            states: Arc::clone(&states),
+            traces: traces.clone(),
+            lifecycle: lifecycle.clone(),
+        };
+        let own = Own::new(&program, parts).map_err(|cause| BuildError::Threads { what: "own code", cause })?;
         let channels = ChannelParts {
+            own: own.clone(),
             market: market.clone(),
             derived: Arc::clone(&derived),
             rooms: Arc::clone(&rooms),
@@ -245,6 +276,7 @@ impl Node {
             memory: MemoryHistory::default(),
             departures: Departures::default(),
             admin,
+            own: own.clone(),
             feeds: Arc::clone(&feeds),
             persistence: Arc::clone(&persistence),
             lifecycle: lifecycle.clone(),
@@ -296,6 +328,8 @@ impl Node {
             tls,
             persistence,
             traces,
+            program,
+            own,
             lifecycle,
         })
     }

@@ -7,11 +7,12 @@ use tickwire_market::Market;
 use tickwire_presence::Presence;
 
 use crate::{
-    access::Gates,
-    config::ChannelKind,
+    access::{Gate, Gates},
+    config::{ChannelKind, ChannelRule},
     demo,
     live::{ChannelSetting, Route, Snapshot},
     messages::{Hub, MessagesKind},
+    own::{Own, OwnKind},
     renewal::Renewer,
     topics::{
         derived::{DerivedKind, DerivedTopics},
@@ -34,6 +35,7 @@ pub(super) struct ChannelParts {
     pub(super) documents: Arc<Documents>,
     pub(super) presence: Presence,
     pub(super) hub: Arc<Hub>,
+    pub(super) own: Option<Arc<Own>>,
 }
 
 impl ChannelParts {
@@ -42,6 +44,7 @@ impl ChannelParts {
         let demo = demo::routes(&live.config, &self.presence);
         let gate_of = |route| match route {
             Route::Channel(index) => Some(live.channels[index].gate),
+            Route::Own(index) => Some(Gate::new(&live.own_channels[index])),
             Route::Derived | Route::Occupancy | Route::Operators | Route::Internal => None,
         };
         let gates: Gates = live.routes().map(|(pattern, route)| (pattern, gate_of(route))).collect();
@@ -51,6 +54,7 @@ impl ChannelParts {
         live.routes().fold(demo.common(Arc::new(renewer)), |router, (pattern, route)| {
             let kind: Arc<dyn Kind> = match route {
                 Route::Channel(index) => self.kind(&live.channels[index]),
+                Route::Own(index) => self.own_kind(index, &live.own_channels[index]),
                 Route::Derived => Arc::clone(&derived),
                 // Sockets have no scope. API keys can follow the events over event streams and gRPC.
                 Route::Operators => Arc::new(RefusingKind("unauthorized")),
@@ -58,6 +62,14 @@ impl ChannelParts {
             };
             router.route(pattern, kind)
         })
+    }
+
+    /// The own channel with this index in the program.
+    fn own_kind(&self, index: usize, rule: &ChannelRule) -> Arc<dyn Kind> {
+        let own = self.own.as_ref().expect("a program with channels has own code");
+        let gate = Gate::new(rule);
+        let kind = Arc::new(OwnKind::new(own, index, gate));
+        if rule.presence { Arc::new(TrackedKind::new(kind, self.presence.clone(), gate)) } else { kind }
     }
 
     /// The kind of channel that serves the topics of a `[[channel]]` entry.

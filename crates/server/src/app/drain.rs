@@ -14,6 +14,9 @@ impl Node {
         let DrainConfig { delay, spread, deadline } = config;
         tracing::info!(sockets = self.workers.connections(), ?delay, ?spread, "draining");
         self.lifecycle.health.set_draining();
+        if let Some(own) = &self.own {
+            own.begin_drain();
+        }
         tokio::select! {
             () = self.drain_in_order(config) => {}
             () = tokio::time::sleep(deadline) => {
@@ -48,6 +51,9 @@ impl Node {
         let ((), requests) = tokio::join!(self.workers.drain(spread), requests);
         if requests.is_err() {
             tracing::warn!("drain time for requests is over; open requests were aborted");
+        }
+        if let Some(own) = &self.own {
+            own.drain(deadline / 4).await;
         }
         self.hand_over_sessions(deadline / 4).await;
         tokio::join!(self.hand_over_states(deadline / 4), self.rooms.hand_over(deadline / 4));
@@ -93,8 +99,8 @@ impl Node {
         let _ = tokio::time::timeout(TIMEOUT, self.mode.leave()).await;
     }
 
-    /// Ends the threads of workers and bars. A thread that hangs is abandoned.
-    async fn join_threads(&self) {
+    /// Ends the threads of workers, bars and own code. A thread that hangs is abandoned.
+    pub(super) async fn join_threads(&self) {
         const TIMEOUT: Duration = Duration::from_secs(5);
         let (workers, bars) = (self.workers.clone(), self.bars_workers.lock().take());
         let joined = tokio::task::spawn_blocking(move || {
@@ -102,5 +108,8 @@ impl Node {
             drop(bars);
         });
         let _ = tokio::time::timeout(TIMEOUT, joined).await;
+        if let Some(own) = &self.own {
+            own.end();
+        }
     }
 }

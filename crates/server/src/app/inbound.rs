@@ -14,7 +14,7 @@ use tickwire_pubsub::{
 };
 
 use super::Node;
-use crate::topics::shared;
+use crate::{own, topics::shared};
 
 /// Passes the messages of other nodes to pubsub, market, presence and the subsystems of the server.
 #[derive(Debug)]
@@ -39,6 +39,7 @@ impl PeerMessageHandler {
         node.disconnects.register(&mut handlers);
         node.remote_polls.register(&node.workers, &mut handlers);
         node.observer.register(&mut handlers);
+        own::register(node.own.as_ref(), &mut handlers);
         Self { pubsub: node.pubsub.clone(), market: node.market.clone(), presence: node.presence.clone(), handlers }
     }
 }

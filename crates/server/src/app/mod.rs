@@ -23,6 +23,7 @@ use crate::{
     config::Sources,
     lifecycle::{Failed, Stop, Tasks},
     listener::{self, Port},
+    own,
 };
 
 /// The addresses on which a node listens.
@@ -66,6 +67,13 @@ impl App {
         self.addresses
     }
 
+    /// The value of a program that has [started](Self::start_program).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn program_value(&self) -> Option<own::Value> {
+        self.node.own.as_ref()?.value().ok()
+    }
+
     #[cfg(test)]
     pub(crate) fn node(&self) -> &Arc<Node> {
         &self.node
@@ -75,6 +83,25 @@ impl App {
     #[must_use]
     pub fn stop_handle(&self) -> Stop {
         self.node.lifecycle.stop.clone()
+    }
+
+    /// Creates the value of a program with own code. Call it before [`run`](Self::run).
+    ///
+    /// # Errors
+    /// If the program fails, or the node is asked to stop before it has finished.
+    #[doc(hidden)]
+    pub async fn start_program(self) -> Result<Self, own::Error> {
+        let Some(own) = &self.node.own else { return Ok(self) };
+        let created = tokio::select! {
+            created = own.create_value() => created,
+            () = self.node.lifecycle.stop.drain_requested() => Err("the node was asked to stop".into()),
+        };
+        if created.is_err() {
+            self.root.cancelled().cancel();
+            self.node.join_threads().await;
+            self.development_key.clean_up();
+        }
+        created.map(|()| self)
     }
 
     /// Serves until the node is asked to stop, then drains it within `drain.deadline`.
@@ -101,6 +128,9 @@ impl App {
         node.mqtt.hub.broker.join().await;
         let feeds = node.live.load().config.feeds.clone();
         node.feeds.replace(&feeds).await;
+        if let Some(own) = &node.own {
+            own.start();
+        }
         if let Some(sources) = sources {
             start_reloads(&node, &development_key, sources);
         }
@@ -127,6 +157,7 @@ fn serve(node: &Node, ports: Vec<Port>, admin_tasks: &Tasks) {
 fn start_reloads(node: &Node, development_key: &DevelopmentKey, sources: Sources) {
     let reloader = Arc::new(Reloader {
         sources,
+        program: Arc::clone(&node.program),
         live: node.live.clone(),
         channels: node.channels.clone(),
         workers: node.workers.clone(),

@@ -25,6 +25,7 @@ use crate::{
     lifecycle::Lifecycle,
     live::LiveSettings,
     observe::Observer,
+    own::{Own, Program},
     persistence::Persistence,
     quotes::Quotes,
     streams::StreamRegistry,
@@ -69,6 +70,9 @@ pub(crate) struct Node {
     pub(crate) persistence: Arc<Persistence>,
     /// `None` without `otel.endpoint`.
     pub(crate) traces: Option<Arc<Traces>>,
+    pub(super) program: Arc<Program>,
+    /// `None` if the program adds nothing.
+    pub(crate) own: Option<Arc<Own>>,
     pub(crate) lifecycle: Lifecycle,
     /// The threads of the bars. The drain takes and joins them.
     pub(super) bars_workers: Mutex<Option<BarsWorkers>>,

@@ -22,7 +22,9 @@ use crate::{
     feeds::RunningFeeds,
     lifecycle::Stop,
     live::{self, LiveSettings, Snapshot},
-    metrics, part_settings, telemetry,
+    metrics,
+    own::{ApplySettings, Program},
+    part_settings, telemetry,
     tls::Tls,
 };
 
@@ -105,6 +107,7 @@ fn merge<'a>(old: &'a [Entry], new: &'a [Entry]) -> Vec<Setting<'a>> {
 #[derive(Debug)]
 pub(super) struct Reloader {
     pub(super) sources: Sources,
+    pub(super) program: Arc<Program>,
     pub(super) live: LiveSettings,
     pub(super) channels: ChannelParts,
     pub(super) workers: Workers,
@@ -118,6 +121,7 @@ pub(super) struct Reloader {
 struct Prepared {
     snapshot: Snapshot,
     router: Router,
+    apply_own: ApplySettings,
     level_changed: bool,
     applied: Vec<String>,
     waiting: Vec<String>,
@@ -139,7 +143,7 @@ impl Reloader {
         let reloader = Arc::clone(self);
         let prepared = tokio::task::spawn_blocking(move || reloader.prepare()).await;
         let prepared = prepared.unwrap_or_else(|crashed| std::panic::resume_unwind(crashed.into_panic()))?;
-        let Prepared { snapshot, router, level_changed, applied, waiting } = prepared;
+        let Prepared { snapshot, router, apply_own, level_changed, applied, waiting } = prepared;
         if level_changed {
             telemetry::set_level(&snapshot.config.log.level);
         }
@@ -148,6 +152,7 @@ impl Reloader {
         let limits = &snapshot.config.limits;
         self.limiter.set(limits.connections_for(part_settings::open_files()), limits);
         self.live.replace(snapshot);
+        apply_own();
         self.feeds.replace(&feeds).await;
         report(&applied, &waiting);
         Ok(())
@@ -156,7 +161,7 @@ impl Reloader {
     /// Does everything that can fail, before anything is changed. Blocks, because it reads files.
     fn prepare(&self) -> Result<Prepared, ConfigErrors> {
         check_rereadable(&self.sources)?;
-        let new = Config::load(self.sources.clone())?;
+        let (new, apply_own) = self.program.prepare(self.sources.clone())?;
         let old = self.live.load();
         let Plan { config, applied, waiting } = plan(&old.config, new);
         for warning in &config.warnings {
@@ -172,13 +177,13 @@ impl Reloader {
             }
         };
         let level_changed = config.log.level != old.config.log.level;
-        let snapshot = Snapshot::new(config, auth);
+        let snapshot = Snapshot::new(config, auth, self.program.patterns());
         let router = self.channels.router(&snapshot);
         if let Some(tls) = &self.tls {
             // The configuration has just checked the files. If they have changed since, the next periodic check reports it.
             let _ = tls.reload();
         }
-        Ok(Prepared { snapshot, router, level_changed, applied, waiting })
+        Ok(Prepared { snapshot, router, apply_own, level_changed, applied, waiting })
     }
 }
 

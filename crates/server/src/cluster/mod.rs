@@ -5,14 +5,17 @@
 
 mod health;
 mod mode;
+mod simulated;
 #[cfg(test)]
 pub(crate) mod tests;
 
 use tickwire_pubsub::{NodeId, requests::PeerClient};
 
+pub use self::simulated::SimulatedCluster;
 pub(crate) use self::{
     health::{ClusterHealth, ClusterHealthMonitor, HealthChange},
     mode::{ClusterMode, secrets},
+    simulated::SimulatedNode,
 };
 
 /// The member with this name, which may be this node.

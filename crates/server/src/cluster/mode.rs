@@ -6,7 +6,7 @@ use tickwire_cluster::{Cluster, ClusterConfig, ClusterReport, LinkReport, Member
 use tickwire_pubsub::{Inbound, LoneNode, MemberState, Members, NodeId, Peers};
 use tokio_util::sync::CancellationToken;
 
-use super::ClusterHealth;
+use super::{ClusterHealth, SimulatedNode};
 use crate::config::{Config, Secret};
 
 /// A single node or a member of a cluster. A single node has no cost from the cluster code.
@@ -15,8 +15,7 @@ pub(crate) enum ClusterMode {
     SingleNode(Arc<LoneNode>),
     Cluster(Arc<Cluster>),
     /// A member of the simulated network of a test.
-    #[cfg(test)]
-    Simulated(super::tests::SimulatedNode),
+    Simulated(SimulatedNode),
 }
 
 impl ClusterMode {
@@ -49,7 +48,6 @@ impl ClusterMode {
         match self {
             Self::SingleNode(node) => Arc::clone(node) as _,
             Self::Cluster(cluster) => Arc::clone(cluster) as _,
-            #[cfg(test)]
             Self::Simulated(node) => Arc::clone(&node.seat) as _,
         }
     }
@@ -58,7 +56,6 @@ impl ClusterMode {
         match self {
             Self::SingleNode(node) => Arc::clone(node) as _,
             Self::Cluster(cluster) => Arc::clone(cluster) as _,
-            #[cfg(test)]
             Self::Simulated(node) => Arc::clone(&node.seat) as _,
         }
     }
@@ -76,7 +73,6 @@ impl ClusterMode {
         match self {
             Self::SingleNode(_) => {}
             Self::Cluster(cluster) => return Cluster::clone(&cluster).run(inbound, cancel).await,
-            #[cfg(test)]
             Self::Simulated(node) => node.enter(inbound),
         }
         cancel.cancelled().await;
@@ -84,8 +80,10 @@ impl ClusterMode {
 
     /// Resolves when there are links to all peers that can be reached, or when the wait for them has timed out.
     pub(crate) async fn wait_for_peers(&self) {
-        if let Self::Cluster(cluster) = self {
-            cluster.wait_for_peers().await;
+        match self {
+            Self::SingleNode(_) => {}
+            Self::Cluster(cluster) => cluster.wait_for_peers().await,
+            Self::Simulated(node) => node.entered().await,
         }
     }
 
@@ -94,7 +92,6 @@ impl ClusterMode {
         match self {
             Self::SingleNode(_) => {}
             Self::Cluster(cluster) => cluster.announce(state),
-            #[cfg(test)]
             Self::Simulated(node) => node.say(state),
         }
     }
@@ -104,7 +101,6 @@ impl ClusterMode {
         match self {
             Self::SingleNode(_) => {}
             Self::Cluster(cluster) => cluster.leave().await,
-            #[cfg(test)]
             Self::Simulated(node) => node.leave(),
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tickwire_cluster::balance::BalanceRule;
 
-use super::{Config, parse_duration, parse_size};
+use super::{ChannelRule, Config, parse_duration, parse_size, read::access_named};
 
 /// `[balance]`.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -51,6 +51,27 @@ impl Config {
     /// `market.attract_max`: up to how many symbols a node takes those whose quotes arrive at it.
     pub(crate) fn attract_max(&self) -> Option<usize> {
         self.added("market.attract_max")
+    }
+
+    /// `runtime.app_threads`: the number of threads for own code.
+    pub(crate) fn app_threads(&self) -> Option<usize> {
+        self.added("runtime.app_threads")
+    }
+
+    /// The `[[channel]]` entries of the kind `app`.
+    pub(crate) fn own_channels(&self) -> Vec<ChannelRule> {
+        let kinds = self.entries.iter().filter(|entry| entry.value.as_deref() == Some("\"app\""));
+        let entries = kinds.filter_map(|entry| entry.key.strip_suffix(".kind").filter(|it| it.starts_with("channel[")));
+        let rule = |entry: &str| {
+            let text = |key: &str| self.added::<String>(&format!("{entry}.{key}"));
+            Some(ChannelRule {
+                join: access_named(&text("join")?)?,
+                write: access_named(&text("write")?)?,
+                presence: self.added(&format!("{entry}.presence"))?,
+                ..ChannelRule::of_own_channel(text("pattern")?.parse().ok()?)
+            })
+        };
+        entries.filter_map(rule).collect()
     }
 
     /// The value of a setting, or its default. `None` if it has neither, or if it is a secret. This searches all entries, so it is not for hot paths.

@@ -5,6 +5,7 @@
 //! A new setting needs a method in `added`, a line in `read`, and an explanation in `default.toml`.
 
 mod added;
+mod app;
 mod calendar;
 mod dev_key;
 mod file;
@@ -29,10 +30,12 @@ pub use tickwire_auth::files::read_bounded;
 use tickwire_auth::files::{read_file_of, unreadable};
 
 pub(crate) use self::added::BalanceConfig;
+pub(crate) use self::app::AppTable;
 pub use self::dev_key::{DevKey, DevPort};
 pub(crate) use self::otlp::OtlpVariables;
 pub use self::overrides::inside_quotes;
 pub use self::problem::{ConfigErrors, Origin, Problem};
+pub(crate) use self::read::DEFAULT_STATE;
 pub use self::reader::Entry;
 pub use self::settings::*;
 pub use self::units::{parse_duration, parse_size, show_duration, show_size};
@@ -123,6 +126,11 @@ impl Config {
     ///
     /// All errors of all sources. Each one names the key, what was found, what was expected and what to change.
     pub fn load(sources: Sources) -> Result<Self, ConfigErrors> {
+        Self::load_with_app(sources).0
+    }
+
+    /// Reads all sources, and also returns the table of a program's own settings.
+    pub(crate) fn load_with_app(sources: Sources) -> (Result<Self, ConfigErrors>, AppTable) {
         let mut problems = Vec::new();
         let mut warnings = Vec::new();
         let mut tree = match &sources.file {
@@ -136,7 +144,8 @@ impl Config {
                 merge(&mut tree, node);
             }
         }
-        Self::read(&tree, problems, &syntax, warnings)
+        let app = AppTable::take(&mut tree);
+        (Self::read(&tree, &app, problems, &syntax, warnings), app)
     }
 
     /// Reads the text of one file, without other sources. Error messages call the file `name`.
@@ -146,13 +155,15 @@ impl Config {
     /// All errors, like [`load`](Self::load).
     pub fn parse(name: &str, text: &str) -> Result<Self, ConfigErrors> {
         let mut problems = Vec::new();
-        let tree = parse_file(name, text, &mut problems);
+        let mut tree = parse_file(name, text, &mut problems);
+        let app = AppTable::take(&mut tree);
         let syntax = problems.clone();
-        Self::read(&tree, problems, &syntax, Vec::new())
+        Self::read(&tree, &app, problems, &syntax, Vec::new())
     }
 
     fn read(
         tree: &TreeNode,
+        app: &AppTable,
         mut problems: Vec<Problem>,
         syntax: &[Problem],
         warnings: Vec<String>,
@@ -176,6 +187,7 @@ impl Config {
             return Err(ConfigErrors(problems));
         }
         config.entries = findings.entries;
+        config.entries.extend(app.entries());
         config.warnings.extend(findings.warnings.iter().map(ToString::to_string));
         config.defects = findings.defects;
         let place =

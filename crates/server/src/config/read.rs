@@ -19,6 +19,8 @@ use std::time::Duration;
 use tickwire_presence::PresenceConfig;
 use tracing_subscriber::EnvFilter;
 
+pub(crate) use self::channel::STATE as DEFAULT_STATE;
+pub(super) use self::channel::access_named;
 use super::Config;
 use super::layers::TreeNode;
 use super::reader::Section;
@@ -26,9 +28,9 @@ use super::settings::*;
 use super::values::Setting;
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 20] = [
+pub(super) const SECTIONS: [&str; 21] = [
     "node", "listen", "cluster", "auth", "limits", "drain", "balance", "demo", "examples", "socket", "channel",
-    "presence", "feed", "market", "mqtt", "store", "bars", "runtime", "log", "otel",
+    "presence", "feed", "market", "mqtt", "store", "bars", "runtime", "log", "otel", "app",
 ];
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -210,11 +212,10 @@ fn presence(s: &Section<'_>) -> PresenceConfig {
 }
 
 fn runtime(s: &Section<'_>) -> RuntimeConfig {
-    RuntimeConfig {
-        workers: s.auto("workers", 1, 1_024),
-        compute_threads: s.between("compute_threads", 1, 1, 64),
-        pin: pin(s),
-    }
+    let workers = s.auto("workers", 1, 1_024);
+    let compute_threads = s.between("compute_threads", 1, 1, 64);
+    s.between("app_threads", 1_usize, 1, 1_024);
+    RuntimeConfig { workers, compute_threads, pin: pin(s) }
 }
 
 fn pin(s: &Section<'_>) -> bool {

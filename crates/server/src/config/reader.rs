@@ -298,14 +298,15 @@ impl<'r> Section<'r> {
         self.reader.within(self.key(key), None, read)
     }
 
-    /// Records the built-in entries of a list that is not set.
+    /// Records the built-in entries of a list, beginning with the index `first`.
     pub(super) fn record_built_in<T>(
         &self,
         key: &str,
+        first: usize,
         entries: &[T],
         show: impl Fn(&T) -> Vec<(&'static str, String)>,
     ) {
-        for (i, entry) in entries.iter().enumerate() {
+        for (i, entry) in (first..).zip(entries) {
             for (name, value) in show(entry) {
                 self.record(&format!("{key}[{i}].{name}"), Some(value), Origin::Default);
             }

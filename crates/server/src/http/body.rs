@@ -24,7 +24,7 @@ const ERROR_CHARS_MAX: usize = 200;
 
 /// Reads a whole body and unpacks it. The limit applies before and after unpacking. If the announced length exceeds it, the body is refused before
 /// it is sent.
-pub(super) async fn read(headers: &HeaderMap, body: Body, limit: usize) -> Result<Bytes, HttpProblem> {
+pub(crate) async fn read(headers: &HeaderMap, body: Body, limit: usize) -> Result<Bytes, HttpProblem> {
     let encoding = Encoding::of(headers).map_err(|seen| unsupported_encoding(&seen))?;
     if body.size_hint().lower() > limit as u64 {
         return Err(HttpProblem::body_too_large(limit));

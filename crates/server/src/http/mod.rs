@@ -1,7 +1,7 @@
 //! The public HTTP port: sockets, the HTTP API and the web page.
 
 mod bars;
-mod body;
+pub(crate) mod body;
 mod broadcast;
 mod browser;
 mod control;

@@ -4,8 +4,8 @@ use tickwire_channels::Pattern;
 use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::{
-    config::Config,
-    topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, INTERNAL_PREFIX},
+    config::{ChannelRule, Config},
+    topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, INTERNAL_PREFIX, OWN_STATE_PREFIX},
 };
 
 /// The entry or the part of the server that serves a topic.
@@ -13,6 +13,8 @@ use crate::{
 pub(crate) enum Route {
     /// The `[[channel]]` entry with this index.
     Channel(usize),
+    /// The own channel with this index in the program.
+    Own(usize),
     /// Bars, statistics and movers, which have the rights of their ticker.
     Derived,
     /// Events of presence that no entry of the kind `occupancy` offers to clients.
@@ -28,15 +30,20 @@ pub(crate) enum Route {
 pub(super) struct Routes(Vec<(Pattern, Route)>);
 
 impl Routes {
-    pub(super) fn new(config: &Config) -> Self {
+    pub(super) fn new(config: &Config, own: &[ChannelRule]) -> Self {
         let mut routes = vec![
             (Pattern::Prefix(INTERNAL_PREFIX.into()), Route::Internal),
             (Pattern::Exact(CLUSTER_EVENTS.into()), Route::Operators),
             (Pattern::Exact(DEVICE_EVENTS.into()), Route::Operators),
         ];
+        routes.extend(own.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::Own(index))));
+        // Other nodes may have these channels, so a catch-all must not open their topics.
+        let absent = config.own_channels().into_iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
+        routes.extend(absent.map(|rule| (rule.pattern, Route::Internal)));
         let mut built_in: Vec<_> = DerivedTopic::patterns().map(|pattern| (pattern, Route::Derived)).collect();
+        built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
         // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
-        if config.channels.iter().any(|rule| rule.presence) {
+        if config.channels.iter().chain(own).any(|rule| rule.presence) {
             built_in.push((Pattern::Prefix(OCCUPANCY_PREFIX.into()), Route::Occupancy));
         }
         for (index, rule) in config.channels.iter().enumerate() {
@@ -70,7 +77,7 @@ mod tests {
     use super::*;
 
     fn routes(channels: &str) -> Routes {
-        Routes::new(&Config::parse("t.toml", &format!("channel = [{channels}]")).unwrap())
+        Routes::new(&Config::parse("t.toml", &format!("channel = [{channels}]")).unwrap(), &[])
     }
 
     #[test]

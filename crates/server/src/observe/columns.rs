@@ -45,11 +45,12 @@ impl View {
             Self::Memory => &MEMORY,
             Self::Feeds => &FEEDS,
             Self::Events => &EVENTS,
+            Self::Tasks => &TASKS,
         }
     }
 }
 
-const NODES: [Column; 16] = [
+const NODES: [Column; 17] = [
     column("node", "Node", Unit::Text),
     column("state", "State", Unit::Text),
     column("cpu_percent", "CPU", Unit::Percent),
@@ -66,6 +67,7 @@ const NODES: [Column; 16] = [
     column("uptime_s", "Uptime", Unit::Seconds),
     column("version", "Version", Unit::Text),
     column("zone", "Zone", Unit::Text),
+    column("program", "Program", Unit::Text),
 ];
 
 const SOCKETS: [Column; 14] = [
@@ -157,4 +159,15 @@ const EVENTS: [Column; 7] = [
     column("detail", "Detail", Unit::Text),
     column("address", "Address", Unit::Text),
     column("user", "User", Unit::Text),
+];
+
+const TASKS: [Column; 8] = [
+    column("task", "Task", Unit::Text),
+    column("kind", "Kind", Unit::Text),
+    column("node", "Node", Unit::Text),
+    column("state", "State", Unit::Text),
+    column("running", "Running", Unit::Count),
+    column("restarts", "Restarts", Unit::Count),
+    column("failures", "Failures", Unit::Count),
+    column("last_error", "Last error", Unit::Text),
 ];

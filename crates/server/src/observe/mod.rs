@@ -35,6 +35,7 @@ use crate::{
     lifecycle::{Check, Lifecycle},
     live::LiveSettings,
     messages::Hub,
+    own::Own,
     persistence::Persistence,
     topics::{doc::Documents, room::Rooms, state::States},
 };
@@ -56,6 +57,7 @@ pub(crate) struct Observer {
     pub(crate) departures: Departures,
     /// The address that the admin port is bound to.
     pub(crate) admin: SocketAddr,
+    pub(crate) own: Option<Arc<Own>>,
     pub(crate) feeds: Arc<RunningFeeds>,
     pub(crate) persistence: Arc<Persistence>,
     pub(crate) lifecycle: Lifecycle,

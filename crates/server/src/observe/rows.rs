@@ -37,6 +37,7 @@ impl Observer {
             View::Threads => self.rates().await.threads().into_iter().map(thread_row).collect(),
             View::Queues => self.queue_rows(),
             View::Feeds => self.feeds.status().iter().map(feed_row).collect(),
+            View::Tasks => self.own.iter().flat_map(|own| own.rows()).map(row).collect(),
         };
         let mut rows: Vec<_> = rows.into_iter().filter(|row| matches(row, &query.filter)).collect();
         sort(&mut rows, &query.sort, query.reverse);
@@ -121,6 +122,7 @@ impl Observer {
             "lag_p50_ms": lag(0.5),
             "lag_p99_ms": lag(0.99),
             "uptime_s": self.lifecycle.started_at.elapsed().as_secs(),
+            "program": self.own.as_ref().and_then(|own| own.version()),
             "problems": problems,
         }))
     }

@@ -13,6 +13,7 @@ pub(crate) enum View {
     Memory,
     Feeds,
     Events,
+    Tasks,
 }
 
 /// Selects the rows of a view.
@@ -40,7 +41,7 @@ pub(crate) struct BadColumn {
 }
 
 impl View {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::Nodes,
         Self::Sockets,
         Self::Users,
@@ -51,6 +52,7 @@ impl View {
         Self::Memory,
         Self::Feeds,
         Self::Events,
+        Self::Tasks,
     ];
 
     /// The name in paths and in messages between nodes.
@@ -66,6 +68,7 @@ impl View {
             Self::Memory => "memory",
             Self::Feeds => "feeds",
             Self::Events => "events",
+            Self::Tasks => "tasks",
         }
     }
 
@@ -117,6 +120,7 @@ impl View {
             Self::Memory => &["bytes", "growth_bytes", "part"],
             Self::Feeds => &["feed", "restarts", "reconnects"],
             Self::Events => &["at", "event", "count"],
+            Self::Tasks => &["task", "failures", "restarts", "running", "state"],
         }
     }
 }

@@ -6,7 +6,7 @@ use ::metrics::{Counter, Gauge, Histogram, Key, KeyName, Label, Metadata, Record
 ///
 /// The exporter takes a backslash before another one, or before a quote, for an escape that the caller has made. `a\b` and `a\\b` would then be two series
 /// with the same text, of which Prometheus drops one.
-pub(super) struct ExactLabels<R>(pub(super) R);
+pub(crate) struct ExactLabels<R>(pub(crate) R);
 
 /// The key with doubled backslashes. `None` if it has none.
 fn escaped(key: &Key) -> Option<Key> {

@@ -10,6 +10,7 @@ use tickwire_bench::{Target, Via};
 use tickwire_client::Options;
 
 use crate::{
+    bench::failure,
     failure::Failure,
     remote::{KeyArg, Url},
 };
@@ -66,7 +67,7 @@ impl Server {
         for setting in listen.iter().chain(&["log.level=warn".to_owned()]).chain(set) {
             command.args(["--set", setting]);
         }
-        let child = tickwire_bench::spawn_on(command, cpu)?;
+        let child = tickwire_bench::spawn_on(command, cpu).map_err(failure)?;
         Ok(Self { child, http, grpc, admin })
     }
 
@@ -95,7 +96,7 @@ impl Server {
             Options::new(&format!("ws://{}/socket", self.http)).map_err(|error| Failure::usage(error.to_string()))?;
         let grpc = Url::parse(&format!("grpc://{}", self.grpc)).map_err(Failure::usage)?;
         let key = KeyArg::default().find(&grpc)?;
-        let target = Target::tickwire(options, grpc.origin(), key, via)?;
+        let target = Target::tickwire(options, grpc.origin(), key, via).map_err(failure)?;
         Ok(target.admin(format!("http://{}", self.admin)).pid(Some(self.child.id())))
     }
 }

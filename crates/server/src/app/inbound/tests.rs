@@ -27,6 +27,7 @@ use crate::{
     http::longpoll::wire::{Poll, PollLeft, PollPublish},
     idempotency::wire::{ClaimKey, KeyDone},
     observe::{ViewQuery, wire::ReadLoad},
+    own::{calls::CallRequest, wire::AskForSingleton},
     persistence::wire::{AwaitSaved, ReadBarRows},
     quotes::wire::{ListQuotes, ReadBars, Refresh},
     topics::{derived::wire::ReadDerived, shared::wire::SharedRequest},
@@ -200,8 +201,26 @@ fn read_exchanges() -> Vec<Exchange> {
     exchanges.into_iter().map(|(request, answer)| Exchange(Lane::Bulk, request, answer)).collect()
 }
 
+fn own_exchanges() -> Vec<Exchange> {
+    let call = |trace: Vec<u8>, answer| {
+        let arguments = "{}".into();
+        let call =
+            pb::ServerCall { name: "a".into(), arguments, deadline_ms: 5, by_operator: true, trace: trace.into() };
+        Exchange(Lane::Bulk, Asked::Call(call), Answered::Called(answer))
+    };
+    let singleton = |stance| {
+        let request = Asked::Singleton(pb::ServerSingletonRequest { name: "a".into() });
+        Exchange(Lane::Control, request, Answered::Singleton(pb::ServerSingleton { stance }))
+    };
+    let calls = [
+        call(vec![7; 24], pb::ServerCalled { answer: "1".into(), ..Default::default() }),
+        call(Vec::new(), pb::ServerCalled { answer: Bytes::new(), error: "refused".into(), message: "no".into() }),
+    ];
+    calls.into_iter().chain((0..=3).map(singleton)).collect()
+}
+
 fn exchanges() -> impl Iterator<Item = Exchange> {
-    [control_exchanges(), room_exchanges(), ingest_exchanges(), poll_exchanges(), read_exchanges()]
+    [control_exchanges(), room_exchanges(), ingest_exchanges(), poll_exchanges(), read_exchanges(), own_exchanges()]
         .into_iter()
         .flatten()
 }
@@ -228,6 +247,8 @@ fn messages_have_the_bytes_of_the_generated_types() {
             // The broker compares its own messages.
             Asked::Mqtt(_) => {}
             Asked::Shared(_) => exchange.check::<SharedRequest>(),
+            Asked::Call(_) => exchange.check::<CallRequest>(),
+            Asked::Singleton(_) => exchange.check::<AskForSingleton>(),
         }
     }
     for notice in [

@@ -9,12 +9,12 @@ use tokio::{net::TcpStream, task::JoinHandle};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, tungstenite::Message};
 use tokio_util::task::TaskTracker;
 
-use super::SimulatedNode;
+use super::older_node::OlderNode;
 use crate::{
     Addresses, App, Failed,
     app::Node,
     auth::{Grant, mint, unix_now},
-    cluster::ClusterMode,
+    cluster::{ClusterMode, SimulatedNode},
     config::{Config, Sources},
     observe::wire::ReadLoad,
 };
@@ -76,8 +76,11 @@ impl TestCluster {
         // Another test of this process may have been first.
         let _ = rustls::crypto::ring::default_provider().install_default();
         let id = NodeId::new(&format!("n{number}"), number + 1);
-        let app =
-            App::build_in(ClusterMode::Simulated(SimulatedNode::new(&self.network, &id, is_older)), config).unwrap();
+        let mut simulated = SimulatedNode::new(&self.network, &id);
+        if is_older {
+            simulated.disguise = |inbound| Arc::new(OlderNode(inbound));
+        }
+        let app = App::build_in(ClusterMode::Simulated(simulated), config, Arc::default()).unwrap();
         let (node, addresses) = (Arc::clone(app.node()), app.addresses());
         self.nodes.push(TestNode { id, node, addresses, ended: TaskTracker::new().spawn(app.run()) });
     }

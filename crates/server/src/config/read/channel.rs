@@ -106,7 +106,10 @@ pub(super) fn example_channels() -> Vec<ChannelRule> {
 pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, has_mqtt: bool) -> Vec<ChannelRule> {
     let mut patterns = HashSet::new();
     let entries = root.sections("channel", |s| {
-        let rule = channel(s, rights)?;
+        let pattern = pattern(s);
+        let kind = s.kind();
+        let is_own = kind.as_deref() == Some("app");
+        let rule = if is_own { own_channel(s, pattern) } else { channel(s, pattern, kind.as_deref(), rights) }?;
         let pattern = rule.pattern.to_string();
         if patterns.contains(&pattern) {
             s.problem(
@@ -116,7 +119,7 @@ pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, has_mqtt: bo
                     rule.pattern.to_toml()
                 ),
             );
-        } else if let Some(wider) = wider_patterns(&pattern).find(|wider| patterns.contains(wider)) {
+        } else if let Some(wider) = wider_patterns(&pattern).find(|wider| !is_own && patterns.contains(wider)) {
             let cure = "move this entry above that one";
             s.warn(
                 "pattern",
@@ -124,16 +127,17 @@ pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, has_mqtt: bo
             );
         }
         patterns.insert(pattern);
-        Some(rule)
+        Some((rule, is_own))
     });
-    match entries {
-        Some(entries) => entries.into_iter().flatten().collect(),
-        None => {
-            let rules = built_in_channels(rights, has_mqtt);
-            root.record_built_in("channel", &rules, show_channel);
-            rules
-        }
+    let is_set = entries.is_some();
+    let (own, others): (Vec<_>, Vec<_>) = entries.into_iter().flatten().flatten().partition(|(_, is_own)| *is_own);
+    // Rights for an own channel must not take the tickers away.
+    if is_set && (own.is_empty() || !others.is_empty()) {
+        return others.into_iter().map(|(rule, _)| rule).collect();
     }
+    let rules = built_in_channels(rights, has_mqtt);
+    root.record_built_in("channel", own.len(), &rules, show_channel);
+    rules
 }
 
 /// The patterns that match all topics of a pattern: `*`, `a*` and `ab*` for `ab`.
@@ -146,7 +150,7 @@ fn wider_patterns(pattern: &str) -> impl Iterator<Item = String> {
 const SHARED_BYTES_MAX: usize = 48 << 20;
 
 /// The default settings of states.
-const STATE: StateConfig = StateConfig {
+pub(crate) const STATE: StateConfig = StateConfig {
     tick: Duration::ZERO,
     keep: DAY,
     record_bytes: 64 << 10,
@@ -198,17 +202,47 @@ fn keys(s: &Section<'_>) -> Vec<KeyConfig> {
 
 const ACCESS: [(&str, Access); 3] = [("anyone", Access::Anyone), ("token", Access::Token), ("nobody", Access::Nobody)];
 
-fn channel(s: &Section<'_>, rights: AnonymousRights) -> Option<ChannelRule> {
+fn pattern(s: &Section<'_>) -> Option<Pattern> {
     let pattern = s.option::<Pattern>("pattern");
     if !s.has("pattern") {
         s.problem("pattern", "is missing, for example \"room:*\"");
     }
-    let kind = s.kind();
+    pattern
+}
+
+/// An entry of the kind `app`. [`ChannelKind`] cannot get another variant, so `Config::own_channels` finds it among the recorded settings.
+fn own_channel(s: &Section<'_>, pattern: Option<Pattern>) -> Option<ChannelRule> {
+    let join = s.choice("join", Access::Token, &ACCESS[..2]);
+    let write = s.choice("write", Access::Token, &ACCESS);
+    let presence = s.value("presence", false);
+    Some(ChannelRule { join, write, presence, ..ChannelRule::of_own_channel(pattern?) })
+}
+
+impl ChannelRule {
+    /// The rule of an own channel without an entry. Its broadcasts follow the rules of a room without a history.
+    pub(crate) fn of_own_channel(pattern: Pattern) -> Self {
+        let kind =
+            ChannelKind::Room { broadcast: Vec::new(), echo: Vec::new(), history: 0, history_keep: HISTORY_KEEP };
+        Self { pattern, kind, join: Access::Token, write: Access::Token, presence: false }
+    }
+}
+
+/// The access with this name in the settings.
+pub(in crate::config) fn access_named(name: &str) -> Option<Access> {
+    ACCESS.iter().find(|(known, _)| *known == name).map(|(_, access)| *access)
+}
+
+fn channel(
+    s: &Section<'_>,
+    pattern: Option<Pattern>,
+    kind: Option<&str>,
+    rights: AnonymousRights,
+) -> Option<ChannelRule> {
     let (join, write) = default_access(rights);
     // Occupancy reveals the names of topics, so it needs a token by default.
-    let join = if kind.as_deref() == Some("occupancy") { Access::Token } else { join };
+    let join = if kind == Some("occupancy") { Access::Token } else { join };
     let join = s.choice("join", join, &ACCESS[..2]);
-    let kind = match kind.as_deref() {
+    let kind = match kind {
         Some("ticker") => ChannelKind::Ticker,
         Some("occupancy") => {
             if pattern.as_ref().is_some_and(|pattern| !pattern.to_string().starts_with(OCCUPANCY_PREFIX)) {
@@ -231,7 +265,7 @@ fn channel(s: &Section<'_>, rights: AnonymousRights) -> Option<ChannelRule> {
         Some(other) => {
             s.problem(
                 "kind",
-                format!("{other:?} is not one of \"ticker\", \"room\", \"state\", \"doc\", \"topic\", \"occupancy\""),
+                format!("{other:?} is not one of \"ticker\", \"room\", \"state\", \"doc\", \"topic\", \"occupancy\", \"app\""),
             );
             return s.without_kind();
         }

@@ -12,7 +12,6 @@ use crate::{
     failure::{Failure, Outcome},
     output,
     remote::{self, CaArg, ContentType, DEFAULT_ADMIN, HttpPublisher, KeyArg, Url},
-    watch,
 };
 
 /// The pause after a failed attempt.
@@ -34,7 +33,7 @@ const NOTICE_AFTER: Duration = Duration::from_secs(2);
 
 The symbol stays on the server with a meaningless last price. The command stops at the first step
 that fails, with exit code 1, or 3 if the server cannot be reached.")]
-pub(crate) struct Args {
+pub struct Args {
     /// The URL of the server
     #[arg(long, env = "TICKWIRE_URL", default_value = remote::DEFAULT_URL, value_parser = Url::parse)]
     url: Url,
@@ -65,14 +64,14 @@ pub(crate) struct Args {
     json: bool,
 }
 
-pub(crate) async fn run(args: Args) -> Outcome {
+pub async fn run(args: Args) -> Outcome {
     let deadline = Instant::now() + args.within;
     if let Some(expected) = args.expect {
         let ready = count_nodes(&args, expected, deadline).await?;
         args.print_step("cluster", &format!("{}, {expected} expected", ready_text(ready)))?;
     }
 
-    let mut options = watch::parse_url(args.url.as_str()).map_err(Failure::usage)?.token(args.token.clone());
+    let mut options = remote::parse_socket_url(args.url.as_str()).map_err(Failure::usage)?.token(args.token.clone());
     options.tls = args.ca.tls()?;
     let join = async {
         let client = retry_until(deadline, async || connect(&options).await).await?;

@@ -29,7 +29,7 @@ const FILE_BYTES_MAX: u64 = 256 * 1024;
   tickwire watch EURUSD --token \"$(tickwire token --sub alice)\"
   tickwire token --sub ci -c tickwire.toml
   tickwire token --sub ci --key private.pem --kid 2030     the server has the public key")]
-pub(crate) struct Args {
+pub struct Args {
     /// The user name, which becomes the claim `sub`
     #[arg(long, value_name = "USER")]
     sub: String,
@@ -64,7 +64,7 @@ pub(crate) struct Args {
     json: bool,
 }
 
-pub(crate) fn run(args: &Args) -> Outcome {
+pub fn run(args: &Args) -> Outcome {
     let key = args.key.as_deref().map(|path| private_key(path, args.alg)).transpose()?;
     let (jwt, signer) = match &key {
         Some(key) => (args.layers.clone().load()?.auth.jwt, Signer::Key { key, kid: args.kid.as_deref() }),

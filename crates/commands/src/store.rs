@@ -29,7 +29,7 @@ const SAVE_TIME: Duration = Duration::from_millis(300);
   tickwire store export > backup.jsonl
   tickwire store import -c tickwire.toml backup.jsonl
   tickwire store forget EURUSD")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     command: Command,
 }
@@ -123,7 +123,7 @@ struct Source {
     config: ConfigArgs,
 }
 
-pub(crate) async fn run(args: Args) -> Outcome {
+pub async fn run(args: Args) -> Outcome {
     match args.command {
         Command::Status(status) => show_status(status).await,
         Command::Export(export) => write_export(export).await,

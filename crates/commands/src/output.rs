@@ -8,7 +8,7 @@ use std::{
 };
 
 use anstyle::{AnsiColor, Style};
-pub(crate) use tickwire_server::telemetry::{PrintableJson, printable};
+pub use tickwire_server::telemetry::{PrintableJson, printable};
 
 use crate::failure::{Failure, Outcome};
 
@@ -18,12 +18,12 @@ fn colors(terminal: bool) -> bool {
 }
 
 /// Whether to use colours on standard output.
-pub(crate) fn stdout_colors() -> bool {
+pub fn stdout_colors() -> bool {
     colors(io::stdout().is_terminal())
 }
 
 /// Whether to use colours on standard error.
-pub(crate) fn stderr_colors() -> bool {
+pub fn stderr_colors() -> bool {
     colors(io::stderr().is_terminal())
 }
 
@@ -44,17 +44,17 @@ fn write_message(message: impl Display) {
 }
 
 /// Prints a message to standard error.
-pub(crate) fn print_info(message: impl Display) {
+pub fn print_info(message: impl Display) {
     write_message(indented(message));
 }
 
 /// Prints the error that ends a command. Its lines are not indented, because editors read the positions in a list of errors.
-pub(crate) fn print_error(message: impl Display) {
+pub fn print_error(message: impl Display) {
     print_labelled("error", AnsiColor::Red.on_default().bold(), &printable_lines(message));
 }
 
 /// Prints a warning to standard error.
-pub(crate) fn print_warning(message: impl Display) {
+pub fn print_warning(message: impl Display) {
     print_labelled("warning", AnsiColor::Yellow.on_default().bold(), &indented(message));
 }
 
@@ -64,31 +64,32 @@ fn print_labelled(label: &str, style: Style, message: &str) {
 }
 
 /// Standard output for lines of JSON, buffered until [`flush`](Self::flush).
-pub(crate) struct StdoutWriter(BufWriter<PrintableJson<StdoutLock<'static>>>);
+#[derive(Debug)]
+pub struct StdoutWriter(BufWriter<PrintableJson<StdoutLock<'static>>>);
 
 impl StdoutWriter {
-    pub(crate) fn stdout() -> Self {
+    pub fn stdout() -> Self {
         Self(BufWriter::new(PrintableJson::new(io::stdout().lock())))
     }
 
     /// Writes JSON as one line, even if its sender has spread it over several.
-    pub(crate) fn line(&mut self, json: impl Display) -> Outcome {
+    pub fn line(&mut self, json: impl Display) -> Outcome {
         writeln!(self.0, "{}", json.to_string().replace('\n', " ")).map_err(write_failure)
     }
 
     /// Writes a value as one line of JSON.
-    pub(crate) fn json(&mut self, value: &impl serde::Serialize) -> Outcome {
+    pub fn json(&mut self, value: &impl serde::Serialize) -> Outcome {
         let text = serde_json::to_string(value).map_err(anyhow::Error::from)?;
         self.line(text)
     }
 
     /// Writes the buffered lines to standard output.
-    pub(crate) fn flush(&mut self) -> Outcome {
+    pub fn flush(&mut self) -> Outcome {
         self.0.flush().map_err(write_failure)
     }
 }
 
-pub(crate) fn write_failure(error: io::Error) -> Failure {
+pub fn write_failure(error: io::Error) -> Failure {
     if error.kind() == io::ErrorKind::BrokenPipe {
         return Failure::OutputClosed;
     }
@@ -96,7 +97,7 @@ pub(crate) fn write_failure(error: io::Error) -> Failure {
 }
 
 /// A number with its noun: `1 node`, `2 nodes`.
-pub(crate) fn count(number: impl Display, noun: &str) -> String {
+pub fn count(number: impl Display, noun: &str) -> String {
     let number = number.to_string();
     let plural = match noun.strip_suffix("ss") {
         _ if number == "1" => noun.to_owned(),
@@ -107,13 +108,13 @@ pub(crate) fn count(number: impl Display, noun: &str) -> String {
 }
 
 /// Prints the whole output of a command.
-pub(crate) fn print(text: impl Display) -> Outcome {
+pub fn print(text: impl Display) -> Outcome {
     let mut out = io::stdout().lock();
     out.write_all(printable_lines(text).as_bytes()).and_then(|()| out.flush()).map_err(write_failure)
 }
 
 /// Prints a JSON value as one line.
-pub(crate) fn print_json(value: &impl serde::Serialize) -> Outcome {
+pub fn print_json(value: &impl serde::Serialize) -> Outcome {
     let mut writer = StdoutWriter::stdout();
     writer.json(value)?;
     writer.flush()

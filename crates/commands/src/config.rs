@@ -3,7 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
-use tickwire_server::config::{Config, ConfigErrors, Origin, Problem, Sources, default_text};
+use tickwire_server::{
+    config::{Config, ConfigErrors, Origin, Problem, Sources, default_text},
+    own::Program,
+};
 
 use crate::{
     failure::{Failure, Outcome},
@@ -17,7 +20,7 @@ use crate::{
   tickwire config check -c tickwire.toml         all errors with line and column
   tickwire config print -c tickwire.toml         active settings and their sources
   tickwire config print --set listen.http=0.0.0.0:4000 --json")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     command: Command,
 }
@@ -61,13 +64,13 @@ struct ConfigAndFormatArgs {
 }
 
 impl ConfigArgs {
-    /// Loads the configuration from all sources.
+    /// Loads the settings of the node from all sources.
     pub(crate) fn load(self) -> Result<Config, ConfigErrors> {
-        Ok(self.load_with_sources()?.0)
+        Ok(self.load_for(&Program::default())?.0)
     }
 
-    /// Loads the configuration, and returns its sources for a later reload.
-    pub(crate) fn load_with_sources(self) -> Result<(Config, Sources), ConfigErrors> {
+    /// Loads the configuration of a program, and returns its sources for a later reload.
+    pub(crate) fn load_for(self, program: &Program) -> Result<(Config, Sources), ConfigErrors> {
         // All variables of Tickwire have names in Unicode.
         let named = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
         let mut env = Vec::new();
@@ -84,7 +87,7 @@ impl ConfigArgs {
             }
         }
         let sources = Sources { file: self.file.as_deref().map(crate::plain::path), env, sets: self.sets };
-        let loaded = Config::load(sources.clone()).map(|mut config| {
+        let loaded = program.load(sources.clone()).map(|mut config| {
             config.warnings.extend(sources.file.as_deref().and_then(warning_if_empty));
             (config, sources)
         });
@@ -117,19 +120,19 @@ impl From<ConfigErrors> for Failure {
     }
 }
 
-pub(crate) fn run(args: Args) -> Outcome {
+pub fn run(args: Args, program: &Program) -> Outcome {
     match args.command {
         Command::Default => output::print(default_text()),
-        Command::Check(args) => check(args),
+        Command::Check(args) => check(args, program),
         Command::Print(args) => {
-            let config = args.layers.load()?;
+            let (config, _) = args.layers.load_for(program)?;
             if args.json { output::print_json(&config.to_json()) } else { output::print(config.to_toml()) }
         }
     }
 }
 
-fn check(args: ConfigAndFormatArgs) -> Outcome {
-    let loaded = args.layers.load().and_then(|config| match config.defects.is_empty() {
+fn check(args: ConfigAndFormatArgs, program: &Program) -> Outcome {
+    let loaded = args.layers.load_for(program).and_then(|(config, _)| match config.defects.is_empty() {
         true => Ok(config),
         false => Err(ConfigErrors(config.defects)),
     });

@@ -1,5 +1,6 @@
 //! `tickwire serve`: runs one node.
 
+mod allocator;
 mod ports;
 
 use std::time::Duration;
@@ -7,7 +8,8 @@ use std::time::Duration;
 use tickwire_server::{
     App, BuildError, Layout,
     config::{Config, Sources},
-    telemetry,
+    own::Program,
+    telemetry::{self, TelemetryError},
 };
 use tokio::runtime::Builder;
 
@@ -31,7 +33,7 @@ Examples:
 
 SIGTERM and SIGINT drain the node. A second signal stops it at once.
 SIGHUP reads the configuration again.")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(flatten)]
     layers: ConfigArgs,
 }
@@ -39,9 +41,15 @@ pub(crate) struct Args {
 /// How long remaining tasks may take to end after the node has stopped.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-pub(crate) fn run(args: Args) -> Outcome {
-    let (config, sources) = args.layers.load_with_sources()?;
-    telemetry::init(&config.log, output::stderr_colors()).map_err(Failure::usage)?;
+pub fn run(args: Args, program: Program) -> Outcome {
+    let (config, sources) = args.layers.load_for(&program)?;
+    match telemetry::init(&config.log, output::stderr_colors()) {
+        Err(TelemetryError::Taken) => tracing::warn!("the program has its own logger, so [log] has no effect"),
+        started => started.map_err(Failure::usage)?,
+    }
+    if program.has_own_code() {
+        allocator::check();
+    }
     tickwire_server::raise_open_files();
     for warning in &config.warnings {
         tracing::warn!("{warning}");
@@ -55,20 +63,26 @@ pub(crate) fn run(args: Args) -> Outcome {
     let mut runtime = if io_threads == 1 { Builder::new_current_thread() } else { Builder::new_multi_thread() };
     let runtime = runtime.worker_threads(io_threads).thread_name("runtime").enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Failed(anyhow::Error::from(error).context("start the runtime")))?;
-    let outcome = runtime.block_on(Box::pin(serve(config, sources)));
+    let outcome = runtime.block_on(Box::pin(serve(config, sources, program)));
     runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     outcome
 }
 
-async fn serve(config: Config, sources: Sources) -> Outcome {
+async fn serve(config: Config, sources: Sources, program: Program) -> Outcome {
     let tls = config.listen.tls.is_some();
     let ports = ports::Ports::of(&config);
-    let app = App::build(config).await.map_err(|error: BuildError| ports.explain(error))?.reloads_from(sources);
+    let built = App::build_program(config, program, None).await;
+    let app = built.map_err(|error: BuildError| ports.explain(error))?.reloads_from(sources);
     let signals = app.stop_handle().on_signals();
     let page = page(app.addresses().http, tls);
-    output::print_info(format_args!("tickwire {} is at {page}", env!("CARGO_PKG_VERSION")));
+    let run = async {
+        let started = app.start_program().await;
+        let app = started.map_err(|error| Failure::failed(format!("the program cannot start: {error}")))?;
+        output::print_info(format_args!("tickwire {} is at {page}", env!("CARGO_PKG_VERSION")));
+        app.run().await.map_err(Failure::failed)
+    };
     tokio::select! {
-        ended = app.run() => ended.map_err(Failure::failed),
+        ended = run => ended,
         Err(error) = signals => Err(Failure::Failed(anyhow::Error::from(error).context("listen for signals"))),
     }
 }

@@ -3,7 +3,7 @@
 use std::{fmt, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use reqwest::{StatusCode, header};
+use reqwest::{StatusCode, header, redirect::Policy};
 use rustls::{
     ClientConfig, RootCertStore,
     pki_types::{CertificateDer, pem::PemObject as _},
@@ -18,10 +18,10 @@ use crate::{
 };
 
 /// The default address of a server.
-pub(crate) const DEFAULT_URL: &str = "http://127.0.0.1:4000";
+pub const DEFAULT_URL: &str = "http://127.0.0.1:4000";
 
 /// The default address of its admin port.
-pub(crate) const DEFAULT_ADMIN: &str = "http://127.0.0.1:4040";
+pub const DEFAULT_ADMIN: &str = "http://127.0.0.1:4040";
 
 /// How long a server may take to respond. It is longer than the time that the server itself waits for the owners of symbols.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,7 +34,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
 
 /// The protocol of an address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Protocol {
+pub enum Protocol {
     /// `http` or `https`. `ws` and `wss` are accepted too, so that all commands can use the same `TICKWIRE_URL`.
     Http,
     /// `grpc` or `grpcs`.
@@ -43,11 +43,11 @@ pub(crate) enum Protocol {
 
 /// The address of a server.
 #[derive(Debug, Clone)]
-pub(crate) struct Url(reqwest::Url);
+pub struct Url(reqwest::Url);
 
 impl Url {
     /// Parses the value of `--url` for a command that uses HTTP or gRPC.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, String> {
         Self::parse_as(
             text,
             "expected http://HOST:PORT, ws://HOST:PORT/socket or grpc://HOST:PORT, for example http://127.0.0.1:4000",
@@ -55,7 +55,7 @@ impl Url {
     }
 
     /// Parses the value of `--url` for a command that uses HTTP only.
-    pub(crate) fn parse_http(text: &str) -> Result<Self, String> {
+    pub fn parse_http(text: &str) -> Result<Self, String> {
         const EXPECTED: &str = "expected http://HOST:PORT or https://HOST:PORT, for example http://127.0.0.1:4000";
         let url = Self::parse_as(text, EXPECTED)?;
         match url.protocol() {
@@ -67,7 +67,7 @@ impl Url {
     }
 
     /// Parses the value of `--admin`.
-    pub(crate) fn parse_admin(text: &str) -> Result<Self, String> {
+    pub fn parse_admin(text: &str) -> Result<Self, String> {
         Self::parse_as(text, "expected the admin port as http://HOST:PORT, for example http://127.0.0.1:4040")
     }
 
@@ -82,26 +82,26 @@ impl Url {
         }
     }
 
-    pub(crate) fn as_str(&self) -> &str {
+    pub fn as_str(&self) -> &str {
         self.0.as_str()
     }
 
-    pub(crate) fn protocol(&self) -> Protocol {
+    pub fn protocol(&self) -> Protocol {
         if self.0.scheme().starts_with("grpc") { Protocol::Grpc } else { Protocol::Http }
     }
 
-    pub(crate) fn is_encrypted(&self) -> bool {
+    pub fn is_encrypted(&self) -> bool {
         ["https", "wss", "grpcs"].contains(&self.0.scheme())
     }
 
     /// Whether the host is this machine.
-    pub(crate) fn is_loopback(&self) -> bool {
+    pub fn is_loopback(&self) -> bool {
         let host = self.0.host_str().unwrap_or_default().trim_matches(['[', ']']);
         host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback())
     }
 
     /// The address for a gRPC client. These clients have no TLS and would send quotes and keys in clear text, so `grpcs://` is refused.
-    pub(crate) fn grpc_origin(&self) -> Result<String, Failure> {
+    pub fn grpc_origin(&self) -> Result<String, Failure> {
         if self.is_encrypted() {
             return Err(Failure::usage(format!(
                 "{self}: gRPC with TLS is not supported; publish to https://HOST:PORT instead"
@@ -111,7 +111,7 @@ impl Url {
     }
 
     /// `http://host:port` or `https://host:port`, without a path.
-    pub(crate) fn origin(&self) -> String {
+    pub fn origin(&self) -> String {
         let (scheme, port) = if self.is_encrypted() { ("https", 443) } else { ("http", 80) };
         let port = self.0.port().unwrap_or(if self.protocol() == Protocol::Grpc { 4001 } else { port });
         format!("{scheme}://{}:{port}", self.0.host_str().unwrap_or_default())
@@ -124,14 +124,19 @@ impl fmt::Display for Url {
     }
 }
 
+/// Parses the value of `--url` for a command that opens a socket.
+pub fn parse_socket_url(text: &str) -> Result<tickwire_client::Options, String> {
+    tickwire_client::Options::new(plain::plain(text.trim())).map_err(|error| error.to_string())
+}
+
 /// Parses a duration such as `250ms`, `10s` or `1h`.
-pub(crate) fn parse_time(text: &str) -> Result<Duration, String> {
+pub fn parse_time(text: &str) -> Result<Duration, String> {
     parse_duration(text).ok_or_else(|| format!("{text:?} is not a duration, for example 250ms, 10s or 1h"))
 }
 
 /// The API key for publishing.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct KeyArg {
+pub struct KeyArg {
     /// The API key. By default, the development key of a server on this machine is used
     #[arg(long, env = "TICKWIRE_KEY", hide_env_values = true, value_name = "KEY", value_parser = plain::parse)]
     key: Option<String>,
@@ -139,7 +144,7 @@ pub(crate) struct KeyArg {
 
 impl KeyArg {
     /// The key for the server at `url`, if there is one.
-    pub(crate) fn find(&self, url: &Url) -> Result<Option<String>, Failure> {
+    pub fn find(&self, url: &Url) -> Result<Option<String>, Failure> {
         if let Some(key) = &self.key {
             // The key may contain a line break, for example if it was read from a file with several lines.
             return match header::HeaderValue::from_str(key) {
@@ -157,7 +162,7 @@ impl KeyArg {
 
 /// The trusted certificate authorities.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct CaArg {
+pub struct CaArg {
     /// A PEM file with the certificate authorities to trust for https:// and wss://. By default, those of the system
     #[arg(long, env = "TICKWIRE_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
@@ -165,7 +170,7 @@ pub(crate) struct CaArg {
 
 impl CaArg {
     /// The certificates of the file, if one was given.
-    pub(crate) fn certificates(&self) -> Result<Option<Vec<CertificateDer<'static>>>, Failure> {
+    pub fn certificates(&self) -> Result<Option<Vec<CertificateDer<'static>>>, Failure> {
         let Some(file) = self.ca.as_deref().map(plain::path) else { return Ok(None) };
         let expected = "expected PEM with -----BEGIN CERTIFICATE-----";
         let bad = |seen: String| Failure::Usage(format!("--ca: {}: {seen}; {expected}", file.display()));
@@ -179,7 +184,7 @@ impl CaArg {
     }
 
     /// A TLS configuration that trusts only these authorities.
-    pub(crate) fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
+    pub fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
         let Some(certificates) = self.certificates()? else { return Ok(None) };
         let mut roots = RootCertStore::empty();
         for certificate in certificates {
@@ -193,28 +198,28 @@ impl CaArg {
 
 /// A quote that the server rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-pub(crate) struct RejectedQuote {
+pub struct RejectedQuote {
     /// The index of the quote in the request, from 0.
-    pub(crate) index: usize,
+    pub index: usize,
     /// The reason.
-    pub(crate) error: String,
+    pub error: String,
     /// The stable code of the reason.
     #[serde(default)]
-    pub(crate) code: String,
+    pub code: String,
     /// Whether the quote may be accepted if it is sent again.
     #[serde(default)]
-    pub(crate) retryable: bool,
+    pub retryable: bool,
 }
 
 /// The result of one request.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct PublishResult {
-    pub(crate) accepted: u64,
+pub struct PublishResult {
+    pub accepted: u64,
     /// Accepted quotes that had been accepted before. gRPC does not report this number.
-    pub(crate) duplicates: u64,
-    pub(crate) rejected: Vec<RejectedQuote>,
+    pub duplicates: u64,
+    pub rejected: Vec<RejectedQuote>,
     /// When to send the retryable quotes again.
-    pub(crate) retry_after: Option<Duration>,
+    pub retry_after: Option<Duration>,
 }
 
 /// The body of a successful response to `POST /v1/quotes`.
@@ -243,7 +248,7 @@ struct ResponseBody {
 
 /// The encodings of quotes in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ContentType {
+pub enum ContentType {
     Json,
     Ndjson,
     Csv,
@@ -261,24 +266,19 @@ impl ContentType {
 
 /// Publishes over HTTP.
 #[derive(Debug, Clone)]
-pub(crate) struct HttpPublisher {
+pub struct HttpPublisher {
     client: reqwest::Client,
     endpoint: String,
     key: Option<String>,
 }
 
 impl HttpPublisher {
-    pub(crate) fn new(url: &Url, key: Option<String>, ca: &CaArg) -> Result<Self, Failure> {
+    pub fn new(url: &Url, key: Option<String>, ca: &CaArg) -> Result<Self, Failure> {
         Ok(Self { client: http_client(url, ca)?, endpoint: format!("{}/v1/quotes", url.origin()), key })
     }
 
     /// Sends `count` quotes in one request.
-    pub(crate) async fn send(
-        &self,
-        content_type: ContentType,
-        body: Bytes,
-        count: usize,
-    ) -> Result<PublishResult, Failure> {
+    pub async fn send(&self, content_type: ContentType, body: Bytes, count: usize) -> Result<PublishResult, Failure> {
         let mut request =
             self.client.post(&self.endpoint).header(header::CONTENT_TYPE, content_type.as_str()).body(body);
         if let Some(key) = &self.key {
@@ -317,13 +317,27 @@ fn http_client(url: &Url, ca: &CaArg) -> Result<reqwest::Client, Failure> {
             configure(reqwest::Client::builder().tls_backend_preconfigured(ClientConfig::clone(&tls))).build()
         }
         (None, true) => configure(reqwest::Client::builder()).build(),
-        (None, false) => tickwire_bench::plain_http_client(configure),
+        (None, false) => {
+            let without_authorities = || configure(reqwest::Client::builder()).tls_certs_only([]).redirect(no_https());
+            configure(reqwest::Client::builder()).build().or_else(|_| without_authorities().build())
+        }
     };
     client.map_err(|error| {
         Failure::failed(format!(
             "cannot verify the certificate of {url}: {}; install the package ca-certificates, or name the authorities with --ca FILE",
             root_cause(&error)
         ))
+    })
+}
+
+/// Explains a redirect to `https://` on a system without certificate authorities.
+fn no_https() -> Policy {
+    Policy::custom(|attempt| match attempt.url().scheme() {
+        "https" => {
+            let url = attempt.url().clone();
+            attempt.error(format!("the server redirects to {url}, but this system has no certificate authorities"))
+        }
+        _ => Policy::default().redirect(attempt),
     })
 }
 
@@ -392,7 +406,7 @@ async fn request(
 }
 
 /// Sends a GET and writes the body of the response, which can be larger than the memory.
-pub(crate) async fn download(
+pub async fn download(
     url: &Url,
     path: &str,
     key: Option<&str>,
@@ -408,7 +422,7 @@ pub(crate) async fn download(
 }
 
 /// Sends a request without a body, and returns the JSON of the response.
-pub(crate) async fn request_json(
+pub async fn request_json(
     method: reqwest::Method,
     url: &Url,
     path: &str,
@@ -422,7 +436,7 @@ pub(crate) async fn request_json(
 
 /// The public port of any node, for commands that concern the whole cluster.
 #[derive(Debug, clap::Args)]
-pub(crate) struct PublicPort {
+pub struct PublicPort {
     /// The URL of the public port of any node
     #[arg(long, env = "TICKWIRE_URL", default_value = DEFAULT_URL, value_parser = Url::parse)]
     url: Url,
@@ -433,18 +447,28 @@ pub(crate) struct PublicPort {
 }
 
 impl PublicPort {
-    pub(crate) async fn request(&self, method: reqwest::Method, path: &str) -> Result<serde_json::Value, Failure> {
+    pub async fn request(&self, method: reqwest::Method, path: &str) -> Result<serde_json::Value, Failure> {
         request_json(method, &self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca).await
     }
 
     /// Sends a body, and returns the JSON of the response. The server may take as long as `extra` in addition to the usual time.
-    pub(crate) async fn post(&self, path: &str, body: Bytes, extra: Duration) -> Result<serde_json::Value, Failure> {
-        let (method, key) = (reqwest::Method::POST, self.key.find(&self.url)?);
-        let endpoint = format!("{}{path}", self.url.origin());
-        let response =
-            request(&method, &self.url, &endpoint, key.as_deref(), &self.ca, body, ANSWER_TIMEOUT + extra).await?;
-        read_json(&method, &endpoint, response).await
+    pub async fn post(&self, path: &str, body: Bytes, extra: Duration) -> Result<serde_json::Value, Failure> {
+        post_json(&self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca, body, extra).await
     }
+}
+
+pub(crate) async fn post_json(
+    url: &Url,
+    path: &str,
+    key: Option<&str>,
+    ca: &CaArg,
+    body: Bytes,
+    extra: Duration,
+) -> Result<serde_json::Value, Failure> {
+    let method = reqwest::Method::POST;
+    let endpoint = format!("{}{path}", url.origin());
+    let response = request(&method, url, &endpoint, key, ca, body, ANSWER_TIMEOUT.saturating_add(extra)).await?;
+    read_json(&method, &endpoint, response).await
 }
 
 async fn read_json(

@@ -9,19 +9,18 @@ use std::{
 use tickwire_server::config::inside_quotes;
 
 /// Removes line ends and one pair of quotes around a text.
-pub(crate) fn plain(text: &str) -> &str {
+pub fn plain(text: &str) -> &str {
     let text = text.trim_end_matches(['\n', '\r']);
     inside_quotes(text).unwrap_or(text)
 }
 
 /// Parses a flag whose value is often taken from a variable.
-#[expect(clippy::unnecessary_wraps, reason = "clap expects a result")]
-pub(crate) fn parse(text: &str) -> Result<String, Infallible> {
+pub fn parse(text: &str) -> Result<String, Infallible> {
     Ok(plain(text).to_owned())
 }
 
 /// The path of a file. The value counts as it is if such a file exists.
-pub(crate) fn path(path: &Path) -> PathBuf {
+pub fn path(path: &Path) -> PathBuf {
     match path.to_str() {
         Some(text) if !path.exists() => PathBuf::from(plain(text)),
         _ => path.to_owned(),

@@ -9,7 +9,7 @@ use crate::{failure::Outcome, output};
 #[command(after_help = "Examples:
   tickwire version
   tickwire version --json | jq -r .version")]
-pub(crate) struct Args {
+pub struct Args {
     /// Print one JSON object
     #[arg(long)]
     json: bool,
@@ -19,12 +19,17 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const BUILD: &str = if cfg!(debug_assertions) { "debug" } else { "release" };
 const TARGET: (&str, &str) = (std::env::consts::ARCH, std::env::consts::OS);
 
-pub(crate) fn run(args: &Args) -> Outcome {
+/// `program` is the version of a program with own code.
+pub fn run(args: &Args, program: Option<&str>) -> Outcome {
     let (arch, os) = TARGET;
     let rust = env!("CARGO_PKG_RUST_VERSION");
     if args.json {
-        let version = json!({"version": VERSION, "build": BUILD, "arch": arch, "os": os, "rust_version": rust});
+        let mut version = json!({"version": VERSION, "build": BUILD, "arch": arch, "os": os, "rust_version": rust});
+        if let Some(program) = program {
+            version["program"] = program.into();
+        }
         return output::print_json(&version);
     }
-    output::print(format_args!("tickwire {VERSION} ({BUILD}, {os} {arch})\n"))
+    let program = program.map(|program| format!("{program} with ")).unwrap_or_default();
+    output::print(format_args!("{program}tickwire {VERSION} ({BUILD}, {os} {arch})\n"))
 }

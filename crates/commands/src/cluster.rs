@@ -1,7 +1,8 @@
 //! `tickwire cluster`
 
-use std::fmt::Write as _;
+use std::{fmt::Write as _, time::Duration};
 
+use bytes::Bytes;
 use reqwest::Method;
 use serde_json::Value;
 
@@ -18,7 +19,7 @@ use crate::{
   tickwire cluster status --admin http://10.0.0.5:4040 --json
   tickwire cluster refresh EURUSD
   tickwire cluster drain --admin http://10.0.0.5:4040")]
-pub(crate) struct Args {
+pub struct Args {
     #[command(subcommand)]
     command: Command,
 }
@@ -89,13 +90,18 @@ impl Admin {
         remote::request_json(method, &self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca).await
     }
 
+    /// Sends a body, and returns the JSON of the response. The node may take as long as `extra` in addition to the usual time.
+    pub(crate) async fn post(&self, path: &str, body: Bytes, extra: Duration) -> Result<Value, Failure> {
+        remote::post_json(&self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca, body, extra).await
+    }
+
     /// Writes the body of a response.
     pub(crate) async fn download(&self, path: &str, out: &mut impl std::io::Write) -> Result<(), Failure> {
         remote::download(&self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca, out).await
     }
 }
 
-pub(crate) async fn run(args: Args) -> Outcome {
+pub async fn run(args: Args) -> Outcome {
     match args.command {
         Command::Status(status) => show_status(status).await,
         Command::Refresh(refresh) => show_refresh(refresh).await,
@@ -215,7 +221,7 @@ fn refreshed(nodes: &[Value]) -> String {
 }
 
 /// Formats a value for people. A missing or empty value is a dash.
-pub(crate) fn text(value: &Value) -> String {
+pub fn text(value: &Value) -> String {
     match value {
         Value::Null => "-".to_owned(),
         Value::String(text) if text.is_empty() => "-".to_owned(),
@@ -225,7 +231,7 @@ pub(crate) fn text(value: &Value) -> String {
 }
 
 /// Aligns the columns.
-pub(crate) fn table(rows: &[Vec<String>]) -> String {
+pub fn table(rows: &[Vec<String>]) -> String {
     let columns = rows.first().map_or(0, Vec::len);
     let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
     let widths: Vec<_> = (0..columns).map(width).collect();

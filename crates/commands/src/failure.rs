@@ -4,7 +4,7 @@ use std::{fmt, process::ExitCode};
 
 /// Why a command failed. Each kind has its own exit code, so that scripts can tell them apart.
 #[derive(Debug)]
-pub(crate) enum Failure {
+pub enum Failure {
     /// The command failed, or something was refused. Exit code 1.
     Failed(anyhow::Error),
     /// The command has already printed the reason. Exit code 1.
@@ -18,15 +18,15 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    pub(crate) fn failed(message: impl fmt::Display + fmt::Debug + Send + Sync + 'static) -> Self {
+    pub fn failed(message: impl fmt::Display + fmt::Debug + Send + Sync + 'static) -> Self {
         Self::Failed(anyhow::Error::msg(message))
     }
 
-    pub(crate) fn usage(message: impl fmt::Display) -> Self {
+    pub fn usage(message: impl fmt::Display) -> Self {
         Self::Usage(message.to_string())
     }
 
-    pub(crate) fn exit_code(&self) -> ExitCode {
+    pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             Self::OutputClosed => 0,
             Self::Failed(_) | Self::Reported => 1,
@@ -36,7 +36,7 @@ impl Failure {
     }
 
     /// The message to print, if the command has not printed it already.
-    pub(crate) fn message(&self) -> Option<String> {
+    pub fn message(&self) -> Option<String> {
         match self {
             Self::Failed(error) => Some(format!("{error:#}")),
             Self::Usage(message) | Self::Unreachable(message) => Some(message.clone()),
@@ -61,4 +61,4 @@ impl From<tickwire_client::ConnectError> for Failure {
 }
 
 /// The result of a command.
-pub(crate) type Outcome = Result<(), Failure>;
+pub type Outcome = Result<(), Failure>;

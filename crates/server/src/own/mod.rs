@@ -1,0 +1,143 @@
+//! Own code: the channels, tasks and calls that a program adds to its nodes. The crate `tickwire` exports the public items, and only that crate may
+//! use them from here.
+//!
+//! A [`Program`] lists the functions. [`Own`] runs them on one node, each within a [`Function`](function::Function), which catches its panics and
+//! notices when it blocks. A node whose program adds nothing has no `Own`.
+
+pub(crate) mod calls;
+mod channel;
+mod client;
+mod error;
+mod events;
+mod function;
+mod life;
+mod metrics;
+mod node;
+mod payload;
+mod program;
+mod settings;
+mod singletons;
+mod spans;
+mod state;
+mod tasks;
+pub(crate) mod wire;
+
+use std::{fmt, io, sync::Arc};
+
+use parking_lot::RwLock;
+use tickwire_market::Market;
+use tickwire_presence::Presence;
+use tickwire_pubsub::requests::{Handlers, PeerClient};
+use tokio::sync::Semaphore;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+pub use self::{
+    calls::{Answer, Call, CallEntry},
+    channel::{Channel, Joined, Reply},
+    client::Client,
+    error::Error,
+    metrics::{Counter, Gauge, Histogram},
+    node::Node,
+    payload::Payload,
+    program::{ChannelEntry, OwnFuture, Program, TaskEntry, Value},
+    settings::Live,
+};
+pub(crate) use self::{channel::OwnKind, settings::ApplySettings};
+use self::{events::Events, function::Functions, life::Threads, metrics::Metrics, singletons::Singletons};
+pub use crate::cluster::SimulatedCluster;
+use crate::{
+    lifecycle::Lifecycle,
+    live::LiveSettings,
+    topics::{room::Rooms, state::States},
+    traces::Traces,
+};
+
+/// The parts of the node that own code uses.
+#[derive(Debug)]
+pub(crate) struct OwnParts {
+    pub(crate) live: LiveSettings,
+    pub(crate) peers: PeerClient,
+    pub(crate) market: Market,
+    pub(crate) presence: Presence,
+    pub(crate) rooms: Arc<Rooms>,
+    pub(crate) states: Arc<States>,
+    pub(crate) traces: Option<Arc<Traces>>,
+    pub(crate) lifecycle: Lifecycle,
+}
+
+/// The own code of one node.
+pub(crate) struct Own {
+    program: Arc<Program>,
+    parts: OwnParts,
+    threads: Threads,
+    /// The program's value, from the start to the drain. It usually holds the [`Node`], so it must be taken out to end the cycle.
+    value: RwLock<Option<Value>>,
+    functions: Functions,
+    metrics: Arc<Metrics>,
+    events: Arc<Events>,
+    singletons: Singletons,
+    /// Everything that the drain waits for: the supervisors of tasks, calls, deferred replies and spawned work.
+    running: TaskTracker,
+    call_permits: Arc<Semaphore>,
+    job_permits: Arc<Semaphore>,
+    /// Cancelled when the node has joined its cluster.
+    joined: CancellationToken,
+    /// Cancelled when the drain begins.
+    draining: CancellationToken,
+    /// Cancelled when the drain has closed all sockets.
+    stopping: CancellationToken,
+}
+
+impl Own {
+    /// Starts the threads of own code. `None` if the program adds nothing.
+    pub(crate) fn new(program: &Arc<Program>, parts: OwnParts) -> io::Result<Option<Arc<Self>>> {
+        if !program.has_own_code() {
+            return Ok(None);
+        }
+        let metrics = Arc::new(Metrics::new());
+        let events = Arc::new(Events::new(&parts));
+        let functions = Functions::new(Arc::clone(&metrics), Arc::clone(&events));
+        // Operators see each function from the start.
+        for (kind, name) in program.names() {
+            functions.get(kind, name);
+        }
+        Ok(Some(Arc::new(Self {
+            threads: Threads::start(parts.live.load().config.app_threads().unwrap_or(1))?,
+            singletons: Singletons::new(program, parts.peers.local()),
+            program: Arc::clone(program),
+            parts,
+            value: RwLock::new(None),
+            functions,
+            metrics,
+            events,
+            running: TaskTracker::new(),
+            call_permits: Arc::new(Semaphore::new(calls::RUNNING_MAX)),
+            job_permits: Arc::new(Semaphore::new(tasks::JOBS_MAX)),
+            joined: CancellationToken::new(),
+            draining: CancellationToken::new(),
+            stopping: CancellationToken::new(),
+        })))
+    }
+
+    /// The version of the program.
+    pub(crate) fn version(&self) -> Option<&'static str> {
+        self.program.version
+    }
+
+    /// The program's value, for one of its functions.
+    pub(crate) fn value(&self) -> Result<Value, Error> {
+        self.value.read().clone().ok_or_else(|| Error::busy("the node is starting or stopping"))
+    }
+}
+
+impl fmt::Debug for Own {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Own").field("program", &self.program).finish_non_exhaustive()
+    }
+}
+
+/// Answers the requests of other nodes. A node without own code answers too, so that they do not count as unreadable.
+pub(crate) fn register(own: Option<&Arc<Own>>, handlers: &mut Handlers) {
+    calls::register(own.cloned(), handlers);
+    singletons::register(own.cloned(), handlers);
+}

@@ -1,0 +1,98 @@
+//! Supervised tasks, and work that runs once.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use tickwire_timing::Backoff;
+use tokio_util::sync::CancellationToken;
+
+use super::{Error, Node, Own, TaskEntry, function::Function, spans};
+
+/// The most futures of [`Node::spawn`] that run at the same time.
+pub(super) const JOBS_MAX: usize = 65_536;
+
+/// 100 ms, 200 ms and so on, up to a minute.
+const PAUSES: Backoff = Backoff { first: Duration::from_millis(50), cap: Duration::from_mins(1) };
+
+/// After a run of this length, the pauses begin again with the shortest one.
+const HEALTHY_AFTER: Duration = Duration::from_mins(1);
+
+impl Own {
+    pub(super) fn start_tasks(self: &Arc<Self>) {
+        for task in self.program.tasks.iter().filter(|task| !task.is_singleton) {
+            let supervisor = Arc::clone(self).supervise(task.clone(), self.stopping.clone());
+            self.spawn_beside("app task", self.running.track_future(supervisor));
+        }
+    }
+
+    /// Runs a task, and restarts it after each failure. Returns when `stop` is cancelled and the task's future has been dropped.
+    pub(super) async fn supervise(self: Arc<Self>, task: TaskEntry, stop: CancellationToken) {
+        let function = self.functions.get(task.kind(), task.name);
+        let mut failures = 0;
+        while !stop.is_cancelled() {
+            let began = Instant::now();
+            function.set_state("running");
+            let Some(ended) = self.attempt(&function, &task, &stop).await else { break };
+            let Err(error) = ended else {
+                function.set_state("finished");
+                stop.cancelled().await;
+                break;
+            };
+            function.failed(&error);
+            function.set_state("restarting");
+            failures = if began.elapsed() >= HEALTHY_AFTER { 1 } else { failures + 1 };
+            if stop.run_until_cancelled(tokio::time::sleep(PAUSES.delay_at(failures - 1, 1.0))).await.is_some() {
+                function.restarted();
+            }
+        }
+        function.set_state("stopped");
+    }
+
+    /// One run of a task. `None` if it was stopped.
+    async fn attempt(
+        &self,
+        function: &Arc<Function>,
+        task: &TaskEntry,
+        stop: &CancellationToken,
+    ) -> Option<Result<(), Error>> {
+        let value = self.value.read().clone()?;
+        let running = function.begin();
+        let run = Arc::clone(&task.run);
+        let mut attempt = self.spawn(async move { running.run(async move { run(value).await }).await });
+        let Some(ended) = stop.run_until_cancelled(&mut attempt).await else {
+            attempt.abort();
+            // This waits until the future has been dropped.
+            let _ = attempt.await;
+            return None;
+        };
+        Some(ended.unwrap_or_else(|error| Err(error.into())))
+    }
+}
+
+impl Node {
+    /// Runs a future once, in the background. An error or a panic is reported under `name`. The drain waits for the future, up to a quarter of
+    /// `drain.deadline`.
+    ///
+    /// # Errors
+    /// `busy` if 65,536 such futures are running.
+    pub fn spawn(
+        &self,
+        name: &'static str,
+        work: impl Future<Output = Result<(), Error>> + Send + 'static,
+    ) -> Result<(), Error> {
+        let own = &self.0;
+        let permit = Arc::clone(&own.job_permits).try_acquire_owned();
+        let permit = permit.map_err(|_| Error::busy(format!("{JOBS_MAX} spawned futures are running")))?;
+        let running = own.functions.get("spawn", name).begin();
+        let job = async move {
+            let _permit = permit;
+            if let Err(error) = running.run(work).await {
+                running.failed(&error);
+            }
+        };
+        drop(own.spawn(spans::within(spans::current(), job)));
+        Ok(())
+    }
+}

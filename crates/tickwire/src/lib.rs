@@ -1,0 +1,35 @@
+//! A whole Tickwire node with your own channels, tasks and calls.
+//!
+//! Start from [`App`]. A program that ends with [`App::main`] has the flags, settings, signals and endpoints of `tickwire serve`, and joins a cluster
+//! in the same way. [`Node`] is the handle through which your code broadcasts, calls other nodes and counts.
+//!
+//! ```no_run
+//! use tickwire::{App, Channel, Client, Error, Joined, Payload, Reply, json};
+//!
+//! struct Chat;
+//!
+//! impl Channel for Chat {
+//!     fn handle(&mut self, _event: &str, message: &Payload, client: &Client) -> Result<Reply, Error> {
+//!         client.broadcast("message", message)?;
+//!         Ok(Reply::ok(json!({})))
+//!     }
+//! }
+//!
+//! fn main() -> std::process::ExitCode {
+//!     App::new(async |_node| Ok(())).channel("chat:*", async |_, _, _| Ok(Joined::new(Chat))).main()
+//! }
+//! ```
+//!
+//! The repository has the guide `docs/elixir.md` with complete examples, and the reference `docs/own-code.md`. The crate `tickwire-testing` starts a
+//! cluster of your program inside a test.
+
+mod app;
+mod commands;
+
+pub use serde_json::json;
+#[doc(inline)]
+pub use tickwire_server::own::{
+    Answer, Call, Channel, Client, Counter, Error, Gauge, Histogram, Joined, Live, Node, Payload, Reply,
+};
+
+pub use self::app::App;
