@@ -136,10 +136,11 @@ impl ShardPublisher {
         aggregator.reopen(open_epoch(self, now), now, publications);
     }
 
-    fn offer_to_taps(&self, updates: &[TapUpdate]) {
+    fn offer_to_taps(&self, updates: &[TapUpdate], quotes: &[Indexed], positions: &[u32]) {
         // The updates are already published, so a tap that crashes does not stop the quotes.
         for tap in &self.taps {
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| tap.offer(updates)))
+            let mut quotes = positions.iter().map(|&position| &quotes[position as usize].quote);
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| tap.offer_with_quotes(updates, &mut quotes)))
                 && self.crashes.crashed(std::time::Instant::now())
             {
                 tracing::error!(panic = panic_message(&*panic), "a tap panicked while it took updates");
@@ -317,7 +318,7 @@ impl Shard {
         }
         let claimed = Self::publish(&mut aggregator, publications.take(), publisher, now);
         if !tap_updates.is_empty() {
-            publisher.offer_to_taps(&tap_updates);
+            publisher.offer_to_taps(&tap_updates, quotes, positions);
         }
         drop(aggregator);
         publisher.announce(&claimed, now);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
 use tickwire_pubsub::Stamp;
 
-use crate::{Decimal, LastTrade, Source, Symbol};
+use crate::{Decimal, LastTrade, Quote, Source, Symbol};
 
 /// The whole value of a symbol after an update.
 #[derive(Debug, Clone)]
@@ -47,6 +47,12 @@ pub trait UpdateTap: Send + Sync + Debug {
     /// rest.
     fn offer(&self, updates: &[TapUpdate]);
 
+    /// Like [`offer`](Self::offer), for taps that also need the publishers or the traces of quotes. `quotes` has the causes of the updates, and may
+    /// have further quotes that caused none.
+    fn offer_with_quotes(&self, updates: &[TapUpdate], _quotes: &mut dyn Iterator<Item = &Quote>) {
+        self.offer(updates);
+    }
+
     /// The name under which the tap's state is sent to other nodes. It must be the same in all versions. `None`: the tap has no state that
     /// moves with a symbol.
     fn state_name(&self) -> Option<&'static str> {
@@ -56,6 +62,16 @@ pub trait UpdateTap: Send + Sync + Debug {
     /// Resolves when all updates that were offered before the call are processed.
     fn caught_up(&self) -> BoxFuture<'static, ()> {
         Box::pin(ready(()))
+    }
+
+    /// These symbols have moved to other nodes. Resolves when their states can be [removed](Self::remove_state). The market waits one second.
+    fn prepare_states(&self, _symbols: &[Symbol]) -> BoxFuture<'static, ()> {
+        self.caught_up()
+    }
+
+    /// Whether the state of a symbol was not ready for its removal. Then the market prepares and removes it again.
+    fn is_state_late(&self, _symbol: &Symbol) -> bool {
+        false
     }
 
     /// Removes the state of a symbol that another node owns now, and returns it encoded.

@@ -159,7 +159,7 @@ impl Market {
                 std::mem::take(&mut state.symbols)
             };
             // The last updates of these symbols can still wait in the queues of the taps.
-            let caught_up = join_all(self.stateful_taps().map(|(_, tap)| tap.caught_up()));
+            let caught_up = join_all(self.stateful_taps().map(|(_, tap)| tap.prepare_states(&symbols)));
             let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await;
             let mut by_owner = BTreeMap::<NodeId, Vec<Symbol>>::new();
             for symbol in symbols {
@@ -168,22 +168,27 @@ impl Market {
                 }
             }
             for (owner, symbols) in by_owner {
-                self.send_derived(&owner, symbols).await;
+                self.send_derived(&owner, &symbols).await;
+                let is_late = |symbol: &Symbol| self.stateful_taps().any(|(_, tap)| tap.is_state_late(symbol));
+                let late: Vec<_> = symbols.into_iter().filter(is_late).collect();
+                if !late.is_empty() {
+                    self.transfer_derived(late.into_iter());
+                }
             }
             transfer.state.lock().is_sending = false;
         }
     }
 
     /// Sends one message at a time, so that derived state never fills the queue of the link.
-    async fn send_derived(&self, to: &NodeId, symbols: Vec<Symbol>) {
-        let mut symbols = symbols.into_iter().peekable();
+    async fn send_derived(&self, to: &NodeId, symbols: &[Symbol]) {
+        let mut symbols = symbols.iter().peekable();
         while symbols.peek().is_some() {
             let (mut states, mut sent, mut bytes) = (Vec::new(), Vec::new(), 0);
             while bytes < MESSAGE_BYTES
                 && let Some(symbol) = symbols.next()
             {
                 let known = states.len();
-                states.extend(self.remove_states(&symbol));
+                states.extend(self.remove_states(symbol));
                 bytes += states[known..].iter().map(|derived| derived.state.len()).sum::<usize>();
                 if states.len() > known {
                     sent.push(symbol);
