@@ -69,10 +69,15 @@ impl Compute {
     }
 }
 
-fn work(jobs: &Mutex<Receiver<Job>>) {
+/// Lets other threads come before this one.
+pub(crate) fn lower_priority() {
     if let Err(error) = setpriority_process(Some(gettid()), NICE) {
         tracing::debug!(%error, "the priority of a compute thread cannot be changed");
     }
+}
+
+fn work(jobs: &Mutex<Receiver<Job>>) {
+    lower_priority();
     loop {
         // The other threads wait for the lock instead of the next job.
         let next = jobs.lock().recv();

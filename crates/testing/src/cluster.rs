@@ -25,6 +25,7 @@ pub struct Cluster<T> {
 
 struct TestNode<T> {
     addresses: Addresses,
+    own_addresses: Vec<(String, SocketAddr)>,
     value: Weak<T>,
     stop: Stop,
     /// `None` after the node has ended.
@@ -69,6 +70,7 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         let value = node.program_value().and_then(|value| value.downcast().ok()).expect("the program has started");
         self.nodes.push(TestNode {
             addresses: node.addresses(),
+            own_addresses: node.own_addresses().to_vec(),
             value: Arc::downgrade(&value),
             stop: node.stop_handle(),
             run: Some(TaskTracker::new().spawn(Box::pin(node.run()))),
@@ -91,7 +93,7 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         self.nodes[node].addresses.http
     }
 
-    /// The address of a port by the name of its setting below `listen`, such as `admin` or `mqtt`.
+    /// The address of a port by the name of its setting below `listen`, such as `admin`, `mqtt` or `app.gateway`.
     #[must_use]
     pub fn port(&self, node: usize, name: &str) -> SocketAddr {
         let addresses = self.nodes[node].addresses;
@@ -101,7 +103,7 @@ impl<T: Send + Sync + 'static> Cluster<T> {
             "admin" => Some(addresses.admin),
             "mqtt" => addresses.mqtt,
             "mqtts" => addresses.mqtts,
-            _ => None,
+            _ => self.nodes[node].own_addresses.iter().find(|own| own.0 == format!("listen.{name}")).map(|own| own.1),
         };
         address.unwrap_or_else(|| panic!("the node does not listen on listen.{name}"))
     }

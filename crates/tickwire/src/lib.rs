@@ -25,11 +25,14 @@
 
 mod app;
 mod commands;
+mod ports;
+mod quotes;
 
 pub use serde_json::json;
 #[doc(inline)]
 pub use tickwire_server::own::{
-    Answer, Call, Channel, Client, Counter, Error, Gauge, Histogram, Joined, Live, Node, Payload, Reply,
+    Answer, Call, Channel, Client, Connection, Counter, Error, Gauge, Histogram, Joined, Live, Message, Node, Payload,
+    Reply, Session, Update,
 };
 
 pub use self::app::App;

@@ -34,7 +34,7 @@ use crate::{
     live::{self, LiveSettings, Snapshot},
     messages::{BrokerRows, Hub, HubParts},
     observe::{Departures, MemoryHistory, Observer},
-    own::{Own, OwnParts, Program},
+    own::{Own, OwnGateway, OwnParts, OwnPort, Program, QuoteTap},
     part_settings,
     persistence::{BarRows, Persistence, RoomRows, SharedRows},
     quotes::Quotes,
@@ -115,6 +115,10 @@ impl App {
         let admin = bind(PortKind::Admin, config.listen.admin)?;
         let mqtt = config.listen.mqtt.map(|address| bind(PortKind::Mqtt, address)).transpose()?;
         let mqtts = config.listen.mqtts.map(|address| bind(PortKind::Mqtts, address)).transpose()?;
+        let mut own_ports = Vec::new();
+        for set in config.own_ports().into_iter().filter(|set| program.ports.iter().any(|port| port.name == set.name)) {
+            own_ports.push((listener::bind(&set.key(), set.address)?, set));
+        }
         let addresses = Addresses {
             http: http.address,
             grpc: grpc.address,
@@ -142,7 +146,14 @@ impl App {
         for (kind, bound) in [(PortKind::Mqtt, mqtt), (PortKind::Mqtts, mqtts)] {
             ports.extend(bound.map(|bound| port(kind, bound, Router::new()).with_mqtt(Arc::clone(&node.mqtt))));
         }
-        Ok(Self { node, addresses, ports, development_key, root, sources: None })
+        let own_addresses = own_ports.iter().map(|(bound, set)| (set.key(), bound.address)).collect();
+        for (bound, set) in own_ports {
+            let kind = if set.has_tls { PortKind::AppTls } else { PortKind::App };
+            tracing::info!(port = set.key(), address = %bound.address, "listening for an own protocol");
+            let own = node.own.as_ref().and_then(|own| OwnPort::find(own, &set.name));
+            ports.extend(own.map(|own| port(kind, bound, Router::new()).with_own(Arc::new(own))));
+        }
+        Ok(Self { node, addresses, own_addresses, ports, development_key, root, sources: None })
     }
 }
 
@@ -168,7 +179,8 @@ impl Node {
         }
         let (bars, bars_workers) = Bars::start(&part_settings::bars(&config, &layout))
             .map_err(|cause| BuildError::Threads { what: "the bars", cause })?;
-        let market = market(&mode, &config, &pubsub, &bars);
+        let quote_taps = QuoteTap::all(&program);
+        let market = market(&mode, &config, &pubsub, &bars, &quote_taps);
         let rooms = rooms(&pubsub, &peers, &config);
         let is_saved = config.store.place.is_some();
         let compute = Compute::start(layout.compute_threads())
@@ -194,7 +206,17 @@ impl Node {
             peers: peers.clone(),
             tasks: lifecycle.backend.clone(),
         };
-        let hub = Arc::new(Hub::new(parts));
+        let hub = Arc::new(Hub::new(parts, live.load().config.has_mqtt() || program.has_own_code()));
+        let streams = StreamParts {
+            live: live.clone(),
+            market: market.clone(),
+            derived: Arc::clone(&derived),
+            remote_rooms: (!peers.is_single_node()).then(|| Arc::clone(&rooms)),
+            states: Arc::clone(&states),
+            limiter: Arc::clone(&limiter),
+        };
+        let streams = Arc::new(StreamRegistry::new(&pubsub, io_threads, streams));
+        let gateway = OwnGateway::new(Arc::clone(&hub), Arc::clone(&streams), Arc::clone(&limiter), lifecycle.clone());
         let parts = OwnParts {
             live: live.clone(),
             peers: peers.clone(),
@@ -204,6 +226,8 @@ impl Node {
             states: Arc::clone(&states),
             traces: traces.clone(),
             lifecycle: lifecycle.clone(),
+            gateway: Arc::new(gateway),
+            quote_taps,
         };
         let own = Own::new(&program, parts).map_err(|cause| BuildError::Threads { what: "own code", cause })?;
         let channels = ChannelParts {
@@ -283,14 +307,6 @@ impl Node {
         });
         let hub = Arc::clone(&mqtt.hub);
         let disconnects = Disconnects::new(peers.clone(), workers.clone(), move |selector| hub.disconnect(selector));
-        let streams = StreamParts {
-            live: live.clone(),
-            market: market.clone(),
-            derived: Arc::clone(&derived),
-            remote_rooms: (!peers.is_single_node()).then(|| Arc::clone(&rooms)),
-            states: Arc::clone(&states),
-            limiter: Arc::clone(&limiter),
-        };
         let sockets = Arc::new(SocketGateway {
             live: live.clone(),
             limiter: Arc::clone(&limiter),
@@ -300,7 +316,7 @@ impl Node {
             session_tokens,
         });
         Ok(Self {
-            streams: Arc::new(StreamRegistry::new(&pubsub, io_threads, streams)),
+            streams,
             derived_source: Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone())),
             idempotency: Arc::new(IdempotencyKeys::new(peers.clone())),
             disconnects: Arc::new(disconnects),
@@ -361,13 +377,14 @@ fn session_tokens(config: &Config, peers: &PeerClient) -> Option<SessionTokens> 
     Some(SessionTokens::new(secrets(config).keys(&[b"longpoll"]), id))
 }
 
-fn market(mode: &ClusterMode, config: &Config, pubsub: &PubSub, bars: &Bars) -> Market {
+fn market(mode: &ClusterMode, config: &Config, pubsub: &PubSub, bars: &Bars, own: &[Arc<QuoteTap>]) -> Market {
+    let own = own.iter().map(|tap| Arc::clone(tap) as _);
     let seams = MarketSeams {
         members: mode.members(),
         peers: mode.peers(),
         pubsub: pubsub.clone(),
         clock: Clock::system(),
-        taps: vec![Arc::new(bars.clone())],
+        taps: std::iter::once(Arc::new(bars.clone()) as _).chain(own).collect(),
     };
     let forget_after = config.store.place.is_some().then_some(config.store.keep);
     let market = Market::new(MarketConfig { forget_after, ..config.market.clone() }, seams);

@@ -49,7 +49,7 @@ impl Node {
         });
         self.supervise("heartbeat", measure_delay);
         self.start_balance();
-        if self.live.load().config.has_mqtt() {
+        if self.mqtt.hub.has_gateways {
             let mqtt = Arc::clone(&self.mqtt);
             self.supervise("mqtt", move |cancel| {
                 let mqtt = Arc::clone(&mqtt);

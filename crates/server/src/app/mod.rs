@@ -48,6 +48,7 @@ pub struct Addresses {
 pub struct App {
     node: Arc<Node>,
     addresses: Addresses,
+    own_addresses: Vec<(String, SocketAddr)>,
     ports: Vec<Port>,
     development_key: DevelopmentKey,
     root: Tasks,
@@ -65,6 +66,13 @@ impl App {
     #[must_use]
     pub fn addresses(&self) -> Addresses {
         self.addresses
+    }
+
+    /// The addresses of the ports of own code, with the keys of their settings.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_addresses(&self) -> &[(String, SocketAddr)] {
+        &self.own_addresses
     }
 
     /// The value of a program that has [started](Self::start_program).
@@ -109,7 +117,7 @@ impl App {
     /// # Errors
     /// If the node stopped because one of its essential tasks failed again and again.
     pub async fn run(self) -> Result<(), Failed> {
-        let Self { node, addresses, ports, development_key, root, sources } = self;
+        let Self { node, addresses, own_addresses: _, ports, development_key, root, sources } = self;
         let stop = node.lifecycle.stop.clone();
         let admin_tasks = root.branch();
         let (public, internal) = ports.into_iter().partition(|port: &Port| port.kind().is_public());

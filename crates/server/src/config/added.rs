@@ -75,7 +75,7 @@ impl Config {
     }
 
     /// The value of a setting, or its default. `None` if it has neither, or if it is a secret. This searches all entries, so it is not for hot paths.
-    fn added<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
+    pub(super) fn added<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
         let value = self.entries.iter().find(|entry| entry.key == key)?.value.as_deref()?;
         if value == super::render::MASK {
             return None;

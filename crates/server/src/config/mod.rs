@@ -15,6 +15,7 @@ mod layers;
 pub(crate) mod network;
 mod otlp;
 mod overrides;
+mod own_ports;
 mod problem;
 mod read;
 mod reader;

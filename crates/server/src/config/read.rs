@@ -9,6 +9,7 @@ mod feed;
 mod limits;
 mod market;
 mod mqtt;
+mod own_ports;
 mod socket;
 mod store;
 
@@ -46,7 +47,7 @@ fn millis(millis: u64) -> Duration {
 
 /// Reads all settings, in the order in which they depend on each other.
 pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
-    let listen = root.until_restart(|root| root.section("listen", listen));
+    let (listen, has_own_ports) = root.until_restart(|root| root.section("listen", listen));
     let cluster = root.until_restart(|root| root.section("cluster", |s| cluster::cluster(s, listen.mesh)));
     let node = root.until_restart(|root| root.section("node", |s| node(s, listen.mesh, cluster.discovery.is_some())));
     let auth = root.section("auth", auth::auth);
@@ -63,7 +64,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     let mqtt = root.until_restart(|root| root.section("mqtt", mqtt::mqtt));
     let has_mqtt = listen.mqtt.or(listen.mqtts).is_some() || mqtt.websocket;
     let example_channels = if examples.enabled { channel::example_channels() } else { Vec::new() };
-    let channels = channel::channels(root, auth.anonymous, has_mqtt);
+    let channels = channel::channels(root, auth.anonymous, channel::Gateways { has_mqtt, has_own_ports });
     let channels = example_channels.into_iter().chain(channels).collect();
     let presence = root.until_restart(|root| root.section("presence", presence));
     let feeds = feed::feeds(root);
@@ -131,7 +132,8 @@ fn security_warnings(auth: &AuthConfig, listen: &ListenConfig) -> Vec<String> {
     warnings
 }
 
-fn listen(s: &Section<'_>) -> ListenConfig {
+/// Also returns whether own code has a port.
+fn listen(s: &Section<'_>) -> (ListenConfig, bool) {
     let local = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port);
     let listen = ListenConfig {
         http: s.value("http", local(4000)),
@@ -153,14 +155,21 @@ fn listen(s: &Section<'_>) -> ListenConfig {
             s.problem(at, message);
         }
     }
+    let own_ports = own_ports::addresses(s, &named);
     let tls = s.section("tls", limits::tls);
+    if own_ports.has_tls && tls.is_none() {
+        s.problem(
+            "app_tls",
+            "needs a certificate; set listen.tls.cert and listen.tls.key, or use listen.app without TLS",
+        );
+    }
     if listen.mqtts.is_some() && tls.is_none() {
         s.problem(
             "mqtts",
             "needs a certificate; set listen.tls.cert and listen.tls.key, or use listen.mqtt without TLS",
         );
     }
-    ListenConfig { tls, ..listen }
+    (ListenConfig { tls, ..listen }, own_ports.has_any)
 }
 
 /// Whether two listeners need the same port. An unspecified address such as `0.0.0.0` uses the port on all addresses.

@@ -1,3 +1,23 @@
 //! The protocols of devices. A gateway turns packets into calls of the broker and back, and has no rule of sessions.
 
 pub(crate) mod mqtt;
+
+use crate::{
+    auth::{AuthError, Identity, Principal, is_credential},
+    live::Snapshot,
+};
+
+/// Identifies a device by its API key or token. Without one, its certificate names it. `None` for an anonymous client without any right.
+pub(crate) async fn identify(
+    live: &Snapshot,
+    token: Option<&str>,
+    certificate: Option<String>,
+) -> Result<Option<Principal>, AuthError> {
+    let principal = match (token.filter(|token| is_credential(token)), certificate) {
+        (Some(token), _) => Box::pin(live.identify_token(token)).await?,
+        (None, Some(name)) => Principal::of_certificate(name.into()),
+        (None, None) => live.auth.anonymous(),
+    };
+    let rights = live.config.auth.anonymous;
+    Ok((*principal.identity() != Identity::Anonymous || rights.read || rights.write).then_some(principal))
+}

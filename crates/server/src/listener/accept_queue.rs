@@ -260,6 +260,11 @@ impl AcceptQueue {
                 Some((mqtt, adopting)) if !self.server.needs_proxy_header(&pending.connection) => {
                     self.read_connect(mqtt, adopting, pending)
                 }
+                // In some protocols the server speaks first.
+                _ if port.own.is_some() => {
+                    self.serve_from_start(pending, Vec::new());
+                    None
+                }
                 _ => self.read_request(port, adopting.as_mut(), pending),
             };
             if let Some(silent) = silent {

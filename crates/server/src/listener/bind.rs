@@ -12,7 +12,7 @@ use socket2::{Domain, Socket, Type};
 #[derive(Debug, thiserror::Error)]
 #[error("{key}: cannot listen on {address}: {cause}; {advice}")]
 pub struct BindError {
-    key: &'static str,
+    key: String,
     address: SocketAddr,
     cause: io::Error,
     advice: &'static str,
@@ -26,7 +26,7 @@ pub(crate) struct Bound {
 }
 
 /// Binds the address of a setting.
-pub(crate) fn bind(key: &'static str, address: SocketAddr) -> Result<Bound, BindError> {
+pub(crate) fn bind(key: &str, address: SocketAddr) -> Result<Bound, BindError> {
     /// How many connections may wait in the kernel when many clients reconnect. The system may allow fewer.
     const BACKLOG: i32 = 16_384;
     let open = || {
@@ -40,7 +40,7 @@ pub(crate) fn bind(key: &'static str, address: SocketAddr) -> Result<Bound, Bind
         let address = listener.local_addr()?;
         Ok(Bound { listener, address })
     };
-    open().map_err(|cause| BindError { key, address, advice: advice(&cause), cause })
+    open().map_err(|cause| BindError { key: key.to_owned(), address, advice: advice(&cause), cause })
 }
 
 /// Sets the options of all connections on the listener. They inherit them, which saves three system calls for each connection.

@@ -38,6 +38,7 @@ use crate::{
     admission::{ConnectionLimiter, LimitExceeded},
     gateways::mqtt::Gateway,
     lifecycle::Tasks,
+    own::OwnPort,
     problem::HttpProblem,
     tls::{Alpn, Tls},
 };
@@ -55,6 +56,10 @@ pub(crate) enum PortKind {
     Mqtt,
     /// MQTT with TLS.
     Mqtts,
+    /// A protocol of own code.
+    App,
+    /// A protocol of own code with TLS.
+    AppTls,
 }
 
 impl PortKind {
@@ -66,6 +71,8 @@ impl PortKind {
             Self::Admin => "admin",
             Self::Mqtt => "mqtt",
             Self::Mqtts => "mqtts",
+            Self::App => "app",
+            Self::AppTls => "app_tls",
         }
     }
 
@@ -77,13 +84,15 @@ impl PortKind {
             Self::Admin => "listen.admin",
             Self::Mqtt => "listen.mqtt",
             Self::Mqtts => "listen.mqtts",
+            Self::App => "listen.app",
+            Self::AppTls => "listen.app_tls",
         }
     }
 
     /// Whether clients use the port. Public ports have connection limits. The admin port has none, so that operators can always reach a full node.
     pub(crate) fn is_public(self) -> bool {
         match self {
-            Self::Http | Self::Grpc | Self::Mqtt | Self::Mqtts => true,
+            Self::Http | Self::Grpc | Self::Mqtt | Self::Mqtts | Self::App | Self::AppTls => true,
             Self::Admin => false,
         }
     }
@@ -91,8 +100,8 @@ impl PortKind {
     /// Whether the port speaks TLS if `listen.tls` is set.
     fn has_tls(self) -> bool {
         match self {
-            Self::Http | Self::Grpc | Self::Mqtts => true,
-            Self::Admin | Self::Mqtt => false,
+            Self::Http | Self::Grpc | Self::Mqtts | Self::AppTls => true,
+            Self::Admin | Self::Mqtt | Self::App => false,
         }
     }
 
@@ -101,7 +110,7 @@ impl PortKind {
         match self {
             Self::Grpc => Alpn::Grpc,
             Self::Http | Self::Admin => Alpn::Http,
-            Self::Mqtt | Self::Mqtts => Alpn::None,
+            Self::Mqtt | Self::Mqtts | Self::App | Self::AppTls => Alpn::None,
         }
     }
 
@@ -109,7 +118,7 @@ impl PortKind {
     fn refusal(self, exceeded: LimitExceeded) -> Response {
         match self {
             Self::Grpc => Status::from(exceeded).into_http(),
-            Self::Http | Self::Admin | Self::Mqtt | Self::Mqtts => {
+            Self::Http | Self::Admin | Self::Mqtt | Self::Mqtts | Self::App | Self::AppTls => {
                 let mut response = HttpProblem::from(exceeded).into_response();
                 response.headers_mut().insert("x-tickwire-reason", HeaderValue::from_static(exceeded.code()));
                 response
@@ -132,6 +141,8 @@ pub(crate) struct Port {
     sockets: Option<SocketUpgrades>,
     /// Serves the connections of a port that does not speak HTTP.
     mqtt: Option<Arc<Gateway>>,
+    /// Serves the connections of a port of own code.
+    own: Option<Arc<OwnPort>>,
     /// Connections without a request yet, while the port is served.
     accept_queue: tokio::sync::Mutex<Option<AcceptQueue>>,
 }
@@ -165,6 +176,7 @@ impl Port {
             timeouts: parts.timeouts,
             sockets: None,
             mqtt: None,
+            own: None,
             accept_queue: tokio::sync::Mutex::default(),
         }
     }
@@ -178,6 +190,11 @@ impl Port {
     /// Serves MQTT instead of HTTP.
     pub(crate) fn with_mqtt(self, gateway: Arc<Gateway>) -> Self {
         Self { mqtt: Some(gateway), ..self }
+    }
+
+    /// Gives the connections to own code instead of the HTTP server.
+    pub(crate) fn with_own(self, own: Arc<OwnPort>) -> Self {
+        Self { own: Some(own), ..self }
     }
 
     /// Serves connections whose first bytes are an MQTT packet. Before others, there is a TLS handshake.

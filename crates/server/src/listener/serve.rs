@@ -51,9 +51,10 @@ use super::{
 };
 use crate::{
     admission::{Connection, ConnectionLimiter, LimitExceeded, Via},
-    gateways::mqtt::Gateway,
+    gateways::mqtt::{Gateway, IntoTransport as _},
     lifecycle::Tasks,
     metrics::{self, Counted},
+    own::OwnPort,
     tls::Tls,
 };
 
@@ -68,6 +69,7 @@ pub(super) struct Server {
     http2: http2::Builder<Tasks>,
     connections: Arc<HttpConnections>,
     mqtt: Option<Arc<Gateway>>,
+    own: Option<Arc<OwnPort>>,
     tasks: Tasks,
 }
 
@@ -110,8 +112,20 @@ impl Server {
             http2: http2_builder(tasks),
             connections: Arc::default(),
             mqtt: port.mqtt.clone(),
+            own: port.own.clone(),
             tasks: tasks.clone(),
         }
+    }
+
+    /// Whether the port has another protocol than HTTP.
+    fn is_for_devices(&self) -> bool {
+        self.mqtt.is_some() || self.own.is_some()
+    }
+
+    /// Whether the port is for devices, and `mqtt.proxy_protocol` is set.
+    fn has_proxy_protocol(&self) -> bool {
+        self.mqtt.as_ref().is_some_and(|mqtt| mqtt.has_proxy_protocol())
+            || self.own.as_ref().is_some_and(|own| own.has_proxy_protocol())
     }
 
     /// Keeps some places free for further connections.
@@ -130,7 +144,7 @@ impl Server {
         open: &Gauge,
     ) {
         let Some(limiter) = self.limiter.clone() else { return };
-        if self.mqtt.is_some() {
+        if self.is_for_devices() {
             return self.refuse(&limiter, stream, Vec::new(), peer, exceeded);
         }
         let started = Instant::now();
@@ -159,6 +173,9 @@ impl Server {
         };
         if let Some(mqtt) = &self.mqtt {
             return Box::pin(self.serve_mqtt(mqtt, stream, read, connection, started)).await;
+        }
+        if let Some(own) = &self.own {
+            return Box::pin(self.serve_own(own, stream, read, connection, started)).await;
         }
         let peer = connection.peer;
         let first = tokio::select! {
@@ -193,6 +210,10 @@ impl Server {
         exceeded: LimitExceeded,
     ) {
         const TIMEOUT: Duration = Duration::from_secs(1);
+        if self.own.is_some() {
+            // The server does not know how this protocol refuses a client.
+            return exceeded.report(peer);
+        }
         let Some(mqtt) = self.mqtt.clone() else {
             return refuse::connection(self.tls.as_deref(), limiter, stream, read, peer, exceeded, &self.tasks);
         };
@@ -215,7 +236,7 @@ impl Server {
 
     /// Whether a connection must begin with a PROXY header. On the other ports, a trusted proxy may name its clients in its requests instead.
     pub(super) fn needs_proxy_header(&self, connection: &Connection) -> bool {
-        connection.via == Via::ProxyItself && self.mqtt.as_ref().is_some_and(|mqtt| mqtt.has_proxy_protocol())
+        connection.via == Via::ProxyItself && self.has_proxy_protocol()
     }
 
     /// Reads the PROXY header of a connection, if it has one. Returns the bytes after it, and the connection of the client. `None` if it is refused.
@@ -229,14 +250,18 @@ impl Server {
         connection: Connection,
         started: Instant,
     ) -> Option<(TcpStream, Vec<u8>, Connection)> {
+        if self.own.is_some() && !self.has_proxy_protocol() {
+            // Any bytes may belong to the protocol, and its client may wait for the server.
+            return Some((stream, read, connection));
+        }
         let header = self.read_proxy_header(&mut stream, &mut read, &connection, started).await?;
         let (ProxyHeader::Client(client), Via::ProxyItself, Some(limiter)) = (header, connection.via, &self.limiter)
         else {
             return Some((stream, read, connection));
         };
-        let admitted = match &self.mqtt {
-            Some(_) => limiter.admit_proxied(&connection, client),
-            None => limiter.admit_passed_on(&connection, client),
+        let admitted = match self.is_for_devices() {
+            true => limiter.admit_proxied(&connection, client),
+            false => limiter.admit_passed_on(&connection, client),
         };
         match admitted {
             Ok(connection) => Some((stream, read, connection)),
@@ -261,7 +286,7 @@ impl Server {
             () = self.tasks.cancelled().cancelled() => return None,
         };
         let is_needed = self.needs_proxy_header(connection);
-        let is_allowed = self.mqtt.as_ref().is_none_or(|mqtt| mqtt.has_proxy_protocol());
+        let is_allowed = !self.is_for_devices() || self.has_proxy_protocol();
         let cause = match header {
             Ok(Ok(ProxyHeader::Absent)) if is_needed => "the connection does not begin with a PROXY header",
             Ok(Ok(header)) if is_allowed || header == ProxyHeader::Absent => return Some(header),
@@ -294,6 +319,27 @@ impl Server {
             Ok(stream) => mqtt.serve(stream, Vec::new(), connection, Instant::now() + self.limits.header).await,
             Err(reason) => refuse::log("tls_handshake", self.kind.label(), connection.peer, &reason),
         }
+    }
+
+    async fn serve_own(
+        &self,
+        own: &OwnPort,
+        stream: TcpStream,
+        read: Vec<u8>,
+        connection: Connection,
+        started: Instant,
+    ) {
+        let Some(tls) = &self.tls else {
+            let stream = Box::new(PrefixedStream::new(read.into(), stream));
+            return own.serve(stream, None, connection, started + self.limits.header).await;
+        };
+        let config = tls.config(self.kind.alpn());
+        let stream = match Box::pin(handshake(stream, config, started, self.limits.header)).await.map(Box::new) {
+            Ok(stream) => stream,
+            Err(reason) => return refuse::log("tls_handshake", self.kind.label(), connection.peer, &reason),
+        };
+        let certificate = stream.certificate();
+        own.serve(stream, certificate, connection, Instant::now() + self.limits.header).await;
     }
 
     /// Serves a connection on a port without TLS. `first` is its first byte, `answer` is the response to its first request if there is one

@@ -47,6 +47,8 @@ pub(crate) struct Hub {
     pub(crate) broker: Arc<Broker>,
     pub(crate) parts: HubParts,
     pub(crate) limits: MqttConfig,
+    /// Whether the node can have sessions: those of MQTT clients, or those of own code.
+    pub(crate) has_gateways: bool,
     /// Tells the nodes of version 0.3.0 that this one has gateways.
     _subscription: Option<Subscription>,
 }
@@ -61,9 +63,8 @@ impl Sink for Nobody {
 
 impl Hub {
     /// Call it within the runtime. A reload does not change the settings that it reads.
-    pub(crate) fn new(parts: HubParts) -> Self {
+    pub(crate) fn new(parts: HubParts, has_gateways: bool) -> Self {
         let live = parts.live.load();
-        let has_gateways = live.config.has_mqtt();
         let limits = live.config.mqtt.clone();
         let store = live.config.store.place.as_ref();
         let broker = Broker::new(BrokerParts {
@@ -81,7 +82,7 @@ impl Hub {
             let topic = Topic::new("\u{1}mqtt").expect("the topic is short");
             parts.pubsub.subscribe(&topic, parts.pubsub.attach(Arc::new(Nobody)))
         });
-        Self { broker, parts, limits, _subscription: subscription }
+        Self { broker, parts, limits, has_gateways, _subscription: subscription }
     }
 
     /// The longest command to a device. Its packet also has a topic.

@@ -47,7 +47,7 @@ impl Own {
         let value = created.await.map_err(|error| Error::new(CRASHED, error.to_string()))??;
         *self.value.write() = Some(value);
         self.spawn_beside("app watch", Arc::clone(self).watch());
-        Ok(())
+        Ok(self.start_quote_threads()?)
     }
 
     /// Starts the functions that run by themselves. The node has joined its cluster.
@@ -65,6 +65,7 @@ impl Own {
     /// Ends the tasks, waits for all other work, and drops the value. The node has closed its sockets, but is still linked.
     pub(crate) async fn drain(&self, timeout: Duration) {
         self.stopping.cancel();
+        self.end_quote_threads();
         self.running.close();
         let drained = async {
             self.running.wait().await;
@@ -83,6 +84,7 @@ impl Own {
         self.stopping.cancel();
         let value = self.value.write().take();
         drop(self.spawn(async move { drop(value) }));
+        self.end_quote_threads();
         self.threads.end();
     }
 

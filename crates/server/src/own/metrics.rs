@@ -58,6 +58,7 @@ impl Metrics {
         recorder.describe_counter(FAILURES.into(), None, "Failures of own functions, by cause".into());
         recorder.describe_gauge(RUNNING.into(), None, "Runs of own functions, and joined own channels".into());
         recorder.describe_gauge(BLOCKED.into(), None, "Threads that an own function blocks".into());
+        recorder.describe_counter(super::quotes::UPDATES.into(), None, "Updates for own work on quotes".into());
         recorder.describe_counter(CALLS.into(), None, "Calls of own functions, by result".into());
         Self { handle: recorder.handle(), recorder: ExactLabels(recorder), known: Mutex::default() }
     }

@@ -7,6 +7,7 @@
 pub(crate) mod calls;
 mod channel;
 mod client;
+mod compute;
 mod error;
 mod events;
 mod function;
@@ -14,7 +15,9 @@ mod life;
 mod metrics;
 mod node;
 mod payload;
+mod ports;
 mod program;
+mod quotes;
 mod settings;
 mod singletons;
 mod spans;
@@ -44,6 +47,14 @@ pub use self::{
 };
 pub(crate) use self::{channel::OwnKind, settings::ApplySettings};
 use self::{events::Events, function::Functions, life::Threads, metrics::Metrics, singletons::Singletons};
+pub use self::{
+    ports::{Connection, Message, PortEntry, Session},
+    quotes::{QuotesEntry, Update},
+};
+pub(crate) use self::{
+    ports::{OwnGateway, OwnPort},
+    quotes::QuoteTap,
+};
 pub use crate::cluster::SimulatedCluster;
 use crate::{
     lifecycle::Lifecycle,
@@ -63,6 +74,8 @@ pub(crate) struct OwnParts {
     pub(crate) states: Arc<States>,
     pub(crate) traces: Option<Arc<Traces>>,
     pub(crate) lifecycle: Lifecycle,
+    pub(crate) gateway: Arc<OwnGateway>,
+    pub(crate) quote_taps: Vec<Arc<QuoteTap>>,
 }
 
 /// The own code of one node.
@@ -76,6 +89,9 @@ pub(crate) struct Own {
     metrics: Arc<Metrics>,
     events: Arc<Events>,
     singletons: Singletons,
+    publisher: quotes::Publisher,
+    /// The threads of [`Node::compute`], after its first job.
+    compute: parking_lot::Mutex<Option<crate::compute::Compute>>,
     /// Everything that the drain waits for: the supervisors of tasks, calls, deferred replies and spawned work.
     running: TaskTracker,
     call_permits: Arc<Semaphore>,
@@ -110,6 +126,8 @@ impl Own {
             functions,
             metrics,
             events,
+            publisher: quotes::Publisher::new(),
+            compute: None.into(),
             running: TaskTracker::new(),
             call_permits: Arc::new(Semaphore::new(calls::RUNNING_MAX)),
             job_permits: Arc::new(Semaphore::new(tasks::JOBS_MAX)),

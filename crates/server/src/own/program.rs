@@ -9,7 +9,8 @@ use tickwire_presence::OCCUPANCY_PREFIX;
 use tickwire_pubsub::Pattern;
 
 use super::{
-    CallEntry, Client, Error, Joined, Live, Node, Payload,
+    CallEntry, Client, Error, Joined, Live, Node, Payload, PortEntry, QuotesEntry,
+    ports::address_warnings,
     settings::{self, ApplySettings, ReadSettings},
 };
 use crate::{
@@ -36,6 +37,10 @@ pub struct Program {
     pub tasks: Vec<TaskEntry>,
     /// The functions that other nodes can call.
     pub calls: Vec<CallEntry>,
+    /// The functions that follow the updates of symbols.
+    pub quotes: Vec<QuotesEntry>,
+    /// The ports with own protocols.
+    pub ports: Vec<PortEntry>,
     /// `None` without own code. The start of the node takes the function out.
     pub(super) create: Option<Mutex<Option<Create>>>,
     settings: Option<ReadSettings>,
@@ -109,6 +114,7 @@ impl Program {
                     config.warnings.push("[app] has no effect, because this program has no own settings".to_owned());
                 }
                 config.warnings.extend(self.unused_rules(&config));
+                config.warnings.extend(address_warnings(&self.ports, &config));
                 Ok((config, apply))
             }
             (config, apply) => {
@@ -128,7 +134,9 @@ impl Program {
         let channels = self.channels.iter().map(|entry| ("channel", entry.pattern));
         let tasks = self.tasks.iter().map(|entry| (entry.kind(), entry.name));
         let calls = self.calls.iter().map(|entry| ("call", entry.name));
-        channels.chain(tasks).chain(calls)
+        let quotes = self.quotes.iter().map(|entry| ("quotes", entry.name));
+        let ports = self.ports.iter().map(|entry| ("port", entry.name));
+        channels.chain(tasks).chain(calls).chain(quotes).chain(ports)
     }
 
     fn mistakes(&self) -> Vec<Problem> {
@@ -136,6 +144,7 @@ impl Program {
         let repeated = self.names().filter(|name| !seen.insert(*name));
         let repeated = repeated.map(|(kind, name)| format!("the program has the {kind} {name:?} twice; rename one"));
         let patterns = self.channels.iter().filter_map(|entry| check_pattern(entry.pattern).err());
+        let patterns = patterns.chain(self.quotes.iter().filter_map(|entry| entry.pattern().err()));
         let problem = |message| Problem { key: String::new(), origin: Origin::Default, message };
         repeated.chain(patterns).map(problem).collect()
     }

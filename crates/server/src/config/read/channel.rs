@@ -25,11 +25,18 @@ impl Setting for Pattern {
     }
 }
 
+/// The protocols of devices that the node serves.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Gateways {
+    pub(super) has_mqtt: bool,
+    pub(super) has_own_ports: bool,
+}
+
 /// A ticker for every symbol, and rooms with the events that the generators of Phoenix use: `shout` and `new_msg` are sent to everyone else, `ping`
 /// is returned.
 ///
-/// With MQTT, topics of any other name are messages for clients with a token. Without it, there are states and documents.
-fn built_in_channels(rights: AnonymousRights, has_mqtt: bool) -> Vec<ChannelRule> {
+/// With devices, topics of any other name are messages for clients with a token. Without MQTT, there are states and documents.
+fn built_in_channels(rights: AnonymousRights, gateways: Gateways) -> Vec<ChannelRule> {
     let (join, write) = default_access(rights);
     let pattern = |text: &str| text.parse().expect("a prefix with a `*` at its end is a valid pattern");
     let broadcast = vec!["shout".to_owned(), "new_msg".to_owned()];
@@ -44,22 +51,23 @@ fn built_in_channels(rights: AnonymousRights, has_mqtt: bool) -> Vec<ChannelRule
         },
         ChannelRule { pattern: pattern("room:*"), kind: room, join, write, presence: false },
     ];
-    if has_mqtt {
-        // Devices have always been able to use names such as `state/kitchen` for messages.
-        rules.extend(["device:*", "user:*", "*"].map(|text| ChannelRule {
-            pattern: pattern(text),
-            kind: ChannelKind::Topic { offline_messages: 0 },
-            join: Access::Token,
-            write: Access::Token,
-            presence: false,
-        }));
-    } else {
+    // MQTT clients have always been able to use names such as `state/kitchen` for messages.
+    if !gateways.has_mqtt {
         let shared = [("state:*", ChannelKind::State(STATE.clone())), ("doc:*", ChannelKind::Doc(DOC))];
         rules.extend(shared.map(|(text, kind)| ChannelRule {
             pattern: pattern(text),
             kind,
             join,
             write,
+            presence: false,
+        }));
+    }
+    if gateways.has_mqtt || gateways.has_own_ports {
+        rules.extend(["device:*", "user:*", "*"].map(|text| ChannelRule {
+            pattern: pattern(text),
+            kind: ChannelKind::Topic { offline_messages: 0 },
+            join: Access::Token,
+            write: Access::Token,
             presence: false,
         }));
     }
@@ -103,7 +111,7 @@ pub(super) fn example_channels() -> Vec<ChannelRule> {
     rules.into_iter().map(rule).collect()
 }
 
-pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, has_mqtt: bool) -> Vec<ChannelRule> {
+pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, gateways: Gateways) -> Vec<ChannelRule> {
     let mut patterns = HashSet::new();
     let entries = root.sections("channel", |s| {
         let pattern = pattern(s);
@@ -135,7 +143,7 @@ pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, has_mqtt: bo
     if is_set && (own.is_empty() || !others.is_empty()) {
         return others.into_iter().map(|(rule, _)| rule).collect();
     }
-    let rules = built_in_channels(rights, has_mqtt);
+    let rules = built_in_channels(rights, gateways);
     root.record_built_in("channel", own.len(), &rules, show_channel);
     rules
 }

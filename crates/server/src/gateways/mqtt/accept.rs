@@ -30,7 +30,8 @@ use super::{
 use crate::{
     access,
     admission::{Connection, ConnectionLimiter, LimitExceeded},
-    auth::{AuthError, Identity, Principal, common_name, is_credential},
+    auth::{AuthError, Identity, Principal, common_name},
+    gateways::identify,
     lifecycle::Lifecycle,
     messages::{Hub, Place, ShownTopic, Topics, is_to_user, metrics, session_id},
     telemetry,
@@ -341,16 +342,7 @@ impl Gateway {
     async fn identify(&self, password: Option<&[u8]>, certificate: Option<String>) -> Result<Principal, Refused> {
         let live = self.hub.parts.live.load();
         let password = password.map(std::str::from_utf8).transpose().map_err(|_| Reason::BadCredentials)?;
-        let principal = match (password.filter(|password| is_credential(password)), certificate) {
-            (Some(password), _) => Box::pin(live.identify_token(password)).await?,
-            (None, Some(name)) => Principal::of_certificate(name.into()),
-            (None, None) => live.auth.anonymous(),
-        };
-        let rights = live.config.auth.anonymous;
-        match principal.identity() {
-            Identity::Anonymous if !rights.read && !rights.write => Err(Reason::NotAuthorized.into()),
-            _ => Ok(principal),
-        }
+        identify(&live, password, certificate).await?.ok_or_else(|| Reason::NotAuthorized.into())
     }
 
     /// Gives a connection to a worker.

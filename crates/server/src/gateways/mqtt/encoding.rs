@@ -35,17 +35,21 @@ fn frame(number: usize, message: &Broadcast) -> Option<&Bytes> {
 }
 
 fn merged_frame(number: usize, message: &Broadcast, n: u64) -> Option<Bytes> {
-    let payload = content(message)?;
+    encode(number, message, with_n(content(message)?, n))
+}
+
+/// The payload of an update that stands for `n` updates.
+pub(crate) fn with_n(payload: Bytes, n: u64) -> Bytes {
     if n == 1 {
-        return encode(number, message, payload);
+        return payload;
     }
     let mut merged = Vec::with_capacity(payload.len() + 24);
     append_members(&mut merged, &payload, |out| out.extend_from_slice(format!("\"n\":{n}").as_bytes()));
-    encode(number, message, merged.into())
+    merged.into()
 }
 
 /// The payload of a message. `None` if MQTT clients do not get it: the status of a ticker, and the presence of a room, would look like its messages.
-fn content(message: &Broadcast) -> Option<Bytes> {
+pub(crate) fn content(message: &Broadcast) -> Option<Bytes> {
     /// A ticker that begins again sends its value with other fields around it.
     #[derive(Deserialize)]
     struct Snapshot<'a> {

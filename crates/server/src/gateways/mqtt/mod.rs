@@ -15,7 +15,12 @@ mod publish;
 mod subscribe;
 mod websocket;
 
-pub(crate) use self::{accept::Gateway, all_tickers::AllTickers, protocol::MqttWorker};
+pub(crate) use self::{
+    accept::{Gateway, IntoTransport},
+    all_tickers::AllTickers,
+    encoding::{content, with_n},
+    protocol::MqttWorker,
+};
 
 /// The number of MQTT among the protocols of a worker.
 const PROTOCOL: tickwire_workers::ProtocolNumber = tickwire_workers::ProtocolNumber(1);

@@ -1,0 +1,188 @@
+//! Protocols that own code implements. They are a second gateway of the broker, beside MQTT.
+//!
+//! The listener accepts a connection as for MQTT. An [`OwnPort`] gives its bytes to an own function, and watches it from the runtime of the node.
+//! After the login, a [`Session`] has the subscriptions and messages of the client.
+
+mod connection;
+mod followed;
+mod message;
+mod port;
+mod session;
+
+use std::{
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use tickwire_broker::{CommandOutcome, Message as BrokerMessage, Qos, Refusal, UserDelivery, is_device_name};
+use tickwire_workers::CloseReason;
+use tokio::{runtime::Handle, sync::oneshot};
+
+pub(crate) use self::port::OwnPort;
+pub(super) use self::port::address_warnings;
+use self::session::Login;
+pub use self::{connection::Connection, message::Message, port::PortEntry, session::Session};
+use super::{Error, Node, Payload, error::INVALID_PAYLOAD};
+use crate::{
+    admission::{ConnectionLimiter, LimitExceeded},
+    lifecycle::Lifecycle,
+    messages::{COMMAND_DEADLINE_MAX, Hub},
+    streams::StreamRegistry,
+};
+
+/// The parts of the node that own protocols use.
+#[derive(Debug)]
+pub(crate) struct OwnGateway {
+    hub: Arc<Hub>,
+    streams: Arc<StreamRegistry>,
+    limiter: Arc<ConnectionLimiter>,
+    lifecycle: Lifecycle,
+    /// The runtime of the node.
+    pub(super) runtime: Handle,
+}
+
+impl Node {
+    /// Sends a command to a device at any node, and waits for its reply. The device can use MQTT or one of your ports. Of several connections, the
+    /// newest gets the command. The deadline is at most five minutes.
+    ///
+    /// # Errors
+    /// `timeout` if the device may have the command. It does not have it after `device_offline`, `device_unreachable`, `queue_full`,
+    /// `message_too_big` or `invalid_topic`.
+    pub async fn command(&self, device: &str, payload: &[u8], deadline: Duration) -> Result<Vec<u8>, Error> {
+        let gateway = &self.0.parts.gateway;
+        check_name(device)?;
+        let payload = within(payload, gateway.hub.command_bytes())?;
+        let broker = Arc::clone(&gateway.hub.broker);
+        let name = device.to_owned();
+        let deadline = deadline.min(COMMAND_DEADLINE_MAX);
+        let outcome = gateway.on_node(async move { broker.send_command(&name, payload, true, deadline).await }).await;
+        reply_of(device, outcome.unwrap_or(CommandOutcome::Timeout))
+    }
+
+    /// Sends JSON to all connections of a user, on all nodes and with any protocol. It arrives on the user's topic as `{"from": null, "payload": …}`.
+    ///
+    /// # Errors
+    /// `offline` if the user has no connection, unless `offline_messages` keeps the message. Also `queue_full`, `busy`, `shutdown`,
+    /// `message_too_big`, `invalid_payload` for bytes, and `invalid_topic` for a name with `/`, `+` or `#`.
+    pub async fn send_to_user(&self, user: &str, payload: impl Into<Payload>) -> Result<(), Error> {
+        let gateway = &self.0.parts.gateway;
+        check_name(user)?;
+        let tickwire_pubsub::Payload::Json(json) = payload.into().0 else {
+            return Err(Error::reported(INVALID_PAYLOAD, "a message to a user must be JSON"));
+        };
+        let payload = [&br#"{"from":null,"payload":"#[..], &json, b"}"].concat();
+        gateway.send_to_user(message(&format!("user/{user}"), within(&payload, gateway.hub.limits.packet_bytes)?)).await
+    }
+
+    /// Logs in a client on a socket that you have opened yourself, for example with UDP. The session counts as a connection from `peer`.
+    ///
+    /// The node does not see this client's packets, so drop the session when the client falls silent.
+    ///
+    /// # Errors
+    /// As for [`Connection::login`], and `too_many_connections` or `connections_per_address`.
+    pub async fn login(&self, token: &str, peer: SocketAddr) -> Result<Session, Error> {
+        let gateway = &self.0.parts.gateway;
+        let admitted = gateway.limiter.admit_connection(peer, Instant::now());
+        let connection = admitted.map_err(|exceeded| over_limit(exceeded, peer))?;
+        let inbox = Arc::default();
+        let login = Login { port: "app", token: token.to_owned(), certificate: None, connection, inbox };
+        gateway.on_node(Session::open(Arc::clone(gateway), login)).await?
+    }
+}
+
+impl OwnGateway {
+    /// Call it within the runtime of the node.
+    pub(crate) fn new(
+        hub: Arc<Hub>,
+        streams: Arc<StreamRegistry>,
+        limiter: Arc<ConnectionLimiter>,
+        lifecycle: Lifecycle,
+    ) -> Self {
+        Self { hub, streams, limiter, lifecycle, runtime: Handle::current() }
+    }
+
+    /// The same time as for an MQTT client.
+    fn idle_timeout_max(&self) -> Duration {
+        self.hub.limits.keep_alive_max * 3 / 2
+    }
+
+    async fn send_to_user(&self, message: BrokerMessage) -> Result<(), Error> {
+        match self.on_node(self.hub.broker.send_to_user(message)).await?.map_err(not_sent)? {
+            UserDelivery::Delivered | UserDelivery::Kept => Ok(()),
+            UserDelivery::Offline => Err(Error::new("offline", "the user has no connection")),
+        }
+    }
+
+    /// Runs work of the broker on the runtime of the node. Other clients may wait for it, so own code must neither block nor cancel it.
+    fn on_node<T, W>(&self, work: W) -> impl Future<Output = Result<T, Error>> + Send + use<T, W>
+    where
+        T: Send + 'static,
+        W: Future<Output = T> + Send + 'static,
+    {
+        let (sender, result) = oneshot::channel();
+        let tasks = &self.lifecycle.backend;
+        let ended = tasks.cancelled().clone();
+        let work = Box::pin(work);
+        let _runtime = self.runtime.enter();
+        tasks.spawn("app gateway", async move {
+            if let Some(done) = ended.run_until_cancelled(work).await {
+                // The caller may have given up.
+                let _ = sender.send(done);
+            }
+        });
+        async move { result.await.map_err(|_| closed(CloseReason::Shutdown)) }
+    }
+}
+
+fn message(topic: &str, payload: Bytes) -> BrokerMessage {
+    BrokerMessage::new(topic.into(), payload, Bytes::new(), Qos::AtLeastOnce, false)
+}
+
+/// Copies a payload unless it is too long.
+fn within(payload: &[u8], bytes_max: usize) -> Result<Bytes, Error> {
+    let bytes = payload.len();
+    if bytes > bytes_max {
+        let detail =
+            format!("the payload has {bytes} bytes, but at most {bytes_max} are allowed; see mqtt.packet_bytes");
+        return Err(Error::reported("message_too_big", detail));
+    }
+    Ok(Bytes::copy_from_slice(payload))
+}
+
+/// The name of a device or a user is one level of a topic.
+fn check_name(name: &str) -> Result<(), Error> {
+    const BYTES_MAX: usize = 1_024;
+    if name.len() > BYTES_MAX || name.contains('\0') || !is_device_name(name) {
+        let detail = format!("the name of a device or user has 1 to {BYTES_MAX} bytes, without /, + and #");
+        return Err(Error::reported("invalid_topic", detail));
+    }
+    Ok(())
+}
+
+fn reply_of(device: &str, outcome: CommandOutcome) -> Result<Vec<u8>, Error> {
+    let (code, detail) = match outcome {
+        CommandOutcome::Replied(reply) => return Ok(reply.into()),
+        CommandOutcome::Sent | CommandOutcome::Delivered | CommandOutcome::Timeout => {
+            ("timeout", "has not replied in time, but may have the command")
+        }
+        CommandOutcome::Offline => ("device_offline", "is not connected"),
+        CommandOutcome::QueueFull => ("queue_full", "has too many waiting messages"),
+        CommandOutcome::Unreachable => ("device_unreachable", "may be at a node that cannot be reached"),
+    };
+    Err(Error::new(code, format!("the device {device:?} {detail}")))
+}
+
+fn closed(reason: CloseReason) -> Error {
+    Error::new(reason.as_str(), format!("the session has ended: {reason}"))
+}
+
+fn not_sent(refusal: Refusal) -> Error {
+    Error::reported(if refusal == Refusal::NoRoom { "queue_full" } else { "busy" }, refusal.to_string())
+}
+
+fn over_limit(exceeded: LimitExceeded, peer: SocketAddr) -> Error {
+    exceeded.report(peer);
+    Error::new(exceeded.code(), exceeded.detail())
+}
