@@ -250,6 +250,12 @@ test-kubernetes: ## Test the chart and k8s/ in a real Kubernetes, which is built
 	TICKWIRE_BIN="$$(realpath "$(TARGET)/debug/tickwire")" tests/kubernetes/run \
 	  node --test --test-force-exit $(if $(ONLY),--test-name-pattern='$(ONLY)') tests/kubernetes/*.test.mjs
 
+INSTALL_TARGET ?= $(TARGET)/install
+
+.PHONY: test-install
+test-install: ## Build tickwire and the template from a git URL and from packages of the last commit, and run all four (INSTALL_TARGET=folder of the builds)
+	tests/run-install "$(INSTALL_TARGET)"
+
 CHART := deploy/helm/tickwire
 
 .PHONY: chart

@@ -27,6 +27,7 @@ mod store_releases;
 mod store_versions;
 mod supervision;
 mod symbols;
+mod template;
 mod tidy;
 mod traces;
 mod udf_history;

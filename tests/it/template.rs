@@ -1,0 +1,30 @@
+//! The template for own code has copies of some settings of the workspace. `make test-install` builds it.
+
+use std::{fs, path::Path};
+
+fn manifest(path: &str) -> toml::Table {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(path)).unwrap().parse().unwrap()
+}
+
+#[test]
+fn template_has_the_version_allocator_and_release_profile_of_the_workspace() {
+    let ours = manifest("Cargo.toml");
+    let template = manifest("template/Cargo.toml");
+    let tag = format!("v{}", ours["workspace"]["package"]["version"].as_str().unwrap());
+    assert_eq!(template["dependencies"]["tickwire"]["tag"].as_str(), Some(&*tag));
+    assert_eq!(template["dev-dependencies"]["tickwire-testing"]["tag"].as_str(), Some(&*tag));
+    assert_eq!(template["package"]["rust-version"], ours["workspace"]["package"]["rust-version"]);
+    assert_eq!(template["dependencies"]["mimalloc"], ours["workspace"]["dependencies"]["mimalloc"]);
+    assert_eq!(template["profile"]["release"], ours["profile"]["release"]);
+}
+
+/// `cargo package` refuses a dependency that has only a path.
+#[test]
+fn own_crates_depend_on_each_other_in_the_version_of_the_workspace() {
+    let workspace = &manifest("Cargo.toml")["workspace"];
+    let version = format!("={}", workspace["package"]["version"].as_str().unwrap());
+    let dependencies = workspace["dependencies"].as_table().unwrap();
+    for (name, dependency) in dependencies.iter().filter(|(_, dependency)| dependency.get("path").is_some()) {
+        assert_eq!(dependency.get("version").and_then(toml::Value::as_str), Some(&*version), "{name}");
+    }
+}
