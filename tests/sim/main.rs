@@ -26,6 +26,7 @@ mod publisher;
 mod rooms;
 mod scenarios;
 mod shared_state;
+mod singletons;
 mod takeover;
 mod watcher;
 mod world;
