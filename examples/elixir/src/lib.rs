@@ -1,0 +1,9 @@
+//! The examples of the guide `docs/elixir.md`. Each module is a whole program: its `main` would be `app().main()`.
+#![expect(missing_debug_implementations, reason = "the examples show only what a program needs")]
+
+pub mod chat;
+pub mod orders;
+pub mod presence;
+pub mod refresh;
+pub mod telemetry;
+pub mod ticker;

@@ -1,0 +1,12 @@
+//! Runs the examples on three nodes, and tests what the crate `tickwire` promises.
+#![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
+
+mod calls;
+mod channels;
+mod examples;
+mod guide;
+mod probe;
+mod processes;
+mod settings;
+mod tasks;
+mod telemetry;

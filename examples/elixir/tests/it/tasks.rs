@@ -1,0 +1,106 @@
+//! Supervised tasks, singletons, and what the drain does with them.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use serde_json::{Value, json};
+use tickwire::{App, Error};
+use tickwire_testing::{eventually, start};
+use tokio::sync::oneshot;
+
+use crate::probe::{self, Probe, Shared, failures, row_with};
+
+async fn forever(probe: Arc<Probe>) -> Result<(), Error> {
+    let _ending = probe.begin("run");
+    pending().await
+}
+
+#[tokio::test]
+async fn task_is_restarted_after_errors_and_panics_until_it_finishes() {
+    let shared = Arc::default();
+    let flaky = async |probe: Arc<Probe>| {
+        let _ending = probe.begin("run");
+        match probe.shared.log().len() {
+            1 => Err("no database".into()),
+            3 => panic!("provoked"),
+            _ => Ok(()),
+        }
+    };
+    let cluster = start(1, || probe::app(&shared).task("flaky", flaky)).await;
+    let row = row_with(&cluster, 0, "flaky", "state", "finished").await;
+    assert_eq!((&row["restarts"], &row["last_error"]), (&json!(2), &json!("panic: provoked")));
+    assert_eq!(failures(&cluster, 0, "task", "flaky", "error").await, 1.0);
+    assert_eq!(failures(&cluster, 0, "task", "flaky", "panic").await, 1.0);
+    let is_meant = |row: &Value| row["event"] == "app_failed" && row["detail"] == "task flaky: no database";
+    eventually("the event names the task", async || cluster.observe(0, "events").await.iter().any(is_meant)).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn endless_loop_is_named_and_stops_neither_sockets_nor_the_node() {
+    let shared: Arc<Shared> = Arc::default();
+    let endless = async |probe: Arc<Probe>| {
+        probe.shared.block();
+        Ok(())
+    };
+    let cluster = start(3, || probe::app(&shared).task("endless", endless)).await;
+    row_with(&cluster, 1, "endless", "state", "blocked").await;
+    assert_eq!(cluster.metric(1, r#"tickwire_app_blocked{kind="task",name="endless"}"#).await, Some(1.0));
+    let mut client = cluster.join(1, "ticker:EURUSD").await;
+    cluster.publish(0, json!({"symbol": "EURUSD", "bid": "1", "ask": "2"})).await;
+    assert_eq!(client.receive("update").await["bid"], "1");
+    cluster.stop().await;
+    shared.release();
+}
+
+#[tokio::test]
+async fn singleton_stays_on_its_node_and_ends_before_the_next_one_starts_it() {
+    let shared: Arc<Shared> = Arc::default();
+    let app = || probe::app(&shared).singleton("only", forever);
+    // The oldest node runs an older program.
+    let mut cluster = start(1, || probe::app(&shared)).await;
+    for _ in 1..=3 {
+        cluster.add(app()).await;
+    }
+    shared.logged("n1 begin run").await;
+    row_with(&cluster, 3, "only", "state", "standby").await;
+    cluster.drain(1).await;
+    shared.logged("n2 begin run").await;
+    cluster.add(app()).await;
+    cluster.drain(3).await;
+    assert_eq!(shared.log(), ["n1 begin run", "n1 end run", "n2 begin run"]);
+    cluster.kill(2).await;
+    shared.logged("n4 begin run").await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn drain_drops_tasks_and_the_value_but_waits_for_spawned_work() {
+    let shared: Arc<Shared> = Arc::default();
+    let mut cluster = start(1, || probe::app(&shared).task("forever", forever)).await;
+    shared.logged("n0 begin run").await;
+    let probe = cluster.value(0);
+    let value = Arc::downgrade(&probe);
+    let (finish, finished) = oneshot::channel();
+    let node = probe.node.clone();
+    let last = async move {
+        finished.await?;
+        // The drain would have ended by now if it did not wait.
+        tokio::time::sleep(Duration::from_millis(50)).await;
+        drop(probe.begin("last"));
+        Ok(())
+    };
+    node.spawn("last", last).unwrap();
+    let after_the_task = async {
+        shared.logged("n0 end run").await;
+        finish.send(()).unwrap();
+    };
+    tokio::join!(cluster.drain(0), after_the_task);
+    assert_eq!(shared.log(), ["n0 begin run", "n0 end run", "n0 begin last", "n0 end last"]);
+    assert!(value.upgrade().is_none(), "the value holds the node, so only the drain can free it");
+}
+
+#[tokio::test]
+#[should_panic(expected = "the program cannot start: no database")]
+async fn node_does_not_start_if_its_value_cannot_be_created() {
+    start(1, || App::<()>::new(async |_| Err("no database".into()))).await;
+}
