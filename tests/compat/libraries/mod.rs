@@ -20,7 +20,7 @@ use syn::{
 };
 
 use self::{
-    modules::{Modules, Target, is_optional, is_public, segments},
+    modules::{Modules, Target, is_hidden, is_optional, is_public, segments},
     signature::{Writer, text},
 };
 use crate::{release::List, sources};
@@ -67,7 +67,8 @@ pub(crate) fn surfaces() -> BTreeMap<String, Surface> {
 fn libraries() -> Vec<String> {
     let folders = fs::read_dir(sources::root().join("crates")).unwrap().map(|entry| entry.unwrap());
     let libraries = folders.filter(|folder| folder.path().join("src/lib.rs").is_file());
-    libraries.map(|folder| format!("tickwire-{}", folder.file_name().display())).collect()
+    let name = |folder: String| if folder == "tickwire" { folder } else { format!("tickwire-{folder}") };
+    libraries.map(|folder| name(folder.file_name().display().to_string())).collect()
 }
 
 /// The public paths of a library, each with the item that it leads to.
@@ -248,8 +249,9 @@ impl Collector<'_> {
     }
 
     fn add_associated(&mut self, path: &str, module: &str, owner: &str, part: &ImplItem) {
-        let is_listed =
-            |visibility: &Visibility, attributes: &[syn::Attribute]| is_public(visibility) && !is_optional(attributes);
+        let is_listed = |visibility: &Visibility, attributes: &[syn::Attribute]| {
+            is_public(visibility) && !is_optional(attributes) && !is_hidden(attributes)
+        };
         match part {
             ImplItem::Fn(function) if is_listed(&function.vis, &function.attrs) => {
                 let signature = self.writer(module, owner).function(&function.sig);

@@ -141,7 +141,7 @@ impl Modules {
                 Item::Mod(item) => {
                     let name = item.ident.to_string();
                     let path = format!("{module}::{name}");
-                    content.public.extend(is_public(&item.vis).then(|| name.clone()));
+                    content.public.extend((is_public(&item.vis) && !is_hidden(&item.attrs)).then(|| name.clone()));
                     match item.content {
                         Some((_, items)) => self.add(&path, items, &folder.join(name)),
                         None => {
@@ -152,7 +152,9 @@ impl Modules {
                 }
                 item => {
                     if let Some((name, visibility)) = named(&item) {
-                        content.public.extend(is_public(visibility).then(|| name.clone()));
+                        content
+                            .public
+                            .extend((is_public(visibility) && !is_hidden(attributes(&item))).then(|| name.clone()));
                         self.items.insert(format!("{module}::{name}"), item);
                     }
                 }
@@ -184,6 +186,12 @@ pub(crate) fn is_public(visibility: &Visibility) -> bool {
 /// Whether something exists only in tests or with a feature.
 pub(crate) fn is_optional(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| attribute.path().is_ident("cfg"))
+}
+
+/// Whether an item is public only for another crate of this workspace.
+pub(crate) fn is_hidden(attributes: &[Attribute]) -> bool {
+    let is_hidden = |attribute: &Attribute| attribute.parse_args::<syn::Ident>().is_ok_and(|name| name == "hidden");
+    attributes.iter().any(|attribute| attribute.path().is_ident("doc") && is_hidden(attribute))
 }
 
 fn parent(module: &str) -> Option<&str> {
