@@ -221,7 +221,9 @@ fn draw(frame: &mut Frame<'_>, model: &Model, colors: bool) {
 fn tab_line(open: View, width: u16) -> Line<'static> {
     let tab = |(number, view): (usize, &View)| {
         let style = if *view == open { Style::new().add_modifier(Modifier::REVERSED) } else { Style::new() };
-        Span::styled(format!(" {} {} ", number % 10, view.name()), style)
+        // Only the first ten lists have a digit.
+        let key = if number <= 10 { format!("{} ", number % 10) } else { String::new() };
+        Span::styled(format!(" {key}{} ", view.name()), style)
     };
     let tabs: Vec<_> = (1..).zip(View::value_variants()).map(tab).collect();
     let open = View::value_variants().iter().position(|view| *view == open).unwrap_or_default();
@@ -434,7 +436,7 @@ mod tests {
         let text = |open, width| tab_line(open, width).to_string();
         assert!(text(View::Nodes, 80).starts_with(" 1 nodes  2 sockets "));
         assert!(text(View::Nodes, 80).ends_with(" 7 queues …"), "no name is cut");
-        assert!(text(View::Events, 80).ends_with(" 0 events ") && text(View::Events, 80).chars().count() <= 80);
+        assert!(text(View::Tasks, 80).ends_with(" 0 events  tasks ") && text(View::Tasks, 80).chars().count() <= 80);
     }
 
     #[test]

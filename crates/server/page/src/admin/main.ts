@@ -7,7 +7,7 @@ import { Table } from "./table";
 import { countNodes, formatClock, otherPages, problemsOf, summarize } from "./values";
 
 /** The lists, in the order of their keys. */
-const VIEWS = ["nodes", "sockets", "users", "closed", "topics", "threads", "queues", "memory", "feeds", "events"];
+const VIEWS = ["nodes", "sockets", "users", "closed", "topics", "threads", "queues", "memory", "feeds", "events", "tasks"];
 
 const PAUSE_MS = 700;
 
@@ -202,7 +202,7 @@ for (const [index, view] of VIEWS.entries()) {
   tab.dataset.view = view;
   tab.dataset.testid = `view-${view}`;
   tab.textContent = view.charAt(0).toUpperCase() + view.slice(1);
-  tab.title = `Key ${(index + 1) % 10}`;
+  if (index < 10) tab.title = `Key ${(index + 1) % 10}`;
   tab.addEventListener("click", () => open(view));
   page.views.append(tab);
 }
