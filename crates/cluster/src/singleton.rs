@@ -36,7 +36,7 @@ tickwire_faults::mutations! {
     OlderTakesOver,
     /// After a split, both nodes continue.
     BothContinue,
-    /// A node goes on waiting for one that has died.
+    /// A node still waits for a dead node.
     DeadNodeAwaited,
 }
 
@@ -53,7 +53,7 @@ pub enum Stance {
     Runs,
 }
 
-/// What the node has to do.
+/// A step that the node must take.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// Ask a node for its stance, then call [`Singleton::answered`].
@@ -117,7 +117,7 @@ impl Singleton {
         self.state == State::Idle
     }
 
-    /// Decides what to do. Call it after each other method, when the view changes, and every [`TICK`].
+    /// Returns the next actions. Call it after each other method, when the view changes, and every [`TICK`].
     pub fn step(&mut self, view: &View, is_ready: bool, now: Instant) -> Vec<Action> {
         self.unknowing.retain(|node| view.is_alive(node));
         self.asked.retain(|node, _| view.is_alive(node));

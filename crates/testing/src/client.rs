@@ -12,7 +12,7 @@ pub struct Client {
     _socket: tickwire_client::Client,
     channel: Channel,
     response: Value,
-    /// Events that have arrived before the one that the test has waited for.
+    /// Events that have arrived while the test waited for another event.
     skipped: VecDeque<(String, Value)>,
 }
 

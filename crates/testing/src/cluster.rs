@@ -142,14 +142,14 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         list(&send(self.admin(node, Method::POST, &path).json(&arguments)).await, "nodes")
     }
 
-    /// The rows of `tickwire observe VIEW --json` for the whole cluster, such as those of `tasks` or `events`.
+    /// The rows of `tickwire observe VIEW --json` for the whole cluster. Views are `tasks`, `events`, `nodes` and so on.
     pub async fn observe(&self, node: usize, view: &str) -> Vec<Value> {
         list(&send(self.admin(node, Method::GET, &format!("/observe/{view}?limit=1000"))).await, "rows")
     }
 
     /// The value of a series in the `/metrics` of a node, such as `orders_total{side="buy"}`. Labels that you have added are sorted by name.
     ///
-    /// Own metrics and those that begin with `tickwire_app` belong to this node. Most others count for the whole process.
+    /// Own metrics and `tickwire_app_…` belong to this node. Most others count for the whole process.
     pub async fn metric(&self, node: usize, series: &str) -> Option<f64> {
         let text = send(self.admin(node, Method::GET, "/metrics")).await;
         text.lines().find_map(|line| line.strip_prefix(series)?.strip_prefix(' ')?.parse().ok())

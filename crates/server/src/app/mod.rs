@@ -126,17 +126,18 @@ impl App {
         node.persistence.load_at_start().await;
         serve(&node, public, &admin_tasks);
         node.start_housekeeping();
-        tokio::select! {
+        let has_joined = tokio::select! {
             // The drain needs the tasks that the first poll starts.
             biased;
-            () = node.join_cluster() => {}
-            () = stop.drain_requested() => {}
-        }
+            () = node.join_cluster() => true,
+            () = stop.drain_requested() => false,
+        };
         // Also before a drain: connecting devices wait for it, and it takes at most one round of answers.
         node.mqtt.hub.broker.join().await;
         let feeds = node.live.load().config.feeds.clone();
         node.feeds.replace(&feeds).await;
-        if let Some(own) = &node.own {
+        // A node that has not met the others would take the singletons.
+        if let Some(own) = node.own.as_ref().filter(|_| has_joined) {
             own.start();
         }
         if let Some(sources) = sources {

@@ -1,4 +1,4 @@
-//! Nodes in one process, linked by a simulated network. Tests use them, also those of other programs.
+//! Nodes in one process, linked by a simulated network. Our tests and `tickwire-testing` use them.
 
 use std::sync::Arc;
 

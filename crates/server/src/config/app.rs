@@ -66,7 +66,7 @@ impl AppTable {
     }
 }
 
-/// The node cannot know which settings of a program are secret. It goes by their names, and by what URLs and connection strings contain.
+/// The node cannot know which settings of a program are secret. It looks for typical words, and for the `@` of a URL with a password.
 fn may_be_secret(key: &str, node: &TreeNode) -> bool {
     let has_word = |text: &str| SECRET_WORDS.iter().any(|word| text.to_lowercase().contains(word));
     has_word(key)
@@ -202,7 +202,7 @@ impl<'de> Deserializer<'de> for Field {
         deserialize_i8 deserialize_i16 deserialize_i32 deserialize_i64 deserialize_i128 deserialize_f32
         deserialize_u8 deserialize_u16 deserialize_u32 deserialize_u64 deserialize_u128 deserialize_f64);
 
-    /// The program has not said which type it expects, so unparsed text becomes what it looks like.
+    /// The program has not said which type it expects, so the type of unparsed text is guessed.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Invalid> {
         let guessed = match &self.node.item {
             Item::Raw(text) => text.parse().ok().map(Item::Bool).or_else(|| self.number()),

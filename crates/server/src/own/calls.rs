@@ -50,7 +50,7 @@ pub trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Whether operators may run it with `tickwire call`.
     const OPERATORS: bool = false;
 
-    /// What the function returns.
+    /// The result of the function.
     type Answer: Serialize + DeserializeOwned + Send + 'static;
 }
 
@@ -60,7 +60,7 @@ pub trait Call: Serialize + DeserializeOwned + Send + Sync + 'static {
 pub struct Answer<T> {
     /// The name of the node.
     pub node: String,
-    /// What the function has returned there, or one of the errors of [`Node::call`].
+    /// The result of the function there, or one of the errors of [`Node::call`].
     pub result: Result<T, Error>,
 }
 

@@ -1,4 +1,4 @@
-//! Publishes the events of own code among those of the cluster.
+//! Publishes the events of own code as events of the cluster.
 
 use std::{
     collections::BTreeMap,
@@ -47,7 +47,7 @@ impl Events {
 impl Node {
     /// Publishes an event for operators, on the topic `events:cluster` and in `tickwire observe events`.
     ///
-    /// Each name is published at most once a second. The `count` of the next event includes those that were left out.
+    /// Each name is published at most once a second. The `count` of the next event includes the skipped ones.
     pub fn event(&self, name: &'static str, detail: impl Display) {
         let events = &self.0.events;
         let throttle = || Throttle::new(Duration::from_secs(1));

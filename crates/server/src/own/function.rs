@@ -42,7 +42,7 @@ pub(super) struct Functions {
     events: Arc<Events>,
 }
 
-/// A channel, task or call of the program, with what has happened to it on this node.
+/// A channel, task or call of the program, with its state on this node.
 pub(super) struct Function {
     kind: &'static str,
     name: &'static str,

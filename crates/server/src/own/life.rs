@@ -50,7 +50,7 @@ impl Own {
         Ok(self.start_quote_threads()?)
     }
 
-    /// Starts the functions that run by themselves. The node has joined its cluster.
+    /// Starts the functions that need no caller. The node has joined its cluster.
     pub(crate) fn start(self: &Arc<Self>) {
         self.joined.cancel();
         self.start_tasks();

@@ -215,7 +215,7 @@ impl Histogram {
 }
 
 impl Node {
-    /// A counter in the `/metrics` of this node. Its name should begin with that of your program, and end with `_total`.
+    /// A counter in the `/metrics` of this node. Begin its name with the name of your program, and end it with `_total`.
     ///
     /// A program can have 10,000 series on a node. Further ones are logged and left out, and so are names that begin with `tickwire_`, `process_`
     /// or `http_request`.

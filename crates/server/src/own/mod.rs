@@ -1,7 +1,7 @@
 //! Own code: the channels, tasks and calls that a program adds to its nodes. The crate `tickwire` exports the public items, and only that crate may
 //! use them from here.
 //!
-//! A [`Program`] lists the functions. [`Own`] runs them on one node, each within a [`Function`](function::Function), which catches its panics and
+//! A [`Program`] lists the functions. `Own` runs them on one node, each within a `Function`, which catches its panics and
 //! notices when it blocks. A node whose program adds nothing has no `Own`.
 
 pub(crate) mod calls;

@@ -59,7 +59,7 @@ impl Node {
         }
     }
 
-    /// Who is on a topic with `presence = true`, in the whole cluster. It has the form of the event `presence_state`: an object with a key for each
+    /// The users on a topic with `presence = true`, in the whole cluster. It has the form of the event `presence_state`: an object with a key for each
     /// user.
     #[must_use]
     pub fn presence(&self, topic: &str) -> Payload {

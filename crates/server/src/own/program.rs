@@ -26,7 +26,7 @@ pub type OwnFuture<T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send>>;
 
 type Create = Box<dyn FnOnce(Node) -> OwnFuture<Value> + Send>;
 
-/// What a program adds to one node. The default adds nothing.
+/// The functions that a program adds to one node. The default adds nothing.
 #[derive(Default)]
 pub struct Program {
     /// The version of the program.

@@ -92,7 +92,7 @@ impl Request for AskForSingleton {
         Some(match server_singleton::Stance::try_from(pb::ServerSingleton::decode(body).ok()?.stance) {
             Ok(server_singleton::Stance::Unknown) => Stance::Unknown,
             Ok(server_singleton::Stance::Yields) => Stance::Yields,
-            // The stance of a newer version is no consent.
+            // The stance of a newer version must not count as consent.
             Ok(server_singleton::Stance::Precedes) | Err(_) => Stance::Precedes,
             Ok(server_singleton::Stance::Runs) => Stance::Runs,
         })
