@@ -240,7 +240,7 @@ test-chart: ## Test the Helm chart and the plain manifests: schemas, rules, runn
 	TICKWIRE_BIN="$$(realpath "$(TARGET)/debug/tickwire")" node --test $(if $(ONLY),--test-name-pattern='$(ONLY)') tests/chart/*.test.mjs
 
 .PHONY: test-kubernetes
-test-kubernetes: ## Test the chart and k8s/ in a real Kubernetes, which is built first: half an hour, later ten minutes (as root; ONLY=pattern)
+test-kubernetes: ## Test the chart and k8s/ in a real Kubernetes: ten minutes (as root; ONLY=pattern)
 	@$(NETWORK_TOOLS)
 	@tests/install-kube-tools "$(TARGET)/tools"
 	@tests/install-kubernetes "$(TARGET)/tools"

@@ -1,8 +1,9 @@
 // A publisher that sends rising numbers through a Service, and clients that must receive each of them.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
-import { randomUUID } from "node:crypto";
+import { randomBytes, randomUUID } from "node:crypto";
 import { once } from "node:events";
+import { get } from "node:http";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "../clients/eventually.mjs";
@@ -27,6 +28,47 @@ class Watcher {
       // If the new owner of a symbol stops during a handover, a third node opens a new epoch with the last value, and sends a snapshot.
       if (event === "snapshot" && this.updates.length > 0) this.updates.push({ ...payload.quote, epoch: payload.epoch, begins: true });
     });
+  }
+}
+
+const UPGRADE = { connection: "upgrade", upgrade: "websocket", "sec-websocket-version": "13", "sec-websocket-key": randomBytes(16).toString("base64") };
+const PING = Buffer.from([0x89, 0x80, 0, 0, 0, 0]);
+
+/** Many sockets that join nothing, and reconnect when they are closed. */
+export class Crowd {
+  #sockets = new Set();
+  #ends = false;
+  #pings = setInterval(() => this.#sockets.forEach((socket) => socket.write(PING)), 20_000);
+
+  constructor(address, size) {
+    this.address = address;
+    /** How often each client was asked to reconnect. */
+    this.moves = Array.from({ length: size }, () => 0);
+    for (const client of this.moves.keys()) this.#connect(client);
+  }
+
+  #connect(client) {
+    if (this.#ends) return;
+    const again = () => setTimeout(() => this.#connect(client), 50);
+    const request = get(`http://${this.address}/socket/websocket?vsn=2.0.0`, { headers: UPGRADE, agent: false });
+    request.on("error", again).on("response", (refusal) => refusal.resume().on("close", again));
+    request.on("upgrade", (_, socket) => {
+      this.#sockets.add(socket);
+      socket.on("error", () => socket.destroy());
+      socket.on("close", () => this.#sockets.delete(socket) && again());
+      socket.on("data", (frames) => {
+        if (!frames.includes("max_connection_age")) return;
+        this.moves[client] += 1;
+        socket.destroy();
+      });
+      if (this.#ends) socket.destroy();
+    });
+  }
+
+  leave() {
+    this.#ends = true;
+    clearInterval(this.#pings);
+    for (const socket of this.#sockets) socket.destroy();
   }
 }
 

@@ -42,12 +42,12 @@ export class ControlPlane {
     }));
     this.#write("Corefile", `.:53 {\n bind ${ADDRESS}\n errors\n kubernetes cluster.local {\n  kubeconfig kubeconfig\n }\n}\n`);
 
-    this.run("etcd", "--data-dir=etcd", "--unsafe-no-fsync", "--log-level=warn");
+    this.run("etcd", "--data-dir=etcd", "--unsafe-no-fsync", "--logger=zap", "--log-level=warn");
     await this.startApi();
     const common = ["--kubeconfig=kubeconfig", "--leader-elect=false", "--secure-port=0"];
     // Nothing renews the leases of the nodes, so they get a long grace period.
     this.run("kube-controller-manager", ...common, "--root-ca-file=apiserver.crt", "--service-account-private-key-file=accounts.key",
-      "--node-monitor-grace-period=24h");
+      "--node-monitor-grace-period=24h", "--horizontal-pod-autoscaler-sync-period=3s");
     this.run("kube-scheduler", ...common);
     this.run("coredns", "-conf=Corefile");
     this.run("kubectl", "proxy", "--port=8001");

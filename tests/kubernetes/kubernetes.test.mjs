@@ -9,9 +9,10 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { CHART, ROOT, TOOLS } from "../chart/manifests.mjs";
 import { definitions } from "../chart/modules.mjs";
 import { eventually } from "../clients/eventually.mjs";
-import { Traffic } from "./clients.mjs";
+import { Crowd, Traffic } from "./clients.mjs";
 import { ADDRESS, ControlPlane } from "./control-plane.mjs";
 import { Kubelet } from "./kubelet.mjs";
+import { gaugeOf, MetricsApi } from "./metrics-api.mjs";
 
 /** The last version in a file. */
 const version = (pattern, ...file) => [...readFileSync(join(...file), "utf8").matchAll(pattern)].at(-1)[1];
@@ -114,10 +115,11 @@ const united = (count, discovery = "kubernetes") =>
     return pods;
   }, { what: `${count} nodes are one server`, within: 60_000 });
 
+const serviceAddress = async () => `${(await plane.api("GET", "/api/v1/namespaces/market/services/quotes-tickwire")).spec.clusterIP}:4000`;
+
 /** Runs `action` while numbers are published through the Service. Clients must not lose any of them. Returns their longest time without an update. */
 async function underLoad(action) {
-  const { clusterIP } = (await plane.api("GET", "/api/v1/namespaces/market/services/quotes-tickwire")).spec;
-  const traffic = new Traffic(`${clusterIP}:4000`, key, 4);
+  const traffic = new Traffic(await serviceAddress(), key, 4);
   try {
     await traffic.start();
     await action();
@@ -202,6 +204,51 @@ describe("a running release", () => {
       assert.match(drains.map(({ stderr }) => stderr).join(""), /Cannot evict pod as it would violate the pod's disruption budget/);
       assert.deepEqual((await united(3)).map(({ spec }) => spec.nodeName), ["machine-c", "machine-c", "machine-c"]);
     });
+  });
+});
+
+describe("a release with autoscaling", () => {
+  const GAUGE = "tickwire_connections";
+  const metrics = new MetricsApi(plane, GAUGE);
+
+  before(async () => {
+    await machines();
+    await metrics.start();
+    await quietly(release("install", CHART, `--values=${VALUES}`, `--values=${join(import.meta.dirname, "autoscaling-values.yaml")}`, "--wait", "--timeout=2m"));
+  });
+  after(async () => {
+    await release("uninstall", "--wait");
+    await metrics.stop();
+  });
+
+  /** Waits until at least this many sockets are open, and no node has more than 110 % of the average. Returns the sockets of each node. */
+  const balanced = (least) =>
+    eventually(async () => {
+      const sockets = await Promise.all((await nodes()).map((pod) => gaugeOf(pod, GAUGE)));
+      const total = sockets.reduce((sum, own) => sum + own);
+      assert.ok(total >= least && Math.max(...sockets) <= (1.1 * total) / sockets.length, `${sockets}`);
+      return sockets;
+    }, { what: "the sockets are balanced", within: 90_000 });
+
+  test("the autoscaler adds a node for many sockets, some of them move to it, and it is removed again", async (t) => {
+    await united(2);
+    await underLoad(async () => {
+      const crowd = new Crowd(await serviceAddress(), 600);
+      try {
+        await united(3);
+        // The first two nodes were new too, and may have moved some clients.
+        crowd.moves.fill(0);
+        const sockets = await balanced(600);
+        t.diagnostic(`sockets: ${sockets}; ${crowd.moves.filter(Boolean).length} of 600 clients have moved`);
+        assert.equal(Math.max(...crowd.moves), 1);
+      } finally {
+        crowd.leave();
+      }
+      await united(2);
+    });
+    const events = await market("get", "events", "--field-selector=reason=SuccessfulRescale");
+    assert.match(events, /New size: 3; reason: pods metric tickwire_connections above target/);
+    assert.match(events, /New size: 2; reason: All metrics below target/);
   });
 });
 
