@@ -40,6 +40,8 @@ async fn pass_on(client: usize, port: TcpListener, balancer: Arc<Mutex<RoundRobi
         let (mut front, _) = port.accept().await.unwrap();
         let node = balancer.lock().unwrap().choose(client);
         let mut back = TcpStream::connect(node).await.unwrap();
+        front.set_nodelay(true).unwrap();
+        back.set_nodelay(true).unwrap();
         // Either side may reset the connection.
         let _ = tokio::io::copy_bidirectional(&mut front, &mut back).await;
     }
@@ -70,9 +72,10 @@ async fn new_node_gets_its_share_and_no_client_moves_twice_or_misses_an_update()
     scene.wait_for_updates().await;
 
     let place = Place::free();
+    // No client reconnects before the new node is ready.
+    balancer.lock().unwrap().nodes.push(place.http);
     let new = scene.cluster.add(place, None);
     scene.cluster.ready(new).await;
-    balancer.lock().unwrap().nodes.push(place.http);
     eventually("no node has more than 110 % of the average", async || {
         let mut sockets = Vec::new();
         for node in scene.cluster.running() {
