@@ -12,3 +12,6 @@ mod quotes;
 mod settings;
 mod tasks;
 mod telemetry;
+// The template is not a member of the workspace, so its test runs here.
+#[path = "../../../../template/src/app.rs"]
+mod template;
