@@ -244,8 +244,10 @@ readinessProbe:
 - name: TICKWIRE_LISTEN__{{ $listener }}
   value: "{{ $values.bindAddress }}:{{ $port }}"
 {{- end }}
-{{- if and $values.autoscaling.enabled (not (include "tickwire.hasOwnMaxAge" .)) }}
-# Images up to 0.3.0 have no balance. They would refuse this key in the file, but they ignore the variable and keep the maximum age.
+{{- $image := include "tickwire.image" (dict "root" .root "override" .image) }}
+{{- $isCurrent := hasSuffix (printf ":%s" .root.Chart.AppVersion | replace "+" "_") $image }}
+{{- if and $values.autoscaling.enabled $isCurrent (not (include "tickwire.hasOwnMaxAge" .)) }}
+# Images up to 0.3.0 refuse this key, so only the image of the chart's version gets it. It is not in the file, which old pods also read during an upgrade.
 - name: TICKWIRE_BALANCE__REPLACES_MAX_AGE
   value: "true"
 {{- end }}

@@ -332,7 +332,7 @@ tests:
     asserts:
       - notMatchRegex: {path: "data['tickwire.toml']", pattern: max_connection_age}
 
-  - it: leaves sockets to the balance with autoscaling, in a way that older images accept
+  - it: leaves sockets to the balance with autoscaling
     template: nodes.yaml
     set: {autoscaling.enabled: true}
     asserts:
@@ -351,6 +351,14 @@ tests:
   - it: keeps a maximum age from the environment for sockets
     template: nodes.yaml
     set: {autoscaling.enabled: true, extraEnv: [{name: TICKWIRE_LIMITS__MAX_CONNECTION_AGE, value: 30m}]}
+    asserts: *socketsKeepTheirAge
+  - it: keeps the maximum age for another version, which may refuse the setting
+    template: nodes.yaml
+    set: {autoscaling.enabled: true, image.tag: 0.3.0}
+    asserts: *socketsKeepTheirAge
+  - it: keeps the maximum age for a digest, whose version is unknown
+    template: nodes.yaml
+    set: {autoscaling.enabled: true, image.digest: "sha256:0000000000000000000000000000000000000000000000000000000000000000"}
     asserts: *socketsKeepTheirAge
   - it: does not override balance.replaces_max_age
     template: nodes.yaml
