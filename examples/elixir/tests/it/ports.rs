@@ -190,7 +190,7 @@ async fn device_learns_why_the_node_closes_its_connection() {
 /// A function blocks its thread here, until the test arrives too.
 struct Gate(Arc<Barrier>);
 
-/// A protocol in which the server speaks first. The client's first byte chooses what the function does.
+/// A protocol in which the server speaks first. The client's first byte chooses the next step.
 async fn greeter(gate: Arc<Gate>, mut connection: Connection) -> Result<(), Error> {
     connection.write_all(connection.peer().ip().to_string().as_bytes()).await?;
     connection.flush().await?;
@@ -308,5 +308,26 @@ async fn udp_gateway_delivers_across_nodes_and_logs_missed_messages() {
     let logs = cluster.call(1, "missed", Value::Null).await;
     let missed: Vec<_> = logs.iter().flat_map(|log| log["answer"].as_array().unwrap()).collect();
     assert_eq!(missed, ["ann to bob (offline): are you there?"]);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn session_without_a_connection_unsubscribes_and_ends_with_the_drain() {
+    let mut cluster = start_with(3, &[PORT], tcp_gateway::app).await;
+    let peer = cluster.address(0);
+    let mut reader = cluster.value(0).login(&cluster.token(json!({"sub": "ann"})), peer).await.unwrap();
+    let mut writer = cluster.value(1).login(&cluster.token(json!({"sub": "bob"})), peer).await.unwrap();
+    for topic in ["news/old", "news/new", "ticker/EURUSD"] {
+        reader.subscribe(topic).await.unwrap();
+    }
+    reader.unsubscribe("news/old");
+    reader.unsubscribe("ticker/EURUSD");
+    cluster.publish(0, json!({"symbol": "EURUSD", "bid": "1.10"})).await;
+    for topic in ["news/old", "news/new"] {
+        writer.publish(topic, b"").await.unwrap();
+    }
+    assert_eq!(reader.receive().await.unwrap().topic(), "news/new");
+    let (end, ()) = tokio::join!(timeout(PATIENCE, reader.receive()), cluster.drain(0));
+    assert_eq!(end.unwrap().unwrap_err().code(), "shutdown");
     cluster.stop().await;
 }

@@ -1,4 +1,4 @@
-//! Protocols that own code implements. They are a second gateway of the broker, beside MQTT.
+//! Protocols that own code implements. Like MQTT, they are a gateway of the broker.
 //!
 //! The listener accepts a connection as for MQTT. An [`OwnPort`] gives its bytes to an own function, and watches it from the runtime of the node.
 //! After the login, a [`Session`] has the subscriptions and messages of the client.
@@ -88,7 +88,9 @@ impl Node {
         let connection = admitted.map_err(|exceeded| over_limit(exceeded, peer))?;
         let inbox = Arc::default();
         let login = Login { port: "app", token: token.to_owned(), certificate: None, connection, inbox };
-        gateway.on_node(Session::open(Arc::clone(gateway), login)).await?
+        let mut session = gateway.on_node(Session::open(Arc::clone(gateway), login)).await??;
+        session.drain = Some(Box::pin(gateway.lifecycle.frontend.cancelled().clone().cancelled_owned()));
+        Ok(session)
     }
 }
 

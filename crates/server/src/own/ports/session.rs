@@ -22,6 +22,7 @@ use tickwire_mqtt::Reason;
 use tickwire_timing::RateLimit;
 use tickwire_workers::CloseReason;
 use tokio::{sync::Notify, time::Sleep};
+use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::{
     Message, OwnGateway, closed,
@@ -53,6 +54,8 @@ pub struct Session {
     rate_used_until: Instant,
     /// Wakes the session when its token expires.
     expiry: Option<Pin<Box<Sleep>>>,
+    /// Ends a session without a connection when the node closes its sockets.
+    pub(super) drain: Option<Pin<Box<WaitForCancellationFutureOwned>>>,
 }
 
 /// A client that asks for a session.
@@ -164,6 +167,7 @@ impl Session {
             followed: FollowedTopics::default(),
             is_brokers_turn: true,
             rate_used_until: Instant::now(),
+            drain: None,
             expiry: expires_at.map(|at| Box::pin(tokio::time::sleep_until(at.into()))),
         })
     }
@@ -270,6 +274,9 @@ impl Session {
         self.client.inbox.receiver.register(context.waker());
         if self.expiry.as_mut().is_some_and(|expiry| expiry.as_mut().poll(context).is_ready()) {
             self.client.inbox.end(CloseReason::TokenExpired);
+        }
+        if self.drain.as_mut().is_some_and(|drain| drain.as_mut().poll(context).is_ready()) {
+            self.client.inbox.end(CloseReason::Shutdown);
         }
         self.client.check_open()?;
         for _ in 0..2 {

@@ -1,4 +1,4 @@
-//! Decides what the thread of one function does next, and when the state of a symbol can move. It does no I/O.
+//! Chooses the next job for the thread of one function, and the time at which a state can move. It does no I/O.
 //!
 //! Each symbol has at most one waiting update, so the queue is never longer than the number of symbols. Symbols take turns in the order of their
 //! oldest waiting updates. States that must move come first.

@@ -42,7 +42,7 @@ impl QuoteTap {
         Self {
             entry: entry.clone(),
             symbols: entry.pattern().expect("`load` has checked the patterns"),
-            // The prefix keeps the names apart from those of built-in taps. This happens once for each function and node.
+            // The prefix avoids the names of built-in taps. This happens once for each function and node.
             state_name: format!("app:{}", entry.name).leak(),
             queue: Arc::new(Mutex::new(Some(SymbolQueue::default()))),
             changed: Condvar::new(),

@@ -1,4 +1,4 @@
-//! The update that own code gets, and the merging of those that wait.
+//! The update that own code gets, and the merging of waiting updates.
 
 use serde::{Deserialize, Serialize};
 use tickwire_market::{Decimal, Symbol, TapUpdate};
