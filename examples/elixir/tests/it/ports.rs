@@ -331,3 +331,15 @@ async fn session_without_a_connection_unsubscribes_and_ends_with_the_drain() {
     assert_eq!(end.unwrap().unwrap_err().code(), "shutdown");
     cluster.stop().await;
 }
+
+#[tokio::test]
+#[should_panic(expected = "listen.app_tls: needs a certificate")]
+async fn port_with_tls_needs_a_certificate() {
+    start_with(1, &["listen.app_tls.gateway=127.0.0.1:0"], tcp_gateway::app).await;
+}
+
+#[tokio::test]
+#[should_panic(expected = r#"listen.app: gateway = "7000" is not an address:port"#)]
+async fn wrong_address_is_named_by_its_port() {
+    start_with(1, &["listen.app.gateway=7000"], tcp_gateway::app).await;
+}

@@ -6,10 +6,22 @@ use std::{
     time::Duration,
 };
 
+use opentelemetry_proto::tonic::{
+    collector::trace::v1::{
+        ExportTraceServiceRequest, ExportTraceServiceResponse,
+        trace_service_server::{TraceService, TraceServiceServer},
+    },
+    trace::v1::Span,
+};
 use serde_json::Value;
 use tickwire::{App, Error, Node, Update, json};
 use tickwire_examples::aggregator;
-use tickwire_testing::{Cluster, eventually, start};
+use tickwire_testing::{Cluster, eventually, start, start_with};
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
+use tonic::{
+    Request, Response, Status,
+    transport::{Server, server::TcpIncoming},
+};
 
 /// The function of a [`Probe`] panics at this price, returns an error at the next one, and so on.
 const PANIC: f64 = 101.0;
@@ -202,5 +214,46 @@ async fn computation_returns_its_result_and_its_panic_is_named() {
     assert_eq!(crashed.code(), "crashed");
     assert_eq!(node.compute("risk", || 6 * 7).await, Ok(42));
     assert_eq!(row(&cluster, 1, "risk").await["last_error"], "panic: on purpose");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+#[should_panic(expected = r#"the program's quotes "smooth" have the pattern "*USD""#)]
+async fn pattern_is_a_symbol_or_a_prefix() {
+    start(1, || App::new(async |_| Ok(())).quotes("smooth", "*USD", |(), (): &mut (), _| Ok(()))).await;
+}
+
+struct Spans(Arc<Mutex<Vec<Span>>>);
+
+#[tonic::async_trait]
+impl TraceService for Spans {
+    async fn export(
+        &self,
+        request: Request<ExportTraceServiceRequest>,
+    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        let scopes = request.into_inner().resource_spans.into_iter().flat_map(|resource| resource.scope_spans);
+        self.0.lock().unwrap().extend(scopes.flat_map(|scope| scope.spans));
+        Ok(Response::new(ExportTraceServiceResponse::default()))
+    }
+}
+
+#[tokio::test]
+async fn trace_of_a_quote_continues_in_the_function_and_its_result() {
+    let spans = Arc::<Mutex<Vec<Span>>>::default();
+    let incoming = TcpIncoming::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let endpoint = format!("otel.endpoint=http://{}", incoming.local_addr().unwrap());
+    let server = Server::builder().add_service(TraceServiceServer::new(Spans(Arc::clone(&spans))));
+    let _collecting = AbortOnDropHandle::new(TaskTracker::new().spawn(server.serve_with_incoming(incoming)));
+    let cluster = start_with(3, &[&endpoint, "otel.sample=1"], aggregator::app).await;
+    let mut client = cluster.join(1, "ticker:EURUSD.FAIR").await;
+    cluster.publish(0, quote("EURUSD", 1.0)).await;
+    assert_eq!(client.receive("update").await["last"], "1.00000");
+    let has_chain = async || {
+        let spans = spans.lock().unwrap();
+        let parent = |span: &Span| spans.iter().find(|parent| parent.span_id == span.parent_span_id);
+        let calls = spans.iter().filter(|span| span.name == "deliver").filter_map(parent);
+        calls.filter(|call| call.name == "smooth").filter_map(parent).count() > 0
+    };
+    eventually("a delivery follows from the call, and the call from the request", has_chain).await;
     cluster.stop().await;
 }
