@@ -46,7 +46,7 @@ pub(super) struct Metrics {
 #[derive(Default)]
 struct Known {
     types: BTreeMap<&'static str, &'static str>,
-    hashes: BTreeSet<u64>,
+    series: BTreeSet<(&'static str, Vec<Label>)>,
 }
 
 impl Metrics {
@@ -77,7 +77,7 @@ impl Metrics {
     }
 
     /// Checks whether the program may use a series.
-    fn admit(&self, name: &'static str, kind: &'static str, key: &Key) -> Result<(), String> {
+    fn admit(&self, name: &'static str, kind: &'static str, labels: &[Label]) -> Result<(), String> {
         if RESERVED.iter().any(|prefix| name.starts_with(prefix)) {
             return Err(format!("{name} begins like the metrics of the node; begin it with the name of your program"));
         }
@@ -86,10 +86,11 @@ impl Metrics {
         if first != kind {
             return Err(format!("{name} is a {first}, so it cannot also be a {kind}"));
         }
-        if known.hashes.len() >= SERIES_MAX && !known.hashes.contains(&key.get_hash()) {
+        let series = (name, labels.to_vec());
+        if known.series.len() >= SERIES_MAX && !known.series.contains(&series) {
             return Err(format!("{name} would exceed the limit of {SERIES_MAX} series; use fewer values of labels"));
         }
-        known.hashes.insert(key.get_hash());
+        known.series.insert(series);
         Ok(())
     }
 }
@@ -136,7 +137,7 @@ impl<H> Series<H> {
     ) -> Option<&H> {
         let handle = self.handle.get_or_init(|| {
             let key = Key::from_parts(self.name, self.labels.clone());
-            let admitted = self.metrics.admit(self.name, kind, &key);
+            let admitted = self.metrics.admit(self.name, kind, &self.labels);
             let refused = |reason: String| telemetry::refused("metric_refused", "own metric refused", &reason);
             admitted.map_err(refused).ok().map(|()| register(&self.metrics.recorder, &key, &SOURCE))
         });
