@@ -1,6 +1,7 @@
 // Two clients of stock phoenix.js use the example `presence` on different nodes. A test in examples/elixir starts the nodes and runs this file.
 import assert from "node:assert/strict";
 import { LongPoll, Presence, Socket } from "phoenix18";
+import WebSocket from "ws";
 import { eventually } from "./eventually.mjs";
 
 /** The status and the response of a join or a push. */

@@ -68,6 +68,13 @@ impl Call for Count {
     type Answer = u64;
 }
 
+async fn log_limits(desk: Arc<Desk>) -> Result<(), Error> {
+    loop {
+        let settings = desk.settings.reloaded().await;
+        tracing::info!(amount_max = settings.amount_max, "limits in force");
+    }
+}
+
 async fn add_up(desk: Arc<Desk>) -> Result<(), Error> {
     loop {
         let counts = desk.node.call_all(&Count, Duration::from_secs(1)).await;
@@ -82,6 +89,7 @@ pub fn app() -> App<Desk> {
     App::with_settings(async |node, settings| Ok(Desk { node, settings, orders: AtomicU64::new(0) }))
         .version(env!("CARGO_PKG_VERSION"))
         .channel("orders:*", join)
+        .task("log limits", log_limits)
         .singleton("add up", add_up)
         .call(async |desk, Count| Ok(desk.orders.load(Relaxed)))
 }

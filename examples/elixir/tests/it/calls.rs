@@ -150,7 +150,11 @@ async fn operators_need_a_key_and_reach_only_calls_that_are_meant_for_them() {
     let http = reqwest::Client::builder().no_proxy().build().unwrap();
     let request = || http.post(format!("http://{}/calls/provoke?node=n1", cluster.port(0, "admin")));
     assert_eq!(request().body("\"name\"").send().await.unwrap().status(), 401);
-    assert_eq!(request().bearer_auth(cluster.token(json!({}))).send().await.unwrap().status(), 403);
+    assert_eq!(
+        request().bearer_auth(cluster.token(json!({}))).send().await.unwrap().status(),
+        401,
+        "a token is not a key"
+    );
     let malformed: Value = request().bearer_auth(KEY).body("{").send().await.unwrap().json().await.unwrap();
     assert_eq!(malformed["nodes"][0]["result"], "invalid_arguments");
     cluster.stop().await;

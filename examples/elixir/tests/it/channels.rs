@@ -88,10 +88,10 @@ async fn errors_become_replies_and_only_operators_read_their_text() {
     let cluster = start(1, || app(&shared)).await;
     let mut client = cluster.join(0, "own:a").await;
     for (event, response) in [
-        ("fail", json!({"reason": "failed"})),
         ("reserved", json!({"reason": "invalid_event"})),
         ("elsewhere", json!({"reason": "unmatched_topic"})),
         ("other", json!({"unknown": "other"})),
+        ("fail", json!({"reason": "failed"})),
     ] {
         assert_eq!(client.push(event, json!({})).await, Err(response));
     }

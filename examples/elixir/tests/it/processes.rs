@@ -4,7 +4,6 @@ use std::{
     fs,
     net::{TcpListener, UdpSocket},
     path::PathBuf,
-    process::Stdio,
 };
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -76,14 +75,10 @@ impl Process {
     }
 }
 
-/// Ports that are free for TCP and UDP.
-fn free_ports() -> [u16; 3] {
-    let bind = || {
-        let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-        UdpSocket::bind(tcp.local_addr().unwrap()).is_ok().then_some(tcp)
-    };
-    let listeners: Vec<_> = std::iter::repeat_with(bind).flatten().take(3).collect();
-    std::array::from_fn(|index| listeners[index].local_addr().unwrap().port())
+/// A port that is free for TCP and UDP.
+fn free_port() -> u16 {
+    let mut addresses = std::iter::repeat_with(|| TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap());
+    addresses.find(|address| UdpSocket::bind(address).is_ok()).unwrap().port()
 }
 
 #[tokio::test]
@@ -118,18 +113,17 @@ async fn program_without_settings_warns_of_them_and_masks_what_may_be_secret() {
 #[tokio::test]
 async fn three_processes_answer_calls_reload_and_move_their_singleton() {
     let folder = Folder::new();
-    let ports = free_ports();
+    let seed = free_port();
     let common = format!(
         "listen = {{http = '127.0.0.1:0', grpc = '127.0.0.1:0', admin = '127.0.0.1:0'}}
-        cluster = {{discovery = 'static', seeds = ['127.0.0.1:{}'], secret = 'a-secret-of-thirty-two-bytes-or-more'}}
+        cluster = {{discovery = 'static', seeds = ['127.0.0.1:{seed}'], secret = 'a-secret-of-thirty-two-bytes-or-more'}}
         drain = {{delay = '0s', spread = '0s'}}
-        auth.key = [{{name = 'ops', secret = '{KEY}', scopes = ['admin']}}]\n",
-        ports[0]
+        auth.key = [{{name = 'ops', secret = '{KEY}', scopes = ['admin']}}]\n"
     );
     folder.configure(&common);
-    let a = folder.serve("a", ports[0]).await;
-    let mut b = folder.serve("b", ports[1]).await;
-    let c = folder.serve("c", ports[2]).await;
+    let a = folder.serve("a", seed).await;
+    let mut b = folder.serve("b", 0).await;
+    let c = folder.serve("c", 0).await;
     a.logged("singleton starts").await;
     let all = (Some(0), "NODE  RESULT  ANSWER\na     ok      0\nb     ok      0\nc     ok      0\n".to_owned());
     eventually("all nodes answer", async || folder.run(&["call", "count", "--admin", &c.admin]).await == all).await;
@@ -144,7 +138,8 @@ async fn three_processes_answer_calls_reload_and_move_their_singleton() {
     assert!(c.logged("cannot reload").await.to_string().contains("app.amount_max"));
     folder.configure(&format!("{common}app.amount_max = 5"));
     c.signal(Signal::HUP);
-    eventually("the change is logged", async || c.log().contains("app.amount_max: unset -> 5")).await;
+    let logged = c.logged("limits in force").await;
+    assert_eq!((&logged["amount_max"], &logged["span"]["function"]), (&json!(5), &json!("log limits")));
 
     a.signal(Signal::KILL);
     b.logged("singleton starts").await;
@@ -163,7 +158,12 @@ async fn stock_phoenix_client_uses_an_own_channel() {
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/clients/own-channel.mjs");
     let mut node = Command::new("node");
     node.arg(script).arg(json!([client(0, "ann"), client(2, "bob")]).to_string());
-    let output = node.stderr(Stdio::inherit()).kill_on_drop(true).output().await.unwrap();
-    assert_eq!(String::from_utf8_lossy(&output.stdout), "WebSocket ok\nLongPoll ok\n");
+    let output = node.kill_on_drop(true).output().await.unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout),
+        "WebSocket ok\nLongPoll ok\n",
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
     cluster.stop().await;
 }
