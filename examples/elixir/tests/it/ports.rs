@@ -198,8 +198,8 @@ async fn greeter(gate: Arc<Gate>, mut connection: Connection) -> Result<(), Erro
         b'P' => panic!("on purpose"),
         b'B' => drop(gate.0.wait()),
         b'L' => {
-            connection.set_idle_timeout(Duration::from_millis(300));
             let mut session = connection.login(KEY).await?;
+            connection.set_idle_timeout(Duration::from_millis(50));
             let again = connection.login(KEY).await.unwrap_err();
             let end = session.receive().await.unwrap_err();
             connection.write_all(format!(" {} {}", again.code(), end.code()).as_bytes()).await?;
@@ -221,14 +221,21 @@ fn greeter_app(gate: &Arc<Barrier>) -> App<Gate> {
 }
 
 #[tokio::test]
-async fn node_closes_silent_clients_also_after_a_panic_and_while_own_code_blocks() {
-    let gate = Arc::new(Barrier::new(2));
-    let cluster = start_with(3, &[PORT, "limits.header_timeout=1s"], || greeter_app(&gate)).await;
+async fn port_survives_a_panic_and_closes_a_client_without_a_heartbeat() {
+    let cluster = start_with(3, &[PORT], || greeter_app(&Arc::new(Barrier::new(1)))).await;
     let address = cluster.port(1, "app.gateway");
     assert_eq!(greet(address, "P").await, "127.0.0.1");
     let panics = r#"tickwire_app_failures_total{kind="port",name="gateway",cause="panic"}"#;
-    assert_eq!(cluster.metric(1, panics).await, Some(1.0));
+    eventually("the panic is counted", async || cluster.metric(1, panics).await == Some(1.0)).await;
     assert_eq!(greet(address, "L").await, "127.0.0.1 repeated_login idle_timeout");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn node_closes_clients_without_a_login_also_while_own_code_blocks() {
+    let gate = Arc::new(Barrier::new(2));
+    let cluster = start_with(3, &[PORT, "limits.header_timeout=2s"], || greeter_app(&gate)).await;
+    let address = cluster.port(1, "app.gateway");
     let (silent, blocked) = tokio::join!(greet(cluster.port(0, "app.gateway"), ""), greet(address, "B"));
     assert_eq!([silent, blocked], ["127.0.0.1"; 2]);
     gate.wait();
