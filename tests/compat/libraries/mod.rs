@@ -60,7 +60,9 @@ fn renamed(signature: &str, names: &BTreeMap<String, String>) -> String {
 pub(crate) fn surfaces() -> BTreeMap<String, Surface> {
     let libraries = libraries();
     let modules = Modules::read(&libraries);
-    libraries.into_iter().map(|library| (library.clone(), Collector::surface(&modules, &library))).collect()
+    // The commands are an internal part of the program and of the crate `tickwire`. All their items are hidden.
+    let offered = libraries.into_iter().filter(|library| library != "tickwire-commands");
+    offered.map(|library| (library.clone(), Collector::surface(&modules, &library))).collect()
 }
 
 /// The names of all crates that are libraries.
