@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::{Node, Own};
 use crate::{
-    metrics::SECONDS,
+    metrics::{HTTP_DURATION, HTTP_REQUESTS, SECONDS},
     telemetry::{self, ExactLabels},
 };
 
@@ -28,8 +28,8 @@ pub(super) const CALLS: &str = "tickwire_app_calls_total";
 /// The most series of a program on one node. Labels with values from clients would otherwise fill the memory.
 const SERIES_MAX: usize = 10_000;
 
-/// The beginnings of the names that the node uses itself.
-const RESERVED: [&str; 3] = [concat!("tickwire", "_"), "process_", "http_request"];
+/// The first words of the names that the node uses itself.
+const RESERVED: [&str; 2] = ["tickwire", "process"];
 
 /// Buckets for sizes and numbers.
 const AMOUNTS: [f64; 13] = [1.0, 4.0, 16.0, 64.0, 256.0, 1e3, 4e3, 16e3, 64e3, 256e3, 1e6, 4e6, 16e6];
@@ -78,7 +78,8 @@ impl Metrics {
 
     /// Checks whether the program may use a series.
     fn admit(&self, name: &'static str, kind: &'static str, labels: &[Label]) -> Result<(), String> {
-        if RESERVED.iter().any(|prefix| name.starts_with(prefix)) {
+        let first_word = name.split('_').next().unwrap_or(name);
+        if RESERVED.contains(&first_word) || [HTTP_REQUESTS, HTTP_DURATION].contains(&name) {
             return Err(format!("{name} begins like the metrics of the node; begin it with the name of your program"));
         }
         let mut known = self.known.lock();
@@ -218,8 +219,8 @@ impl Histogram {
 impl Node {
     /// A counter in the `/metrics` of this node. Begin its name with the name of your program, and end it with `_total`.
     ///
-    /// A program can have 10,000 series on a node. Further ones are logged and left out, and so are names that begin with `tickwire_`, `process_`
-    /// or `http_request`.
+    /// A program can have 10,000 series on a node. Further ones are logged and left out, and so are names that begin with `tickwire_` or
+    /// `process_`, and the two names of the node's HTTP metrics.
     #[must_use]
     pub fn counter(&self, name: &'static str) -> Counter {
         Counter(Series::new(self, name))
