@@ -48,13 +48,14 @@ cluster: ## Start three nodes behind HAProxy, with quotes playing. Needs HAProxy
 
 # The crate that `make check` checks, without `tickwire-`.
 CRATE ?=
+PACKAGE = $(patsubst tickwire-tickwire,tickwire,tickwire-$(CRATE))
 
 .PHONY: check
 check: ## Format, lint and test one crate, and run the suites that tests/suites.toml lists for it: CRATE=market
 	@test -d "crates/$(CRATE)" -a -n "$(CRATE)" || { echo "make check needs a crate: CRATE=$$(ls crates | paste -sd '|')" >&2; exit 2; }
-	$(CARGO) fmt --package tickwire-$(CRATE)
-	$(CARGO) clippy --package tickwire-$(CRATE) --all-targets --all-features --quiet -- --deny warnings
-	$(CARGO) test --package tickwire-$(CRATE) --all-features --quiet
+	$(CARGO) fmt --package $(PACKAGE)
+	$(CARGO) clippy --package $(PACKAGE) --all-targets --all-features --quiet -- --deny warnings
+	$(CARGO) test --package $(PACKAGE) --all-features --quiet
 	@if grep -q '^crates = .*"$(CRATE)"' tests/suites.toml; then $(MAKE) --no-print-directory test SUITES=crate=$(CRATE); fi
 
 .PHONY: build
