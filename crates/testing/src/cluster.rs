@@ -1,7 +1,9 @@
 //! The nodes of a test.
 
 use std::{
+    any::Any,
     fmt,
+    marker::PhantomData,
     net::SocketAddr,
     sync::{Arc, Weak},
 };
@@ -19,14 +21,15 @@ use crate::{Client, KEY, eventually, in_time, token};
 pub struct Cluster<T> {
     network: SimulatedCluster,
     settings: Vec<String>,
-    nodes: Vec<TestNode<T>>,
+    nodes: Vec<TestNode>,
     http: reqwest::Client,
+    value: PhantomData<fn() -> T>,
 }
 
-struct TestNode<T> {
+struct TestNode {
     addresses: Addresses,
     own_addresses: Vec<(String, SocketAddr)>,
-    value: Weak<T>,
+    value: Weak<dyn Any + Send + Sync>,
     stop: Stop,
     /// `None` after the node has ended.
     run: Option<JoinHandle<Result<(), Failed>>>,
@@ -54,11 +57,12 @@ impl<T: Send + Sync + 'static> Cluster<T> {
             settings: defaults.iter().chain(settings).map(|setting| (*setting).to_owned()).collect(),
             nodes: Vec::new(),
             http: http.expect("a client without certificates needs nothing from the system"),
+            value: PhantomData,
         }
     }
 
     /// Starts one more node, waits until it is ready, and returns its number. It may run another version of the program.
-    pub async fn add(&mut self, app: App<T>) -> usize {
+    pub async fn add<U: Send + Sync + 'static>(&mut self, app: App<U>) -> usize {
         let number = self.nodes.len();
         let program = app.into_program();
         let sets = self.settings.iter().cloned().chain([format!("node.id={}", name(number))]).collect();
@@ -67,7 +71,7 @@ impl<T: Send + Sync + 'static> Cluster<T> {
         let node = built.unwrap_or_else(|error| panic!("{error}"));
         let started = in_time("the start of the program", node.start_program()).await;
         let node = started.unwrap_or_else(|error| panic!("the program cannot start: {error}"));
-        let value = node.program_value().and_then(|value| value.downcast().ok()).expect("the program has started");
+        let value = node.program_value().expect("the program has started");
         self.nodes.push(TestNode {
             addresses: node.addresses(),
             own_addresses: node.own_addresses().to_vec(),
@@ -84,7 +88,8 @@ impl<T: Send + Sync + 'static> Cluster<T> {
     /// The value of the program on a running node.
     #[must_use]
     pub fn value(&self, node: usize) -> Arc<T> {
-        self.nodes[node].value.upgrade().expect("the node is running")
+        let value = self.nodes[node].value.upgrade().expect("the node is running");
+        value.downcast().unwrap_or_else(|_| panic!("the node {node} runs a program with another type of value"))
     }
 
     /// The address of a node for sockets and the HTTP API.
@@ -188,7 +193,7 @@ impl<T: Send + Sync + 'static> Cluster<T> {
     }
 }
 
-impl<T> TestNode<T> {
+impl TestNode {
     fn stop_at_once(&self) {
         self.stop.drain();
         self.stop.request();
