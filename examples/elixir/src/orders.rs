@@ -69,8 +69,9 @@ impl Call for Count {
 }
 
 async fn log_limits(desk: Arc<Desk>) -> Result<(), Error> {
+    let mut live = desk.settings.clone();
     loop {
-        let settings = desk.settings.reloaded().await;
+        let settings = live.reloaded().await;
         tracing::info!(amount_max = settings.amount_max, "limits in force");
     }
 }

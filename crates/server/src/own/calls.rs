@@ -19,7 +19,7 @@ use super::{
     error::{CRASHED, FAILED, REFUSED},
     metrics, spans,
 };
-use crate::{cluster::find_node, problem::truncated};
+use crate::{cluster::find_node, problem::truncated, telemetry};
 
 /// The most calls that run on a node at the same time. It is far below the number of requests that a link serves, so others always have room.
 pub(super) const RUNNING_MAX: usize = 1_024;
@@ -90,7 +90,7 @@ impl CallEntry {
             let call = serde_json::from_slice(&arguments);
             let answer = call.map(|call| answer(value, call));
             Box::pin(async move {
-                let answer = answer.map_err(|error| Error::reported(INVALID_ARGUMENTS, invalid_arguments(&error)))?;
+                let answer = answer.map_err(|error| invalid_arguments(C::NAME, &error))?;
                 to_json(&answer.await.map_err(of_function)?)
             })
         };
@@ -104,14 +104,16 @@ impl fmt::Debug for CallEntry {
     }
 }
 
-/// Describes wrong arguments. The parser repeats strings, which can be secret.
-fn invalid_arguments(error: &serde_json::Error) -> String {
+/// Reports wrong arguments. The parser repeats values, which can be secret. So the log gets only their position, and the caller no string.
+fn invalid_arguments(name: &str, error: &serde_json::Error) -> Error {
+    let position = format_args!("{name}: line {}, column {} of the arguments", error.line(), error.column());
+    telemetry::refused(INVALID_ARGUMENTS, "work of own code refused", &position);
     let text = error.to_string();
     let text = match (text.split_once('"'), text.rsplit_once('"')) {
         (Some((before, _)), Some((_, after))) => format!("{}{after}", before.trim_end()),
         _ => text,
     };
-    format!("the arguments have another form: {text}")
+    Error::new(INVALID_ARGUMENTS, format!("the arguments have another form: {text}"))
 }
 
 /// The error of a function. Codes such as `busy` would tell the caller that the function has not run.

@@ -11,7 +11,6 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::{
     ChannelEntry, Client, Error, Own, OwnFuture, Payload,
-    error::CRASHED,
     function::{Function, Running, WORKER_LIMIT},
 };
 use crate::{access::Gate, telemetry};
@@ -76,7 +75,7 @@ impl Reply {
     /// Replies with the result of a future, which runs on the threads of own code. The channel handles further events in the meantime. The future
     /// continues if the client leaves.
     ///
-    /// If 1,024 replies of this channel are pending, the future is dropped, and the client gets the reason `busy`.
+    /// If 1,024 replies of this channel or 65,536 futures of the node are pending, the future is dropped, and the client gets the reason `busy`.
     pub fn later(reply: impl Future<Output = Result<Self, Error>> + Send + 'static) -> Self {
         Self(Timing::Later(Box::pin(reply)))
     }
@@ -136,7 +135,9 @@ impl Kind for OwnKind {
             Ok(Some(decision)) => joining.decide(decision).into(),
             Err(crashed) => joining.decide(Err(crashed)).into(),
             Ok(None) => {
+                let Ok(permit) = self.own.job_permit() else { return Refusal::reason("busy").into() };
                 let decided = AbortOnDropHandle::new(self.own.spawn(async move {
+                    let _permit = permit;
                     let decision = joining.function.run(decision).await;
                     joining.decide(decision)
                 }));
@@ -159,7 +160,7 @@ impl OwnChannel {
     fn decide(mut self, decision: Result<Joined, Error>) -> Result<channels::Joined, Refusal> {
         let Joined { channel, response } = decision.map_err(|error| {
             self.function.answered_with(&error);
-            if error.code() == CRASHED { Refusal::reason("join crashed") } else { Refusal(error.to_reply().0) }
+            if error.is_panic { Refusal::reason("join crashed") } else { Refusal(error.to_reply().0) }
         })?;
         self.channel = Some(channel);
         Ok(channels::Joined::new(self).reply(response.map_or_else(channels::Payload::empty, |response| response.0)))
@@ -170,12 +171,18 @@ impl OwnChannel {
             telemetry::refused("busy", "event refused", &"too many replies of an own channel are pending");
             return context.reply(Status::Error, reason_payload("busy"));
         };
+        // The future continues after a leave, so the limit of the channel alone would not bound the memory.
+        let permit = match self.client.own.job_permit() {
+            Ok(permit) => permit,
+            Err(busy) => return reserved.send(Status::Error, busy.to_reply().0),
+        };
         let function = Arc::clone(&self.function);
         let handle = self.client.handle.clone();
         drop(self.client.own.spawn(async move {
+            let _permit = permit;
             loop {
                 match function.run(reply).await {
-                    Err(error) if error.code() == CRASHED => return handle.interrupt(),
+                    Err(error) if error.is_panic => return handle.interrupt(),
                     result => match timing(&function, result) {
                         Timing::Never => return,
                         Timing::Now(status, response) => return reserved.send(status, response.0),

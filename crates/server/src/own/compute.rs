@@ -21,7 +21,9 @@ impl Node {
         let result = self.0.compute_threads()?.run(move || {
             // The job may take long, so only its panic is passed on for the report.
             let result = catch_unwind(AssertUnwindSafe(job));
-            running.call(THREAD_LIMIT, || result.unwrap_or_else(|panic| resume_unwind(panic)))
+            let result = running.call(THREAD_LIMIT, || result.unwrap_or_else(|panic| resume_unwind(panic)));
+            // For the caller it is an ordinary error.
+            result.map_err(|panic| Error::new(CRASHED, panic.to_string()))
         });
         let result = result.map_err(|full| Error::busy(full.to_string()))?;
         result.await.ok_or_else(|| Error::new(CRASHED, "the computation has ended without a result"))?

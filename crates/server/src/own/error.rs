@@ -15,6 +15,8 @@ use crate::telemetry;
 pub struct Error {
     code: &'static str,
     message: String,
+    /// The function that has just run has panicked, and this has been reported. A function can also pass on the `crashed` of another one.
+    pub(super) is_panic: bool,
 }
 
 pub(super) const FAILED: &str = "failed";
@@ -35,7 +37,7 @@ impl Error {
     }
 
     pub(super) fn new(code: &'static str, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+        Self { code, message: message.into(), is_panic: false }
     }
 
     /// An error for something that the node refuses to do. It is counted and logged.

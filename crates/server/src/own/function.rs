@@ -134,7 +134,8 @@ impl Function {
         result.map_err(|panic| {
             let text = panic.downcast_ref::<String>().map(String::as_str);
             let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-            let error = Error::new(CRASHED, format!("panic: {text}"));
+            let mut error = Error::new(CRASHED, format!("panic: {text}"));
+            error.is_panic = true;
             self.report(Cause::Panic, &error.to_string());
             error
         })
@@ -159,7 +160,7 @@ impl Function {
 
     /// Reports an error that nobody else gets. A panic has been reported where it was caught.
     pub(super) fn failed(&self, error: &Error) {
-        if error.code() != CRASHED {
+        if !error.is_panic {
             self.report(Cause::Error, &error.to_string());
         }
     }

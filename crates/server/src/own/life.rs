@@ -18,8 +18,8 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    pub(super) fn start(threads: usize) -> io::Result<Self> {
-        let runtime = Builder::new_multi_thread().worker_threads(threads).thread_name("app").enable_all().build()?;
+    pub(super) fn start(name: &str, threads: usize) -> io::Result<Self> {
+        let runtime = Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()?;
         Ok(Self { handle: runtime.handle().clone(), runtime: Mutex::new(Some(runtime)) })
     }
 
@@ -86,11 +86,20 @@ impl Own {
         drop(self.spawn(async move { drop(value) }));
         self.end_quote_threads();
         self.threads.end();
+        self.port_threads.iter().for_each(Threads::end);
     }
 
     /// Runs a future on the threads of own code. The drain waits for it.
     pub(super) fn spawn<T: Send + 'static>(&self, work: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         self.running.spawn_on(work, &self.threads.handle)
+    }
+
+    /// The same for a connection of an own port. A blocked task must not keep it from reading the heartbeats of its device.
+    pub(super) fn spawn_for_port<T: Send + 'static>(
+        &self,
+        work: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.running.spawn_on(work, &self.port_threads.as_ref().unwrap_or(&self.threads).handle)
     }
 
     /// Runs a future on the node's runtime, where own code cannot block it. It is dropped at the end of the drain.

@@ -83,6 +83,8 @@ pub(crate) struct Own {
     program: Arc<Program>,
     parts: OwnParts,
     threads: Threads,
+    /// `None` if the program has no port.
+    port_threads: Option<Threads>,
     /// The program's value, from the start to the drain. It usually holds the [`Node`], so it must be taken out to end the cycle.
     value: RwLock<Option<Value>>,
     functions: Functions,
@@ -117,8 +119,10 @@ impl Own {
         for (kind, name) in program.names() {
             functions.get(kind, name);
         }
+        let threads = parts.live.load().config.app_threads().unwrap_or(1);
         Ok(Some(Arc::new(Self {
-            threads: Threads::start(parts.live.load().config.app_threads().unwrap_or(1))?,
+            threads: Threads::start("app", threads)?,
+            port_threads: (!program.ports.is_empty()).then(|| Threads::start("app-ports", threads)).transpose()?,
             singletons: Singletons::new(program, parts.peers.local()),
             program: Arc::clone(program),
             parts,

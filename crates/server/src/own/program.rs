@@ -83,8 +83,8 @@ impl Program {
     where
         S: DeserializeOwned + Send + Sync + 'static,
     {
-        let (read, live) = settings::channel();
-        Self { settings: Some(read), ..Self::new(move |node| create(node, live)) }
+        let (read, live) = settings::channel::<S>();
+        Self { settings: Some(read), ..Self::new(move |node| create(node, live.after_start())) }
     }
 
     /// Whether the program adds anything.

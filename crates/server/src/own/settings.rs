@@ -22,14 +22,19 @@ impl<S> Live<S> {
         self.0.borrow().clone().expect("the settings are read before the node starts")
     }
 
-    /// Waits for the next reload, and returns its settings. They may equal the old ones.
-    pub async fn reloaded(&self) -> Arc<S> {
-        let mut receiver = self.0.clone();
-        receiver.mark_unchanged();
-        if receiver.changed().await.is_err() {
+    /// Waits for a reload that this handle has not returned yet, and returns the settings in force. They may equal the old ones. Each task needs its
+    /// own clone, and misses no reload between two calls.
+    pub async fn reloaded(&mut self) -> Arc<S> {
+        if self.0.changed().await.is_err() {
             pending::<()>().await;
         }
         self.get()
+    }
+
+    /// The settings of the start are no reload.
+    pub(super) fn after_start(mut self) -> Self {
+        self.0.mark_unchanged();
+        self
     }
 }
 

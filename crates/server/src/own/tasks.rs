@@ -6,6 +6,7 @@ use std::{
 };
 
 use tickwire_timing::Backoff;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 use super::{Error, Node, Own, TaskEntry, function::Function, spans};
@@ -50,6 +51,12 @@ impl Own {
         function.set_state("stopped");
     }
 
+    /// Reserves the place of a spawned future, a pending join or a deferred reply.
+    pub(super) fn job_permit(&self) -> Result<OwnedSemaphorePermit, Error> {
+        let permit = Arc::clone(&self.job_permits).try_acquire_owned();
+        permit.map_err(|_| Error::busy(format!("{JOBS_MAX} futures of own code are running")))
+    }
+
     /// One run of a task. `None` if it was stopped.
     async fn attempt(
         &self,
@@ -76,15 +83,14 @@ impl Node {
     /// `drain.deadline`.
     ///
     /// # Errors
-    /// `busy` if 65,536 such futures are running.
+    /// `busy` if 65,536 such futures, pending joins and deferred replies are running.
     pub fn spawn(
         &self,
         name: &'static str,
         work: impl Future<Output = Result<(), Error>> + Send + 'static,
     ) -> Result<(), Error> {
         let own = &self.0;
-        let permit = Arc::clone(&own.job_permits).try_acquire_owned();
-        let permit = permit.map_err(|_| Error::busy(format!("{JOBS_MAX} spawned futures are running")))?;
+        let permit = own.job_permit()?;
         let running = own.functions.get("spawn", name).begin();
         let job = async move {
             let _permit = permit;

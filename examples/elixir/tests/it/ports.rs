@@ -243,6 +243,22 @@ async fn node_closes_clients_without_a_login_also_while_own_code_blocks() {
 }
 
 #[tokio::test]
+async fn port_serves_while_a_task_blocks() {
+    let gate = Arc::new(Barrier::new(2));
+    let block = async |gate: Arc<Gate>| {
+        gate.0.wait();
+        gate.0.wait();
+        Ok(())
+    };
+    let cluster = start_with(1, &[PORT], || greeter_app(&gate).task("block", block)).await;
+    let entering = Arc::clone(&gate);
+    tokio::task::spawn_blocking(move || entering.wait()).await.unwrap();
+    assert_eq!(greet(cluster.port(0, "app.gateway"), ".").await, "127.0.0.1");
+    gate.wait();
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn trusted_proxy_names_the_client() {
     let settings = [PORT, "mqtt.proxy_protocol=true", r#"limits.trusted_proxies=["127.0.0.1"]"#];
     let cluster = start_with(1, &settings, || greeter_app(&Arc::new(Barrier::new(1)))).await;

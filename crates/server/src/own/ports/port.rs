@@ -19,7 +19,7 @@ use super::{
 use crate::{
     admission,
     config::Config,
-    own::{Error, Own, OwnFuture, Value, error::CRASHED, function::Function},
+    own::{Error, Own, OwnFuture, Value, function::Function},
     telemetry,
 };
 
@@ -97,13 +97,13 @@ impl OwnPort {
         let socket = Arc::clone(&connection.socket);
         let running = self.function.begin();
         let serve = Arc::clone(&self.entry.serve);
-        Ok(self.own.spawn(async move {
+        Ok(self.own.spawn_for_port(async move {
             drop(starting);
             let result = running.run(async move { serve(value, connection).await }).await;
             let is_over = socket.state.lock().is_lost || socket.inbox.ended().is_some();
             match result {
                 Ok(()) => CloseReason::ClientClose,
-                Err(error) if error.code() == CRASHED => CloseReason::InternalError,
+                Err(error) if error.is_panic => CloseReason::InternalError,
                 // Most functions end with the error of a read.
                 Err(_) if is_over => CloseReason::ConnectionLost,
                 Err(error) => {

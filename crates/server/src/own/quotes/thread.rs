@@ -17,7 +17,6 @@ use crate::{
     compute::lower_priority,
     own::{
         Error, Own,
-        error::CRASHED,
         function::{Function, THREAD_LIMIT},
         spans,
     },
@@ -91,7 +90,7 @@ impl QuoteThread {
         let call = spans::traced(span, async { self.function.call(THREAD_LIMIT, || state.update(value, &update))? });
         let Some(Err(error)) = call.now_or_never() else { return };
         self.failed(symbol, &error);
-        if error.code() == CRASHED {
+        if error.is_panic {
             self.tap.released(symbol, None);
             self.discard(symbol);
         }
@@ -141,7 +140,7 @@ impl QuoteThread {
     }
 
     fn failed(&self, symbol: &Symbol, error: &Error) {
-        if error.code() != CRASHED {
+        if !error.is_panic {
             self.function.failed(&format!("{symbol}: {error}").into());
         }
     }
