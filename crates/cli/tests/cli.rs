@@ -62,6 +62,7 @@ fn help_lists_all_commands() {
         "check",
         "bench",
         "cluster",
+        "call",
         "device",
         "observe",
         "store",
