@@ -24,6 +24,8 @@ pub(super) const RUNNING: &str = "tickwire_app_running";
 pub(super) const BLOCKED: &str = "tickwire_app_blocked";
 /// Calls that this node has served, by `name` and `result`.
 pub(super) const CALLS: &str = "tickwire_app_calls_total";
+/// Updates for own functions, by `name` and `outcome` (called, merged).
+pub(super) const UPDATES: &str = "tickwire_app_updates_total";
 
 /// The most series of a program on one node. Labels with values from clients would otherwise fill the memory.
 const SERIES_MAX: usize = 10_000;
@@ -58,7 +60,7 @@ impl Metrics {
         recorder.describe_counter(FAILURES.into(), None, "Failures of own functions, by cause".into());
         recorder.describe_gauge(RUNNING.into(), None, "Runs of own functions, and joined own channels".into());
         recorder.describe_gauge(BLOCKED.into(), None, "Threads that an own function blocks".into());
-        recorder.describe_counter(super::quotes::UPDATES.into(), None, "Updates for own work on quotes".into());
+        recorder.describe_counter(UPDATES.into(), None, "Updates for own work on quotes".into());
         recorder.describe_counter(CALLS.into(), None, "Calls of own functions, by result".into());
         Self { handle: recorder.handle(), recorder: ExactLabels(recorder), known: Mutex::default() }
     }

@@ -1,11 +1,8 @@
 //! Threads that give way to sockets and quotes.
 
-use rustix::{process::setpriority_process, thread::gettid};
 use tokio::runtime::{Builder, Runtime};
 
-/// Beside one busy thread, this leaves a quarter of a core. At the lowest priority, a busy node saves nothing for many seconds, and a crash loses
-/// all of them. Only root could raise the priority again.
-const NICE: i32 = 5;
+use crate::compute::lower_priority;
 
 /// A runtime for work that can wait for a moment. Otherwise its bursts would delay the updates for clients.
 #[derive(Debug)]
@@ -22,13 +19,6 @@ impl Background {
     #[expect(clippy::disallowed_methods, reason = "the caller waits for the task")]
     pub(super) async fn run<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> Option<T> {
         self.0.as_ref()?.spawn(task).await.ok()
-    }
-}
-
-fn lower_priority() {
-    // The work is done at any priority.
-    if let Err(error) = setpriority_process(Some(gettid()), NICE) {
-        tracing::debug!(%error, "the priority of a thread of the store cannot be changed");
     }
 }
 

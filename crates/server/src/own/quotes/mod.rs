@@ -15,9 +15,9 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::value::RawValue;
 use tickwire_pubsub::Pattern;
 
+pub(super) use self::publish::Publisher;
 pub(crate) use self::tap::QuoteTap;
 pub use self::update::Update;
-pub(super) use self::{publish::Publisher, thread::UPDATES};
 use super::{Error, Value};
 
 /// A function of the program that follows the updates of symbols.

@@ -18,12 +18,10 @@ use crate::{
     own::{
         Error, Own,
         function::{Function, THREAD_LIMIT},
+        metrics::UPDATES,
         spans,
     },
 };
-
-/// Updates for own functions, by `name` and `outcome` (called, merged).
-pub(in crate::own) const UPDATES: &str = "tickwire_app_updates_total";
 
 /// The largest state that moves, as JSON. Many states move at once, on the link that all other data uses too.
 const STATE_BYTES_MAX: usize = 1 << 20;
