@@ -1,4 +1,4 @@
-//! What this program adds to a node: a chat channel.
+//! This program adds a chat channel to a node.
 
 use tickwire::{App, Channel, Client, Error, Joined, Payload, Reply, json};
 

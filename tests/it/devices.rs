@@ -84,7 +84,7 @@ async fn will_with_a_delay_survives_a_restart() {
     assert_eq!(soon("the will", will).await, "gone");
 }
 
-/// The one retained message that fits is that of another topic.
+/// Another topic has the only retained message that fits.
 #[tokio::test]
 async fn full_retained_store_acknowledges_nothing_and_still_delivers_a_will() {
     let (_server, address) = start(&["mqtt.retained=1"]).await;

@@ -31,7 +31,7 @@ async fn refresh(cache: Arc<Cache>, Refresh { symbol }: Refresh) -> Result<(), E
 }
 
 impl Cache {
-    /// Refreshes a symbol on all other nodes, and returns the names of those that have failed.
+    /// Refreshes a symbol on all other nodes, and returns the nodes that have failed.
     pub async fn refresh_others(&self, symbol: &str) -> Vec<String> {
         let answers = self.node.call_others(&Refresh { symbol: symbol.to_owned() }, Duration::from_secs(5)).await;
         answers.into_iter().filter(|answer| answer.result.is_err()).map(|answer| answer.node).collect()

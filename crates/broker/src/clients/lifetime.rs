@@ -41,7 +41,7 @@ const PAUSE_MS: u64 = 1_500;
 /// During a longer pause, a client may have left its unread messages here and continued at another node.
 const LONG_PAUSE_MS: u64 = 3_000;
 
-/// How long gateways may take to read what has arrived during a pause.
+/// How long gateways may take to read the packets that arrived during a pause.
 const BACKLOG_MS: u64 = 1_000;
 
 /// How long a known id is remembered at least. A client repeats its unacknowledged messages within this time after a move.

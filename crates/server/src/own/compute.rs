@@ -31,7 +31,7 @@ impl Node {
 }
 
 impl Own {
-    /// The threads start with the first job. They are not those of the node, whose documents must not wait for own code.
+    /// The threads start with the first job. The node has its own, because its documents must not wait for own code.
     fn compute_threads(&self) -> Result<Compute, Error> {
         let mut compute = self.compute.lock();
         if let Some(compute) = &*compute {

@@ -31,7 +31,7 @@ impl<S> Live<S> {
         self.get()
     }
 
-    /// The settings of the start are no reload.
+    /// The first settings do not count as a reload.
     pub(super) fn after_start(mut self) -> Self {
         self.0.mark_unchanged();
         self
