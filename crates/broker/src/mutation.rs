@@ -55,4 +55,6 @@ tickwire_faults::mutations! {
     RemainderTakenForSession,
     /// A node that stops does not count the messages that it keeps for absent nodes.
     MissedEndUncounted,
+    /// The row of a new session replaces the unsaved deletion of the one before, whose clock may be later.
+    DeletionReplaced,
 }

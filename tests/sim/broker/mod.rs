@@ -26,6 +26,9 @@ use crate::{
 /// How many seeds may be tried until a mutation is found.
 const SEEDS_PER_MUTATION: u64 = 150;
 
+/// A node begins a session before it has deleted the row of the one before, whose clock is later.
+const EARLIER_CLOCK_SEED: u64 = 7_210_471;
+
 /// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
 fn try_all(scenario: Scenario) {
     let _active = mutate_named(BrokerMutation::ALL);
@@ -60,6 +63,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         GivenSessionReturns => (cases::older_node_still_has_its_copy, "has returned"),
         RemainderTakenForSession => (cases::move_during_the_drain_of_an_older_node, "has not got"),
         MissedEndUncounted => (cases::drain_with_missed_messages, "left == right"),
+        DeletionReplaced => (|_| scenarios::slow_nodes(EARLIER_CLOCK_SEED), "no session stays in a store"),
         other => panic!("no scenario finds {other:?}"),
     }
 }
@@ -82,6 +86,11 @@ fn each_mutation_breaks_its_invariant() {
 #[test]
 fn subscriptions_survive_a_merge_of_three_copies() {
     scenarios::faults(50_023);
+}
+
+#[test]
+fn row_of_an_ended_session_goes_although_the_next_one_has_an_earlier_clock() {
+    scenarios::slow_nodes(EARLIER_CLOCK_SEED);
 }
 
 /// A failure can only be analysed if its seed reproduces it.

@@ -18,6 +18,7 @@ use futures_util::future::{BoxFuture, Either, Shared, select};
 use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
+use tickwire_faults::mutated;
 
 use super::{
     Row, RowChange, Storage, StorageError, StoreKind,
@@ -26,7 +27,7 @@ use super::{
     wire::{self, Now},
 };
 use crate::{
-    Broker, Event, Host, Message, Queued,
+    Broker, BrokerMutation, Event, Host, Message, Queued,
     broker::millis,
     clients::ClientSession,
     wait::{Hold, Pending, Wakeup},
@@ -63,10 +64,28 @@ pub(super) enum Content {
 #[derive(Debug)]
 struct UnsavedRow {
     content: Content,
+    /// The clock of an earlier session whose row must be deleted first. Clocks of nodes differ, so the next session can have an earlier one.
+    ended_clock: Option<u64>,
     /// Whether the store may have the row already.
     may_exist: bool,
     /// The acknowledgements that wait for the row.
     waiting: SmallVec<[Arc<Hold>; 1]>,
+}
+
+impl UnsavedRow {
+    fn deleted(clock: u64, may_exist: bool) -> Self {
+        Self { content: Content::Deleted(clock), ended_clock: None, may_exist, waiting: SmallVec::new() }
+    }
+
+    /// The deletion of a session that must still happen if a later change replaces this one.
+    fn lasting_deletion(&self, key: RowKey) -> Option<u64> {
+        match (key, &self.content) {
+            (RowKey::Session(_), Content::Deleted(clock)) if !mutated(BrokerMutation::DeletionReplaced) => {
+                self.ended_clock.max(Some(*clock))
+            }
+            _ => self.ended_clock,
+        }
+    }
 }
 
 /// The rows that are not saved yet.
@@ -130,8 +149,10 @@ impl Saver {
         let is_awaited = hold.is_some();
         let mut guard = self.rows.lock();
         let UnsavedRows { rows, awaited, left } = &mut *guard;
-        let new = || UnsavedRow { content: Content::Deleted(u64::MAX), may_exist, waiting: SmallVec::new() };
-        let row = rows.entry(key).or_insert_with(new);
+        let row = rows
+            .entry(key)
+            .and_modify(|row| row.ended_clock = row.lasting_deletion(key))
+            .or_insert_with(|| UnsavedRow::deleted(u64::MAX, may_exist));
         row.content = content;
         row.may_exist |= may_exist;
         row.waiting.extend(hold);
@@ -151,10 +172,8 @@ impl Saver {
         let removed = rows.remove(&key);
         if removed.as_ref().is_none_or(|row| row.may_exist) {
             if rows.len() < DELETED_MAX {
-                rows.insert(
-                    key,
-                    UnsavedRow { content: Content::Deleted(clock), may_exist: true, waiting: SmallVec::new() },
-                );
+                let ended_clock = removed.as_ref().and_then(|row| row.lasting_deletion(key));
+                rows.insert(key, UnsavedRow { ended_clock, ..UnsavedRow::deleted(clock, true) });
             } else {
                 self.host.report(Event::DeletionDropped);
             }
@@ -211,7 +230,14 @@ impl Saver {
         let mut guard = self.rows.lock();
         let UnsavedRows { rows: known, left, .. } = &mut *guard;
         for (key, row) in rows.into_iter().filter(|(key, _)| !left.contains(key)) {
-            known.entry(key).or_insert(UnsavedRow { may_exist: true, waiting: SmallVec::new(), ..row });
+            let ended_clock = row.lasting_deletion(key);
+            known
+                .entry(key)
+                .and_modify(|newer| {
+                    newer.ended_clock = newer.ended_clock.max(ended_clock);
+                    newer.may_exist |= ended_clock.is_some();
+                })
+                .or_insert(UnsavedRow { may_exist: true, waiting: SmallVec::new(), ..row });
         }
     }
 }
@@ -264,8 +290,11 @@ impl Broker {
             return Ok(false);
         }
         let now = Now::of(&*self.host);
-        let mut commit =
-            store.commit(rows.iter().filter_map(|(key, row)| self.change(*key, &row.content, now)).collect());
+        let changes = rows.iter().flat_map(|(key, row)| {
+            let deletion = row.ended_clock.map(|clock| RowChange::Delete { key: key.to_bytes(), clock });
+            deletion.into_iter().chain(self.change(*key, &row.content, now))
+        });
+        let mut commit = store.commit(changes.collect());
         let committed = match self.within(COMMIT_TIMEOUT, &mut commit).await {
             Some(committed) => committed,
             None => {
