@@ -57,4 +57,6 @@ tickwire_faults::mutations! {
     MissedEndUncounted,
     /// The row of a new session replaces the unsaved deletion of the one before, whose clock may be later.
     DeletionReplaced,
+    /// A node that has missed a moving session twice begins an empty one.
+    MovingSessionMissed,
 }

@@ -29,6 +29,9 @@ const SEEDS_PER_MUTATION: u64 = 150;
 /// A node begins a session before it has deleted the row of the one before, whose clock is later.
 const EARLIER_CLOCK_SEED: u64 = 7_210_471;
 
+/// A slow node looks for a session that moves between the two other nodes and back.
+const MOVING_SESSION_SEED: u64 = 7_101_021;
+
 /// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
 fn try_all(scenario: Scenario) {
     let _active = mutate_named(BrokerMutation::ALL);
@@ -64,6 +67,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         RemainderTakenForSession => (cases::move_during_the_drain_of_an_older_node, "has not got"),
         MissedEndUncounted => (cases::drain_with_missed_messages, "left == right"),
         DeletionReplaced => (|_| scenarios::slow_nodes(EARLIER_CLOCK_SEED), "no session stays in a store"),
+        MovingSessionMissed => (|_| scenarios::moves_and_restarts(MOVING_SESSION_SEED), "times with QoS 2"),
         other => panic!("no scenario finds {other:?}"),
     }
 }
@@ -91,6 +95,11 @@ fn subscriptions_survive_a_merge_of_three_copies() {
 #[test]
 fn row_of_an_ended_session_goes_although_the_next_one_has_an_earlier_clock() {
     scenarios::slow_nodes(EARLIER_CLOCK_SEED);
+}
+
+#[test]
+fn slow_node_finds_a_session_that_keeps_moving() {
+    scenarios::moves_and_restarts(MOVING_SESSION_SEED);
 }
 
 /// A failure can only be analysed if its seed reproduces it.

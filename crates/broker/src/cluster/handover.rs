@@ -38,7 +38,7 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(1
 pub(crate) struct Gathered {
     /// A former holder answers for the session until all nodes know that it is here.
     pub(crate) has_forwarder: bool,
-    /// The newest connection of a session that has ended on another node.
+    /// The newest connection of a session that has ended on another node, or has left it.
     pub(crate) ended_us: i64,
     /// The store may have a copy, but has not answered in time.
     pub(crate) is_unread: bool,
@@ -49,7 +49,8 @@ pub(crate) struct Gathered {
 struct ClaimRound {
     /// The session is on its way, or another client is connecting to it.
     is_busy: bool,
-    has_ended: bool,
+    /// The nodes that have had the session, each with the time of its last connection there.
+    traces: Vec<(NodeId, i64)>,
 }
 
 /// The result of a comparison with the copies on other nodes.
@@ -75,7 +76,7 @@ impl Broker {
         let deadline = self.now() + millis(ANSWER_TIMEOUT);
         let mut gathered = Gathered::default();
         let mut silent = Vec::new();
-        let mut was_empty = false;
+        let mut last_traces = None;
         let mut pause = PAUSES[0];
         loop {
             let mut nodes = self.other_holders(session);
@@ -84,22 +85,23 @@ impl Broker {
             nodes.retain(|node| !silent.contains(node));
             let round = self.claim_from_all(session, &claim, &nodes, &mut gathered, &mut silent).await?;
             let has_original = session.state.lock().is_original();
-            if has_original || round.has_ended && !round.is_busy {
+            if has_original || is_clean && !round.traces.is_empty() && !round.is_busy {
                 break;
             }
-            if !round.is_busy && receiver.is_none() {
-                // The session may have moved from one of the nodes to another between their answers. The directory knows that by now.
-                if nodes.is_empty() || std::mem::replace(&mut was_empty, true) {
-                    break;
-                }
-                continue;
+            let is_empty = !round.is_busy && receiver.is_none();
+            // The session may have moved between the answers of two nodes, in each round. Then the next round finds it, or other traces.
+            if is_empty && (nodes.is_empty() || last_traces.as_ref() == Some(&round.traces)) {
+                break;
             }
-            if self.now() >= deadline {
+            // A silent node can use up the time. The first empty round is still checked by a second one.
+            if self.now() >= deadline && (!is_empty || last_traces.is_some()) {
                 return Err(ConnectRefusal::Unavailable);
             }
-            was_empty = false;
-            self.host.sleep(pause).await;
-            pause = PAUSES[1].min(2 * pause);
+            last_traces = is_empty.then_some(round.traces);
+            if !is_empty {
+                self.host.sleep(pause).await;
+                pause = PAUSES[1].min(2 * pause);
+            }
         }
         self.continue_forwarder(session);
         gathered.is_unread = !self.find_in_store(session, &silent).await;
@@ -127,7 +129,7 @@ impl Broker {
                 }
                 Ok(Answer::ConnectedAt(connected_us)) => {
                     gathered.ended_us = gathered.ended_us.max(connected_us);
-                    round.has_ended = true;
+                    round.traces.push((node.clone(), connected_us));
                 }
                 Ok(Answer::Session(Some(copy))) => self.add_taken(session, *copy),
                 Ok(Answer::Newer) => is_outdone = true,
@@ -197,6 +199,11 @@ impl Broker {
             }
             Phase::Held => None,
             Phase::Left(_) if state.unconfirmed_receiver().is_some() => Some(Answer::Busy),
+            Phase::Left(_)
+                if claim.is_connecting && !claim.is_clean && !mutated(BrokerMutation::MovingSessionMissed) =>
+            {
+                Some(Answer::ConnectedAt(state.lineage.connected_us))
+            }
             Phase::Ended if was_held => Some(Answer::ConnectedAt(state.lineage.connected_us)),
             Phase::Empty | Phase::Left(_) | Phase::Ended => Some(Answer::Session(None)),
         }

@@ -69,7 +69,7 @@ pub(crate) enum Answer {
     Confirmed,
     /// Ask again soon.
     Busy,
-    /// When the client connected last. After a claim, its session has ended.
+    /// When the client connected last. After a claim, its session has ended or left.
     ConnectedAt(i64),
     Retained(Vec<Arc<Message>>),
     Command(CommandOutcome),
