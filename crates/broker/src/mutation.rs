@@ -59,4 +59,6 @@ tickwire_faults::mutations! {
     DeletionReplaced,
     /// A node that has missed a moving session twice begins an empty one.
     MovingSessionMissed,
+    /// A former holder that has forgotten a session does not look for it when a forwarded message comes back.
+    EndedForwarderGivesUp,
 }

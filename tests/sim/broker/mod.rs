@@ -32,6 +32,9 @@ const EARLIER_CLOCK_SEED: u64 = 7_210_471;
 /// A slow node looks for a session that moves between the two other nodes and back.
 const MOVING_SESSION_SEED: u64 = 7_101_021;
 
+/// A former holder forgets a session while a forwarded message is on its way to a node that the session has left too.
+const ENDED_FORWARDER_SEED: u64 = 8_403_204;
+
 /// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
 fn try_all(scenario: Scenario) {
     let _active = mutate_named(BrokerMutation::ALL);
@@ -68,6 +71,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         MissedEndUncounted => (cases::drain_with_missed_messages, "left == right"),
         DeletionReplaced => (|_| scenarios::slow_nodes(EARLIER_CLOCK_SEED), "no session stays in a store"),
         MovingSessionMissed => (|_| scenarios::moves_and_restarts(MOVING_SESSION_SEED), "times with QoS 2"),
+        EndedForwarderGivesUp => (|_| scenarios::moves_and_restarts(ENDED_FORWARDER_SEED), "no member has got"),
         other => panic!("no scenario finds {other:?}"),
     }
 }
@@ -100,6 +104,11 @@ fn row_of_an_ended_session_goes_although_the_next_one_has_an_earlier_clock() {
 #[test]
 fn slow_node_finds_a_session_that_keeps_moving() {
     scenarios::moves_and_restarts(MOVING_SESSION_SEED);
+}
+
+#[test]
+fn forwarded_message_follows_a_session_that_has_moved_again() {
+    scenarios::moves_and_restarts(ENDED_FORWARDER_SEED);
 }
 
 /// A failure can only be analysed if its seed reproduces it.

@@ -125,7 +125,10 @@ impl Broker {
     ) -> Detour {
         let mut state = session.state.lock();
         let was_forwarding = state.is_forwarding();
-        if was_forwarding && is_unknown_there {
+        // The forwarder may have ended while its request was on its way.
+        let has_left =
+            matches!(state.phase, Phase::Empty | Phase::Ended) && !mutated(BrokerMutation::EndedForwarderGivesUp);
+        if (was_forwarding || has_left) && is_unknown_there {
             // The session has moved again, or has ended.
             let receiver = state.departure().map(|departure| departure.to.clone());
             let mut nodes = receiver.into_iter().chain(self.other_holders(session));
