@@ -297,8 +297,10 @@ impl Series {
             self.missing_history &= earlier.missing_history;
             return;
         };
+        // A node that was paused can get its symbol back while it still has the first part, which may lack its own history since a crash.
+        let has_first_part = earlier.missing_history && self.oldest_start() < earlier.oldest_start();
         // Otherwise there are older bars on this node, and it is unknown which prices would have been too late.
-        let continues_earlier = self.missing_history || self.is_empty();
+        let continues_earlier = self.is_empty() || self.missing_history && !has_first_part;
         if continues_earlier {
             (self.missing_history, self.first) = (earlier.missing_history, earlier.first);
         }

@@ -275,6 +275,15 @@ fn parts_that_arrive_out_of_order_lose_nothing() {
 }
 
 #[test]
+fn former_owner_keeps_its_bars_when_those_of_its_pause_arrive() {
+    let mut builder = part(&[(0, 1), (SECOND, 2), (2 * SECOND, 3)], true);
+    let mut in_pause = part(&[(5 * SECOND, 4), (6 * SECOND, 5)], true);
+    builder.merge_earlier(&symbol("X"), in_pause.remove(&symbol("X")).unwrap());
+    let closes: Vec<_> = all(&mut builder, Interval::Second).iter().map(|bar| bar.close.to_string()).collect();
+    assert_eq!(closes, ["0.01", "0.02", "0.03", "0.04", "0.05"]);
+}
+
+#[test]
 fn malformed_bars_are_errors() {
     let mut bars = part(&[(0, 1), (SECOND, 2)], false).remove(&symbol("X")).unwrap();
     bars.saving = Default::default();
