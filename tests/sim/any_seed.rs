@@ -32,7 +32,7 @@ pub(crate) fn mutate_named<M: MutationKind + Debug>(list: &[M]) -> Option<Active
     list.iter().find(|mutation| format!("{mutation:?}") == name).copied().map(mutate)
 }
 
-/// Runs each seed and lists those that fail. With an active mutation, these seeds find it. `options` complete the command that repeats a seed.
+/// Runs each seed and lists the failures. With an active mutation, these seeds find it. `options` complete the command that repeats a seed.
 pub(crate) fn try_seeds(options: &str, failure: impl Fn(u64) -> Option<String>) {
     let failed: Vec<_> = seeds().filter_map(|seed| Some((seed, failure(seed)?))).collect();
     failed.iter().for_each(|(seed, failure)| println!("seed {seed}: {failure}"));

@@ -80,7 +80,7 @@ impl Cluster {
     }
 
     fn start(&mut self, state: MemberState, has_task: bool) {
-        // The order of the names is not that of the ages.
+        // Names and ages have different orders.
         let id = NodeId::new(&format!("n{}-{}", self.random.u8(..), self.nodes.len()), self.nodes.len() as u64);
         let rule = has_task.then(|| Singleton::new(id.clone()));
         self.nodes.push(Node { id, state, rule, is_running: false, stops_at: None, died_at: None });

@@ -1,6 +1,6 @@
 //! Decides how many sockets a node closes, so that a new node gets its share of clients. Pure.
 //!
-//! Each node decides for itself, in rounds. [`Settling`] says whether a round takes place, and [`BalanceRule::excess`] what it closes. The load
+//! Each node decides for itself, in rounds. [`Settling`] says whether a round takes place, and [`BalanceRule::excess`] how many sockets it closes. The load
 //! balancer decides where these clients connect next.
 
 use std::{
@@ -53,7 +53,7 @@ impl Default for BalanceRule {
     }
 }
 
-/// What a node reports about itself.
+/// A node's report about itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SocketLoad {
     /// The number of its sockets.

@@ -34,7 +34,7 @@ pub trait Storage: Send + Sync + Debug {
     /// The rows whose keys begin with `prefix`, in the order of their keys, page by page.
     fn scan(&self, prefix: &[u8]) -> BoxStream<'_, Result<Vec<Row>, StorageError>>;
 
-    /// Applies changes durably, those of one key in their order. Returns the keys that are not saved because one of several databases does not work.
+    /// Applies changes durably, and in order for each key. Returns the keys that are not saved because one of several databases does not work.
     fn commit(&self, changes: Vec<RowChange>) -> BoxFuture<'_, Result<BTreeSet<Bytes>, StorageError>>;
 }
 

@@ -1,4 +1,4 @@
-//! Each example of the guide does on three nodes what the guide says.
+//! Each example works on three nodes as the guide says.
 
 use serde_json::{Value, json};
 use tickwire_examples::{chat, orders, presence, refresh, telemetry, ticker};

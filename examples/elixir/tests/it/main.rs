@@ -1,4 +1,4 @@
-//! Runs the examples on three nodes, and tests what the crate `tickwire` promises.
+//! Runs the examples on three nodes, and tests the promises of the crate `tickwire`.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod calls;

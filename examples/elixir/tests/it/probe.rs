@@ -1,4 +1,4 @@
-//! A program value with which tests provoke failures, and see what has happened.
+//! A program value with which tests provoke failures, and see their effects.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ pub(crate) struct Probe {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// What all nodes of a test share.
+/// The data that all nodes of a test share.
 #[derive(Default)]
 pub(crate) struct Shared {
     log: Mutex<Vec<String>>,

@@ -1,4 +1,4 @@
-//! Supervised tasks, singletons, and what the drain does with them.
+//! Supervised tasks, singletons, and their end in a drain.
 
 use std::{future::pending, sync::Arc, time::Duration};
 
