@@ -11,6 +11,7 @@
 mod budget;
 mod callgrind;
 mod cluster;
+mod cores;
 mod device;
 mod publisher;
 mod scenarios;

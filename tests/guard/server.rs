@@ -14,12 +14,15 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 use tickwire_tests::ready_addresses;
 
-use crate::callgrind::{self, Count, Span};
+use crate::{
+    callgrind::{self, Count, Span},
+    cores,
+};
 
 /// Under valgrind everything takes fifty times as long, and even longer on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Settings that make runs reproducible. With one worker and one thread in the runtime, the distribution of work is not random. The time limits are
+/// Settings that make runs reproducible. With one worker, the distribution of sockets is not random. The time limits are
 /// so long that no update is late, no symbol becomes stale, and the server exits before the drain begins to close sockets.
 const SETS: [&str; 9] = [
     "runtime.workers=1",
@@ -58,7 +61,7 @@ impl Server {
     fn spawn(binary: &Path, sets: &[&str], instrumentation: &str) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let log = File::create(folder.path().join("log"))?;
-        let mut command = Command::new("valgrind");
+        let mut command = cores::on_one_core("valgrind")?;
         // Line numbers are not needed.
         command.args(["--tool=callgrind", "--dump-line=no", instrumentation]).arg(vgdb_prefix(folder.path()));
         command.arg(format!("--callgrind-out-file={}", folder.path().join("count").display()));
@@ -67,16 +70,16 @@ impl Server {
         for set in SETS.iter().chain(sets).copied().chain(listen.iter().map(String::as_str)) {
             command.args(["--set", set]);
         }
-        // No Tickwire settings from the environment, and a single runtime thread.
+        // No Tickwire settings from the environment.
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TICKWIRE_")) {
             command.env_remove(name);
         }
-        command.env("TOKIO_WORKER_THREADS", "1").env("XDG_RUNTIME_DIR", folder.path());
-        let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn();
-        let child = child.context("cannot start valgrind; `make test-tools` installs it")?;
+        command.env("XDG_RUNTIME_DIR", folder.path()).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        let child = command.spawn().context("cannot start taskset, which is a part of util-linux")?;
         let any = SocketAddr::from(([127, 0, 0, 1], 0));
         let mut server = Self { child, folder, http: any, grpc: any, admin: any, dumps: 0 };
         [server.http, server.grpc, server.admin] = server.wait("ready", |log| log.lines().find_map(ready_addresses))?;
+        cores::allow_all(server.child.id())?;
         Ok(server)
     }
 
