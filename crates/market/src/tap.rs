@@ -82,7 +82,8 @@ pub trait UpdateTap: Send + Sync + Debug {
     /// Removes the state of a symbol that was removed from the market.
     fn forget(&self, _symbol: &Symbol) {}
 
-    /// The removed state of a symbol was sent to its new owner. `is_taken` is `false` if the owner did not confirm it.
+    /// The removed state of a symbol was sent to its new owner. `is_taken` is `false` if the owner did not confirm it, although it may have
+    /// received it. If the tap then takes the state back, the market removes and sends it again.
     fn state_sent(&self, _symbol: &Symbol, _is_taken: bool) {}
 
     /// Merges the state that the previous owner of a symbol sent. It can arrive before or after the first updates of the symbol here.

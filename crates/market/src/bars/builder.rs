@@ -156,6 +156,16 @@ impl BarBuilder {
         }
     }
 
+    /// Takes back bars that were sent to another node. They may have arrived there, so they count like saved bars, which never count twice.
+    pub(super) fn take_back(&mut self, symbol: &Symbol, mut sent: SymbolBars) {
+        let Some(bars) = self.bars_of(symbol) else { return };
+        for (series, sent) in bars.series().iter_mut().zip(sent.series()) {
+            series.restore(sent.newest_first().collect());
+        }
+        // If the symbol has returned meanwhile, rows without these bars may have replaced the earlier ones.
+        bars.saving.not_saved();
+    }
+
     /// Empty bars with the trading hours of a symbol, and with room for this many bars of each interval.
     pub(super) fn empty_past(&self, symbol: &Symbol, bars: usize) -> SymbolBars {
         let bounds = Bounds { bars: [bars; Interval::ALL.len()], symbols: 1, is_saved: false };

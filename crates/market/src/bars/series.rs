@@ -311,7 +311,7 @@ impl Series {
             let TimedBar { bar, .. } = &mut timed;
             if bar.start > newest {
                 bar.gap |= std::mem::take(&mut gap_before_next);
-            } else if continues_earlier && bar.start < newest {
+            } else if continues_earlier && bar.start < newest && !has_gap_from(&all, bar.start) {
                 if bar.start < newest.saturating_sub(self.length) {
                     continue;
                 }
@@ -377,6 +377,11 @@ impl Series {
         let compact = self.older.capacity_bytes() + self.restored.capacity_bytes() + self.overflow.capacity_bytes();
         compact + self.newest.capacity() * size_of::<TimedBar>()
     }
+}
+
+/// Whether the first bar from this time on has a gap. Prices of that time are then not late: they may be those that the bar lacks.
+fn has_gap_from(bars: &BTreeMap<i64, TimedBar>, time: i64) -> bool {
+    bars.range(time..).next().is_some_and(|(_, timed)| timed.bar.gap)
 }
 
 /// Unites two versions of a bar, or two parts of it that may have some quotes in common. So the count is that of the larger one.

@@ -284,6 +284,19 @@ fn former_owner_keeps_its_bars_when_those_of_its_pause_arrive() {
 }
 
 #[test]
+fn part_from_the_gap_of_another_node_is_not_late() {
+    let mut builder = part(&[(2 * SECOND, 2), (3 * SECOND, 3)], true);
+    let mut around = part(&[(0, 1)], false);
+    around.resume(&symbol("X"));
+    for (ts, price) in [(6 * SECOND, "0.04"), (7 * SECOND, "0.05")] {
+        around.apply(&symbol("X"), ts, decimal(price));
+    }
+    builder.merge_earlier(&symbol("X"), around.remove(&symbol("X")).unwrap());
+    let closes: Vec<_> = all(&mut builder, Interval::Second).iter().map(|bar| bar.close.to_string()).collect();
+    assert_eq!(closes, ["0.01", "0.02", "0.03", "0.04", "0.05"]);
+}
+
+#[test]
 fn malformed_bars_are_errors() {
     let mut bars = part(&[(0, 1), (SECOND, 2)], false).remove(&symbol("X")).unwrap();
     bars.saving = Default::default();

@@ -1,6 +1,6 @@
 //! The worker threads that build bars, their supervision, and the handle for the market and for queries.
 
-use std::collections::hash_map::RandomState;
+use std::collections::hash_map::{HashMap, RandomState};
 use std::hash::BuildHasher;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -78,6 +78,8 @@ pub struct Bars {
     lanes: Arc<[Lane]>,
     /// Divides the symbols among the lanes.
     hasher: RandomState,
+    /// The bars that are on their way to new owners. The market sends one message at a time.
+    unconfirmed: Arc<Mutex<HashMap<Symbol, Bytes>>>,
     /// Symbols whose bars were sent to their new owners. `None` until somebody asks for them.
     sent: Arc<Mutex<Option<Vec<SentBars>>>>,
 }
@@ -126,7 +128,7 @@ impl Bars {
             let thread = std::thread::Builder::new().name(format!("bars-{index}"));
             workers.threads.push(thread.spawn(move || supervise(&lanes[index], index, back_off))?);
         }
-        Ok((Self { lanes, hasher: RandomState::new(), sent: Arc::default() }, workers))
+        Ok((Self { lanes, hasher: RandomState::new(), unconfirmed: Arc::default(), sent: Arc::default() }, workers))
     }
 
     /// The bars of a symbol. This waits for the worker at most as long as it needs for a few hundred quotes.
@@ -265,6 +267,7 @@ impl UpdateTap for Bars {
     }
 
     fn forget(&self, symbol: &Symbol) {
+        self.unconfirmed.lock().remove(symbol);
         self.lanes[self.lane_of(symbol)].builder.lock().remove(symbol);
     }
 
@@ -274,10 +277,17 @@ impl UpdateTap for Bars {
 
     fn remove_state(&self, symbol: &Symbol) -> Option<Bytes> {
         let mut bars = self.lanes[self.lane_of(symbol)].builder.lock().hand_over(symbol, Moment::now().unix_us)?;
-        Some(encode_symbol(&mut bars))
+        let state = encode_symbol(&mut bars);
+        self.unconfirmed.lock().insert(symbol.clone(), state.clone());
+        Some(state)
     }
 
     fn state_sent(&self, symbol: &Symbol, is_taken: bool) {
+        let lane = &self.lanes[self.lane_of(symbol)];
+        let unconfirmed = self.unconfirmed.lock().remove(symbol).filter(|_| !is_taken);
+        if let Some(Ok(bars)) = unconfirmed.map(|state| decode_symbol(state, &lane.bounds)) {
+            lane.builder.lock().take_back(symbol, bars);
+        }
         if let Some(sent) = &mut *self.sent.lock() {
             sent.push(SentBars { symbol: symbol.clone(), is_taken });
         }

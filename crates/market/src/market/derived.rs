@@ -28,6 +28,9 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for one message.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The pause before state is sent again whose owner had no link or did not confirm it.
+const RESEND_INTERVAL: Duration = Duration::from_millis(200);
+
 /// How long a node that shuts down waits until its derived state is sent.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -162,27 +165,35 @@ impl Market {
             let caught_up = join_all(self.stateful_taps().map(|(_, tap)| tap.prepare_states(&symbols)));
             let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await;
             let mut by_owner = BTreeMap::<NodeId, Vec<Symbol>>::new();
+            let mut unsent = BTreeSet::new();
             for symbol in symbols {
                 if let Some(owner) = self.owner_elsewhere(&symbol) {
                     by_owner.entry(owner).or_default().push(symbol);
                 }
             }
             for (owner, symbols) in by_owner {
-                self.send_derived(&owner, &symbols).await;
+                unsent.extend(self.send_derived(&owner, &symbols).await);
                 let is_late = |symbol: &Symbol| self.stateful_taps().any(|(_, tap)| tap.is_state_late(symbol));
-                let late: Vec<_> = symbols.into_iter().filter(is_late).collect();
+                let late: Vec<_> =
+                    symbols.into_iter().filter(|symbol| !unsent.contains(symbol)).filter(is_late).collect();
                 if !late.is_empty() {
                     self.transfer_derived(late.into_iter());
                 }
+            }
+            if !unsent.is_empty() {
+                // Further handovers do not wait for the pause.
+                let _ = tokio::time::timeout(RESEND_INTERVAL, transfer.changed.notified()).await;
+                self.transfer_derived(unsent.into_iter());
             }
             transfer.state.lock().is_sending = false;
         }
     }
 
-    /// Sends one message at a time, so that derived state never fills the queue of the link.
-    async fn send_derived(&self, to: &NodeId, symbols: &[Symbol]) {
+    /// Sends one message at a time, so that derived state never fills the queue of the link. Returns the symbols to try again.
+    async fn send_derived(&self, to: &NodeId, symbols: &[Symbol]) -> Vec<Symbol> {
         let mut symbols = symbols.iter().peekable();
-        while symbols.peek().is_some() {
+        // A node that was paused can hear of a new owner from a third node, before its own link is back.
+        while symbols.peek().is_some() && self.0.publisher.peers.nodes().contains(to) {
             let (mut states, mut sent, mut bytes) = (Vec::new(), Vec::new(), 0);
             while bytes < MESSAGE_BYTES
                 && let Some(symbol) = symbols.next()
@@ -200,8 +211,13 @@ impl Market {
                 for (_, tap) in self.stateful_taps() {
                     sent.iter().for_each(|symbol| tap.state_sent(symbol, is_taken));
                 }
+                if !is_taken {
+                    tracing::warn!(%to, symbols = sent.len(), "the new owner did not confirm the state of its symbols");
+                    return sent.into_iter().chain(symbols).cloned().collect();
+                }
             }
         }
+        symbols.cloned().collect()
     }
 
     fn remove_states(&self, symbol: &Symbol) -> impl Iterator<Item = DerivedState> {

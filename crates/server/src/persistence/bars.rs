@@ -19,7 +19,7 @@ use futures_util::{
 use parking_lot::Mutex;
 use tickwire_market::{
     Market, Moment, Symbol,
-    bars::{BarAges, Bars, SavedBars, SentBars, UnsavedBars, key_prefixes},
+    bars::{BarAges, Bars, SavedBars, UnsavedBars, key_prefixes},
 };
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
@@ -194,15 +194,10 @@ impl BarRows {
         }
     }
 
-    /// Reads the bars again that were lost on their way to another node. Removes the newest rows that another node has saved by now.
+    /// Removes the newest rows of moved symbols that another node has saved by now.
     async fn follow_moved(&self, store: &dyn Store, moved: &mut BTreeMap<Symbol, Instant>) {
-        for SentBars { symbol, is_taken } in self.bars.take_sent() {
-            if is_taken {
-                moved.insert(symbol, Instant::now());
-            } else if let Ok(rows) = self.read(store, &symbol).await {
-                self.add(rows);
-            }
-        }
+        let taken = self.bars.take_sent().into_iter().filter(|sent| sent.is_taken);
+        moved.extend(taken.map(|sent| (sent.symbol, Instant::now())));
         let is_due = |symbol: &Symbol, sent: &mut Instant| sent.elapsed() >= REMOVE_AFTER && !self.bars.has(symbol);
         moved.retain(|symbol, _| !self.bars.has(symbol));
         for (symbol, _) in moved.extract_if(.., is_due) {

@@ -306,6 +306,34 @@ fn lost_rows_are_saved_again() {
 }
 
 #[test]
+fn unconfirmed_bars_return_to_the_rows_that_later_bars_replaced() {
+    let mut node = Node::start(&Rows::new());
+    (0..4).for_each(|minute| node.apply(minute * MINUTE, "1"));
+    node.bars.remove_state(&symbol("X")).unwrap();
+    node.resume();
+    (4..7).for_each(|minute| node.apply(minute * MINUTE, "2"));
+    node.run_to(7 * MINUTE);
+    assert_eq!(node.stored(Interval::Minute, 0..4 * MINUTE).len(), 0);
+    node.bars.state_sent(&symbol("X"), false);
+    node.run_to(8 * MINUTE);
+    assert_eq!(node.stored(Interval::Minute, 0..4 * MINUTE).len(), 4);
+    assert_eq!(Node::start(&node.rows).minutes().len(), 7);
+}
+
+#[test]
+fn unconfirmed_bars_that_did_arrive_count_once() {
+    let [mut former, owner] = [(); 2].map(|()| Node::start(&Rows::new()));
+    (0..4).for_each(|minute| former.apply(minute * MINUTE, "1"));
+    let minutes = former.minutes();
+    for is_taken in [false, true] {
+        owner.bars.merge_state(&symbol("X"), former.bars.remove_state(&symbol("X")).unwrap());
+        former.bars.state_sent(&symbol("X"), is_taken);
+    }
+    assert_eq!(owner.minutes(), minutes);
+    assert!(!former.bars.has(&symbol("X")));
+}
+
+#[test]
 fn rows_are_written_only_for_changed_bars() {
     let mut node = Node::start(&Rows::new());
     node.apply(0, "1");

@@ -521,6 +521,30 @@ async fn loaded_state_goes_to_the_owners_of_its_symbols() {
     assert!(taps[0].updates.lock().contains_key(&symbol("A3")));
 }
 
+#[tokio::test(start_paused = true)]
+async fn state_waits_for_a_link_to_its_owner() {
+    let network = Network::new();
+    let ids = ["a", "b"].map(|name| NodeId::new(name, 1));
+    let taps = [StatefulTap::new("bars"), StatefulTap::new("bars")];
+    let [a, b] = [0, 1].map(|index| start_with(&network, &ids[index], vec![taps[index].clone()]));
+    assert_eq!(take(&b.market, vec![quote("B3", 1)]).accepted, 1);
+    taps[0].updates.lock().insert(symbol("B3"), 7);
+    let transfer = async {
+        network.cut(&ids[0], &ids[1]);
+        a.market.transfer_derived(std::iter::once(symbol("B3")));
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        network.link(&ids[0], &ids[1]);
+        while taps[0].sent.lock().is_empty() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::select! {
+        () = a.market.clone().run(CancellationToken::new()) => unreachable!("it was not cancelled"),
+        done = tokio::time::timeout(Duration::from_secs(20), transfer) => done.expect("the state is sent within 20 s"),
+    }
+    assert_eq!(taps[1].merged(), [("B3".to_owned(), "bars 7".to_owned())]);
+}
+
 /// Nodes of version 0.2 send only bars, without a name.
 #[tokio::test]
 async fn derived_state_without_a_tap_name_reaches_the_bars() {
