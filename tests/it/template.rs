@@ -28,3 +28,16 @@ fn own_crates_depend_on_each_other_in_the_version_of_the_workspace() {
         assert_eq!(dependency.get("version").and_then(toml::Value::as_str), Some(&*version), "{name}");
     }
 }
+
+/// `cargo package` takes only the files in the folder of a crate, and follows links.
+#[test]
+fn each_crate_has_the_licences() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    for folder in fs::read_dir(root.join("crates")).unwrap() {
+        let folder = folder.unwrap().path();
+        for name in ["LICENSE-APACHE", "LICENSE-MIT"] {
+            let has_it = fs::read(folder.join(name)).is_ok_and(|text| text == fs::read(root.join(name)).unwrap());
+            assert!(has_it, "run in {}: ln -s ../../{name}", folder.display());
+        }
+    }
+}
