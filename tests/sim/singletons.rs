@@ -49,6 +49,8 @@ struct Cluster {
     cut: BTreeSet<(usize, usize)>,
     /// The nodes on one side of a split. Each side takes the other for dead.
     apart: BTreeSet<usize>,
+    /// A node is ready only if it reaches this many nodes, as with `cluster.require`.
+    required: usize,
     may_overlap: bool,
     delay_max: u32,
     lost_percent: u32,
@@ -64,6 +66,7 @@ impl Cluster {
             messages: Vec::new(),
             cut: BTreeSet::new(),
             apart: BTreeSet::new(),
+            required: 0,
             may_overlap: false,
             delay_max: 0,
             lost_percent: 0,
@@ -140,11 +143,13 @@ impl Cluster {
             node.is_running = false;
             rule.stopped();
         }
-        for action in rule.step(&view, node.state == MemberState::Ready, now) {
+        let linked = view.members().iter().filter(|member| member.linked).count();
+        let is_ready = node.state == MemberState::Ready && linked >= self.required;
+        for action in rule.step(&view, is_ready, now) {
             match action {
                 Action::Ask(question) => self.send(Message { at: 0, asker: index, question, answer: None }),
                 Action::Start => self.nodes[index].is_running = true,
-                Action::Stop if self.nodes[index].state == MemberState::Ready && !self.may_overlap => {
+                Action::Stop if is_ready && !self.may_overlap => {
                     return Err(format!("node {index} gives the task away although it stays"));
                 }
                 Action::Stop => self.nodes[index].stops_at = Some(self.tick + self.random.u32(1..15)),
@@ -257,9 +262,28 @@ fn split(seed: u64) -> Outcome {
     cluster.settle_on(0)
 }
 
-/// Everything but a split. When the faults have ended, one node runs the task.
+/// Only the side with the required nodes runs the task, and keeps it afterwards.
+fn split_with_required_nodes(seed: u64) -> Outcome {
+    let mut cluster = Cluster { required: 2, may_overlap: true, ..Cluster::settled(seed, 3)? };
+    cluster.apart.insert(0);
+    cluster.settle_on(1)?;
+    cluster.may_overlap = false;
+    cluster.apart.clear();
+    cluster.settle_on(1)
+}
+
 fn random_faults(seed: u64) -> Outcome {
-    let mut cluster = Cluster { delay_max: 3, lost_percent: 10, ..Cluster::settled(seed, 3)? };
+    random_faults_with(0, seed)
+}
+
+/// Nodes stop being ready, and become ready again.
+fn random_faults_with_required_nodes(seed: u64) -> Outcome {
+    random_faults_with(3, seed)
+}
+
+/// Everything but a split. When the faults have ended, one node runs the task.
+fn random_faults_with(required: usize, seed: u64) -> Outcome {
+    let mut cluster = Cluster { required, delay_max: 3, lost_percent: 10, ..Cluster::settled(seed, 3)? };
     for _ in 0..20 {
         let node = cluster.random.usize(..cluster.nodes.len());
         let other = cluster.random.usize(..cluster.nodes.len());
@@ -282,13 +306,23 @@ fn random_faults(seed: u64) -> Outcome {
     cluster.start(MemberState::Ready, true);
     cluster.cut.clear();
     cluster.lost_percent = 0;
+    cluster.required = 0;
     cluster.run(3 * RECOVERY)?;
     if cluster.running().is_empty() { Err("nobody runs the task".to_owned()) } else { Ok(()) }
 }
 
 #[test]
 fn any_seed_runs_each_singleton_on_one_node() {
-    let scenarios: [Scenario; 6] = [crashes, slow_start, simultaneous_start, drain, split, random_faults];
+    let scenarios: [Scenario; 8] = [
+        crashes,
+        slow_start,
+        simultaneous_start,
+        drain,
+        split,
+        split_with_required_nodes,
+        random_faults,
+        random_faults_with_required_nodes,
+    ];
     let _active = mutate_named(SingletonMutation::ALL);
     try_seeds(" ONLY=singleton", |seed| scenarios.iter().find_map(|scenario| scenario(seed).err()));
 }

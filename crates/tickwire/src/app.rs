@@ -114,7 +114,8 @@ impl<T: Send + Sync + 'static> App<T> {
     /// Adds a [task](Self::task) that runs on one node of the cluster.
     ///
     /// It starts on the oldest ready node, and stays there until this node drains or dies. Then it starts on another one, also if it had
-    /// finished. While the cluster is split, each side runs it. So its effects outside of the cluster can happen twice.
+    /// finished. While the cluster is split, each side runs it. So its effects outside of the cluster can happen twice. With `cluster.require`, only a
+    /// side with `cluster.expect` nodes runs it.
     pub fn singleton<F>(self, name: &'static str, run: impl Fn(Arc<T>) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<(), Error>> + Send + 'static,

@@ -9,8 +9,8 @@ use crate::{App, Connection, Error, app::typed};
 impl<T: Send + Sync + 'static> App<T> {
     /// Adds a TCP port with your own protocol. Its address is the setting `listen.app.NAME`, or `listen.app_tls.NAME` with TLS.
     ///
-    /// `serve` runs for each connection. Limits and proxies are the same as for MQTT. A panic closes only this connection. Errors are reported,
-    /// except those of a closed connection, those that the node has returned, and [`Error::refused`].
+    /// `serve` runs for each connection. Limits and proxies are the same as for MQTT. A panic closes only this connection. Your own errors
+    /// are reported while the connection is open. [`Error::refused`] and the errors of Tickwire's functions are not reported.
     ///
     /// ```no_run
     /// use std::sync::Arc;

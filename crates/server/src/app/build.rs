@@ -219,6 +219,7 @@ impl Node {
         let gateway = OwnGateway::new(Arc::clone(&hub), Arc::clone(&streams), Arc::clone(&limiter), lifecycle.clone());
         let parts = OwnParts {
             live: live.clone(),
+            mode: mode.clone(),
             peers: peers.clone(),
             market: market.clone(),
             presence: presence.clone(),

@@ -63,6 +63,11 @@ impl ClusterHealth {
         self.expected.map(|expected| expected.saturating_sub(self.linked + 1))
     }
 
+    /// Whether messages reach fewer nodes than `cluster.expect`.
+    pub(crate) fn is_incomplete(&self) -> bool {
+        self.missing().is_some_and(|missing| missing > 0)
+    }
+
     /// Whether the node reaches no other node although there should be some. The usual causes are a wrong address, secret or firewall rule.
     pub(crate) fn is_isolated(&self) -> bool {
         let expects_others = self.expected.is_some_and(|expected| expected > 1);
@@ -75,7 +80,7 @@ impl ClusterHealth {
         if self.is_isolated() {
             return Some(format!("this node is ALONE: {}", self.with_causes()));
         }
-        (self.missing().is_some_and(|missing| missing > 0) || self.unreachable() > 0).then(|| self.with_causes())
+        (self.is_incomplete() || self.unreachable() > 0).then(|| self.with_causes())
     }
 
     fn with_causes(&self) -> String {
@@ -90,8 +95,7 @@ impl ClusterHealth {
     /// The check for `/readyz`. Missing nodes make a node unready only if they are `required`: after a network split each side misses the other,
     /// and no node would be ready.
     pub(crate) fn check(&self, required: bool) -> Check {
-        let missing = self.missing().is_some_and(|missing| missing > 0);
-        let check = Check::new("cluster", (required && missing).then(|| self.with_causes()));
+        let check = Check::new("cluster", (required && self.is_incomplete()).then(|| self.with_causes()));
         check.with_note(self.warning()).with_finding(self.to_string())
     }
 }

@@ -7,6 +7,7 @@ mod channel;
 mod host;
 mod hub;
 pub(crate) mod metrics;
+mod payload;
 mod rights;
 mod rows;
 mod users;
@@ -15,6 +16,7 @@ pub(crate) use self::{
     channel::MessagesKind,
     host::{fingerprint_of_symbols, session_id},
     hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Hub, HubParts},
+    payload::{content, with_n},
     rights::{Place, ShownTopic, Topics, name_of, route_of, topic_of},
     rows::BrokerRows,
     users::{is_to_user, with_sender},

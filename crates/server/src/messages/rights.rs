@@ -100,6 +100,24 @@ impl Topics<'_> {
         Ok(place)
     }
 
+    /// Checks whether a device may publish on an MQTT topic. Returns its name for rights, and its room if it is one.
+    ///
+    /// # Errors
+    /// If it may not, or if the topic does not exist. No device may publish on a ticker.
+    pub(crate) fn may_publish<'t>(
+        self,
+        principal: &Principal,
+        topic: &'t str,
+    ) -> Result<(Cow<'t, str>, Option<Arc<RoomRule>>), Reason> {
+        let name = self.name_for_rights(topic).filter(|_| !topic.starts_with('$') && !has_too_many_levels(topic));
+        let name = name.ok_or(Reason::InvalidTopic)?;
+        match self.may_send(principal, &name)? {
+            Place::Ticker(_) => Err(Reason::NotAuthorized),
+            Place::Room(rule) => Ok((name, Some(rule))),
+            Place::Messages => Ok((name, None)),
+        }
+    }
+
     /// Checks whether a client may subscribe to a filter. With a wildcard, its messages are checked one by one later.
     ///
     /// # Errors

@@ -16,8 +16,12 @@ use super::{
     sort,
     table::{matches, number},
 };
-use crate::telemetry::Counters;
-use crate::{memory, metrics::REFUSED, telemetry};
+use crate::{
+    memory,
+    metrics::REFUSED,
+    own::ConnectionReport,
+    telemetry::{self, Counters},
+};
 
 /// The topics that are shown of each socket.
 const TOPICS_SHOWN: usize = 5;
@@ -59,7 +63,8 @@ impl Observer {
         let ViewQuery { reverse, limit, ref filter, .. } = *query;
         let filter = filter.clone();
         let query = SocketQuery { order, reverse, filter, only: None, limit, topics: TOPICS_SHOWN };
-        self.workers.pool().sockets(query).await.iter().map(socket_row).collect()
+        let own: Vec<_> = self.own.iter().flat_map(|own| own.connection_reports(&query)).map(connection_row).collect();
+        self.workers.pool().sockets(query).await.iter().map(socket_row).chain(own).collect()
     }
 
     async fn topic_rows(&self, query: &ViewQuery) -> Vec<Row> {
@@ -112,7 +117,7 @@ impl Observer {
             "cpu_percent": cpu.round(),
             "memory_bytes": telemetry::resident_bytes(),
             "memory_limit_bytes": memory.map(|memory| memory.limit),
-            "sockets": self.workers.connections(),
+            "sockets": self.workers.connections() + self.own.as_ref().map_or(0, |own| own.connection_count()),
             "joins": self.workers.joins(),
             "symbols": self.market.symbols(),
             "quotes_per_second": rates.per_second("tickwire_quotes_ingested_total"),
@@ -204,6 +209,12 @@ fn socket_row(socket: &SocketReport) -> Row {
         "age_s": seconds(socket.age),
     })));
     columns
+}
+
+/// A connection of an own port. No worker has it, so it has no number by which it could be disconnected.
+fn connection_row(ConnectionReport { port, peer, user, idle, age }: ConnectionReport) -> Row {
+    let client = format!("app.{port}");
+    row(json!({"address": peer, "user": user, "client": client, "idle_s": seconds(idle), "age_s": seconds(age)}))
 }
 
 fn closed_row(socket: &ClosedSocket) -> Row {

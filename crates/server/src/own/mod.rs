@@ -46,17 +46,20 @@ pub use self::{
     settings::Live,
 };
 pub(crate) use self::{channel::OwnKind, settings::ApplySettings};
-use self::{events::Events, function::Functions, life::Threads, metrics::Metrics, singletons::Singletons};
+use self::{
+    events::Events, function::Functions, life::Threads, metrics::Metrics, ports::ConnectionList, singletons::Singletons,
+};
 pub use self::{
     ports::{Connection, Message, PortEntry, Session},
     quotes::{QuotesEntry, Update},
 };
 pub(crate) use self::{
-    ports::{OwnGateway, OwnPort},
+    ports::{ConnectionReport, OwnGateway, OwnPort},
     quotes::QuoteTap,
 };
 pub use crate::cluster::SimulatedCluster;
 use crate::{
+    cluster::ClusterMode,
     lifecycle::Lifecycle,
     live::LiveSettings,
     topics::{room::Rooms, state::States},
@@ -67,6 +70,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct OwnParts {
     pub(crate) live: LiveSettings,
+    pub(crate) mode: ClusterMode,
     pub(crate) peers: PeerClient,
     pub(crate) market: Market,
     pub(crate) presence: Presence,
@@ -91,6 +95,7 @@ pub(crate) struct Own {
     metrics: Arc<Metrics>,
     events: Arc<Events>,
     singletons: Singletons,
+    connections: ConnectionList,
     publisher: quotes::Publisher,
     /// The threads of [`Node::compute`], after its first job.
     compute: parking_lot::Mutex<Option<crate::compute::Compute>>,
@@ -124,6 +129,7 @@ impl Own {
             threads: Threads::start("app", threads)?,
             port_threads: (!program.ports.is_empty()).then(|| Threads::start("app-ports", threads)).transpose()?,
             singletons: Singletons::new(program, parts.peers.local()),
+            connections: ConnectionList::default(),
             program: Arc::clone(program),
             parts,
             value: RwLock::new(None),

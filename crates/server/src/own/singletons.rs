@@ -63,7 +63,8 @@ impl Own {
         let mut run = pending().boxed();
         let mut stop = CancellationToken::new();
         loop {
-            let is_ready = !self.draining.is_cancelled();
+            let is_draining = self.draining.is_cancelled();
+            let is_ready = !is_draining && self.has_required_nodes();
             let actions = rule.lock().step(&self.parts.peers.view(), is_ready, Instant::now());
             for action in actions {
                 match action {
@@ -73,10 +74,18 @@ impl Own {
                         stop = CancellationToken::new();
                         run = Arc::clone(&self).supervise(task.clone(), stop.clone()).boxed();
                     }
-                    Action::Stop => stop.cancel(),
+                    Action::Stop => {
+                        if !is_ready && !is_draining {
+                            tracing::warn!(
+                                singleton = task.name,
+                                "singleton stops: cluster.require is set, and nodes are missing"
+                            );
+                        }
+                        stop.cancel();
+                    }
                 }
             }
-            if !is_ready && rule.lock().is_idle() {
+            if is_draining && rule.lock().is_idle() {
                 return function.set_state("stopped");
             }
             tokio::select! {
@@ -87,11 +96,18 @@ impl Own {
                     function.set_state("standby");
                     rule.lock().stopped();
                 }
-                () = self.draining.cancelled(), if is_ready => {}
+                () = self.draining.cancelled(), if !is_draining => {}
                 () = view_changed.notified() => {}
                 () = tokio::time::sleep(TICK) => {}
             }
         }
+    }
+
+    /// With `cluster.require`, a node that misses others is not ready. It may be on the smaller side of a split.
+    fn has_required_nodes(&self) -> bool {
+        let live = self.parts.live.load();
+        let cluster = &live.config.cluster;
+        !cluster.require || !self.parts.mode.health(cluster.expect).is_incomplete()
     }
 
     fn ask(&self, name: &str, question: Question) -> BoxFuture<'static, (Question, Option<Stance>)> {

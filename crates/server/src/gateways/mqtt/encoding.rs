@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde::Deserialize;
-use serde_json::value::RawValue;
 use tickwire_mqtt::{Message, Packet, Qos, Version, write};
-use tickwire_pubsub::{Broadcast, Class, Payload, RARE_FRAME_SLOTS, Role, json::append_members};
+use tickwire_pubsub::{Broadcast, Class, RARE_FRAME_SLOTS};
 use tickwire_workers::{ENCODINGS, Encoding};
 
 use super::websocket;
-use crate::messages::topic_of;
+use crate::messages::{content, topic_of, with_n};
 
 /// The encodings and slots before these belong to the Phoenix protocol.
 const FIRST: usize = 6;
@@ -36,39 +34,6 @@ fn frame(number: usize, message: &Broadcast) -> Option<&Bytes> {
 
 fn merged_frame(number: usize, message: &Broadcast, n: u64) -> Option<Bytes> {
     encode(number, message, with_n(content(message)?, n))
-}
-
-/// The payload of an update that stands for `n` updates.
-pub(crate) fn with_n(payload: Bytes, n: u64) -> Bytes {
-    if n == 1 {
-        return payload;
-    }
-    let mut merged = Vec::with_capacity(payload.len() + 24);
-    append_members(&mut merged, &payload, |out| out.extend_from_slice(format!("\"n\":{n}").as_bytes()));
-    merged.into()
-}
-
-/// The payload of a message. `None` if MQTT clients do not get it: the status of a ticker, and the presence of a room, would look like its messages.
-pub(crate) fn content(message: &Broadcast) -> Option<Bytes> {
-    /// A ticker that begins again sends its value with other fields around it.
-    #[derive(Deserialize)]
-    struct Snapshot<'a> {
-        #[serde(borrow)]
-        quote: Option<&'a RawValue>,
-    }
-    let payload = match &message.payload {
-        Payload::Json(payload) | Payload::Binary(payload) => payload,
-    };
-    match message.class {
-        Class::Latest(Role::Update) => Some(payload.clone()),
-        Class::Latest(Role::Snapshot) => {
-            let snapshot: Snapshot<'_> = serde_json::from_slice(payload).ok()?;
-            snapshot.quote.map(|quote| payload.slice_ref(quote.get().as_bytes()))
-        }
-        Class::Latest(Role::Status) => None,
-        Class::Lossless if message.event.starts_with("presence_") => None,
-        Class::Lossless => Some(payload.clone()),
-    }
 }
 
 fn encode(number: usize, message: &Broadcast, payload: Bytes) -> Option<Bytes> {
@@ -106,7 +71,7 @@ pub(super) fn event_property(event: &str) -> Bytes {
 mod tests {
     use std::time::Instant;
 
-    use tickwire_pubsub::{Epoch, Stamp, Topic};
+    use tickwire_pubsub::{Epoch, Payload, Role, Stamp, Topic};
 
     use super::*;
 

@@ -18,7 +18,6 @@ mod websocket;
 pub(crate) use self::{
     accept::{Gateway, IntoTransport},
     all_tickers::AllTickers,
-    encoding::{content, with_n},
     protocol::MqttWorker,
 };
 

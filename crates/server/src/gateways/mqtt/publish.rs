@@ -6,14 +6,14 @@ use bytes::Bytes;
 use tickwire_broker::{Destination, Published, Receiving, Refusal};
 use tickwire_channels::json::canonical;
 use tickwire_market::{Answer, Moment};
-use tickwire_mqtt::{Ack, Message, Publish, Qos, Reason, Version, has_too_many_levels, write};
+use tickwire_mqtt::{Ack, Message, Publish, Qos, Reason, Version, write};
 use tickwire_pubsub::{Payload, Topic};
 
 use super::{client::MqttClient, live_topics::origin_of, protocol::Turn};
 use crate::{
     live::{RoomRule, Snapshot},
     messages::{
-        Place, Topics, is_to_user,
+        Topics, is_to_user,
         metrics::{COUNTERS, dropped, refused},
         name_of, with_sender,
     },
@@ -154,14 +154,10 @@ impl Turn<'_> {
         if let Some(channel) = sent.map(|sent| sent.channel.clone()) {
             return self.pass_on(client, message, publish, Destination::Subscribers(channel.as_ref()));
         }
-        let name =
-            Topics(&live).name_for_rights(&topic).filter(|_| !topic.starts_with('$') && !has_too_many_levels(&topic));
-        let Some(name) = name else { return Some(Reason::InvalidTopic.into()) };
-        match Topics(&live).may_send(&client.principal, &name) {
+        match Topics(&live).may_publish(&client.principal, &topic) {
             Err(reason) => Some(reason.into()),
-            Ok(Place::Ticker(_)) => Some(Reason::NotAuthorized.into()),
-            Ok(Place::Room(rule)) => self.publish_to_room(client, &name, &rule, message, publish),
-            Ok(Place::Messages) if is_to_user(&name) => {
+            Ok((name, Some(rule))) => self.publish_to_room(client, &name, &rule, message, publish),
+            Ok((name, None)) if is_to_user(&name) => {
                 if !(message.retain && message.is_empty()) {
                     let Some(payload) = with_sender(publish.payload, &client.principal) else {
                         return Some(Reason::InvalidPayload.into());
@@ -170,7 +166,7 @@ impl Turn<'_> {
                 }
                 self.pass_on(client, message, publish, Destination::User)
             }
-            Ok(Place::Messages) => {
+            Ok((_, None)) => {
                 let channel = name_of(&topic).and_then(|name| Topic::new(&name).ok());
                 let sent = SentTopic { topic: Arc::clone(&topic), channel: channel.clone(), checked_with: live };
                 self.mqtt.socket(key)?.sent_topic = Some(Box::new(sent));

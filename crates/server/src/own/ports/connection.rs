@@ -18,7 +18,7 @@ use tokio::{
 };
 
 use super::{
-    OwnGateway, Session,
+    ConnectionReport, OwnGateway, Session,
     session::{Inbox, Login},
 };
 use crate::{admission, own::Error};
@@ -36,14 +36,15 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> ByteStream for T {}
 /// for too long, or its [`Session`] ends. After a login, your function then has one second to say goodbye, before its future is dropped.
 pub struct Connection {
     pub(super) gateway: Arc<OwnGateway>,
-    pub(super) port: &'static str,
-    pub(super) peer: SocketAddr,
     pub(super) certificate: Option<String>,
     pub(super) socket: Arc<SharedSocket>,
 }
 
 /// The socket of a connection. The node can take it from own code at any time, so that an endless loop keeps no socket open.
 pub(super) struct SharedSocket {
+    port: &'static str,
+    peer: SocketAddr,
+    opened_at: Instant,
     pub(super) state: Mutex<SocketState>,
     pub(super) inbox: Arc<Inbox>,
     reader: AtomicWaker,
@@ -64,7 +65,7 @@ impl Connection {
     /// The address of the client. Behind a trusted proxy, it is the address that the proxy names.
     #[must_use]
     pub fn peer(&self) -> SocketAddr {
-        self.peer
+        self.socket.peer
     }
 
     /// Sets the heartbeat: the node closes the connection when your function has read no byte for this long. The default and the maximum are one and a
@@ -85,24 +86,50 @@ impl Connection {
     pub async fn login(&mut self, token: &str) -> Result<Session, Error> {
         let admitted = self.socket.state.lock().admitted.take();
         let connection = admitted
-            .ok_or_else(|| Error::reported("repeated_login", format!("{} has tried to log in before", self.peer)))?;
+            .ok_or_else(|| Error::reported("repeated_login", format!("{} has tried to log in before", self.peer())))?;
         let inbox = Arc::clone(&self.socket.inbox);
         let certificate = self.certificate.take();
-        let login = Login { port: self.port, token: token.to_owned(), certificate, connection, inbox };
+        let login = Login { port: self.socket.port, token: token.to_owned(), certificate, connection, inbox };
         self.gateway.on_node(Session::open(Arc::clone(&self.gateway), login)).await?
     }
 }
 
 impl SharedSocket {
-    pub(super) fn new(stream: Box<dyn ByteStream>, admitted: admission::Connection, idle_timeout: Duration) -> Self {
+    pub(super) fn new(
+        port: &'static str,
+        stream: Box<dyn ByteStream>,
+        admitted: admission::Connection,
+        idle_timeout: Duration,
+    ) -> Self {
+        let opened_at = Instant::now();
+        let peer = admitted.peer;
         let state = SocketState {
             stream: Some(stream),
             admitted: Some(admitted),
-            read_at: Instant::now(),
+            read_at: opened_at,
             idle_timeout,
             is_lost: false,
         };
-        Self { state: Mutex::new(state), inbox: Arc::default(), reader: AtomicWaker::new(), writer: AtomicWaker::new() }
+        Self {
+            port,
+            peer,
+            opened_at,
+            state: Mutex::new(state),
+            inbox: Arc::default(),
+            reader: AtomicWaker::new(),
+            writer: AtomicWaker::new(),
+        }
+    }
+
+    pub(super) fn report(&self) -> ConnectionReport {
+        let idle = self.state.lock().read_at.elapsed();
+        ConnectionReport {
+            port: self.port,
+            peer: self.peer,
+            user: self.inbox.name(),
+            idle,
+            age: self.opened_at.elapsed(),
+        }
     }
 
     /// When the connection will have been silent for too long.
@@ -168,6 +195,9 @@ impl AsyncWrite for Connection {
 
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Connection").field("port", &self.port).field("peer", &self.peer).finish_non_exhaustive()
+        f.debug_struct("Connection")
+            .field("port", &self.socket.port)
+            .field("peer", &self.socket.peer)
+            .finish_non_exhaustive()
     }
 }

@@ -13,8 +13,7 @@ use tickwire_workers::CloseReason;
 
 use crate::{
     auth::Principal,
-    gateways::mqtt::{content, with_n},
-    messages::name_of,
+    messages::{content, name_of, with_n},
     own::Error,
     streams::{StreamEnd, StreamRegistry, StreamSubscription, SubscribeError, TopicSnapshot},
 };

@@ -5,6 +5,7 @@
 
 mod connection;
 mod followed;
+mod list;
 mod message;
 mod port;
 mod session;
@@ -20,10 +21,10 @@ use tickwire_broker::{CommandOutcome, Message as BrokerMessage, Qos, Refusal, Us
 use tickwire_workers::CloseReason;
 use tokio::{runtime::Handle, sync::oneshot};
 
-pub(crate) use self::port::OwnPort;
-pub(super) use self::port::address_warnings;
 use self::session::Login;
 pub use self::{connection::Connection, message::Message, port::PortEntry, session::Session};
+pub(super) use self::{list::ConnectionList, port::address_warnings};
+pub(crate) use self::{list::ConnectionReport, port::OwnPort};
 use super::{Error, Node, Payload, error::INVALID_PAYLOAD};
 use crate::{
     admission::{ConnectionLimiter, LimitExceeded},

@@ -69,14 +69,16 @@ impl OwnPort {
     ) {
         let gateway = Arc::clone(&self.own.parts.gateway);
         let peer = admitted.peer;
-        let socket = Arc::new(SharedSocket::new(stream, admitted.clone(), gateway.idle_timeout_max()));
-        let connection = Connection { gateway, port: self.entry.name, peer, certificate, socket: Arc::clone(&socket) };
+        let socket = Arc::new(SharedSocket::new(self.entry.name, stream, admitted.clone(), gateway.idle_timeout_max()));
+        let listing = self.own.connections.add(&socket);
+        let connection = Connection { gateway, certificate, socket: Arc::clone(&socket) };
         let Ok(mut function) = self.start(connection).map(AbortOnDropHandle::new) else { return };
         let inbox = &socket.inbox;
         let (reason, has_returned) = tokio::select! {
             returned = &mut function => (returned.unwrap_or(CloseReason::InternalError), true),
             reason = self.watch(&socket, peer, login_by) => (reason, false),
         };
+        drop(listing);
         inbox.end(reason);
         inbox.close_session();
         counter!(DISCONNECTS, "reason" => inbox.ended().unwrap_or(reason).as_str()).increment(1);

@@ -104,6 +104,11 @@ impl Inbox {
         self.client.get().is_some()
     }
 
+    /// The name of the client, while it has its session.
+    pub(super) fn name(&self) -> Option<Arc<str>> {
+        self.client.get()?.0.upgrade()?.principal.name().cloned()
+    }
+
     pub(super) fn expires_at(&self) -> Option<Instant> {
         self.client.get()?.1
     }
@@ -349,12 +354,13 @@ impl LoggedIn {
 
     /// Checks the right to send on a topic. Returns whether the topic belongs to a user.
     fn may_send(&self, topic: &str) -> Result<bool, Reason> {
-        let live = self.gateway.hub.live();
-        let is_valid = fits_mqtt(topic) && is_valid_topic(topic) && !topic.starts_with('$');
-        let name = Topics(&live).name_for_rights(topic).filter(|_| is_valid).ok_or(Reason::InvalidTopic)?;
-        match Topics(&live).may_send(&self.principal, &name)? {
-            Place::Messages => Ok(is_to_user(&name)),
-            Place::Ticker(_) | Place::Room(_) => Err(Reason::NotAuthorized),
+        // For MQTT clients, the decoder of packets checks this.
+        if !fits_mqtt(topic) || !is_valid_topic(topic) {
+            return Err(Reason::InvalidTopic);
+        }
+        match Topics(&self.gateway.hub.live()).may_publish(&self.principal, topic)? {
+            (name, None) => Ok(is_to_user(&name)),
+            (_, Some(_room)) => Err(Reason::NotAuthorized),
         }
     }
 
