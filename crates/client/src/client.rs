@@ -148,9 +148,12 @@ impl Client {
     }
 
     async fn call(&self, command: Command, answered: oneshot::Receiver<Answer>) -> Answer {
-        let gone = || CallError::Disconnected(Disconnect::Local);
-        self.shared.commands.send(command).await.map_err(|_| gone())?;
-        answered.await.unwrap_or_else(|_| Err(gone()))
+        self.command(command).await?;
+        answered.await.unwrap_or(Err(CallError::Disconnected(Disconnect::Local)))
+    }
+
+    async fn command(&self, command: Command) -> Result<(), CallError> {
+        self.shared.commands.send(command).await.map_err(|_| CallError::Disconnected(Disconnect::Local))
     }
 }
 
@@ -187,6 +190,15 @@ impl Channel {
         let (answer, answered) = oneshot::channel();
         let command = Command::Push { topic: self.topic.clone(), event: event.to_owned(), payload, answer };
         self.client.call(command, answered).await
+    }
+
+    /// Sends an event, and ignores its reply. It keeps its order with other events of the channel.
+    ///
+    /// # Errors
+    /// If the connection is closed for good.
+    pub async fn send(&self, event: &str, payload: Value) -> Result<(), CallError> {
+        let (answer, _ignored) = oneshot::channel();
+        self.client.command(Command::Push { topic: self.topic.clone(), event: event.to_owned(), payload, answer }).await
     }
 
     /// Leaves the topic.

@@ -14,7 +14,7 @@ use std::{
     panic::PanicHookInfo,
     sync::{
         Once, OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -145,6 +145,16 @@ pub(crate) fn set_level(level: &str) {
     }
 }
 
+static HAS_OTHER_RECORDER: AtomicBool = AtomicBool::new(false);
+
+const OTHER_RECORDER: &str = "the program has installed its own recorder of the crate `metrics`, so /metrics lacks most metrics of the node, and \
+                              alerts and autoscaling do not work; remove the recorder, and use Node::counter";
+
+/// Why the node's metrics are missing, if they are.
+pub(crate) fn recorder_problem() -> Option<&'static str> {
+    HAS_OTHER_RECORDER.load(Ordering::Relaxed).then_some(OTHER_RECORDER)
+}
+
 /// The metrics recorder of the process, which the first call installs.
 pub(crate) fn recorder() -> &'static PrometheusHandle {
     static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
@@ -155,10 +165,8 @@ pub(crate) fn recorder() -> &'static PrometheusHandle {
             .build_recorder();
         let handle = recorder.handle();
         if ::metrics::set_global_recorder(ExactLabels(recorder)).is_err() {
-            tracing::error!(
-                "the program has installed its own recorder of the crate `metrics`, so /metrics lacks most metrics of the node; remove it, and use \
-                 Node::counter"
-            );
+            HAS_OTHER_RECORDER.store(true, Ordering::Relaxed);
+            tracing::error!("{OTHER_RECORDER}");
         }
         metrics::describe();
         metrics_process::Collector::default().describe();

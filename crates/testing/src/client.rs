@@ -45,6 +45,12 @@ impl Client {
         self.channel.push(event, payload).await.map(|response| to_json(&response)).map_err(refusal)
     }
 
+    /// Sends an event without waiting for a reply. Use it for events that your channel answers with `Reply::none`.
+    pub async fn send(&self, event: &str, payload: Value) {
+        let sent = in_time("room for the event", self.channel.send(event, payload)).await;
+        sent.unwrap_or_else(|error| panic!("cannot send {event:?}: {error}"));
+    }
+
     /// The payload of the next event with this name. Other events are kept for later calls. A binary payload is a list of its bytes.
     ///
     /// `phx_close` means that the channel was closed, and `phx_error` that it was interrupted. After that, the client joins again, which is the event

@@ -3,7 +3,11 @@
 use tickwire_market::feed::{FeedState, FeedStatus};
 
 use super::Observer;
-use crate::{cluster::ClusterHealth, lifecycle::Check, telemetry::printable};
+use crate::{
+    cluster::ClusterHealth,
+    lifecycle::Check,
+    telemetry::{printable, recorder_problem},
+};
 
 impl Observer {
     /// All checks, in a stable order.
@@ -22,6 +26,7 @@ impl Observer {
             // Without new keys the node still serves clients with older tokens, API keys or no credentials.
             checks.push(Check::new("token keys", None).with_note(live.auth.note()));
         }
+        checks.extend(recorder_problem().map(|problem| Check::optional("metrics", Some(problem.to_owned()))));
         checks.extend(self.persistence.check());
         checks.extend(self.feeds.status().iter().map(feed_check));
         // `/readyz` has a line for each check, and errors can quote other servers.

@@ -1,32 +1,32 @@
 //! Long computations of own code.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::time::Duration;
 
-use super::{Error, Node, Own, error::CRASHED, function::THREAD_LIMIT};
+use super::{Error, Node, Own, error::CRASHED};
 use crate::compute::Compute;
 
 impl Node {
-    /// Runs a long computation on a thread with a low priority, where it delays no task, call or socket. A panic is reported under `name`.
+    /// Runs a long computation on a thread with a low priority, where it delays no task, call or socket. It is reported under `name` if it panics,
+    /// or runs for longer than `deadline`.
     ///
-    /// There are `runtime.app_threads` such threads, and further jobs wait. A job that has been accepted also runs if the future is dropped.
+    /// There are `runtime.app_threads` such threads, and further jobs wait. Nothing stops a job that has been accepted: it also runs after its
+    /// deadline, and if the future is dropped.
     ///
     /// # Errors
-    /// `busy` if 1,024 jobs are waiting; `crashed` after a panic.
+    /// `timeout` if there is no result within `deadline`; `busy` if 1,024 jobs are waiting; `crashed` after a panic.
     pub async fn compute<T: Send + 'static>(
         &self,
         name: &'static str,
+        deadline: Duration,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
         let running = self.0.functions.get("compute", name).begin();
-        let result = self.0.compute_threads()?.run(move || {
-            // The job may take long, so only its panic is passed on for the report.
-            let result = catch_unwind(AssertUnwindSafe(job));
-            let result = running.call(THREAD_LIMIT, || result.unwrap_or_else(|panic| resume_unwind(panic)));
-            // For the caller it is an ordinary error.
-            result.map_err(|panic| Error::new(CRASHED, panic.to_string()))
-        });
-        let result = result.map_err(|full| Error::busy(full.to_string()))?;
-        result.await.ok_or_else(|| Error::new(CRASHED, "the computation has ended without a result"))?
+        // For the caller, a panic is an ordinary error.
+        let job = move || running.call(deadline, job).map_err(|panic| Error::new(CRASHED, panic.to_string()));
+        let result = self.0.compute_threads()?.run(job).map_err(|full| Error::busy(full.to_string()))?;
+        let late = |_| Error::new("timeout", format!("the computation {name:?} has no result after {deadline:?}"));
+        let result = tokio::time::timeout(deadline, result).await.map_err(late)?;
+        result.ok_or_else(|| Error::new(CRASHED, "the computation has ended without a result"))?
     }
 }
 

@@ -68,6 +68,8 @@ struct Status {
 struct Entered {
     thread: ThreadId,
     at: Instant,
+    /// After this time, it is reported although it has not come back.
+    patience: Duration,
     is_reported: bool,
 }
 
@@ -121,7 +123,8 @@ impl Function {
     /// `crashed` after a panic.
     pub(super) fn call<T>(&self, limit: Duration, code: impl FnOnce() -> T) -> Result<T, Error> {
         let thread = thread::current().id();
-        self.entered.lock().push(Entered { thread, at: Instant::now(), is_reported: false });
+        let patience = limit.max(THREAD_LIMIT);
+        self.entered.lock().push(Entered { thread, at: Instant::now(), patience, is_reported: false });
         let result = self.span.in_scope(|| catch_unwind(AssertUnwindSafe(code)));
         let entered = {
             let mut entered = self.entered.lock();
@@ -167,12 +170,14 @@ impl Function {
 
     /// Reports the threads that do not come back from the function.
     pub(super) fn check_blocked(&self) {
-        let mut is_new = false;
-        for entered in self.entered.lock().iter_mut().filter(|entered| entered.at.elapsed() > THREAD_LIMIT) {
-            is_new |= !std::mem::replace(&mut entered.is_reported, true);
+        let mut exceeded = None;
+        for entered in self.entered.lock().iter_mut().filter(|entered| entered.at.elapsed() > entered.patience) {
+            if !std::mem::replace(&mut entered.is_reported, true) {
+                exceeded = Some(entered.patience);
+            }
         }
-        if is_new {
-            self.report(Cause::Blocked, &format!("blocks its thread for more than {THREAD_LIMIT:?}"));
+        if let Some(patience) = exceeded {
+            self.report(Cause::Blocked, &format!("blocks its thread for more than {patience:?}"));
         }
     }
 

@@ -27,6 +27,7 @@ impl Channel for Provoked {
             "claims" => return Ok(Reply::ok(client.claims())),
             "reserved" => client.broadcast("phx_close", payload)?,
             "elsewhere" => self.probe.node.broadcast("room:a", "news", payload)?,
+            "echo" => return client.push("echo", payload).map(|()| Reply::none()),
             "goodbye" => {
                 client.push("bytes", Payload::binary([1, 2]))?;
                 client.close();
@@ -79,6 +80,20 @@ async fn new_token_changes_the_claims_and_closes_topics_that_it_lacks() {
     client.push("access_token", token(json!({"sub": "ann", "allow": ["own:b"]}))).await.unwrap();
     client.receive("phx_close").await;
     shared.logged("n0 end own:a").await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn events_without_replies_keep_their_order() {
+    let shared = Arc::default();
+    let cluster = start(1, || app(&shared)).await;
+    let mut client = cluster.join(0, "own:a").await;
+    for number in 0..100 {
+        client.send("echo", json!({"number": number})).await;
+    }
+    for number in 0..100 {
+        assert_eq!(client.receive("echo").await["number"], number);
+    }
     cluster.stop().await;
 }
 

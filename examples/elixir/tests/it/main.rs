@@ -4,7 +4,9 @@
 mod calls;
 mod channels;
 mod examples;
+mod folder;
 mod guide;
+mod old_node;
 mod ports;
 mod probe;
 mod processes;

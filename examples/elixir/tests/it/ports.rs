@@ -147,6 +147,31 @@ async fn devices_exchange_messages_with_other_protocols_and_follow_tickers() {
 }
 
 #[tokio::test]
+async fn operators_see_open_connections_among_the_sockets() {
+    let cluster = start_with(3, &[PORT], tcp_gateway::app).await;
+    let device = Device::login(&cluster, 1, json!({"sub": "meter-7"})).await;
+    let _other = Device::login(&cluster, 1, json!({"sub": "meter-8"})).await;
+    let _browser = cluster.join(2, "sensors:7").await;
+    let rows = cluster.observe(0, "sockets").await;
+    assert_eq!(rows.len(), 3, "{rows:?}");
+    let row = rows.iter().find(|row| row["user"] == "meter-7").unwrap();
+    let address = device.0.local_addr().unwrap().to_string();
+    assert_eq!([&row["node"], &row["client"], &row["address"]], ["n1", "app.gateway", &address]);
+    assert_eq!(cluster.observe(0, "nodes").await[1]["sockets"], 2);
+    for (query, user) in [("filter=METER-8", "meter-8"), ("sort=age_s&limit=1", "meter-7")] {
+        let mut stream = TcpStream::connect(cluster.port(0, "admin")).await.unwrap();
+        let head =
+            format!("GET /observe/sockets?{query} HTTP/1.0\r\nHost: localhost\r\nAuthorization: Bearer {KEY}\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.unwrap();
+        let response = rest(stream).await;
+        assert!(response.contains(user) && response.matches("meter-").count() == 1, "{response}");
+    }
+    drop(device);
+    eventually("the row is gone", async || cluster.observe(0, "sockets").await.len() == 2).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn devices_have_the_rights_and_limits_of_mqtt_clients() {
     let cluster =
         start_with(3, &[PORT, "mqtt.packet_bytes=1KiB", "limits.connections_per_user=1"], tcp_gateway::app).await;

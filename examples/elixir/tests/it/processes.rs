@@ -1,85 +1,12 @@
 //! An example as real processes: its commands, its signals, and a stock client.
 
-use std::{
-    fs,
-    net::{TcpListener, UdpSocket},
-    path::PathBuf,
-};
-
-use rustix::process::{Pid, Signal, kill_process};
-use serde_json::{Value, json};
-use tempfile::TempDir;
+use rustix::process::Signal;
+use serde_json::json;
 use tickwire_examples::presence;
-use tickwire_testing::{KEY, eventually, start_with};
-use tokio::process::{Child, Command};
+use tickwire_testing::{eventually, start_with};
+use tokio::process::Command;
 
-/// The files of the processes of one test.
-struct Folder(TempDir);
-
-struct Process {
-    child: Child,
-    log: PathBuf,
-    admin: String,
-}
-
-impl Folder {
-    fn new() -> Self {
-        Self(tempfile::tempdir().unwrap())
-    }
-
-    fn configure(&self, text: &str) {
-        fs::write(self.0.path().join("tickwire.toml"), text).unwrap();
-    }
-
-    fn command(&self) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_example"));
-        command.env_clear().env("EXAMPLE", "orders").env("TICKWIRE_CONFIG", "tickwire.toml").env("TICKWIRE_KEY", KEY);
-        command.current_dir(self.0.path()).kill_on_drop(true);
-        command
-    }
-
-    /// The exit code of a command, and all that it has printed.
-    async fn run(&self, arguments: &[&str]) -> (Option<i32>, String) {
-        let output = self.command().args(arguments).output().await.unwrap();
-        (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
-    }
-
-    async fn serve(&self, name: &str, mesh: u16) -> Process {
-        let log = self.0.path().join(name);
-        let settings = [format!("--set=node.id={name}"), format!("--set=listen.mesh=127.0.0.1:{mesh}")];
-        let child = self.command().arg("serve").args(settings).stderr(fs::File::create(&log).unwrap()).spawn().unwrap();
-        let mut process = Process { child, log, admin: String::new() };
-        process.admin = format!("http://{}", process.logged("ready").await["admin"].as_str().unwrap());
-        process
-    }
-}
-
-impl Process {
-    fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap()
-    }
-
-    /// Waits for the line whose message begins with this text.
-    async fn logged(&self, message: &str) -> Value {
-        let find = || {
-            let log = self.log();
-            let mut lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-            lines.find(|line| line["message"].as_str().is_some_and(|it| it.starts_with(message)))
-        };
-        eventually(message, async || find().is_some()).await;
-        find().unwrap()
-    }
-
-    fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_raw(self.child.id().unwrap().cast_signed()).unwrap(), signal).unwrap();
-    }
-}
-
-/// A port that is free for TCP and UDP.
-fn free_port() -> u16 {
-    let mut addresses = std::iter::repeat_with(|| TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap());
-    addresses.find(|address| UdpSocket::bind(address).is_ok()).unwrap().port()
-}
+use crate::folder::{Folder, cluster_settings, free_port};
 
 #[tokio::test]
 async fn config_check_names_the_line_of_a_wrong_own_setting() {
@@ -114,12 +41,7 @@ async fn program_without_settings_warns_of_them_and_masks_what_may_be_secret() {
 async fn three_processes_answer_calls_reload_and_move_their_singleton() {
     let folder = Folder::new();
     let seed = free_port();
-    let common = format!(
-        "listen = {{http = '127.0.0.1:0', grpc = '127.0.0.1:0', admin = '127.0.0.1:0'}}
-        cluster = {{discovery = 'static', seeds = ['127.0.0.1:{seed}'], secret = 'a-secret-of-thirty-two-bytes-or-more'}}
-        drain = {{delay = '0s', spread = '0s'}}
-        auth.key = [{{name = 'ops', secret = '{KEY}', scopes = ['admin']}}]\n"
-    );
+    let common = cluster_settings(seed);
     folder.configure(&common);
     let a = folder.serve("a", seed).await;
     let mut b = folder.serve("b", 0).await;

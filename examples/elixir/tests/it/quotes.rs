@@ -210,9 +210,9 @@ async fn own_quotes_and_other_symbols_cause_no_call_on_any_node() {
 async fn computation_returns_its_result_and_its_panic_is_named() {
     let cluster = start(3, || App::new(async |node| Ok(node))).await;
     let node = cluster.value(1);
-    let crashed = node.compute("risk", || -> u8 { panic!("on purpose") }).await.unwrap_err();
+    let crashed = node.compute("risk", Duration::MAX, || -> u8 { panic!("on purpose") }).await.unwrap_err();
     assert_eq!(crashed.code(), "crashed");
-    assert_eq!(node.compute("risk", || 6 * 7).await, Ok(42));
+    assert_eq!(node.compute("risk", Duration::MAX, || 6 * 7).await, Ok(42));
     assert_eq!(row(&cluster, 1, "risk").await["last_error"], "panic: on purpose");
     cluster.stop().await;
 }

@@ -4,7 +4,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use tickwire::{App, Error};
-use tickwire_testing::{eventually, start};
+use tickwire_testing::{eventually, start, start_with};
 use tokio::sync::oneshot;
 
 use crate::probe::{self, Probe, Shared, failures, row_with};
@@ -50,6 +50,41 @@ async fn endless_loop_is_named_and_stops_neither_sockets_nor_the_node() {
     assert_eq!(client.receive("update").await["bid"], "1");
     cluster.stop().await;
     shared.release();
+}
+
+#[tokio::test]
+async fn endless_computation_is_named_and_its_callers_get_a_timeout() {
+    let shared: Arc<Shared> = Arc::default();
+    let cluster = start(3, || probe::app(&shared)).await;
+    let probe = cluster.value(1);
+    let node = probe.node.clone();
+    let deadline = Duration::from_millis(10);
+    assert_eq!(node.compute("endless", deadline, move || probe.shared.block()).await.unwrap_err().code(), "timeout");
+    assert_eq!(node.compute("next", deadline, || ()).await.unwrap_err().code(), "timeout");
+    row_with(&cluster, 1, "endless", "state", "blocked").await;
+    assert_eq!(cluster.metric(1, r#"tickwire_app_blocked{kind="compute",name="endless"}"#).await, Some(1.0));
+    row_with(&cluster, 1, "endless", "last_error", "blocks its thread").await;
+    assert_eq!(failures(&cluster, 1, "compute", "next", "blocked").await, 0.0, "it only waits");
+    shared.release();
+    row_with(&cluster, 1, "endless", "state", "ready").await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn singleton_runs_only_while_the_required_nodes_are_there() {
+    let shared: Arc<Shared> = Arc::default();
+    let app = || probe::app(&shared).singleton("only", forever);
+    let mut cluster = start_with(3, &["cluster.expect=3", "cluster.require=true"], app).await;
+    eventually("the singleton runs", async || !shared.log().is_empty()).await;
+    // Any node can be the first one that sees the two others.
+    let runner: usize = shared.log()[0][1..2].parse().unwrap();
+    cluster.kill((runner + 1) % 3).await;
+    shared.logged(&format!("n{runner} end run")).await;
+    row_with(&cluster, runner, "only", "state", "standby").await;
+    assert_eq!(shared.log().len(), 2, "{:?}", shared.log());
+    cluster.add(app()).await;
+    eventually("the singleton runs again", async || shared.log().len() == 3).await;
+    cluster.stop().await;
 }
 
 #[tokio::test]

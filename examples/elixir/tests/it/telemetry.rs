@@ -89,3 +89,19 @@ async fn trace_continues_in_calls_on_other_nodes() {
     assert!(spans.iter().all(|span| span.trace_id == spans[0].trace_id));
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn operators_learn_that_a_program_has_its_own_recorder() {
+    // A recorder belongs to the whole process, so the test runs again in a new one.
+    if std::env::var_os("OWN_RECORDER").is_none() {
+        let mut again = tokio::process::Command::new(std::env::current_exe().unwrap());
+        let output = again.arg("program_has_its_own_recorder").env("OWN_RECORDER", "1").output().await.unwrap();
+        let printed = String::from_utf8_lossy(&output.stdout);
+        return assert!(printed.contains("1 passed"), "{printed}");
+    }
+    metrics::set_global_recorder(metrics::NoopRecorder).unwrap();
+    let cluster = start(1, tickwire_examples::chat::app).await;
+    let problems = cluster.observe(0, "nodes").await[0]["problems"].to_string();
+    assert!(problems.contains("metrics: the program has installed its own recorder"), "{problems}");
+    cluster.stop().await;
+}
