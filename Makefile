@@ -301,6 +301,12 @@ bench-mqtt: build ## Compare the memory of devices and the CPU time of their mes
 	@$(MOSQUITTO)
 	ulimit -n "$$(ulimit -Hn)"; python3 deploy/peers/mqtt.py "$(TARGET)/release/tickwire"
 
+.PHONY: bench-own
+bench-own: ## Measure own code: an endless loop beside tickers, calls, idle sockets, and the start of a test (3 minutes after the builds)
+	$(CARGO) build --release --bin tickwire --bin example
+	ulimit -n "$$(ulimit -Hn)"; python3 deploy/bench_own.py "$(TARGET)/release/tickwire" "$(TARGET)/release/example"
+	$(CARGO) test --quiet --workspace --all-features --bench start
+
 .PHONY: scale
 scale: ## Write docs/scale.md: clusters of 3 to 200 nodes by a model with measured costs (some minutes)
 	$(CARGO) build --profile profiling --quiet --package tickwire-tests --example scale

@@ -1,5 +1,7 @@
 //! Runs the example that the variable `EXAMPLE` names: `EXAMPLE=chat cargo run --bin example -- serve`.
 
+mod benchmark;
+
 use std::process::ExitCode;
 
 use tickwire_examples as examples;
@@ -12,6 +14,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     match std::env::var("EXAMPLE").unwrap_or_default().as_str() {
         "aggregator" => examples::aggregator::app().main(),
+        "benchmark" => benchmark::app().main(),
         "chat" => examples::chat::app().main(),
         "orders" => examples::orders::app().main(),
         "presence" => examples::presence::app().main(),

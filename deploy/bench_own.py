@@ -1,0 +1,148 @@
+"""Measures own code: bench_own.py TICKWIRE EXAMPLE. docs/performance.md explains the method.
+
+RUNS=5 is the number of runs, ONLY=ticker, calls or idle selects one part, and LOAD has the flags of `tickwire bench ticker`.
+"""
+
+import base64
+import contextlib
+import hmac
+import json
+import os
+import socket
+import statistics
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+TICKWIRE, EXAMPLE = sys.argv[1:3]
+RUNS = int(os.environ.get("RUNS", "5"))
+LOAD = os.environ.get("LOAD", "--for 7s").split()
+SOCKETS = 10_000
+TOPICS = 500
+CALLS = 300
+KEY = "key-of-the-benchmark"
+SECRET = "secret-of-the-benchmark-0123456789"
+SETTINGS = [
+    *(f"listen.{name}=127.0.0.1:0" for name in ("http", "grpc", "admin")),
+    f'auth.key=[{{name="bench",secret="{KEY}",scopes=["publish","admin"]}}]',
+    f"auth.jwt.hs256_secret={SECRET}",
+]
+
+
+@dataclass
+class Node:
+    pid: int
+    addresses: dict[str, str]
+
+    def memory_bytes(self) -> int:
+        return int(Path(f"/proc/{self.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
+
+    def ask(self, program: str, *arguments: str) -> dict:
+        """The JSON of a command that gets the admin port of this node."""
+        command = [program, *arguments, "--json", "--admin", f"http://{self.addresses['admin']}"]
+        environment = {**os.environ, "EXAMPLE": "benchmark", "TICKWIRE_KEY": KEY}
+        return json.loads(subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True).stdout)
+
+
+@contextlib.contextmanager
+def started(example: str, *more: str) -> Iterator[Node]:
+    """Runs a node of an example until the block ends."""
+    command = [EXAMPLE, "serve", *(f"--set={setting}" for setting in [*SETTINGS, *more])]
+    with tempfile.NamedTemporaryFile() as log:
+        process = subprocess.Popen(command, stderr=log, env={**os.environ, "EXAMPLE": example})
+        try:
+            while not (ready := [line for line in Path(log.name).read_text().split("\n")[:-1] if '"message":"ready"' in line]):
+                if process.poll() is not None:
+                    sys.exit(Path(log.name).read_text())
+                time.sleep(0.05)
+            yield Node(process.pid, json.loads(ready[0]))
+        finally:
+            process.kill()
+            process.wait()
+
+
+def shown(runs: list[float], unit: str) -> str:
+    return f"{statistics.median(runs):.2f} {unit} ({min(runs):.2f} to {max(runs):.2f})"
+
+
+def ticker_p99_ms(example: str) -> float:
+    with started(example) as node:
+        urls = ["--url", f"ws://{node.addresses['http']}/socket", "--grpc", f"grpc://{node.addresses['grpc']}"]
+        report = node.ask(TICKWIRE, "bench", "ticker", *urls, *LOAD)
+        states = {row["task"]: row["state"] for row in node.ask(TICKWIRE, "observe", "tasks", "--once")["rows"]}
+        assert (states.get("endless") == "blocked") == (example == "benchmark"), states
+        return report["delivered"]["coverage"]["p99_us"] / 1e3
+
+
+def ticker() -> None:
+    runs: dict[str, list[float]] = {"chat": [], "benchmark": []}
+    for _ in range(RUNS):
+        for example, results in runs.items():
+            results.append(ticker_p99_ms(example))
+    ratio = statistics.median(runs["benchmark"]) / statistics.median(runs["chat"])
+    print(f"p99 of tickers: {shown(runs['chat'], 'ms')}; with an endless loop {shown(runs['benchmark'], 'ms')}; ratio {ratio:.2f}", flush=True)
+
+
+def calls() -> None:
+    with contextlib.ExitStack() as running:
+        cluster = ["cluster.discovery=static", f"cluster.secret={SECRET}"]
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            seed = f"127.0.0.1:{free.getsockname()[1]}"
+        meshes = [seed, "127.0.0.1:0", "127.0.0.1:0"]
+        settings = [[f"node.id=n{index}", f"listen.mesh={mesh}", f"cluster.seeds={seed}", *cluster] for index, mesh in enumerate(meshes)]
+        nodes = [running.enter_context(started("benchmark", *own)) for own in settings]
+        arguments = json.dumps({"calls": CALLS, "nodes": len(nodes)})
+        command = ["call", "time_calls", arguments, "--node", "n2", "--deadline", "60s"]
+        runs = [statistics.quantiles(nodes[2].ask(EXAMPLE, *command)["nodes"][0]["answer"], n=100) for _ in range(RUNS)]
+    p50, p99 = ([run[percent - 1] * 1e3 for run in runs] for percent in (50, 99))
+    print(f"call_all on three nodes: p50 {shown(p50, 'ms')}, p99 {shown(p99, 'ms')}", flush=True)
+
+
+def token(user: str) -> str:
+    def encoded(data: bytes) -> str:
+        return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+    claims = {"sub": user, "exp": int(time.time()) + 3_600}
+    signed = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "HS256"}, claims))
+    return f"{signed}.{encoded(hmac.digest(SECRET.encode(), signed.encode(), 'sha256'))}"
+
+
+def joined(node: Node, user: str, topic: str) -> socket.socket:
+    """A Phoenix client with a token of its own."""
+    host, port = node.addresses["http"].split(":")
+    client = socket.create_connection((host, int(port)), timeout=30)
+    headers = f"Host: {host}\r\nConnection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}=="
+    client.sendall(f"GET /socket/websocket?vsn=2.0.0&token={token(user)} HTTP/1.1\r\n{headers}\r\n\r\n".encode())
+    response = client.recv(4_096)
+    assert response.startswith(b"HTTP/1.1 101"), response
+    join = json.dumps(["1", "1", topic, "phx_join", {}]).encode()
+    # A mask of zeros leaves the text as it is.
+    client.sendall(bytes([0x81, 0x80 | len(join), 0, 0, 0, 0]) + join)
+    reply = client.recv(4_096)
+    assert b'"status":"ok"' in reply, reply
+    return client
+
+
+def idle_kib(prefix: str) -> float:
+    """The memory of a joined socket. The first sockets are not counted, because they also create the topics and fill pools."""
+    with started("chat") as node, contextlib.ExitStack() as sockets:
+        before = 0
+        for number in range(-SOCKETS // 10, SOCKETS):
+            if number == 0:
+                before = node.memory_bytes()
+            sockets.enter_context(joined(node, f"user{number}", f"{prefix}{number % TOPICS}"))
+        return (node.memory_bytes() - before) / SOCKETS / 1024
+
+
+def idle() -> None:
+    own, built_in = zip(*((idle_kib("chat:"), idle_kib("ticker:S")) for _ in range(RUNS)))
+    print(f"an idle socket with an own channel: {shown(list(own), 'KiB')}; with a ticker {shown(list(built_in), 'KiB')}", flush=True)
+
+
+for part in (ticker, calls, idle):
+    if os.environ.get("ONLY", "") in part.__name__:
+        part()
