@@ -41,6 +41,15 @@ async fn pair() -> (Node, Node) {
     (a, b)
 }
 
+#[tokio::test]
+async fn only_linked_nodes_hand_sessions_over() {
+    let (a, b) = pair().await;
+    assert!(a.cluster.hands_over_sessions(&b.id()) && b.cluster.hands_over_sessions(&a.id()));
+    assert!(!a.cluster.hands_over_sessions(&NodeId::new("c", 1)));
+    a.end().await;
+    b.end().await;
+}
+
 /// The lanes have separate queues and share two connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_lane_delivers_messages_once_and_in_order() {

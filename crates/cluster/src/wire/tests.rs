@@ -57,6 +57,16 @@ fn numbers_on_the_wire_never_change() {
     }
 }
 
+/// A node of version 0.3.0 would not understand the requests of the handover.
+#[test]
+fn only_a_node_that_names_sessions_hands_them_over() {
+    let released = ["relay", "rest", "forward", "confirm", "state"].map(str::to_owned);
+    assert!(!Capabilities::read(&released).sessions);
+    let only_sessions = Capabilities { sessions: true, ..Capabilities::default() };
+    assert_eq!(only_sessions.write(), ["sessions"]);
+    assert_eq!(Capabilities::read(&only_sessions.write()), only_sessions);
+}
+
 #[test]
 fn invalid_hello_is_rejected_with_the_reason() {
     let info = NodeInfo {
