@@ -14,6 +14,7 @@ use std::{
 use futures_util::{StreamExt as _, future::join_all, stream};
 use tickwire_faults::mutated;
 use tickwire_pubsub::{NodeId, RequestError, requests::CallError};
+use tickwire_timing::Backoff;
 
 use super::{
     Answer, Cluster, Request,
@@ -30,8 +31,8 @@ use crate::{
 /// How many sessions are compared with copies on another node at once.
 const AT_ONCE: usize = 64;
 
-/// The first and the longest pause before a session that is on its way between two other nodes is claimed again.
-const PAUSES: [Duration; 2] = [Duration::from_millis(1), Duration::from_millis(100)];
+/// The pauses before a session that is on its way between two other nodes is claimed again. They double from 1 ms on.
+const PAUSES: Backoff = Backoff { first: Duration::from_micros(500), cap: Duration::from_millis(100) };
 
 /// What a node has learned while it gathered the copies of a session.
 #[derive(Debug, Clone, Copy, Default)]
@@ -77,7 +78,7 @@ impl Broker {
         let mut gathered = Gathered::default();
         let mut silent = Vec::new();
         let mut last_traces = None;
-        let mut pause = PAUSES[0];
+        let mut pauses = 0;
         loop {
             let mut nodes = self.other_holders(session);
             let receiver = session.state.lock().unconfirmed_receiver().cloned();
@@ -99,13 +100,18 @@ impl Broker {
             }
             last_traces = is_empty.then_some(round.traces);
             if !is_empty {
-                self.host.sleep(pause).await;
-                pause = PAUSES[1].min(2 * pause);
+                self.pause_claims(&mut pauses).await;
             }
         }
         self.continue_forwarder(session);
         gathered.is_unread = !self.find_in_store(session, &silent).await;
         Ok(gathered)
+    }
+
+    /// Waits before the next claim. `pauses` counts the calls.
+    async fn pause_claims(&self, pauses: &mut u32) {
+        self.host.sleep(PAUSES.delay_at(*pauses, 1.0)).await;
+        *pauses += 1;
     }
 
     /// Nodes that do not answer are added to `silent`.
@@ -311,14 +317,13 @@ impl Broker {
     /// Waits until a new connection is the only one of its session. If it were accepted earlier, the will of another one could follow.
     pub(crate) async fn settle_connection(self: &Arc<Self>, session: &Arc<ClientSession>) -> Settled {
         let deadline = self.now() + millis(ANSWER_TIMEOUT);
-        let mut pause = PAUSES[0];
+        let mut pauses = 0;
         loop {
             match self.settle(session).await {
                 _ if mutated(BrokerMutation::RivalAccepted) => return Settled::Alone,
-                Settled::Undecided if self.now() < deadline => self.host.sleep(pause).await,
+                Settled::Undecided if self.now() < deadline => self.pause_claims(&mut pauses).await,
                 settled => return settled,
             }
-            pause = PAUSES[1].min(2 * pause);
         }
     }
 
