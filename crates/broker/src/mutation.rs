@@ -61,4 +61,10 @@ tickwire_faults::mutations! {
     MovingSessionMissed,
     /// A former holder that has forgotten a session does not look for it when a forwarded message comes back.
     EndedForwarderGivesUp,
+    /// A node asks for the messages that it has missed a second time, for a session that has returned to it.
+    OwnAbsenceFollowed,
+    /// The node of a publisher waits for a linked node only half as long as it should.
+    LinkedNodeGivenUp,
+    /// A full session of a user loses its copy without a count if another session of the user has the message.
+    FullUserUncounted,
 }

@@ -380,3 +380,54 @@ pub(super) fn drain_with_missed_messages(seed: u64) -> u64 {
         assert_eq!(world.run.ledger().dropped, [(DropReason::NodeUnreachable, 3)]);
     })
 }
+
+/// A session returns to its node by a detour, while that node is cut off from the publisher. The link heals when the node looks for missed messages.
+pub(super) fn return_to_a_lost_node(seed: u64) -> u64 {
+    World::run(seed, Setup { store: Some(StoreKind::Shared), ..setup(seed) }, async |world| {
+        world.connect(subscriber("reader"), 0).await;
+        let roamer = world.connect(Profile::named("roamer"), 0).await;
+        let writer = world.connect(Profile::named("writer"), 1).await;
+        let [lost, keeper] = [0, 1].map(|node| world.node(node).id.clone());
+        world.network.cut(&lost, &keeper);
+        publish(world, &writer, "bus/a", Qos::AtLeastOnce, 3).await;
+        world.run.pause(1_000..1_001).await;
+        for node in [1, 2, 0] {
+            roamer.move_to(node, Leaving::Closing);
+            world.until_idle(&roamer).await;
+        }
+        world.network.set_slow(&keeper, true);
+        world.run.pause(0..300).await;
+        world.network.link(&lost, &keeper);
+        world.conclude(Weather::Broken).await;
+    })
+}
+
+/// The node of a subscriber stalls with a message in its socket, and then the node of the publisher with the answer in its own.
+pub(super) fn stalls_of_both_nodes(seed: u64) -> u64 {
+    World::run(seed, setup(seed), async |world| {
+        world.connect(subscriber("reader"), 1).await;
+        let writer = world.connect(Profile::named("writer"), 0).await;
+        for _ in 0..2 {
+            writer.publish("bus/a", Qos::AtLeastOnce, false);
+        }
+        world.stall(1, 2_600..2_601).await;
+        world.stall(0, 2_600..2_601).await;
+        world.conclude(Weather::Still).await;
+    })
+}
+
+/// A user has a full session and one that takes its messages, on the same node or on different ones.
+pub(super) fn full_session_of_a_user(seed: u64) -> u64 {
+    let limits = Limits { session_messages: 2, ..LIMITS };
+    World::run(seed, Setup { limits, ..setup(seed) }, async |world| {
+        let of_ann = |name| Profile::named(name).subscribing("user/ann", Qos::AtLeastOnce);
+        world.connect(of_ann("tablet"), 0).await.leave(Leaving::Closing);
+        let phone = world.connect(of_ann("phone"), world.run.index(2)).await;
+        for (node, text) in [(0, "a"), (0, "b"), (0, "c"), (1, "d"), (2, "e")] {
+            let sent = world.node(node).broker.send_to_user(message("user/ann", text)).await;
+            assert_eq!(sent, Ok(UserDelivery::Delivered));
+            world.until("the phone has the message", || phone.state().payloads().contains(&text.to_owned())).await;
+        }
+        assert_eq!(world.run.ledger().dropped, [(DropReason::QueueFull, 1); 3]);
+    })
+}

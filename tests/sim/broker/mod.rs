@@ -72,6 +72,9 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         DeletionReplaced => (|_| scenarios::slow_nodes(EARLIER_CLOCK_SEED), "no session stays in a store"),
         MovingSessionMissed => (|_| scenarios::moves_and_restarts(MOVING_SESSION_SEED), "times with QoS 2"),
         EndedForwarderGivesUp => (|_| scenarios::moves_and_restarts(ENDED_FORWARDER_SEED), "no member has got"),
+        OwnAbsenceFollowed => (cases::return_to_a_lost_node, "has not got"),
+        LinkedNodeGivenUp => (cases::stalls_of_both_nodes, "after Some"),
+        FullUserUncounted => (cases::full_session_of_a_user, "left == right"),
         other => panic!("no scenario finds {other:?}"),
     }
 }
@@ -109,6 +112,18 @@ fn slow_node_finds_a_session_that_keeps_moving() {
 #[test]
 fn forwarded_message_follows_a_session_that_has_moved_again() {
     scenarios::moves_and_restarts(ENDED_FORWARDER_SEED);
+}
+
+/// A session came back to a node that had been frozen, just when that node began to read its missed messages.
+#[test]
+fn node_that_was_frozen_gets_all_missed_messages() {
+    scenarios::faults(9_300_979);
+}
+
+/// Three stalls of two nodes added up to over 5 s.
+#[test]
+fn successive_stalls_keep_the_order() {
+    scenarios::slow_nodes(9_509_138);
 }
 
 /// A failure can only be analysed if its seed reproduces it.

@@ -106,3 +106,18 @@ fn subscriptions_survive_a_move_during_the_drain_of_an_older_node() {
 fn stopping_node_counts_the_messages_for_absent_ones() {
     try_all(cases::drain_with_missed_messages);
 }
+
+#[test]
+fn returning_session_takes_no_missed_messages_from_the_others() {
+    try_all(cases::return_to_a_lost_node);
+}
+
+#[test]
+fn publisher_waits_while_both_nodes_stall_in_turn() {
+    try_all(cases::stalls_of_both_nodes);
+}
+
+#[test]
+fn copy_that_a_full_session_of_a_user_loses_is_counted() {
+    try_all(cases::full_session_of_a_user);
+}

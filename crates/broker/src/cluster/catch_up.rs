@@ -9,6 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
 
 use super::{
@@ -16,7 +17,7 @@ use super::{
     missed::{KEPT_MS, Kept},
 };
 use crate::{
-    Broker,
+    Broker, BrokerMutation,
     clients::{ClientSession, FormerNode, SessionState},
     routing::GroupChoice,
     wait::{Pending, done},
@@ -56,6 +57,11 @@ impl Broker {
         let Some(cluster) = self.cluster.as_ref().filter(|_| state.is_held() || state.departure().is_some()) else {
             return;
         };
+        // A session can return to the node that others had lost. That node reads its missed messages once, for all sessions. The others forget them
+        // when it asks for the end of them, so a second reader would take them from the first.
+        if node == self.peers.local() && !mutated(BrokerMutation::OwnAbsenceFollowed) {
+            return;
+        }
         let mut nodes = cluster.former_nodes.0.lock();
         let former = nodes.entry(node.clone()).or_default();
         former.until = self.now() + FOLLOWED_MS;

@@ -30,8 +30,8 @@ use crate::{
     wait::{Flights, Hold, Released, Wakeup, done},
 };
 
-/// How long a linked node may take to answer. The link to a node that hangs breaks earlier.
-pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a linked node may take to answer. The link to a node that hangs breaks earlier. Shorter pauses of both nodes can add up, and must fit.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause before a node is asked again.
 pub(super) const RETRY: Duration = Duration::from_millis(200);

@@ -19,6 +19,6 @@ pub(crate) mod wire;
 pub(crate) use self::{
     directory::DirectoryKey,
     handover::{Gathered, Settled},
-    links::Cluster,
+    links::{ANSWER_TIMEOUT, Cluster},
     requests::{Answer, Request, WireMessage},
 };

@@ -8,19 +8,18 @@ use std::{
 };
 
 use futures_util::future::{BoxFuture, join_all};
+use tickwire_faults::mutated;
 use tickwire_pubsub::{NodeId, Topic};
 
 use super::{GroupChoice, GroupKeys, Routed, users::is_user_topic};
 use crate::{
-    Broker, DropReason, Message, Qos,
+    Broker, BrokerMutation, DropReason, Message, Qos,
     broker::millis,
     clients::ClientSession,
-    cluster::{Answer, Cluster, DirectoryKey, Request, WireMessage},
+    cluster::{ANSWER_TIMEOUT, Answer, Cluster, DirectoryKey, Request, WireMessage},
     wait::{Flight, Pending, Released, done},
 };
 
-/// How long another node may take for a message. The publisher waits for it.
-const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before a message is sent to the same node again.
 const RETRY: Duration = Duration::from_millis(50);
 
@@ -110,6 +109,8 @@ impl Drop for Sending {
 struct Tally {
     receivers: usize,
     refusal: Option<Refusal>,
+    /// How many nodes have refused the message because they or its user were full.
+    full_nodes: usize,
     served: GroupKeys,
     /// Shared subscriptions, each with a node that has left it to the others.
     declined: Vec<(DirectoryKey, NodeId)>,
@@ -123,16 +124,21 @@ impl Tally {
                 self.served.extend(routed.served);
                 self.declined.extend(routed.declined.into_iter().map(|group| (group, node.clone())));
             }
-            Err(refusal) => self.refusal = self.refusal.or(Some(refusal)),
+            Err(refusal) => {
+                self.refusal = self.refusal.or(Some(refusal));
+                self.full_nodes += usize::from(matches!(refusal, Refusal::NoRoom | Refusal::NodeFull));
+            }
         }
     }
 
-    /// A message to a user has arrived if any connection or session of the user has it.
-    fn result(&self, is_to_user: bool) -> Result<usize, Refusal> {
-        match self.refusal {
-            Some(refusal) if !is_to_user || self.receivers == 0 => Err(refusal),
-            _ => Ok(self.receivers),
+    /// The result for the publisher. A message to a user has arrived if any connection or session of the user has it.
+    fn conclude(self, broker: &Broker, message: &Message) -> Result<usize, Refusal> {
+        let Some(refusal) = self.refusal else { return Ok(self.receivers) };
+        if self.receivers == 0 || !is_user_topic(&message.topic) {
+            return Err(refusal);
         }
+        broker.count_copies_of_user(self.full_nodes, message);
+        Ok(self.receivers)
     }
 }
 
@@ -176,7 +182,7 @@ impl Broker {
         match (&self.cluster, flight) {
             (Some(cluster), Some(flight)) => self.send_to_all(cluster, flight, message, tally, pending),
             (Some(cluster), None) => Published::Now(Ok(tally.receivers + self.notify_all(cluster, &message))),
-            (None, _) => when_done(tally.result(is_to_user), pending),
+            (None, _) => when_done(tally.conclude(self, &message), pending),
         }
     }
 
@@ -226,7 +232,7 @@ impl Broker {
         self.count_lost_missed(cluster);
         if nodes.is_empty() && tally.declined.is_empty() {
             cluster.missed.note_served(kept_at, &tally.served);
-            return when_done(tally.result(is_to_user), pending);
+            return when_done(tally.conclude(self, &message), pending);
         }
         let sending = Sending::new(self, flight, message.len());
         // The requests are queued now, so that messages keep their order.
@@ -242,9 +248,10 @@ impl Broker {
                 cluster.missed.note_served(kept_at, &tally.served);
             }
             done(pending).await;
+            let result = tally.conclude(&sending.broker, &message);
             // The whole guard must live until here.
             drop(sending);
-            tally.result(is_to_user)
+            result
         }))
     }
 
@@ -282,7 +289,8 @@ impl Broker {
     ) -> impl Future<Output = Result<Routed, Refusal>> + use<> {
         let now = self.now();
         let request = Request::Publish(message.clone().leaving(now));
-        let mut asked = self.peers.ask(&node, &request, PUBLISH_TIMEOUT);
+        let timeout = if mutated(BrokerMutation::LinkedNodeGivenUp) { ANSWER_TIMEOUT / 2 } else { ANSWER_TIMEOUT };
+        let mut asked = self.peers.ask(&node, &request, timeout);
         let broker = Arc::clone(self);
         async move {
             loop {
@@ -298,12 +306,12 @@ impl Broker {
                     broker.count_lost_missed(cluster);
                     return Ok(Routed::to(1));
                 }
-                if broker.now() >= now + millis(PUBLISH_TIMEOUT) {
+                if broker.now() >= now + millis(timeout) {
                     broker.dropped(DropReason::NodeUnreachable, 1, &node.name);
                     return Err(Refusal::Unreachable);
                 }
                 broker.host.sleep(RETRY).await;
-                asked = broker.peers.ask(&node, &request, PUBLISH_TIMEOUT);
+                asked = broker.peers.ask(&node, &request, timeout);
             }
         }
     }

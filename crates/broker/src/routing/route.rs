@@ -79,10 +79,10 @@ impl Broker {
         if filters > 1 {
             found.sort_by_key(|subscriber| subscriber.session.number);
         }
-        let mut is_any_full = false;
+        let mut full_sessions = 0;
         for of_client in found.chunk_by(|one, other| Arc::ptr_eq(&one.session, &other.session)) {
             if must_fit && self.is_full(&of_client[0].session) {
-                is_any_full = true;
+                full_sessions += 1;
             } else {
                 self.route_to_client(of_client, message, pending, &mut routed);
             }
@@ -91,7 +91,13 @@ impl Broker {
             // A former holder of the session may forward the message, and does not know its publisher.
             self.has_had(from, &mut from.state.lock(), message);
         }
-        if routed.receivers == 0 && is_any_full { Err(Refusal::NoRoom) } else { Ok(routed) }
+        if full_sessions > 0 {
+            if routed.receivers == 0 {
+                return Err(Refusal::NoRoom);
+            }
+            self.count_copies_of_user(full_sessions, message);
+        }
+        Ok(routed)
     }
 
     fn route_to_client(

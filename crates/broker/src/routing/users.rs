@@ -3,10 +3,12 @@
 use std::{sync::Arc, time::Duration};
 
 use smallvec::{SmallVec, smallvec};
+use tickwire_faults::mutated;
 
 use super::{Origin, Published, Refusal};
 use crate::{
-    Broker, DropReason, Filter, Message, Qos, Queued, SavedRights, SessionId, SessionLimits, Subscribed,
+    Broker, BrokerMutation, DropReason, Filter, Message, Qos, Queued, SavedRights, SessionId, SessionLimits,
+    Subscribed,
     clients::{ClientSession, Phase},
     cluster::{Answer, DirectoryKey, Request},
     message::leaving,
@@ -78,6 +80,13 @@ impl Broker {
                 }
                 max => broker.keep_for_user(message, max).await.map(|()| UserDelivery::Kept),
             }
+        }
+    }
+
+    /// Counts the copies of a message that full sessions of a user have refused. The sender learns nothing of them, because the user has another copy.
+    pub(super) fn count_copies_of_user(&self, refused: usize, message: &Message) {
+        if !mutated(BrokerMutation::FullUserUncounted) {
+            self.dropped(DropReason::QueueFull, refused, &message.topic);
         }
     }
 
