@@ -67,4 +67,6 @@ tickwire_faults::mutations! {
     LinkedNodeGivenUp,
     /// A full session of a user loses its copy without a count if another session of the user has the message.
     FullUserUncounted,
+    /// A will whose delay has ended during a pause of its node is published at once, with the present time.
+    DelayedWillTrusted,
 }

@@ -166,6 +166,21 @@ pub(super) fn will_behind_a_partition(seed: u64) -> u64 {
     })
 }
 
+/// The delay of a will ends while its node is frozen. The device has said `online` elsewhere by the time that the node runs again.
+pub(super) fn delayed_will_in_a_frozen_node(seed: u64) -> u64 {
+    World::run(seed, setup(seed), async |world| {
+        let device = world.connect(device(1), 0).await;
+        device.leave(Leaving::Closing);
+        world.run.pause(10..20).await;
+        let change_nodes = async {
+            world.run.pause(100..3_200).await;
+            device.move_to(1, Leaving::Closing);
+        };
+        tokio::join!(biased; world.freeze(0), change_nodes);
+        world.conclude(Weather::Broken).await;
+    })
+}
+
 /// A frozen node reads a message long after its client has repeated it at another node, and retained a newer one.
 pub(super) fn retained_message_in_a_frozen_node(seed: u64) -> u64 {
     World::run(seed, setup(seed), async |world| {

@@ -75,6 +75,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         OwnAbsenceFollowed => (cases::return_to_a_lost_node, "has not got"),
         LinkedNodeGivenUp => (cases::stalls_of_both_nodes, "after Some"),
         FullUserUncounted => (cases::full_session_of_a_user, "left == right"),
+        DelayedWillTrusted => (cases::delayed_will_in_a_frozen_node, "has replaced"),
         other => panic!("no scenario finds {other:?}"),
     }
 }
@@ -124,6 +125,12 @@ fn node_that_was_frozen_gets_all_missed_messages() {
 #[test]
 fn successive_stalls_keep_the_order() {
     scenarios::slow_nodes(9_509_138);
+}
+
+/// The timer of a delayed will ran before the node read that its links had broken.
+#[test]
+fn will_that_is_due_after_a_freeze_replaces_no_newer_message() {
+    scenarios::faults(11_001_035);
 }
 
 /// A failure can only be analysed if its seed reproduces it.

@@ -43,6 +43,11 @@ fn will_of_a_cut_off_node_replaces_no_newer_message() {
 }
 
 #[test]
+fn delayed_will_of_a_frozen_node_replaces_no_newer_message() {
+    try_all(cases::delayed_will_in_a_frozen_node);
+}
+
+#[test]
 fn backlog_of_a_frozen_node_replaces_no_newer_message() {
     try_all(cases::retained_message_in_a_frozen_node);
 }

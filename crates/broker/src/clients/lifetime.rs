@@ -61,7 +61,7 @@ pub(crate) struct LastWill {
 /// Whether the client of a will may have a newer connection that this node does not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WillDoubt {
-    /// The node was in its cluster when the connection ended.
+    /// The node was in its cluster when the connection ended, and has not been paused when the will is due.
     None,
     /// The node of the connection was lost or paused.
     Unchecked,
@@ -173,6 +173,12 @@ impl Broker {
             self.sweep(session, &mut state, now);
         }
         let is_offline = state.is_held() && !state.has_connection();
+        if is_offline
+            && let Some(will) = state.will.as_mut().filter(|will| will.due_at <= now && will.doubt == WillDoubt::None)
+            && !mutated(BrokerMutation::DelayedWillTrusted)
+        {
+            self.doubt_after_pause(will, now);
+        }
         if is_offline && let Some(will) = state.will.as_mut().filter(|will| will.due_at <= now) {
             if will.doubt != WillDoubt::Unchecked {
                 let will = state.will.take();
@@ -222,14 +228,19 @@ impl Broker {
         state.ends_at = now + 1_000 * u64::from(expiry);
         if let Some(will) = &mut state.will {
             will.due_at = now + 1_000 * u64::from(will.will.delay.min(expiry));
-            if self.cluster.is_some() && self.timers.is_waking(now) && !mutated(BrokerMutation::WillOfLivingSession) {
-                will.doubt = WillDoubt::Unchecked;
-                will.due_at = will.due_at.max(now + RETURN_TIME_MS);
-            }
+            self.doubt_after_pause(will, now);
         }
         self.save_session(session, &mut state, &mut Pending::default());
         drop(state);
         self.advance(session);
+    }
+
+    /// A node that has just been paused may not know yet that its links have broken, and that the client of a will has returned elsewhere.
+    fn doubt_after_pause(&self, will: &mut LastWill, now: u64) {
+        if self.cluster.is_some() && self.timers.is_waking(now) && !mutated(BrokerMutation::WillOfLivingSession) {
+            will.doubt = WillDoubt::Unchecked;
+            will.due_at = will.due_at.max(now + RETURN_TIME_MS);
+        }
     }
 
     /// Separates a session from its connection.
