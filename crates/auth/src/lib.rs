@@ -39,7 +39,7 @@ pub use self::pem::SigningKey;
 pub use self::principal::{Identity, Principal, SavedRights};
 pub use self::secret::{STRONG_SECRET_BYTES, Secret, digest_of, digests_equal};
 pub use self::settings::{Access, AnonymousRights, ApiKeyConfig, AuthConfig, JwtConfig, PemConfig, PublishMode, Scope};
-pub use self::signing::{Grant, MintError, Signer, mint, mint_with};
+pub use self::signing::{Grant, MintError, Signer, mint, mint_with, mint_with_claims};
 
 use self::claims::ClaimRules;
 use self::jws::Jws;

@@ -78,6 +78,21 @@ pub fn mint(config: &JwtConfig, grant: &Grant, now: u64) -> Result<String, MintE
 ///
 /// There is no key, or the server would refuse the token.
 pub fn mint_with(signer: Signer<'_>, config: &JwtConfig, grant: &Grant, now: u64) -> Result<String, MintError> {
+    mint_with_claims(signer, config, grant, &[], now)
+}
+
+/// Like [`mint_with`], with further claims. They replace claims with the same names.
+///
+/// # Errors
+///
+/// There is no key, or the server would refuse the grant.
+pub fn mint_with_claims(
+    signer: Signer<'_>,
+    config: &JwtConfig,
+    grant: &Grant,
+    further: &[(String, Value)],
+    now: u64,
+) -> Result<String, MintError> {
     if grant.user.is_empty() || grant.user.len() > USER_BYTES_MAX {
         return Err(MintError::User(grant.user.len()));
     }
@@ -85,7 +100,10 @@ pub fn mint_with(signer: Signer<'_>, config: &JwtConfig, grant: &Grant, now: u64
     if patterns > PATTERNS_MAX {
         return Err(MintError::Patterns(patterns));
     }
-    let claims = claims(config, grant, now);
+    let mut claims = claims(config, grant, now);
+    for (name, value) in further {
+        claims[name] = value.clone();
+    }
     match signer {
         Signer::Secret => {
             let secret = config.hs256_secret.as_ref().ok_or(MintError::NoSecret)?.expose();

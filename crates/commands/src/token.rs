@@ -2,9 +2,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tickwire_server::{
-    auth::{Grant, Pattern, Signer, SigningKey, TokenAlgorithm, mint_with, unix_now},
+    auth::{Grant, Pattern, Signer, SigningKey, TokenAlgorithm, mint_with_claims, unix_now},
     config::{DevKey, JwtConfig, Secret, read_bounded},
 };
 
@@ -39,6 +39,9 @@ pub struct Args {
     /// Allow sending to topics that match this pattern; may be repeated. By default the patterns of --allow
     #[arg(long, value_name = "PATTERN", value_parser = Pattern::parse_strict)]
     publish: Option<Vec<Pattern>>,
+    /// Add a claim, such as role=trader; may be repeated. A value that is not JSON is a text
+    #[arg(long, value_name = "NAME=VALUE", value_parser = claim)]
+    claim: Vec<(String, Value)>,
     /// How long the token is valid
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = remote::parse_time)]
     ttl: Duration,
@@ -73,11 +76,20 @@ pub fn run(args: &Args) -> Outcome {
     let grant =
         Grant { user: args.sub.clone(), allow: args.allow.clone(), publish: args.publish.clone(), ttl: args.ttl };
     let now = unix_now();
-    let token = mint_with(signer, &jwt, &grant, now).map_err(Failure::usage)?;
+    let token = mint_with_claims(signer, &jwt, &grant, &args.claim, now).map_err(Failure::usage)?;
     if !args.json {
         return output::print(format_args!("{token}\n"));
     }
     output::print_json(&json!({"token": token, "sub": args.sub, "expires": now.saturating_add(args.ttl.as_secs())}))
+}
+
+fn claim(text: &str) -> Result<(String, Value), String> {
+    match text.split_once('=') {
+        None | Some(("", _)) => Err("expected a name and a value, such as role=trader".to_owned()),
+        Some((name @ ("sub" | "allow" | "publish"), _)) => Err(format!("use --{name} for this claim")),
+        Some(("exp", _)) => Err("use --ttl for this claim".to_owned()),
+        Some((name, value)) => Ok((name.to_owned(), serde_json::from_str(value).unwrap_or_else(|_| value.into()))),
+    }
 }
 
 fn algorithm(text: &str) -> Result<TokenAlgorithm, String> {

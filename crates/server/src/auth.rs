@@ -2,6 +2,6 @@
 
 pub use tickwire_auth::{
     Auth, AuthError, Grant, Identity, KeyError, MintError, MissingPermission, Pattern, Principal, Signer, SigningKey,
-    TokenAlgorithm, TokenError, mint, mint_with, unix_now,
+    TokenAlgorithm, TokenError, mint, mint_with, mint_with_claims, unix_now,
 };
 pub(crate) use tickwire_auth::{SavedRights, common_name, is_credential, update_token_keys};

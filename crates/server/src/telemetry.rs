@@ -8,6 +8,7 @@ mod escape;
 mod labels;
 
 use std::{
+    backtrace::{Backtrace, BacktraceStatus},
     collections::BTreeMap,
     fmt,
     io::IsTerminal as _,
@@ -182,17 +183,34 @@ pub(crate) fn resident_bytes() -> Option<u64> {
 /// Logs and counts a panic. The unit in which it happened catches it.
 fn log_panic(info: &PanicHookInfo<'_>) {
     static LOGGED: Throttle = Throttle::new(Duration::from_millis(100));
+    /// The backtraces that are being resolved.
+    static RESOLVING: AtomicU64 = AtomicU64::new(0);
     counter!(metrics::PANICS).increment(1);
     // A client that can cause panics must not be able to fill the log.
     let Some(held_back) = LOGGED.pass(Instant::now()) else { return };
     let message = info.payload_as_str().unwrap_or("no message");
     let location = info.location().map(ToString::to_string).unwrap_or_default();
     let thread = std::thread::current();
-    let backtrace = std::backtrace::Backtrace::capture();
-    if backtrace.status() == std::backtrace::BacktraceStatus::Captured {
-        tracing::error!(thread = thread.name(), location, held_back, %backtrace, "panic: {message}");
-    } else {
-        tracing::error!(thread = thread.name(), location, held_back, "panic: {message}");
+    let name = thread.name();
+    // Capturing waits for a thread that resolves another backtrace.
+    let backtrace = (RESOLVING.load(Ordering::Relaxed) == 0).then(Backtrace::capture);
+    let Some(backtrace) = backtrace.filter(|backtrace| backtrace.status() == BacktraceStatus::Captured) else {
+        return tracing::error!(thread = name, location, held_back, "panic: {message}");
+    };
+    let is_main = name == Some("main");
+    let message = message.to_owned();
+    let span = tracing::Span::current();
+    let log = move || {
+        span.in_scope(|| tracing::error!(thread = thread.name(), location, held_back, %backtrace, "panic: {message}"));
+        RESOLVING.fetch_sub(1, Ordering::Relaxed);
+    };
+    RESOLVING.fetch_add(1, Ordering::Relaxed);
+    // Finding the names of the functions can take seconds, which the sockets of a worker must not wait. A panic of the main thread may end the process.
+    if is_main {
+        log();
+    } else if let Err(error) = std::thread::Builder::new().name("backtrace".to_owned()).spawn(log) {
+        RESOLVING.fetch_sub(1, Ordering::Relaxed);
+        tracing::error!(%error, "a panic cannot be logged");
     }
 }
 

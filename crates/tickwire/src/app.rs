@@ -102,7 +102,7 @@ impl<T: Send + Sync + 'static> App<T> {
 
     /// Adds a task that runs on each node, from the moment at which the node has joined its cluster.
     ///
-    /// After an error or a panic it starts again, with pauses from 100 ms to a minute. `Ok(())` ends it. A task never stops its node. When the node
+    /// It has its own thread. After an error or a panic it starts again, with pauses from 100 ms to a minute. `Ok(())` ends it. A task never stops its node. When the node
     /// has drained its sockets, the future is dropped at its next `.await`.
     pub fn task<F>(self, name: &'static str, run: impl Fn(Arc<T>) -> F + Send + Sync + 'static) -> Self
     where

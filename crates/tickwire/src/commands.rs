@@ -3,7 +3,9 @@
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use tickwire_commands::{EXIT_CODES, call, check, cluster, config, run_async, serve, store, token, version};
+use tickwire_commands::{
+    EXIT_CODES, call, check, cluster, config, failure::Failure, run_async, serve, store, token, version,
+};
 use tickwire_server::own::Program;
 
 /// A Tickwire node with own code. In the examples below each command, write the name of this program in place of `tickwire`.
@@ -25,6 +27,12 @@ enum Command {
     Config(config::Args),
     Token(token::Args),
     Version(version::Args),
+    /// Only the program `tickwire` has this command
+    #[command(hide = true)]
+    Observe {
+        #[arg(allow_hyphen_values = true)]
+        _arguments: Vec<String>,
+    },
 }
 
 /// Runs the command that the arguments of the process name.
@@ -39,5 +47,8 @@ pub(crate) fn run(program: Program) -> ExitCode {
         Command::Config(args) => config::run(args, &program),
         Command::Token(args) => token::run(&args),
         Command::Version(args) => version::run(&args, program.version),
+        Command::Observe { .. } => Err(Failure::usage(
+            "this program has no command observe; use `tickwire observe`, the page of the admin port, or curl 127.0.0.1:4040/observe/tasks",
+        )),
     })
 }

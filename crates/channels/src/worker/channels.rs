@@ -283,7 +283,9 @@ impl Turn<'_> {
         counter!(names::CHANNEL_CRASHES).increment(1);
         if self.worker.may_log() {
             let info = self.socket(key).map(|socket| Arc::clone(&socket.info));
-            tracing::error!(%topic, socket = ?info, panic, "a channel crashed");
+            let peer = info.as_ref().map(|info| tracing::field::display(info.peer));
+            let user = info.as_ref().and_then(|info| info.user.as_deref());
+            tracing::error!(%topic, peer, user, panic, "a channel crashed");
         }
     }
 }

@@ -223,7 +223,7 @@ fn presence(s: &Section<'_>) -> PresenceConfig {
 fn runtime(s: &Section<'_>) -> RuntimeConfig {
     let workers = s.auto("workers", 1, 1_024);
     let compute_threads = s.between("compute_threads", 1, 1, 64);
-    s.between("app_threads", 1_usize, 1, 1_024);
+    s.between("app_threads", 4_usize, 1, 1_024);
     RuntimeConfig { workers, compute_threads, pin: pin(s) }
 }
 

@@ -129,7 +129,7 @@ impl Kind for OwnKind {
         let mut decision = Box::pin(async move { join(value, joiner, Payload(params)).await });
         let joining =
             OwnChannel { channel: None, client, function: self.function.begin(), gate: self.gate, _member: member };
-        // Most joins wait for nothing. They need no other thread, so a blocked task does not delay them.
+        // Most joins wait for nothing. They need no other thread, so a blocked call does not delay them.
         let _runtime = self.own.threads.handle.enter();
         match self.function.call(WORKER_LIMIT, || decision.as_mut().now_or_never()) {
             Ok(Some(decision)) => joining.decide(decision).into(),

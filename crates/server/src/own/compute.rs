@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Error, Node, Own, error::CRASHED};
+use super::{Error, Node, Own, error::CRASHED, threads::thread_count};
 use crate::compute::Compute;
 
 impl Node {
@@ -37,7 +37,7 @@ impl Own {
         if let Some(compute) = &*compute {
             return Ok(compute.clone());
         }
-        let threads = self.parts.live.load().config.app_threads().unwrap_or(1);
+        let threads = thread_count(&self.parts.live.load().config);
         Ok(compute.insert(Compute::start(threads)?).clone())
     }
 }

@@ -111,6 +111,10 @@ impl Functions {
         function
     }
 
+    pub(super) fn find(&self, kind: &'static str, name: &'static str) -> Option<Arc<Function>> {
+        self.all.lock().get(&(kind, name)).cloned()
+    }
+
     pub(super) fn all(&self) -> Vec<Arc<Function>> {
         self.all.lock().values().cloned().collect()
     }
@@ -131,7 +135,8 @@ impl Function {
             entered.iter().rposition(|entered| entered.thread == thread).map(|index| entered.remove(index))
         };
         let took = entered.filter(|entered| !entered.is_reported).map(|entered| entered.at.elapsed());
-        if let Some(took) = took.filter(|took| *took > limit) {
+        // Logging and unwinding a panic take time too, but it is one failure.
+        if let Some(took) = took.filter(|took| *took > limit && result.is_ok()) {
             self.report(Cause::Blocked, &format!("blocked its thread for {} ms", took.as_millis()));
         }
         result.map_err(|panic| {
@@ -178,6 +183,14 @@ impl Function {
         }
         if let Some(patience) = exceeded {
             self.report(Cause::Blocked, &format!("blocks its thread for more than {patience:?}"));
+        }
+    }
+
+    /// Reports that all threads of a runtime are blocked, unless this is known.
+    pub(super) fn stalled(&self) {
+        let before = std::mem::replace(&mut self.status.lock().state, "blocked");
+        if before != "blocked" {
+            self.report(Cause::Blocked, "all threads are blocked, so their other work waits; see runtime.app_threads");
         }
     }
 

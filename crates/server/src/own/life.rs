@@ -1,41 +1,14 @@
 //! Starts, watches and ends the own code of a node.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use parking_lot::Mutex;
-use tokio::{
-    runtime::{Builder, Handle, Runtime},
-    task::JoinHandle,
-};
+use tokio::task::JoinHandle;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Error, Node, Own, error::CRASHED, function::THREAD_LIMIT};
+use super::{Error, Node, Own, error::CRASHED, threads::Threads};
 
-/// The threads of own code. They have a runtime of their own, so that an endless loop there stops neither sockets nor the node's own work.
-pub(super) struct Threads {
-    pub(super) handle: Handle,
-    runtime: Mutex<Option<Runtime>>,
-}
-
-impl Threads {
-    pub(super) fn start(name: &str, threads: usize) -> io::Result<Self> {
-        let runtime = Builder::new_multi_thread().worker_threads(threads).thread_name(name).enable_all().build()?;
-        Ok(Self { handle: runtime.handle().clone(), runtime: Mutex::new(Some(runtime)) })
-    }
-
-    /// Drops all futures. A thread that is blocked is abandoned.
-    fn end(&self) {
-        if let Some(runtime) = self.runtime.lock().take() {
-            runtime.shutdown_background();
-        }
-    }
-}
-
-impl Drop for Threads {
-    fn drop(&mut self) {
-        self.end();
-    }
-}
+/// How often the node looks for blocked threads.
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Own {
     /// Creates the program's value. The node serves nothing yet.
@@ -73,8 +46,15 @@ impl Own {
             // The hook has logged a panic.
             let _ = self.spawn(async move { drop(value) }).await;
         };
-        if tokio::time::timeout(timeout, drained).await.is_err() {
-            tracing::warn!(?timeout, "own code has not ended in time, and is aborted");
+        let stalled = async {
+            while !self.threads.is_stalled() {
+                tokio::time::sleep(WATCH_INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = drained => {}
+            () = stalled => tracing::warn!("own code blocks all its threads, and is aborted"),
+            () = tokio::time::sleep(timeout) => tracing::warn!(?timeout, "own code has not ended in time, and is aborted"),
         }
     }
 
@@ -85,8 +65,12 @@ impl Own {
         let value = self.value.write().take();
         drop(self.spawn(async move { drop(value) }));
         self.end_quote_threads();
-        self.threads.end();
-        self.port_threads.iter().for_each(Threads::end);
+        self.shared_threads().chain(self.task_threads.values()).for_each(Threads::end);
+    }
+
+    /// The threads that several functions use.
+    fn shared_threads(&self) -> impl Iterator<Item = &Threads> {
+        std::iter::once(&self.threads).chain(&self.port_threads)
     }
 
     /// Runs a future on the threads of own code. The drain waits for it.
@@ -94,7 +78,7 @@ impl Own {
         self.running.spawn_on(work, &self.threads.handle)
     }
 
-    /// The same for a connection of an own port. A blocked task must not keep it from reading the heartbeats of its device.
+    /// The same for a connection of an own port. A blocked call must not keep it from reading the heartbeats of its device.
     pub(super) fn spawn_for_port<T: Send + 'static>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
@@ -113,7 +97,15 @@ impl Own {
 
     async fn watch(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(THREAD_LIMIT / 2).await;
+            tokio::time::sleep(WATCH_INTERVAL).await;
+            for threads in self.shared_threads() {
+                // Operators see the threads only after their first stall.
+                match threads.is_stalled() {
+                    true => self.functions.get("threads", threads.name).stalled(),
+                    false => self.functions.find("threads", threads.name).iter().for_each(|it| it.set_state("ready")),
+                }
+                threads.probe();
+            }
             self.functions.all().iter().for_each(|function| function.check_blocked());
             self.metrics.upkeep();
         }

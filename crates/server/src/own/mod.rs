@@ -23,9 +23,10 @@ mod singletons;
 mod spans;
 mod state;
 mod tasks;
+mod threads;
 pub(crate) mod wire;
 
-use std::{fmt, io, sync::Arc};
+use std::{collections::BTreeMap, fmt, io, sync::Arc};
 
 use parking_lot::RwLock;
 use tickwire_market::Market;
@@ -47,7 +48,12 @@ pub use self::{
 };
 pub(crate) use self::{channel::OwnKind, settings::ApplySettings};
 use self::{
-    events::Events, function::Functions, life::Threads, metrics::Metrics, ports::ConnectionList, singletons::Singletons,
+    events::Events,
+    function::Functions,
+    metrics::Metrics,
+    ports::ConnectionList,
+    singletons::Singletons,
+    threads::{Threads, thread_count},
 };
 pub use self::{
     ports::{Connection, Message, PortEntry, Session},
@@ -89,6 +95,8 @@ pub(crate) struct Own {
     threads: Threads,
     /// `None` if the program has no port.
     port_threads: Option<Threads>,
+    /// Each task and singleton has a thread, by its kind and name. So an endless loop in one of them stops nothing else.
+    task_threads: BTreeMap<(&'static str, &'static str), Threads>,
     /// The program's value, from the start to the drain. It usually holds the [`Node`], so it must be taken out to end the cycle.
     value: RwLock<Option<Value>>,
     functions: Functions,
@@ -124,10 +132,12 @@ impl Own {
         for (kind, name) in program.names() {
             functions.get(kind, name);
         }
-        let threads = parts.live.load().config.app_threads().unwrap_or(1);
+        let threads = thread_count(&parts.live.load().config);
+        let task_thread = |task: &TaskEntry| Ok(((task.kind(), task.name), Threads::start("app-task", 1)?));
         Ok(Some(Arc::new(Self {
             threads: Threads::start("app", threads)?,
             port_threads: (!program.ports.is_empty()).then(|| Threads::start("app-ports", threads)).transpose()?,
+            task_threads: program.tasks.iter().map(task_thread).collect::<io::Result<_>>()?,
             singletons: Singletons::new(program, parts.peers.local()),
             connections: ConnectionList::default(),
             program: Arc::clone(program),

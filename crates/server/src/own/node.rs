@@ -37,7 +37,7 @@ impl Node {
     ///
     /// # Errors
     /// Nothing is sent after any error: `busy` if the node is at capacity, or starts or stops; `unmatched_topic` if none of your channels has the
-    /// topic; `invalid_event` if the event begins with `phx_`, or the payload exceeds `limits.outbox_bytes` or 8 MiB.
+    /// topic; `invalid_event` if the event begins with `phx_`; `message_too_big` if the payload exceeds `limits.outbox_bytes` or 8 MiB.
     pub fn broadcast(&self, topic: &str, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         let is_own = matches!(self.0.parts.live.load().route_of(topic), Some(Route::Own(_)));
         let unmatched = || format!("no channel of the program has the topic {:?}", truncated(topic));
@@ -87,7 +87,7 @@ impl Own {
         // A message that fits into no outbox would close the sockets of all members.
         let bytes_max = BROADCAST_BYTES_MAX.min(self.parts.live.load().config.limits.outbox_bytes);
         if payload.bytes().len() > bytes_max {
-            return Err(Error::reported("invalid_event", format!("a broadcast exceeds {bytes_max} bytes")));
+            return Err(Error::reported("message_too_big", format!("a broadcast exceeds {bytes_max} bytes")));
         }
         let message = RoomMessage { event: event.into(), payload: payload.0 };
         match self.parts.rooms.publish(0, topic, message, except, Moment::now()) {

@@ -20,6 +20,9 @@ const PAUSES: Backoff = Backoff { first: Duration::from_millis(50), cap: Duratio
 /// After a run of this length, the pauses begin again with the shortest one.
 const HEALTHY_AFTER: Duration = Duration::from_mins(1);
 
+/// How long a stopped task may take to reach its next `.await`. An endless loop must keep neither a singleton nor the node from leaving.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
+
 impl Own {
     pub(super) fn start_tasks(self: &Arc<Self>) {
         for task in self.program.tasks.iter().filter(|task| !task.is_singleton) {
@@ -28,7 +31,7 @@ impl Own {
         }
     }
 
-    /// Runs a task, and restarts it after each failure. Returns when `stop` is cancelled and the task's future has been dropped.
+    /// Runs a task, and restarts it after each failure. Returns when `stop` is cancelled and the task's future has been dropped or abandoned.
     pub(super) async fn supervise(self: Arc<Self>, task: TaskEntry, stop: CancellationToken) {
         let function = self.functions.get(task.kind(), task.name);
         let mut failures = 0;
@@ -67,11 +70,18 @@ impl Own {
         let value = self.value.read().clone()?;
         let running = function.begin();
         let run = Arc::clone(&task.run);
-        let mut attempt = self.spawn(async move { running.run(async move { run(value).await }).await });
+        let thread = &self.task_threads[&(task.kind(), task.name)];
+        let mut attempt = thread.spawn(async move { running.run(async move { run(value).await }).await });
         let Some(ended) = stop.run_until_cancelled(&mut attempt).await else {
             attempt.abort();
             // This waits until the future has been dropped.
-            let _ = attempt.await;
+            if tokio::time::timeout(STOP_TIMEOUT, attempt).await.is_err() {
+                tracing::warn!(
+                    kind = task.kind(),
+                    function = task.name,
+                    "own code blocks its thread, and is abandoned"
+                );
+            }
             return None;
         };
         Some(ended.unwrap_or_else(|error| Err(error.into())))

@@ -5,7 +5,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tickwire::{App, Call, Error};
-use tickwire_testing::{KEY, eventually, start};
+use tickwire_testing::{KEY, start, start_with};
 use tokio::task::JoinSet;
 
 use crate::probe::{self, Probe, Shared, failures, row_with};
@@ -123,19 +123,34 @@ async fn call_is_dropped_at_its_deadline_and_too_many_are_busy() {
 }
 
 #[tokio::test]
-async fn endless_loop_in_a_call_is_named_and_other_nodes_answer() {
+async fn endless_loop_in_a_call_is_named_and_other_calls_are_answered() {
     let shared: Arc<Shared> = Arc::default();
     let cluster = start(3, || app(&shared)).await;
     let node = cluster.value(0).node.clone();
     let blocking = node.call("n1", &Provoke::Block, LONG);
     let meanwhile = async {
         row_with(&cluster, 1, "provoke", "state", "blocked").await;
-        assert_eq!(code(node.call("n1", &Provoke::Name, Duration::from_millis(20)).await), "timeout");
-        assert_eq!(code(node.call("n2", &Provoke::Name, LONG).await), "ok");
+        assert_eq!(code(node.call("n1", &Provoke::Name, LONG).await), "ok");
         shared.release();
     };
     assert_eq!(code(tokio::join!(blocking, meanwhile).0), "ok");
-    eventually("the node answers again", async || node.call("n1", &Provoke::Name, LONG).await.is_ok()).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn threads_that_are_all_blocked_are_named_and_the_drain_does_not_wait_for_them() {
+    let shared: Arc<Shared> = Arc::default();
+    let settings = ["runtime.app_threads=1", "drain.deadline=10m"];
+    let mut cluster = start_with(3, &settings, || app(&shared)).await;
+    let node = cluster.value(0).node.clone();
+    let meanwhile = async {
+        row_with(&cluster, 1, "app", "last_error", "all threads are blocked").await;
+        assert_eq!(code(node.call("n1", &Provoke::Name, Duration::from_millis(20)).await), "timeout");
+        assert_eq!(code(node.call("n2", &Provoke::Name, LONG).await), "ok");
+        cluster.drain(1).await;
+    };
+    assert_eq!(code(tokio::join!(node.call("n1", &Provoke::Block, LONG), meanwhile).0), "unreachable");
+    shared.release();
     cluster.stop().await;
 }
 

@@ -26,6 +26,7 @@ impl Channel for Provoked {
             "block" => self.probe.shared.block(),
             "claims" => return Ok(Reply::ok(client.claims())),
             "reserved" => client.broadcast("phx_close", payload)?,
+            "huge" => client.broadcast("news", json!("x".repeat(2 << 20)))?,
             "elsewhere" => self.probe.node.broadcast("room:a", "news", payload)?,
             "echo" => return client.push("echo", payload).map(|()| Reply::none()),
             "goodbye" => {
@@ -104,6 +105,7 @@ async fn errors_become_replies_and_only_operators_read_their_text() {
     let mut client = cluster.join(0, "own:a").await;
     for (event, response) in [
         ("reserved", json!({"reason": "invalid_event"})),
+        ("huge", json!({"reason": "message_too_big"})),
         ("elsewhere", json!({"reason": "unmatched_topic"})),
         ("other", json!({"unknown": "other"})),
         ("fail", json!({"reason": "failed"})),

@@ -115,3 +115,14 @@ async fn requests_are_measured_on_their_node_and_events_reach_all() {
     eventually("the event arrives", async || cluster.observe(2, "events").await.iter().any(is_meant)).await;
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn traders_continue_after_a_crash() {
+    let mut cluster = start_with(3, &["app.sum_every=10ms"], orders::app).await;
+    let refused = cluster.join_as(1, "orders:all", json!({"sub": "bob"}), json!({})).await;
+    assert_eq!(refused.unwrap_err(), json!({"reason": "only for traders"}));
+    cluster.kill(0).await;
+    let mut ann = cluster.join_as(1, "orders:all", json!({"role": "trader"}), json!({})).await.unwrap();
+    assert_eq!(ann.receive("sum").await["by"], "n1");
+    cluster.stop().await;
+}

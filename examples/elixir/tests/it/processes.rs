@@ -2,7 +2,8 @@
 
 use rustix::process::Signal;
 use serde_json::json;
-use tickwire_examples::presence;
+use tickwire_client::{Client, Options};
+use tickwire_examples::{orders, presence};
 use tickwire_testing::{eventually, start_with};
 use tokio::process::Command;
 
@@ -35,6 +36,30 @@ async fn program_without_settings_warns_of_them_and_masks_what_may_be_secret() {
     assert!(warnings.contains("[app] has no effect") && warnings.contains("no channel with this"), "{warnings}");
     let printed = String::from_utf8(run("print").await.stdout).unwrap();
     assert!(printed.contains("# url = \"***\"") && !printed.contains("hidden"), "{printed}");
+}
+
+#[tokio::test]
+async fn token_has_the_claims_that_a_channel_asks_for() {
+    let secret = "auth.jwt.hs256_secret=a-secret-of-thirty-two-bytes-or-more";
+    let folder = Folder::new();
+    folder.configure("");
+    let cluster = start_with(1, &[secret], orders::app).await;
+    for (claim, is_accepted) in [("role=trader", true), ("role=7", false)] {
+        let (_, token) = folder.run(&["token", "--sub=ann", "--claim", claim, "--set", secret]).await;
+        let options =
+            Options::new(&format!("ws://{}", cluster.address(0))).unwrap().token(Some(token.trim().to_owned()));
+        let joined = Client::connect(options).await.unwrap().join("orders:fx", json!({})).await;
+        assert_eq!(joined.is_ok(), is_accepted, "{claim}");
+    }
+    for (arguments, expected) in [
+        (["token", "--sub=ann", "--claim=exp=1"], "use --ttl"),
+        (["token", "--sub=ann", "--claim=role"], "such as role=trader"),
+        (["observe", "tasks", "--once"], "use `tickwire observe`"),
+    ] {
+        let (code, printed) = folder.run(&arguments).await;
+        assert!(code == Some(2) && printed.contains(expected), "{printed}");
+    }
+    cluster.stop().await;
 }
 
 #[tokio::test]

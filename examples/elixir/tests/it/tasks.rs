@@ -53,9 +53,56 @@ async fn endless_loop_is_named_and_stops_neither_sockets_nor_the_node() {
 }
 
 #[tokio::test]
+async fn endless_loops_stop_no_other_task_and_no_timer() {
+    let shared: Arc<Shared> = Arc::default();
+    // After its timer, the loop runs on the thread that has waited for all timers.
+    let endless = async |probe: Arc<Probe>| {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+        probe.shared.block();
+        Ok(())
+    };
+    let tick = async |probe: Arc<Probe>| loop {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+        drop(probe.begin("tick"));
+    };
+    let cluster = start(1, || probe::app(&shared).task("endless", endless).singleton("tick", tick)).await;
+    let probe = cluster.value(0);
+    let (wake, woken) = oneshot::channel();
+    let timer = async {
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        wake.send(()).map_err(|()| "the test has ended".into())
+    };
+    probe.node.spawn("timer", timer).unwrap();
+    probe.node.spawn("spawned loop", endless(Arc::clone(&probe))).unwrap();
+    row_with(&cluster, 0, "endless", "state", "blocked").await;
+    row_with(&cluster, 0, "spawned loop", "state", "blocked").await;
+    let ticks = shared.log().len();
+    eventually("the singleton continues", async || shared.log().len() > ticks).await;
+    tokio::time::timeout(Duration::from_secs(30), woken).await.unwrap().unwrap();
+    shared.release();
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn singleton_in_an_endless_loop_moves_when_its_node_drains() {
+    let shared: Arc<Shared> = Arc::default();
+    let endless = async |probe: Arc<Probe>| {
+        let _ending = probe.begin("run");
+        probe.shared.block();
+        Ok(())
+    };
+    let mut cluster = start_with(3, &["drain.deadline=10m"], || probe::app(&shared).singleton("only", endless)).await;
+    shared.logged("n0 begin run").await;
+    cluster.drain(0).await;
+    shared.logged("n1 begin run").await;
+    shared.release();
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn endless_computation_is_named_and_its_callers_get_a_timeout() {
     let shared: Arc<Shared> = Arc::default();
-    let cluster = start(3, || probe::app(&shared)).await;
+    let cluster = start_with(3, &["runtime.app_threads=1"], || probe::app(&shared)).await;
     let probe = cluster.value(1);
     let node = probe.node.clone();
     let deadline = Duration::from_millis(10);

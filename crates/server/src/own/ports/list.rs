@@ -19,7 +19,7 @@ pub(super) struct ConnectionListing<'a> {
     key: usize,
 }
 
-/// What the node knows of a connection. Own code has its bytes.
+/// A connection, as operators see it.
 #[derive(Debug)]
 pub(crate) struct ConnectionReport {
     pub(crate) port: &'static str,
