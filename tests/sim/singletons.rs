@@ -244,6 +244,20 @@ fn simultaneous_start(seed: u64) -> Outcome {
     if cluster.running().is_empty() { Err("nobody runs the task".to_owned()) } else { Ok(()) }
 }
 
+/// Nodes stop being ready and become ready again, while answers are on their way.
+fn changing_readiness(seed: u64) -> Outcome {
+    let mut cluster = Cluster { delay_max: 6, ..Cluster::settled(seed, 2)? };
+    for _ in 0..100 {
+        let node = &mut cluster.nodes[0];
+        node.state = if node.state == MemberState::Ready { MemberState::Joining } else { MemberState::Ready };
+        let pause = cluster.random.u32(1..8);
+        cluster.run(pause)?;
+        // Otherwise the younger node would keep the task for good.
+        cluster.nodes[1].state = if cluster.nodes[1].is_running { MemberState::Joining } else { MemberState::Ready };
+    }
+    Ok(())
+}
+
 fn drain(seed: u64) -> Outcome {
     let mut cluster = Cluster::settled(seed, 3)?;
     cluster.nodes[0].state = MemberState::Draining;
@@ -313,7 +327,8 @@ fn random_faults_with(required: usize, seed: u64) -> Outcome {
 
 #[test]
 fn any_seed_runs_each_singleton_on_one_node() {
-    let scenarios: [Scenario; 8] = [
+    let scenarios: [Scenario; 9] = [
+        changing_readiness,
         crashes,
         slow_start,
         simultaneous_start,
@@ -329,7 +344,7 @@ fn any_seed_runs_each_singleton_on_one_node() {
 
 #[test]
 fn simulator_finds_each_mutation_of_singletons() {
-    let found: [(_, Scenario, _); 8] = [
+    let found: [(_, Scenario, _); 9] = [
         (SingletonMutation::SilenceYields, random_faults, "at once"),
         (SingletonMutation::UnlinkedNotAsked, random_faults, "at once"),
         (SingletonMutation::StartsAfterYielding, simultaneous_start, "at once"),
@@ -338,6 +353,7 @@ fn simulator_finds_each_mutation_of_singletons() {
         (SingletonMutation::OlderTakesOver, slow_start, "gives the task away"),
         (SingletonMutation::BothContinue, split, "instead of"),
         (SingletonMutation::DeadNodeAwaited, crashes, "[] run"),
+        (SingletonMutation::KeepsConsentFromWaiting, changing_readiness, "at once"),
     ];
     assert_eq!(found.map(|(mutation, ..)| mutation), SingletonMutation::ALL);
     for (mutation, scenario, reason) in found {

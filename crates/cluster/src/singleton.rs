@@ -38,6 +38,8 @@ tickwire_faults::mutations! {
     BothContinue,
     /// A node still waits for a dead node.
     DeadNodeAwaited,
+    /// A node uses the consent that it has got while it was waiting.
+    KeepsConsentFromWaiting,
 }
 
 /// The answer to a node that asks for the task.
@@ -201,6 +203,10 @@ impl Singleton {
             (State::Asking, Some(Stance::Precedes | Stance::Runs)) => self.enter(State::WaitingFor(node.clone())),
             (State::WaitingFor(_), Some(Stance::Yields | Stance::Unknown)) => {
                 self.enter(State::Asking);
+                // The other node may have become ready since it answered, and this one may have yielded to it. So it is asked again.
+                if !mutated(SingletonMutation::KeepsConsentFromWaiting) {
+                    return;
+                }
                 progress = Progress::Yielded;
             }
             (State::Running, Some(Stance::Runs)) if !mutated(SingletonMutation::BothContinue) => {
