@@ -67,6 +67,8 @@ tickwire_faults::mutations! {
     LinkedNodeGivenUp,
     /// A full session of a user loses its copy without a count if another session of the user has the message.
     FullUserUncounted,
+    /// A session that has lost its subscriptions in a crash confirms forwarded messages and drops them.
+    LostSubscriptionRefuses,
     /// A will whose delay has ended during a pause of its node is published at once, with the present time.
     DelayedWillTrusted,
 }

@@ -76,6 +76,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         LinkedNodeGivenUp => (cases::stalls_of_both_nodes, "after Some"),
         FullUserUncounted => (cases::full_session_of_a_user, "left == right"),
         DelayedWillTrusted => (cases::delayed_will_in_a_frozen_node, "has replaced"),
+        LostSubscriptionRefuses => (|_| scenarios::faults(LOST_SUBSCRIPTION_SEED), "no member has got"),
         other => panic!("no scenario finds {other:?}"),
     }
 }
@@ -131,6 +132,14 @@ fn successive_stalls_keep_the_order() {
 #[test]
 fn will_that_is_due_after_a_freeze_replaces_no_newer_message() {
     scenarios::faults(11_001_035);
+}
+
+/// The node with all members of a group crashed. A former holder forwarded a message to a member that had just begun a new session.
+const LOST_SUBSCRIPTION_SEED: u64 = 13_000_273;
+
+#[test]
+fn forwarded_message_reaches_a_session_that_has_lost_its_subscriptions() {
+    scenarios::faults(LOST_SUBSCRIPTION_SEED);
 }
 
 /// A failure can only be analysed if its seed reproduces it.

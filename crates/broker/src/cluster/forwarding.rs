@@ -192,13 +192,15 @@ impl Broker {
         }
         state.has_copies = true;
         self.schedule(session, state);
-        // The client may have unsubscribed here, or have fewer rights than at its former node.
+        // A session that has continued without its newest copy may not have its subscriptions yet.
+        let lacks_subscriptions =
+            state.lineage.gap_us > forward.connected_us && !mutated(BrokerMutation::LostSubscriptionRefuses);
+        // Otherwise the client may have unsubscribed here. It may also have fewer rights than at its former node.
         let is_wanted = |queued: &Queued| {
             let topic = &*queued.message.topic;
-            state
-                .subscriptions
-                .iter()
-                .any(|known| known.subscribed.filter.matches(topic) && known.may_read(&*self.host, topic))
+            let mut subscriptions = state.subscriptions.iter();
+            subscriptions.any(|known| known.subscribed.filter.matches(topic) && known.may_read(&*self.host, topic))
+                || lacks_subscriptions && self.host.may_read(&state.credential, topic)
         };
         let messages = forward.messages.into_iter().filter(is_wanted).collect();
         let mut pending = Pending::new(true);
