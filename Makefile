@@ -321,8 +321,8 @@ scale-measure: build ## Measure real clusters of 2 to 20 processes for the model
 	@"$(SCALE)" page tests/scale/measured.toml docs
 
 .PHONY: doc
-doc: ## Build the API documentation of the crates
-	$(CARGO) doc --workspace --no-deps --quiet
+doc: ## Build the API documentation of the crates, and fail on a warning
+	RUSTDOCFLAGS="--deny warnings" $(CARGO) doc --workspace --no-deps --quiet
 
 .PHONY: advisories
 advisories: ## Check the libraries for known vulnerabilities. Unlike `make lint`, fails if the database cannot be reached

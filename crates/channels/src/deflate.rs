@@ -2,7 +2,7 @@
 //!
 //! [`negotiate`] selects one of a client's offers. Messages are compressed independently of each other in both directions. So a broadcast is
 //! compressed once for all sockets with the same [`Window`], and sockets need no compressor or window of their own. Each thread has its own
-//! compressors and decompressor ([`codec`]).
+//! compressors and decompressor (`codec`).
 
 mod codec;
 mod negotiate;

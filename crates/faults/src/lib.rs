@@ -1,6 +1,6 @@
 //! Deliberate panics and bugs, for tests.
 //!
-//! Each kind of unit that must be able to crash alone calls [`point`]. A test [`arm`](armed::arm)s the point of one unit, by its kind and its
+//! Each kind of unit that must be able to crash alone calls [`point`]. A test arms the point of one unit, by its kind and its
 //! place (a topic, a symbol, a client's address), and checks that the other units keep working when it panics.
 //!
 //! A [`Mutation`] is a bug that a developer could introduce into the protocols between nodes. A test activates it to prove that the simulator

@@ -1,6 +1,6 @@
 //! MQTT 3.1.1 and 5 without input and output.
 //!
-//! [`Packet::read`] reads what clients send, and [`write`] creates what a server answers. Names in parentheses such as `MQTT-3.1.2-1` are the
+//! [`Packet::read`] reads what clients send, and [`write`](mod@write) creates what a server answers. Names in parentheses such as `MQTT-3.1.2-1` are the
 //! statements of the specifications.
 //!
 //! Messages, filters and sessions are the same for all protocols of devices, and come from `tickwire-broker`. A [`Session`] keeps the messages of one

@@ -1,7 +1,7 @@
 //! Logs and metrics of the process.
 //!
 //! Both are global. The binary calls [`init`] once, before it builds anything else. Tests build many nodes in one process, which share the
-//! recorder that [`recorder`] installs.
+//! recorder that the first one installs.
 
 mod counters;
 mod escape;

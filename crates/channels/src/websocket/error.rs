@@ -53,7 +53,7 @@ pub enum ProtocolError {
     FrameTooBig {
         /// The announced length in bytes.
         len: u64,
-        /// [`Limits::frame_max`].
+        /// [`Limits::frame_max`](super::Limits::frame_max).
         max: usize,
     },
     /// The fragments together exceed the limit.
@@ -61,7 +61,7 @@ pub enum ProtocolError {
     MessageTooBig {
         /// The length of all fragments, including the announced one, in bytes.
         len: usize,
-        /// [`Limits::message_max`].
+        /// [`Limits::message_max`](super::Limits::message_max).
         max: usize,
     },
     /// A compressed message is invalid, or exceeds the limit.
