@@ -143,13 +143,13 @@ async fn threads_that_are_all_blocked_are_named_and_the_drain_does_not_wait_for_
     let settings = ["runtime.app_threads=1", "drain.deadline=10m"];
     let mut cluster = start_with(3, &settings, || app(&shared)).await;
     let node = cluster.value(0).node.clone();
-    let meanwhile = async {
-        row_with(&cluster, 1, "app", "last_error", "all threads are blocked").await;
-        assert_eq!(code(node.call("n1", &Provoke::Name, Duration::from_millis(20)).await), "timeout");
-        assert_eq!(code(node.call("n2", &Provoke::Name, LONG).await), "ok");
-        cluster.drain(1).await;
-    };
-    assert_eq!(code(tokio::join!(node.call("n1", &Provoke::Block, LONG), meanwhile).0), "unreachable");
+    tokio::select! {
+        result = node.call("n1", &Provoke::Block, LONG) => panic!("the blocked call has ended: {result:?}"),
+        _ = row_with(&cluster, 1, "app", "last_error", "all threads are blocked") => {}
+    }
+    assert_eq!(code(node.call("n1", &Provoke::Name, Duration::from_millis(20)).await), "timeout");
+    assert_eq!(code(node.call("n2", &Provoke::Name, LONG).await), "ok");
+    cluster.drain(1).await;
     shared.release();
     cluster.stop().await;
 }
