@@ -23,6 +23,8 @@ pub(crate) struct Capabilities {
     pub(crate) attract: bool,
     /// Hands the sessions of devices over with forwarding and a barrier.
     pub(crate) sessions: bool,
+    /// Remembers trades, and applies their corrections.
+    pub(crate) trades: bool,
 }
 
 impl Capabilities {
@@ -37,6 +39,7 @@ impl Capabilities {
         symbols: true,
         attract: true,
         sessions: true,
+        trades: true,
     };
 
     pub(crate) fn write(self) -> Vec<String> {
@@ -50,6 +53,7 @@ impl Capabilities {
             ("symbols", self.symbols),
             ("attract", self.attract),
             ("sessions", self.sessions),
+            ("trades", self.trades),
         ];
         named.into_iter().filter(|(_, is_named)| *is_named).map(|(name, _)| name.to_owned()).collect()
     }
@@ -69,6 +73,7 @@ impl Capabilities {
                 "symbols" => capabilities.symbols = true,
                 "attract" => capabilities.attract = true,
                 "sessions" => capabilities.sessions = true,
+                "trades" => capabilities.trades = true,
                 _ => unknown += 1,
             }
         }

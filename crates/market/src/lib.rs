@@ -40,9 +40,10 @@ pub use market::{
 pub use older_nodes::OlderNodeError;
 pub use ownership::{AttractionConfig, TakeoverMutation};
 pub use snapshot::{JoinSnapshot, Latest, Resume, Since, SinceError, State, Status};
-pub use tap::{TapUpdate, UpdateTap};
+pub use tap::{TapTrade, TapTrades, TapUpdate, TradeChange, UpdateTap};
 pub use tickwire_feeds as feed;
 pub use tickwire_quotes::{
     Batch, Decimal, DecimalError, Field, LastTrade, PublisherMark, Quote, QuoteFields, Rejected, Rejection, Sides,
-    Source, Symbol, SymbolError, TICKER_PREFIX, TimeUnit, decode, parse_ts, parse_whole, table, text, unix_us_of,
+    Source, Symbol, SymbolError, TICKER_PREFIX, TimeUnit, TradeAction, TradeEffect, TradeSide, TradeTerms, decode,
+    parse_ts, parse_whole, table, text, unix_us_of,
 };

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
 use tickwire_pubsub::Stamp;
 
-use crate::{Decimal, LastTrade, Quote, Source, Symbol};
+use crate::{Decimal, LastTrade, Quote, Source, Symbol, TradeEffect};
 
 /// The whole value of a symbol after an update.
 #[derive(Debug, Clone)]
@@ -36,6 +36,53 @@ pub struct TapUpdate {
     pub resumes: bool,
 }
 
+/// A trade as it counts in bars.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TapTrade {
+    /// The event time in microseconds since the Unix epoch: the publisher's time, or the acceptance if that is absent or ahead of the clock. A
+    /// correction does not change it.
+    pub ts: i64,
+    /// The price.
+    pub price: Decimal,
+    /// The size. Zero if the publisher sent none.
+    pub size: Decimal,
+    /// The figures in which it counts.
+    pub effect: TradeEffect,
+}
+
+/// A new trade has only `added`, a cancellation only `removed`, and a correction both.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TradeChange {
+    /// The trade as taps have got it before.
+    pub removed: Option<TapTrade>,
+    /// The trade as it counts from now on.
+    pub added: Option<TapTrade>,
+}
+
+/// The accepted trades of one symbol in one batch. Repetitions are left out.
+#[derive(Clone, Copy)]
+pub struct TapTrades<'a> {
+    /// The instrument.
+    pub symbol: &'a Symbol,
+    /// When the batch was accepted, in microseconds since the Unix epoch.
+    pub accepted_us: i64,
+    /// True for the first trades after the symbol moved to this node or started a new epoch, even if quotes came in between.
+    pub resumes: bool,
+    /// The changes in the order of their arrival.
+    pub changes: &'a [TradeChange],
+    /// The latest event time of all trades before this batch.
+    pub newest_ts: Option<i64>,
+    /// Returns the remembered trades after this batch in the order of their arrival, with their corrections and without the cancelled ones. It
+    /// takes time for each of them.
+    pub remembered: &'a dyn Fn() -> Vec<TapTrade>,
+}
+
+impl Debug for TapTrades<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("TapTrades").field("symbol", self.symbol).field("changes", &self.changes).finish_non_exhaustive()
+    }
+}
+
 /// Receives every update that this node stamps.
 ///
 /// A tap can keep state for each symbol, as bars do. Such a tap has a [`state_name`](Self::state_name). When a symbol moves to another node,
@@ -51,6 +98,14 @@ pub trait UpdateTap: Send + Sync + Debug {
     /// have further quotes that caused none.
     fn offer_with_quotes(&self, updates: &[TapUpdate], _quotes: &mut dyn Iterator<Item = &Quote>) {
         self.offer(updates);
+    }
+
+    /// Receives the trades of a symbol, once for each batch. The rules of [`offer`](Self::offer) apply.
+    fn offer_trades(&self, _trades: &TapTrades<'_>) {}
+
+    /// Whether the tap only wants the updates that quotes cause. An update by a trade repeats bid and ask.
+    fn skips_updates_by_trades(&self) -> bool {
+        false
     }
 
     /// The name under which the tap's state is sent to other nodes. It must be the same in all versions. `None`: the tap has no state that

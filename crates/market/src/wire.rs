@@ -144,6 +144,7 @@ pub(crate) fn decode_request(bytes: Bytes, now: Moment) -> Result<Request, WireE
             Ok(Request::Handover(symbols.collect::<Result<_, _>>()?))
         }
         pb::request::Body::Derived(derived) => Ok(Request::Derived(derived_from_wire(derived)?)),
+        pb::request::Body::Trades(_) => Err(WireError::Field("request.trades")),
     }
 }
 
@@ -275,6 +276,7 @@ fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
         ts_ahead,
         ts_checked: true,
         trace: quote.trace().map(|cause| cause.to_bytes().into()).unwrap_or_default(),
+        ..pb::Quote::default()
     }
 }
 

@@ -51,7 +51,11 @@ impl Track {
             }
         }
         if stamp.epoch != self.epoch || stamp.seq != self.last_seq + 1 {
-            self.contiguous_from = stamp.seq;
+            // The first message can overtake the start of a join whose snapshot has none of the merged updates.
+            let is_first = self.received == 0 && !self.detects_loss && stamp.epoch != self.epoch;
+            let merged = if is_first { u64::from(covers.saturating_sub(1)).min(stamp.seq) } else { 0 };
+            self.received += merged;
+            self.contiguous_from = stamp.seq - merged;
         }
         self.detects_loss |= self.lowest_floor.is_some_and(|floor| stamp.epoch != self.epoch || stamp.seq > floor);
         self.epoch = stamp.epoch;
@@ -305,5 +309,15 @@ mod tests {
             }
             prop_assert_eq!(sum, last - floor);
         }
+    }
+
+    #[test]
+    fn merged_updates_that_overtake_the_first_join_are_counted() {
+        let at = |seq| Stamp { epoch: Epoch { clock: 1, incarnation: 1, node: 1 }, seq };
+        let mut track = Track::default();
+        track.receive_merged(at(15), 5).unwrap();
+        let newest = track.receive_merged(at(18), 3).unwrap();
+        assert_eq!(track.join(Some(at(10))).write(newest), 8);
+        assert_eq!(track.join(Some(at(15))).write(newest), 3);
     }
 }

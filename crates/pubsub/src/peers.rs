@@ -149,6 +149,12 @@ pub trait Peers: Send + Sync + Debug {
         false
     }
 
+    /// Whether a linked node remembers trades. Any other node reads a trade as a quote with `last`.
+    fn knows_trades(&self, node: &NodeId) -> bool {
+        let _ = node;
+        false
+    }
+
     /// Breaks the link to a node soon and reconnects. Call it if a message that must not be lost did not fit into a lane: the complete state is sent
     /// again on the new link.
     fn relink(&self, peer: &NodeId);

@@ -63,6 +63,7 @@ struct State {
     can_relay: fn(&NodeId) -> bool,
     is_told_all: fn(&NodeId) -> bool,
     hands_over_sessions: fn(&NodeId) -> bool,
+    knows_trades: fn(&NodeId) -> bool,
     random: u64,
 }
 
@@ -115,6 +116,7 @@ impl Network {
             can_relay: |_| false,
             is_told_all: |_| false,
             hands_over_sessions: |_| true,
+            knows_trades: |_| true,
             random: conditions.seed,
         };
         Arc::new(Self { state: Mutex::new(state), conditions })
@@ -242,6 +244,11 @@ impl Network {
     /// Sets which nodes [hand sessions over](Peers::hands_over_sessions). By default, all do.
     pub fn set_session_handover(&self, hands_over_sessions: fn(&NodeId) -> bool) {
         self.state.lock().hands_over_sessions = hands_over_sessions;
+    }
+
+    /// Sets which nodes [know trades](Peers::knows_trades). By default, all do.
+    pub fn set_trade_support(&self, knows_trades: fn(&NodeId) -> bool) {
+        self.state.lock().knows_trades = knows_trades;
     }
 
     /// Makes `by` consider another node dead until they are [linked](Self::link) again.
@@ -471,6 +478,10 @@ impl Peers for Endpoint {
 
     fn hands_over_sessions(&self, node: &NodeId) -> bool {
         self.network.upgrade().is_some_and(|network| (network.state.lock().hands_over_sessions)(node))
+    }
+
+    fn knows_trades(&self, node: &NodeId) -> bool {
+        self.network.upgrade().is_some_and(|network| (network.state.lock().knows_trades)(node))
     }
 
     fn relink(&self, peer: &NodeId) {

@@ -15,6 +15,7 @@ mod symbol;
 pub mod table;
 pub mod text;
 mod timestamp;
+mod trade;
 
 pub use bar::{Bar, Interval, IntervalError};
 pub use batch::{Batch, Rejected};
@@ -23,6 +24,7 @@ pub use quote::{LastTrade, PublisherMark, Quote, QuoteFields, Sides, Source};
 pub use rejection::{Field, Rejection};
 pub use symbol::{Symbol, SymbolError, TICKER_PREFIX};
 pub use timestamp::{TimeUnit, parse_ts, unix_us_of};
+pub use trade::{TradeAction, TradeEffect, TradeSide, TradeTerms};
 
 /// Parts that `tickwire-market` and `tickwire-feeds` share with this crate. Other programs have no use for them.
 pub mod internal {

@@ -1,9 +1,9 @@
 //! Quotes: the input of publishers.
 
-use smol_str::SmolStr;
+use smol_str::{SmolStr, format_smolstr};
 use tickwire_pubsub::TraceContext;
 
-use crate::{Decimal, Field, Rejection, Symbol};
+use crate::{Decimal, Field, Rejection, Symbol, TradeAction, TradeTerms};
 
 /// Bid and ask. A quote replaces both together, and a missing side becomes empty. So a quote with only a `bid` makes a one-sided market. Both
 /// sides are empty if the publisher has written that there are no orders.
@@ -136,6 +136,8 @@ impl QuoteFields {
 }
 
 /// A valid quote. It replaces bid and ask, the last trade or both. Its prices are positive, and each size has a price.
+///
+/// A [trade](Self::new_trade) is such a record too, so that the quotes and the trades of a batch keep their order.
 #[derive(Debug, Clone)]
 pub struct Quote {
     symbol: Symbol,
@@ -145,6 +147,7 @@ pub struct Quote {
     id: Option<SmolStr>,
     mark: Option<PublisherMark>,
     source: Option<Source>,
+    trade: Option<TradeTerms>,
     /// The request that has published it, if that belongs to a trace.
     trace: Option<Box<TraceContext>>,
 }
@@ -164,33 +167,51 @@ impl Quote {
     /// If a price is zero and its size is not, a size above zero has no price, there is no price at all, or a time or a mark is out of range.
     pub fn new(fields: QuoteFields) -> Result<Self, Rejection> {
         let QuoteFields { symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, mark, source } = fields;
-        let bid = Level::new(Field::Bid, bid, bid_size)?;
-        let ask = Level::new(Field::Ask, ask, ask_size)?;
-        let sides = (bid != Level::Absent || ask != Level::Absent).then(|| Sides {
-            bid: bid.price(),
-            ask: ask.price(),
-            bid_size: bid.size(),
-            ask_size: ask.size(),
-        });
+        let sides = sides_of(Level::new(Field::Bid, bid, bid_size)?, Level::new(Field::Ask, ask, ask_size)?);
         let last = Level::new(Field::Last, last, last_size)?;
         let last = last.price().map(|price| LastTrade { price, size: last.size() });
         if sides.is_none() && last.is_none() {
             return Err(Rejection::MissingField("a quote needs bid, ask or last"));
         }
-        if let Some(ts) = ts.filter(|ts| !(0..=Self::TS_MAX).contains(ts)) {
-            return Err(Rejection::ts(
-                "must be microseconds since 1970, up to the year 9999",
-                ts.to_string().as_bytes(),
-            ));
-        }
-        let mark_fits = |text: &str| (1..=Self::MARK_BYTES_MAX).contains(&text.len());
+        check_ts(ts)?;
         if id.as_deref().is_some_and(|id| !mark_fits(id)) {
             return Err(Rejection::InvalidMark("id must have 1 to 128 bytes"));
         }
-        if mark.as_ref().is_some_and(|mark| !mark_fits(&mark.publisher)) {
-            return Err(Rejection::InvalidMark("publisher must have 1 to 128 bytes"));
-        }
-        Ok(Self { symbol, sides, last, ts, id, mark, source, trace: None })
+        check_publisher(mark.as_ref())?;
+        Ok(Self { symbol, sides, last, ts, id, mark, source, trade: None, trace: None })
+    }
+
+    /// Validates a trade. `last`, `last_size` and `ts` are its price, size and time, and `trade_id` is the venue's id. Without that id, a new
+    /// trade is known by the `id` of the record, or else by its publisher and number. Bid and ask are a quote that comes with the trade.
+    ///
+    /// # Errors
+    /// If a trade or correction has no price, a correction or cancellation has no id, or a field is invalid as in [`new`](Self::new).
+    pub fn new_trade(fields: QuoteFields, trade_id: Option<SmolStr>, terms: TradeTerms) -> Result<Self, Rejection> {
+        let QuoteFields { symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, mark, source } = fields;
+        let sides = sides_of(Level::new(Field::Bid, bid, bid_size)?, Level::new(Field::Ask, ask, ask_size)?);
+        let last = match last {
+            _ if terms.action == TradeAction::Cancel => None,
+            Some(price) if price.is_zero() => return Err(Rejection::free_trade()),
+            Some(price) => Some(LastTrade { price, size: last_size }),
+            None => return Err(Rejection::MissingField("a trade needs its price in last")),
+        };
+        check_ts(ts)?;
+        check_publisher(mark.as_ref())?;
+        let id = match trade_id {
+            None if terms.action == TradeAction::New => {
+                id.or_else(|| mark.as_ref().map(|mark| format_smolstr!("{}/{}", mark.publisher, mark.pseq)))
+            }
+            trade_id => trade_id,
+        };
+        terms.check_id(id.as_ref())?;
+        Ok(Self { symbol, sides, last, ts, id, mark, source, trade: Some(terms), trace: None })
+    }
+
+    /// The terms, if the record is a trade, or the correction or cancellation of one.
+    #[inline]
+    #[must_use]
+    pub fn trade(&self) -> Option<TradeTerms> {
+        self.trade
     }
 
     /// The instrument.
@@ -221,7 +242,7 @@ impl Quote {
         self.ts
     }
 
-    /// The publisher's id of this quote.
+    /// The publisher's id of this quote, or the id of this trade.
     #[inline]
     #[must_use]
     pub fn id(&self) -> Option<&SmolStr> {
@@ -264,6 +285,38 @@ impl Quote {
     }
 }
 
+#[inline]
+fn sides_of(bid: Level, ask: Level) -> Option<Sides> {
+    (bid != Level::Absent || ask != Level::Absent).then(|| Sides {
+        bid: bid.price(),
+        ask: ask.price(),
+        bid_size: bid.size(),
+        ask_size: ask.size(),
+    })
+}
+
+#[inline]
+fn check_ts(ts: Option<i64>) -> Result<(), Rejection> {
+    #[cold]
+    fn refuse(ts: i64) -> Rejection {
+        Rejection::ts("must be microseconds since 1970, up to the year 9999", ts.to_string().as_bytes())
+    }
+    ts.filter(|ts| !(0..=Quote::TS_MAX).contains(ts)).map_or(Ok(()), |ts| Err(refuse(ts)))
+}
+
+#[inline]
+fn mark_fits(text: &str) -> bool {
+    (1..=Quote::MARK_BYTES_MAX).contains(&text.len())
+}
+
+#[inline]
+fn check_publisher(mark: Option<&PublisherMark>) -> Result<(), Rejection> {
+    if mark.is_some_and(|mark| !mark_fits(&mark.publisher)) {
+        return Err(Rejection::InvalidMark("publisher must have 1 to 128 bytes"));
+    }
+    Ok(())
+}
+
 /// What a publisher has written about a price and its size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Level {
@@ -276,6 +329,7 @@ enum Level {
 }
 
 impl Level {
+    #[inline]
     fn new(field: Field, price: Option<Decimal>, size: Option<Decimal>) -> Result<Self, Rejection> {
         let has_size = size.is_some_and(|size| !size.is_zero());
         match price {

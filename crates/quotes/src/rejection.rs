@@ -119,7 +119,7 @@ pub enum Rejection {
     /// The shard crashed on this quote.
     #[error("internal error")]
     Internal,
-    /// The reason that the owner gave. The owner may have another version.
+    /// The reason that the owner gave, which may have another version, or a reason that only applies to trades.
     #[error("{message}")]
     Remote {
         /// The stable code.
@@ -156,7 +156,14 @@ impl Rejection {
             Self::OwnerUnreachable => "owner_unreachable",
             Self::NotOwner => "not_owner",
             Self::Internal => "internal",
-            Self::Remote { .. } => "remote",
+            Self::Remote { code, .. } => match code.as_bytes() {
+                b"invalid_price" => "invalid_price",
+                b"invalid_trade" => "invalid_trade",
+                b"too_late" => "too_late",
+                b"unknown_trade" => "unknown_trade",
+                b"trades_unsupported" => "trades_unsupported",
+                _ => "remote",
+            },
         }
     }
 
@@ -186,6 +193,46 @@ impl Rejection {
     #[must_use]
     pub fn malformed(problem: impl Into<String>) -> Self {
         Self::Malformed(problem.into())
+    }
+
+    /// The rejection of a trade with an invalid `trade`, `side`, `effect` or `action`.
+    #[must_use]
+    pub fn invalid_trade(problem: impl Into<String>) -> Self {
+        Self::of_trade("invalid_trade", problem.into())
+    }
+
+    /// The rejection of a trade that may be the repetition of a forgotten one.
+    #[must_use]
+    pub fn too_late(ts: i64) -> Self {
+        let message = format!(
+            "ts {ts} is not later than all trades that the node has forgotten, so the trade may be a repetition; trades.remembered_min keeps more"
+        );
+        Self::of_trade("too_late", message)
+    }
+
+    /// The rejection of a correction or cancellation whose trade is not remembered.
+    #[must_use]
+    pub fn unknown_trade(id: &str) -> Self {
+        let id = excerpt(id.as_bytes());
+        Self::of_trade("unknown_trade", format!("trade {id:?} was never accepted, is cancelled, or is forgotten"))
+    }
+
+    /// The rejection of a trade that the owner of its symbol would take for the last price.
+    #[must_use]
+    pub fn trades_unsupported(owner: &str) -> Self {
+        let message = format!(
+            "node {owner} owns the symbol and has version 0.3.0 or older, which knows neither action nor effect; upgrade all nodes"
+        );
+        Self::of_trade("trades_unsupported", message)
+    }
+
+    pub(crate) fn free_trade() -> Self {
+        Self::of_trade("invalid_price", "last must be above zero in a trade".to_owned())
+    }
+
+    /// Programs match all variants of this enum, so it cannot get new ones.
+    fn of_trade(code: &str, message: String) -> Self {
+        Self::Remote { code: code.to_owned(), message, retryable: false }
     }
 }
 

@@ -29,7 +29,9 @@ pub fn encode_answer(answer: &BarsAnswer) -> Bytes {
         low: Some(decimal_to_wire(day.low)),
         gap: day.gap,
     });
-    pb::Bars { bars: answer.bars.iter().map(bar_to_wire).collect(), day, oldest: answer.oldest }.encode_to_vec().into()
+    pb::Bars { bars: answer.bars.iter().map(bar_to_wire).collect(), day, oldest: answer.oldest, volumes: None }
+        .encode_to_vec()
+        .into()
 }
 
 /// Decodes an answer.
@@ -37,7 +39,7 @@ pub fn encode_answer(answer: &BarsAnswer) -> Bytes {
 /// # Errors
 /// If the message is malformed.
 pub fn decode_answer(bytes: Bytes) -> Result<BarsAnswer, WireError> {
-    let pb::Bars { bars, day, oldest } = pb::Bars::decode(bytes)?;
+    let pb::Bars { bars, day, oldest, .. } = pb::Bars::decode(bytes)?;
     let day = day.map(|day| {
         Ok::<_, WireError>(DayRange {
             start: day.start,
@@ -86,7 +88,7 @@ pub(super) fn encode_symbol(bars: &mut SymbolBars) -> Bytes {
 }
 
 pub(super) fn decode_symbol(bytes: Bytes, bounds: &Bounds) -> Result<SymbolBars, WireError> {
-    let pb::SymbolBars { seconds, minutes, days, more } = pb::SymbolBars::decode(bytes)?;
+    let pb::SymbolBars { seconds, minutes, days, more, .. } = pb::SymbolBars::decode(bytes)?;
     let mut bars = SymbolBars::new(bounds, None);
     read_series(seconds, bars.series_of(Interval::Second))?;
     read_series(minutes, bars.series_of(Interval::Minute))?;

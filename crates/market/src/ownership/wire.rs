@@ -143,6 +143,7 @@ fn replica_to_wire(replica: &SymbolReplica, now: Moment) -> pb::Copy {
             .iter()
             .map(|mark| pb::Mark { publisher: mark.publisher.to_string(), pseq: mark.pseq })
             .collect(),
+        trades: None,
     }
 }
 
@@ -190,6 +191,7 @@ fn value_to_wire(value: &Value, accepted: Moment, now: Moment) -> pb::Value {
         age_us: age(accepted, now),
         ts_ahead,
         known: value.is_known,
+        last_ts: 0,
     }
 }
 
@@ -224,6 +226,7 @@ pub(crate) fn handover_to_wire(state: &HandoverState, now: Moment) -> pb::Handed
         state: state.status.state.as_str().to_owned(),
         state_age_us: u64::try_from(now.unix_us.saturating_sub(state.status.since_us)).unwrap_or_default(),
         attracted: state.is_attracted,
+        trades: None,
     }
 }
 

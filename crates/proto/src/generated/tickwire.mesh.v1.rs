@@ -712,6 +712,117 @@ pub struct Quote {
     /// as in `Broadcast`
     #[prost(bytes = "bytes", tag = "17")]
     pub trace: ::prost::bytes::Bytes,
+    /// Set if the record is a trade. Then `id` is "trade:" and the id of the trade, and `has_pseq` is false, because nodes up to 0.3.0 read the
+    /// record as a quote. They only get new trades that set `last`.
+    #[prost(enumeration = "TradeAction", tag = "18")]
+    pub action: i32,
+    #[prost(enumeration = "TradeSide", tag = "19")]
+    pub side: i32,
+    #[prost(enumeration = "TradeEffect", tag = "20")]
+    pub effect: i32,
+}
+/// A trade as its owner has accepted it, or as it is after a correction or cancellation. Times are microseconds since the Unix epoch.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Trade {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub price: ::core::option::Option<Decimal>,
+    #[prost(message, optional, tag = "3")]
+    pub size: ::core::option::Option<Decimal>,
+    #[prost(sint64, tag = "4")]
+    pub ts: i64,
+    /// the acceptance of the original trade, as the difference to `ts`
+    #[prost(sint64, tag = "5")]
+    pub accepted: i64,
+    #[prost(enumeration = "TradeAction", tag = "6")]
+    pub action: i32,
+    #[prost(enumeration = "TradeSide", tag = "7")]
+    pub side: i32,
+    #[prost(enumeration = "TradeEffect", tag = "8")]
+    pub effect: i32,
+    /// of a correction or cancellation: the number of the original trade
+    #[prost(uint64, tag = "9")]
+    pub original: u64,
+    /// of a correction: the time that the publisher has sent with it, or 0
+    #[prost(sint64, tag = "10")]
+    pub changed_ts: i64,
+}
+/// Trades of a symbol that follow each other without a gap.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Trades {
+    #[prost(message, optional, tag = "1")]
+    pub last: ::core::option::Option<Stamp>,
+    /// the number of the last trade before this epoch
+    #[prost(uint64, tag = "2")]
+    pub epoch_start: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub trades: ::prost::alloc::vec::Vec<Trade>,
+    #[prost(message, optional, tag = "4")]
+    pub horizon: ::core::option::Option<trades::Horizon>,
+}
+/// Nested message and enum types in `Trades`.
+pub mod trades {
+    /// The times of earlier trades. A trade with such a time may be a repetition.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Horizon {
+        #[prost(sint64, optional, tag = "1")]
+        pub until: ::core::option::Option<i64>,
+        /// The trades of publishers whose clocks are ahead; both are 0 if there are none.
+        #[prost(sint64, tag = "2")]
+        pub ahead_from: i64,
+        #[prost(sint64, tag = "3")]
+        pub ahead_until: i64,
+    }
+}
+/// Reads trades from their owner. Only for nodes with the capability `trades`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TradesRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub queries: ::prost::alloc::vec::Vec<trades_request::Query>,
+}
+/// Nested message and enum types in `TradesRequest`.
+pub mod trades_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Query {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub symbol: ::prost::bytes::Bytes,
+        /// the epoch as the client knows it; empty if absent
+        #[prost(string, tag = "2")]
+        pub since_epoch: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "3")]
+        pub since_seq: u64,
+        /// the most trades if the position is absent or unknown
+        #[prost(uint32, tag = "4")]
+        pub limit: u32,
+        /// the most trades after a known position
+        #[prost(uint32, tag = "5")]
+        pub resume_limit: u32,
+        /// `resume_limit` leaves out the newest trades instead of the oldest ones
+        #[prost(bool, tag = "6")]
+        pub is_oldest_first: bool,
+        /// a position in another epoch stands for the start of the current one
+        #[prost(bool, tag = "7")]
+        pub is_following: bool,
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TradesResponse {
+    /// in the order of the queries
+    #[prost(message, repeated, tag = "1")]
+    pub answers: ::prost::alloc::vec::Vec<trades_response::Answer>,
+}
+/// Nested message and enum types in `TradesResponse`.
+pub mod trades_response {
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Answer {
+        /// absent if this node does not own the symbol
+        #[prost(message, optional, tag = "1")]
+        pub trades: ::core::option::Option<super::Trades>,
+        /// the known position after which the trades were requested
+        #[prost(uint64, optional, tag = "2")]
+        pub after: ::core::option::Option<u64>,
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ForwardRequest {
@@ -831,6 +942,9 @@ pub struct Value {
     /// whether there was a quote. A market without orders has no other field
     #[prost(bool, tag = "12")]
     pub known: bool,
+    /// the time of the trade that has set `last`; otherwise 0
+    #[prost(sint64, tag = "13")]
+    pub last_ts: i64,
 }
 /// The last sequence number of a publisher.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -886,6 +1000,9 @@ pub struct Copy {
     pub value: ::core::option::Option<Value>,
     #[prost(message, repeated, tag = "4")]
     pub marks: ::prost::alloc::vec::Vec<Mark>,
+    /// the newest trades; for a replica node, those since the last copy
+    #[prost(message, optional, tag = "5")]
+    pub trades: ::core::option::Option<Trades>,
 }
 /// The newest value of a symbol in a store. Its ages count until `saved`.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -982,6 +1099,9 @@ pub struct SymbolBars {
     /// bars of other lengths; nodes up to 0.2 do not have them
     #[prost(message, repeated, tag = "4")]
     pub more: ::prost::alloc::vec::Vec<symbol_bars::Interval>,
+    /// only in bars of trades
+    #[prost(message, repeated, tag = "15")]
+    pub waiting: ::prost::alloc::vec::Vec<WaitingTrade>,
 }
 /// Nested message and enum types in `SymbolBars`.
 pub mod symbol_bars {
@@ -1023,6 +1143,53 @@ pub mod symbol_bars {
         pub seconds: u32,
         #[prost(message, optional, tag = "2")]
         pub series: ::core::option::Option<Series>,
+    }
+}
+/// A trade that is added to bars or removed from them when their earlier part has arrived.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitingTrade {
+    #[prost(sint64, tag = "1")]
+    pub ts: i64,
+    #[prost(message, optional, tag = "2")]
+    pub price: ::core::option::Option<Decimal>,
+    #[prost(message, optional, tag = "3")]
+    pub size: ::core::option::Option<Decimal>,
+    #[prost(bool, tag = "4")]
+    pub sets_prices: bool,
+    #[prost(bool, tag = "5")]
+    pub is_removed: bool,
+    /// microseconds since the Unix epoch
+    #[prost(sint64, tag = "6")]
+    pub accepted: i64,
+}
+/// What bars of trades have beside their prices. Each list has the values of all bars, one after the other.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Volumes {
+    #[prost(message, optional, tag = "1")]
+    pub volumes: ::core::option::Option<volumes::Amounts>,
+    #[prost(message, optional, tag = "2")]
+    pub turnovers: ::core::option::Option<volumes::Amounts>,
+    /// the number of trades that count for the volume only; empty if all are zero
+    #[prost(uint64, repeated, tag = "3")]
+    pub unpriced: ::prost::alloc::vec::Vec<u64>,
+    /// two times for each of the newest bars: when its first and its last change were accepted
+    #[prost(sint64, repeated, tag = "4")]
+    pub accepted: ::prost::alloc::vec::Vec<i64>,
+}
+/// Nested message and enum types in `Volumes`.
+pub mod volumes {
+    /// Exact sums of any size.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Amounts {
+        /// one varint for each sum; it can be longer than 64 bits
+        #[prost(bytes = "bytes", tag = "1")]
+        pub mantissas: ::prost::bytes::Bytes,
+        /// the number of zeros that were removed from the end of each mantissa
+        #[prost(uint32, tag = "2")]
+        pub zeros: u32,
+        /// the number of digits after the point of each sum; one byte if it is the same for all
+        #[prost(bytes = "bytes", tag = "3")]
+        pub scales: ::prost::bytes::Bytes,
     }
 }
 /// Some bars of a symbol in a store.
@@ -1069,6 +1236,9 @@ pub mod stored_bars {
         /// one byte for each bar: how many digits fewer than `scale` each price has, two bits for each, the open first
         #[prost(bytes = "bytes", tag = "9")]
         pub shorter: ::prost::bytes::Bytes,
+        /// only in bars of trades
+        #[prost(message, optional, tag = "10")]
+        pub volumes: ::core::option::Option<super::Volumes>,
     }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Interval {
@@ -1089,6 +1259,9 @@ pub struct Bars {
     /// the start of the oldest bar in memory, also if it is outside of the requested range
     #[prost(sint64, optional, tag = "3")]
     pub oldest: ::core::option::Option<i64>,
+    /// present if these are bars of trades
+    #[prost(message, optional, tag = "4")]
+    pub volumes: ::core::option::Option<Volumes>,
 }
 /// Nested message and enum types in `Bars`.
 pub mod bars {
@@ -1141,6 +1314,9 @@ pub struct Handed {
     /// the receiver keeps the symbol while its quotes arrive there, although another node may be its preferred owner
     #[prost(bool, tag = "7")]
     pub attracted: bool,
+    /// all remembered trades
+    #[prost(message, optional, tag = "8")]
+    pub trades: ::core::option::Option<Trades>,
 }
 /// Nested message and enum types in `Handed`.
 pub mod handed {
@@ -1200,7 +1376,7 @@ pub struct DerivedResponse {}
 /// A request from one part of a node to the same part of another node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Request {
-    #[prost(oneof = "request::Body", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "request::Body", tags = "1, 2, 3, 4, 5")]
     pub body: ::core::option::Option<request::Body>,
 }
 /// Nested message and enum types in `Request`.
@@ -1215,11 +1391,13 @@ pub mod request {
         Handover(super::HandoverRequest),
         #[prost(message, tag = "4")]
         Derived(super::DerivedRequest),
+        #[prost(message, tag = "5")]
+        Trades(super::TradesRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Response {
-    #[prost(oneof = "response::Body", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "response::Body", tags = "1, 2, 3, 4, 5")]
     pub body: ::core::option::Option<response::Body>,
 }
 /// Nested message and enum types in `Response`.
@@ -1234,6 +1412,8 @@ pub mod response {
         Handover(super::HandoverResponse),
         #[prost(message, tag = "4")]
         Derived(super::DerivedResponse),
+        #[prost(message, tag = "5")]
+        Trades(super::TradesResponse),
     }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1267,6 +1447,99 @@ impl Class {
             "CLASS_UPDATE" => Some(Self::Update),
             "CLASS_SNAPSHOT" => Some(Self::Snapshot),
             "CLASS_STATUS" => Some(Self::Status),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TradeAction {
+    Unspecified = 0,
+    New = 1,
+    Correct = 2,
+    Cancel = 3,
+}
+impl TradeAction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TRADE_ACTION_UNSPECIFIED",
+            Self::New => "TRADE_ACTION_NEW",
+            Self::Correct => "TRADE_ACTION_CORRECT",
+            Self::Cancel => "TRADE_ACTION_CANCEL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRADE_ACTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "TRADE_ACTION_NEW" => Some(Self::New),
+            "TRADE_ACTION_CORRECT" => Some(Self::Correct),
+            "TRADE_ACTION_CANCEL" => Some(Self::Cancel),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TradeSide {
+    Unspecified = 0,
+    Buy = 1,
+    Sell = 2,
+}
+impl TradeSide {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TRADE_SIDE_UNSPECIFIED",
+            Self::Buy => "TRADE_SIDE_BUY",
+            Self::Sell => "TRADE_SIDE_SELL",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRADE_SIDE_UNSPECIFIED" => Some(Self::Unspecified),
+            "TRADE_SIDE_BUY" => Some(Self::Buy),
+            "TRADE_SIDE_SELL" => Some(Self::Sell),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum TradeEffect {
+    Unspecified = 0,
+    All = 1,
+    Volume = 2,
+    None = 3,
+}
+impl TradeEffect {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "TRADE_EFFECT_UNSPECIFIED",
+            Self::All => "TRADE_EFFECT_ALL",
+            Self::Volume => "TRADE_EFFECT_VOLUME",
+            Self::None => "TRADE_EFFECT_NONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "TRADE_EFFECT_UNSPECIFIED" => Some(Self::Unspecified),
+            "TRADE_EFFECT_ALL" => Some(Self::All),
+            "TRADE_EFFECT_VOLUME" => Some(Self::Volume),
+            "TRADE_EFFECT_NONE" => Some(Self::None),
             _ => None,
         }
     }
@@ -1701,6 +1974,9 @@ pub mod server_quotes {
         /// an encoded Statistics; empty if the symbol has none
         #[prost(bytes = "bytes", tag = "7")]
         pub statistics: ::prost::bytes::Bytes,
+        /// as in `ServerDerived`
+        #[prost(bytes = "bytes", tag = "8")]
+        pub traded: ::prost::bytes::Bytes,
     }
 }
 /// Reads the bars of a symbol from its owner.
@@ -1708,6 +1984,7 @@ pub mod server_quotes {
 pub struct ServerBarsRequest {
     #[prost(string, tag = "1")]
     pub symbol: ::prost::alloc::string::String,
+    /// such as "1m", or "1m:trade" for bars of trades, which nodes up to 0.3.0 refuse
     #[prost(string, tag = "2")]
     pub interval: ::prost::alloc::string::String,
     #[prost(sint64, optional, tag = "3")]
@@ -1716,6 +1993,9 @@ pub struct ServerBarsRequest {
     pub to: ::core::option::Option<i64>,
     #[prost(uint32, tag = "5")]
     pub limit: u32,
+    /// asks for the bars of trades if the symbol has none of the mid price
+    #[prost(bool, tag = "6")]
+    pub or_trades: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerBars {
@@ -1736,7 +2016,7 @@ pub struct ServerDerivedRequest {
 pub mod server_derived_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Query {
-        #[prost(oneof = "query::Query", tags = "1, 2, 3")]
+        #[prost(oneof = "query::Query", tags = "1, 2, 3, 4")]
         pub query: ::core::option::Option<query::Query>,
     }
     /// Nested message and enum types in `Query`.
@@ -1751,6 +2031,9 @@ pub mod server_derived_request {
             /// the number of rising symbols, and the same number of falling ones
             #[prost(uint32, tag = "3")]
             Movers(u32),
+            /// the number of symbols with the most trades
+            #[prost(uint32, tag = "4")]
+            Active(u32),
         }
     }
 }
@@ -1769,6 +2052,9 @@ pub mod server_derived {
         /// an encoded Statistics
         #[prost(bytes = "bytes", tag = "2")]
         pub statistics: ::prost::bytes::Bytes,
+        /// in the answer to `active`: an encoded Bars with the last 24 hours as one bar
+        #[prost(bytes = "bytes", tag = "3")]
+        pub traded: ::prost::bytes::Bytes,
     }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Movers {
@@ -1777,6 +2063,9 @@ pub mod server_derived {
     }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Answer {
+        /// with `statistics`: as in `Mover`; empty if the symbol has no trades
+        #[prost(bytes = "bytes", tag = "5")]
+        pub traded: ::prost::bytes::Bytes,
         #[prost(oneof = "answer::Answer", tags = "1, 2, 3, 4")]
         pub answer: ::core::option::Option<answer::Answer>,
     }

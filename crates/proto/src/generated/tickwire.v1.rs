@@ -230,6 +230,19 @@ pub struct Quote {
     /// a number that increases with each quote of a publisher
     #[prost(uint64, tag = "11")]
     pub pseq: u64,
+    /// Makes the record a trade, with `last`, `last_size` and `ts` as its price, size and time: the venue's id of the trade, or "true" if the
+    /// venue has no ids.
+    #[prost(string, tag = "12")]
+    pub trade: ::prost::alloc::string::String,
+    /// the side that started the trade: "buy" or "sell"
+    #[prost(string, tag = "13")]
+    pub side: ::prost::alloc::string::String,
+    /// "all" (default), "volume" or "none"
+    #[prost(string, tag = "14")]
+    pub effect: ::prost::alloc::string::String,
+    /// "new" (default), "correct" or "cancel"
+    #[prost(string, tag = "15")]
+    pub action: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishRequest {
@@ -265,7 +278,7 @@ pub struct Rejection {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SubscribeRequest {
-    /// For example "ticker:EURUSD", "bars:EURUSD:1m", "stats:EURUSD" or "top:movers".
+    /// For example "ticker:EURUSD", "trades:EURUSD", "bars:EURUSD:1m", "stats:EURUSD" or "top:movers".
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// the shortest time between two updates of a topic, in milliseconds; 0 means no limit
@@ -278,7 +291,7 @@ pub struct SubscribeResponse {
     pub topic: ::prost::alloc::string::String,
     #[prost(
         oneof = "subscribe_response::Message",
-        tags = "2, 3, 4, 5, 6, 7, 8, 10, 11, 9"
+        tags = "2, 3, 4, 5, 6, 7, 8, 10, 11, 9, 12, 15"
     )]
     pub message: ::core::option::Option<subscribe_response::Message>,
 }
@@ -313,6 +326,12 @@ pub mod subscribe_response {
         /// first the current movers, then each change
         #[prost(message, tag = "9")]
         Movers(super::Movers),
+        /// first the newest trades, then all later ones
+        #[prost(message, tag = "12")]
+        Trades(super::Trades),
+        /// first the current list, then each change
+        #[prost(message, tag = "15")]
+        Active(super::Active),
     }
 }
 /// The latest value of a symbol. An empty string means that the field is unknown.
@@ -350,6 +369,48 @@ pub struct Update {
     /// "simulated" for generated quotes, otherwise empty
     #[prost(string, tag = "13")]
     pub source: ::prost::alloc::string::String,
+    /// the time of the trade that has set `last`, in microseconds since the Unix epoch; 0 if a quote has set it
+    #[prost(int64, tag = "14")]
+    pub last_ts: i64,
+}
+/// A trade, or the correction or cancellation of one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Trade {
+    /// the venue's id; empty if it has none
+    #[prost(string, tag = "1")]
+    pub trade: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub price: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub size: ::prost::alloc::string::String,
+    /// "buy", "sell" or empty
+    #[prost(string, tag = "4")]
+    pub side: ::prost::alloc::string::String,
+    /// "all", "volume" or "none"
+    #[prost(string, tag = "5")]
+    pub effect: ::prost::alloc::string::String,
+    /// "new", "correct" or "cancel"
+    #[prost(string, tag = "6")]
+    pub action: ::prost::alloc::string::String,
+    /// the time of the trade in microseconds since the Unix epoch
+    #[prost(int64, tag = "7")]
+    pub ts: i64,
+}
+/// Trades of a symbol in the order of their arrival.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Trades {
+    /// at most the newest thousand
+    #[prost(message, repeated, tag = "1")]
+    pub trades: ::prost::alloc::vec::Vec<Trade>,
+    /// opaque; if it changes, trades may have been lost
+    #[prost(string, tag = "2")]
+    pub epoch: ::prost::alloc::string::String,
+    /// the number of the last trade
+    #[prost(uint64, tag = "3")]
+    pub seq: u64,
+    /// the number of trades that the message stands for; more than it has if the client reads slowly
+    #[prost(uint64, tag = "4")]
+    pub n: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Snapshot {
@@ -397,6 +458,17 @@ pub struct Bar {
     /// whether quotes may be missing
     #[prost(bool, tag = "8")]
     pub gap: bool,
+    /// The others are only in bars of trades.
+    ///
+    /// the sum of the sizes
+    #[prost(string, tag = "9")]
+    pub volume: ::prost::alloc::string::String,
+    /// the sum of price times size
+    #[prost(string, tag = "10")]
+    pub turnover: ::prost::alloc::string::String,
+    /// the number of trades
+    #[prost(uint64, tag = "11")]
+    pub trades: u64,
 }
 /// The newest bars of a symbol, oldest first. The last one may still be open.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -407,6 +479,9 @@ pub struct Bars {
     pub interval: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "3")]
     pub bars: ::prost::alloc::vec::Vec<Bar>,
+    /// "mid" or "trade"
+    #[prost(string, tag = "4")]
+    pub price: ::prost::alloc::string::String,
 }
 /// The last 24 hours of a symbol. The strings are empty if it had no quotes in this time.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -429,6 +504,52 @@ pub struct Statistics {
     /// whether quotes may be missing
     #[prost(bool, tag = "7")]
     pub gap: bool,
+    /// absent without trades in this time
+    #[prost(message, optional, tag = "8")]
+    pub traded: ::core::option::Option<Traded>,
+}
+/// The trades of a symbol in the last 24 hours.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Traded {
+    #[prost(string, tag = "1")]
+    pub open: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub high: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub low: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub last: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub change: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub change_percent: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "7")]
+    pub trades: u64,
+    #[prost(string, tag = "8")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub turnover: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub vwap: ::prost::alloc::string::String,
+    /// whether trades may be missing
+    #[prost(bool, tag = "11")]
+    pub gap: bool,
+}
+/// The symbols with the most trades in the last 24 hours, most first.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Active {
+    #[prost(message, repeated, tag = "1")]
+    pub symbols: ::prost::alloc::vec::Vec<active::Entry>,
+}
+/// Nested message and enum types in `Active`.
+pub mod active {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Entry {
+        #[prost(string, tag = "1")]
+        pub symbol: ::prost::alloc::string::String,
+        #[prost(message, optional, tag = "2")]
+        pub traded: ::core::option::Option<super::Traded>,
+    }
 }
 /// The symbols with the largest rise and fall in the last 24 hours, largest first.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -158,6 +158,7 @@ struct Update {
     ask_size: String,
     last: String,
     last_size: String,
+    last_ts: i64,
     ts: i64,
     crossed: bool,
     source: String,
@@ -187,6 +188,7 @@ pub fn update_from_json(payload: &Bytes) -> Result<pb::Update, serde_json::Error
         n: update.n.unwrap_or(1),
         crossed: update.crossed,
         source: update.source,
+        last_ts: update.last_ts,
     })
 }
 

@@ -55,7 +55,7 @@ struct Bar {
 
 impl From<Bar> for pb::Bar {
     fn from(Bar { start, open, high, low, close, count, revision, gap }: Bar) -> Self {
-        Self { start, open, high, low, close, count, revision, gap }
+        Self { start, open, high, low, close, count, revision, gap, ..Self::default() }
     }
 }
 
@@ -68,7 +68,7 @@ struct Bars {
 
 impl From<Bars> for pb::Bars {
     fn from(Bars { symbol, interval, bars }: Bars) -> Self {
-        Self { symbol, interval, bars: bars.into_iter().map(Into::into).collect() }
+        Self { symbol, interval, bars: bars.into_iter().map(Into::into).collect(), ..Self::default() }
     }
 }
 
@@ -88,7 +88,7 @@ struct Statistics {
 
 impl From<Statistics> for pb::Statistics {
     fn from(Statistics { open, high, low, change, change_percent, updates, gap }: Statistics) -> Self {
-        Self { open, high, low, change, change_percent, updates, gap }
+        Self { open, high, low, change, change_percent, updates, gap, traded: None }
     }
 }
 

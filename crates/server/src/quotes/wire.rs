@@ -136,11 +136,12 @@ pub(crate) fn bars_request(symbol: &Symbol, query: &BarsQuery) -> pb::ServerBars
         from,
         to,
         limit: u32::try_from(limit).unwrap_or(u32::MAX),
+        or_trades: false,
     }
 }
 
 pub(crate) fn read_bars_request(request: pb::ServerBarsRequest) -> Option<(Symbol, BarsQuery)> {
-    let pb::ServerBarsRequest { symbol, interval, from, to, limit } = request;
+    let pb::ServerBarsRequest { symbol, interval, from, to, limit, .. } = request;
     let query = BarsQuery { interval: interval.parse().ok()?, from, to, limit: limit as usize };
     Some((Symbol::new(&symbol).ok()?, query))
 }
@@ -154,6 +155,7 @@ fn latest_to_wire(LatestWithStatistics { latest, statistics }: &LatestWithStatis
         since_us: latest.status.since_us,
         age_us: u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX),
         statistics: encode_statistics(statistics.as_ref()),
+        traded: Bytes::new(),
     }
 }
 

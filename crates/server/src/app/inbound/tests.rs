@@ -154,8 +154,14 @@ fn read_exchanges() -> Vec<Exchange> {
     let [open, high, low, close] = [1, 3, 0, 2].map(|price| Decimal::from_parts(price, 1).unwrap());
     let statistics = encode_statistics(Some(&Statistics { open, high, low, close, updates: 7, gap: true }));
     let bars = encode_bars(&BarsAnswer { oldest: Some(4), ..BarsAnswer::default() });
-    let range =
-        || pb::ServerBarsRequest { symbol: "EURUSD".into(), interval: "1m".into(), from: Some(-1), to: None, limit: 9 };
+    let range = || pb::ServerBarsRequest {
+        symbol: "EURUSD".into(),
+        interval: "1m".into(),
+        from: Some(-1),
+        to: None,
+        limit: 9,
+        or_trades: false,
+    };
     let quotes = |after: &str, statistics| {
         let latest = pb::server_quotes::Latest {
             symbol: "EURUSD".into(),
@@ -165,13 +171,18 @@ fn read_exchanges() -> Vec<Exchange> {
             since_us: 5,
             age_us: 3,
             statistics,
+            traded: Bytes::new(),
         };
         let request = pb::ServerQuotesRequest { after: after.into(), limit: 5 };
         (Asked::Quotes(request), Answered::Quotes(pb::ServerQuotes { quotes: vec![latest] }))
     };
     let queries = [Query::Bars(range()), Query::Statistics("EURUSD".into()), Query::Movers(5)];
     let queries = queries.map(|query| pb::server_derived_request::Query { query: Some(query) }).into();
-    let movers = vec![pb::server_derived::Mover { symbol: "EURUSD".into(), statistics: statistics.clone() }];
+    let movers = vec![pb::server_derived::Mover {
+        symbol: "EURUSD".into(),
+        statistics: statistics.clone(),
+        traded: Bytes::new(),
+    }];
     let values = [
         Value::Elsewhere(true),
         Value::Bars(bars.clone()),
@@ -179,7 +190,7 @@ fn read_exchanges() -> Vec<Exchange> {
         Value::Statistics(statistics.clone()),
         Value::Movers(pb::server_derived::Movers { movers }),
     ];
-    let answers = values.map(|value| pb::server_derived::Answer { answer: Some(value) }).into();
+    let answers = values.map(|value| pb::server_derived::Answer { answer: Some(value), traded: Bytes::new() }).into();
     let view = pb::ServerObserveRequest {
         view: "topics".into(),
         sort: "subscribers".into(),

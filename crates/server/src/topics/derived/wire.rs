@@ -70,6 +70,7 @@ fn from_request(request: pb::ServerDerivedRequest) -> Option<Vec<DerivedQuery>> 
             }
             Body::Statistics(symbol) => DerivedQuery::Statistics(Symbol::new(&symbol).ok()?),
             Body::Movers(limit) => DerivedQuery::Movers { limit: limit as usize },
+            Body::Active(_) => return None,
         })
     };
     request.queries.into_iter().map(query).collect()
@@ -80,6 +81,7 @@ fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
     let mover = |(symbol, statistics): &(Symbol, Statistics)| Mover {
         symbol: symbol.as_str().to_owned(),
         statistics: encode_statistics(Some(statistics)),
+        traded: Bytes::new(),
     };
     let answer = |answer: &DerivedAnswer| match answer {
         DerivedAnswer::Elsewhere => Body::Elsewhere(true),
@@ -87,7 +89,9 @@ fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
         DerivedAnswer::Statistics(statistics) => Body::Statistics(encode_statistics(statistics.as_ref())),
         DerivedAnswer::Movers(movers) => Body::Movers(Movers { movers: movers.iter().map(mover).collect() }),
     };
-    pb::ServerDerived { answers: answers.iter().map(|it| Answer { answer: Some(answer(it)) }).collect() }
+    pb::ServerDerived {
+        answers: answers.iter().map(|it| Answer { answer: Some(answer(it)), traded: Bytes::new() }).collect(),
+    }
 }
 
 fn from_response(response: pb::ServerDerived) -> Option<Vec<DerivedAnswer>> {
