@@ -8,7 +8,7 @@ use super::{BodyError, push};
 use crate::{
     Batch, Decimal, Quote, Rejected, Rejection, Symbol,
     batch::Indexed,
-    table::{FIRST_LINES, Table, TableRow},
+    table::{FIRST_LINES, Table, TableRecord},
     text::{split_lines, to_utf8, without_padding},
 };
 
@@ -25,7 +25,7 @@ pub fn decode_csv(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
     let mut table = Table::with_header(&first_lines).map_err(|error| BodyError::Malformed(error.to_string()))?;
     warn_about(table.ignored());
     let mut batch = Batch::with_capacity(quotes_max.min(body.len() / ROW_BYTES_USUAL + 1));
-    let mut row = TableRow::default();
+    let mut row = TableRecord::default();
     let mut read = |table: &mut Table, number: usize, record: &[u8]| match table.parse_into(record, &mut row) {
         Ok(false) => Ok(()),
         Ok(true) => push(&mut batch, quotes_max, || quote(&mut row)),
@@ -69,9 +69,13 @@ fn without_total(mut batch: Batch) -> Batch {
 /// A low estimate for the size of a row. It decides the initial capacity of a batch.
 const ROW_BYTES_USUAL: usize = 64;
 
-fn quote(row: &mut TableRow) -> Result<Quote, Rejection> {
-    let symbol = row.symbol.take().ok_or(Rejection::MissingField("a quote needs symbol"))?;
-    Quote::new(row.take_fields(Symbol::new(&symbol)?)?)
+fn quote(record: &mut TableRecord) -> Result<Quote, Rejection> {
+    let symbol = record.row.symbol.take().ok_or(Rejection::MissingField("a quote needs symbol"))?;
+    let fields = record.row.take_fields(Symbol::new(&symbol)?)?;
+    match &mut record.trade {
+        None => Quote::new(fields),
+        Some(trade) => Quote::new_trade(fields, trade.id.take(), trade.terms),
+    }
 }
 
 /// Adds the line to the problem of a row, unless the problem names the field.

@@ -12,7 +12,7 @@ use serde::{
 use serde_json::value::RawValue;
 
 pub(super) use self::numbers::quote_numbers;
-use super::{BodyError, is_nan, mark, number, push};
+use super::{BodyError, is_nan, mark, number, push, trade::TradeTexts};
 use crate::{
     Batch, Decimal, Field, Quote, QuoteFields, Rejection, Symbol, parse_whole,
     rejection::excerpt,
@@ -47,6 +47,14 @@ struct Record<'a> {
     publisher: Option<&'a str>,
     #[serde(borrow, deserialize_with = "raw")]
     pseq: Option<&'a str>,
+    #[serde(borrow, deserialize_with = "raw")]
+    trade: Option<&'a str>,
+    #[serde(borrow, deserialize_with = "raw")]
+    side: Option<&'a str>,
+    #[serde(borrow, deserialize_with = "raw")]
+    effect: Option<&'a str>,
+    #[serde(borrow, deserialize_with = "raw")]
+    action: Option<&'a str>,
 }
 
 /// The original text of a value, `null` included.
@@ -84,7 +92,8 @@ fn decode_text(text: &str, quotes_max: usize) -> Result<Batch, BodyError> {
     match text.trim_ascii_start().as_bytes().first() {
         Some(b'[') => decode_array(text, quotes_max),
         Some(b'{') => {
-            if let Some((record, "")) = plain::record(text).map(|(record, rest)| (record, trim_start(rest))) {
+            let mut record = Record::default();
+            if is_plain(text, &mut record) {
                 return Ok(std::iter::once(quote(&record)).collect());
             }
             let record: &RawValue = serde_json::from_str(text).map_err(malformed)?;
@@ -107,7 +116,8 @@ fn decode_plain_array(text: &str, quotes_max: usize) -> Option<Result<Batch, Bod
     let mut batch = Batch::with_capacity(quotes_max.min(text.len() / RECORD_BYTES_USUAL + 1));
     let mut rest = trim_start(text).strip_prefix('[')?;
     loop {
-        let (record, after) = plain::record(rest)?;
+        let mut record = Record::default();
+        let after = plain::read(rest, &mut record)?;
         if let Err(refused) = push(&mut batch, quotes_max, || quote(&record)) {
             return Some(Err(refused));
         }
@@ -162,10 +172,13 @@ impl<'de> Visitor<'de> for &mut Records {
 
 /// Decodes one quote.
 pub(super) fn decode_record(text: &str) -> Result<Quote, Rejection> {
-    match plain::record(text) {
-        Some((record, rest)) if trim_start(rest).is_empty() => quote(&record),
-        _ => quote(&any_record(text)?),
-    }
+    let mut record = Record::default();
+    if is_plain(text, &mut record) { quote(&record) } else { quote(&any_record(text)?) }
+}
+
+/// Whether the whole text is a plain record. If so, `record` has its values.
+fn is_plain<'a>(text: &'a str, record: &mut Record<'a>) -> bool {
+    plain::read(text, record).is_some_and(|rest| trim_start(rest).is_empty())
 }
 
 fn any_record(text: &str) -> Result<Record<'_>, Rejection> {
@@ -199,7 +212,8 @@ fn quote(record: &Record<'_>) -> Result<Quote, Rejection> {
         }
     }
     let is_null = |value: Option<&str>| value.is_some_and(|text| text == "null" || is_nan(unquoted(text).as_bytes()));
-    if Field::ALL.iter().all(|field| fields.number(*field).is_none()) && is_null(record.bid) && is_null(record.ask) {
+    let has_no_numbers = || Field::ALL.iter().all(|field| fields.number(*field).is_none());
+    if has_no_numbers() && is_null(record.bid) && is_null(record.ask) && !is_trade(record) {
         // A publisher that writes a missing side as `null` or `NaN` writes a market without orders like this.
         (fields.bid, fields.ask) = (Some(Decimal::ZERO), Some(Decimal::ZERO));
     }
@@ -208,7 +222,37 @@ fn quote(record: &Record<'_>) -> Result<Quote, Rejection> {
     fields.id = record.id.map(|id| string("id", id)).transpose()?.map(|id| id.as_ref().into());
     let publisher = record.publisher.map(|publisher| string("publisher", publisher)).transpose()?;
     fields.mark = mark(publisher.as_deref().map(Into::into), record.pseq.map(pseq).transpose()?)?;
-    Quote::new(fields)
+    match record.trade {
+        None => Quote::new(fields),
+        Some(id) => trade(record, id, fields),
+    }
+}
+
+fn is_trade(record: &Record<'_>) -> bool {
+    record.trade.is_some_and(|id| TradeTexts { trade: text_of(Some(id)), ..TradeTexts::default() }.parse() != Ok(None))
+}
+
+/// Validates a record that has the key `trade`.
+fn trade(record: &Record<'_>, id: &str, fields: QuoteFields) -> Result<Quote, Rejection> {
+    let id = match id.as_bytes() {
+        [b'"', ..] => string("trade", id)?,
+        [b'{' | b'[', ..] => {
+            let seen = excerpt(id.as_bytes());
+            return Err(Rejection::invalid_trade(format!("trade must be a string, a number or true, seen {seen}")));
+        }
+        _ => Cow::Borrowed(id),
+    };
+    let texts = TradeTexts {
+        trade: id.as_bytes(),
+        side: text_of(record.side),
+        effect: text_of(record.effect),
+        action: text_of(record.action),
+    };
+    texts.record(fields)
+}
+
+fn text_of(value: Option<&str>) -> &[u8] {
+    value.map_or("", unquoted).as_bytes()
 }
 
 fn pseq(text: &str) -> Result<u64, Rejection> {
@@ -238,13 +282,13 @@ mod tests {
 
     /// Objects that are mostly plain.
     fn object() -> impl Strategy<Value = String> {
-        let key = prop_oneof![8 => "(symbol|bid|ask|bid_size|ask_size|last|last_size|ts|id|publisher|pseq)", 1 => "[a-z\u{e9}]{0,3}"];
+        let key = prop_oneof![8 => "(symbol|bid|ask|bid_size|ask_size|last|last_size|ts|id|publisher|pseq|trade|side|effect|action)", 1 => "[a-z\u{e9}]{0,3}"];
         let value = prop_oneof![
             6 => "\"[A-C0-9.]{0,4}\"",
             6 => "(0|[1-9][0-9]{0,20})(\\.[0-9]{1,3})?",
             1 => "[0-9.eE+-]{0,5}",
             1 => "\"[a\\\\\u{e9}\u{1}un\"]{0,3}\"",
-            1 => "(null|true|false|\\[\\]|\\{\\}|\\[1,2\\]|nul)",
+            1 => "(null|true|false|\\[\\]|\\{\\}|\\[1,2\\]|nul|tru|truer|fals)",
         ];
         let space = "[ \t\r\n]{0,1}";
         let member = (space, key, space, space, value, space)
@@ -255,7 +299,8 @@ mod tests {
 
     /// The record if the plain parser accepts the whole text.
     fn plainly(text: &str) -> Option<Record<'_>> {
-        plain::record(text).filter(|(_, rest)| trim_start(rest).is_empty()).map(|(record, _)| record)
+        let mut record = Record::default();
+        is_plain(text, &mut record).then_some(record)
     }
 
     proptest! {
@@ -282,6 +327,7 @@ mod tests {
     fn typical_json_is_plain() {
         for text in [
             r#"{"symbol":"EURUSD","bid":1.10,"ask":"1.2","ts":5,"venue":"x","pseq":7,"publisher":"é"}"#,
+            r#"{"symbol":"A","last":1.5,"trade":true,"side":"buy","effect":"volume","action":"new","m":false}"#,
             "{ \"symbol\" : \"A\" ,\r\n\t\"bid\" : 0.5 }",
         ] {
             assert!(plainly(text).is_some(), "{text}");

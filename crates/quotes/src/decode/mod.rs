@@ -7,6 +7,7 @@ mod csv;
 mod json;
 mod ndjson;
 mod protobuf;
+pub(crate) mod trade;
 
 pub use self::{
     csv::decode_csv,

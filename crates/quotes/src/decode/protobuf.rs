@@ -11,7 +11,7 @@ use prost::{
 use serde::Deserialize;
 use tickwire_proto::v1 as pb;
 
-use super::{BodyError, number, push};
+use super::{BodyError, number, push, trade::TradeTexts};
 use crate::{Batch, Field, PublisherMark, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts};
 
 /// Decodes a `PublishRequest` with at most `quotes_max` quotes. Four megabytes can hold two million empty quotes, so decoding stops at the
@@ -53,6 +53,8 @@ struct Fields<'a> {
     texts: [&'a [u8]; TEXTS],
     ts: i64,
     pseq: u64,
+    /// `None` for most quotes, which have none of these fields.
+    trade: Option<TradeTexts<'a>>,
 }
 
 /// The value of a field.
@@ -71,14 +73,13 @@ impl<'a> Fields<'a> {
                 (8, Value::Varint(ts)) => fields.ts = ts.cast_signed(),
                 (11, Value::Varint(pseq)) => fields.pseq = pseq,
                 (number @ (1..=7 | 9 | 10), Value::Bytes(text)) => {
-                    // If a field occurs twice, the last one counts. But both must be valid UTF-8.
-                    let known = &mut fields.texts[number as usize - 1];
-                    if !known.is_empty() {
-                        check_text(known)?;
-                    }
-                    *known = text;
+                    replace(&mut fields.texts[number as usize - 1], text)?
                 }
-                (number @ 1..=11, _) => {
+                (12, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().trade, text)?,
+                (13, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().side, text)?,
+                (14, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().effect, text)?,
+                (15, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().action, text)?,
+                (number @ 1..=15, _) => {
                     return Err(malformed(&format!("field {number} of a quote has the wrong type")));
                 }
                 _ => {}
@@ -104,14 +105,26 @@ impl<'a> Fields<'a> {
             ("", _) => return Err(Rejection::MissingField("pseq needs publisher")),
             (publisher, pseq) => Some(PublisherMark { publisher: publisher.into(), pseq }),
         };
-        Quote::new(fields)
+        match &self.trade {
+            None => Quote::new(fields),
+            Some(trade) => trade.record(fields),
+        }
     }
 
     /// Checks that every text is UTF-8, as protobuf requires. Symbol and numbers of an accepted quote are ASCII and need no check.
     fn check_texts(&self, batch: &Batch) -> Result<(), BodyError> {
         let from = if batch.ends_with_quote() { ID } else { 0 };
+        if let Some(trade) = &self.trade {
+            [trade.trade, trade.side, trade.effect, trade.action].into_iter().try_for_each(check_text)?;
+        }
         self.texts[from..].iter().try_for_each(|text| check_text(text))
     }
+}
+
+/// Stores a text. If a field occurs twice, the last one counts. But both must be valid UTF-8.
+#[inline]
+fn replace<'a>(known: &mut &'a [u8], text: &'a [u8]) -> Result<(), BodyError> {
+    check_text(std::mem::replace(known, text))
 }
 
 /// Parses one field. Returns its number and value.
@@ -134,8 +147,9 @@ fn field<'a>(message: &mut &'a [u8]) -> Result<(u32, Value<'a>), BodyError> {
     Ok((number, value))
 }
 
+#[inline]
 fn check_text(text: &[u8]) -> Result<(), BodyError> {
-    std::str::from_utf8(text).map(|_| ()).map_err(|_| malformed("a text is not UTF-8"))
+    if text.is_empty() || std::str::from_utf8(text).is_ok() { Ok(()) } else { Err(malformed("a text is not UTF-8")) }
 }
 
 fn unreadable(error: DecodeError) -> BodyError {

@@ -2,7 +2,15 @@
 
 use std::str::FromStr;
 
-use super::{TableError, header, numbers::Decimals, small_times::SmallTime, times::DateOrder};
+use super::{
+    TableError,
+    detect::Source,
+    header,
+    numbers::Decimals,
+    small_times::SmallTime,
+    times::DateOrder,
+    trades::{self, TradeColumn, TradeLayout, TradeRows},
+};
 use crate::Field;
 
 /// The content of a column.
@@ -23,6 +31,7 @@ pub(super) enum Column {
     Id,
     Publisher,
     Pseq,
+    Trade(TradeColumn),
 }
 
 impl Column {
@@ -36,7 +45,7 @@ impl Column {
         match self {
             Self::Symbol | Self::Time | Self::Ts | Self::Date | Self::Clock => true,
             Self::Number(field) => field.is_price(),
-            Self::Skipped | Self::Id | Self::Publisher | Self::Pseq => false,
+            Self::Skipped | Self::Id | Self::Publisher | Self::Pseq | Self::Trade(_) => false,
         }
     }
 }
@@ -49,6 +58,7 @@ impl Column {
 pub struct Columns {
     /// Empty if there are only settings.
     pub(super) columns: Vec<Column>,
+    pub(super) trades: Option<TradeRows>,
     pub(super) decimals: Option<Decimals>,
     pub(super) dates: Option<DateOrder>,
     /// The time zone in minutes from UTC.
@@ -59,27 +69,32 @@ pub struct Columns {
 }
 
 /// The names that an error lists.
-const NAMES: &str = "time, date, symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, publisher, pseq, and - for a column to skip";
+const NAMES: &str = "time, date, symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, publisher, pseq, for trades price, size, trade, side, \
+                     is_buyer_maker, effect, action, and - for a column to skip";
 
 impl FromStr for Columns {
     type Err = TableError;
 
     fn from_str(text: &str) -> Result<Self, TableError> {
         let mut columns = Self::default();
+        let mut names = Vec::new();
         for item in text.split(',').map(str::trim) {
             match item.split_once('=') {
                 Some((name, value)) => columns.set(name.trim(), value.trim())?,
                 None => {
-                    let column = header::column(item).ok_or_else(|| {
+                    let of_trades = || trades::is_known(item.as_bytes()).then_some(Column::Skipped);
+                    let column = header::column(item).or_else(of_trades).ok_or_else(|| {
                         TableError::new(format!("--columns: {item:?} is not a column; the columns are {NAMES}"))
                     })?;
                     if column != Column::Skipped && columns.columns.contains(&column) {
                         return Err(TableError::new(format!("--columns: {item:?} occurs twice")));
                     }
                     columns.columns.push(column);
+                    names.push(item.as_bytes());
                 }
             }
         }
+        columns.find_trades(&names)?;
         let has_price =
             columns.columns.iter().any(|column| matches!(column, Column::Number(field) if field.is_price()));
         if columns.columns.is_empty() || has_price {
@@ -90,6 +105,19 @@ impl FromStr for Columns {
 }
 
 impl Columns {
+    fn find_trades(&mut self, names: &[&[u8]]) -> Result<(), TableError> {
+        if let Some(layout) = TradeLayout::find(names, &self.columns, Source::File) {
+            layout.apply(&mut self.columns);
+            self.trades = Some(layout.rows);
+        }
+        let is_unread = |(name, column): &(&&[u8], &Column)| **column == Column::Skipped && trades::is_known(name);
+        let Some((name, _)) = names.iter().zip(&self.columns).find(is_unread) else { return Ok(()) };
+        Err(TableError::new(format!(
+            "--columns: {:?} is a column of trades, and is not read with these columns; name price and size, or last and trade",
+            String::from_utf8_lossy(name)
+        )))
+    }
+
     fn set(&mut self, name: &str, value: &str) -> Result<(), TableError> {
         let known = match (name, value) {
             ("decimal", "comma") => self.decimals.replace(Decimals::Comma).is_none(),

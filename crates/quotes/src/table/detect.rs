@@ -71,7 +71,7 @@ impl<'a> Preview<'a> {
             let mut cells = rows().filter_map(|row| row.cells.get(at).copied());
             cells.find(|cell| is_value(cell))
         };
-        let Header { columns, ignored, spare_times, zone, may_be_fixed, keeps_sides, side } =
+        let Header { columns, ignored, spare_times, zone, may_be_fixed, keeps_sides, side, trades } =
             Header::new(&names, &first_value, source)?;
         if let Some(side) = side.filter(|&side| has_orders(rows().filter_map(|row| row.cells.get(side).copied()))) {
             return Err(header::order_book(names[side]));
@@ -82,6 +82,7 @@ impl<'a> Preview<'a> {
             calendar: Calendar { zone, ..Calendar::default() },
             spare_times,
             ignored,
+            trades,
             kept: keeps_sides.then(KeptSides::default),
             ..Table::new(delimiter, columns, preamble)
         }))
@@ -161,6 +162,7 @@ impl<'a> Preview<'a> {
         }
         let mut table = Table::new(delimiter, shape.columns, number - 1);
         table.fixed_point = shape.fixed_point;
+        table.trades = shape.trades;
         table.calendar.zone = shape.zone;
         table.kept = shape.keeps_sides.then(KeptSides::default);
         if shape.is_default { self.check_prices(table) } else { Ok(table) }
@@ -182,7 +184,7 @@ impl<'a> Preview<'a> {
         }
         if 2 * distant > rows {
             return Err(TableError::new(
-                "the last two columns are too different for bid and ask; name them: --columns time,last,last_size for trades, or \
+                "the last two columns are too different for bid and ask; name them: --columns time,price,size for trades, or \
                  --columns time,bid,ask"
                     .to_owned(),
             ));
@@ -190,7 +192,7 @@ impl<'a> Preview<'a> {
         if 2 * crossed > rows && rows > 2 {
             return Err(TableError::new(
                 "the last column is mostly below the one before it, so they cannot be bid and ask; name them: --columns time,ask,bid, or \
-                 --columns time,last,last_size for trades"
+                 --columns time,price,size for trades"
                     .to_owned(),
             ));
         }
@@ -211,7 +213,7 @@ impl<'a> Preview<'a> {
         };
         // Two similar numbers alone can also be a price and a quantity.
         let may_be_trades = columns.contains("bid,ask") && !columns.contains("last") && !columns.contains("size");
-        let trades = columns.replace("bid,ask", "last,last_size");
+        let trades = columns.replace("bid,ask", "price,size");
         let other = if may_be_trades { format!(", or for trades --columns {trades}") } else { String::new() };
         TableError::new(format!(
             "line {}: the columns have no known names, and the layout is not a known one: {line:?}; name them, for example --columns \

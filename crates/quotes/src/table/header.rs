@@ -2,7 +2,13 @@
 
 use smallvec::SmallVec;
 
-use super::{TableError, columns::Column, detect::Source, numbers, times};
+use super::{
+    TableError,
+    columns::Column,
+    detect::Source,
+    numbers, times,
+    trades::{self, TradeLayout, TradeRows},
+};
 use crate::{Field, rejection::excerpt};
 
 /// The meaning of a name.
@@ -184,7 +190,7 @@ impl Meaning {
 }
 
 /// A name without blanks, punctuation and capital letters. Units in brackets are dropped.
-fn normalized(name: &[u8]) -> SmallVec<[u8; 32]> {
+pub(super) fn normalized(name: &[u8]) -> SmallVec<[u8; 32]> {
     let end = name.iter().position(|byte| *byte == b'(').unwrap_or(name.len());
     let kept = |byte: &&u8| byte.is_ascii_alphanumeric() || !byte.is_ascii();
     name[..end].iter().filter(kept).map(u8::to_ascii_lowercase).collect()
@@ -236,7 +242,7 @@ pub(super) fn known_names(cells: &[&[u8]]) -> Option<usize> {
     }
     let meanings = cells.iter().filter(|cell| !cell.is_empty()).map(|cell| Meaning::of(cell));
     let known = meanings.clone().filter(|meaning| *meaning != Meaning::Unknown).count();
-    (known > 1 && meanings.clone().any(Meaning::is_price)).then_some(known)
+    (known > 1 && (meanings.clone().any(Meaning::is_price) || trades::has_actions(cells))).then_some(known)
 }
 
 /// A further column with times.
@@ -266,12 +272,14 @@ pub(super) struct Header {
     pub(super) keeps_sides: bool,
     /// A column of trades that says who bought, unless the rows are orders.
     pub(super) side: Option<usize>,
+    pub(super) trades: Option<TradeRows>,
 }
 
 /// Whether all names are those of the product's own layout.
 fn has_own_names(names: &[&[u8]]) -> bool {
     const OTHERS: [&str; 5] = ["symbol", "ts", "id", "publisher", "pseq"];
-    let own = || Field::ALL.iter().map(|field| field.name()).chain(OTHERS);
+    let of_trades: &[&str] = if trades::is_marked(names) { &["trade", "side", "effect", "action"] } else { &[] };
+    let own = || Field::ALL.iter().map(|field| field.name()).chain(OTHERS).chain(of_trades.iter().copied());
     names.iter().all(|name| name.is_empty() || own().any(|own| name.eq_ignore_ascii_case(own.as_bytes())))
 }
 
@@ -283,7 +291,7 @@ impl Header {
         let has = |wanted: Column| meanings.contains(&Meaning::Column(wanted));
         let has_quote = has(Column::Number(Field::Bid)) || has(Column::Number(Field::Ask));
         let is_trade = !has_quote && !has(Column::Number(Field::Last));
-        if is_trade {
+        if is_trade && !trades::has_actions(names) {
             refuse_other_tables(names, &meanings, first_value)?;
         }
         let is_metatrader = names.iter().any(|name| name.starts_with(b"<") && name.ends_with(b">"));
@@ -300,6 +308,7 @@ impl Header {
             may_be_fixed: false,
             keeps_sides: is_metatrader,
             side: None,
+            trades: None,
         };
         for (name, meaning) in names.iter().zip(&meanings) {
             let column = match *meaning {
@@ -334,7 +343,12 @@ impl Header {
             header.push(name, column, names)?;
             header.may_be_fixed |= normalized(name).ends_with(b"px00") || normalized(name).as_slice() == b"tsrecv";
         }
-        if is_trade && !meanings.contains(&Meaning::Order) {
+        if let Some(layout) = TradeLayout::find(names, &header.columns, source) {
+            layout.apply(&mut header.columns);
+            header.ignored.retain(|ignored| !layout.columns.iter().any(|(at, _)| excerpt(names[*at]) == *ignored));
+            header.trades = Some(layout.rows);
+        }
+        if is_trade && !meanings.contains(&Meaning::Order) && header.trades != Some(TradeRows::Marked) {
             header.side = names.iter().position(|name| matches!(normalized(name).as_slice(), b"side" | b"type"));
         }
         Ok(header)

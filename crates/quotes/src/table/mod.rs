@@ -5,6 +5,7 @@
 //! 1. Decode the text first: lines are UTF-8, without a byte order mark and without their line ends.
 //! 2. Pass the first lines to `detect`, empty ones included. [`FIRST_LINES`] are enough.
 //! 3. Pass every line of the table to `parse`, beginning with the first. It returns `None` for lines without a quote, such as the header.
+//!    [`Table::parse_record`] also says whether the row is a trade.
 //!
 //! To read a table a second time, clone the `Table` before its first `parse`.
 //!
@@ -19,10 +20,12 @@ mod header;
 mod keep;
 mod numbers;
 mod row;
+mod row_ids;
 mod scale;
 mod shape;
 mod small_times;
 mod times;
+mod trades;
 
 use smol_str::SmolStr;
 
@@ -33,15 +36,18 @@ use self::{
     header::SpareTime,
     keep::KeptSides,
     numbers::Notation,
+    row_ids::RowIds,
     scale::FixedPoint,
     times::Calendar,
+    trades::{TradeCells, TradeRows},
 };
 pub use self::{
     columns::Columns,
     error::TableError,
-    row::{CSV_HEADER, RowTime, TableRow},
+    row::{CSV_HEADER, CSV_TRADE_COLUMNS, RowTime, TableRecord, TableRow},
 };
-use crate::{Rejection, SymbolError, parse_whole, rejection::excerpt};
+pub use crate::decode::trade::TradeFields;
+use crate::{Rejection, SymbolError, TradeAction, parse_whole, rejection::excerpt};
 
 /// The number of first lines that [`Table::detect`] needs. More lines are allowed.
 pub const FIRST_LINES: usize = 50;
@@ -77,6 +83,9 @@ pub struct Table {
     ignored: Vec<String>,
     /// `None` if an empty price means that there is none.
     kept: Option<KeptSides>,
+    trades: Option<TradeRows>,
+    /// `None` for the body of a request.
+    row_ids: Option<RowIds>,
 }
 
 impl Table {
@@ -96,13 +105,14 @@ impl Table {
         let default = Columns::default();
         let options = columns.unwrap_or(&default);
         let mut table = if !options.columns.is_empty() {
-            preview.with_columns(&options.columns)?
+            Self { trades: options.trades, ..preview.with_columns(&options.columns)? }
         } else if let Some(table) = preview.with_header(Source::File)? {
             table.checked(first_lines)?
         } else {
             preview.with_shape(file_name.unwrap_or_default())?
         };
         preview.settle(&mut table, options)?;
+        table.row_ids = Some(RowIds::new(file_name));
         Ok(table)
     }
 
@@ -153,6 +163,8 @@ impl Table {
             spare_times: Vec::new(),
             ignored: Vec::new(),
             kept: None,
+            trades: None,
+            row_ids: None,
         }
     }
 
@@ -190,6 +202,18 @@ impl Table {
         self.columns.contains(&Column::Symbol)
     }
 
+    /// Whether each row is a trade.
+    #[must_use]
+    pub fn has_only_trades(&self) -> bool {
+        matches!(self.trades, Some(TradeRows::All | TradeRows::Aggregated))
+    }
+
+    /// Whether each row is the sum of the trades of one order at one price, as in Binance's `aggTrades`.
+    #[must_use]
+    pub fn has_aggregated_trades(&self) -> bool {
+        self.trades == Some(TradeRows::Aggregated)
+    }
+
     /// The names of the columns that are not read because they are unknown. They deserve one warning. If there are many, the last item is the
     /// number of the omitted names.
     #[must_use]
@@ -214,19 +238,42 @@ impl Table {
     /// # Errors
     /// If a cell cannot be read, or the row has too many or too few cells.
     pub fn parse(&mut self, line: &[u8]) -> Result<Option<TableRow>, Rejection> {
-        let mut row = TableRow::default();
-        Ok(self.parse_into(line, &mut row)?.then_some(row))
+        Ok(self.parse_record(line)?.map(|record| record.row))
     }
 
-    /// As [`Self::parse`], but writes the values to `row`, which saves copies. Returns whether the line has a quote.
-    pub(crate) fn parse_into(&mut self, line: &[u8], row: &mut TableRow) -> Result<bool, Rejection> {
+    /// As [`Self::parse`], with the trade of the row. A new trade without an id gets one from the name of the file and its row.
+    ///
+    /// # Errors
+    /// If a cell cannot be read, or the row has too many or too few cells.
+    pub fn parse_record(&mut self, line: &[u8]) -> Result<Option<TableRecord>, Rejection> {
+        let mut record = TableRecord::default();
+        if !self.parse_into(line, &mut record)? {
+            return Ok(None);
+        }
+        if let (Some(trade), Some(row_ids)) = (&mut record.trade, &mut self.row_ids)
+            && trade.id.is_none()
+            && trade.terms.action == TradeAction::New
+        {
+            trade.id = record.row.id.clone().or_else(|| row_ids.next(&record.row));
+        }
+        Ok(Some(record))
+    }
+
+    /// As [`Self::parse_record`], but writes the values to `record`, which saves copies. Returns whether the line has a quote.
+    pub(crate) fn parse_into(&mut self, line: &[u8], record: &mut TableRecord) -> Result<bool, Rejection> {
         if self.preamble > 0 {
             self.preamble -= 1;
             return Ok(false);
         }
+        let TableRecord { row, trade } = record;
         *row = TableRow::default();
-        match self.read(line, row) {
-            Ok(()) if row.is_blank() || (row.numbers.iter().all(Option::is_none) && is_ruler(line)) => Ok(false),
+        match self.read(line, row, trade) {
+            Ok(())
+                if (row.is_blank() && !is_change(trade.as_ref()))
+                    || (row.numbers.iter().all(Option::is_none) && is_ruler(line)) =>
+            {
+                Ok(false)
+            }
             Ok(()) if (row.time.is_none() || row.symbol.is_some()) && self.is_total(line) => Ok(false),
             Ok(()) if row.time.is_none() && self.needs_time(row) => {
                 Err(Rejection::MissingField("the cell of the time is empty, as in a row with sums"))
@@ -268,12 +315,13 @@ impl Table {
         self.calendar.needs_zone
     }
 
-    /// Reads the cells of a line into an empty row.
-    fn read(&self, line: &[u8], row: &mut TableRow) -> Result<(), Rejection> {
+    /// Reads the cells of a line into an empty row, and replaces `trade` if the table has trades.
+    fn read(&self, line: &[u8], row: &mut TableRow, trade: &mut Option<TradeFields>) -> Result<(), Rejection> {
         let mut cells = Cells::new(line, self.delimiter);
         let mut is_empty = true;
         let mut date = None;
         let mut clock = None;
+        let mut trade_cells: Option<TradeCells<'_>> = None;
         for (at, &column) in self.columns.iter().enumerate() {
             let Some(cell) = cells.next() else {
                 let is_cut = !is_empty && self.columns[at..].iter().any(|column| column.is_essential());
@@ -300,6 +348,7 @@ impl Table {
                     let pseq = parse_whole(cell).ok_or(Rejection::InvalidMark("pseq is not a whole number"))?;
                     row.pseq = Some(pseq);
                 }
+                Column::Trade(column) => trade_cells.get_or_insert_default()[column as usize] = cell,
             }
         }
         if cells.any(|cell| !cell.is_empty()) {
@@ -310,6 +359,9 @@ impl Table {
             (Some(date), None) if date.contains(&b':') => row.time = Some(self.time(date)?),
             _ if row.time.is_none() => row.time = self.spare_time(line),
             _ => {}
+        }
+        if let Some(rows) = self.trades {
+            *trade = rows.trade(&trade_cells.unwrap_or_default())?;
         }
         Ok(())
     }
@@ -348,6 +400,11 @@ impl Table {
         };
         Rejection::malformed(format!("has {seen} cells, {rule} {expected}{hint}"))
     }
+}
+
+/// Whether a row corrects or cancels a trade. It needs no other cell then.
+fn is_change(trade: Option<&TradeFields>) -> bool {
+    trade.is_some_and(|trade| trade.terms.action != TradeAction::New)
 }
 
 /// Refuses tables that are too wide, before their cells cost time.

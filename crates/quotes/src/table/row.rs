@@ -2,7 +2,8 @@
 
 use smol_str::SmolStr;
 
-use crate::{Decimal, Field, QuoteFields, Rejection, Symbol, decimal::write_integer, decode};
+use super::TradeFields;
+use crate::{Decimal, Field, QuoteFields, Rejection, Symbol, TradeEffect, TradeSide, decimal::write_integer, decode};
 
 /// The time of a row in nanoseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +28,33 @@ impl RowTime {
 
 /// The header for rows of [`TableRow::write_csv`].
 pub const CSV_HEADER: &str = "symbol,bid,ask,bid_size,ask_size,last,last_size,ts,id,publisher,pseq";
+
+/// The further columns for trades of [`TableRecord::write_csv`]. Versions up to 0.3.0 ignore `id` beside them, so only trades should get them.
+pub const CSV_TRADE_COLUMNS: &str = ",trade,side,effect,action";
+
+/// A row, which can be a trade.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub struct TableRecord {
+    /// The values. Those of a trade are `last`, `last_size` and the time.
+    pub row: TableRow,
+    /// `None` for a quote.
+    pub trade: Option<TradeFields>,
+}
+
+impl TableRecord {
+    /// As [`TableRow::write_csv`]. A trade also gets the cells of [`CSV_TRADE_COLUMNS`].
+    pub fn write_csv(&self, symbol: &str, out: &mut Vec<u8>) {
+        self.row.write_csv(symbol, out);
+        let Some(TradeFields { id, terms }) = &self.trade else { return };
+        let side = terms.side.map_or("", TradeSide::as_str);
+        let effect = terms.effect.map_or("", TradeEffect::as_str);
+        for text in [id.as_deref().unwrap_or("true"), side, effect, terms.action.as_str()] {
+            out.push(b',');
+            write_text(text, out);
+        }
+    }
+}
 
 /// The values of a row. An empty cell is `None`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

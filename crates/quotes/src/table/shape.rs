@@ -1,6 +1,12 @@
 //! Layouts without a header. A table is recognised by a shape that can mean only one thing, or by its shape and the name of its file.
 
-use super::{columns::Column, numbers, scale::FixedPoint, times};
+use super::{
+    columns::Column,
+    numbers,
+    scale::FixedPoint,
+    times,
+    trades::{TradeColumn, TradeRows},
+};
 use crate::{Field, parse_whole};
 
 /// A layout without a header.
@@ -15,6 +21,7 @@ pub(super) struct Shape {
     pub(super) keeps_sides: bool,
     /// Whether the layout is the documented one for three numbers, so that its prices must be checked.
     pub(super) is_default: bool,
+    pub(super) trades: Option<TradeRows>,
 }
 
 /// The kind of a cell.
@@ -78,6 +85,8 @@ const BID_SIZE: Column = Column::Number(Field::BidSize);
 const ASK_SIZE: Column = Column::Number(Field::AskSize);
 const LAST: Column = Column::Number(Field::Last);
 const LAST_SIZE: Column = Column::Number(Field::LastSize);
+const ID: Column = Column::Trade(TradeColumn::Id);
+const IS_SALE: Column = Column::Trade(TradeColumn::IsSale);
 const NONE: Column = Column::Skipped;
 
 /// The content of a file according to its name.
@@ -113,29 +122,32 @@ pub(super) fn detect(cells: &[&[u8]], file_name: &str) -> Option<Shape> {
             Some(Shape { zone: Some(-5 * 60), ..shape(&[TIME, BID, ASK, NONE]) })
         }
         _ if kinds.iter().take(3).all(|kind| kind.is_number()) => {
-            binance(&kinds).map(shape).or_else(|| lean(cells, &kinds, &file_name))
+            binance(&kinds).or_else(|| lean(cells, &kinds, &file_name))
         }
         _ => None,
     }
 }
 
 /// Archives of Binance. Their Unix times and flags make the shapes unique.
-fn binance(kinds: &[Kind]) -> Option<&'static [Column]> {
+fn binance(kinds: &[Kind]) -> Option<Shape> {
     let numbers = kinds.iter().take_while(|kind| kind.is_number()).count();
     let flags = kinds.len() - numbers;
     let ends_with_flags = (1..=2).contains(&flags) && kinds[numbers..].iter().all(|kind| *kind == Kind::Flag);
     let is_time = |at: usize| kinds.get(at) == Some(&Kind::Epoch);
-    match (numbers, flags) {
+    let (columns, trades): (&[Column], _) = match (numbers, flags) {
         // bookTicker
-        (7, 0) if is_time(5) && is_time(6) => Some(&[NONE, BID, BID_SIZE, ASK, ASK_SIZE, TIME, NONE]),
+        (7, 0) if is_time(5) && is_time(6) => (&[NONE, BID, BID_SIZE, ASK, ASK_SIZE, TIME, NONE], None),
         // aggTrades
         (6, _) if ends_with_flags && is_time(5) => {
-            Some(&[NONE, LAST, LAST_SIZE, NONE, NONE, TIME, NONE, NONE][..6 + flags])
+            (&[ID, LAST, LAST_SIZE, NONE, NONE, TIME, IS_SALE, NONE], Some(TradeRows::Aggregated))
         }
         // trades
-        (5, _) if ends_with_flags && is_time(4) => Some(&[NONE, LAST, LAST_SIZE, NONE, TIME, NONE, NONE][..5 + flags]),
-        _ => None,
-    }
+        (5, _) if ends_with_flags && is_time(4) => {
+            (&[ID, LAST, LAST_SIZE, NONE, TIME, IS_SALE, NONE], Some(TradeRows::All))
+        }
+        _ => return None,
+    };
+    Some(Shape { columns: columns[..kinds.len()].to_vec(), trades, ..Shape::default() })
 }
 
 /// Ticks of QuantConnect Lean, which begin with the milliseconds since midnight. Its currencies have the layout of quote CSV. For the other
@@ -163,6 +175,7 @@ fn lean(cells: &[&[u8]], kinds: &[Kind], file_name: &str) -> Option<Shape> {
         fixed_point: (has_exchange && !is_future).then_some(FixedPoint::LEAN),
         keeps_sides: content == Content::Quotes && has_exchange,
         is_default: content == Content::Unknown,
+        trades: (content == Content::Trades).then_some(TradeRows::All),
         ..Shape::default()
     })
 }
@@ -206,7 +219,8 @@ pub(super) fn suggestion(cells: &[&[u8]]) -> Option<String> {
             }
         }
         [last, bid, ask] => (names[last], names[bid], names[ask]) = ("last", "bid", "ask"),
-        [] | [_] => numbers.iter().zip(["last", "last_size"]).for_each(|(&at, name)| names[at] = name),
+        [] | [_] if numbers.len() == 1 => names[numbers[0]] = "last",
+        [] | [_] => numbers.iter().zip(["price", "size"]).for_each(|(&at, name)| names[at] = name),
         _ => return None,
     }
     for (at, name) in [(symbol, "symbol"), (date, "date"), (time, "time")] {
@@ -248,8 +262,8 @@ mod tests {
             ("EUR/USD,20240102 00:00:00.123,1.09542,1.09554", &[Column::Symbol, TIME, BID, ASK]),
             ("20240102 000003660,1.09542,1.09554,0", &[TIME, BID, ASK, NONE]),
             ("7,42000.1,2,42000.2,3,1704186000000,1704186000004", &[NONE, BID, BID_SIZE, ASK, ASK_SIZE, TIME, NONE]),
-            ("7,42000.1,0.5,9,9,1704186000000,true", &[NONE, LAST, LAST_SIZE, NONE, NONE, TIME, NONE]),
-            ("7,42000.1,0.5,21000.05,1704186000000000,True,True", &[NONE, LAST, LAST_SIZE, NONE, TIME, NONE, NONE]),
+            ("7,42000.1,0.5,9,9,1704186000000,true", &[ID, LAST, LAST_SIZE, NONE, NONE, TIME, IS_SALE]),
+            ("7,42000.1,0.5,21000.05,1704186000000000,True,True", &[ID, LAST, LAST_SIZE, NONE, TIME, IS_SALE, NONE]),
         ] {
             assert_eq!(columns(line, "x.csv").unwrap().columns, expected, "{line}");
         }
@@ -288,7 +302,7 @@ mod tests {
     #[test]
     fn suggestion_names_every_column() {
         for (line, expected) in [
-            ("1704186000.5,42000.1,0.5", "time,last,last_size"),
+            ("1704186000.5,42000.1,0.5", "time,price,size"),
             ("2024.01.02,09:30:00,1.09,1.10", "date,time,bid,ask"),
             ("EURUSD,x,2024-01-02 09:30:00,1.09,1,1.10,2,7", "symbol,-,time,bid,bid_size,ask,ask_size,-"),
             ("2024-01-02 09:30:00,1211.84,1211.53,370,400", "time,ask,bid,ask_size,bid_size"),

@@ -420,7 +420,7 @@ fn row_numbers_are_not_ids_of_quotes() {
 fn trades_are_not_taken_for_quotes() {
     for text in ["34200000,45000.1,0.5\n34200001,45000.2,0.01\n", "34200000,1.0954,100000\n"] {
         let error = detect(text, "btcusd.csv", "").unwrap_err().to_string();
-        assert!(error.contains("--columns time,last,last_size"), "{error}");
+        assert!(error.contains("--columns time,price,size"), "{error}");
     }
     let ask_first = "1000,1.0955,1.0954\n2000,1.0955,1.0954\n3000,1.0956,1.0954\n";
     let error = detect(ask_first, "eurusd.csv", "").unwrap_err().to_string();

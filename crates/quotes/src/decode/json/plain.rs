@@ -1,25 +1,24 @@
-//! A fast parser for plain JSON: flat objects with strings and numbers, as programs write it. It needs one pass and no allocations.
+//! A fast parser for plain JSON: flat objects with strings, numbers and booleans, as programs write it. It needs one pass and no allocations.
 //!
-//! It returns `None` for anything else, such as escapes, nesting, exponents, literals, repeated keys and invalid JSON. The caller then uses
+//! It returns `None` for anything else, such as escapes, nesting, exponents, `null`, repeated keys and invalid JSON. The caller then uses
 //! serde_json, which also reports errors. A property test checks that both parsers agree.
 
 use super::Record;
 
-/// Parses an object at the start of a text. Returns the record and the rest of the text, or `None` if the object is not plain.
-pub(super) fn record(text: &str) -> Option<(Record<'_>, &str)> {
+/// Reads an object at the start of a text into an empty record. Returns the rest of the text, or `None` if the object is not plain.
+pub(super) fn read<'a>(text: &'a str, record: &mut Record<'a>) -> Option<&'a str> {
     let mut reader = Reader { text, at: 0 };
-    let mut record = Record::default();
     reader.expect(b'{')?;
     loop {
         let key = reader.string()?;
         reader.expect(b':')?;
         let value = reader.value()?;
-        if !set(&mut record, &key[1..key.len() - 1], value)? {
+        if !set(record, &key[1..key.len() - 1], value)? {
             return None;
         }
         match reader.next()? {
             b',' => {}
-            b'}' => return Some((record, &text[reader.at..])),
+            b'}' => return Some(&text[reader.at..]),
             _ => return None,
         }
     }
@@ -39,6 +38,10 @@ fn set<'a>(record: &mut Record<'a>, key: &str, value: &'a str) -> Option<bool> {
         "id" => &mut record.id,
         "publisher" => &mut record.publisher,
         "pseq" => &mut record.pseq,
+        "trade" => &mut record.trade,
+        "side" => &mut record.side,
+        "effect" => &mut record.effect,
+        "action" => &mut record.action,
         _ => return Some(true),
     };
     Some(place.replace(value).is_none())
@@ -97,8 +100,16 @@ impl<'a> Reader<'a> {
         match self.next()? {
             b'"' => self.string_tail(),
             b'0'..=b'9' => self.number_tail(),
-            _ => None,
+            _ => self.boolean_tail(),
         }
+    }
+
+    /// The rest of `true` or `false` after its first letter. Returns the whole word.
+    fn boolean_tail(&mut self) -> Option<&'a str> {
+        let rest = &self.text.as_bytes()[self.at - 1..];
+        let word = ["true", "false"].into_iter().find(|word| rest.starts_with(word.as_bytes()))?;
+        self.at += word.len() - 1;
+        Some(word)
     }
 
     /// The rest of a string after its opening quote. Returns the whole string.

@@ -22,7 +22,8 @@ fn quote_from_proto(quote: pb::Quote) -> Result<Quote, Rejection> {
         (publisher, _) if publisher.is_empty() => return Err(Rejection::MissingField("pseq needs publisher")),
         (publisher, pseq) => Some(PublisherMark { publisher: publisher.into(), pseq }),
     };
-    Quote::new(fields)
+    let [trade, side, effect, action] = [&quote.trade, &quote.side, &quote.effect, &quote.action].map(String::as_bytes);
+    TradeTexts { trade, side, effect, action }.record(fields)
 }
 
 /// The content of a batch as text. `None` for a malformed message.
@@ -45,10 +46,11 @@ fn field() -> impl Strategy<Value = Vec<u8>> {
         6 => "[A-C]{1,3}",
         6 => "(0|[1-9][0-9]{0,3})(\\.[0-9]{1,3})?",
         2 => "",
+        2 => "(true|buy|volume|cancel)",
         1 => "[a-zß ]{0,30}",
     ];
     let bytes = prop_oneof![9 => text.prop_map(String::into_bytes), 1 => proptest::collection::vec(any::<u8>(), 0..5)];
-    let number = prop_oneof![9 => 1..12_u32, 1 => prop_oneof![Just(12_u32), Just(16), Just(0x1fff_ffff)]];
+    let number = prop_oneof![9 => 1..16_u32, 1 => prop_oneof![Just(16_u32), Just(0x1fff_ffff)]];
     prop_oneof![
         12 => (number.clone(), bytes).prop_map(|(number, bytes)| delimited(number, &bytes)),
         3 => (prop_oneof![Just(8_u32), Just(11)], any::<u64>()).prop_map(|(number, value)| varint(number, value)),
