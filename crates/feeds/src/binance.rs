@@ -1,6 +1,6 @@
-//! Reads the live best bid and ask from the public combined stream of Binance.
+//! Reads the live best bid and ask and the trades from the public combined stream of Binance.
 //!
-//! One connection carries up to 200 symbols, and longer lists are divided over several. Connections end regularly: the venue closes them
+//! One connection carries up to 100 symbols, and longer lists are divided over several. Connections end regularly: the venue closes them
 //! once a day, networks fail, and some connections become silent without being closed. In each case the feed reconnects after a pause with
 //! exponential back-off and jitter. Before an end that is known, after a day or when the venue announces a shutdown, the feed opens the next
 //! connection first, so that no update is lost. Malformed messages are counted and do not end the connection. The log shows only a few of
@@ -29,12 +29,14 @@ use self::liveness::{Due, Liveness};
 use super::book_ticker;
 use super::delivery::{Delivery, RetryLimit};
 use super::supervisor::{FEED_BACK_OFF, FeedState, Reporter, RunError};
+use super::venue_message::VenueMessage;
+use super::venue_trade::TradeStream;
 use super::{QuoteSink, SinkError, metrics as names, unix_us};
 
 /// The settings of the stream.
 #[derive(Debug, Clone, PartialEq)]
 pub struct BinanceConfig {
-    /// The URL of the combined stream. If it has no `streams`, they are added from `symbols`. The default is the spot market. USDⓈ-M
+    /// The URL of the combined stream. If it has no `streams`, `bookTicker` and `aggTrade` are added for `symbols`. The default is the spot market. USDⓈ-M
     /// futures are at `wss://fstream.binance.com/public/stream`, and COIN-M futures at `wss://dstream.binance.com/stream`. With
     /// `?streams=!bookTicker`, a futures market sends all its instruments, and those in `symbols` are read.
     pub url: String,
@@ -162,7 +164,7 @@ pub(super) async fn run<S: QuoteSink>(
     let states = &states;
     let connections = urls.iter().enumerate().map(|(index, url)| {
         let instrument = |(name, symbol): (&String, &Symbol)| {
-            (name.to_uppercase(), Instrument { symbol: symbol.clone(), update_id: 0 })
+            (name.to_uppercase(), Instrument { symbol: symbol.clone(), update_id: 0, trades: None })
         };
         let mut reader = StreamReader {
             config,
@@ -217,6 +219,8 @@ struct Instrument {
     symbol: Symbol,
     /// The newest state of the order book that was delivered.
     update_id: u64,
+    /// The stream of its first trade. A URL can name both streams, which would double the volume.
+    trades: Option<TradeStream>,
 }
 
 /// Reads some of the streams, and keeps its state across connections.
@@ -406,37 +410,40 @@ impl<S: QuoteSink> StreamReader<'_, S> {
         burst
     }
 
-    /// The quote of a message, if it has one. Spot messages have no time, so the quote gets the time of arrival.
+    /// The quote or trade of a message, if it has one. Spot quotes have no time, so they get the time of arrival.
     fn quote(&mut self, message: &[u8]) -> Option<Quote> {
-        let ticker = match book_ticker::parse(message) {
-            Ok(ticker) => ticker?,
+        let parsed = match VenueMessage::parse(message) {
+            Ok(parsed) => parsed?,
             Err(error) => {
                 self.report_bad_message(&error.to_string(), message);
                 return None;
             }
         };
-        let Some(instrument) = self.instruments.get_mut(&*ticker.instrument) else {
+        let Some(instrument) = self.instruments.get_mut(parsed.instrument()) else {
             if !self.has_all_instruments {
                 self.report_bad_message("a quote of an instrument that is not configured", message);
             }
             return None;
         };
-        if let Some(update_id) = ticker.update_id {
-            let is_repeated = update_id <= instrument.update_id;
-            // The numbers can begin again, so they count only for some seconds.
-            if is_repeated && self.replaced_until.is_some_and(|until| Instant::now() < until) {
-                return None;
+        let ts = parsed.venue_ns().map_or_else(unix_us, |time| time.div_euclid(1_000));
+        let fields = QuoteFields { ts: Some(ts), ..QuoteFields::new(instrument.symbol.clone()) };
+        let quote = match parsed {
+            // The market knows a repeated trade by its id.
+            VenueMessage::Trade(trade) => {
+                (*instrument.trades.get_or_insert(trade.stream) == trade.stream).then(|| trade.record(fields))?
             }
-            instrument.update_id = update_id;
-        }
-        let quote = Quote::new(QuoteFields {
-            bid: ticker.bid,
-            ask: ticker.ask,
-            bid_size: ticker.bid_size,
-            ask_size: ticker.ask_size,
-            ts: Some(ticker.venue_ns.map_or_else(unix_us, |time| time.div_euclid(1_000))),
-            ..QuoteFields::new(instrument.symbol.clone())
-        });
+            VenueMessage::Quote(ticker) => {
+                if let Some(update_id) = ticker.update_id {
+                    let is_repeated = update_id <= instrument.update_id;
+                    // The numbers can begin again, so they count only for some seconds.
+                    if is_repeated && self.replaced_until.is_some_and(|until| Instant::now() < until) {
+                        return None;
+                    }
+                    instrument.update_id = update_id;
+                }
+                ticker.record(fields)
+            }
+        };
         quote.inspect_err(|rejection| self.report_bad_message(&rejection.to_string(), message)).ok()
     }
 

@@ -10,15 +10,19 @@ use std::collections::BTreeMap;
 use memchr::memmem;
 use serde::{Deserialize, de::IgnoredAny};
 use serde_json::value::RawValue;
-use tickwire_quotes::{Decimal, DecimalError, TimeUnit};
+use tickwire_quotes::{Decimal, DecimalError, Quote, QuoteFields, Rejection, TimeUnit};
 
 /// The message is malformed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BookTickerError {
+pub(super) enum MessageError {
     #[error("not a JSON object: expected {{\"stream\":…,\"data\":{{…}}}}")]
     NotAnObject,
     #[error("not a bookTicker message: {0}")]
     Json(#[from] serde_json::Error),
+    #[error("not a trade message: {0}")]
+    Trade(serde_json::Error),
+    #[error("the trade has no id: expected a whole number in t, or in a for aggTrade")]
+    NoTradeId,
     #[error("{field} is {seen:?}: {source}")]
     Number { field: &'static str, seen: String, source: DecimalError },
 }
@@ -41,6 +45,17 @@ pub(super) struct BookTicker<'a> {
 impl BookTicker<'_> {
     pub(super) fn into_owned(self) -> BookTicker<'static> {
         BookTicker { instrument: Cow::Owned(self.instrument.into_owned()), ..self }
+    }
+
+    /// Validates the quote. `fields` has its symbol and its time.
+    pub(super) fn record(&self, fields: QuoteFields) -> Result<Quote, Rejection> {
+        Quote::new(QuoteFields {
+            bid: self.bid,
+            ask: self.ask,
+            bid_size: self.bid_size,
+            ask_size: self.ask_size,
+            ..fields
+        })
     }
 }
 
@@ -76,7 +91,7 @@ const MARK: &[u8] = b"bookTicker\"";
 /// The event type. Payloads of spot streams have none.
 const EVENT_TYPE: &[u8] = b"\"e\":";
 
-/// Whether a message may be a best bid and ask. Other messages of a recording, such as trades and depth, are skipped without parsing.
+/// Whether a message may be a best bid and ask.
 pub(super) fn is_candidate(message: &[u8]) -> bool {
     is_marked(message) || has_both_sides(message)
 }
@@ -102,11 +117,11 @@ fn is_damaged_quote(message: &[u8]) -> bool {
 }
 
 /// Parses one message. `None` for complete messages of other kinds.
-pub(super) fn parse(message: &[u8]) -> Result<Option<BookTicker<'_>>, BookTickerError> {
+pub(super) fn parse(message: &[u8]) -> Result<Option<BookTicker<'_>>, MessageError> {
     let message = message.trim_ascii();
     // This cheap check detects truncated messages of any kind, which would otherwise be skipped as messages of other kinds.
     if !(message.starts_with(b"{") && message.ends_with(b"}")) {
-        return Err(BookTickerError::NotAnObject);
+        return Err(MessageError::NotAnObject);
     }
     let marked = is_marked(message);
     if !marked && !has_both_sides(message) {
@@ -145,18 +160,18 @@ pub(super) fn unix_ns(time: i64) -> Option<i64> {
 }
 
 /// The value of `1723161257465`, `"1723161257465"` or `1723161257465.0`.
-fn whole(value: &RawValue) -> Option<i64> {
+pub(super) fn whole(value: &RawValue) -> Option<i64> {
     let text = value.get().trim_matches('"');
     text.split_once('.').map_or(text, |(whole, _)| whole).parse().ok()
 }
 
-fn number(field: &'static str, value: &RawValue) -> Result<Option<Decimal>, BookTickerError> {
+pub(super) fn number(field: &'static str, value: &RawValue) -> Result<Option<Decimal>, MessageError> {
     let text = value.get().trim_matches('"');
     if text.is_empty() || text == "null" {
         return Ok(None);
     }
     let parsed = Decimal::parse(text.as_bytes());
-    parsed.map(Some).map_err(|source| BookTickerError::Number { field, seen: text.to_owned(), source })
+    parsed.map(Some).map_err(|source| MessageError::Number { field, seen: text.to_owned(), source })
 }
 
 #[cfg(test)]

@@ -45,6 +45,8 @@ pub mod simulated;
 mod supervisor;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod venue_message;
+mod venue_trade;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -55,12 +57,12 @@ pub use supervisor::{FeedConfig, FeedKind, FeedState, FeedStatus, Feeds, Restart
 
 use self::simulated::SimulatedPast;
 
-/// A quote with its time in a playback.
+/// A quote or a trade with its time in a playback.
 #[derive(Debug, Clone)]
 pub struct Tick {
     /// When the quote is due, as time since the start of the playback at the recorded speed. It never decreases.
     pub at: Duration,
-    /// The event time since the same start. It never decreases for a symbol.
+    /// The event time since the same start. It never decreases for the quotes of a symbol. Trades can be older than them.
     pub event: Duration,
     /// The quote. Its `ts` is set when it is played, unless the recorded times are kept.
     pub quote: Quote,

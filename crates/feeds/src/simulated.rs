@@ -6,6 +6,7 @@
 //! - Symbols of one class move together through a common factor.
 //! - Spreads widen with volatility and return to their usual width.
 //! - Active symbols quote more often.
+//! - All symbols but currencies have trades.
 //! - A weak force keeps prices near their start for months.
 //!
 //! Every quote has the source [`Source::Simulated`], so that clients can tell it from real data. The same seed produces the same quotes.
@@ -13,6 +14,7 @@
 //! A market continues from the prices that its sink still has, and offers it a [`SimulatedPast`] for the bars.
 
 mod past;
+mod trades;
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap};
@@ -217,6 +219,11 @@ impl Simulation {
 
     /// The next quote. `None` only if the market has no symbols.
     pub fn next_tick(&mut self) -> Option<Tick> {
+        self.next_quote().map(|(_, tick)| tick)
+    }
+
+    /// The next quote, and the index of its instrument.
+    fn next_quote(&mut self) -> Option<(usize, Tick)> {
         let Reverse((at, index)) = self.order.pop()?;
         let instrument = &mut self.instruments[index];
         let (common, moved_at) = &mut self.common[instrument.listing.class as usize];
@@ -227,7 +234,7 @@ impl Simulation {
         // The times between quotes have an exponential distribution.
         let wait = -(1.0 - self.rng.f64()).ln() / instrument.rate();
         self.order.push(Reverse((at + Duration::from_secs_f64(wait.clamp(1e-6, 3600.0)), index)));
-        Some(Tick { at, event: at, quote })
+        Some((index, Tick { at, event: at, quote }))
     }
 }
 
@@ -344,16 +351,18 @@ pub(super) async fn run<S: QuoteSink>(
         }
         let past = SimulatedPast::new(config.seed, &market.instruments, unix_us());
         let filled = sink.fill_past(past).map(Ok);
-        tokio::try_join!(play(market, name, sink), filled).map(drop)
+        tokio::try_join!(play(market, config.seed, name, sink), filled).map(drop)
     });
     played.await.unwrap_or(Ok(()))
 }
 
-/// Offers each quote when it is due.
-async fn play<S: QuoteSink>(mut market: Simulation, name: &str, sink: &S) -> Result<(), SinkError> {
+/// Offers each quote when it is due, with its trade.
+async fn play<S: QuoteSink>(mut market: Simulation, seed: u64, name: &str, sink: &S) -> Result<(), SinkError> {
     let delivery = Delivery::new(name, sink, RetryLimit::Unlimited);
     let mut pacer = Pacer::new(Speed::RECORDED, Instant::now(), unix_us());
-    let Some(mut tick) = market.next_tick() else { return Ok(()) };
+    // Trades have their own random numbers, so that they do not change the quotes of a seed.
+    let mut trade_rng = fastrand::Rng::with_seed(!seed);
+    let Some((mut index, mut tick)) = market.next_quote() else { return Ok(()) };
     loop {
         if let Some(due) = pacer.due(tick.at) {
             tokio::time::sleep_until(due + OFFER_INTERVAL).await;
@@ -364,9 +373,11 @@ async fn play<S: QuoteSink>(mut market: Simulation, name: &str, sink: &S) -> Res
         let mut quotes = Vec::new();
         while quotes.len() < OFFER_MAX && pacer.due(tick.at).is_none_or(|due| due <= now) {
             let quote = tick.quote.with_ts(pacer.stamp(tick.event, now));
+            let trade = market.instruments[index].trade_after(&quote, &mut trade_rng);
             quotes.push(quote);
-            let Some(next) = market.next_tick() else { return Ok(()) };
-            tick = next;
+            quotes.extend(trade);
+            let Some(next) = market.next_quote() else { return Ok(()) };
+            (index, tick) = next;
         }
         delivery.deliver(quotes).await?;
     }
@@ -468,6 +479,16 @@ mod tests {
             cancel.cancel();
         };
         tokio::join!(async { played.await.unwrap() }, stop);
-        assert!((6_000..24_000).contains(&sink.count()), "{} quotes in a minute", sink.count());
+        let records = sink.taken();
+        let pairs = records.windows(2).filter(|pair| pair[1].trade().is_some());
+        let trades: Vec<_> = pairs.map(|pair| (pair[0].sides().unwrap(), &pair[1])).collect();
+        let quotes = records.len() - trades.len();
+        assert!((6_000..24_000).contains(&quotes), "{quotes} quotes in a minute");
+        assert!((quotes / 10..quotes / 3).contains(&trades.len()), "{} trades", trades.len());
+        for (sides, trade) in trades {
+            let is_buy = trade.trade().unwrap().side == Some(tickwire_quotes::TradeSide::Buy);
+            assert_eq!(trade.last().map(|last| last.price), if is_buy { sides.ask } else { sides.bid });
+            assert!(trade.symbol().as_str() != "EURUSD" && trade.source() == Some(Source::Simulated), "{trade:?}");
+        }
     }
 }

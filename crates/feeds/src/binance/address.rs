@@ -15,6 +15,10 @@ const STREAMS_MAX: usize = 200;
 /// The longest list of streams in a URL. The venue refuses URLs of about 8,000 characters.
 const LIST_MAX: usize = 4_000;
 
+const QUOTES: &str = "bookTicker";
+/// This stream has the same volume as `trade` in half as many messages.
+const TRADES: &str = "aggTrade";
+
 /// The URLs of all connections that the configuration needs.
 pub(super) fn connection_urls(config: &BinanceConfig) -> Result<Vec<String>, BinanceError> {
     if config.symbols.is_empty() {
@@ -29,14 +33,23 @@ pub(super) fn connection_urls(config: &BinanceConfig) -> Result<Vec<String>, Bin
     if names_streams(&base) {
         return Ok(vec![base]);
     }
-    let joint = if base.contains('?') { '&' } else { '?' };
-    Ok(stream_lists(&config.symbols).into_iter().map(|list| format!("{base}{joint}streams={list}")).collect())
+    let urls = |base: &str, kinds: &[&str]| -> Vec<String> {
+        let joint = if base.contains('?') { '&' } else { '?' };
+        stream_lists(&config.symbols, kinds).iter().map(|list| format!("{base}{joint}streams={list}")).collect()
+    };
+    // USDⓈ-M futures have their quotes below `/public`, and their trades below `/market`.
+    if uri.host().is_some_and(is_of_venue) && uri.path() == "/public/stream" {
+        let market = base.replacen("/public/", "/market/", 1);
+        return Ok([urls(&base, &[QUOTES]), urls(&market, &[TRADES])].concat());
+    }
+    Ok(urls(&base, &[QUOTES, TRADES]))
 }
 
 /// Whether a URL already has the streams, in its query or as the path of a raw stream.
 fn names_streams(url: &str) -> bool {
     let path = url.split('?').next().unwrap_or_default();
-    url.contains("streams=") || path.contains("@bookTicker") || path.contains("!bookTicker")
+    url.contains("streams=")
+        || ["@bookTicker", "!bookTicker", "@aggTrade", "@trade"].iter().any(|stream| path.contains(stream))
 }
 
 /// The domains of the venue and of its test networks.
@@ -74,21 +87,22 @@ fn stream_address(url: &str) -> String {
     ascii(&format!("{market}{path}{query}"))
 }
 
-/// The streams of all instruments, in as many lists as connections are needed.
-fn stream_lists(symbols: &BTreeMap<String, Symbol>) -> Vec<String> {
+/// The streams of these kinds for all instruments, in as many lists as connections are needed. The streams of an instrument stay together.
+fn stream_lists(symbols: &BTreeMap<String, Symbol>, kinds: &[&str]) -> Vec<String> {
     let mut lists: Vec<String> = Vec::new();
-    let mut streams = STREAMS_MAX;
+    let mut count = STREAMS_MAX;
     for instrument in symbols.keys() {
-        let stream = ascii(&format!("{}@bookTicker", instrument.to_lowercase()));
+        let streams: Vec<_> = kinds.iter().map(|kind| format!("{}@{kind}", instrument.to_lowercase())).collect();
+        let streams = ascii(&streams.join("/"));
         match lists.last_mut() {
-            Some(list) if streams < STREAMS_MAX && list.len() + stream.len() < LIST_MAX => {
+            Some(list) if count + kinds.len() <= STREAMS_MAX && list.len() + streams.len() < LIST_MAX => {
                 list.push('/');
-                list.push_str(&stream);
-                streams += 1;
+                list.push_str(&streams);
+                count += kinds.len();
             }
             _ => {
-                lists.push(stream);
-                streams = 1;
+                lists.push(streams);
+                count = kinds.len();
             }
         }
     }
@@ -119,9 +133,12 @@ mod tests {
 
     #[test]
     fn url_gets_all_streams_unless_it_has_streams() {
+        let all = "streams=btcusdt@bookTicker/btcusdt@aggTrade/ethusdt@bookTicker/ethusdt@aggTrade";
         for (base, expected) in [
-            ("wss://x/stream", "wss://x/stream?streams=btcusdt@bookTicker/ethusdt@bookTicker"),
-            ("wss://x/stream?key=1", "wss://x/stream?key=1&streams=btcusdt@bookTicker/ethusdt@bookTicker"),
+            ("wss://x/stream", format!("wss://x/stream?{all}").as_str()),
+            ("wss://x/stream?key=1", &format!("wss://x/stream?key=1&{all}")),
+            ("wss://x/public/stream", &format!("wss://x/public/stream?{all}")),
+            ("wss://x/ws/a@aggTrade", "wss://x/ws/a@aggTrade"),
             ("wss://x/stream?streams=a@bookTicker", "wss://x/stream?streams=a@bookTicker"),
             ("wss://x/stream?streams=!bookTicker", "wss://x/stream?streams=!bookTicker"),
             ("wss://x/ws/a@bookTicker", "wss://x/ws/a@bookTicker"),
@@ -129,6 +146,17 @@ mod tests {
             assert_eq!(urls(base, &["BTCUSDT", "ETHUSDT"]), [expected], "{base}");
         }
         assert_eq!(BinanceConfig::default().symbols.len(), BinanceConfig::SYMBOLS.len());
+    }
+
+    #[test]
+    fn usdm_futures_have_their_trades_on_another_connection() {
+        assert_eq!(
+            urls("wss://fstream.binance.com", &["BTCUSDT"]),
+            [
+                "wss://fstream.binance.com/public/stream?streams=btcusdt@bookTicker",
+                "wss://fstream.binance.com/market/stream?streams=btcusdt@aggTrade"
+            ]
+        );
     }
 
     #[test]
@@ -168,14 +196,17 @@ mod tests {
         let names: Vec<String> = (0..450).map(|number| format!("COIN{number}USDT")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let urls = urls("wss://x/stream", &names);
-        let counts: Vec<_> = urls.iter().map(|url| url.matches("@bookTicker").count()).collect();
-        assert_eq!(counts.iter().sum::<usize>(), 450);
-        assert!(counts.iter().all(|count| *count <= STREAMS_MAX) && urls.len() < 5, "{counts:?}");
+        let counts: Vec<_> = urls.iter().map(|url| url.matches('@').count()).collect();
+        assert_eq!(counts.iter().sum::<usize>(), 900);
+        assert!(counts.iter().all(|count| *count <= STREAMS_MAX) && urls.len() < 7, "{counts:?}");
         assert!(urls.iter().all(|url| url.len() < 4_100));
     }
 
     #[test]
     fn instrument_names_outside_ascii_are_encoded() {
-        assert_eq!(urls("wss://x/stream", &["币A"]), ["wss://x/stream?streams=%E5%B8%81a@bookTicker"]);
+        assert_eq!(
+            urls("wss://x/stream", &["币A"]),
+            ["wss://x/stream?streams=%E5%B8%81a@bookTicker/%E5%B8%81a@aggTrade"]
+        );
     }
 }

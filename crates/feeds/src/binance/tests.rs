@@ -152,7 +152,7 @@ impl Run {
     }
 
     fn bids(&self) -> Vec<String> {
-        self.sink.taken().iter().map(|quote| quote.sides().unwrap().bid.unwrap().to_string()).collect()
+        self.sink.taken().iter().filter_map(|quote| Some(quote.sides()?.bid.unwrap().to_string())).collect()
     }
 
     async fn stop(self) {
@@ -170,16 +170,33 @@ async fn live_quotes_keep_the_venues_digits_and_times() {
     let venue = Venue::open(vec![script]).await;
     let run = Run::start(&venue.url(), |config| config.silence = Duration::from_secs(60));
     let text = std::fs::read_to_string(fixture("usdm-btcusdt_20240102.jsonl")).unwrap();
-    let expected = text.matches("@bookTicker").count();
+    let expected = text.matches("@bookTicker").count() + text.matches("@trade").count();
     eventually("all quotes", || run.sink.count() == expected).await;
     assert_eq!(run.status().state, FeedState::Up);
-    assert_eq!(venue.asked.lock().as_str(), "/stream?streams=btcusdt@bookTicker");
+    assert_eq!(venue.asked.lock().as_str(), "/stream?streams=btcusdt@bookTicker/btcusdt@aggTrade");
     for quote in run.sink.taken() {
         let ms = quote.ts().unwrap() / 1000;
         assert!(text.contains(&format!("\"T\":{ms},")), "{ms} is not one of the venue's times");
-        let bid = quote.sides().unwrap().bid.unwrap();
-        assert!(text.contains(&format!("\"b\":\"{bid}\"")), "{bid} is not one of the venue's prices");
+        let price = match quote.last() {
+            Some(last) => format!(r#""t":{},"p":"{}""#, quote.id().unwrap(), last.price),
+            None => format!(r#""b":"{}""#, quote.sides().unwrap().bid.unwrap()),
+        };
+        assert!(text.contains(&price), "{price} is not one of the venue's prices");
     }
+    run.stop().await;
+}
+
+#[tokio::test]
+async fn only_one_stream_of_trades_is_read() {
+    let trade = |kind: &str, id: u32| {
+        Act::Send(format!(r#"{{"e":"{kind}","T":1723161257465,"s":"BTCUSDT","a":{id},"t":{id},"p":"1","q":"2"}}"#))
+    };
+    let script = vec![trade("aggTrade", 1), trade("trade", 70), trade("aggTrade", 2), quote("1"), Act::Silence];
+    let venue = Venue::open(vec![script]).await;
+    let run = Run::start(&venue.url(), |config| config.silence = Duration::from_secs(60));
+    eventually("the quote after the trades", || run.bids() == ["1"]).await;
+    let ids: Vec<_> = run.sink.taken().iter().filter_map(|trade| trade.id().cloned()).collect();
+    assert_eq!(ids, ["1", "2"]);
     run.stop().await;
 }
 
@@ -329,7 +346,7 @@ async fn long_list_of_symbols_uses_several_connections() {
     let venue = Venue::open(vec![vec![update(1, "1"), Act::Silence]]).await;
     let run = Run::start(&venue.url(), |config| {
         config.silence = Duration::from_secs(60);
-        let names = (0..250).map(|number| format!("COIN{number}"));
+        let names = (0..150).map(|number| format!("COIN{number}"));
         config.symbols.extend(names.map(|name| (name.clone(), name.parse().unwrap())));
     });
     eventually("a quote of each connection", || run.sink.count() == 2).await;
@@ -370,6 +387,6 @@ async fn recorded_session_is_delivered_completely() {
     let script: Vec<_> = text.lines().filter_map(|line| Some(Act::Send(line.split_once(' ')?.1.to_owned()))).collect();
     let venue = Venue::open(vec![script]).await;
     let run = Run::start(&venue.url(), |config| config.silence = Duration::from_secs(60));
-    eventually("every quote", || run.sink.count() == 28_040).await;
+    eventually("every quote and trade", || run.sink.count() == 28_040 + 9_757).await;
     run.stop().await;
 }

@@ -2,10 +2,10 @@
 //!
 //! A recording is a file that [`text`](tickwire_quotes::text) can read, and its content decides what it is, not its name:
 //!
-//! - **A table of quotes** in one of the layouts of [`table`](tickwire_quotes::table), such as quote CSV: `milliseconds since local midnight,bid,ask`.
-//!   A row without a column for the symbol belongs to the instrument in the file's name. A trade sets the last price.
+//! - **A table of quotes or trades** in one of the layouts of [`table`](tickwire_quotes::table), such as quote CSV: `milliseconds since local midnight,bid,ask`.
+//!   A row without a column for the symbol belongs to the instrument in the file's name.
 //! - **A recorded stream** of Binance, in one of the usual forms: a message on each line, usually after its receive time, or a list of
-//!   messages. Its `bookTicker` messages are played.
+//!   messages. Its `bookTicker` messages are played, and either `trade` or `aggTrade`.
 //!
 //! Files of one source with different days (`spot-btcusdt_20240808`, `EURUSD-2014-05-07`) form a *track* and are played in sequence. All
 //! tracks start together, each at its first tick. Only tables with times since midnight start at [`ReplayConfig::csv_start`], because a
@@ -19,6 +19,7 @@
 //! Invalid lines, truncated gzip files and incomplete last lines are counted and reported with file and line ([`Observer::problem`]). The
 //! rest is played. The needed memory does not depend on the size of the files, and the number of open files does not depend on their number.
 
+mod clock;
 mod file_name;
 mod json_values;
 mod naming;
@@ -72,7 +73,7 @@ pub(crate) fn quote_of_line(format: Format, bytes: &[u8], ended: bool, symbol: S
         }
         Format::StreamLines => reader::Parser::Stream(stream::StreamParser::default()),
     };
-    parser.parse(tickwire_quotes::text::Line { number: 1, bytes, ended, too_long: false }).ok()??.quote(symbol).ok()
+    parser.parse(tickwire_quotes::text::Line { number: 1, bytes, ended, too_long: false }).ok()??.quote(symbol, 0).ok()
 }
 
 /// The number of ticks in a batch from the reader, and the most quotes in one offer.
@@ -268,6 +269,7 @@ impl Replay {
             repeat: config.repeat,
             keep_times: config.keep_times,
             bytes_read: bytes_read.clone(),
+            trade_streams: Arc::default(),
             usage: if sources.len() > OPEN_TRACKS_MAX { Usage::Many } else { Usage::Few },
         };
         let mut replay = Self {
@@ -366,12 +368,12 @@ impl Replay {
     }
 }
 
-/// Groups recordings by source, ordered by day. The groups are in the order in which their sources were found.
+/// Groups recordings by source, ordered by day. Tables of trades are apart from those of quotes, so that both play together. The groups are in the order in which their sources were found.
 fn by_source(recordings: Vec<Recording>) -> Vec<Vec<Recording>> {
     let mut index = BTreeMap::new();
     let mut tracks: Vec<Vec<Recording>> = Vec::new();
     for recording in recordings {
-        let key = (recording.name.source.clone(), recording.has_one_instrument());
+        let key = (recording.name.source.clone(), recording.has_one_instrument(), recording.has_only_trades());
         let track = *index.entry(key).or_insert_with(|| {
             tracks.push(Vec::new());
             tracks.len() - 1

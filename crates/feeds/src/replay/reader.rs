@@ -1,22 +1,23 @@
-//! Reads the quotes of one recorded file.
+//! Reads the quotes and trades of one recorded file.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use smol_str::SmolStr;
+use smol_str::{SmolStr, format_smolstr};
 use tickwire_quotes::{
-    Field, Quote, QuoteFields, Rejection, Symbol,
-    table::{RowTime, Table, TableRow},
+    Field, Quote, QuoteFields, Rejection, Symbol, TradeAction,
+    table::{RowTime, Table, TableRecord, TableRow},
     text::{LINE_MAX, Line, Lines, ReadError, Text, Usage},
 };
 
-use crate::book_ticker::BookTicker;
+use crate::venue_message::VenueMessage;
+use crate::venue_trade::TradeStream;
 
 use super::json_values::JsonValues;
 use super::recording::{Layout, Recording};
 use super::stream::{StreamError, StreamParser, StreamQuote};
 
-/// A recorded quote with its times in nanoseconds.
+/// A recorded quote or trade with its times in nanoseconds.
 #[derive(Debug, Clone)]
 pub(super) struct Row<'a> {
     /// The receive time. Quotes are played in this order.
@@ -25,13 +26,15 @@ pub(super) struct Row<'a> {
     pub(super) venue_ns: i64,
     /// Whether the times are counted from local midnight. Otherwise they are counted from the Unix epoch.
     pub(super) is_time_of_day: bool,
+    /// The kind of a trade. `None` for a quote.
+    pub(super) trade: Option<TradeStream>,
     values: Values<'a>,
 }
 
 #[derive(Debug, Clone)]
 enum Values<'a> {
-    Table(TableRow),
-    Stream(BookTicker<'a>),
+    Table(TableRecord),
+    Stream(VenueMessage<'a>),
 }
 
 /// The name of a row's instrument.
@@ -48,23 +51,31 @@ pub(super) enum Instrument<'a> {
 impl Row<'_> {
     pub(super) fn instrument(&self) -> Instrument<'_> {
         match &self.values {
-            Values::Table(row) => row.symbol.clone().map_or(Instrument::OfFile, Instrument::Cell),
-            Values::Stream(ticker) => Instrument::Venue(&ticker.instrument),
+            Values::Table(record) => record.row.symbol.clone().map_or(Instrument::OfFile, Instrument::Cell),
+            Values::Stream(message) => Instrument::Venue(message.instrument()),
         }
     }
 
-    /// Converts the row to a quote of this symbol. Its time is set when it is played.
-    pub(super) fn quote(self, symbol: Symbol) -> Result<Quote, Rejection> {
+    /// Converts the row to a quote or trade of this symbol. Its time is set when it is played.
+    ///
+    /// The ids of trades get the number of the pass, from the second one on. Otherwise a recording that is played again would have only
+    /// repeated trades.
+    pub(super) fn quote(self, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
+        let in_pass = |id: SmolStr| if pass == 0 { id } else { format_smolstr!("{id}#{}", pass + 1) };
         match self.values {
-            // A recorded id would make the second pass of a repeated recording a duplicate.
-            Values::Table(row) => Quote::new(QuoteFields { id: None, mark: None, ..row.quote_fields(symbol)? }),
-            Values::Stream(ticker) => Quote::new(QuoteFields {
-                bid: ticker.bid,
-                ask: ticker.ask,
-                bid_size: ticker.bid_size,
-                ask_size: ticker.ask_size,
-                ..QuoteFields::new(symbol)
-            }),
+            Values::Table(TableRecord { row, trade, .. }) => {
+                // The recorded id of a quote would make its second pass a duplicate.
+                let fields = QuoteFields { id: None, mark: None, ..row.quote_fields(symbol)? };
+                match trade {
+                    Some(trade) => Quote::new_trade(fields, trade.id.map(in_pass), trade.terms),
+                    None => Quote::new(fields),
+                }
+            }
+            Values::Stream(VenueMessage::Quote(ticker)) => ticker.record(QuoteFields::new(symbol)),
+            Values::Stream(VenueMessage::Trade(mut trade)) => {
+                trade.id = in_pass(trade.id);
+                trade.record(QuoteFields::new(symbol))
+            }
         }
     }
 }
@@ -117,7 +128,7 @@ impl Reader {
         }
     }
 
-    /// Whether one of the next messages has a quote, even one that cannot be played because no time is known.
+    /// Whether one of the next messages has a quote or a trade, even one that cannot be played because no time is known.
     pub(super) fn finds_quote(&mut self, messages: u64) -> bool {
         let Parser::Stream(parser) = &mut self.parser else { return false };
         for _ in 0..messages {
@@ -152,19 +163,17 @@ impl Parser {
         }
         match self {
             Self::Table(table) => {
-                let row = table.parse(line.bytes).map_err(|rejection| rejection.to_string())?;
-                // A row of units or dashes has neither a time nor a number.
-                let row = row.filter(|row| row.time.is_some() || row.numbers.iter().any(Option::is_some));
-                if table.has_symbols() && row.as_ref().is_some_and(|row| row.symbol.is_none()) {
+                let record = table.parse_record(line.bytes).map_err(|rejection| rejection.to_string())?;
+                let Some(record) = record.filter(has_content) else { return Ok(None) };
+                if table.has_symbols() && record.row.symbol.is_none() {
                     return Err("the cell of the symbol is empty".to_owned());
                 }
-                let Some(row) = row else { return Ok(None) };
                 if !line.ended
-                    && let Some(problem) = cut_price(table, line.bytes, &row)
+                    && let Some(problem) = cut_price(table, line.bytes, &record.row)
                 {
                     return Err(problem);
                 }
-                table_row(row).map(Some)
+                table_row(table, record).map(Some)
             }
             Self::Stream(parser) => {
                 let quote = parser.parse(line.bytes).map_err(|error| error.to_string())?;
@@ -174,9 +183,16 @@ impl Parser {
     }
 }
 
-fn stream_row(StreamQuote { received_ns, ticker }: StreamQuote<'_>) -> Row<'_> {
-    let venue_ns = ticker.venue_ns.unwrap_or(received_ns);
-    Row { received_ns, venue_ns, is_time_of_day: false, values: Values::Stream(ticker) }
+/// A row of units or dashes has neither a time nor a number. Neither has a cancellation, which must be reported then.
+fn has_content(TableRecord { row, trade, .. }: &TableRecord) -> bool {
+    let is_cancellation = trade.as_ref().is_some_and(|trade| trade.terms.action == TradeAction::Cancel);
+    row.time.is_some() || row.numbers.iter().any(Option::is_some) || is_cancellation
+}
+
+fn stream_row(StreamQuote { received_ns, message }: StreamQuote<'_>) -> Row<'_> {
+    let venue_ns = message.venue_ns().unwrap_or(received_ns);
+    let trade = if let VenueMessage::Trade(trade) = &message { Some(trade.stream) } else { None };
+    Row { received_ns, venue_ns, is_time_of_day: false, trade, values: Values::Stream(message) }
 }
 
 /// The problem of a line without a line end whose last price seems to be cut, because its file is still being written.
@@ -200,13 +216,15 @@ fn cut_price(table: &mut Table, line: &[u8], row: &TableRow) -> Option<String> {
     ))
 }
 
-fn table_row(row: TableRow) -> Result<Row<'static>, String> {
-    let Some(time) = row.time else {
+fn table_row(table: &Table, record: TableRecord) -> Result<Row<'static>, String> {
+    let Some(time) = record.row.time else {
         return Err("the row has no time; tickwire publish sends quotes without times".to_owned());
     };
     let is_time_of_day = matches!(time, RowTime::OfDay(_));
     let time_ns = time.nanoseconds();
-    Ok(Row { received_ns: time_ns, venue_ns: time_ns, is_time_of_day, values: Values::Table(row) })
+    let stream = if table.has_aggregated_trades() { TradeStream::Aggregated } else { TradeStream::Single };
+    let trade = record.trade.as_ref().map(|_| stream);
+    Ok(Row { received_ns: time_ns, venue_ns: time_ns, is_time_of_day, trade, values: Values::Table(record) })
 }
 
 #[cfg(test)]
@@ -228,7 +246,7 @@ mod tests {
     fn quote_csv_keeps_digits_and_sub_millisecond_times() {
         let row = parsed("42.4312,1290.33,1290.660", true).unwrap().unwrap();
         assert_eq!((row.received_ns, row.is_time_of_day), (42_431_200, true));
-        let quote = row.quote("A".parse().unwrap()).unwrap();
+        let quote = row.quote("A".parse().unwrap(), 0).unwrap();
         let sides = quote.sides().unwrap();
         assert_eq!(
             (sides.bid.unwrap().to_string(), sides.ask.unwrap().to_string()),

@@ -119,6 +119,11 @@ impl Recording {
     pub(super) fn has_one_instrument(&self) -> bool {
         matches!(&self.layout, Layout::Table(table) if !table.has_symbols())
     }
+
+    /// Whether the file is a table of trades.
+    pub(super) fn has_only_trades(&self) -> bool {
+        matches!(&self.layout, Layout::Table(table) if table.has_only_trades())
+    }
 }
 
 /// What the user said about tables.
@@ -282,7 +287,7 @@ fn reason_without_quotes(first_lines: &[Vec<u8>]) -> String {
     match first_lines.iter().any(is_own) {
         true => "its messages are quotes in the format of POST /v1/quotes; send them with tickwire publish --file"
             .to_owned(),
-        false => "its messages have no best bid and ask: expected bookTicker messages of Binance".to_owned(),
+        false => "its messages have no best bid and ask, and no trades: expected bookTicker, trade or aggTrade messages of Binance".to_owned(),
     }
 }
 
@@ -351,11 +356,11 @@ mod tests {
     fn messages_without_receive_times_are_a_recording_if_there_is_a_quote() {
         let folder = tempfile::tempdir().unwrap();
         let quote = r#"{"e":"bookTicker","u":1,"s":"X","b":"1","B":"2","a":"3","A":"4","T":1723161257465}"#;
-        let trade = r#"{"e":"trade","s":"X","p":"1"}"#;
+        let depth = r#"{"e":"depthUpdate","s":"X"}"#;
         for (name, content, expected) in [
-            ("raw.jsonl", format!("{trade}\n{quote}\n"), "lines"),
-            ("list.json", format!("[{trade},{quote}]"), "values"),
-            ("spread.json", format!("[\n  {trade},\n  {quote}\n]\n"), "values"),
+            ("raw.jsonl", format!("{depth}\n{quote}\n"), "lines"),
+            ("list.json", format!("[{depth},{quote}]"), "values"),
+            ("spread.json", format!("[\n  {depth},\n  {quote}\n]\n"), "values"),
             ("wscat.txt", format!("Connected (press CTRL+C to quit)\n< {quote}\n"), "lines"),
         ] {
             let path = folder.path().join(name);
@@ -363,8 +368,8 @@ mod tests {
             let recording = examine(&path, TableOptions::default()).unwrap_or_else(|error| panic!("{error}"));
             assert_eq!(layout(&recording), expected, "{name}");
         }
-        let path = folder.path().join("trades.jsonl");
-        std::fs::write(&path, format!("{trade}\n")).unwrap();
+        let path = folder.path().join("depth.jsonl");
+        std::fs::write(&path, format!("{depth}\n")).unwrap();
         let error = examine(&path, TableOptions::default()).unwrap_err().to_string();
         assert!(error.contains("no best bid and ask"), "{error}");
     }
@@ -434,7 +439,7 @@ mod tests {
         let okx = r#"{"arg": {"channel": "tickers", "instId": "BTC-USDT"}, "data": [{"instType": "SPOT", "instId": "BTC-USDT", "last": "9999.99", "lastSz": "0.1", "askPx": "9999.99", "askSz": "11", "bidPx": "8888.88", "bidSz": "5", "ts": "1597026383085"}]}"#;
         let own = r#"{"symbol":"EURUSD","bid":1.1,"ask":1.2,"ts":1704153601000}"#;
         for (content, reason) in [
-            (format!("{okx}\n{okx}\n"), "expected bookTicker messages of Binance"),
+            (format!("{okx}\n{okx}\n"), "expected bookTicker, trade or aggTrade messages of Binance"),
             (format!("{own}\n{own}\n"), "send them with tickwire publish --file"),
             (format!("[{own},{own}]\n"), "send them with tickwire publish --file"),
         ] {
@@ -448,9 +453,9 @@ mod tests {
     fn search_for_a_quote_reads_a_limited_number_of_bytes() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("x.jsonl");
-        let trade = r#"{"e":"trade","s":"X","p":"1"}"#;
+        let depth = r#"{"e":"depthUpdate","s":"X"}"#;
         let quote = r#"{"e":"bookTicker","u":1,"s":"X","b":"1","B":"2","a":"3","A":"4","T":1723161257465}"#;
-        std::fs::write(&path, format!("{}{quote}\n", format!("{trade}\n").repeat(100))).unwrap();
+        std::fs::write(&path, format!("{}{quote}\n", format!("{depth}\n").repeat(100))).unwrap();
         let recording = examine(&path, TableOptions::default()).unwrap();
         assert!(has_quote(&recording, 10_000).unwrap());
         assert!(!has_quote(&recording, 1_000).unwrap());

@@ -17,7 +17,8 @@ use tickwire_quotes::{
     parse_ts,
 };
 
-use crate::book_ticker::{self, BookTicker, BookTickerError};
+use crate::book_ticker::{self, MessageError};
+use crate::venue_message::VenueMessage;
 
 /// The reason why a record is invalid.
 #[derive(Debug, thiserror::Error)]
@@ -33,15 +34,15 @@ pub(super) enum StreamError {
     )]
     NoTime,
     #[error(transparent)]
-    Message(#[from] BookTickerError),
+    Message(#[from] MessageError),
 }
 
-/// A recorded quote.
+/// A recorded quote or trade.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct StreamQuote<'a> {
     /// The receive time in nanoseconds since the Unix epoch, or the venue's time if none was recorded.
     pub(super) received_ns: i64,
-    pub(super) ticker: BookTicker<'a>,
+    pub(super) message: VenueMessage<'a>,
 }
 
 /// Parses the records of a stream in order.
@@ -73,15 +74,11 @@ enum Prefix {
 }
 
 impl StreamParser {
-    /// Parses a record. `None` for notes of the recorder and for complete messages that are not a best bid and ask.
+    /// Parses a record. `None` for notes of the recorder and for complete messages that are neither quotes nor trades.
     pub(super) fn parse<'a>(&mut self, record: &'a [u8]) -> Result<Option<StreamQuote<'a>>, StreamError> {
         let record = record.trim_ascii();
         let Some(start) = memchr::memchr(b'{', record) else {
-            return if record.is_empty() || is_note(record) {
-                Ok(None)
-            } else {
-                Err(BookTickerError::NotAnObject.into())
-            };
+            return if record.is_empty() || is_note(record) { Ok(None) } else { Err(MessageError::NotAnObject.into()) };
         };
         let prefix = match &record[..start] {
             coloured if coloured.contains(&ESCAPE) => prefix(&without_colours(coloured), self.has_offsets())?,
@@ -102,7 +99,7 @@ impl StreamParser {
             Cow::Owned(message) => find_quote(&message, 0)?.map(Found::into_owned),
         };
         let outer = if let Prefix::Received(time) = prefix { Some(time) } else { None };
-        let Some(Found { received_ns, ticker }) = found else {
+        let Some(Found { received_ns, message }) = found else {
             if outer.is_none() {
                 self.venue_clock_ns = event_time(&record[start..]).or(self.venue_clock_ns);
             }
@@ -111,11 +108,14 @@ impl StreamParser {
         let received_ns = match outer.or(received_ns) {
             Some(time) => time,
             None => {
-                self.venue_clock_ns = ticker.venue_ns.or(self.venue_clock_ns);
+                // A trade is sent some time after it was made.
+                let is_trade = matches!(message, VenueMessage::Trade(_));
+                let sent_ns = is_trade.then(|| event_time(&record[start..])).flatten();
+                self.venue_clock_ns = sent_ns.or(message.venue_ns()).or(self.venue_clock_ns);
                 self.venue_clock_ns.ok_or(StreamError::NoTime)?
             }
         };
-        Ok(Some(StreamQuote { received_ns, ticker }))
+        Ok(Some(StreamQuote { received_ns, message }))
     }
 
     /// Whether the receive times are nanoseconds since the start of the recording.
@@ -247,18 +247,18 @@ fn unquoted(message: &[u8]) -> Cow<'_, [u8]> {
 struct Found<'a> {
     /// The receive time from a wrapper around the message.
     received_ns: Option<i64>,
-    ticker: BookTicker<'a>,
+    message: VenueMessage<'a>,
 }
 
 impl Found<'_> {
     fn into_owned(self) -> Found<'static> {
-        Found { received_ns: self.received_ns, ticker: self.ticker.into_owned() }
+        Found { received_ns: self.received_ns, message: self.message.into_owned() }
     }
 }
 
-/// Finds the quote in a message, or in the message that a wrapper has in it.
-fn find_quote(message: &[u8], depth: usize) -> Result<Option<Found<'_>>, BookTickerError> {
-    let has_quote = || book_ticker::is_candidate(message) || is_escaped(message);
+/// Finds the quote or trade in a message, or in the message that a wrapper has in it.
+fn find_quote(message: &[u8], depth: usize) -> Result<Option<Found<'_>>, MessageError> {
+    let has_quote = || VenueMessage::is_candidate(message) || is_escaped(message);
     let is_plain = message.starts_with(b"{\"stream\":") || !has_quote();
     if !is_plain
         && depth < WRAPPERS_MAX
@@ -270,14 +270,13 @@ fn find_quote(message: &[u8], depth: usize) -> Result<Option<Found<'_>>, BookTic
         };
         return Ok(found.map(|found| Found { received_ns: found.received_ns.or(time), ..found }));
     }
-    let ticker = book_ticker::parse(message)?;
-    Ok(ticker.map(|ticker| Found { received_ns: None, ticker }))
+    Ok(VenueMessage::parse(message)?.map(|message| Found { received_ns: None, message }))
 }
 
-/// Whether there may be a quote in a string of the message.
+/// Whether there may be a quote or a trade in a string of the message.
 fn is_escaped(message: &[u8]) -> bool {
     let has = |text: &[u8]| memmem::find(message, text).is_some();
-    has(b"bookTicker\\\"") || (has(b"\\\"B\\\":") && has(b"\\\"A\\\":"))
+    has(b"bookTicker\\\"") || (has(b"\\\"B\\\":") && has(b"\\\"A\\\":")) || (has(b"rade\\\"") && has(b"\\\"e\\\":"))
 }
 
 /// Returns the message in a wrapper, and the time beside it. `None` if the object has no message in it.
@@ -318,8 +317,9 @@ mod tests {
     fn parsed(record: &str) -> Option<(i64, String)> {
         let quote =
             StreamParser::default().parse(record.as_bytes()).unwrap_or_else(|error| panic!("{record}: {error}"))?;
-        assert_eq!(quote.ticker.instrument, "X");
-        Some((quote.received_ns, quote.ticker.bid.unwrap().to_string()))
+        let VenueMessage::Quote(ticker) = quote.message else { panic!("{record} is a trade") };
+        assert_eq!(ticker.instrument, "X");
+        Some((quote.received_ns, ticker.bid.unwrap().to_string()))
     }
 
     #[test]
@@ -367,10 +367,26 @@ mod tests {
         }
         let mut parser = StreamParser::default();
         assert!(parser.parse(RAW.as_bytes()).unwrap_err().to_string().contains("the quote has no time"));
-        let trade = br#"{"e":"trade","E":1626992741070,"s":"X","p":"1"}"#;
-        assert_eq!(parser.parse(trade).unwrap(), None);
+        let depth = br#"{"e":"depthUpdate","E":1626992741070,"s":"X"}"#;
+        assert_eq!(parser.parse(depth).unwrap(), None);
         let quote = parser.parse(RAW.as_bytes()).unwrap().unwrap();
         assert_eq!(quote.received_ns, 1_626_992_741_070_000_000, "the last known time of the venue");
+    }
+
+    #[test]
+    fn trades_are_found_in_the_same_forms_as_quotes() {
+        let trade = r#"{"e":"aggTrade","E":1626992741070,"s":"X","a":7,"p":"1","q":"2","T":1626992741012}"#;
+        let quoted = serde_json::to_string(trade).unwrap();
+        for (record, received_ms) in [
+            (trade.to_owned(), 1_626_992_741_070),
+            (format!("1626992741.099: {trade}"), 1_626_992_741_099),
+            (format!(r#"{{"ts":1626992741099,"msg":{trade}}}"#), 1_626_992_741_099),
+            (format!(r#"{{"ts":1626992741099,"raw":{quoted}}}"#), 1_626_992_741_099),
+        ] {
+            let found = StreamParser::default().parse(record.as_bytes()).unwrap().expect(&record);
+            assert_eq!(found.received_ns, received_ms * 1_000_000, "{record}");
+            assert_eq!(found.message.venue_ns(), Some(1_626_992_741_012_000_000), "{record}");
+        }
     }
 
     #[test]

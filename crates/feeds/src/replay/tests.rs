@@ -6,6 +6,8 @@ use std::path::Path;
 
 use parking_lot::Mutex;
 
+mod trades;
+
 use super::*;
 use crate::fixtures::{TestSink, fixture, recorded_data};
 
@@ -32,16 +34,17 @@ struct Played {
 }
 
 impl Played {
+    /// The number of quotes, without trades.
     fn count_by_symbol(&self) -> BTreeMap<String, usize> {
         let mut counts = BTreeMap::new();
-        for quote in self.sink.taken() {
+        for quote in self.sink.taken().iter().filter(|quote| quote.trade().is_none()) {
             *counts.entry(quote.symbol().to_string()).or_default() += 1;
         }
         counts
     }
 
     fn bids(&self) -> Vec<String> {
-        self.sink.taken().iter().map(|quote| quote.sides().unwrap().bid.unwrap().to_string()).collect()
+        self.sink.taken().iter().filter_map(|quote| Some(quote.sides()?.bid.unwrap().to_string())).collect()
     }
 }
 
@@ -147,7 +150,8 @@ fn days_of_one_instrument_play_as_one_track() {
         both.iter().zip(&first).all(|(a, b)| a.at == b.at),
         "the earlier day plays first, whatever the order of the paths"
     );
-    assert!(both.windows(2).all(|pair| pair[0].at <= pair[1].at && pair[0].event <= pair[1].event));
+    assert!(both.windows(2).all(|pair| pair[0].at <= pair[1].at));
+    assert!(both.iter().filter(|tick| tick.quote.trade().is_none()).is_sorted_by_key(|tick| tick.event));
     assert!(both[first.len()].at - first[first.len() - 1].at <= Duration::from_secs(1));
 }
 
@@ -158,7 +162,7 @@ fn repeated_tracks_loop_separately_and_time_keeps_rising() {
     assert_eq!(looped.len(), 5_000, "a repeated track never ends");
     assert!(looped.windows(2).all(|pair| pair[0].at <= pair[1].at));
     let mut events: BTreeMap<&str, Vec<Duration>> = BTreeMap::new();
-    for tick in &looped {
+    for tick in looped.iter().filter(|tick| tick.quote.trade().is_none()) {
         events.entry(tick.quote.symbol().as_str()).or_default().push(tick.event);
     }
     for (symbol, events) in &events {
@@ -420,7 +424,7 @@ fn recorded_files_play_every_quote_in_order() {
         while let Some(tick) = timeline.next_tick() {
             assert!(tick.at >= previous, "{file} goes back");
             previous = tick.at;
-            seen += 1;
+            seen += usize::from(tick.quote.trade().is_none());
         }
         assert_eq!(seen, count, "{file}");
         assert_eq!(timeline.take_problems().total, 0, "{file}");
@@ -458,7 +462,8 @@ fn recorded_digits_are_kept() {
     ] {
         let config = ReplayConfig { csv_start: None, ..ReplayConfig::new(vec![data.join(file)]) };
         let texts = recorded_texts(&data.join(file));
-        let ticks = ticks(&config, usize::MAX);
+        let mut ticks = ticks(&config, usize::MAX);
+        ticks.retain(|tick| tick.quote.trade().is_none());
         assert_eq!(ticks.len(), texts.len(), "{file}");
         for (line, (tick, expected)) in ticks.iter().zip(&texts).enumerate() {
             let sides = tick.quote.sides().unwrap();

@@ -5,27 +5,21 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tickwire_quotes::{
     Symbol,
     text::{ReadError, Usage},
 };
 
 use crate::Tick;
+use crate::venue_trade::TradeStream;
 
+use super::clock::{PAUSE_SHORTENED, TrackClock};
 use super::naming::{SymbolMap, UnnamedSource};
 use super::reader::{Instrument, Reader, Row};
 use super::recording::{Layout, Recording};
 use super::{BadInput, Problem};
 
-/// The pause between two passes of a repeated track. It also prevents a busy loop for a file with a single line.
-const PASS_GAP: Duration = Duration::from_secs(1);
-/// The longest pause between two files, so that the playback does not wait for a night or a missing day.
-const FILE_GAP_MAX: Duration = Duration::from_secs(1);
-/// The longest pause within a file that is played. Exchanges close for at most eleven days, so a longer pause is an error in the data, such as
-/// one wrong date, or rows of two days that are mixed.
-const PAUSE_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
-/// What is left of a longer pause.
-const PAUSE_SHORTENED: Duration = Duration::from_secs(1);
 /// The most problems of a file that are reported. Further ones are only counted.
 const PROBLEMS_REPORTED_MAX: u64 = 20;
 /// The most names of instruments whose symbols a track remembers. A wrong file can have another name in each row.
@@ -44,6 +38,8 @@ pub(super) struct TrackOptions {
     pub(super) repeat: bool,
     pub(super) keep_times: bool,
     pub(super) bytes_read: Arc<AtomicU64>,
+    /// For each symbol the kind of its first trade, in any track. Trades of the other kind would double its volume.
+    pub(super) trade_streams: Arc<Mutex<HashMap<Symbol, TradeStream>>>,
     pub(super) usage: Usage,
 }
 
@@ -73,6 +69,8 @@ pub(super) struct Track {
     quotes_in_file: u64,
     /// Whether a shortened pause of the open file was reported.
     pause_reported: bool,
+    /// The first symbol of the open file whose trades were skipped, because they are of the other kind.
+    skipped_trades: Option<Symbol>,
     /// Whether a quote was skipped because it is before `csv_start`.
     skipped_start: bool,
     /// Whether the first CSV file ended before `csv_start`, so it is played from its first quote.
@@ -97,6 +95,7 @@ impl Track {
             problems_of_file: 0,
             quotes_in_file: 0,
             pause_reported: false,
+            skipped_trades: None,
             skipped_start: false,
             from_first_tick: false,
         })
@@ -163,11 +162,21 @@ impl Track {
         if self.pass == 0 && self.quotes_in_file == 0 && self.problems_of_file == 0 {
             let what = match self.recordings[self.file].layout {
                 Layout::Table(_) => "has no quotes",
-                _ => "has no best bid and ask; of recorded streams, the bookTicker messages of Binance are played",
+                _ => {
+                    "has no best bid and ask, and no trades; of recorded streams, Binance's bookTicker, trade and aggTrade are played"
+                }
             };
             let file = self.recordings[self.file].shown.clone();
             // This is not counted, because nothing in the file is wrong.
             problems.reported.push(Problem { file, line: 0, kind: BadInput::Skipped, what: what.to_owned() });
+        }
+        if let Some(symbol) = self.skipped_trades.take().filter(|_| self.pass == 0) {
+            let what = format!(
+                "{symbol} is recorded with single trades and with aggregated ones; only the kind that came first is played, because both \
+                 have the whole volume"
+            );
+            let file = self.recordings[self.file].shown.clone();
+            problems.reported.push(Problem { file, line: 0, kind: BadInput::Skipped, what });
         }
         if self.ticks_in_pass == 0 && self.skipped_start {
             // The whole file is before `csv_start`. Its quotes are played from the beginning, because otherwise there would be none.
@@ -238,16 +247,38 @@ impl Track {
             })?,
         };
         let Some(symbol) = symbol else { return Ok(None) };
+        if row.trade.is_some_and(|stream| !self.is_played(&symbol, stream)) {
+            self.skipped_trades.get_or_insert(symbol);
+            return Ok(None);
+        }
         let day = if row.is_time_of_day { self.recordings[self.file].name.day } else { 0 };
         let day_ns = day.saturating_mul(DAY_NS);
         let (received_ns, venue_ns) = (row.received_ns.saturating_add(day_ns), row.venue_ns.saturating_add(day_ns));
         let recorded_us = self.options.keep_times.then(|| self.recorded_us(&row)).transpose()?;
-        let mut quote = row.quote(symbol).map_err(|error| error.to_string())?;
+        // With its recorded time, a trade is the same in each pass.
+        let pass = if self.options.keep_times { 0 } else { self.pass };
+        let mut quote = row.quote(symbol, pass).map_err(|error| error.to_string())?;
         if let Some(ts) = recorded_us {
             quote = quote.with_ts(ts);
         }
-        let (at, event) = self.clock.advance(received_ns, venue_ns);
+        let is_only_trade = quote.trade().is_some() && quote.sides().is_none();
+        let (at, event) = match is_only_trade {
+            true => self.clock.advance_to_trade(received_ns, venue_ns),
+            false => self.clock.advance(received_ns, venue_ns),
+        };
         Ok(Some(Tick { at, event, quote }))
+    }
+
+    /// Whether the trades of a symbol are played from this kind of recording.
+    fn is_played(&self, symbol: &Symbol, stream: TradeStream) -> bool {
+        let mut streams = self.options.trade_streams.lock();
+        if let Some(first) = streams.get(symbol) {
+            return *first == stream;
+        }
+        if streams.len() < NAMES_MAX {
+            streams.insert(symbol.clone(), stream);
+        }
+        true
     }
 
     /// The venue's time in microseconds since the Unix epoch. Times without a zone are UTC, unless the venue has its own.
@@ -324,138 +355,6 @@ fn is_wanted(options: &TrackOptions, symbol: &Symbol) -> bool {
     options.only.is_empty() || options.only.contains(symbol)
 }
 
-/// Converts recorded times to offsets from the start of the playback.
-///
-/// The first tick of a pass has the offset zero in both times. This removes the difference between the clocks of the venue and the
-/// recorder, and keeps all intervals within a recording exact. Offsets never decrease, not even between files and passes.
-#[derive(Debug, Default)]
-struct TrackClock {
-    /// The offset of the newest tick, and the start of the next pass.
-    at: Duration,
-    event: Duration,
-    /// The recorded times of the newest tick in this pass.
-    previous: Option<Recorded>,
-    /// Whether the next tick is the first of another file.
-    crosses_file: bool,
-    /// The receive time from which the recording last went back by more than [`PAUSE_MAX`].
-    went_back_from: Option<i64>,
-    /// The recorded length of the newest pause, if it was shortened.
-    shortened: Option<Duration>,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Recorded {
-    received_ns: i64,
-    venue_ns: i64,
-}
-
-impl TrackClock {
-    fn cross_file(&mut self) {
-        self.crosses_file = true;
-    }
-
-    fn begin_pass(&mut self) {
-        self.at += PASS_GAP;
-        // The venue's clock may have run faster than the receiver's. Both offsets start from the same moment again, unless the event time
-        // would decrease.
-        self.event = self.at.max(self.event + Duration::from_micros(1));
-        self.previous = None;
-        self.went_back_from = None;
-        self.crosses_file = false;
-    }
-
-    fn advance(&mut self, received_ns: i64, venue_ns: i64) -> (Duration, Duration) {
-        let now = Recorded { received_ns, venue_ns };
-        let previous = self.previous.replace(now).unwrap_or(now);
-        let recorded = between(previous.received_ns, received_ns);
-        let waited = if std::mem::take(&mut self.crosses_file) {
-            recorded.min(FILE_GAP_MAX)
-        } else if recorded > PAUSE_MAX {
-            self.shortened = Some(recorded);
-            // If the rows of two days are mixed, each change to the later day continues where that day was left.
-            let left = self.went_back_from.map_or(PAUSE_SHORTENED, |left_ns| between(left_ns, received_ns));
-            left.min(PAUSE_SHORTENED)
-        } else {
-            recorded
-        };
-        if between(received_ns, previous.received_ns) > PAUSE_MAX {
-            self.went_back_from = Some(previous.received_ns);
-        }
-        let event = between(previous.venue_ns, venue_ns).saturating_sub(recorded - waited);
-        self.at += waited;
-        // The clock of the venue can be wrong alone.
-        self.event += if event > PAUSE_MAX { waited } else { event };
-        (self.at, self.event)
-    }
-}
-
-/// The time between two recorded moments. Zero if the recorded clock went back.
-fn between(from_ns: i64, to_ns: i64) -> Duration {
-    Duration::from_nanos(u64::try_from(to_ns.saturating_sub(from_ns)).unwrap_or(0))
-}
-
 fn nanos(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn ms(value: u64) -> Duration {
-        Duration::from_millis(value)
-    }
-
-    fn feed(clock: &mut TrackClock, received_ms: i64, venue_ms: i64) -> (Duration, Duration) {
-        clock.advance(received_ms * 1_000_000, venue_ms * 1_000_000)
-    }
-
-    #[test]
-    fn times_of_a_pass_start_at_zero_and_keep_their_distances() {
-        let mut clock = TrackClock::default();
-        assert_eq!(feed(&mut clock, 10_000, 11_200), (ms(0), ms(0)), "the difference of the clocks is removed");
-        assert_eq!(feed(&mut clock, 10_040, 11_205), (ms(40), ms(5)));
-        assert_eq!(feed(&mut clock, 10_030, 11_205), (ms(40), ms(5)), "offsets do not decrease if a clock goes back");
-    }
-
-    #[test]
-    fn time_rises_across_passes_and_files() {
-        let mut clock = TrackClock::default();
-        feed(&mut clock, 0, 0);
-        feed(&mut clock, 100, 5_000);
-        clock.begin_pass();
-        let (at, event) = feed(&mut clock, 0, 0);
-        assert_eq!(at, ms(1_100));
-        assert!(event > ms(5_000) && event < ms(5_001), "{event:?}");
-        clock.cross_file();
-        assert_eq!(
-            feed(&mut clock, 3_600_000, 3_600_000).0,
-            ms(2_100),
-            "a pause of one hour between two files becomes one second"
-        );
-        clock.begin_pass();
-        assert_eq!(feed(&mut clock, 0, 0).0, ms(3_100));
-    }
-
-    #[test]
-    fn pauses_of_markets_are_exact_and_impossible_ones_become_a_second() {
-        const DAY: i64 = 86_400_000;
-        let mut clock = TrackClock::default();
-        feed(&mut clock, 0, 0);
-        let holidays = ms(11 * 86_400_000);
-        assert_eq!(feed(&mut clock, 11 * DAY, 11 * DAY), (holidays, holidays));
-        assert_eq!(clock.shortened, None);
-        let later = holidays + ms(1_000);
-        assert_eq!(feed(&mut clock, 40 * DAY, 40 * DAY), (later, later));
-        assert_eq!(clock.shortened.take(), Some(ms(29 * 86_400_000)));
-        assert_eq!(feed(&mut clock, 11 * DAY + 5, 11 * DAY + 5), (later, later), "the wrong date was only in one row");
-        assert_eq!(feed(&mut clock, 11 * DAY + 15, 11 * DAY + 15), (later + ms(10), later + ms(10)));
-        let mixed = later + ms(30);
-        assert_eq!(feed(&mut clock, 40 * DAY + 20, 40 * DAY + 20), (mixed, mixed), "mixed days keep their pace");
-        assert_eq!(
-            feed(&mut clock, 40 * DAY + 30, 400 * DAY),
-            (mixed + ms(10), mixed + ms(10)),
-            "only the venue is wrong"
-        );
-    }
 }
