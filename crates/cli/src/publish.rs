@@ -18,7 +18,7 @@ use crate::{
     output,
     remote::{self, CaArg, HttpPublisher, KeyArg, RejectedQuote, Url},
 };
-use input::{Batch, Format, InputQuote, ReadOptions};
+use input::{Batch, Form, Format, InputQuote, ReadOptions};
 
 /// Largest number of rejections that are listed. More are only counted.
 const REPORTED_MAX: usize = 1000;
@@ -26,11 +26,13 @@ const REPORTED_MAX: usize = 1000;
 /// How long to retry if the server is at capacity. After that, the remaining quotes count as rejected.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Publish quotes from the command line, a file, or standard input (NDJSON)
+/// Publish quotes and trades from the command line, a file, or standard input (NDJSON)
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tickwire publish EURUSD --bid 1.0842 --ask 1.0843
   tickwire publish BTCUSDT --last 61250.10 --last-size 0.5
+  tickwire publish BTCUSDT --trade 4711 --last 61250.10 --last-size 0.5 --side buy
+  tickwire publish BTCUSDT --trade 4711 --action cancel
   tickwire publish --file quotes.csv
   tickwire publish EURUSD --file ticks.csv                     the file names no symbol
   tickwire publish EURUSD --file ticks.txt --columns time,bid,ask
@@ -38,6 +40,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
   tickwire publish --url https://quotes.example --key \"$KEY\" --file quotes.ndjson --json
 
 Fields of a quote: symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, publisher, pseq.
+A trade also has: trade, side, effect, action.
 The exit code is 1 if a quote was rejected, or if there was none.")]
 pub(crate) struct Args {
     /// The symbol of a single quote, or of a file that names none
@@ -96,6 +99,18 @@ struct QuoteArgs {
     /// An id for the quote. If it is published again with the same id, it counts as a duplicate
     #[arg(long, requires = "symbol")]
     id: Option<String>,
+    /// Publish a trade with this id, which counts in the volume. Write true if the venue has no ids
+    #[arg(long, value_name = "ID", requires = "symbol")]
+    trade: Option<String>,
+    /// The side that started the trade: buy or sell
+    #[arg(long, requires = "trade")]
+    side: Option<String>,
+    /// The figures in which the trade counts: all, volume or none
+    #[arg(long, requires = "trade")]
+    effect: Option<String>,
+    /// What to do with the trade: new, correct or cancel
+    #[arg(long, requires = "trade")]
+    action: Option<String>,
 }
 
 impl QuoteArgs {
@@ -105,7 +120,7 @@ impl QuoteArgs {
     }
 
     fn quote(&self, symbol: &str) -> Result<Value, Failure> {
-        if self.bid.is_none() && self.ask.is_none() && self.last.is_none() {
+        if self.bid.is_none() && self.ask.is_none() && self.last.is_none() && self.action.is_none() {
             return Err(Failure::usage(format!(
                 "{symbol} has no price; add --bid and --ask, or --last, for example --bid 1.0842 --ask 1.0843, or --file - to read standard input"
             )));
@@ -119,6 +134,10 @@ impl QuoteArgs {
             ("last", &self.last),
             ("last_size", &self.last_size),
             ("id", &self.id),
+            ("trade", &self.trade),
+            ("side", &self.side),
+            ("effect", &self.effect),
+            ("action", &self.action),
         ];
         for (name, value) in fields {
             if let Some(value) = value {
@@ -153,7 +172,7 @@ fn source(args: &Args) -> Result<input::Source, Failure> {
     if let (Some(symbol), None) = (&args.symbol, &args.file) {
         let text = args.numbers.quote(symbol)?.to_string();
         let is_crossed = args.numbers.is_crossed();
-        return Ok(input::Source::one(InputQuote { location: symbol.clone(), text, is_row: false, is_crossed }));
+        return Ok(input::Source::one(InputQuote { location: symbol.clone(), text, form: Form::Json, is_crossed }));
     }
     if args.file.is_some() && args.numbers != QuoteArgs::default() {
         return Err(Failure::usage("prices and other values are in the file; leave out the flags of a single quote"));

@@ -28,7 +28,7 @@ const REPORTED_MAX: usize = 100;
 /// Largest number of sources that an error names.
 const SOURCES_SHOWN_MAX: usize = 30;
 
-/// Publish recorded quotes at their recorded speed
+/// Publish recorded quotes and trades at their recorded speed
 ///
 /// PATH is a table of quotes or trades, or a recorded Binance stream, also in a gzip or zip file, or a folder of such files. All recordings
 /// start together, and the days of one instrument play one after the other. The times of the quotes are shifted to now, unless --keep-times is set.
@@ -65,7 +65,7 @@ pub(crate) struct Args {
     /// Publish a recording under another symbol, such as oanda-eurusd=EUR/USD; may be repeated
     #[arg(long = "map", value_name = "SOURCE=SYMBOL", value_parser = parse_mapping)]
     mappings: Vec<(String, Symbol)>,
-    /// The columns of a table that does not name them, such as time,bid,ask or time,last,last_size. - skips a column. Settings can follow:
+    /// The columns of a table that does not name them, such as time,bid,ask or time,price,size. - skips a column. Settings can follow:
     /// decimal=comma, date=dmy, zone=+02:00, scale=10000, time=days
     #[arg(long, value_name = "NAMES", allow_hyphen_values = true)]
     columns: Option<Columns>,

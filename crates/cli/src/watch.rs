@@ -1,5 +1,6 @@
 //! `tickwire watch`
 
+mod columns;
 mod lines;
 mod screen;
 mod table;
@@ -21,6 +22,7 @@ use crate::{
 #[command(after_help = "Examples:
   tickwire watch EURUSD GBPUSD                     a table; q quits
   tickwire watch ticker:BTCUSDT --max-rate 250ms   at most four updates per second
+  tickwire watch trades:BTCUSDT --json             every trade
   tickwire watch EURUSD --json | jq -r .payload.bid
   tickwire watch EURUSD --count 10 --for 5s        stop at the first limit
   tickwire watch room:lobby --token \"$(tickwire token --sub alice)\"
@@ -60,6 +62,8 @@ enum TopicEvent {
     Ticker(Change),
     Joined(Payload),
     Channel(Event),
+    /// The last 24 hours of a ticker's symbol.
+    Statistics(Payload),
 }
 
 type EventStream = Pin<Box<dyn Stream<Item = (usize, TopicEvent)>>>;
@@ -77,9 +81,14 @@ pub(crate) async fn run(args: Args) -> Outcome {
     let feeds = future::try_join_all(joins).await?;
     let link = client.link();
     let limits = Limits { count: args.count, duration: args.duration };
-    let watched = WatchedTopics { topics, feed: stream::select_all(feeds), link: link.clone(), limits };
+    let mut watched = WatchedTopics { topics, feed: stream::select_all(feeds), link: link.clone(), limits };
     match open_screen(args.json, watched.topics.len()) {
-        Some(screen) => screen.show(watched).await?,
+        Some(screen) => {
+            let tickers = watched.topics.iter().enumerate();
+            let symbols = tickers.filter_map(|(index, topic)| Some((index, topic.strip_prefix("ticker:")?)));
+            watched.feed.extend(symbols.map(|(index, symbol)| follow_statistics(client.clone(), index, symbol)));
+            screen.show(watched).await?;
+        }
         None => lines::show(watched).await?,
     }
     let closed = match &*link.borrow() {
@@ -152,6 +161,22 @@ async fn join(client: &Client, index: usize, topic: &str, follow: Follow) -> Res
     let (reply, channel) = client.join(topic, Params::none()).await.map_err(Failure::failed)?;
     let first = stream::iter([(index, TopicEvent::Joined(reply))]);
     Ok(Box::pin(first.chain(channel.map(move |event| (index, TopicEvent::Channel(event))))))
+}
+
+/// The statistics of a symbol, which have its volume. If the server refuses them, the table has no volume.
+fn follow_statistics(client: Client, index: usize, symbol: &str) -> EventStream {
+    let topic = format!("stats:{symbol}");
+    let joined = stream::once(async move { client.join(&topic, Params::none()).await.ok() });
+    let payloads = joined.filter_map(future::ready).flat_map(|(reply, channel)| {
+        let later = channel.filter_map(|event| {
+            future::ready(match event {
+                Event::Message { payload, .. } | Event::Rejoined(payload) => Some(payload),
+                Event::Interrupted(_) | Event::Ended => None,
+            })
+        });
+        stream::iter([reply]).chain(later)
+    });
+    Box::pin(payloads.map(move |payload| (index, TopicEvent::Statistics(payload))))
 }
 
 /// Describes a change of the connection to the user.

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use tickwire_proto::v1::{self, PublishRequest, PublishResponse};
-use tickwire_quotes::{Decimal, Quote};
+use tickwire_quotes::{Decimal, Quote, TradeEffect, TradeSide};
 
 use crate::remote::{PublishResult, RejectedQuote};
 
@@ -27,7 +27,23 @@ pub(crate) fn quote_json(quote: &Quote) -> Value {
     if let Some(ts) = quote.ts() {
         object["ts"] = json!(ts);
     }
+    for (name, text) in ["trade", "side", "effect", "action"].into_iter().zip(trade_texts(quote)) {
+        if !text.is_empty() {
+            object[name] = json!(text);
+        }
+    }
     object
+}
+
+/// `trade`, `side`, `effect` and `action`. All are empty for a quote.
+fn trade_texts(quote: &Quote) -> [&str; 4] {
+    let Some(terms) = quote.trade() else { return [""; 4] };
+    [
+        quote.id().map_or("true", |id| id.as_str()),
+        terms.side.map_or("", TradeSide::as_str),
+        terms.effect.map_or("", TradeEffect::as_str),
+        terms.action.as_str(),
+    ]
 }
 
 /// Quotes as a gRPC message.
@@ -38,6 +54,7 @@ pub(crate) fn publish_request(quotes: &[Quote]) -> PublishRequest {
 fn quote(quote: &Quote) -> v1::Quote {
     let text = |value: Option<Decimal>| value.map(|value| value.to_string()).unwrap_or_default();
     let sides = quote.sides().copied().unwrap_or_default();
+    let [trade, side, effect, action] = trade_texts(quote).map(str::to_owned);
     v1::Quote {
         symbol: quote.symbol().as_str().to_owned(),
         bid: text(sides.bid),
@@ -47,6 +64,10 @@ fn quote(quote: &Quote) -> v1::Quote {
         last: text(quote.last().map(|last| last.price)),
         last_size: text(quote.last().and_then(|last| last.size)),
         ts: quote.ts().unwrap_or_default(),
+        trade,
+        side,
+        effect,
+        action,
         ..v1::Quote::default()
     }
 }
@@ -81,5 +102,15 @@ mod tests {
         assert_eq!(quote_json(&quote).to_string(), expected);
         let message = &publish_request(&[quote]).quotes[0];
         assert_eq!((message.bid.as_str(), message.ask.as_str(), message.ts), ("1.10840", "", 1_700_000_000_000_000));
+    }
+
+    #[test]
+    fn trade_keeps_its_id_and_terms() {
+        let json = r#"{"symbol":"A","last":"1.10","trade":"7","side":"sell","effect":"volume","action":"correct"}"#;
+        let batch = tickwire_quotes::decode::decode_json(json.as_bytes(), 1).unwrap();
+        let trade = batch.quotes().next().unwrap();
+        assert_eq!(quote_json(trade).to_string(), json);
+        let v1::Quote { trade, side, effect, action, .. } = quote(trade);
+        assert_eq!([trade, side, effect, action], ["7", "sell", "volume", "correct"]);
     }
 }

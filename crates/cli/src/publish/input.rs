@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use tickwire_quotes::{
-    table::{CSV_HEADER, Columns, FIRST_LINES, Table},
+    table::{CSV_HEADER, CSV_TRADE_COLUMNS, Columns, FIRST_LINES, Table},
     text::{ReadError, Text},
 };
 use tokio::sync::mpsc;
@@ -56,10 +56,20 @@ pub(super) struct InputQuote {
     /// Where it was read, for messages.
     pub(super) location: String,
     pub(super) text: String,
-    /// Whether the text is a row of a table with [`CSV_HEADER`]. Otherwise it is a JSON object on one line.
-    pub(super) is_row: bool,
+    pub(super) form: Form,
     /// Whether the bid is above the ask.
     pub(super) is_crossed: bool,
+}
+
+/// The form of the text of a quote.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Form {
+    /// An object on one line.
+    Json,
+    /// A row of a table with [`CSV_HEADER`].
+    Row,
+    /// A row that also has the cells of [`CSV_TRADE_COLUMNS`].
+    TradeRow,
 }
 
 /// What a reader finds.
@@ -91,7 +101,7 @@ pub(super) struct Batch {
 
 impl Batch {
     fn has_rows(&self) -> bool {
-        self.items.first().is_some_and(|item| item.is_row)
+        self.items.first().is_some_and(|item| item.form != Form::Json)
     }
 
     pub(super) fn content_type(&self) -> ContentType {
@@ -99,8 +109,10 @@ impl Batch {
     }
 
     pub(super) fn body(&self) -> Bytes {
-        let header = self.has_rows().then_some(CSV_HEADER);
-        let lines: Vec<&str> = header.into_iter().chain(self.items.iter().map(|item| item.text.as_str())).collect();
+        let has_trades = self.items.iter().any(|item| item.form == Form::TradeRow);
+        let header = self.has_rows().then(|| [CSV_HEADER, if has_trades { CSV_TRADE_COLUMNS } else { "" }].concat());
+        let lines: Vec<&str> =
+            header.as_deref().into_iter().chain(self.items.iter().map(|item| item.text.as_str())).collect();
         Bytes::from(lines.join("\n"))
     }
 
@@ -299,6 +311,17 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn only_requests_with_trades_have_their_columns() {
+        let header = "symbol,bid,last,last_size,trade,side\n";
+        for (row, expected) in [
+            ("A,1,,,,", format!("{CSV_HEADER}\nA,1,,,,,,,,,")),
+            ("A,,1.5,2,7,S", format!("{CSV_HEADER},trade,side,effect,action\nA,,,,,1.5,2,,,,,7,sell,,new")),
+        ] {
+            assert_eq!(batches(&format!("{header}{row}\n"), ReadOptions::default()).await[0].body(), expected);
+        }
+    }
+
+    #[tokio::test]
     async fn long_input_is_divided_into_requests() {
         let text = "{\"bid\": 1.0}\n".repeat(BATCH_ITEMS + 1);
         let batches = batches(&text, ReadOptions::default()).await;
@@ -350,7 +373,7 @@ mod tests {
         let item = |text: &str| InputQuote {
             location: text.to_owned(),
             text: text.to_owned(),
-            is_row: false,
+            form: Form::Json,
             is_crossed: false,
         };
         let mut batch = Batch { items: vec![item("a"), item("b"), item("c")], ..Batch::default() };

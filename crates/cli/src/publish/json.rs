@@ -12,7 +12,7 @@ use tickwire_quotes::{
     text::{Text, is_padding},
 };
 
-use super::input::{Found, InputQuote, ReadOptions, Receiver, shown};
+use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown};
 use crate::failure::Failure;
 
 /// Largest quote. A longer text cannot be a quote, and is not read into memory.
@@ -30,7 +30,7 @@ pub(super) fn read(text: Text, options: &ReadOptions, receiver: &mut Receiver<'_
                     Some(symbol) => with_symbol(&text, symbol),
                     None => text,
                 };
-                Found::Quote(InputQuote { location, text, is_row: false, is_crossed })
+                Found::Quote(InputQuote { location, text, form: Form::Json, is_crossed })
             }
             Err(error) => Found::End(Failure::failed(format!("{}: {error}", shown(options)))),
         };

@@ -5,11 +5,11 @@ use std::{path::Path, sync::mpsc, time::Duration};
 use tickwire_feeds::replay::{Replay, ReplayConfig, SymbolMap};
 use tickwire_quotes::{
     Field, Rejection,
-    table::{FIRST_LINES, RowTime, Table, TableRow},
+    table::{FIRST_LINES, RowTime, Table, TableRecord, TableRow},
     text::{LINE_MAX, Lines, ReadError, Text},
 };
 
-use super::input::{Found, InputQuote, ReadOptions, Receiver, shown, text_name};
+use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown, text_name};
 use crate::failure::Failure;
 
 /// Largest number of lines that wait for the table.
@@ -96,12 +96,12 @@ fn read_lines(
         }
         let found = match parse(&mut table, &line.text) {
             Ok(None) => continue,
-            Ok(Some(row)) => {
-                if let Some(note) = lost_time(&row).filter(|_| !has_lost_time) {
+            Ok(Some(record)) => {
+                if let Some(note) = lost_time(&record.row).filter(|_| !has_lost_time) {
                     has_lost_time = true;
                     receiver(Found::Note(format!("{}: {note}", shown(options))));
                 }
-                Found::Quote(quote(location, &row, &symbol))
+                Found::Quote(quote(location, &record, &symbol))
             }
             Err(rejection) => {
                 Found::Unreadable { location, error: rejection.to_string(), code: rejection.code().to_owned() }
@@ -114,11 +114,11 @@ fn read_lines(
     Ok(())
 }
 
-fn parse(table: &mut Table, line: &[u8]) -> Result<Option<TableRow>, Rejection> {
+fn parse(table: &mut Table, line: &[u8]) -> Result<Option<TableRecord>, Rejection> {
     if line.len() > ROW_BYTES_MAX {
         return Err(Rejection::malformed(format!("the row is longer than {ROW_BYTES_MAX} bytes")));
     }
-    table.parse(line)
+    table.parse_record(line)
 }
 
 /// The first lines, which show the layout. A pipe may be slow, so it waits for more lines only a moment once there is a header with a row.
@@ -164,14 +164,15 @@ fn symbol_of_file(path: &Path) -> Option<String> {
     Some(symbol.to_string())
 }
 
-fn quote(location: String, row: &TableRow, symbol: &str) -> InputQuote {
+fn quote(location: String, record: &TableRecord, symbol: &str) -> InputQuote {
+    let row = &record.row;
     let mut text = Vec::new();
-    row.write_csv(row.symbol.as_deref().unwrap_or(symbol), &mut text);
+    record.write_csv(row.symbol.as_deref().unwrap_or(symbol), &mut text);
     let sides = row.number(Field::Bid).zip(row.number(Field::Ask));
     InputQuote {
         location,
         text: String::from_utf8_lossy(&text).into_owned(),
-        is_row: true,
+        form: if record.trade.is_some() { Form::TradeRow } else { Form::Row },
         is_crossed: sides.is_some_and(|(bid, ask)| bid > ask && !ask.is_zero()),
     }
 }

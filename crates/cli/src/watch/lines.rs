@@ -51,6 +51,7 @@ pub(super) async fn show(watched: WatchedTopics) -> Outcome {
 fn line(topic: &str, seen: TopicEvent) -> Option<String> {
     let (event, payload) = match seen {
         TopicEvent::Ticker(change) => ticker_line(topic, change)?,
+        TopicEvent::Statistics(_) => return None,
         TopicEvent::Joined(payload) => ("joined".to_owned(), text(&payload)),
         TopicEvent::Channel(Event::Message { event, payload }) => (event, text(&payload)),
         TopicEvent::Channel(Event::Rejoined(payload)) => ("joined".to_owned(), text(&payload)),

@@ -20,16 +20,15 @@ use tickwire_client::Link;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
-    WatchedTopics, describe,
-    table::{Direction, Price, Row, show_age},
+    WatchedTopics,
+    columns::{self, Column},
+    describe,
+    table::{Direction, Price, Row},
 };
 use crate::{failure::Outcome, output};
 
 /// Time between two frames.
 const FRAME: Duration = Duration::from_millis(50);
-
-/// The smallest width at which all columns are shown.
-const WIDE: u16 = 72;
 
 /// Largest height of the footer. The reason for a lost connection often needs two lines.
 const FOOTER_MAX: u16 = 2;
@@ -142,52 +141,37 @@ fn draw(frame: &mut Frame<'_>, rows: &[Row], link: &Link, palette: &Palette, now
     let [body, footer] =
         Layout::vertical([Constraint::Fill(1), Constraint::Length(footer_height(rows, link, frame.area()))])
             .areas(frame.area());
-    let wide = body.width >= WIDE;
-    let mut titles = vec!["SYMBOL", "BID", "ASK", "SPREAD", "STATE"];
-    let mut widths = vec![
-        Constraint::Fill(2),
-        Constraint::Fill(2),
-        Constraint::Fill(2),
-        Constraint::Length(9),
-        Constraint::Length(9),
-    ];
-    if wide {
-        titles.extend(["LAST", "AGE", "/s"]);
-        widths.extend([Constraint::Fill(2), Constraint::Length(7), Constraint::Length(6)]);
-    }
+    let columns = columns::fitting(rows, body.width, now);
     let right = |text: String| Cell::from(Text::from(text).alignment(Alignment::Right));
-    let header = titles.iter().map(|title| match *title {
-        "SYMBOL" | "STATE" => Cell::from(*title),
-        title => right(format!("{title} ")),
+    let header = columns.iter().map(|(column, _)| match column {
+        Column::Symbol | Column::State => Cell::from(column.title()),
+        _ => right(format!("{} ", column.title())),
     });
     let header = ratatui::widgets::Row::new(header).style(palette.style(Style::new().add_modifier(Modifier::DIM)));
     let visible = usize::from(body.height.saturating_sub(1));
     let lines = rows.iter().take(visible).map(|row| {
-        let mut cells = vec![
-            Cell::from(row.name.clone()),
-            Cell::from(palette.price(&row.bid, now)),
-            Cell::from(palette.price(&row.ask, now)),
-            right(format!("{} ", row.spread)),
-            Cell::from(row.state()),
-        ];
-        if wide {
-            cells.push(Cell::from(palette.price(&row.last, now)));
-            cells.push(right(row.age(now).map(show_age).unwrap_or_default()));
-            cells.push(right(format!("{:.1}", row.rate(now))));
-        }
+        let cells = columns.iter().map(|(column, _)| match (column, column.price(row)) {
+            (_, Some(price)) => Cell::from(palette.price(price, now)),
+            (Column::Symbol | Column::State, _) => Cell::from(column.text(row, now)),
+            _ => right(format!("{} ", column.text(row, now))),
+        });
         let style = if row.is_live() { Style::new() } else { Style::new().add_modifier(Modifier::DIM) };
         ratatui::widgets::Row::new(cells).style(palette.style(style))
     });
+    let widths = columns.iter().map(|&(column, width)| match column {
+        Column::Symbol | Column::Bid | Column::Ask | Column::Last => Constraint::Min(width),
+        _ => Constraint::Length(width),
+    });
     frame.render_widget(Table::new(lines, widths).header(header).column_spacing(1), body);
     frame.render_widget(Paragraph::new(status(rows, visible, link)).wrap(Wrap { trim: true }), footer);
-    draw_last_events(frame, &rows[..visible.min(rows.len())], body);
+    let rate = columns.last().filter(|(column, _)| *column == Column::Rate).map_or(0, |(_, width)| width + 1);
+    draw_last_events(frame, &rows[..visible.min(rows.len())], body, rate);
 }
 
-/// Draws the last event of topics other than tickers. It covers all columns except the name and, in a wide table, the rate.
-fn draw_last_events(frame: &mut Frame<'_>, rows: &[Row], body: Rect) {
+/// Draws the last event of topics other than tickers. It covers all columns except the name and the rate, which has this width.
+fn draw_last_events(frame: &mut Frame<'_>, rows: &[Row], body: Rect, rate: u16) {
     let name = rows.iter().map(|row| row.name.len()).max().unwrap_or_default().max(6) + 2;
     let name = u16::try_from(name).unwrap_or(u16::MAX).min(body.width);
-    let rate = if body.width >= WIDE { 7 } else { 0 };
     for (row, y) in rows.iter().zip(body.y + 1..).filter(|(row, _)| !row.last_event.is_empty()) {
         let area = Rect { x: body.x + name, y, width: (body.width - name).saturating_sub(rate), height: 1 };
         frame.render_widget(Clear, area);
@@ -238,22 +222,37 @@ mod tests {
         (0..4).map(|y| (0..width).map(|x| buffer[(x, y)].symbol()).collect::<String>()).collect()
     }
 
-    #[test]
-    fn row_shows_prices_and_state_at_any_width() {
-        let mut row = Row::new("ticker:EURUSD");
-        let json =
-            br#"{"quote":{"bid":"1.0842","ask":"1.0843","last":"1.08425"},"epoch":"a","seq":1,"status":"stale"}"#;
-        for change in Follower::default().apply(Event::Rejoined(Payload::Json(bytes::Bytes::from_static(json)))) {
+    fn row(symbol: &str, quote: &str) -> Row {
+        let mut row = Row::new(symbol);
+        let json = format!(r#"{{"quote":{quote},"epoch":"a","seq":1,"status":"stale"}}"#);
+        for change in Follower::default().apply(Event::Rejoined(Payload::Json(json.into()))) {
             row.apply(TopicEvent::Ticker(change), Instant::now());
         }
-        let rows = [row];
+        row
+    }
+
+    #[test]
+    fn row_shows_prices_and_state_at_any_width() {
+        let rows = [row("ticker:EURUSD", r#"{"bid":"1.0842","ask":"1.0843","last":"1.08425"}"#)];
         for width in [48, 100] {
             let lines = render(&rows, &Link::Up, width);
             assert!(lines[0].starts_with("SYMBOL") && lines[3].contains("q quits"), "{lines:?}");
-            for text in ["EURUSD", "1.0842", "1.0843", "0.0001", "stale"] {
+            for text in ["EURUSD", "1.0842", "1.0843", "1.08425", "stale"] {
                 assert!(lines[1].contains(text), "{text}: {lines:?}");
             }
-            assert_eq!(lines[1].contains("1.08425"), width >= WIDE);
+            assert_eq!(lines[1].contains("0.0001"), width == 100, "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn long_prices_and_the_volume_fit_into_80_columns() {
+        let mut row =
+            row("ticker:BTCUSDT", r#"{"bid":"61837.63000001","ask":"61837.64000002","last":"61837.65000003"}"#);
+        let statistics = br#"{"updates":0,"traded":{"trades":7,"volume":"1234.50000000"}}"#;
+        row.apply(TopicEvent::Statistics(Payload::Json(bytes::Bytes::from_static(statistics))), Instant::now());
+        let lines = render(&[row], &Link::Up, 80);
+        for text in ["BTCUSDT", "61837.63000001", "61837.64000002", "61837.65000003", "1234.5 "] {
+            assert!(lines[1].contains(text), "{text}: {lines:?}");
         }
     }
 

@@ -57,6 +57,8 @@ pub(super) struct Row {
     pub(super) ask: Price,
     pub(super) last: Price,
     pub(super) spread: String,
+    /// The volume of the last 24 hours.
+    pub(super) volume: String,
     /// The last event, for topics other than tickers.
     pub(super) last_event: String,
     pub(super) lost: u64,
@@ -79,6 +81,11 @@ impl Row {
     pub(super) fn apply(&mut self, seen: TopicEvent, now: Instant) -> bool {
         match seen {
             TopicEvent::Ticker(change) => return self.apply_change(change, now),
+            TopicEvent::Statistics(payload) => {
+                let statistics: serde_json::Value = serde_json::from_slice(payload.bytes()).unwrap_or_default();
+                self.volume = statistics["traded"]["volume"].as_str().map(show_volume).unwrap_or_default();
+                return false;
+            }
             TopicEvent::Joined(_) | TopicEvent::Channel(Event::Rejoined(_)) => self.interrupted = false,
             TopicEvent::Channel(Event::Message { event, payload }) => {
                 self.count_updates(1, now);
@@ -201,6 +208,17 @@ fn difference(a: Decimal, b: Decimal) -> String {
     if fraction.is_empty() { format!("{sign}{whole}") } else { format!("{sign}{whole}.{fraction}") }
 }
 
+/// Shortens a volume to the first digits. Those before the point all stay, and a volume below one keeps every digit.
+fn show_volume(volume: &str) -> String {
+    const DIGITS: usize = 8;
+    let (whole, fraction) = volume.split_once('.').unwrap_or((volume, ""));
+    let places = if whole == "0" { fraction.len() } else { DIGITS.saturating_sub(whole.len()) };
+    match fraction.get(..places).unwrap_or(fraction).trim_end_matches('0') {
+        "" => whole.to_owned(),
+        fraction => format!("{whole}.{fraction}"),
+    }
+}
+
 /// Formats an age for people.
 pub(super) fn show_age(age: Duration) -> String {
     match age.as_secs() {
@@ -239,6 +257,15 @@ mod tests {
             ("999999999999999999.000000000000000001", "1", "999999999999999998.000000000000000001"),
         ] {
             assert_eq!(difference(ask.parse().unwrap(), bid.parse().unwrap()), spread);
+        }
+    }
+
+    #[test]
+    fn volumes_keep_their_first_digits() {
+        for (volume, shown) in
+            [("1200", "1200"), ("41.50000000", "41.5"), ("123456.789", "123456.78"), ("0.000000001", "0.000000001")]
+        {
+            assert_eq!(show_volume(volume), shown);
         }
     }
 
