@@ -26,7 +26,10 @@ fuzz_target!(|data: &[u8]| {
             for (ours, (_, theirs)) in batch.quotes().zip(taken) {
                 assert_eq!(ours.symbol().as_str(), theirs.symbol);
                 assert_eq!(ours.ts().unwrap_or_default(), unix_us_of(theirs.ts));
-                assert_eq!(ours.id().map_or("", |id| id.as_str()), theirs.id);
+                match ours.trade() {
+                    None => assert_eq!(ours.id().map_or("", |id| id.as_str()), theirs.id),
+                    Some(_) => assert!(!theirs.trade.is_empty(), "a quote became a trade"),
+                }
                 assert_eq!(ours.mark().map_or("", |mark| mark.publisher.as_str()), theirs.publisher);
                 assert_eq!(ours.mark().map_or(0, |mark| mark.pseq), theirs.pseq);
             }

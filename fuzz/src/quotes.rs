@@ -5,7 +5,7 @@ use prost::Message as _;
 use serde_json::json;
 use tickwire_proto::v1 as pb;
 use tickwire_quotes::{
-    Batch, Decimal, Quote,
+    Batch, Decimal, Quote, TradeAction, TradeEffect, TradeSide,
     decode::{decode_csv, decode_json, decode_ndjson, decode_publish},
     unix_us_of,
 };
@@ -80,7 +80,8 @@ pub fn check_digits(quote: &Quote, data: &[u8]) {
 pub fn check_quote(quote: &Quote, csv: bool) {
     let symbol = quote.symbol().as_str();
     assert!((1..=64).contains(&symbol.len()) && symbol.bytes().all(|byte| byte.is_ascii_graphic()));
-    assert!(quote.sides().is_some() || quote.last().is_some(), "a quote must contain a price");
+    let is_cancellation = quote.trade().is_some_and(|terms| terms.action == TradeAction::Cancel);
+    assert!(quote.sides().is_some() || quote.last().is_some() || is_cancellation, "a quote must contain a price");
     assert!(quote.ts().is_none_or(|ts| (0..=Quote::TS_MAX).contains(&ts)));
     if quote.ts().is_some_and(|ts| unix_us_of(ts) != ts) {
         // A date in the first years after 1970. As a number, it would have another unit.
@@ -113,9 +114,22 @@ fn same(quote: &Quote, batch: Batch) {
     assert_eq!(format!("{quote:?}"), format!("{:?}", back[0]));
 }
 
+/// The fields of a trade as text, by name. A new trade is known by `id`, which keeps any text unchanged.
+fn trade_texts(quote: &Quote) -> Vec<(&'static str, String)> {
+    let Some(terms) = quote.trade() else { return Vec::new() };
+    let id = quote.id().filter(|_| terms.action != TradeAction::New);
+    let all = [
+        ("trade", Some(id.map_or("true", |id| id.as_str()))),
+        ("side", terms.side.map(TradeSide::as_str)),
+        ("effect", terms.effect.map(TradeEffect::as_str)),
+        ("action", Some(terms.action.as_str())),
+    ];
+    all.into_iter().filter_map(|(name, text)| Some((name, text?.to_owned()))).collect()
+}
+
 fn as_json(quote: &Quote) -> String {
     let mut object = json!({"symbol": quote.symbol().as_str()});
-    for (name, digits) in numbers(quote) {
+    for (name, digits) in [numbers(quote), trade_texts(quote)].concat() {
         object[name] = digits.into();
     }
     if let Some(ts) = quote.ts() {
@@ -133,7 +147,7 @@ fn as_json(quote: &Quote) -> String {
 
 fn as_csv(quote: &Quote) -> String {
     let (mut header, mut row) = ("symbol".to_owned(), quote.symbol().to_string());
-    for (name, digits) in numbers(quote) {
+    for (name, digits) in [numbers(quote), trade_texts(quote)].concat() {
         header = format!("{header},{name}");
         row = format!("{row},{digits}");
     }
@@ -150,13 +164,17 @@ fn as_protobuf(quote: &Quote) -> pb::Quote {
         pseq: quote.mark().map(|mark| mark.pseq).unwrap_or_default(),
         ..pb::Quote::default()
     };
-    for (name, digits) in numbers(quote) {
+    for (name, digits) in [numbers(quote), trade_texts(quote)].concat() {
         *match name {
             "bid" => &mut message.bid,
             "ask" => &mut message.ask,
             "bid_size" => &mut message.bid_size,
             "ask_size" => &mut message.ask_size,
             "last" => &mut message.last,
+            "trade" => &mut message.trade,
+            "side" => &mut message.side,
+            "effect" => &mut message.effect,
+            "action" => &mut message.action,
             _ => &mut message.last_size,
         } = digits;
     }
