@@ -5,6 +5,7 @@
 //!
 //! This crate has no runtime and no sockets, and knows nothing about owners or stamps.
 
+mod amount;
 mod bar;
 mod batch;
 mod decimal;
@@ -16,7 +17,9 @@ pub mod table;
 pub mod text;
 mod timestamp;
 mod trade;
+mod trade_bar;
 
+pub use amount::Amount;
 pub use bar::{Bar, Interval, IntervalError};
 pub use batch::{Batch, Rejected};
 pub use decimal::{Decimal, DecimalError, parse_whole};
@@ -25,6 +28,7 @@ pub use rejection::{Field, Rejection};
 pub use symbol::{Symbol, SymbolError, TICKER_PREFIX};
 pub use timestamp::{TimeUnit, parse_ts, unix_us_of};
 pub use trade::{TradeAction, TradeEffect, TradeSide, TradeTerms};
+pub use trade_bar::{AcceptedPeriod, TradeBar, TradeTotals};
 
 /// Parts that `tickwire-market` and `tickwire-feeds` share with this crate. Other programs have no use for them.
 pub mod internal {
