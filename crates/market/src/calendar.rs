@@ -93,19 +93,19 @@ impl fmt::Debug for Calendar {
 
 /// A name in which one `*` stands for any text.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Pattern {
+pub(crate) struct Pattern {
     before: String,
     /// `None`: the pattern is a single name.
     after: Option<String>,
 }
 
 impl Pattern {
-    fn new(text: &str) -> Self {
+    pub(crate) fn new(text: &str) -> Self {
         let (before, after) = text.split_once('*').map_or((text, None), |(before, after)| (before, Some(after)));
         Self { before: before.to_owned(), after: after.map(str::to_owned) }
     }
 
-    fn matches(&self, name: &str) -> bool {
+    pub(crate) fn matches(&self, name: &str) -> bool {
         match &self.after {
             None => name == self.before,
             Some(after) => name.strip_prefix(&self.before).is_some_and(|rest| rest.ends_with(after)),
@@ -113,7 +113,7 @@ impl Pattern {
     }
 
     /// Sorts specific patterns before general ones.
-    fn rank(&self) -> impl Ord + use<> {
+    pub(crate) fn rank(&self) -> impl Ord + use<> {
         let length = self.before.len() + self.after.as_ref().map_or(0, String::len);
         (self.after.is_some(), std::cmp::Reverse(length))
     }

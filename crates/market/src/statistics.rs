@@ -11,7 +11,7 @@ use crate::{Decimal, bars::Bar};
 
 pub use self::{
     reader::StatisticsReader,
-    wire::{decode_statistics, encode_statistics},
+    wire::{decode_statistics, decode_traded, encode_statistics, encode_traded},
 };
 
 /// Open, high, low and close of the mid price over the last 24 hours.

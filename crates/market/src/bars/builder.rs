@@ -1,14 +1,15 @@
-//! Builds bars from mid prices in event time. Pure and exact.
+//! Builds bars from mid prices or trades in event time. Pure and exact.
 
 use std::sync::Arc;
 
 use crate::{Decimal, Symbol, calendar::Calendar};
 
 use super::{
-    Bar, DayRange, Interval, metrics as names,
+    Bar, BarPrices, DayRange, Interval, Revised, SeriesBar, TradeBar, metrics as names,
     saved::{Budget, SavedSymbolBars, UnsavedBars},
     symbol::{PerInterval, SymbolBars, SymbolHours},
     table::SymbolTable,
+    trade_input::{BarTrade, RememberedPrices},
 };
 
 /// The most rows of moved symbols that wait for the store, which are about 50 MB. More are dropped and counted.
@@ -36,16 +37,19 @@ pub(super) enum Applied {
     OutsideSessions,
     /// The limit of symbols is reached.
     TooManySymbols,
+    /// The settings leave this series out for the symbol.
+    NotBuilt,
 }
 
 /// The bars of many symbols.
 #[derive(Debug)]
-pub(super) struct BarBuilder {
+pub(super) struct BarBuilder<B: SeriesBar = Bar> {
     bounds: Bounds,
+    prices: BarPrices,
     calendar: Option<Arc<Calendar>>,
     /// Since when this node has received quotes.
     since: i64,
-    symbols: SymbolTable,
+    symbols: SymbolTable<B>,
     /// Whether the saved bars of all symbols are already here.
     is_restored: bool,
     /// Unsaved bars of symbols that have moved to other nodes.
@@ -53,9 +57,54 @@ pub(super) struct BarBuilder {
 }
 
 impl BarBuilder {
+    /// Adds a price. `ts` is the event time in microseconds.
+    #[inline]
+    pub(super) fn apply(&mut self, symbol: &Symbol, ts: i64, mid: Decimal) -> Applied {
+        let applied = self.symbols.apply(symbol, ts, mid);
+        applied.unwrap_or_else(|| self.apply_first(symbol, |symbols| symbols.apply(symbol, ts, mid)))
+    }
+}
+
+impl BarBuilder<TradeBar> {
+    /// Adds or removes a trade.
+    #[inline]
+    pub(super) fn apply_trade(&mut self, symbol: &Symbol, trade: &BarTrade) -> Applied {
+        let applied = self.symbols.apply_trade(symbol, trade);
+        applied.unwrap_or_else(|| self.apply_first(symbol, |symbols| symbols.apply_trade(symbol, trade)))
+    }
+
+    /// Builds the prices of the bars again that corrections and late trades have changed.
+    pub(super) fn rebuild_prices(&mut self, symbol: &Symbol, remembered: RememberedPrices) {
+        if let Some(bars) = self.symbols.get_mut(symbol) {
+            bars.rebuild_prices(remembered);
+        }
+    }
+
+    /// The newest `limit` bars before a time that have a revision, and whose last change was accepted since another time. Oldest first.
+    pub(super) fn revised_bars(
+        &mut self,
+        symbol: &Symbol,
+        interval: Interval,
+        before: i64,
+        since_us: i64,
+        limit: usize,
+    ) -> Vec<TradeBar> {
+        let Some(bars) = self.symbols.get_mut(symbol).filter(|bars| bars.revised.accepted_us >= since_us) else {
+            return Vec::new();
+        };
+        let is_revised =
+            |it: &TradeBar| it.bar.start < before && it.bar.revision > 0 && it.totals.accepted.last >= since_us;
+        let mut bars: Vec<_> = bars.series_of(interval).newest_first().filter(is_revised).take(limit).collect();
+        bars.reverse();
+        bars
+    }
+}
+
+impl<B: SeriesBar> BarBuilder<B> {
     pub(super) fn new(bounds: Bounds) -> Self {
         Self {
             bounds,
+            prices: BarPrices::default(),
             calendar: None,
             since: i64::MIN,
             symbols: SymbolTable::default(),
@@ -75,22 +124,28 @@ impl BarBuilder {
         Self { calendar, since, ..self }
     }
 
-    /// Adds a price. `ts` is the event time in microseconds.
-    #[inline]
-    pub(super) fn apply(&mut self, symbol: &Symbol, ts: i64, mid: Decimal) -> Applied {
-        self.symbols.apply(symbol, ts, mid).unwrap_or_else(|| self.apply_first(symbol, ts, mid))
+    /// Sets which symbols get this series.
+    pub(super) fn with_prices(self, prices: BarPrices) -> Self {
+        Self { prices, ..self }
     }
 
-    /// Adds a price of a symbol that has no bars yet.
+    pub(super) fn is_built_for(&self, symbol: &Symbol) -> bool {
+        self.prices.includes(symbol, B::PRICE)
+    }
+
+    /// Adds something to a symbol that has no bars yet.
     #[cold]
-    fn apply_first(&mut self, symbol: &Symbol, ts: i64, mid: Decimal) -> Applied {
+    fn apply_first(&mut self, symbol: &Symbol, apply: impl FnOnce(&mut SymbolTable<B>) -> Option<Applied>) -> Applied {
+        if !self.is_built_for(symbol) {
+            return Applied::NotBuilt;
+        }
         self.bars_of(symbol);
-        self.symbols.apply(symbol, ts, mid).unwrap_or(Applied::TooManySymbols)
+        apply(&mut self.symbols).unwrap_or(Applied::TooManySymbols)
     }
 
     /// Removes the bars of a symbol that start after a time, because they come from a clock that was wrong. Returns whether there were any.
     pub(super) fn remove_after(&mut self, symbol: &Symbol, time: i64) -> bool {
-        let is_after = |bars: &&mut SymbolBars| {
+        let is_after = |bars: &&mut SymbolBars<B>| {
             bars.newest_day() > bars.newest_day_at(time) || bars.newest_second().is_some_and(|newest| newest > time)
         };
         let Some(bars) = self.symbols.get_mut(symbol).filter(is_after) else { return false };
@@ -122,20 +177,20 @@ impl BarBuilder {
     pub(super) fn resume(&mut self, symbol: &Symbol) {
         if let Some(bars) = self.symbols.get_mut(symbol) {
             bars.resume();
-        } else if !self.is_full_for(symbol) {
+        } else if !self.is_full_for(symbol) && self.is_built_for(symbol) {
             let create = || SymbolBars::without_history(&self.bounds, hours_of(&self.calendar, self.since, symbol));
             self.symbols.get_or_insert_with(symbol, create);
         }
     }
 
     /// Removes the bars of a symbol, also those that only wait for the store.
-    pub(super) fn remove(&mut self, symbol: &Symbol) -> Option<SymbolBars> {
+    pub(super) fn remove(&mut self, symbol: &Symbol) -> Option<SymbolBars<B>> {
         self.left_behind.forget(symbol);
         self.symbols.remove(symbol)
     }
 
     /// Removes the bars of a symbol, which go to another node. Bars that only wait for the store stay here until they are saved.
-    pub(super) fn hand_over(&mut self, symbol: &Symbol, now: i64) -> Option<SymbolBars> {
+    pub(super) fn hand_over(&mut self, symbol: &Symbol, now: i64) -> Option<SymbolBars<B>> {
         let is_restored = self.is_restored(symbol);
         let mut bars = self.symbols.remove(symbol)?;
         let waiting: usize = bars.series().iter().map(|series| series.overflow.bars().len()).sum();
@@ -150,31 +205,36 @@ impl BarBuilder {
     }
 
     /// Merges the earlier bars of another node.
-    pub(super) fn merge_earlier(&mut self, symbol: &Symbol, mut earlier: SymbolBars) {
+    pub(super) fn merge_earlier(&mut self, symbol: &Symbol, mut earlier: SymbolBars<B>) {
         if let Some(later) = self.bars_of(symbol) {
             later.prepend(&mut earlier);
         }
     }
 
     /// Takes back bars that were sent to another node. They may have arrived there, so they count like saved bars, which never count twice.
-    pub(super) fn take_back(&mut self, symbol: &Symbol, mut sent: SymbolBars) {
+    pub(super) fn take_back(&mut self, symbol: &Symbol, mut sent: SymbolBars<B>) {
         let Some(bars) = self.bars_of(symbol) else { return };
         for (series, sent) in bars.series().iter_mut().zip(sent.series()) {
             series.restore(sent.newest_first().collect());
         }
+        // The new owner may have the waiting changes, so they are given up.
+        if !sent.waiting.trades.is_empty() {
+            bars.mark_gap();
+        }
+        bars.note_revision(i64::MIN);
         // If the symbol has returned meanwhile, rows without these bars may have replaced the earlier ones.
         bars.saving.not_saved();
     }
 
     /// Empty bars with the trading hours of a symbol, and with room for this many bars of each interval.
-    pub(super) fn empty_past(&self, symbol: &Symbol, bars: usize) -> SymbolBars {
+    pub(super) fn empty_past(&self, symbol: &Symbol, bars: usize) -> SymbolBars<B> {
         let bounds = Bounds { bars: [bars; Interval::ALL.len()], symbols: 1, is_saved: false };
         SymbolBars::new(&bounds, hours_of(&self.calendar, self.since, symbol))
     }
 
     /// The bars of a symbol, which are created if there is room for them.
-    pub(super) fn bars_of(&mut self, symbol: &Symbol) -> Option<&mut SymbolBars> {
-        if self.is_full_for(symbol) {
+    pub(super) fn bars_of(&mut self, symbol: &Symbol) -> Option<&mut SymbolBars<B>> {
+        if self.is_full_for(symbol) || !self.is_built_for(symbol) {
             return None;
         }
         let create = || SymbolBars::new(&self.bounds, hours_of(&self.calendar, self.since, symbol));
@@ -187,7 +247,7 @@ impl BarBuilder {
     }
 
     /// Adds saved bars of a symbol. Newer bars stay as they are.
-    pub(super) fn restore(&mut self, symbol: &Symbol, saved: SavedSymbolBars) {
+    pub(super) fn restore(&mut self, symbol: &Symbol, saved: SavedSymbolBars<B>) {
         let is_known = self.has(symbol);
         let Some(bars) = self.bars_of(symbol) else { return };
         if is_known {
@@ -196,6 +256,7 @@ impl BarBuilder {
             bars.saving = saved.saving;
         }
         bars.series().iter_mut().zip(saved.bars).for_each(|(series, saved)| series.restore(saved));
+        bars.note_revision(i64::MIN);
     }
 
     /// Records that the saved bars of all symbols are here. From now on, bars can be saved.
@@ -208,9 +269,9 @@ impl BarBuilder {
     }
 
     pub(super) fn is_restored(&self, symbol: &Symbol) -> bool {
-        // A symbol beyond the limit has no bars, so there is nothing to restore.
-        let is_refused = self.symbols.len() >= self.bounds.symbols;
-        self.is_restored || self.symbols.saving(symbol).map_or(is_refused, |saving| saving.is_restored)
+        // A symbol beyond the limit or without this series has no bars, so there is nothing to restore.
+        let is_refused = || self.symbols.len() >= self.bounds.symbols || !self.is_built_for(symbol);
+        self.is_restored || self.symbols.saving(symbol).map_or_else(is_refused, |saving| saving.is_restored)
     }
 
     /// The same for one symbol.
@@ -239,10 +300,10 @@ impl BarBuilder {
     }
 
     /// The newest `limit` bars that start in `from..to`, oldest first.
-    pub(super) fn bars(&mut self, symbol: &Symbol, interval: Interval, from: i64, to: i64, limit: usize) -> Vec<Bar> {
+    pub(super) fn bars(&mut self, symbol: &Symbol, interval: Interval, from: i64, to: i64, limit: usize) -> Vec<B> {
         let Some(bars) = self.symbols.get_mut(symbol) else { return Vec::new() };
         let newest_first = bars.series_of(interval).known_newest_first();
-        let in_range = newest_first.skip_while(|bar| bar.start >= to).take_while(|bar| bar.start >= from);
+        let in_range = newest_first.skip_while(|bar| bar.start() >= to).take_while(|bar| bar.start() >= from);
         let mut bars: Vec<_> = in_range.take(limit).collect();
         bars.reverse();
         bars
@@ -253,9 +314,14 @@ impl BarBuilder {
         self.symbols.get_mut(symbol)?.series_of(interval).oldest_known()
     }
 
+    /// The mark of the last change of older bars.
+    pub(super) fn revised(&mut self, symbol: &Symbol) -> Revised {
+        self.symbols.get_mut(symbol).map(|bars| bars.revised).unwrap_or_default()
+    }
+
     /// High and low of the newest day.
     pub(super) fn day(&mut self, symbol: &Symbol) -> Option<DayRange> {
-        let day = self.symbols.get_mut(symbol)?.series_of(Interval::Day).newest_first().next()?;
+        let day = *self.symbols.get_mut(symbol)?.series_of(Interval::Day).newest_first().next()?.bar();
         Some(DayRange { start: day.start, high: day.high, low: day.low, gap: day.gap })
     }
 }

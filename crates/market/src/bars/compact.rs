@@ -2,7 +2,11 @@
 
 use std::{collections::VecDeque, ops::Range};
 
-use super::{Bar, Interval, series::unite};
+use super::{
+    AnyBar, Bar, Interval, SeriesBar, TradeBar, TradeTotals,
+    compact_totals::CompactTotals,
+    unite::{unite, unite_same},
+};
 use crate::{
     Decimal,
     calendar::{IntervalSteps, MarketHours},
@@ -10,7 +14,11 @@ use crate::{
 
 /// Bars that no longer change, oldest first.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct CompactBars(VecDeque<CompactBar>);
+pub struct CompactBars {
+    bars: VecDeque<CompactBar>,
+    /// The sums of each bar. Empty for bars of the mid price.
+    totals: VecDeque<CompactTotals>,
+}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CompactBar {
@@ -99,27 +107,63 @@ impl CompactBars {
     /// The number of bars.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.bars.len()
     }
 
     /// Whether there are no bars.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.bars.is_empty()
     }
 
     /// Adds a bar to the end. There will never be more than `bars_max` bars, so no memory is reserved for more.
-    pub(super) fn push(&mut self, bar: &Bar, bars_max: usize) {
-        if self.0.len() == self.0.capacity() {
-            let most = bars_max.saturating_sub(self.0.len()).max(1);
-            self.0.reserve_exact((self.0.len() / 2).clamp(1, most));
+    pub(super) fn push(&mut self, AnyBar { bar, totals }: AnyBar, bars_max: usize) {
+        reserve_one(&mut self.bars, bars_max);
+        self.bars.push_back((&bar).into());
+        if let Some(totals) = totals {
+            reserve_one(&mut self.totals, bars_max);
+            self.totals.push_back(totals.into());
         }
-        self.0.push_back(bar.into());
+    }
+
+    /// Replaces the bar with the same start, or inserts it.
+    pub(super) fn put<B: SeriesBar>(&mut self, bar: B) {
+        let position = self.before(bar.start());
+        if self.bars.get(position).is_some_and(|known| known.start() == bar.start()) {
+            self.bars.remove(position);
+            self.totals.remove(position);
+        }
+        reserve_one(&mut self.bars, 0);
+        self.bars.insert(position, bar.bar().into());
+        if let Some(totals) = bar.totals() {
+            reserve_one(&mut self.totals, 0);
+            self.totals.insert(position, totals.into());
+        }
+    }
+
+    /// Bars with the sums of each of them, or without any sums.
+    pub(super) fn from_parts(bars: Vec<CompactBar>, totals: Vec<CompactTotals>) -> Self {
+        Self { bars: bars.into(), totals: totals.into() }
+    }
+
+    /// The bars with their sums, oldest first.
+    pub fn iter_any(&self) -> impl DoubleEndedIterator<Item = AnyBar> + ExactSizeIterator {
+        let any = |(index, bar)| AnyBar { bar, totals: self.totals.get(index).map(CompactTotals::totals) };
+        self.iter().enumerate().map(any)
+    }
+
+    /// The bars of a known series, oldest first.
+    pub(super) fn iter_as<B: SeriesBar>(&self) -> impl DoubleEndedIterator<Item = B> + ExactSizeIterator {
+        self.iter().enumerate().map(|(index, bar)| self.with_totals(index, bar))
+    }
+
+    fn with_totals<B: SeriesBar>(&self, index: usize, bar: Bar) -> B {
+        B::join(bar, B::make_totals(|| self.totals.get(index).map_or(TradeTotals::ZERO, CompactTotals::totals)))
     }
 
     /// The bars, oldest first.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = Bar> + ExactSizeIterator {
-        self.0.iter().map(CompactBar::bar)
+        self.bars.iter().map(CompactBar::bar)
     }
 
     /// Adds a bar without quotes for each interval between two bars that has none, at the close of the bar before. Intervals in which the market is
@@ -128,13 +172,15 @@ impl CompactBars {
     pub fn fill(&self, interval: Interval, limit: usize, hours: Option<&MarketHours>) -> Self {
         let mut steps = IntervalSteps::new(hours, interval.micros());
         let mut newest_first = Vec::new();
+        let mut sums = Vec::new();
         let mut next = None::<i64>;
-        for bar in self.iter().rev() {
+        for AnyBar { bar, totals } in self.iter_any().rev() {
             let mut start = next.map_or(bar.start, |next| steps.before(next, bar.start));
             while start > bar.start && newest_first.len() < limit {
                 let (price, count, revision, gap) = (bar.close, 0, 0, false);
                 let filled = Bar { start, open: price, high: price, low: price, close: price, count, revision, gap };
                 newest_first.push(CompactBar::from(&filled));
+                sums.extend(totals.map(|_| CompactTotals::from(TradeTotals::ZERO)));
                 start = steps.before(start, bar.start);
             }
             if newest_first.len() >= limit {
@@ -142,23 +188,29 @@ impl CompactBars {
             }
             next = Some(bar.start);
             newest_first.push(CompactBar::from(&bar));
+            sums.extend(totals.map(CompactTotals::from));
         }
-        newest_first.into_iter().rev().collect()
+        newest_first.reverse();
+        sums.reverse();
+        Self::from_parts(newest_first, sums)
     }
 
     /// The bars at these positions.
     pub(super) fn compact(&self, positions: Range<usize>) -> impl Iterator<Item = &CompactBar> {
-        self.0.range(positions)
+        self.bars.range(positions)
     }
 
     /// Unites bars of one interval from several sources, which can have parts or older versions of the same bars. Returns the newest `limit` bars that
     /// start in `range`.
     #[must_use]
     pub fn unite(parts: Vec<Self>, range: Range<i64>, limit: usize) -> Self {
+        if parts.iter().any(|part| !part.totals.is_empty()) {
+            return Self::unite_trades(&parts, &range, limit);
+        }
         let mut parts = parts.into_iter();
-        let mut all = parts.next().unwrap_or_default().0;
+        let mut all = parts.next().unwrap_or_default().bars;
         for more in parts {
-            all = append(all, more.0);
+            all = append(all, more.bars);
         }
         if !all.make_contiguous().is_sorted_by(|one, next| one.start() < next.start()) {
             all = unite_all(all);
@@ -166,7 +218,15 @@ impl CompactBars {
         all.truncate(all.partition_point(|bar| bar.start() < range.end));
         let before = all.partition_point(|bar| bar.start() < range.start);
         all.drain(..before.max(all.len().saturating_sub(limit)));
-        Self(all)
+        Self { bars: all, totals: VecDeque::new() }
+    }
+
+    /// The same for bars of trades. Nobody reads years of them at once, so this unpacks all.
+    fn unite_trades(parts: &[Self], range: &Range<i64>, limit: usize) -> Self {
+        let all = parts.iter().flat_map(Self::iter_as::<TradeBar>);
+        let mut all: Vec<_> = all.filter(|bar| range.contains(&bar.start())).collect();
+        unite_same(&mut all);
+        all[all.len().saturating_sub(limit)..].iter().map(|bar| bar.any()).collect()
     }
 
     /// The number of bars that start in a range of time.
@@ -176,34 +236,46 @@ impl CompactBars {
     }
 
     pub(super) fn oldest(&self) -> Option<i64> {
-        self.0.front().map(CompactBar::start)
+        self.bars.front().map(CompactBar::start)
     }
 
     /// The start of the newest bar.
     pub(super) fn newest(&self) -> Option<i64> {
-        self.0.back().map(CompactBar::start)
+        self.bars.back().map(CompactBar::start)
     }
 
     /// The number of bars that start before this time.
     pub(super) fn before(&self, time: i64) -> usize {
-        self.0.partition_point(|bar| bar.start() < time)
+        self.bars.partition_point(|bar| bar.start() < time)
     }
 
-    pub(super) fn get(&self, index: usize) -> Option<Bar> {
-        self.0.get(index).map(CompactBar::bar)
+    pub(super) fn get<B: SeriesBar>(&self, index: usize) -> Option<B> {
+        self.bars.get(index).map(|bar| self.with_totals(index, bar.bar()))
     }
 
     pub(super) fn remove_oldest(&mut self, count: usize) {
-        self.0.drain(..count.min(self.0.len()));
+        self.bars.drain(..count.min(self.bars.len()));
+        if !self.totals.is_empty() {
+            self.totals.drain(..count.min(self.totals.len()));
+        }
     }
 
     pub(super) fn truncate(&mut self, len: usize) {
-        self.0.truncate(len);
+        self.bars.truncate(len);
+        self.totals.truncate(len);
     }
 
     /// The allocated memory in bytes.
     pub(super) fn capacity_bytes(&self) -> usize {
-        self.0.capacity() * size_of::<CompactBar>()
+        self.bars.capacity() * size_of::<CompactBar>() + self.totals.capacity() * size_of::<CompactTotals>()
+    }
+}
+
+/// Makes room for one more item. Beyond that, it reserves no room for more than `items_max` items.
+fn reserve_one<T>(items: &mut VecDeque<T>, items_max: usize) {
+    if items.len() == items.capacity() {
+        let most = items_max.saturating_sub(items.len()).max(1);
+        items.reserve_exact((items.len() / 2).clamp(1, most));
     }
 }
 
@@ -235,7 +307,7 @@ fn unite_all(mut all: VecDeque<CompactBar>) -> VecDeque<CompactBar> {
 
 impl FromIterator<CompactBar> for CompactBars {
     fn from_iter<I: IntoIterator<Item = CompactBar>>(bars: I) -> Self {
-        Self(bars.into_iter().collect())
+        Self { bars: bars.into_iter().collect(), totals: VecDeque::new() }
     }
 }
 
@@ -243,7 +315,21 @@ impl FromIterator<Bar> for CompactBars {
     fn from_iter<I: IntoIterator<Item = Bar>>(bars: I) -> Self {
         let mut compact: VecDeque<_> = bars.into_iter().map(|bar| CompactBar::from(&bar)).collect();
         compact.shrink_to_fit();
-        Self(compact)
+        Self { bars: compact, totals: VecDeque::new() }
+    }
+}
+
+/// All bars must be of the same series.
+impl FromIterator<AnyBar> for CompactBars {
+    fn from_iter<I: IntoIterator<Item = AnyBar>>(bars: I) -> Self {
+        let mut totals = VecDeque::new();
+        let prices = |any: AnyBar| {
+            totals.extend(any.totals.map(CompactTotals::from));
+            any.bar
+        };
+        let Self { bars, .. } = bars.into_iter().map(prices).collect();
+        totals.shrink_to_fit();
+        Self { bars, totals }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Bars: open, high, low and close of the mid price, in seven intervals from a second to a day.
+//! Bars: open, high, low and close of the mid price or of trades, in seven intervals from a second to a day.
 //!
 //! Bars are an [`UpdateTap`](crate::UpdateTap) of the market, and their failures do not affect quotes. [`Bars`] puts updates into bounded
 //! queues and answers queries. Separate threads build the bars; [`BarsWorkers`] stops them when it is dropped. If a queue is full or a
@@ -17,25 +17,34 @@
 //!
 //! When a symbol moves to another node, its bars follow. Both parts are merged as if one node had seen all quotes. Until the earlier part
 //! arrives, the first bars are marked with a gap. If the earlier node is gone, they keep this mark.
+//!
+//! `Bars<TradeBar>` is a second tap with the same code, which builds bars from trades. These have volumes, and differ in one rule: a late trade, a
+//! correction or a cancellation changes any bar that is still in memory.
 
 mod age;
 mod archive;
 mod binary;
 mod builder;
 mod compact;
+mod compact_totals;
 mod day_range;
 pub mod metrics;
 mod overflow;
+mod prices;
 mod query;
 mod queue;
 mod row_wire;
 mod saved;
 mod series;
+mod series_bar;
 mod symbol;
 mod table;
 #[cfg(test)]
 mod tests;
 mod timed;
+mod trade_input;
+mod unite;
+mod volume_wire;
 pub(crate) mod wire;
 mod worker;
 
@@ -47,8 +56,11 @@ pub use archive::{expired_row_keys, row_bars, row_keys, row_start};
 pub use binary::BarRecords;
 pub use compact::CompactBars;
 pub use day_range::DayRange;
-pub use query::{BarsAnswer, BarsQuery};
-pub use saved::{RestoredBars, SavedBars, UnsavedBars, is_bar_row, key_prefixes};
-pub use tickwire_quotes::{Bar, Interval, IntervalError};
-pub use wire::{decode_answer, encode_answer};
+pub use prices::BarPrices;
+pub use query::{BarsAnswer, BarsQuery, SeriesAnswer};
+pub use saved::{RestoredBars, SavedBars, UnsavedBars, is_bar_row, is_trade_bar_row, key_prefixes};
+pub use series_bar::{AnyBar, BarPrice, BarPriceError, SeriesBar};
+pub(crate) use symbol::Revised;
+pub use tickwire_quotes::{AcceptedPeriod, Amount, Bar, Interval, IntervalError, TradeBar, TradeTotals};
+pub use wire::{decode_answer, decode_series_answer, encode_answer, encode_series_answer};
 pub use worker::{Bars, BarsConfig, BarsWorkers, SentBars};

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{compact::CompactBars, metrics as names};
+use super::{Bar, compact::CompactBars, metrics as names};
 
 /// The most bars of the process that wait for the store, which are 56 MB. A replay at full speed can complete as many between two saves. If the store
 /// does not work for hours, the bars after that are missing in it.
@@ -29,16 +29,16 @@ impl Overflow {
         if count > 0 && self.saved_until < i64::MAX {
             let mut bars = std::mem::take(&mut self.bars);
             let (known, newest) = (bars.len(), bars.newest());
-            for bar in memory.iter().take(count).filter(|bar| bar.start >= self.saved_until) {
+            for bar in memory.iter_any().take(count).filter(|any| any.bar.start >= self.saved_until) {
                 if WAITING.fetch_add(1, Ordering::Relaxed) < BARS_MAX {
-                    bars.push(&bar, BARS_MAX);
+                    bars.push(bar, BARS_MAX);
                 } else {
                     WAITING.fetch_sub(1, Ordering::Relaxed);
                     metrics::counter!(names::UNSAVED).increment(1);
                 }
             }
             // Earlier bars can come from another node.
-            let is_in_order = bars.get(known).is_none_or(|next| newest.is_none_or(|newest| newest < next.start));
+            let is_in_order = bars.get::<Bar>(known).is_none_or(|next| newest.is_none_or(|newest| newest < next.start));
             self.bars = if is_in_order { bars } else { united(bars) };
         }
         memory.remove_oldest(count);
@@ -49,6 +49,11 @@ impl Overflow {
         let kept = self.bars.before(time.saturating_add(1));
         WAITING.fetch_sub(self.bars.len() - kept, Ordering::Relaxed);
         self.bars.truncate(kept);
+        self.keep_from(time);
+    }
+
+    /// The rows from this time on will be written again.
+    pub(super) fn keep_from(&mut self, time: i64) {
         if self.saved_until < i64::MAX {
             self.saved_until = self.saved_until.min(time);
         }

@@ -1,7 +1,7 @@
 //! Queries and their answers.
 
 use super::{
-    Bar, DayRange, Interval,
+    AnyBar, Bar, BarPrice, DayRange, Interval, SeriesBar, TradeTotals,
     timed::{TimedBar, merge_bars},
 };
 
@@ -29,6 +29,43 @@ pub struct BarsAnswer {
     pub oldest: Option<i64>,
 }
 
+/// The answer to a query for either series.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SeriesAnswer {
+    /// The prices of the bars.
+    pub prices: BarsAnswer,
+    /// The sums of each bar. `None`: these are bars of the mid price.
+    pub totals: Option<Vec<TradeTotals>>,
+}
+
+impl SeriesAnswer {
+    /// An answer with these bars and nothing else.
+    #[must_use]
+    pub fn of<B: SeriesBar>(bars: Vec<B>) -> Self {
+        let totals = (B::PRICE == BarPrice::Trade).then(|| bars.iter().filter_map(|bar| bar.totals()).collect());
+        let bars = bars.into_iter().map(|bar| *bar.bar()).collect();
+        Self { prices: BarsAnswer { bars, ..BarsAnswer::default() }, totals }
+    }
+
+    /// The series.
+    #[must_use]
+    pub fn price(&self) -> BarPrice {
+        if self.totals.is_some() { BarPrice::Trade } else { BarPrice::Mid }
+    }
+
+    /// The bars, oldest first.
+    pub fn bars(&self) -> impl ExactSizeIterator<Item = AnyBar> {
+        let totals = |index: usize| self.totals.as_ref()?.get(index).copied();
+        self.prices.bars.iter().enumerate().map(move |(index, bar)| AnyBar { bar: *bar, totals: totals(index) })
+    }
+}
+
+impl From<BarsAnswer> for SeriesAnswer {
+    fn from(prices: BarsAnswer) -> Self {
+        Self { prices, totals: None }
+    }
+}
+
 impl BarsQuery {
     /// The query for the shorter bars from which the answer can be [merged](BarsAnswer::merge), for nodes of an earlier version. `None` if these nodes
     /// have the interval.
@@ -52,7 +89,7 @@ impl BarsAnswer {
     #[must_use]
     pub fn merge(self, query: BarsQuery) -> Self {
         let length = query.interval.micros();
-        let bars = self.bars.into_iter().map(|bar| TimedBar { bar, edges: None });
+        let bars = self.bars.into_iter().map(TimedBar::untimed);
         let merged = merge_bars(bars, |time| time.div_euclid(length).saturating_mul(length));
         let bars = merged[merged.len().saturating_sub(query.limit)..].iter().map(|timed| timed.bar);
         Self { bars: bars.collect(), ..self }

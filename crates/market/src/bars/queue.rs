@@ -13,15 +13,15 @@ use crate::{Decimal, Symbol, TapUpdate, clock::event_us};
 /// the queue is half full. Waking a thread costs more than processing many updates, and otherwise publishers of single quotes would pay
 /// this for each quote.
 #[derive(Debug)]
-pub(super) struct Queue {
-    state: Mutex<State>,
+pub(super) struct Queue<T> {
+    state: Mutex<State<T>>,
     ready: Condvar,
     capacity: usize,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    updates: Vec<BarInput>,
+#[derive(Debug)]
+struct State<T> {
+    updates: Vec<T>,
     /// The updates that were refused since the worker last took updates.
     refused: u64,
     closed: bool,
@@ -40,7 +40,7 @@ const BUFFER_KEPT: usize = 4096;
 
 /// The fields of an update that bars need. The queue copies every one, so they fit into 64 bytes.
 #[derive(Debug)]
-pub(super) struct BarInput {
+pub struct BarInput {
     pub(super) symbol: Symbol,
     /// `None` if bid or ask is missing.
     pub(super) mid: Option<Decimal>,
@@ -72,9 +72,10 @@ pub(super) enum Received {
     Closed,
 }
 
-impl Queue {
+impl<T> Queue<T> {
     pub(super) fn new(capacity: usize) -> Self {
-        Self { state: Mutex::default(), ready: Condvar::new(), capacity }
+        let state = State { updates: Vec::new(), refused: 0, closed: false, taken: 0, done: 0, wake_at: 0 };
+        Self { state: Mutex::new(state), ready: Condvar::new(), capacity }
     }
 
     pub(super) fn capacity(&self) -> usize {
@@ -87,13 +88,13 @@ impl Queue {
     }
 
     /// Adds updates in order until the queue is full. Returns how many were refused.
-    pub(super) fn offer<'a>(&self, updates: impl Iterator<Item = &'a TapUpdate>) -> u64 {
+    pub(super) fn offer(&self, updates: impl Iterator<Item = impl Into<T>>) -> u64 {
         let mut state = self.state.lock();
         let waiting = state.updates.len();
         let mut refused = 0;
         for update in updates {
             if state.updates.len() < self.capacity {
-                state.updates.push(BarInput::from(update));
+                state.updates.push(update.into());
             } else {
                 refused += 1;
             }
@@ -108,7 +109,7 @@ impl Queue {
     }
 
     /// Waits for updates and swaps them with the buffer, whose old content is removed.
-    pub(super) fn take(&self, buffer: &mut Vec<BarInput>) -> Received {
+    pub(super) fn take(&self, buffer: &mut Vec<T>) -> Received {
         let last = buffer.len();
         buffer.clear();
         // After a burst, the buffer gives its memory back.
@@ -144,7 +145,7 @@ impl Queue {
     }
 
     /// Waits until a batch of updates is collected.
-    fn wait_for_batch(&self, state: &mut MutexGuard<'_, State>) {
+    fn wait_for_batch(&self, state: &mut MutexGuard<'_, State<T>>) {
         let until = Instant::now() + BATCH_DELAY;
         state.wake_at = self.capacity.div_ceil(2);
         while !state.closed && state.updates.len() < state.wake_at {

@@ -8,18 +8,20 @@ use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::wire::WireError;
 
 use super::{
-    Bar, Interval,
+    Bar, BarPrice, Interval, SeriesBar,
     archive::row_bars,
     compact::{CompactBar, CompactBars},
+    compact_totals::CompactTotals,
     saved::RowBars,
+    volume_wire::{Periods, decode_volumes, encode_volumes},
     wire::{bar_from_wire, bar_to_wire},
 };
 use crate::Decimal;
 
-pub(super) fn encode_row(bars: &RowBars) -> Bytes {
+pub(super) fn encode_row<B: SeriesBar>(bars: &RowBars<B>) -> Bytes {
     let mut row = pb::StoredBars::default();
     for (interval, bars) in Interval::ALL.into_iter().zip(bars).filter(|(_, bars)| !bars.is_empty()) {
-        let series = encode_series(bars, interval.micros());
+        let series = encode_series(bars, interval.micros(), Periods::Newest);
         match interval {
             Interval::Second => row.seconds = Some(series),
             Interval::Minute => row.minutes = Some(series),
@@ -30,7 +32,7 @@ pub(super) fn encode_row(bars: &RowBars) -> Bytes {
     row.encode_to_vec().into()
 }
 
-pub(super) fn decode_row(bytes: Bytes) -> Result<RowBars, WireError> {
+pub(super) fn decode_row<B: SeriesBar>(bytes: Bytes) -> Result<RowBars<B>, WireError> {
     let pb::StoredBars { seconds, minutes, days, more } = pb::StoredBars::decode(bytes)?;
     let known = [(Interval::Second, seconds), (Interval::Minute, minutes), (Interval::Day, days)];
     // A later version can have further intervals.
@@ -58,14 +60,19 @@ impl CompactBars {
         // Copies of many bars cost more than memory that is not used in the end.
         let mut bars = Vec::with_capacity((rows.size_hint().0 * row_bars(interval) + MORE_BARS).min(BARS_RESERVED_MAX));
         let mut message = pb::StoredBars::default();
+        let mut totals = Vec::new();
         for row in rows {
             let complete = bars.len();
-            if decode_interval(row, interval, &mut message, &mut bars).is_err() {
+            let with_totals = totals.len();
+            let decoded = decode_interval(row, interval, &mut message, &mut bars, &mut totals);
+            // All rows must be of the same series.
+            if decoded.is_err() || ![0, bars.len()].contains(&totals.len()) {
                 bars.truncate(complete);
+                totals.truncate(with_totals);
                 unreadable += 1;
             }
         }
-        (bars.into_iter().collect(), unreadable)
+        (Self::from_parts(bars, totals), unreadable)
     }
 }
 
@@ -75,6 +82,7 @@ fn decode_interval(
     interval: Interval,
     message: &mut pb::StoredBars,
     into: &mut Vec<CompactBar>,
+    totals: &mut Vec<CompactTotals>,
 ) -> Result<(), WireError> {
     for series in [&mut message.seconds, &mut message.minutes, &mut message.days].into_iter().flatten() {
         series.clear();
@@ -87,23 +95,41 @@ fn decode_interval(
         Interval::Day => message.days.as_ref(),
         _ => message.more.iter().find(|more| more.seconds == interval.seconds()).and_then(|more| more.bars.as_ref()),
     };
-    series.map_or(Ok(()), |series| decode_compact(series, interval.micros(), into))
+    let Some(series) = series else { return Ok(()) };
+    decode_compact(series, interval.micros(), into)?;
+    decode_totals(series, totals)
+}
+
+/// Adds the sums of a series, if it has any.
+fn decode_totals(series: &pb::stored_bars::Series, into: &mut Vec<CompactTotals>) -> Result<(), WireError> {
+    let Some(volumes) = &series.volumes else { return Ok(()) };
+    let totals = match &series.bars[..] {
+        [] => decode_volumes(volumes, series.counts.iter().copied()),
+        bars => decode_volumes(volumes, bars.iter().map(|bar| bar.count)),
+    };
+    into.extend(totals.ok_or(WireError::Field("stored_bars.volumes"))?.into_iter().map(CompactTotals::from));
+    Ok(())
 }
 
 fn prices(bar: &Bar) -> [Decimal; 4] {
     [bar.open, bar.high, bar.low, bar.close]
 }
 
-pub(super) fn encode_series(bars: &[Bar], length: i64) -> pb::stored_bars::Series {
-    let scale = bars.iter().flat_map(prices).map(Decimal::scale).max().unwrap_or_default();
+pub(super) fn encode_series<B: SeriesBar>(bars: &[B], length: i64, periods: Periods) -> pb::stored_bars::Series {
+    let volumes = (B::PRICE == BarPrice::Trade).then(|| encode_volumes(bars.iter().map(|bar| bar.any()), periods));
+    pb::stored_bars::Series { volumes, ..encode_prices(bars.iter().map(B::bar), length) }
+}
+
+fn encode_prices<'a>(bars: impl ExactSizeIterator<Item = &'a Bar> + Clone, length: i64) -> pb::stored_bars::Series {
+    let scale = bars.clone().flat_map(prices).map(Decimal::scale).max().unwrap_or_default();
     let mut series = pb::stored_bars::Series { scale: scale.into(), ..Default::default() };
     let (mut digits, mut interval, mut price) = (Vec::with_capacity(4 * bars.len()), 0, 0);
-    for (bar, position) in bars.iter().zip(0..) {
+    for (bar, position) in bars.clone().zip(0..) {
         let next = bar.start / length;
         series.starts.push(next - std::mem::replace(&mut interval, next));
         for decimal in prices(bar) {
             let Some(next) = multiple(decimal, scale) else {
-                return pb::stored_bars::Series { bars: bars.iter().map(bar_to_wire).collect(), ..Default::default() };
+                return pb::stored_bars::Series { bars: bars.map(bar_to_wire).collect(), ..Default::default() };
             };
             series.prices.push(next - std::mem::replace(&mut price, next));
             digits.push(decimal.scale());
@@ -139,10 +165,15 @@ fn multiple(price: Decimal, scale: u8) -> Option<i64> {
     price.mantissa().checked_mul(factor)?.try_into().ok()
 }
 
-pub(super) fn decode_series(series: &pb::stored_bars::Series, length: i64) -> Result<Vec<Bar>, WireError> {
+pub(super) fn decode_series<B: SeriesBar>(series: &pb::stored_bars::Series, length: i64) -> Result<Vec<B>, WireError> {
     let mut bars = Vec::new();
     decode_compact(series, length, &mut bars)?;
-    Ok(bars.iter().map(CompactBar::bar).collect())
+    let mut totals = Vec::new();
+    decode_totals(series, &mut totals)?;
+    if B::PRICE == BarPrice::Trade && totals.len() != bars.len() {
+        return Err(WireError::Field("stored_bars.volumes"));
+    }
+    Ok(CompactBars::from_parts(bars, totals).iter_as().collect())
 }
 
 /// Adds the bars of a series. After an error, some of them can be there.
@@ -227,7 +258,7 @@ mod tests {
         row[Interval::Second.index()] = vec![bar(0, [long, long, "0", "1"])];
         row[Interval::Minute.index()] = usual.to_vec();
         row[Interval::QuarterHour.index()] = vec![bar(900_000_000, ["1", "3", "0.50", "2"])];
-        let read = decode_row(encode_row(&row)).unwrap();
+        let read: RowBars = decode_row(encode_row(&row)).unwrap();
         assert_eq!(format!("{read:?}"), format!("{row:?}"));
     }
 
@@ -262,12 +293,12 @@ mod tests {
 
     #[test]
     fn malformed_rows_are_errors() {
-        let good = encode_series(&[bar(0, ["1", "1", "1", "1"])], 1);
-        assert!(decode_series(&good, 1).is_ok());
+        let good = encode_series(&[bar(0, ["1", "1", "1", "1"])], 1, Periods::Newest);
+        assert!(decode_series::<Bar>(&good, 1).is_ok());
         let with = |change: fn(&mut pb::stored_bars::Series)| {
             let mut series = good.clone();
             change(&mut series);
-            decode_series(&series, 1)
+            decode_series::<Bar>(&series, 1)
         };
         assert!(with(|series| series.counts.clear()).is_err());
         assert!(with(|series| series.prices.truncate(3)).is_err());

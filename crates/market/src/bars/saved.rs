@@ -3,12 +3,12 @@
 //! Each symbol has a row with its newest bars, which is saved about once a second. These rows lie together in the store, so saving many of them is
 //! cheap. Once a minute, the complete bars are copied to rows that stay, for example one for the minutes of an hour and one for the seconds of a minute.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, fmt::Debug, ops::Range};
 
 use bytes::Bytes;
 
 use super::{
-    Bar, Bars, Interval,
+    Bar, Bars, Interval, SeriesBar, TradeBar,
     archive::{ARCHIVES, kept_row_keys},
     compact::CompactBars,
     row_wire::{decode_row, encode_row},
@@ -47,7 +47,23 @@ pub fn key_prefixes(symbol: &Symbol) -> [String; 2] {
 }
 
 /// Bars of each length.
-pub(super) type RowBars = PerInterval<Vec<Bar>>;
+pub(super) type RowBars<B = Bar> = PerInterval<Vec<B>>;
+
+/// The bars of a row, of either series.
+trait AnyRow: Debug + Send + Sync {
+    fn encode(&self) -> Bytes;
+    fn bars(&self) -> usize;
+}
+
+impl<B: SeriesBar> AnyRow for RowBars<B> {
+    fn encode(&self) -> Bytes {
+        encode_row(self)
+    }
+
+    fn bars(&self) -> usize {
+        self.iter().map(Vec::len).sum()
+    }
+}
 
 /// Copies of bars that have to be saved. Encoding them takes longer than copying them, and another thread can do it.
 #[derive(Debug, Default)]
@@ -58,7 +74,7 @@ struct UnsavedRow {
     key: String,
     position: (u64, u64),
     /// `None`: the row has to be removed.
-    bars: Option<RowBars>,
+    bars: Option<Box<dyn AnyRow>>,
 }
 
 impl UnsavedBars {
@@ -66,7 +82,7 @@ impl UnsavedBars {
     #[must_use]
     pub fn encode(self) -> Vec<SavedBars> {
         let saved =
-            |UnsavedRow { key, position, bars }| SavedBars { key, position, value: bars.as_ref().map(encode_row) };
+            |UnsavedRow { key, position, bars }| SavedBars { key, position, value: bars.map(|bars| bars.encode()) };
         self.0.into_iter().map(saved).collect()
     }
 
@@ -101,11 +117,25 @@ pub(super) struct Saving {
     returned: Option<PerInterval<i64>>,
     /// The saved row with the newest bars has a later position than these bars, because a clock was wrong.
     pub(super) is_behind: bool,
+    /// An archived bar has changed, and its row is not written again yet.
+    is_revised: bool,
 }
 
 impl Saving {
     pub(super) fn changed(&mut self) {
         self.is_changed = true;
+    }
+
+    /// The bar of the interval with this index has changed, however old it is.
+    pub(super) fn revised(&mut self, index: usize, start: i64) {
+        self.is_changed = true;
+        if let Some(archived) = self.archived[index].as_mut().filter(|archived| start < **archived) {
+            *archived = start;
+            self.is_revised = true;
+        }
+        if let Some(returned) = &mut self.returned {
+            returned[index] = returned[index].min(ARCHIVES[index].start_of(start));
+        }
     }
 
     /// The store may have none of these bars.
@@ -151,7 +181,7 @@ impl Budget {
     pub(super) const UNLIMITED: Self = Self { bars: usize::MAX, archives: usize::MAX };
 }
 
-impl SymbolBars {
+impl<B: SeriesBar> SymbolBars<B> {
     /// Adds the rows that should be saved now. `is_last` means that the node stops.
     pub(super) fn take_unsaved(
         &mut self,
@@ -174,7 +204,7 @@ impl SymbolBars {
             self.saving.next = now + REMOVAL_US;
             return;
         }
-        let starts = self.series().each_ref().map(|series| series.newest_first().next().map(|bar| bar.start));
+        let starts = self.series().each_ref().map(|series| series.newest_first().next().map(|bar| bar.start()));
         let Some(minute) = starts[Interval::Minute.index()] else { return };
         // The bars before these times are complete.
         let complete = starts.map(|newest| newest.map_or(minute, |newest| newest.min(minute)));
@@ -182,20 +212,21 @@ impl SymbolBars {
         into.0.push(self.newest_row(symbol, &complete, now));
         // If the node stops, the newest row has everything else.
         let has_more = self.series().iter().any(|series| !series.overflow.bars().is_empty())
-            || self.saving.archived.iter().all(Option::is_none);
+            || self.saving.archived.iter().all(Option::is_none)
+            || self.saving.is_revised;
         // The newest row still has these bars until it is saved again. So a crash between both loses nothing.
         if budget.archives > 0 && (!is_last || has_more) {
             self.archive(symbol, &complete, into);
             budget.archives -= usize::from(into.0.len() > rows + 1);
         }
-        let copied = into.0[rows..].iter().flat_map(|row| &row.bars).flatten().map(Vec::len).sum();
+        let copied = into.0[rows..].iter().flat_map(|row| &row.bars).map(|row| row.bars()).sum();
         budget.bars = budget.bars.saturating_sub(copied);
     }
 
     /// The bars that are not archived yet, with those that late quotes can still change.
     fn newest_row(&mut self, symbol: &Symbol, complete: &PerInterval<i64>, now: i64) -> UnsavedRow {
         let archived = self.saving.archived;
-        let mut bars = RowBars::default();
+        let mut bars = RowBars::<B>::default();
         for (index, series) in self.series().iter().enumerate() {
             bars[index] = since(series, archived[index].unwrap_or(complete[index]));
         }
@@ -206,29 +237,30 @@ impl SymbolBars {
         for (newest, interval) in bars.iter_mut().zip(Interval::ALL) {
             let Some(newest) = newest.last_mut() else { continue };
             let end = match interval {
-                Interval::Day => self.end_of_day(newest.start),
-                _ => newest.start.saturating_add(interval.micros()),
+                Interval::Day => self.end_of_day(newest.start()),
+                _ => newest.start().saturating_add(interval.micros()),
             };
             let complete_at = end.saturating_add(LATE_QUOTES_US);
             // Recorded quotes can be much older than the clock. They are complete when no further one comes.
             if is_changed || complete_at > now {
-                newest.gap = true;
+                *newest = newest.with_bar(Bar { gap: true, ..*newest.bar() });
                 let complete_at = complete_at.max(self.saving.next);
                 self.saving.complete_at = Some(self.saving.complete_at.map_or(complete_at, |at| at.min(complete_at)));
             } else {
                 complete += 1;
             }
         }
-        let newest = bars[0].last().map_or(0, |bar| bar.start.unsigned_abs());
+        let newest = bars[0].last().map_or(0, |bar| bar.start().unsigned_abs());
         // Every price counts for a day. Days before the last two no longer change.
-        let prices: u64 = bars[Interval::Day.index()].iter().rev().take(2).map(|day| day.count).sum();
+        let prices: u64 = bars[Interval::Day.index()].iter().rev().take(2).map(|day| day.changes()).sum();
         let [key, _] = key_prefixes(symbol);
-        UnsavedRow { key, position: (newest, 8 * prices + complete), bars: Some(bars) }
+        UnsavedRow { key, position: (newest, 8 * prices + complete), bars: Some(Box::new(bars)) }
     }
 
     /// Adds the rows that stay, as far as they have changed.
     fn archive(&mut self, symbol: &Symbol, complete: &PerInterval<i64>, into: &mut UnsavedBars) {
         let mut returned = [i64::MIN; ARCHIVES.len()];
+        self.saving.is_revised = false;
         for (index, archive) in ARCHIVES.iter().enumerate() {
             let archived = self.saving.archived[index].replace(complete[index]);
             if archived.is_some_and(|archived| archived >= complete[index]) {
@@ -237,24 +269,24 @@ impl SymbolBars {
             let series = &mut self.series()[index];
             // A late quote can have changed the bar before. The row of that bar needs all of its bars.
             let changed = archived
-                .map(|archived| since(series, archived).first().map_or(archived, |bar| bar.start.min(archived)));
+                .map(|archived| since(series, archived).first().map_or(archived, |bar| bar.start().min(archived)));
             let from = changed.map_or(i64::MIN, |changed| archive.start_of(changed));
-            let memory = since(series, from).into_iter().collect();
+            let memory = since(series, from).into_iter().map(B::any).collect();
             let bars =
                 CompactBars::unite(vec![series.overflow.bars().clone(), memory], from..complete[index], usize::MAX);
-            let mut rows = BTreeMap::<i64, Vec<Bar>>::new();
-            for bar in bars.iter() {
-                rows.entry(archive.row_of(bar.start)).or_default().push(bar);
+            let mut rows = BTreeMap::<i64, Vec<B>>::new();
+            for bar in bars.iter_as::<B>() {
+                rows.entry(archive.row_of(bar.start())).or_default().push(bar);
             }
-            let unsaved = since(series, complete[index]).first().map_or(complete[index], |bar| bar.start);
+            let unsaved = since(series, complete[index]).first().map_or(complete[index], B::start);
             returned[index] = archive.start_of(unsaved);
             for (row, complete) in rows {
                 let Some(last) = complete.last() else { continue };
-                let changes = complete.iter().map(|bar| bar.count + u64::from(bar.revision)).sum();
-                let position = (last.start.unsigned_abs(), changes);
-                let mut bars = RowBars::default();
+                let changes = complete.iter().map(|bar| bar.changes() + u64::from(bar.bar().revision)).sum();
+                let position = (last.start().unsigned_abs(), changes);
+                let mut bars = RowBars::<B>::default();
                 bars[index] = complete;
-                into.0.push(UnsavedRow { key: archive.key(symbol, row), position, bars: Some(bars) });
+                into.0.push(UnsavedRow { key: archive.key(symbol, row), position, bars: Some(Box::new(bars)) });
             }
         }
         self.saving.returned = returned.iter().any(|until| *until > i64::MIN).then_some(returned);
@@ -262,9 +294,9 @@ impl SymbolBars {
 }
 
 /// The bars that start at this time or later and the one before them, oldest first.
-fn since(series: &Series, from: i64) -> Vec<Bar> {
+fn since<B: SeriesBar>(series: &Series<B>, from: i64) -> Vec<B> {
     let mut is_last = false;
-    let wanted = |bar: &Bar| !std::mem::replace(&mut is_last, bar.start < from);
+    let wanted = |bar: &B| !std::mem::replace(&mut is_last, bar.start() < from);
     let mut bars: Vec<_> = series.newest_first().take_while(wanted).collect();
     bars.reverse();
     bars
@@ -279,7 +311,7 @@ pub struct RestoredBars {
     pub unreadable: usize,
 }
 
-impl Bars {
+impl<B: SeriesBar> Bars<B> {
     /// Copies the bars that should be saved now. Call it five to ten times a second; `now` is the time in microseconds since the Unix epoch. `is_last`
     /// means that the node stops: then the open bars are saved too.
     #[must_use]
@@ -293,9 +325,9 @@ impl Bars {
     #[must_use]
     pub fn kept_rows(&self, key: &str, value: Bytes) -> Vec<Range<String>> {
         let until = Moment::now().plausible_until();
-        let newest = read_row(key, value).and_then(|(symbol, _, mut bars)| {
+        let newest = read_row::<B>(key, value).and_then(|(symbol, _, mut bars)| {
             remove_after(&mut bars, until, until);
-            Some((symbol, bars.iter().filter_map(|bars| bars.last()).map(|bar| bar.start).max()?))
+            Some((symbol, bars.iter().filter_map(|bars| bars.last()).map(B::start).max()?))
         });
         newest.map_or(Vec::new(), |(symbol, newest)| kept_row_keys(&symbol, &self.kept_bars(), newest))
     }
@@ -303,7 +335,7 @@ impl Bars {
     /// Adds saved rows. Newer bars stay as they are, and bars that are already here are not counted twice. Bars that were open when they were saved have
     /// a gap.
     pub fn restore(&self, saved: impl IntoIterator<Item = (String, Bytes)>) -> RestoredBars {
-        let (mut symbols, mut unreadable) = (BTreeMap::<Symbol, SavedSymbolBars>::new(), 0);
+        let (mut symbols, mut unreadable) = (BTreeMap::<Symbol, SavedSymbolBars<B>>::new(), 0);
         let until = Moment::now().plausible_until();
         for (key, value) in saved {
             match read_row(&key, value) {
@@ -328,28 +360,34 @@ impl Bars {
 }
 
 /// Saved bars of one symbol.
-#[derive(Debug, Default)]
-pub(super) struct SavedSymbolBars {
-    pub(super) bars: RowBars,
+#[derive(Debug)]
+pub(super) struct SavedSymbolBars<B> {
+    pub(super) bars: RowBars<B>,
     pub(super) saving: Saving,
 }
 
-impl SavedSymbolBars {
-    fn add(&mut self, is_newest: bool, row: RowBars) {
+impl<B> Default for SavedSymbolBars<B> {
+    fn default() -> Self {
+        Self { bars: RowBars::default(), saving: Saving::default() }
+    }
+}
+
+impl<B: SeriesBar> SavedSymbolBars<B> {
+    pub(super) fn add(&mut self, is_newest: bool, row: RowBars<B>) {
         if is_newest {
             // Its bars are not archived yet, or can have changed since.
-            self.saving.archived = row.each_ref().map(|bars| bars.first().map(|bar| bar.start));
+            self.saving.archived = row.each_ref().map(|bars| bars.first().map(B::start));
         }
         self.bars.iter_mut().zip(row).for_each(|(bars, more)| bars.extend(more));
     }
 }
 
 /// Removes the bars that start after a time, and the days after `day`. Returns whether there were any.
-fn remove_after(row: &mut RowBars, time: i64, day: i64) -> bool {
+fn remove_after<B: SeriesBar>(row: &mut RowBars<B>, time: i64, day: i64) -> bool {
     let before: usize = row.iter().map(Vec::len).sum();
     for (bars, interval) in row.iter_mut().zip(Interval::ALL) {
         let last = if interval == Interval::Day { day } else { time };
-        bars.retain(|bar| bar.start <= last);
+        bars.retain(|bar| bar.start() <= last);
     }
     row.iter().map(Vec::len).sum::<usize>() < before
 }
@@ -357,11 +395,17 @@ fn remove_after(row: &mut RowBars, time: i64, day: i64) -> bool {
 /// Whether a row of saved bars can be read.
 #[must_use]
 pub fn is_bar_row(key: &str, value: Bytes) -> bool {
-    read_row(key, value).is_some()
+    read_row::<Bar>(key, value).is_some()
+}
+
+/// The same for a row with bars of trades.
+#[must_use]
+pub fn is_trade_bar_row(key: &str, value: Bytes) -> bool {
+    read_row::<TradeBar>(key, value).is_some()
 }
 
 /// The symbol of a row, whether the row has the newest bars, and its bars.
-fn read_row(key: &str, value: Bytes) -> Option<(Symbol, bool, RowBars)> {
+fn read_row<B: SeriesBar>(key: &str, value: Bytes) -> Option<(Symbol, bool, RowBars<B>)> {
     let (symbol, is_newest) = match key.strip_prefix(' ') {
         Some(rest) => (rest.strip_suffix(' ')?, true),
         None => (key.split_once(' ')?.0, false),

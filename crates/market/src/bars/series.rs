@@ -1,12 +1,15 @@
 //! The bars of one symbol and one length. Pure and exact.
 
+mod changes;
+
 use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 
 use super::{
-    Bar,
+    Bar, BarPrice, SeriesBar,
     compact::CompactBars,
     overflow::Overflow,
     timed::{Edges, TimedBar},
+    unite::{has_trades_of, is_earlier_part, unite, unite_same, unite_saved},
 };
 
 /// The most bars with known times of open and close: the bars that can still change, and some more in case an earlier part arrives later.
@@ -17,13 +20,13 @@ const CHANGING_BARS: usize = 2;
 
 /// Bars of one symbol and one length, ordered by start. The last bar is open.
 #[derive(Debug)]
-pub(super) struct Series {
+pub(super) struct Series<B: SeriesBar = Bar> {
     length: i64,
     bars_max: usize,
     /// The bars before `newest`.
     older: CompactBars,
     /// The newest bars, at least the last two. Only these bars can still change.
-    newest: VecDeque<TimedBar>,
+    newest: VecDeque<TimedBar<B>>,
     /// Whether earlier prices are on another node and have not arrived from there.
     pub(super) missing_history: bool,
     /// The start of the bar with the first price.
@@ -37,18 +40,18 @@ pub(super) struct Series {
 }
 
 /// All fields of a series that another node needs.
-#[derive(Debug, Default)]
-pub(super) struct SeriesParts {
-    pub(super) bars: Vec<Bar>,
+#[derive(Debug)]
+pub(super) struct SeriesParts<B> {
+    pub(super) bars: Vec<B>,
     /// The edges of the newest bars, at least of the last two.
     pub(super) edges: Vec<Edges>,
     pub(super) missing_history: bool,
     pub(super) first: i64,
     pub(super) gap_before_next: bool,
-    pub(super) restored: Vec<Bar>,
+    pub(super) restored: Vec<B>,
 }
 
-impl Series {
+impl<B: SeriesBar> Series<B> {
     pub(super) fn new(length: i64, bars_max: usize, is_saved: bool) -> Self {
         Self {
             length,
@@ -113,78 +116,78 @@ impl Series {
     }
 
     /// All bars, also those that only wait for the store.
-    pub(super) fn known_newest_first(&self) -> impl Iterator<Item = Bar> {
+    pub(super) fn known_newest_first(&self) -> impl Iterator<Item = B> {
         let oldest = self.oldest().unwrap_or(i64::MAX);
-        let waiting = self.overflow.bars().iter().rev().skip_while(move |bar| bar.start >= oldest);
+        let waiting = self.overflow.bars().iter_as().rev().skip_while(move |bar: &B| bar.start() >= oldest);
         self.newest_first().chain(waiting)
     }
 
     /// All bars, also the restored ones. A bar has a gap if its earlier part is missing, or if quotes can be missing between it and the restored ones.
-    pub(super) fn newest_first(&self) -> impl Iterator<Item = Bar> {
+    pub(super) fn newest_first(&self) -> impl Iterator<Item = B> {
         let oldest = self.oldest_start().unwrap_or(i64::MAX);
         let earlier = self.restored.before(oldest);
-        let same = self.restored.get(earlier).filter(|bar| bar.start == oldest);
-        let whole = move |bar: Bar| {
+        let same = self.restored.get::<B>(earlier).filter(|bar| bar.start() == oldest);
+        let whole = move |own: B| {
+            let bar = *own.bar();
             let is_first = (self.missing_history && bar.start <= self.first) || (earlier > 0 && bar.start == oldest);
-            let bar = Bar { gap: bar.gap || (is_first && !self.begins_whole), ..bar };
+            let own = own.with_bar(Bar { gap: bar.gap || (is_first && !self.begins_whole), ..bar });
             match &same {
-                Some(restored) if bar.start == oldest => self.continue_restored(restored, bar),
-                _ => bar,
+                Some(restored) if bar.start == oldest => self.continue_restored(restored, own),
+                _ => own,
             }
         };
-        let newest = self.newest.iter().rev().map(|timed| timed.bar);
-        newest.chain(self.older.iter().rev()).map(whole).chain(self.restored.iter().take(earlier).rev())
+        let newest = self.newest.iter().rev().map(|timed| timed.whole());
+        newest.chain(self.older.iter_as().rev()).map(whole).chain(self.restored.iter_as().take(earlier).rev())
     }
 
     /// The first bar of this node, if a part of it was restored.
-    fn continue_restored(&self, restored: &Bar, bar: Bar) -> Bar {
-        if self.missing_history {
+    fn continue_restored(&self, restored: &B, own: B) -> B {
+        // Bars of trades know whether they have anything in common.
+        if self.missing_history && B::PRICE == BarPrice::Mid {
             // The restored quotes came before this node had the symbol.
-            let mut timed = TimedBar { bar: *restored, edges: None };
-            timed.append(&TimedBar { bar, edges: None });
-            return timed.bar;
+            return restored.followed_by(own);
         }
         // The quotes that came from the last owner include the restored ones.
-        Bar { open: restored.open, close: bar.close, ..unite(restored, &bar) }
+        unite_saved(restored, &own)
     }
 
     /// Adds bars from a store, in any order. Bars that are already there are not counted twice.
-    pub(super) fn restore(&mut self, saved: Vec<Bar>) {
+    pub(super) fn restore(&mut self, saved: Vec<B>) {
         if saved.is_empty() {
             return;
         }
-        let mut all: Vec<_> = self.restored.iter().chain(saved).collect();
-        all.sort_by_key(|bar| bar.start);
-        all.dedup_by(|next, bar| {
-            let is_same = next.start == bar.start;
-            if is_same {
-                *bar = unite(bar, next);
+        let mut all: Vec<B> = self.restored.iter_as().chain(saved).collect();
+        if let Some(own) = self.timed_bars().next().map(TimedBar::whole) {
+            // A version with some trades of the own bar must not replace the part before them.
+            let is_earlier = |bar: &B| bar.start() == own.start() && is_earlier_part(bar, &own);
+            if all.iter().any(is_earlier) {
+                all.retain(|bar| bar.start() != own.start() || is_earlier(bar));
             }
-            is_same
-        });
+        }
+        unite_same(&mut all);
         if let Some(oldest) = self.oldest_start() {
-            self.add_missing(all.split_off(all.partition_point(|bar| bar.start <= oldest)));
+            self.add_missing(all.split_off(all.partition_point(|bar| bar.start() <= oldest)));
         }
         // Quotes of this node continue the restored bars.
         self.missing_history |= self.is_empty();
-        self.restored = self.useful_restored(&all).iter().copied().collect();
+        self.restored = self.useful_restored(&all).iter().map(|bar| bar.any()).collect();
     }
 
     /// Adds restored bars after the first one of this node, whose first quotes came late.
-    fn add_missing(&mut self, restored: Vec<Bar>) {
-        let mut all: BTreeMap<i64, TimedBar> = self.timed_bars().map(|timed| (timed.bar.start, timed)).collect();
+    fn add_missing(&mut self, restored: Vec<B>) {
+        let mut all: BTreeMap<i64, TimedBar<B>> = self.timed_bars().map(|timed| (timed.bar.start, timed)).collect();
         let mut newest_added = None;
         for saved in restored {
-            match all.entry(saved.start) {
+            match all.entry(saved.start()) {
                 // The previous owner still sends its part of the bar.
                 Entry::Occupied(_) if self.missing_history => {}
                 Entry::Occupied(mut own) => {
                     let own = own.get_mut();
-                    own.bar = Bar { open: saved.open, close: own.bar.close, ..unite(&saved, &own.bar) };
+                    (own.bar, own.totals) = unite_saved(&saved, &own.whole()).split();
                 }
                 Entry::Vacant(place) => {
-                    newest_added = Some(saved.start);
-                    place.insert(TimedBar { bar: saved, edges: None });
+                    newest_added = Some(saved.start());
+                    place.insert(TimedBar::untimed(saved));
                 }
             }
         }
@@ -195,21 +198,21 @@ impl Series {
             None => self.gap_before_next = true,
         }
         let excess = all.len().saturating_sub(self.bars_max);
-        let mut oldest: CompactBars = all.values().take(excess).map(|timed| timed.bar).collect();
+        let mut oldest: CompactBars = all.values().take(excess).map(|timed| timed.whole().any()).collect();
         self.overflow.take_oldest(&mut oldest, excess);
         self.set_bars(all.into_values().skip(excess).collect());
     }
 
     /// The restored bars that are not replaced by later ones, as far as there is room for them.
-    fn useful_restored<'a>(&self, all: &'a [Bar]) -> &'a [Bar] {
+    fn useful_restored<'a>(&self, all: &'a [B]) -> &'a [B] {
         let oldest = self.oldest_start().unwrap_or(i64::MAX);
-        let useful = &all[..all.partition_point(|bar| bar.start <= oldest)];
+        let useful = &all[..all.partition_point(|bar| bar.start() <= oldest)];
         let free = self.bars_max.saturating_sub(self.older.len() + self.newest.len());
         &useful[useful.len().saturating_sub(free)..]
     }
 
     /// Adds prices that arrived one after the other and belong to one interval.
-    pub(super) fn apply(&mut self, prices: &TimedBar) {
+    pub(super) fn apply(&mut self, prices: &TimedBar<B>) {
         let start = prices.bar.start;
         match self.newest.back_mut() {
             // The first prices after a restart can be late.
@@ -224,7 +227,7 @@ impl Series {
         }
     }
 
-    fn begin(&mut self, prices: &TimedBar) {
+    fn begin(&mut self, prices: &TimedBar<B>) {
         if self.newest.is_empty() {
             self.first = prices.bar.start;
         }
@@ -234,7 +237,7 @@ impl Series {
     }
 
     /// Adds prices to the interval before the open bar. This interval has a bar only if it already had a price.
-    fn apply_late(&mut self, prices: &TimedBar) {
+    fn apply_late(&mut self, prices: &TimedBar<B>) {
         let revision = u32::try_from(prices.bar.count).unwrap_or(u32::MAX);
         let late = TimedBar { bar: Bar { revision, ..prices.bar }, ..*prices };
         let open = self.newest.len() - 1;
@@ -260,7 +263,7 @@ impl Series {
             let room = self.bars_max - self.newest.len();
             let excess = (self.older.len() + 1).saturating_sub(room);
             self.overflow.take_oldest(&mut self.older, excess);
-            self.older.push(&complete.bar, room);
+            self.older.push(complete.whole().any(), room);
         }
         let excess = (self.older.len() + self.newest.len()).saturating_sub(self.bars_max);
         self.overflow.take_oldest(&mut self.older, excess);
@@ -274,21 +277,21 @@ impl Series {
     }
 
     /// All bars of this node with their edges, where these are known.
-    pub(super) fn timed_bars(&self) -> impl Iterator<Item = TimedBar> {
-        let older = self.older.iter().map(|bar| TimedBar { bar, edges: None });
+    pub(super) fn timed_bars(&self) -> impl Iterator<Item = TimedBar<B>> {
+        let older = self.older.iter_as().map(TimedBar::untimed);
         older.chain(self.newest.iter().copied())
     }
 
     /// Puts earlier bars from another node in front. The result is the same as if all prices had arrived here.
     pub(super) fn prepend(&mut self, earlier: &Self) {
         self.prepend_bars(earlier);
-        self.restore(earlier.restored.iter().collect());
+        self.restore(earlier.restored.iter_as().collect());
     }
 
     /// Keeps those prepended bars for the store that the memory had no place for.
     pub(super) fn keep_for_store(&mut self, earlier: &Self) {
         let oldest = self.oldest().unwrap_or(i64::MAX);
-        let left_out = earlier.timed_bars().map(|timed| timed.bar).take_while(|bar| bar.start < oldest);
+        let left_out = earlier.timed_bars().map(|timed| timed.whole().any()).take_while(|any| any.bar.start < oldest);
         self.overflow.take_past(left_out.collect());
     }
 
@@ -305,19 +308,25 @@ impl Series {
             (self.missing_history, self.first) = (earlier.missing_history, earlier.first);
         }
         self.begins_whole = false;
+        // A trade is never too late.
+        let has_late_quotes = continues_earlier && B::PRICE == BarPrice::Mid;
         let mut gap_before_next = earlier.gap_before_next;
-        let mut all: BTreeMap<i64, TimedBar> = earlier.timed_bars().map(|timed| (timed.bar.start, timed)).collect();
+        let mut all: BTreeMap<i64, TimedBar<B>> = earlier.timed_bars().map(|timed| (timed.bar.start, timed)).collect();
         for mut timed in self.timed_bars() {
             let TimedBar { bar, .. } = &mut timed;
             if bar.start > newest {
                 bar.gap |= std::mem::take(&mut gap_before_next);
-            } else if continues_earlier && bar.start < newest && !has_gap_from(&all, bar.start) {
+            } else if has_late_quotes && bar.start < newest && !has_gap_from(&all, bar.start) {
                 if bar.start < newest.saturating_sub(self.length) {
                     continue;
                 }
                 bar.revision = u32::try_from(bar.count).unwrap_or(u32::MAX);
             }
             match all.entry(timed.bar.start) {
+                Entry::Occupied(mut earlier) if has_trades_of(&timed.whole(), &earlier.get().whole()) => {
+                    let earlier = earlier.get_mut();
+                    (earlier.bar, earlier.totals) = unite(&earlier.whole(), &timed.whole()).split();
+                }
                 Entry::Occupied(mut earlier) => earlier.get_mut().append(&timed),
                 Entry::Vacant(place) => drop(place.insert(timed)),
             }
@@ -327,38 +336,38 @@ impl Series {
     }
 
     /// Replaces all bars except the restored ones.
-    fn set_bars(&mut self, mut bars: Vec<TimedBar>) {
+    fn set_bars(&mut self, mut bars: Vec<TimedBar<B>>) {
         let known = bars.iter().rev().take(TIMED_BARS_MAX).take_while(|timed| timed.edges.is_some()).count();
         let newest = bars.split_off(bars.len() - known.max(CHANGING_BARS.min(bars.len())));
         let room = self.bars_max.saturating_sub(newest.len());
-        self.older = bars[bars.len().saturating_sub(room)..].iter().map(|timed| timed.bar).collect();
+        self.older = bars[bars.len().saturating_sub(room)..].iter().map(|timed| timed.whole().any()).collect();
         self.newest = newest.into();
         self.bound();
     }
 
     /// Sets merged bars of a shorter length, and the state that belongs to them.
-    pub(super) fn set_merged(&mut self, shorter: &Self, merged: Vec<TimedBar>) {
+    pub(super) fn set_merged(&mut self, shorter: &Self, merged: Vec<TimedBar<B>>) {
         self.set_bars(merged);
         (self.missing_history, self.first) = (shorter.missing_history, self.start_of(shorter.first));
         self.gap_before_next = shorter.gap_before_next;
     }
 
-    pub(super) fn parts(&self) -> SeriesParts {
+    pub(super) fn parts(&self) -> SeriesParts<B> {
         SeriesParts {
-            bars: self.timed_bars().map(|timed| timed.bar).collect(),
+            bars: self.timed_bars().map(TimedBar::whole).collect(),
             edges: self.newest.iter().map(|timed| timed.edges.unwrap_or_default()).collect(),
             missing_history: self.missing_history,
             first: self.first,
             gap_before_next: self.gap_before_next,
-            restored: self.restored.iter().collect(),
+            restored: self.restored.iter_as().collect(),
         }
     }
 
     /// Sets the fields of an empty series. Returns `false` if they are invalid. Series from other nodes must be checked.
-    pub(super) fn set_parts(&mut self, parts: SeriesParts) -> bool {
-        let is_valid = |bars: &[Bar]| {
-            let is_in_order = bars.windows(2).all(|pair| pair[0].start < pair[1].start);
-            is_in_order && bars.iter().all(|bar| self.start_of(bar.start) == bar.start)
+    pub(super) fn set_parts(&mut self, parts: SeriesParts<B>) -> bool {
+        let is_valid = |bars: &[B]| {
+            let is_in_order = bars.windows(2).all(|pair| pair[0].start() < pair[1].start());
+            is_in_order && bars.iter().all(|bar| self.start_of(bar.start()) == bar.start())
         };
         let SeriesParts { bars, edges, missing_history, first, gap_before_next, restored } = parts;
         let has_edges = (bars.len().min(CHANGING_BARS)..=bars.len()).contains(&edges.len());
@@ -366,8 +375,10 @@ impl Series {
             return false;
         }
         let edges = std::iter::repeat_n(None, bars.len() - edges.len()).chain(edges.into_iter().map(Some));
-        self.set_bars(bars.into_iter().zip(edges).map(|(bar, edges)| TimedBar { bar, edges }).collect());
-        self.restored = self.useful_restored(&restored).iter().copied().collect();
+        self.set_bars(
+            bars.into_iter().zip(edges).map(|(bar, edges)| TimedBar { edges, ..TimedBar::untimed(bar) }).collect(),
+        );
+        self.restored = self.useful_restored(&restored).iter().map(|bar| bar.any()).collect();
         (self.missing_history, self.first, self.gap_before_next) = (missing_history, first, gap_before_next);
         true
     }
@@ -375,25 +386,11 @@ impl Series {
     /// The allocated memory in bytes.
     pub(super) fn capacity_bytes(&self) -> usize {
         let compact = self.older.capacity_bytes() + self.restored.capacity_bytes() + self.overflow.capacity_bytes();
-        compact + self.newest.capacity() * size_of::<TimedBar>()
+        compact + self.newest.capacity() * size_of::<TimedBar<B>>()
     }
 }
 
 /// Whether the first bar from this time on has a gap. Prices of that time are then not late: they may be those that the bar lacks.
-fn has_gap_from(bars: &BTreeMap<i64, TimedBar>, time: i64) -> bool {
+fn has_gap_from<B: SeriesBar>(bars: &BTreeMap<i64, TimedBar<B>>, time: i64) -> bool {
     bars.range(time..).next().is_some_and(|(_, timed)| timed.bar.gap)
-}
-
-/// Unites two versions of a bar, or two parts of it that may have some quotes in common. So the count is that of the larger one.
-pub(super) fn unite(one: &Bar, other: &Bar) -> Bar {
-    // The bar was open when its older version was saved, and had a gap therefore.
-    let size = |bar: &Bar| (bar.count, !bar.gap);
-    let (smaller, larger) = if size(other) >= size(one) { (one, other) } else { (other, one) };
-    Bar {
-        high: larger.high.max(smaller.high),
-        low: larger.low.min(smaller.low),
-        revision: larger.revision.max(smaller.revision),
-        gap: larger.gap || smaller.high > larger.high || smaller.low < larger.low,
-        ..*larger
-    }
 }

@@ -1,9 +1,13 @@
 //! All bars of one symbol.
 
+mod trades;
+
 use std::sync::Arc;
 
+pub(crate) use self::trades::Revised;
+pub(super) use self::trades::{WAITING_TRADES_MAX, Waiting};
 use super::{
-    Bar, Interval,
+    Bar, Interval, SeriesBar,
     builder::{Applied, Bounds},
     saved::Saving,
     series::Series,
@@ -26,10 +30,10 @@ pub(super) type PerInterval<T> = [T; Interval::ALL.len()];
 /// if every price had been added to each of them, because prices are passed on in the order of their arrival. All prices that are not passed on yet belong
 /// to one trading day.
 #[derive(Debug)]
-pub(super) struct SymbolBars {
-    series: PerInterval<Series>,
+pub(super) struct SymbolBars<B: SeriesBar = Bar> {
+    series: PerInterval<Series<B>>,
     /// The prices of one interval each that are not in `series` yet.
-    collected: PerInterval<Option<TimedBar>>,
+    collected: PerInterval<Option<TimedBar<B>>>,
     /// `None`: the market is always open, and its days are those of UTC.
     hours: Option<SymbolHours>,
     /// The period of the newest price.
@@ -41,6 +45,8 @@ pub(super) struct SymbolBars {
     /// Whether the bars of the previous owner arrived before the first price on this node. Then that price has no gap before it.
     history_merged: bool,
     pub(super) saving: Saving,
+    pub(super) waiting: Waiting,
+    pub(super) revised: Revised,
 }
 
 /// The trading hours of a symbol.
@@ -52,6 +58,19 @@ pub(super) struct SymbolHours {
 }
 
 impl SymbolBars {
+    /// Adds a price.
+    pub(super) fn apply(&mut self, ts: i64, mid: Decimal) -> Applied {
+        if let Some(open) = &mut self.collected[0]
+            && open.is_second_of(ts)
+        {
+            open.add(ts, mid);
+            return Applied::Added;
+        }
+        self.apply_next(ts, TimedBar::new(ts, ts, mid, ()))
+    }
+}
+
+impl<B: SeriesBar> SymbolBars<B> {
     pub(super) fn new(bounds: &Bounds, hours: Option<SymbolHours>) -> Self {
         Self {
             series: Interval::ALL
@@ -63,6 +82,8 @@ impl SymbolBars {
             newest_day: i64::MIN,
             history_merged: false,
             saving: Saving::default(),
+            waiting: Waiting::default(),
+            revised: Revised::default(),
         }
     }
 
@@ -80,14 +101,9 @@ impl SymbolBars {
         *self = Self::new(bounds, self.hours.take());
     }
 
-    /// Adds a price.
-    pub(super) fn apply(&mut self, ts: i64, mid: Decimal) -> Applied {
-        if let Some(open) = &mut self.collected[0]
-            && open.is_second_of(ts)
-        {
-            open.add(ts, mid);
-            return Applied::Added;
-        }
+    /// Adds the bar of one quote or trade.
+    #[inline]
+    fn apply_next(&mut self, ts: i64, single: TimedBar<B>) -> Applied {
         let Some(day) = self.trading_day_at(ts) else { return Applied::OutsideSessions };
         if day < self.newest_day.saturating_sub(Interval::Day.micros()) {
             return Applied::Late;
@@ -102,17 +118,18 @@ impl SymbolBars {
             self.newest_day = self.newest_day.max(day);
         }
         let is_old = self.series[0].newest_known().is_some_and(|newest| ts < newest.saturating_sub(LATE_MAX_US));
-        self.collect(0, TimedBar::new(ts, ts, mid));
+        self.collect(0, single);
         if is_old { Applied::ToLongBars } else { Applied::Added }
     }
 
     /// The prices of the newest second that are in no series yet. If they are taken, they must be put back before any other call.
-    pub(super) fn open_second(&mut self) -> &mut Option<TimedBar> {
+    pub(super) fn open_second(&mut self) -> &mut Option<TimedBar<B>> {
         &mut self.collected[0]
     }
 
     /// Adds a complete bar that is later than all prices so far, unless the market is closed at its start.
-    pub(super) fn apply_bar(&mut self, interval: Interval, bar: Bar) {
+    pub(super) fn apply_bar(&mut self, interval: Interval, bar: B) {
+        let (bar, totals) = bar.split();
         let Some(day) = self.trading_day_at(bar.start) else { return };
         if day != self.day {
             // This passes on the prices of the day before.
@@ -120,7 +137,7 @@ impl SymbolBars {
             self.day = day;
         }
         let edges = Edges { first: bar.start, last: bar.start.saturating_add(interval.micros() - 1) };
-        self.collect(interval.index(), TimedBar { bar, edges: Some(edges) });
+        self.collect(interval.index(), TimedBar { bar, totals, edges: Some(edges) });
     }
 
     /// The trading day of a time. `None`: the market is closed.
@@ -155,15 +172,16 @@ impl SymbolBars {
     /// Removes the bars that start after a time.
     pub(super) fn remove_after(&mut self, time: i64) {
         let day = self.newest_day_at(time);
-        let last = |series: &Series| if series.length() == Interval::Day.micros() { day } else { time };
+        let last = |series: &Series<B>| if series.length() == Interval::Day.micros() { day } else { time };
         self.series().iter_mut().for_each(|series| series.remove_after(last(series)));
         self.newest_day = self.series[Interval::Day.index()].newest_start().unwrap_or(i64::MIN);
         self.day = i64::MIN;
         self.saving.went_back();
+        self.note_revision(i64::MIN);
     }
 
     /// Collects prices for the interval at this index. If they begin a new bar, the prices before them go to the series and to the next interval.
-    fn collect(&mut self, index: usize, mut prices: TimedBar) {
+    fn collect(&mut self, index: usize, mut prices: TimedBar<B>) {
         for (series, collected) in self.series.iter_mut().zip(&mut self.collected).skip(index) {
             // A trading day can begin on the evening before its date.
             let is_day = series.length() == Interval::Day.micros();
@@ -179,7 +197,7 @@ impl SymbolBars {
     }
 
     /// All series, with all prices.
-    pub(super) fn series(&mut self) -> &mut PerInterval<Series> {
+    pub(super) fn series(&mut self) -> &mut PerInterval<Series<B>> {
         for index in 0..self.collected.len() {
             if let Some(prices) = self.collected[index].take() {
                 self.series[index].apply(&prices);
@@ -190,7 +208,7 @@ impl SymbolBars {
     }
 
     /// The series of one interval.
-    pub(super) fn series_of(&mut self, interval: Interval) -> &mut Series {
+    pub(super) fn series_of(&mut self, interval: Interval) -> &mut Series<B> {
         &mut self.series()[interval.index()]
     }
 
@@ -224,6 +242,7 @@ impl SymbolBars {
 
     /// Puts earlier bars from another node in front.
     pub(super) fn prepend(&mut self, earlier: &mut Self) {
+        let waiting = std::mem::take(&mut earlier.waiting);
         let (later, earlier) = (self.series(), earlier.series());
         let is_history = later[0].is_empty() && !earlier[0].is_empty();
         later.iter_mut().zip(earlier).for_each(|(series, earlier)| series.prepend(earlier));
@@ -232,6 +251,7 @@ impl SymbolBars {
         }
         self.history_merged |= is_history;
         self.saving.not_saved();
+        self.apply_waiting(waiting);
     }
 
     /// Merges the bars of an interval from those of a shorter one. Earlier versions have only some of the intervals.

@@ -2,16 +2,23 @@
 
 use hashbrown::HashMap;
 
-use super::{builder::Applied, saved::Saving, symbol::SymbolBars, timed::TimedBar};
+use super::{
+    Bar, SeriesBar, TradeBar,
+    builder::Applied,
+    saved::Saving,
+    symbol::SymbolBars,
+    timed::TimedBar,
+    trade_input::{BarTrade, TradeRole},
+};
 use crate::{Decimal, Symbol};
 
 /// The bars of many symbols.
 ///
 /// The bars of a symbol take kilobytes, and are rarely in the cache of the processor when its next quote arrives. So the table has only the open second
 /// and the time of the next save. Everything else is behind a pointer.
-#[derive(Debug, Default)]
-pub(super) struct SymbolTable {
-    entries: HashMap<Symbol, SymbolEntry>,
+#[derive(Debug)]
+pub(super) struct SymbolTable<B: SeriesBar = Bar> {
+    entries: HashMap<Symbol, SymbolEntry<B>>,
     /// No entry has an earlier [`save_at`](SymbolEntry::save_at).
     save_at: i64,
     /// The result of [`memory`](Self::memory). `None` if it may have changed.
@@ -19,15 +26,38 @@ pub(super) struct SymbolTable {
 }
 
 #[derive(Debug)]
-struct SymbolEntry {
+struct SymbolEntry<B: SeriesBar> {
     /// The open second, which is missing in `bars` while it is here. The bars already count as changed, so further prices need not touch them.
-    second: Option<TimedBar>,
+    second: Option<TimedBar<B>>,
     /// There is nothing to save before this time.
     save_at: i64,
-    bars: Box<SymbolBars>,
+    bars: Box<SymbolBars<B>>,
 }
 
 impl SymbolTable {
+    /// Adds a price. `None` if the symbol is not in the table.
+    #[inline]
+    pub(super) fn apply(&mut self, symbol: &Symbol, ts: i64, mid: Decimal) -> Option<Applied> {
+        self.apply_with(symbol, Some(ts), |second| second.add(ts, mid), |bars| bars.apply(ts, mid))
+    }
+}
+
+impl SymbolTable<TradeBar> {
+    /// Adds or removes a trade. `None` if the symbol is not in the table.
+    #[inline]
+    pub(super) fn apply_trade(&mut self, symbol: &Symbol, trade: &BarTrade) -> Option<Applied> {
+        let ts = (trade.role != TradeRole::Removed).then_some(trade.ts);
+        self.apply_with(symbol, ts, |second| second.add_trade(trade), |bars| bars.apply_trade(trade))
+    }
+}
+
+impl<B: SeriesBar> Default for SymbolTable<B> {
+    fn default() -> Self {
+        Self { entries: HashMap::new(), save_at: 0, memory: None }
+    }
+}
+
+impl<B: SeriesBar> SymbolTable<B> {
     pub(super) fn len(&self) -> usize {
         self.entries.len()
     }
@@ -40,47 +70,57 @@ impl SymbolTable {
         self.entries.get(symbol).map(|entry| &entry.bars.saving)
     }
 
-    /// Adds a price. `None` if the symbol is not in the table.
+    /// Adds to the open second if that is the one of `ts`, and else to the bars. `None` if the symbol is not in the table.
     #[inline]
-    pub(super) fn apply(&mut self, symbol: &Symbol, ts: i64, mid: Decimal) -> Option<Applied> {
+    fn apply_with(
+        &mut self,
+        symbol: &Symbol,
+        ts: Option<i64>,
+        to_second: impl FnOnce(&mut TimedBar<B>),
+        to_bars: impl FnOnce(&mut SymbolBars<B>) -> Applied,
+    ) -> Option<Applied> {
         let entry = self.entries.get_mut(symbol)?;
         if let Some(second) = &mut entry.second
-            && second.is_second_of(ts)
+            && ts.is_some_and(|ts| second.is_second_of(ts))
         {
-            second.add(ts, mid);
+            to_second(second);
             return Some(Applied::Added);
         }
-        let applied = entry.apply_to_bars(ts, mid);
+        let applied = entry.apply_to_bars(to_bars);
         self.save_at = self.save_at.min(entry.save_at);
         self.memory = None;
         Some(applied)
     }
 
-    pub(super) fn get_mut(&mut self, symbol: &Symbol) -> Option<&mut SymbolBars> {
+    pub(super) fn get_mut(&mut self, symbol: &Symbol) -> Option<&mut SymbolBars<B>> {
         self.note_change();
         self.entries.get_mut(symbol).map(SymbolEntry::bars_mut)
     }
 
-    pub(super) fn get_or_insert_with(&mut self, symbol: &Symbol, new: impl FnOnce() -> SymbolBars) -> &mut SymbolBars {
+    pub(super) fn get_or_insert_with(
+        &mut self,
+        symbol: &Symbol,
+        new: impl FnOnce() -> SymbolBars<B>,
+    ) -> &mut SymbolBars<B> {
         self.note_change();
         let entry = || SymbolEntry { second: None, save_at: i64::MIN, bars: Box::new(new()) };
         self.entries.entry_ref(symbol).or_insert_with(entry).bars_mut()
     }
 
-    pub(super) fn remove(&mut self, symbol: &Symbol) -> Option<SymbolBars> {
+    pub(super) fn remove(&mut self, symbol: &Symbol) -> Option<SymbolBars<B>> {
         self.note_change();
         let mut entry = self.entries.remove(symbol)?;
         entry.return_second();
         Some(*entry.bars)
     }
 
-    pub(super) fn for_each(&mut self, visit: impl FnMut(&mut SymbolBars)) {
+    pub(super) fn for_each(&mut self, visit: impl FnMut(&mut SymbolBars<B>)) {
         self.note_change();
         self.entries.values_mut().map(SymbolEntry::bars_mut).for_each(visit);
     }
 
     /// Visits the symbols that may have something to save at this time.
-    pub(super) fn for_each_due(&mut self, now: i64, mut visit: impl FnMut(&Symbol, &mut SymbolBars)) {
+    pub(super) fn for_each_due(&mut self, now: i64, mut visit: impl FnMut(&Symbol, &mut SymbolBars<B>)) {
         if now < self.save_at {
             return;
         }
@@ -99,7 +139,7 @@ impl SymbolTable {
     /// The memory of all bars in bytes.
     pub(super) fn memory(&mut self) -> usize {
         let entries = &self.entries;
-        let bytes = |entry: &SymbolEntry| size_of::<SymbolEntry>() + entry.bars.memory();
+        let bytes = |entry: &SymbolEntry<B>| size_of::<SymbolEntry<B>>() + entry.bars.memory();
         *self.memory.get_or_insert_with(|| entries.values().map(bytes).sum())
     }
 
@@ -109,11 +149,11 @@ impl SymbolTable {
     }
 }
 
-impl SymbolEntry {
+impl<B: SeriesBar> SymbolEntry<B> {
     /// Adds a price that does not belong to `second`.
-    fn apply_to_bars(&mut self, ts: i64, mid: Decimal) -> Applied {
+    fn apply_to_bars(&mut self, apply: impl FnOnce(&mut SymbolBars<B>) -> Applied) -> Applied {
         self.return_second();
-        let applied = self.bars.apply(ts, mid);
+        let applied = apply(&mut self.bars);
         if applied != Applied::OutsideSessions {
             self.bars.saving.changed();
             self.second = self.bars.open_second().take();
@@ -123,7 +163,7 @@ impl SymbolEntry {
     }
 
     /// The bars with all prices. The caller may change anything, so the next save looks at them.
-    fn bars_mut(&mut self) -> &mut SymbolBars {
+    fn bars_mut(&mut self) -> &mut SymbolBars<B> {
         self.return_second();
         self.save_at = i64::MIN;
         &mut self.bars
@@ -166,7 +206,7 @@ mod tests {
     fn table_saves_the_rows_of_bars_that_are_visited_every_time() {
         let symbol = Symbol::new("X").unwrap();
         let mut table = table_with(&symbol);
-        let mut plain = SymbolBars::new(&BOUNDS, None);
+        let mut plain = SymbolBars::<Bar>::new(&BOUNDS, None);
         let mut random = fastrand::Rng::with_seed(5);
         let mut budget = Budget::UNLIMITED;
         let mut now = 86_000 * SECOND;

@@ -3,6 +3,7 @@
 mod recorded;
 mod saved;
 mod sessions;
+mod trades;
 
 use std::time::{Duration, Instant};
 
@@ -13,13 +14,15 @@ use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{EpochClock, LoneNode, NodeId, PubSub, Stamp};
 use tickwire_timing::Backoff;
 
-use super::builder::{Applied, BarBuilder, Bounds};
-use super::symbol::SymbolBars;
-use super::wire::{decode_symbol, encode_symbol};
+use super::builder::{Applied, Bounds};
+use super::wire::encode_symbol;
 use super::*;
 use crate::{
     Answer, Clock, Decimal, Market, MarketConfig, MarketSeams, Moment, Quote, QuoteFields, Symbol, TapUpdate, UpdateTap,
 };
+
+type BarBuilder = builder::BarBuilder<Bar>;
+type SymbolBars = symbol::SymbolBars<Bar>;
 
 const SECOND: i64 = 1_000_000;
 const BOUNDS: Bounds = Bounds { bars: [1_000; Interval::ALL.len()], symbols: 3, is_saved: false };
@@ -245,7 +248,7 @@ proptest! {
             prop_assert!(all(&mut builder, Interval::Second)[0].gap, "bars have a gap until the earlier part arrives");
         }
         if let Some(mut earlier) = earlier {
-            let earlier = decode_symbol(encode_symbol(&mut earlier), &BOUNDS).unwrap();
+            let earlier = wire::decode_symbol::<Bar>(encode_symbol(&mut earlier), &BOUNDS).unwrap();
             builder.merge_earlier(&symbol("X"), earlier);
             if arrived == moved {
                 builder.resume(&symbol("X"));
@@ -301,11 +304,11 @@ fn malformed_bars_are_errors() {
     let mut bars = part(&[(0, 1), (SECOND, 2)], false).remove(&symbol("X")).unwrap();
     bars.saving = Default::default();
     let good = encode_symbol(&mut bars);
-    assert_eq!(encode_symbol(&mut decode_symbol(good.clone(), &BOUNDS).unwrap()), good);
+    assert_eq!(encode_symbol(&mut wire::decode_symbol::<Bar>(good.clone(), &BOUNDS).unwrap()), good);
     let with = |change: fn(&mut pb::SymbolBars)| {
         let mut message = pb::SymbolBars::decode(good.clone()).unwrap();
         change(&mut message);
-        decode_symbol(message.encode_to_vec().into(), &BOUNDS)
+        wire::decode_symbol::<Bar>(message.encode_to_vec().into(), &BOUNDS)
     };
     assert!(with(|bars| bars.seconds.as_mut().unwrap().bars.swap(0, 1)).is_err());
     assert!(with(|bars| bars.minutes.as_mut().unwrap().edges.clear()).is_err());
@@ -321,7 +324,7 @@ fn bars_of_an_earlier_version_get_all_intervals() {
         pb::SymbolBars::decode(encode_symbol(&mut part(&prices[..500], false).remove(&symbol("X")).unwrap()));
     message.as_mut().unwrap().more.clear();
     let mut builder = part(&prices[500..], true);
-    let earlier = decode_symbol(message.unwrap().encode_to_vec().into(), &BOUNDS).unwrap();
+    let earlier = wire::decode_symbol::<Bar>(message.unwrap().encode_to_vec().into(), &BOUNDS).unwrap();
     builder.merge_earlier(&symbol("X"), earlier);
     for interval in Interval::ALL {
         assert_eq!(all(&mut builder, interval), all(&mut whole, interval), "{interval}");

@@ -8,12 +8,13 @@ use tickwire_pubsub::wire::WireError;
 #[cfg(feature = "testing")]
 use super::row_wire::{decode_row, encode_row};
 use super::{
-    Bar, BarsAnswer, DayRange, Interval,
+    Bar, BarPrice, BarsAnswer, DayRange, Interval, SeriesAnswer, SeriesBar, TradeTotals,
     builder::Bounds,
     row_wire::{decode_series, encode_series},
     series::{Series, SeriesParts},
-    symbol::SymbolBars,
+    symbol::{SymbolBars, WAITING_TRADES_MAX},
     timed::Edges,
+    volume_wire::{Periods, decode_volumes, encode_volumes, waiting_from_wire, waiting_to_wire},
 };
 use crate::{
     Decimal,
@@ -23,6 +24,17 @@ use crate::{
 /// Encodes an answer for another node.
 #[must_use]
 pub fn encode_answer(answer: &BarsAnswer) -> Bytes {
+    answer_to_wire(answer).encode_to_vec().into()
+}
+
+/// The same for either series.
+#[must_use]
+pub fn encode_series_answer(answer: &SeriesAnswer) -> Bytes {
+    let volumes = answer.totals.is_some().then(|| encode_volumes(answer.bars(), Periods::All));
+    pb::Bars { volumes, ..answer_to_wire(&answer.prices) }.encode_to_vec().into()
+}
+
+fn answer_to_wire(answer: &BarsAnswer) -> pb::Bars {
     let day = answer.day.map(|day| pb::bars::Day {
         start: day.start,
         high: Some(decimal_to_wire(day.high)),
@@ -30,8 +42,6 @@ pub fn encode_answer(answer: &BarsAnswer) -> Bytes {
         gap: day.gap,
     });
     pb::Bars { bars: answer.bars.iter().map(bar_to_wire).collect(), day, oldest: answer.oldest, volumes: None }
-        .encode_to_vec()
-        .into()
 }
 
 /// Decodes an answer.
@@ -39,7 +49,17 @@ pub fn encode_answer(answer: &BarsAnswer) -> Bytes {
 /// # Errors
 /// If the message is malformed.
 pub fn decode_answer(bytes: Bytes) -> Result<BarsAnswer, WireError> {
-    let pb::Bars { bars, day, oldest, .. } = pb::Bars::decode(bytes)?;
+    Ok(decode_series_answer(bytes)?.prices)
+}
+
+/// The same for either series.
+///
+/// # Errors
+/// If the message is malformed.
+pub fn decode_series_answer(bytes: Bytes) -> Result<SeriesAnswer, WireError> {
+    let pb::Bars { bars, day, oldest, volumes } = pb::Bars::decode(bytes)?;
+    let totals = volumes.map(|volumes| decode_volumes(&volumes, bars.iter().map(|bar| bar.count)));
+    let totals = totals.map(|totals| totals.ok_or(WireError::Field("bars.volumes"))).transpose()?;
     let day = day.map(|day| {
         Ok::<_, WireError>(DayRange {
             start: day.start,
@@ -48,33 +68,46 @@ pub fn decode_answer(bytes: Bytes) -> Result<BarsAnswer, WireError> {
             gap: day.gap,
         })
     });
-    Ok(BarsAnswer { bars: bars.iter().map(bar_from_wire).collect::<Result<_, _>>()?, day: day.transpose()?, oldest })
+    let bars = bars.iter().map(bar_from_wire).collect::<Result<_, _>>()?;
+    Ok(SeriesAnswer { prices: BarsAnswer { bars, day: day.transpose()?, oldest }, totals })
 }
 
 /// Decodes bytes as an answer, as the bars of a symbol and as a saved row. Returns the content of each, and the content after another round trip.
 #[cfg(feature = "testing")]
 pub(crate) fn read_twice(bytes: &Bytes) -> Vec<(String, String)> {
+    let answer = decode_series_answer(bytes.clone()).ok();
+    let again = |it: &SeriesAnswer| decode_series_answer(encode_series_answer(it)).ok();
+    let answer = answer.map(|it| (format!("{it:?}"), format!("{:?}", again(&it))));
+    let all =
+        answer.into_iter().chain(read_series_twice::<Bar>(bytes)).chain(read_series_twice::<super::TradeBar>(bytes));
+    all.map(|(once, again)| (format!("Some({once})"), again)).collect()
+}
+
+#[cfg(feature = "testing")]
+fn read_series_twice<B: SeriesBar>(bytes: &Bytes) -> Vec<(String, String)> {
     let bounds = Bounds { bars: [16; Interval::ALL.len()], symbols: 1, is_saved: false };
-    let answer = decode_answer(bytes.clone()).ok();
-    let answer = answer.map(|it| (format!("{it:?}"), format!("{:?}", decode_answer(encode_answer(&it)).ok())));
-    let symbol = decode_symbol(bytes.clone(), &bounds).ok();
+    let symbol = decode_symbol::<B>(bytes.clone(), &bounds).ok();
     let symbol = symbol.map(|mut it| {
         let once = format!("{it:?}");
-        (once, format!("{:?}", decode_symbol(encode_symbol(&mut it), &bounds).ok()))
+        (once, format!("{:?}", decode_symbol::<B>(encode_symbol(&mut it), &bounds).ok()))
     });
-    let row = decode_row(bytes.clone()).ok();
-    let row = row.map(|it| (format!("{it:?}"), format!("{:?}", decode_row(encode_row(&it)).ok())));
-    answer.into_iter().chain(symbol).chain(row).map(|(once, again)| (format!("Some({once})"), again)).collect()
+    // A row keeps the period of its newest bar only, so the first round trip can change the others.
+    let round_trip = |row: &_| decode_row::<B>(encode_row(row)).ok();
+    let row = decode_row::<B>(bytes.clone()).ok();
+    let row = row.map(|it| if B::PRICE == BarPrice::Trade { round_trip(&it).unwrap_or(it) } else { it });
+    let row = row.map(|it| (format!("{it:?}"), format!("{:?}", round_trip(&it))));
+    symbol.into_iter().chain(row).collect()
 }
 
 /// Encodes all bars of a symbol for its next owner.
-pub(super) fn encode_symbol(bars: &mut SymbolBars) -> Bytes {
-    let mut message = pb::SymbolBars::default();
+pub(super) fn encode_symbol<B: SeriesBar>(bars: &mut SymbolBars<B>) -> Bytes {
+    let waiting = bars.waiting.trades.iter().map(waiting_to_wire).collect();
+    let mut message = pb::SymbolBars { waiting, ..Default::default() };
     for (interval, series) in Interval::ALL.into_iter().zip(bars.series()) {
         let parts = series.parts();
         let series = match interval {
             // Released versions read these.
-            Interval::Second | Interval::Minute | Interval::Day => series_to_wire(parts),
+            Interval::Second | Interval::Minute | Interval::Day if B::PRICE == BarPrice::Mid => series_to_wire(parts),
             _ => packed_series(parts, interval),
         };
         match interval {
@@ -87,9 +120,11 @@ pub(super) fn encode_symbol(bars: &mut SymbolBars) -> Bytes {
     message.encode_to_vec().into()
 }
 
-pub(super) fn decode_symbol(bytes: Bytes, bounds: &Bounds) -> Result<SymbolBars, WireError> {
-    let pb::SymbolBars { seconds, minutes, days, more, .. } = pb::SymbolBars::decode(bytes)?;
+pub(super) fn decode_symbol<B: SeriesBar>(bytes: Bytes, bounds: &Bounds) -> Result<SymbolBars<B>, WireError> {
+    let pb::SymbolBars { seconds, minutes, days, more, waiting } = pb::SymbolBars::decode(bytes)?;
     let mut bars = SymbolBars::new(bounds, None);
+    let waiting: Option<_> = waiting.iter().take(WAITING_TRADES_MAX).map(waiting_from_wire).collect();
+    bars.waiting.trades = waiting.ok_or(WireError::Field("bars.waiting"))?;
     read_series(seconds, bars.series_of(Interval::Second))?;
     read_series(minutes, bars.series_of(Interval::Minute))?;
     read_series(days, bars.series_of(Interval::Day))?;
@@ -105,34 +140,38 @@ pub(super) fn decode_symbol(bytes: Bytes, bounds: &Bounds) -> Result<SymbolBars,
     Ok(bars)
 }
 
-fn series_to_wire(parts: SeriesParts) -> pb::symbol_bars::Series {
+fn series_to_wire<B: SeriesBar>(parts: SeriesParts<B>) -> pb::symbol_bars::Series {
     let SeriesParts { bars, edges, missing_history, first, gap_before_next, restored } = parts;
     pb::symbol_bars::Series {
-        bars: bars.iter().map(bar_to_wire).collect(),
+        bars: bars.iter().map(B::bar).map(bar_to_wire).collect(),
         edges: edges.into_iter().map(|Edges { first, last }| pb::symbol_bars::Edges { first, last }).collect(),
         headless: missing_history,
         first,
         gap_before_next,
-        restored: restored.iter().map(bar_to_wire).collect(),
+        restored: restored.iter().map(B::bar).map(bar_to_wire).collect(),
         packed: None,
         packed_restored: None,
     }
 }
 
-fn packed_series(mut parts: SeriesParts, interval: Interval) -> pb::symbol_bars::Series {
+fn packed_series<B: SeriesBar>(mut parts: SeriesParts<B>, interval: Interval) -> pb::symbol_bars::Series {
     let [packed, packed_restored] = [&mut parts.bars, &mut parts.restored].map(|bars| {
         let bars = std::mem::take(bars);
-        (!bars.is_empty()).then(|| encode_series(&bars, interval.micros()))
+        (!bars.is_empty()).then(|| encode_series(&bars, interval.micros(), Periods::All))
     });
     pb::symbol_bars::Series { packed, packed_restored, ..series_to_wire(parts) }
 }
 
 /// Decodes into an empty series.
-fn read_series(message: Option<pb::symbol_bars::Series>, series: &mut Series) -> Result<(), WireError> {
+fn read_series<B: SeriesBar>(
+    message: Option<pb::symbol_bars::Series>,
+    series: &mut Series<B>,
+) -> Result<(), WireError> {
     let Some(message) = message else { return Ok(()) };
     let read = |bars: &[pb::Bar], packed: Option<pb::stored_bars::Series>| match packed {
         Some(packed) => decode_series(&packed, series.length()),
-        None => bars.iter().map(bar_from_wire).collect(),
+        None if B::PRICE == BarPrice::Trade && !bars.is_empty() => Err(WireError::Field("bars.volumes")),
+        None => bars.iter().map(|bar| Ok(B::join(bar_from_wire(bar)?, B::make_totals(|| TradeTotals::ZERO)))).collect(),
     };
     let parts = SeriesParts {
         bars: read(&message.bars, message.packed)?,

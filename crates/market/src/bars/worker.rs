@@ -1,5 +1,7 @@
 //! The worker threads that build bars, their supervision, and the handle for the market and for queries.
 
+pub(super) mod inputs;
+
 use std::collections::hash_map::{HashMap, RandomState};
 use std::hash::BuildHasher;
 use std::panic::AssertUnwindSafe;
@@ -10,22 +12,21 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tickwire_faults::{Unit, point};
 use tickwire_pubsub::CrashBudget;
 use tickwire_timing::Backoff;
 
 use crate::metrics::gauge_value;
-use crate::{Moment, Symbol, TapUpdate, UpdateTap, calendar::Calendar, panic_message::panic_message};
+use crate::{Moment, Symbol, TapTrades, TapUpdate, UpdateTap, calendar::Calendar, panic_message::panic_message};
 
-use super::STATE_NAME;
-use super::builder::{Applied, BarBuilder, Bounds};
+use self::inputs::Counts;
+use super::builder::{BarBuilder, Bounds};
 use super::metrics as names;
-use super::query::{BarsAnswer, BarsQuery};
-use super::queue::{BarInput, Queue, Received};
+use super::query::{BarsAnswer, BarsQuery, SeriesAnswer};
+use super::queue::{Queue, Received};
 use super::saved::SavedSymbolBars;
 use super::symbol::PerInterval;
 use super::wire::{decode_symbol, encode_symbol};
-use super::{Bar, Interval};
+use super::{Bar, BarPrices, Interval, Revised, SeriesBar, TradeBar};
 
 /// The number of threads and the limits for bars.
 #[derive(Debug, Clone)]
@@ -61,6 +62,10 @@ impl Default for BarsConfig {
     }
 }
 
+/// The fewest bars of trades in memory, in the order of [`Interval::ALL`]. A trade can change only the bars there, so they cover a day of 25 hours and
+/// one more row of the store.
+pub(super) const TRADE_BARS_MIN: PerInterval<usize> = [0, 0, 1_560, 372, 0, 0, 0];
+
 /// A worker that ran for this long after a panic counts as recovered.
 const HEALTHY_AFTER: Duration = Duration::from_secs(30);
 /// After more panics in a row than this, a worker removes its bars, because they may be the cause.
@@ -74,8 +79,8 @@ const CHUNK: usize = 256;
 
 /// The bars of a node. It receives updates and answers queries. Clones are cheap.
 #[derive(Debug, Clone)]
-pub struct Bars {
-    lanes: Arc<[Lane]>,
+pub struct Bars<B: SeriesBar = Bar> {
+    lanes: Arc<[Lane<B>]>,
     /// Divides the symbols among the lanes.
     hasher: RandomState,
     /// The bars that are on their way to new owners. The market sends one message at a time.
@@ -95,20 +100,35 @@ pub struct SentBars {
 
 /// The state that a worker shares with the handle.
 #[derive(Debug)]
-struct Lane {
-    queue: Queue,
+struct Lane<B: SeriesBar> {
+    queue: Queue<B::Input>,
+    apply: Apply<B>,
     bounds: Bounds,
-    builder: Mutex<BarBuilder>,
+    builder: Mutex<BarBuilder<B>>,
     crashes: CrashBudget,
     /// When the worker last logged that it has no room for further symbols.
     full_logged_at: Mutex<Option<Instant>>,
+}
+
+/// Adds entries of the queue to the bars.
+type Apply<B> = fn(&mut BarBuilder<B>, &[<B as SeriesBar>::Input]) -> Counts;
+
+/// The queues of the workers of either series.
+trait Queues: std::fmt::Debug + Send + Sync {
+    fn close(&self);
+}
+
+impl<B: SeriesBar> Queues for Arc<[Lane<B>]> {
+    fn close(&self) {
+        self.iter().for_each(|lane| lane.queue.close());
+    }
 }
 
 /// The running threads. Dropping this lets them finish the waiting updates, and joins them.
 #[derive(Debug)]
 #[must_use = "dropping it stops the computation"]
 pub struct BarsWorkers {
-    lanes: Arc<[Lane]>,
+    queues: Box<dyn Queues>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -118,29 +138,94 @@ impl Bars {
     /// # Errors
     /// If the system cannot start a thread.
     pub fn start(config: &BarsConfig) -> std::io::Result<(Self, BarsWorkers)> {
-        let bounds = Bounds { bars: config.bars, symbols: config.symbols, is_saved: config.is_saved };
-        let lane = |_| Lane::new(config.queue, bounds, config.calendar.clone());
-        let lanes: Arc<[Lane]> = (0..config.threads.max(1)).map(lane).collect();
-        ::metrics::gauge!(names::QUEUE_CAPACITY, "queue" => "bars").set(gauge_value(config.queue));
-        let mut workers = BarsWorkers { lanes: lanes.clone(), threads: Vec::with_capacity(lanes.len()) };
-        for index in 0..lanes.len() {
-            let (lanes, back_off) = (lanes.clone(), config.back_off);
-            let thread = std::thread::Builder::new().name(format!("bars-{index}"));
-            workers.threads.push(thread.spawn(move || supervise(&lanes[index], index, back_off))?);
-        }
-        Ok((Self { lanes, hasher: RandomState::new(), unconfirmed: Arc::default(), sent: Arc::default() }, workers))
+        Self::start_for_quotes(config, &BarPrices::default())
+    }
+
+    /// The same for the symbols that get bars of the mid price.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn start_for_quotes(config: &BarsConfig, prices: &BarPrices) -> std::io::Result<(Self, BarsWorkers)> {
+        Self::start_lanes(config, prices, inputs::apply_updates)
     }
 
     /// The bars of a symbol. This waits for the worker at most as long as it needs for a few hundred quotes.
     #[must_use]
     pub fn query(&self, symbol: &Symbol, query: BarsQuery) -> BarsAnswer {
+        self.read(symbol, query).prices
+    }
+}
+
+impl Bars<TradeBar> {
+    /// Starts the threads for bars of trades. They keep at least the minutes of a day, whatever the configuration says.
+    ///
+    /// # Errors
+    /// If the system cannot start a thread.
+    pub fn start_for_trades(config: &BarsConfig, prices: &BarPrices) -> std::io::Result<(Self, BarsWorkers)> {
+        let bars = std::array::from_fn(|index| config.bars[index].max(TRADE_BARS_MIN[index]));
+        Self::start_lanes(&BarsConfig { bars, ..config.clone() }, prices, inputs::apply_trades)
+    }
+
+    /// Like [`read`](Self::read). The answer also has the bars before `query.from` that late trades, corrections or cancellations have changed since a
+    /// time, which is in microseconds since the Unix epoch.
+    #[must_use]
+    pub fn read_with_revised(&self, symbol: &Symbol, query: BarsQuery, since_us: i64) -> SeriesAnswer {
+        let from = query.from.unwrap_or(i64::MIN);
+        self.read_after(symbol, query, |builder| {
+            builder.revised_bars(symbol, query.interval, from, since_us, query.limit)
+        })
+    }
+}
+
+impl<B: SeriesBar> Bars<B> {
+    fn start_lanes(config: &BarsConfig, prices: &BarPrices, apply: Apply<B>) -> std::io::Result<(Self, BarsWorkers)> {
+        let lanes: Arc<[Lane<B>]> = (0..config.threads.max(1)).map(|_| Lane::new(config, prices, apply)).collect();
+        let name = B::PRICE.state_name();
+        ::metrics::gauge!(names::QUEUE_CAPACITY, "queue" => name).set(gauge_value(config.queue));
+        let mut workers =
+            BarsWorkers { queues: Box::new(Arc::clone(&lanes)), threads: Vec::with_capacity(lanes.len()) };
+        for index in 0..lanes.len() {
+            let (lanes, back_off) = (lanes.clone(), config.back_off);
+            let thread = std::thread::Builder::new().name(format!("{name}-{index}"));
+            workers.threads.push(thread.spawn(move || supervise(&lanes[index], index, back_off))?);
+        }
+        Ok((Self { lanes, hasher: RandomState::new(), unconfirmed: Arc::default(), sent: Arc::default() }, workers))
+    }
+
+    /// The bars of a symbol, with their sums if they have any.
+    #[must_use]
+    pub fn read(&self, symbol: &Symbol, query: BarsQuery) -> SeriesAnswer {
+        self.read_after(symbol, query, |_| Vec::new())
+    }
+
+    /// The same, with earlier bars in front.
+    fn read_after(
+        &self,
+        symbol: &Symbol,
+        query: BarsQuery,
+        earlier: impl FnOnce(&mut BarBuilder<B>) -> Vec<B>,
+    ) -> SeriesAnswer {
         let mut builder = self.lanes[self.lane_of(symbol)].builder.lock();
         let (from, to) = (query.from.unwrap_or(i64::MIN), query.to.unwrap_or(i64::MAX));
-        BarsAnswer {
-            bars: builder.bars(symbol, query.interval, from, to, query.limit),
-            day: builder.day(symbol),
-            oldest: builder.oldest(symbol, query.interval),
-        }
+        let mut bars = builder.bars(symbol, query.interval, from, to, query.limit);
+        bars.splice(..0, earlier(&mut builder));
+        let mut answer = SeriesAnswer::of(bars);
+        answer.prices.day = builder.day(symbol);
+        answer.prices.oldest = builder.oldest(symbol, query.interval);
+        answer
+    }
+
+    /// The bars from a time on, the start of the oldest bar in memory, and the mark of the last change of older bars.
+    pub(crate) fn bars_from(&self, symbol: &Symbol, interval: Interval, from: i64) -> (Vec<B>, Option<i64>, Revised) {
+        let mut builder = self.lanes[self.lane_of(symbol)].builder.lock();
+        let bars = builder.bars(symbol, interval, from, i64::MAX, usize::MAX);
+        (bars, builder.oldest(symbol, interval), builder.revised(symbol))
+    }
+
+    /// Whether the settings give a symbol this series.
+    #[must_use]
+    pub fn is_built_for(&self, symbol: &Symbol) -> bool {
+        self.lanes[self.lane_of(symbol)].builder.lock().is_built_for(symbol)
     }
 
     /// Whether the workers panic rarely enough for this node to accept new clients.
@@ -153,7 +238,7 @@ impl Bars {
     /// Sets the gauge of the queue length to the length of the fullest queue. Call it when metrics are read.
     pub fn sample(&self) {
         let fullest = self.lanes.iter().map(|lane| lane.queue.depth()).max().unwrap_or(0);
-        ::metrics::gauge!(names::QUEUE_DEPTH, "queue" => "bars").set(gauge_value(fullest));
+        ::metrics::gauge!(names::QUEUE_DEPTH, "queue" => B::PRICE.state_name()).set(gauge_value(fullest));
     }
 
     /// The memory of all bars in bytes.
@@ -164,7 +249,7 @@ impl Bars {
         bytes
     }
 
-    pub(super) fn for_each_builder(&self, mut visit: impl FnMut(&mut BarBuilder)) {
+    pub(super) fn for_each_builder(&self, mut visit: impl FnMut(&mut BarBuilder<B>)) {
         self.lanes.iter().for_each(|lane| visit(&mut lane.builder.lock()));
     }
 
@@ -198,7 +283,7 @@ impl Bars {
 
     /// Puts bars in front of a symbol's bars, as if their quotes had arrived here. They must be in the order of time and must not overlap, and no
     /// store may have earlier bars of the symbol. Bars outside of its trading hours are left out.
-    pub fn add_past(&self, symbol: &Symbol, bars: &[(Interval, Bar)]) {
+    pub fn add_past(&self, symbol: &Symbol, bars: &[(Interval, B)]) {
         let builder = &self.lanes[self.lane_of(symbol)].builder;
         // The worker does not wait while the longer bars are merged.
         let mut past = builder.lock().empty_past(symbol, bars.len());
@@ -227,7 +312,7 @@ impl Bars {
         self.lanes[0].bounds.bars
     }
 
-    pub(super) fn restore_symbol(&self, symbol: &Symbol, saved: SavedSymbolBars) {
+    pub(super) fn restore_symbol(&self, symbol: &Symbol, saved: SavedSymbolBars<B>) {
         self.lanes[self.lane_of(symbol)].builder.lock().restore(symbol, saved);
     }
 
@@ -244,15 +329,17 @@ impl Bars {
     }
 }
 
-impl UpdateTap for Bars {
+impl<B: SeriesBar> UpdateTap for Bars<B> {
     fn offer(&self, updates: &[TapUpdate]) {
-        let mut refused = 0;
-        for (index, lane) in self.lanes.iter().enumerate() {
-            refused += lane.queue.offer(updates.iter().filter(|update| self.lane_of(&update.symbol) == index));
-        }
-        if refused > 0 {
-            ::metrics::counter!(names::LAGGED).increment(refused);
-        }
+        B::offer_updates(self, updates);
+    }
+
+    fn offer_trades(&self, trades: &TapTrades<'_>) {
+        B::offer_trades(self, trades);
+    }
+
+    fn skips_updates_by_trades(&self) -> bool {
+        true
     }
 
     fn caught_up(&self) -> BoxFuture<'static, ()> {
@@ -272,7 +359,7 @@ impl UpdateTap for Bars {
     }
 
     fn state_name(&self) -> Option<&'static str> {
-        Some(STATE_NAME)
+        Some(B::PRICE.state_name())
     }
 
     fn remove_state(&self, symbol: &Symbol) -> Option<Bytes> {
@@ -305,9 +392,7 @@ impl UpdateTap for Bars {
 
 impl Drop for BarsWorkers {
     fn drop(&mut self) {
-        for lane in &*self.lanes {
-            lane.queue.close();
-        }
+        self.queues.close();
         for thread in self.threads.drain(..) {
             // The supervisor has already caught and logged all panics of the worker.
             let _ = thread.join();
@@ -316,7 +401,7 @@ impl Drop for BarsWorkers {
 }
 
 /// Runs one worker until its queue is closed.
-fn supervise(lane: &Lane, index: usize, back_off: Backoff) {
+fn supervise<B: SeriesBar>(lane: &Lane<B>, index: usize, back_off: Backoff) {
     let mut panics = 0_u32;
     let mut rng = fastrand::Rng::with_seed(index as u64);
     loop {
@@ -339,12 +424,15 @@ fn supervise(lane: &Lane, index: usize, back_off: Backoff) {
     }
 }
 
-impl Lane {
-    fn new(queue: usize, bounds: Bounds, calendar: Option<Arc<Calendar>>) -> Self {
+impl<B: SeriesBar> Lane<B> {
+    fn new(config: &BarsConfig, prices: &BarPrices, apply: Apply<B>) -> Self {
+        let bounds = Bounds { bars: config.bars, symbols: config.symbols, is_saved: config.is_saved };
+        let builder = BarBuilder::new(bounds).with_calendar(config.calendar.clone(), Moment::now().unix_us);
         Self {
-            queue: Queue::new(queue),
+            queue: Queue::new(config.queue),
+            apply,
             bounds,
-            builder: Mutex::new(BarBuilder::new(bounds).with_calendar(calendar, Moment::now().unix_us)),
+            builder: Mutex::new(builder.with_prices(prices.clone())),
             crashes: CrashBudget::new(CRASHES_MAX),
             full_logged_at: Mutex::default(),
         }
@@ -370,7 +458,8 @@ impl Lane {
                 tracing::warn!(
                     refused,
                     capacity = self.queue.capacity(),
-                    "bars worker is behind: its queue was full, so quotes are missing and bars are marked with a gap"
+                    price = B::PRICE.name(),
+                    "bars worker is behind: its queue was full, so prices are missing and bars are marked with a gap"
                 );
                 ::metrics::counter!(names::RESTARTS, "reason" => "lagged").increment(1);
                 self.builder.lock().mark_gap();
@@ -389,32 +478,8 @@ impl Lane {
         }
     }
 
-    fn add_to_bars(&self, updates: &[BarInput]) {
-        let (mut added, mut late, mut outside, mut refused) = (0, 0, 0, 0);
-        let mut builder = self.builder.lock();
-        for update in updates {
-            point(Unit::Bars, || &update.symbol);
-            if update.resumes {
-                builder.resume(&update.symbol);
-            }
-            let Some(mid) = update.mid else { continue };
-            let symbol = &update.symbol;
-            let mut applied = builder.apply(symbol, update.event_us, mid);
-            let is_late = matches!(applied, Applied::Late | Applied::ToLongBars);
-            if is_late && builder.remove_after(symbol, Moment::now().bars_until()) {
-                tracing::warn!(%symbol, "bars from the future were removed, because the clock was wrong");
-                if applied == Applied::Late {
-                    applied = builder.apply(symbol, update.event_us, mid);
-                }
-            }
-            match applied {
-                Applied::Added | Applied::ToLongBars => added += 1,
-                Applied::Late => late += 1,
-                Applied::OutsideSessions => outside += 1,
-                Applied::TooManySymbols => refused += 1,
-            }
-        }
-        drop(builder);
+    fn add_to_bars(&self, updates: &[B::Input]) {
+        let Counts { added, late, outside, refused } = (self.apply)(&mut self.builder.lock(), updates);
         if refused > 0 {
             self.log_full();
         }

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use super::Statistics;
 use crate::{
     Symbol,
-    bars::{Bar, Bars, BarsAnswer, BarsQuery, Interval},
+    bars::{Bar, Bars, Interval, Revised, SeriesBar, TradeBar},
 };
 
 /// The bars that the statistics are merged from. The period of 24 hours begins at the start of such a bar.
@@ -24,63 +24,82 @@ const CHANGING_BARS: usize = 2;
 /// The sum of all bars that cannot change any more is kept for each symbol. So a read needs only the newest bars, except for the first read after the
 /// period has moved.
 #[derive(Debug, Clone)]
-pub struct StatisticsReader {
-    bars: Bars,
-    period: Arc<Mutex<Period>>,
+pub struct StatisticsReader<B: SeriesBar = Bar> {
+    bars: Bars<B>,
+    period: Arc<Mutex<Period<B>>>,
 }
 
 /// The current period. A new one begins with each bar, and then all sums are outdated. So symbols that nobody reads take no memory.
-#[derive(Debug, Default)]
-struct Period {
+#[derive(Debug)]
+struct Period<B> {
     from: i64,
-    sums: HashMap<Symbol, Sum>,
+    sums: HashMap<Symbol, Sum<B>>,
 }
 
 /// The merged bars of a symbol that start before `until`.
 #[derive(Debug, Clone, Copy)]
-struct Sum {
+struct Sum<B> {
     until: i64,
     /// The oldest bar in memory. When older ones arrive from a store or from the last owner, the sum is outdated.
     oldest: Option<i64>,
-    statistics: Option<Statistics>,
+    /// It is also outdated when one of its bars changes.
+    revised: Revised,
+    merged: Option<B>,
 }
 
 impl StatisticsReader {
     /// Reads from these bars.
     #[must_use]
     pub fn new(bars: Bars) -> Self {
-        Self { bars, period: Arc::default() }
+        Self::of(bars)
     }
 
     /// The statistics of a symbol. `None` if it had no quote in the last 24 hours. `now_us` is the time in microseconds since the Unix epoch.
     #[must_use]
     pub fn read(&self, symbol: &Symbol, now_us: i64) -> Option<Statistics> {
+        self.last_day(symbol, now_us).as_ref().map(Statistics::from)
+    }
+}
+
+impl StatisticsReader<TradeBar> {
+    /// The trades of the last 24 hours as one bar. `None` if there were none.
+    #[must_use]
+    pub fn traded(&self, symbol: &Symbol, now_us: i64) -> Option<TradeBar> {
+        self.last_day(symbol, now_us).filter(|day| day.totals.trades > 0)
+    }
+}
+
+impl<B: SeriesBar> StatisticsReader<B> {
+    /// Reads from the bars of either series.
+    #[must_use]
+    pub fn of(bars: Bars<B>) -> Self {
+        Self { bars, period: Arc::new(Mutex::new(Period { from: 0, sums: HashMap::new() })) }
+    }
+
+    /// Merges the bars of the last 24 hours.
+    fn last_day(&self, symbol: &Symbol, now_us: i64) -> Option<B> {
         let from = now_us.saturating_sub(DAY_US).div_euclid(INTERVAL.micros()) * INTERVAL.micros();
         let mut period = self.period.lock();
         if period.from != from {
             *period = Period { from, sums: HashMap::new() };
         }
         let mut known = period.sums.get(symbol).copied();
-        let bars_from = |from: i64| {
-            let query = BarsQuery { interval: INTERVAL, from: Some(from), to: None, limit: usize::MAX };
-            self.bars.query(symbol, query)
-        };
-        let mut answer = bars_from(known.map_or(from, |sum| sum.until));
-        if known.is_some_and(|sum| answer.oldest < sum.oldest) {
+        let (mut bars, mut oldest, mut revised) =
+            self.bars.bars_from(symbol, INTERVAL, known.map_or(from, |sum| sum.until));
+        if known.is_some_and(|sum| oldest < sum.oldest || revised != sum.revised) {
             known = None;
-            answer = bars_from(from);
+            (bars, oldest, revised) = self.bars.bars_from(symbol, INTERVAL, from);
         }
-        let (BarsAnswer { bars, oldest, .. }, mut statistics) = (answer, known.and_then(|sum| sum.statistics));
         let (settled, changing) = bars.split_at(bars.len().saturating_sub(CHANGING_BARS));
-        statistics = settled.iter().fold(statistics, add);
+        let merged = settled.iter().fold(known.and_then(|sum| sum.merged), add);
         if let Some(next) = changing.first().filter(|_| known.is_none() || !settled.is_empty()) {
-            period.sums.insert(symbol.clone(), Sum { until: next.start, oldest, statistics });
+            period.sums.insert(symbol.clone(), Sum { until: next.start(), oldest, revised, merged });
         }
         drop(period);
-        changing.iter().fold(statistics, add)
+        changing.iter().fold(merged, add)
     }
 }
 
-fn add(sum: Option<Statistics>, bar: &Bar) -> Option<Statistics> {
-    Some(sum.map_or_else(|| bar.into(), |sum| sum.followed_by(bar)))
+fn add<B: SeriesBar>(sum: Option<B>, bar: &B) -> Option<B> {
+    Some(sum.map_or(*bar, |sum| sum.followed_by(*bar)))
 }

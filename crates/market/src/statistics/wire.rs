@@ -8,6 +8,7 @@ use tickwire_pubsub::wire::WireError;
 use super::Statistics;
 use crate::{
     Decimal,
+    bars::{SeriesAnswer, TradeBar, decode_series_answer, encode_series_answer},
     wire::{decimal_from_wire, decimal_to_wire},
 };
 
@@ -32,6 +33,21 @@ pub fn decode_statistics(bytes: Bytes) -> Result<Option<Statistics>, WireError> 
     let pb::Statistics { open, high, low, close, updates, gap } = pb::Statistics::decode(bytes)?;
     let (open, high, low, close) = (price(open)?, price(high)?, price(low)?, price(close)?);
     Ok(Some(Statistics { open, high, low, close, updates, gap }))
+}
+
+/// Encodes the trades of 24 hours for another node. Without trades, the result is empty.
+#[must_use]
+pub fn encode_traded(traded: Option<&TradeBar>) -> Bytes {
+    traded.map(|traded| encode_series_answer(&SeriesAnswer::of(vec![*traded]))).unwrap_or_default()
+}
+
+/// Decodes the trades of 24 hours.
+///
+/// # Errors
+/// If the message is malformed.
+pub fn decode_traded(bytes: Bytes) -> Result<Option<TradeBar>, WireError> {
+    let first = decode_series_answer(bytes)?.bars().next();
+    Ok(first.and_then(|any| Some(TradeBar { bar: any.bar, totals: any.totals? })))
 }
 
 fn price(price: Option<pb::Decimal>) -> Result<Decimal, WireError> {

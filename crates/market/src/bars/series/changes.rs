@@ -1,0 +1,70 @@
+//! Changes any bar of a series. Only bars of trades need this: a quote is too late for all but the newest bars.
+
+use std::ops::Range;
+
+use super::Series;
+use crate::bars::{
+    Bar, SeriesBar,
+    timed::TimedBar,
+    trade_input::{BarTrade, TradeRole},
+};
+
+impl<B: SeriesBar> Series<B> {
+    /// Whether the bar at `start` can change. Its row in the store, which begins at `row`, is then written again and needs all of its bars.
+    pub(in crate::bars) fn can_change(&self, start: i64, row: i64) -> bool {
+        self.restored.len() + self.older.len() + self.newest.len() < self.bars_max
+            || self.oldest().is_some_and(|oldest| oldest <= row)
+            || self.newest_start().is_some_and(|newest| newest <= start)
+    }
+
+    /// The bars of this node that start in a range of time.
+    pub(in crate::bars) fn timed_in(&self, time: Range<i64>) -> impl Iterator<Item = TimedBar<B>> {
+        let positions = self.older.before(time.start)..self.older.before(time.end);
+        let older = positions.filter_map(|position| self.older.get(position)).map(TimedBar::untimed);
+        older.chain(self.newest.iter().copied().filter(move |timed| time.contains(&timed.bar.start)))
+    }
+
+    pub(in crate::bars) fn timed_at(&self, start: i64) -> Option<TimedBar<B>> {
+        self.timed_in(start..start.saturating_add(1)).next()
+    }
+
+    /// The bar at `start` with or without a trade. `None` if that needs the bars of the previous owner.
+    pub(in crate::bars) fn changed(&self, start: i64, trade: &BarTrade) -> Option<TimedBar<B>> {
+        // The bars of this node must begin after the restored ones.
+        if self.restored.newest().is_some_and(|restored| restored > start) {
+            return None;
+        }
+        let known = self.timed_at(start);
+        let mut timed = match (trade.role, known) {
+            (TradeRole::Removed, _) => known?.without(trade)?,
+            (_, Some(known)) => known.with_late(trade),
+            (_, None) => TimedBar::of_trade(start, trade, None),
+        };
+        let is_revised = match trade.role {
+            TradeRole::New => self.newest_start().is_some_and(|newest| newest > start),
+            TradeRole::Replacement => false,
+            TradeRole::Removed => true,
+        };
+        timed.bar.revision = timed.bar.revision.saturating_add(is_revised.into());
+        if timed.bar.count == 0
+            && let Some(before) = self.newest_first().find(|bar| bar.start() < start)
+        {
+            let close = before.bar().close;
+            timed.bar = Bar { open: close, high: close, low: close, close, ..timed.bar };
+        }
+        Some(timed)
+    }
+
+    /// Replaces a bar or inserts it. `row` is the start of its row in the store.
+    pub(in crate::bars) fn put(&mut self, timed: TimedBar<B>, row: i64) {
+        let start = timed.bar.start;
+        self.overflow.keep_from(row);
+        match self.newest.binary_search_by_key(&start, |known| known.bar.start) {
+            Ok(position) => self.newest[position] = timed,
+            Err(position) if position == self.newest.len() => self.begin(&timed),
+            Err(0) if !self.older.is_empty() => self.older.put(timed.whole()),
+            Err(position) => self.newest.insert(position, timed),
+        }
+        self.bound();
+    }
+}

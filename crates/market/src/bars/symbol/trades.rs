@@ -1,0 +1,174 @@
+//! Adds trades to the bars of a symbol, and removes them.
+//!
+//! A trade changes its minute and all longer bars together, or none of them. So the minutes of a day add up to the day.
+
+use std::{array::from_fn, collections::VecDeque};
+
+use super::{LATE_MAX_US, PerInterval, SymbolBars};
+use crate::bars::{
+    Bar, Interval, SeriesBar,
+    builder::Applied,
+    row_start,
+    timed::{Edges, TimedBar},
+    trade_input::{BarTrade, RememberedPrices, TradeRole},
+};
+
+/// The most changes that wait for the bars of the previous owner. These usually arrive within milliseconds. Further changes cause a gap.
+pub(in crate::bars) const WAITING_TRADES_MAX: usize = 2_000;
+
+/// For how many batches the remembered prices wait too. Without them, high and low can still have a price that was removed.
+const WAITING_PRICES_MAX: usize = 16;
+
+const DAY_US: i64 = Interval::Day.micros();
+
+/// Changes that need the bars of the previous owner.
+#[derive(Debug, Default)]
+pub(in crate::bars) struct Waiting {
+    pub(in crate::bars) trades: Vec<BarTrade>,
+    prices: VecDeque<RememberedPrices>,
+}
+
+/// Changes whenever bars change that are not the newest ones.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Revised {
+    times: u64,
+    /// When the last such change was accepted.
+    pub(in crate::bars) accepted_us: i64,
+}
+
+impl<B: SeriesBar> SymbolBars<B> {
+    /// Adds or removes a trade.
+    pub(in crate::bars) fn apply_trade(&mut self, trade: &BarTrade) -> Applied {
+        let open = self.collected[0].as_ref().map(|open| open.bar.start);
+        let newest = open.max(self.series[0].newest_known()).unwrap_or(i64::MIN);
+        if trade.role == TradeRole::Removed || trade.ts < newest {
+            let applied = self.change(trade);
+            let is_old = applied == Applied::Added && trade.ts < newest.saturating_sub(LATE_MAX_US);
+            return if is_old { Applied::ToLongBars } else { applied };
+        }
+        let close = match &self.collected[0] {
+            _ if trade.sets_prices => None,
+            Some(open) => Some(open.bar.close),
+            None => self.series[0].newest_first().next().map(|bar| bar.bar().close),
+        };
+        self.apply_next(trade.ts, TimedBar::of_trade(trade.ts, trade, close))
+    }
+
+    /// Adds a late trade, or removes a trade.
+    fn change(&mut self, trade: &BarTrade) -> Applied {
+        let Some(starts) = self.starts_at(trade.ts) else { return Applied::OutsideSessions };
+        self.series();
+        let changing: PerInterval<bool> = from_fn(|index| self.can_change(index, starts[index]));
+        let changed: PerInterval<_> = from_fn(|index| self.series[index].changed(starts[index], trade));
+        let is_complete = changing.iter().zip(&changed).all(|(can, changed)| !can || changed.is_some());
+        self.note_revision(trade.accepted_us);
+        if is_complete && changing[Interval::Minute.index()] {
+            changed
+                .into_iter()
+                .enumerate()
+                .for_each(|(index, timed)| self.put(index, timed.filter(|_| changing[index])));
+            return Applied::Added;
+        }
+        if !is_complete && self.lacks_history() && self.waiting.trades.len() < WAITING_TRADES_MAX {
+            self.waiting.trades.push(*trade);
+            return Applied::Added;
+        }
+        for index in (0..starts.len()).filter(|index| changing[*index]) {
+            let known = self.series[index].timed_at(starts[index]);
+            self.put(index, known.map(TimedBar::with_lost_change));
+        }
+        Applied::Late
+    }
+
+    /// Builds the prices of changed bars again. A bar needs all its trades for this, or shorter bars that have them all.
+    pub(in crate::bars) fn rebuild_prices(&mut self, remembered: RememberedPrices) {
+        self.series();
+        let changed: Vec<_> = remembered.changed.iter().filter_map(|second| self.starts_at(*second)).collect();
+        for (index, interval) in Interval::ALL.into_iter().enumerate() {
+            let mut starts: Vec<_> = changed.iter().map(|starts| starts[index]).collect();
+            starts.dedup();
+            for start in starts {
+                let rebuilt = self.rebuilt(interval, start, &remembered);
+                self.put(index, rebuilt);
+            }
+        }
+        self.note_revision(i64::MIN);
+        if self.lacks_history() {
+            self.waiting.prices.push_back(remembered);
+            self.waiting.prices.drain(..self.waiting.prices.len().saturating_sub(WAITING_PRICES_MAX));
+        }
+    }
+
+    fn rebuilt(&mut self, interval: Interval, start: i64, remembered: &RememberedPrices) -> Option<TimedBar<B>> {
+        let index = interval.index();
+        let known = self.series[index].timed_at(start).filter(|_| self.can_change(index, start))?;
+        let has_all = |prices: &TimedBar| prices.bar.count == known.bar.count;
+        let seconds = remembered.seconds.range(start..start.saturating_add(interval.micros()));
+        let of_trades = merged(seconds.map(|(_, second)| *second)).filter(|_| interval <= Interval::Minute);
+        let prices = of_trades.filter(has_all).or_else(|| self.merge_shorter(interval, start).filter(has_all))?;
+        let Bar { open, high, low, close, .. } = prices.bar;
+        Some(TimedBar { bar: Bar { open, high, low, close, ..known.bar }, edges: prices.edges, ..known })
+    }
+
+    /// The prices of the seconds or minutes in a bar.
+    fn merge_shorter(&mut self, interval: Interval, start: i64) -> Option<TimedBar> {
+        let shorter = if interval <= Interval::Minute { Interval::Second } else { Interval::Minute };
+        // A trading day can begin on the evening before its date.
+        let margin = if interval == Interval::Day && self.hours.is_some() { DAY_US } else { 0 };
+        let time = start.saturating_sub(margin)..start.saturating_add(interval.micros() + margin);
+        let mut bars: Vec<_> = self.series[shorter.index()].timed_in(time).map(TimedBar::prices).collect();
+        bars.retain(|timed| margin == 0 || self.trading_day_at(timed.bar.start) == Some(start));
+        merged(bars)
+    }
+
+    /// Applies the changes that have waited for earlier bars, after these have arrived.
+    pub(super) fn apply_waiting(&mut self, earlier: Waiting) {
+        let Some(newest) = self.series[Interval::Day.index()].newest_first().next().and_then(B::totals) else {
+            return self.waiting.trades.extend(earlier.trades);
+        };
+        self.note_revision(newest.accepted.last);
+        let Waiting { trades, prices } = std::mem::take(&mut self.waiting);
+        for trade in earlier.trades.iter().chain(&trades) {
+            self.apply_trade(trade);
+        }
+        prices.into_iter().for_each(|prices| self.rebuild_prices(prices));
+    }
+
+    pub(in crate::bars) fn note_revision(&mut self, accepted_us: i64) {
+        self.revised.times += 1;
+        self.revised.accepted_us = self.revised.accepted_us.max(accepted_us);
+    }
+
+    fn lacks_history(&self) -> bool {
+        self.series.iter().any(|series| series.missing_history)
+    }
+
+    /// The starts of the bars at a time. `None`: the market is closed.
+    fn starts_at(&mut self, ts: i64) -> Option<PerInterval<i64>> {
+        let mut starts = self.series.each_ref().map(|series| series.start_of(ts));
+        starts[Interval::Day.index()] = self.trading_day_at(ts)?;
+        Some(starts)
+    }
+
+    fn can_change(&self, index: usize, start: i64) -> bool {
+        self.series[index].can_change(start, row_start(Interval::ALL[index], start))
+    }
+
+    fn put(&mut self, index: usize, timed: Option<TimedBar<B>>) {
+        let Some(timed) = timed else { return };
+        self.series[index].put(timed, row_start(Interval::ALL[index], timed.bar.start));
+        self.saving.revised(index, timed.bar.start);
+    }
+}
+
+/// Merges the prices of bars that are in the order of time.
+fn merged(bars: impl IntoIterator<Item = TimedBar>) -> Option<TimedBar> {
+    let with_edges = |timed: TimedBar| {
+        let start = timed.bar.start;
+        TimedBar { edges: timed.edges.or(Some(Edges { first: start, last: start })), ..timed }
+    };
+    bars.into_iter().filter(|timed| timed.bar.count > 0).map(with_edges).reduce(|mut merged, next| {
+        merged.append(&next);
+        merged
+    })
+}

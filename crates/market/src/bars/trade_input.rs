@@ -1,0 +1,120 @@
+//! Turns the trades of a batch into the work of a worker.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Interval, TradeTotals, timed::TimedBar};
+use crate::{Decimal, Symbol, TapTrade, TapTrades, TradeChange, TradeEffect};
+
+/// The newest bars of a second know the times of their open and close. A trade that is later than this can belong to a bar that does not.
+const TIMED_US: i64 = 5 * Interval::Second.micros();
+
+/// An entry in the queue of a worker for trades.
+#[derive(Debug)]
+pub struct TradeInput {
+    pub(super) symbol: Symbol,
+    pub(super) work: TradeWork,
+}
+
+#[derive(Debug)]
+pub(super) enum TradeWork {
+    /// The next trade is the first since the symbol moved to this node.
+    Resume,
+    Trade(BarTrade),
+    /// Follows the corrections and late trades of a batch.
+    Prices(RememberedPrices),
+}
+
+/// A trade that is added to bars or removed from them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct BarTrade {
+    pub(super) ts: i64,
+    pub(super) price: Decimal,
+    pub(super) size: Decimal,
+    pub(super) accepted_us: i64,
+    pub(super) sets_prices: bool,
+    pub(super) role: TradeRole,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum TradeRole {
+    New,
+    /// The new values of a corrected trade. The removal of the old ones follows.
+    Replacement,
+    Removed,
+}
+
+/// The prices of the remembered trades around some times. Sums can be corrected by subtraction, but open, high, low and close cannot.
+#[derive(Debug, Clone)]
+pub(super) struct RememberedPrices {
+    /// The starts of the seconds whose prices have changed.
+    pub(super) changed: BTreeSet<i64>,
+    /// The seconds in the minutes of these times, by their starts.
+    pub(super) seconds: BTreeMap<i64, TimedBar>,
+}
+
+impl BarTrade {
+    /// `None` if the trade does not count in bars.
+    #[inline]
+    fn new(trade: TapTrade, role: TradeRole, accepted_us: i64) -> Option<Self> {
+        let TapTrade { ts, price, size, effect } = trade;
+        let sets_prices = effect == TradeEffect::All;
+        (effect != TradeEffect::None).then_some(Self { ts, price, size, accepted_us, sets_prices, role })
+    }
+
+    #[inline]
+    pub(super) fn totals(&self) -> TradeTotals {
+        TradeTotals::of_trade(self.price, self.size, self.accepted_us)
+    }
+}
+
+impl TradeWork {
+    /// The work for the trades of a batch, in order.
+    #[inline]
+    pub(super) fn all<'a>(trades: &TapTrades<'a>) -> impl Iterator<Item = Self> + use<'a> {
+        let accepted_us = trades.accepted_us;
+        let of_change = move |change: &TradeChange| {
+            let role = if change.removed.is_some() { TradeRole::Replacement } else { TradeRole::New };
+            let added = change.added.and_then(|trade| BarTrade::new(trade, role, accepted_us));
+            let removed = change.removed.and_then(|trade| BarTrade::new(trade, TradeRole::Removed, accepted_us));
+            added.into_iter().chain(removed).map(Self::Trade)
+        };
+        let resume = trades.resumes.then_some(Self::Resume);
+        let prices = RememberedPrices::of(trades).map(Self::Prices);
+        resume.into_iter().chain(trades.changes.iter().flat_map(of_change)).chain(prices)
+    }
+}
+
+impl RememberedPrices {
+    /// `None` if the bars need no earlier trades for this batch, which is the usual case.
+    #[inline]
+    fn of(trades: &TapTrades<'_>) -> Option<Self> {
+        let mut newest = trades.newest_ts.unwrap_or(i64::MIN);
+        let mut changed = BTreeSet::new();
+        for TradeChange { removed, added } in trades.changes {
+            let Some(trade) = removed.or(*added) else { continue };
+            if removed.is_some() || trade.ts < newest.saturating_sub(TIMED_US) {
+                changed.insert(start_of(trade.ts, Interval::Second));
+            }
+            newest = newest.max(trade.ts);
+        }
+        (!changed.is_empty()).then(|| Self::around(changed, &(trades.remembered)()))
+    }
+
+    #[cold]
+    fn around(changed: BTreeSet<i64>, remembered: &[TapTrade]) -> Self {
+        let minutes: BTreeSet<_> = changed.iter().map(|second| start_of(*second, Interval::Minute)).collect();
+        let mut seconds = BTreeMap::<i64, TimedBar>::new();
+        for &TapTrade { ts, price, effect, .. } in remembered {
+            if effect == TradeEffect::All && minutes.contains(&start_of(ts, Interval::Minute)) {
+                let start = start_of(ts, Interval::Second);
+                let first = || TimedBar::new(start, ts, price, ());
+                seconds.entry(start).and_modify(|second| second.add(ts, price)).or_insert_with(first);
+            }
+        }
+        Self { changed, seconds }
+    }
+}
+
+fn start_of(time: i64, interval: Interval) -> i64 {
+    time.div_euclid(interval.micros()).saturating_mul(interval.micros())
+}

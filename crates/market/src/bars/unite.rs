@@ -1,0 +1,76 @@
+//! Unites bars of the same interval from several sources, so that nothing counts twice.
+
+use super::{Bar, SeriesBar, TradeTotals};
+
+/// Unites two versions of a bar, or two parts of it.
+///
+/// Parts with quotes may have some of them in common, so the count is that of the larger one. Parts with trades are added up if they were accepted at
+/// different times.
+pub(super) fn unite<B: SeriesBar>(one: &B, other: &B) -> B {
+    if is_earlier_part(one, other) {
+        return one.followed_by(*other);
+    }
+    if is_earlier_part(other, one) {
+        return other.followed_by(*one);
+    }
+    // The bar was open when its older version was saved, and had a gap therefore.
+    let size = |bar: &B| (bar.changes(), !bar.bar().gap);
+    let (smaller, larger) = if size(other) >= size(one) { (one, other) } else { (other, one) };
+    match smaller.totals().zip(larger.totals()) {
+        Some((older, newer)) => newer_version(older, *larger, newer, smaller.changes() == larger.changes()),
+        None => larger.with_bar(widened(larger.bar(), smaller.bar())),
+    }
+}
+
+/// Puts bars in order, and unites those of the same time.
+pub(super) fn unite_same<B: SeriesBar>(bars: &mut Vec<B>) {
+    bars.sort_by_key(B::start);
+    bars.dedup_by(|next, bar| {
+        let is_same = next.start() == bar.start();
+        if is_same {
+            *bar = unite(bar, next);
+        }
+        is_same
+    });
+}
+
+/// The saved version of a bar, united with the bar of a node that has got all earlier prices from the last owner.
+pub(super) fn unite_saved<B: SeriesBar>(saved: &B, own: &B) -> B {
+    let united = unite(saved, own);
+    // A correction can have changed the open.
+    if united.totals().is_some() {
+        return united;
+    }
+    united.with_bar(Bar { open: saved.bar().open, close: own.bar().close, ..*united.bar() })
+}
+
+/// Whether all trades of one bar were accepted before those of another.
+pub(super) fn is_earlier_part<B: SeriesBar>(one: &B, other: &B) -> bool {
+    one.totals().zip(other.totals()).is_some_and(|(one, other)| one.accepted.is_before(other.accepted))
+}
+
+/// Whether a bar of this node has trades of the previous owner's bar, because it was read from a store before that one arrived.
+pub(super) fn has_trades_of<B: SeriesBar>(own: &B, earlier: &B) -> bool {
+    let periods = own.totals().zip(earlier.totals()).map(|(own, earlier)| (own.accepted, earlier.accepted));
+    periods.is_some_and(|(own, earlier)| !own.is_known() || own.first == earlier.first)
+}
+
+/// The newer version of a bar of trades. Its prices stay, because those of the older one can have been corrected.
+fn newer_version<B: SeriesBar>(older: TradeTotals, bar: B, mut newer: TradeTotals, is_same: bool) -> B {
+    // Rows have the period of their newest bar only.
+    if is_same && !newer.accepted.is_known() {
+        newer.accepted = older.accepted;
+    }
+    let lacks_first_trades = older.accepted.is_known() && older.accepted.first < newer.accepted.first;
+    B::join(Bar { gap: bar.bar().gap || lacks_first_trades, ..*bar.bar() }, B::make_totals(|| newer))
+}
+
+fn widened(larger: &Bar, smaller: &Bar) -> Bar {
+    Bar {
+        high: larger.high.max(smaller.high),
+        low: larger.low.min(smaller.low),
+        revision: larger.revision.max(smaller.revision),
+        gap: larger.gap || smaller.high > larger.high || smaller.low < larger.low,
+        ..*larger
+    }
+}

@@ -1,0 +1,104 @@
+//! The sums of bars of trades, and trades that wait for bars, as protobuf.
+
+use tickwire_proto::mesh::v1 as pb;
+
+use super::{
+    AcceptedPeriod, Amount, AnyBar, TradeTotals,
+    trade_input::{BarTrade, TradeRole},
+};
+use crate::wire::{decimal_from_wire, decimal_to_wire};
+
+/// The bars whose [`AcceptedPeriod`] is encoded.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Periods {
+    All,
+    /// Enough for a row in a store: only its newest bar can be continued by another node or after a restart.
+    Newest,
+}
+
+pub(super) fn encode_volumes(bars: impl Iterator<Item = AnyBar>, periods: Periods) -> pb::Volumes {
+    let (counts, totals): (Vec<u64>, Vec<TradeTotals>) = bars.filter_map(|it| Some((it.bar.count, it.totals?))).unzip();
+    let mut unpriced: Vec<_> = totals.iter().zip(counts).map(|(it, count)| it.trades.saturating_sub(count)).collect();
+    if unpriced.iter().all(|trades| *trades == 0) {
+        unpriced.clear();
+    }
+    let timed = match periods {
+        Periods::All => &totals[..],
+        Periods::Newest => &totals[totals.len().saturating_sub(1)..],
+    };
+    let mut before = 0_i64;
+    let times = timed.iter().flat_map(|totals| [totals.accepted.first, totals.accepted.last]);
+    pb::Volumes {
+        volumes: Some(encode_amounts(totals.iter().map(|totals| totals.volume))),
+        turnovers: Some(encode_amounts(totals.iter().map(|totals| totals.turnover))),
+        unpriced,
+        accepted: times.map(|time| time.wrapping_sub(std::mem::replace(&mut before, time))).collect(),
+    }
+}
+
+/// The sums of the bars that have these counts. `None` if the message is malformed.
+pub(super) fn decode_volumes(
+    volumes: &pb::Volumes,
+    counts: impl ExactSizeIterator<Item = u64>,
+) -> Option<Vec<TradeTotals>> {
+    let sizes = decode_amounts(volumes.volumes.as_ref()?, counts.len())?;
+    let turnovers = decode_amounts(volumes.turnovers.as_ref()?, counts.len())?;
+    let mut all = Vec::with_capacity(counts.len());
+    for (index, count) in counts.enumerate() {
+        let mut totals = TradeTotals::ZERO;
+        totals.volume = sizes[index];
+        totals.turnover = turnovers[index];
+        totals.trades = count.checked_add(volumes.unpriced.get(index).copied().unwrap_or_default())?;
+        all.push(totals);
+    }
+    let untimed = all.len().checked_sub(volumes.accepted.len() / 2)?;
+    let mut last = 0_i64;
+    for (totals, steps) in all[untimed..].iter_mut().zip(volumes.accepted.chunks_exact(2)) {
+        let first = last.wrapping_add(steps[0]);
+        last = first.wrapping_add(steps[1]);
+        totals.accepted = AcceptedPeriod { first, last };
+    }
+    Some(all)
+}
+
+fn encode_amounts(amounts: impl Iterator<Item = Amount> + Clone) -> pb::volumes::Amounts {
+    // Many venues fill prices and sizes up with zeros.
+    let zeros = amounts.clone().filter_map(Amount::trailing_zeros).min().unwrap_or_default();
+    let mut scales: Vec<_> = amounts.clone().map(Amount::scale).collect();
+    if scales.windows(2).all(|pair| pair[0] == pair[1]) {
+        scales.truncate(1);
+    }
+    let mut mantissas = Vec::new();
+    amounts.for_each(|amount| amount.write_varint(zeros, &mut mantissas));
+    pb::volumes::Amounts { mantissas: mantissas.into(), zeros: zeros.into(), scales: scales.into() }
+}
+
+fn decode_amounts(amounts: &pb::volumes::Amounts, count: usize) -> Option<Vec<Amount>> {
+    let zeros = amounts.zeros.try_into().ok()?;
+    let mut rest = &amounts.mantissas[..];
+    let scale = |index: usize| amounts.scales.get(if amounts.scales.len() == 1 { 0 } else { index }).copied();
+    let all: Option<Vec<_>> = (0..count).map(|index| Amount::read_varint(&mut rest, zeros, scale(index)?)).collect();
+    all.filter(|_| rest.is_empty())
+}
+
+pub(super) fn waiting_to_wire(trade: &BarTrade) -> pb::WaitingTrade {
+    pb::WaitingTrade {
+        ts: trade.ts,
+        price: Some(decimal_to_wire(trade.price)),
+        size: Some(decimal_to_wire(trade.size)),
+        sets_prices: trade.sets_prices,
+        is_removed: trade.role == TradeRole::Removed,
+        accepted: trade.accepted_us,
+    }
+}
+
+pub(super) fn waiting_from_wire(trade: &pb::WaitingTrade) -> Option<BarTrade> {
+    Some(BarTrade {
+        ts: trade.ts,
+        price: decimal_from_wire(trade.price.as_ref()?)?,
+        size: decimal_from_wire(trade.size.as_ref()?)?,
+        accepted_us: trade.accepted,
+        sets_prices: trade.sets_prices,
+        role: if trade.is_removed { TradeRole::Removed } else { TradeRole::New },
+    })
+}
