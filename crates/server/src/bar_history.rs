@@ -5,13 +5,13 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use bytes::Bytes;
 use tickwire_market::{
     Symbol,
-    bars::{BarsAnswer, BarsQuery, CompactBars, DayRange, Interval},
+    bars::{BarPrice, BarsAnswer, BarsQuery, CompactBars, DayRange, Interval, TradeBar},
 };
-use tickwire_pubsub::requests::{CallError, NodeAnswer, PeerClient};
+use tickwire_pubsub::requests::{CallError, Handlers, NodeAnswer, PeerClient};
 
 use crate::{
     persistence::{BarRows, Persistence, StoredHistory, decode_bar_rows, wire::ReadBarRows},
-    quotes::Quotes,
+    quotes::{Quotes, wire::ReadBars},
 };
 
 /// How long a node may take to answer.
@@ -20,6 +20,7 @@ const DEADLINE: Duration = Duration::from_secs(2);
 /// Bars of any time.
 #[derive(Debug)]
 pub(crate) struct BarHistory {
+    pub(crate) price: BarPrice,
     pub(crate) bars: CompactBars,
     /// High and low of the newest day.
     pub(crate) day: Option<DayRange>,
@@ -33,26 +34,53 @@ pub(crate) struct BarReader {
     pub(crate) peers: PeerClient,
     pub(crate) quotes: Arc<Quotes>,
     pub(crate) bar_rows: Arc<BarRows>,
+    pub(crate) trade_rows: Arc<BarRows<TradeBar>>,
     pub(crate) persistence: Arc<Persistence>,
 }
 
 impl BarReader {
-    /// The bars of [`bar_history`](Self::bar_history) as a list.
+    /// Answers the requests of other nodes.
+    pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
+        let reader = Arc::clone(self);
+        handlers.serve(move |_, ReadBarRows(request)| {
+            let reader = Arc::clone(&reader);
+            async move {
+                let history = reader.own_history(&request).await;
+                history.map(|history| history.rows).or((!reader.persistence.is_configured()).then(Vec::new))
+            }
+        });
+    }
+
+    /// The [history](Self::series_history) of the mid price.
     ///
     /// # Errors
     /// The same.
-    pub(crate) async fn bars(&self, symbol: &Symbol, query: BarsQuery) -> Result<BarsAnswer, CallError> {
-        let BarHistory { bars, day, .. } = self.bar_history(symbol, query).await?;
-        Ok(BarsAnswer { bars: bars.iter().collect(), day, oldest: None })
+    pub(crate) async fn bar_history(&self, symbol: &Symbol, query: BarsQuery) -> Result<BarHistory, CallError> {
+        self.series_history(symbol, query, Some(BarPrice::Mid)).await
+    }
+
+    /// The same for trades.
+    ///
+    /// # Errors
+    /// The same.
+    pub(crate) async fn trade_history(&self, symbol: &Symbol, query: BarsQuery) -> Result<BarHistory, CallError> {
+        self.series_history(symbol, query, Some(BarPrice::Trade)).await
     }
 
     /// The newest bars of a range of time. The owner of the symbol has the recent ones in memory. Older ones are in its store or in that of an earlier
-    /// owner.
+    /// owner. Without a price, the owner chooses the series.
     ///
     /// # Errors
     /// If the owner does not answer in time, or if its version does not have this interval.
-    pub(crate) async fn bar_history(&self, symbol: &Symbol, query: BarsQuery) -> Result<BarHistory, CallError> {
-        let BarsAnswer { bars, day, oldest } = self.quotes.recent_bars(symbol, query).await?;
+    pub(crate) async fn series_history(
+        &self,
+        symbol: &Symbol,
+        query: BarsQuery,
+        price: Option<BarPrice>,
+    ) -> Result<BarHistory, CallError> {
+        let recent = self.quotes.recent_bars(ReadBars { symbol: symbol.clone(), query, price }).await?;
+        let BarsAnswer { ref bars, day, oldest } = recent.prices;
+        let price = recent.price();
         let from = query.from.unwrap_or(i64::MIN);
         let to = query.to.unwrap_or(i64::MAX);
         // A part of the oldest bar can be in a store.
@@ -61,21 +89,23 @@ impl BarReader {
         let mut parts = Vec::new();
         if bars.len() < query.limit && from < end && self.persistence.is_configured() {
             let limit = query.limit - bars.len() + 1;
-            parts = self.stored_bars(symbol, BarsQuery { to: Some(end), limit, ..query }, &mut missing).await;
+            let query = BarsQuery { to: Some(end), limit, ..query };
+            parts =
+                self.stored_bars(ReadBars { symbol: symbol.clone(), query, price: Some(price) }, &mut missing).await;
         }
-        parts.push(bars.into_iter().collect());
-        Ok(BarHistory { bars: CompactBars::unite(parts, from..to, query.limit), day, missing })
+        parts.push(recent.bars().collect());
+        Ok(BarHistory { price, bars: CompactBars::unite(parts, from..to, query.limit), day, missing })
     }
 
     /// The bars in the store that all nodes share, or in the stores of all nodes.
-    async fn stored_bars(&self, symbol: &Symbol, query: BarsQuery, missing: &mut BTreeSet<String>) -> Vec<CompactBars> {
+    async fn stored_bars(&self, request: ReadBars, missing: &mut BTreeSet<String>) -> Vec<CompactBars> {
         let others = async {
             if self.bar_rows.is_shared() || self.peers.is_single_node() {
                 return Vec::new();
             }
-            self.peers.ask_others(&ReadBarRows { symbol: symbol.clone(), query }, DEADLINE).await
+            self.peers.ask_others(&ReadBarRows(request.clone()), DEADLINE).await
         };
-        let (own, others) = tokio::join!(self.bar_rows.read_history(symbol, query), others);
+        let (own, others) = tokio::join!(self.own_history(&request), others);
         if own.is_none() {
             missing.insert(self.peers.local().name.to_string());
         }
@@ -84,8 +114,8 @@ impl BarReader {
         for NodeAnswer { node, answer, .. } in others {
             match answer {
                 Ok(Some(rows)) if rows.is_empty() => {}
-                Ok(Some(rows)) => parts.push(decode(query.interval, rows).await),
-                // Its version has no store.
+                Ok(Some(rows)) => parts.push(decode(request.query.interval, rows).await),
+                // Its version has no store, or no bars of trades.
                 Err(CallError::NotUnderstood) => {}
                 answer => {
                     tracing::debug!(%node, ?answer, "node does not answer; its bars are missing");
@@ -94,6 +124,14 @@ impl BarReader {
             }
         }
         parts
+    }
+
+    /// The bars in the store of this node. `None` if the store does not work.
+    async fn own_history(&self, ReadBars { symbol, query, price }: &ReadBars) -> Option<StoredHistory> {
+        match price {
+            Some(BarPrice::Trade) => self.trade_rows.read_history(symbol, *query).await,
+            Some(BarPrice::Mid) | None => self.bar_rows.read_history(symbol, *query).await,
+        }
     }
 }
 

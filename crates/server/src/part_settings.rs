@@ -61,6 +61,12 @@ pub(crate) fn bars(config: &Config, layout: &Layout) -> BarsConfig {
     }
 }
 
+/// Trades come in larger bursts than quotes, and one that does not fit into the queue is missing in a volume.
+pub(crate) fn trade_bars(config: &Config, layout: &Layout) -> BarsConfig {
+    let of_quotes = bars(config, layout);
+    BarsConfig { queue: 4 * of_quotes.queue, ..of_quotes }
+}
+
 pub(crate) fn workers(config: &Config, layout: &Layout) -> WorkersConfig {
     /// The market answers a slow join with local data at its own deadline. The workers' deadline is later and only ends joins that hang.
     const JOIN_GRACE: Duration = Duration::from_secs(3);

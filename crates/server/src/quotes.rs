@@ -1,5 +1,6 @@
 //! Reads quotes and recent bars from the nodes that own their symbols.
 
+mod last_day;
 mod list;
 mod prices;
 mod refresh;
@@ -14,8 +15,8 @@ use std::{
 
 use futures_util::future::ready;
 use tickwire_market::{
-    Market, Symbol,
-    bars::{Bars, BarsAnswer, BarsQuery},
+    Market,
+    bars::{BarPrice, Bars, SeriesAnswer, TradeBar},
     statistics::StatisticsReader,
 };
 use tickwire_pubsub::{
@@ -24,7 +25,7 @@ use tickwire_pubsub::{
 };
 
 use self::wire::{ListQuotes, ReadBars, Refresh};
-pub(crate) use self::{list::QuotesPage, prices::Prices, refresh::Refreshed};
+pub(crate) use self::{last_day::LastDay, list::QuotesPage, prices::Prices, refresh::Refreshed};
 
 /// How long a node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -38,7 +39,9 @@ pub(crate) struct Quotes {
     pub(crate) peers: PeerClient,
     pub(crate) market: Market,
     pub(crate) bars: Bars,
+    pub(crate) trade_bars: Bars<TradeBar>,
     pub(crate) statistics: StatisticsReader,
+    pub(crate) trade_statistics: StatisticsReader<TradeBar>,
 }
 
 impl Quotes {
@@ -49,26 +52,51 @@ impl Quotes {
         let quotes = Arc::clone(self);
         handlers.serve(move |_, Refresh(symbol)| quotes.refresh_here(symbol));
         let quotes = Arc::clone(self);
-        handlers.serve(move |_, ReadBars { symbol, query }| {
-            let is_owner = quotes.market.owner_elsewhere(&symbol).is_none();
-            ready(is_owner.then(|| quotes.bars.query(&symbol, query)))
+        handlers.serve(move |_, request: ReadBars| {
+            let is_owner = quotes.market.owner_elsewhere(&request.symbol).is_none();
+            ready(is_owner.then(|| quotes.own_bars(&request, None)))
         });
     }
 
+    /// The bars in the memory of this node. Bars of trades come with the earlier ones that have changed since `revised_since`.
+    pub(crate) fn own_bars(&self, request: &ReadBars, revised_since: Option<i64>) -> SeriesAnswer {
+        let ReadBars { symbol, query, price } = request;
+        let trades = || match revised_since {
+            Some(since_us) => self.trade_bars.read_with_revised(symbol, *query, since_us),
+            None => self.trade_bars.read(symbol, *query),
+        };
+        if *price == Some(BarPrice::Trade) {
+            return trades();
+        }
+        let mid = self.bars.read(symbol, *query);
+        let may_be_traded = price.is_none() && mid.prices.oldest.is_none();
+        may_be_traded.then(trades).filter(|trades| trades.prices.oldest.is_some()).unwrap_or(mid)
+    }
+
     /// The bars that the owner of the symbol has in memory.
-    pub(crate) async fn recent_bars(&self, symbol: &Symbol, query: BarsQuery) -> Result<BarsAnswer, CallError> {
-        match (self.owner_bars(symbol, query).await, query.of_source()) {
-            (Err(CallError::NotUnderstood), Some(source)) => Ok(self.owner_bars(symbol, source).await?.merge(query)),
+    pub(crate) async fn recent_bars(&self, request: ReadBars) -> Result<SeriesAnswer, CallError> {
+        match (self.owner_bars(&request).await, request.query.of_source()) {
+            (Err(CallError::NotUnderstood), _) if request.asks_for_trades() => {
+                Ok(SeriesAnswer::of::<TradeBar>(Vec::new()))
+            }
+            (Err(CallError::NotUnderstood), Some(source)) => {
+                let query = request.query;
+                let shorter =
+                    self.owner_bars(&ReadBars { query: source, price: Some(BarPrice::Mid), ..request }).await?;
+                Ok(shorter.prices.merge(query).into())
+            }
             (answer, _) => answer,
         }
     }
 
-    async fn owner_bars(&self, symbol: &Symbol, query: BarsQuery) -> Result<BarsAnswer, CallError> {
+    async fn owner_bars(&self, request: &ReadBars) -> Result<SeriesAnswer, CallError> {
         let began = Instant::now();
         loop {
-            let Some(owner) = self.market.owner_elsewhere(symbol) else { return Ok(self.bars.query(symbol, query)) };
+            let Some(owner) = self.market.owner_elsewhere(&request.symbol) else {
+                return Ok(self.own_bars(request, None));
+            };
             let left = DEADLINE.saturating_sub(began.elapsed());
-            let answer = self.peers.ask(&owner, &ReadBars { symbol: symbol.clone(), query }, left).await;
+            let answer = self.peers.ask(&owner, request, left).await;
             match answer {
                 Ok(Some(bars)) => return Ok(bars),
                 // The symbol is moving or has lost its owner. It gets a new owner soon.

@@ -7,7 +7,9 @@ use opentelemetry_otlp::ExporterBuildError;
 use parking_lot::Mutex;
 use tickwire_broker::rooms::SavedIn;
 use tickwire_channels::{Router as ChannelRouter, Workers};
-use tickwire_market::{Clock, Market, MarketConfig, MarketSeams, Moment, bars::Bars, statistics::StatisticsReader};
+use tickwire_market::{
+    Clock, Market, MarketConfig, MarketSeams, Moment, UpdateTap, bars::Bars, statistics::StatisticsReader,
+};
 use tickwire_presence::Presence;
 use tickwire_pubsub::{NodeId, PubSub, Tracer, requests::PeerClient};
 use tickwire_store::StoreConfig;
@@ -177,10 +179,14 @@ impl Node {
         if let Some(traces) = &traces {
             pubsub.set_tracer(Arc::clone(traces) as Arc<dyn Tracer>);
         }
-        let (bars, bars_workers) = Bars::start(&part_settings::bars(&config, &layout))
+        let prices = config.bar_prices();
+        let (bars, bars_workers) = Bars::start_for_quotes(&part_settings::bars(&config, &layout), &prices)
+            .map_err(|cause| BuildError::Threads { what: "the bars", cause })?;
+        let (trade_bars, trade_workers) = Bars::start_for_trades(&part_settings::trade_bars(&config, &layout), &prices)
             .map_err(|cause| BuildError::Threads { what: "the bars", cause })?;
         let quote_taps = QuoteTap::all(&program);
-        let market = market(&mode, &config, &pubsub, &bars, &quote_taps);
+        let market =
+            market(&mode, &config, &pubsub, [Arc::new(bars.clone()), Arc::new(trade_bars.clone())], &quote_taps);
         let rooms = rooms(&pubsub, &peers, &config);
         let is_saved = config.store.place.is_some();
         let compute = Compute::start(layout.compute_threads())
@@ -256,12 +262,14 @@ impl Node {
         let is_shared = store.place.as_ref().is_some_and(StoreConfig::is_shared);
         let ages = live.load().config.bars.ages;
         let bar_rows = Arc::new(BarRows::new(bars.clone(), market.clone(), is_shared, ages));
+        let trade_rows = Arc::new(BarRows::new(trade_bars.clone(), market.clone(), is_shared, ages));
         let room_rows = RoomRows::new(Arc::clone(&rooms), live.clone());
         let state_rows = SharedRows::new(Arc::clone(&states), is_shared && !peers.is_single_node());
         let doc_rows = SharedRows::new(Arc::clone(&documents), is_shared && !peers.is_single_node());
         let mqtt_rows = BrokerRows(Arc::clone(&mqtt.hub.broker));
         let saved_rows: Vec<Box<dyn SavedRows>> = vec![
             Box::new(Arc::clone(&bar_rows)),
+            Box::new(Arc::clone(&trade_rows)),
             Box::new(room_rows),
             Box::new(state_rows),
             Box::new(doc_rows),
@@ -273,12 +281,24 @@ impl Node {
         let cancel = lifecycle.backend.cancelled().clone();
         let saved_bars = Arc::clone(&bar_rows);
         lifecycle.backend.supervise("bars", &lifecycle.stop, move || Arc::clone(&saved_bars).run(cancel.clone()));
-        let statistics = StatisticsReader::new(bars.clone());
-        let quotes = Arc::new(Quotes { peers: peers.clone(), market: market.clone(), bars: bars.clone(), statistics });
+        let cancel = lifecycle.backend.cancelled().clone();
+        let saved_trades = Arc::clone(&trade_rows);
+        lifecycle
+            .backend
+            .supervise("trade bars", &lifecycle.stop, move || Arc::clone(&saved_trades).run(cancel.clone()));
+        let quotes = Arc::new(Quotes {
+            peers: peers.clone(),
+            market: market.clone(),
+            bars: bars.clone(),
+            trade_bars: trade_bars.clone(),
+            statistics: StatisticsReader::new(bars.clone()),
+            trade_statistics: StatisticsReader::of(trade_bars.clone()),
+        });
         let bar_reader = Arc::new(BarReader {
             peers: peers.clone(),
             quotes: Arc::clone(&quotes),
             bar_rows,
+            trade_rows,
             persistence: Arc::clone(&persistence),
         });
         let feeds = RunningFeeds::new(
@@ -295,6 +315,7 @@ impl Node {
             hub: Arc::clone(&mqtt.hub),
             market: market.clone(),
             bars,
+            trade_bars,
             rooms: Arc::clone(&rooms),
             states: Arc::clone(&states),
             documents: Arc::clone(&documents),
@@ -324,7 +345,7 @@ impl Node {
             remote_polls: Arc::default(),
             bars: bar_reader,
             feeds,
-            bars_workers: Mutex::new(Some(bars_workers)),
+            bars_workers: Mutex::new(Some([bars_workers, trade_workers])),
             mode,
             live,
             pubsub,
@@ -378,14 +399,20 @@ fn session_tokens(config: &Config, peers: &PeerClient) -> Option<SessionTokens> 
     Some(SessionTokens::new(secrets(config).keys(&[b"longpoll"]), id))
 }
 
-fn market(mode: &ClusterMode, config: &Config, pubsub: &PubSub, bars: &Bars, own: &[Arc<QuoteTap>]) -> Market {
+fn market(
+    mode: &ClusterMode,
+    config: &Config,
+    pubsub: &PubSub,
+    bars: [Arc<dyn UpdateTap>; 2],
+    own: &[Arc<QuoteTap>],
+) -> Market {
     let own = own.iter().map(|tap| Arc::clone(tap) as _);
     let seams = MarketSeams {
         members: mode.members(),
         peers: mode.peers(),
         pubsub: pubsub.clone(),
         clock: Clock::system(),
-        taps: std::iter::once(Arc::new(bars.clone()) as _).chain(own).collect(),
+        taps: bars.into_iter().chain(own).collect(),
     };
     let forget_after = config.store.place.is_some().then_some(config.store.keep);
     let market = Market::new(MarketConfig { forget_after, ..config.market.clone() }, seams);

@@ -34,7 +34,8 @@ impl PeerMessageHandler {
         shared::register(&node.states, &node.documents, &mut handlers);
         node.quotes.register(&mut handlers);
         node.derived_source.register(&mut handlers);
-        node.persistence.register(&node.bars.bar_rows, &mut handlers);
+        node.persistence.register(&mut handlers);
+        node.bars.register(&mut handlers);
         node.idempotency.register(&mut handlers);
         node.disconnects.register(&mut handlers);
         node.remote_polls.register(&node.workers, &mut handlers);

@@ -75,7 +75,7 @@ pub(crate) struct Node {
     pub(crate) own: Option<Arc<Own>>,
     pub(crate) lifecycle: Lifecycle,
     /// The threads of the bars. The drain takes and joins them.
-    pub(super) bars_workers: Mutex<Option<BarsWorkers>>,
+    pub(super) bars_workers: Mutex<Option<[BarsWorkers; 2]>>,
 }
 
 impl Node {

@@ -3,10 +3,11 @@
 //! [`Config`] and its sections have only public fields, so a new field would break programs that construct them. A new setting is read and checked
 //! in `read` like all others, which records it in [`Config::entries`]. A method here returns its value from there.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde::de::DeserializeOwned;
 use tickwire_cluster::balance::BalanceRule;
+use tickwire_market::bars::BarPrices;
 
 use super::{ChannelRule, Config, parse_duration, parse_size, read::access_named};
 
@@ -31,6 +32,13 @@ impl Config {
         let interval = duration("balance.interval")?;
         let replaces_max_age = self.added("balance.replaces_max_age")?;
         self.added::<bool>("balance.enabled")?.then_some(BalanceConfig { rule, interval, replaces_max_age })
+    }
+
+    /// `bars.price`: the series of bars that each symbol gets.
+    pub(crate) fn bar_prices(&self) -> BarPrices {
+        let rules: BTreeMap<String, String> = self.added("bars.price").unwrap_or_default();
+        // `both` is the only valid word that is not a price.
+        BarPrices::new(rules.iter().map(|(symbols, price)| (symbols.as_str(), price.parse().ok())))
     }
 
     /// `limits.rooms`: the number of rooms whose history a node keeps.

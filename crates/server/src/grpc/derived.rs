@@ -8,7 +8,7 @@ use crate::{streams::TopicSource, topic_names::DerivedTopic};
 
 /// Whether an event belongs to a derived topic. Rooms cannot be subscribed to over gRPC, so their events do not matter.
 pub(super) fn is_event(event: &str) -> bool {
-    matches!(event, "bar_update" | "bar" | "stats" | "movers")
+    matches!(event, "bar_update" | "bar" | "stats" | "movers" | "active")
 }
 
 /// The message for an event.
@@ -19,6 +19,7 @@ pub(super) fn event(broadcast: &Broadcast) -> Option<pb::SubscribeResponse> {
         "bar" => Message::Bar(read::<Bar>(payload)?.into()),
         "stats" => Message::Statistics(read::<Statistics>(payload)?.into()),
         "movers" => Message::Movers(read::<Movers>(payload)?.into()),
+        "active" => Message::Active(read::<Active>(payload)?.into()),
         _ => return None,
     };
     Some(pb::SubscribeResponse { topic: broadcast.topic.to_string(), message: Some(message) })
@@ -31,6 +32,7 @@ pub(super) fn snapshot(topic: &Topic, source: &TopicSource, value: &[u8]) -> Opt
         DerivedTopic::Bars { .. } => Message::Bars(read::<Bars>(value)?.into()),
         DerivedTopic::Statistics { .. } => Message::Statistics(read::<Statistics>(value)?.into()),
         DerivedTopic::Movers => Message::Movers(read::<Movers>(value)?.into()),
+        DerivedTopic::Active => Message::Active(read::<Active>(value)?.into()),
     };
     Some(pb::SubscribeResponse { topic: topic.to_string(), message: Some(message) })
 }
@@ -51,11 +53,17 @@ struct Bar {
     revision: u32,
     #[serde(default)]
     gap: bool,
+    #[serde(default)]
+    volume: String,
+    #[serde(default)]
+    turnover: String,
+    #[serde(default)]
+    trades: u64,
 }
 
 impl From<Bar> for pb::Bar {
-    fn from(Bar { start, open, high, low, close, count, revision, gap }: Bar) -> Self {
-        Self { start, open, high, low, close, count, revision, gap, ..Self::default() }
+    fn from(Bar { start, open, high, low, close, count, revision, gap, volume, turnover, trades }: Bar) -> Self {
+        Self { start, open, high, low, close, count, revision, gap, volume, turnover, trades }
     }
 }
 
@@ -63,12 +71,13 @@ impl From<Bar> for pb::Bar {
 struct Bars {
     symbol: String,
     interval: String,
+    price: String,
     bars: Vec<Bar>,
 }
 
 impl From<Bars> for pb::Bars {
-    fn from(Bars { symbol, interval, bars }: Bars) -> Self {
-        Self { symbol, interval, bars: bars.into_iter().map(Into::into).collect(), ..Self::default() }
+    fn from(Bars { symbol, interval, price, bars }: Bars) -> Self {
+        Self { symbol, interval, price, bars: bars.into_iter().map(Into::into).collect() }
     }
 }
 
@@ -84,11 +93,54 @@ struct Statistics {
     change_percent: String,
     updates: u64,
     gap: bool,
+    traded: Option<Traded>,
 }
 
 impl From<Statistics> for pb::Statistics {
-    fn from(Statistics { open, high, low, change, change_percent, updates, gap }: Statistics) -> Self {
-        Self { open, high, low, change, change_percent, updates, gap, traded: None }
+    fn from(Statistics { open, high, low, change, change_percent, updates, gap, traded }: Statistics) -> Self {
+        Self { open, high, low, change, change_percent, updates, gap, traded: traded.map(Into::into) }
+    }
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Traded {
+    open: String,
+    high: String,
+    low: String,
+    last: String,
+    change: String,
+    change_percent: String,
+    trades: u64,
+    volume: String,
+    turnover: String,
+    vwap: String,
+    gap: bool,
+}
+
+impl From<Traded> for pb::Traded {
+    fn from(
+        Traded { open, high, low, last, change, change_percent, trades, volume, turnover, vwap, gap }: Traded,
+    ) -> Self {
+        Self { open, high, low, last, change, change_percent, trades, volume, turnover, vwap, gap }
+    }
+}
+
+#[derive(Deserialize)]
+struct ActiveSymbol {
+    symbol: String,
+    traded: Traded,
+}
+
+#[derive(Deserialize)]
+struct Active {
+    symbols: Vec<ActiveSymbol>,
+}
+
+impl From<Active> for pb::Active {
+    fn from(Active { symbols }: Active) -> Self {
+        let entry = |ActiveSymbol { symbol, traded }| pb::active::Entry { symbol, traded: Some(traded.into()) };
+        Self { symbols: symbols.into_iter().map(entry).collect() }
     }
 }
 

@@ -1,4 +1,4 @@
-//! `GET /v1/bars/{symbol}`: open, high, low and close of the mid price.
+//! `GET /v1/bars/{symbol}`: open, high, low and close of the mid price or of trades.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tickwire_market::{
     Moment, Symbol,
-    bars::{BarRecords, BarsConfig, BarsQuery, Interval},
+    bars::{BarPrice, BarRecords, BarsConfig, BarsQuery, Interval},
     parse_ts,
 };
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -49,6 +49,7 @@ static LARGE_RESPONSES: Semaphore = Semaphore::const_new(2);
 #[derive(Debug, Deserialize)]
 pub(super) struct BarsParams {
     interval: Option<String>,
+    price: Option<String>,
     from: Option<String>,
     to: Option<String>,
     limit: Option<usize>,
@@ -70,17 +71,25 @@ pub(super) async fn read(
     let is_binary =
         headers.get_all(header::ACCEPT).iter().any(|accept| accept.as_bytes().starts_with(RECORDS.as_bytes()));
     let query = query(&params, if is_binary { RECORDS_MAX } else { LIMIT_MAX })?;
+    let price = params.price.as_deref().map(str::parse).transpose().map_err(|error| invalid(format!("{error}.")))?;
+    if is_binary && price == Some(BarPrice::Trade) {
+        return Err(invalid("The binary format has no volumes; ask for application/json.".to_owned()));
+    }
+    let price = price.or(is_binary.then_some(BarPrice::Mid));
     let permit = (query.limit > LIMIT_MAX).then(|| LARGE_RESPONSES.try_acquire()).transpose().map_err(|_| {
         let detail = "Too many large responses with bars are under way.";
         telemetry::refused("busy", "a request for bars is refused", &detail);
         HttpProblem::busy(detail)
     })?;
-    let mut history = read_history(&state, &symbol, query).await?;
+    let mut history = read_history(&state, &symbol, query, price).await?;
     if history.bars.is_empty() && history.day.is_none() && history.missing.is_empty() {
-        check_room(&state, &symbol).await?;
-        let detail = format!(
-            "{symbol} has no bars yet; they begin with its first quote that has bid and ask while its market is open."
-        );
+        let first = match price {
+            Some(BarPrice::Trade) => "trade",
+            Some(BarPrice::Mid) => "quote that has bid and ask",
+            None => "quote that has bid and ask, or its first trade,",
+        };
+        check_room(&state, &symbol, history.price).await?;
+        let detail = format!("{symbol} has no bars yet; they begin with its first {first} while its market is open.");
         return Err(HttpProblem::not_found("unknown_symbol", detail));
     }
     if params.fill {
@@ -99,17 +108,22 @@ pub(super) async fn read_history(
     state: &HttpState,
     symbol: &Symbol,
     query: BarsQuery,
+    price: Option<BarPrice>,
 ) -> Result<BarHistory, HttpProblem> {
-    state.bars.bar_history(symbol, query).await.map_err(|error| match state.market.check_symbol(symbol) {
+    state.bars.series_history(symbol, query, price).await.map_err(|error| match state.market.check_symbol(symbol) {
         Ok(()) => owner_unreachable(&error),
         Err(older_node) => HttpProblem::bad_request("invalid_symbol", format!("{older_node}.")),
     })
 }
 
 /// For a symbol without bars: refuses it if the cause is that the memory for bars is full on its owner.
-pub(super) async fn check_room(state: &HttpState, symbol: &Symbol) -> Result<(), HttpProblem> {
-    let latest = state.market.latest(symbol).wait().await.ok();
-    if latest.and_then(|latest| Prices::of(&latest).mid()).is_none() || !is_owner_full(state, symbol).await {
+pub(super) async fn check_room(state: &HttpState, symbol: &Symbol, price: BarPrice) -> Result<(), HttpProblem> {
+    let prices = state.market.latest(symbol).wait().await.map(|latest| Prices::of(&latest)).unwrap_or_default();
+    let should_have_bars = match price {
+        BarPrice::Mid => prices.mid().is_some() && state.quotes.bars.is_built_for(symbol),
+        BarPrice::Trade => prices.last.is_some() && state.quotes.trade_bars.is_built_for(symbol),
+    };
+    if !should_have_bars || !is_owner_full(state, symbol, price).await {
         return Ok(());
     }
     let detail = format!(
@@ -123,9 +137,14 @@ pub(super) async fn check_room(state: &HttpState, symbol: &Symbol) -> Result<(),
 
 /// Whether the owner of a symbol without bars has no room for them. Other nodes do not report this. It follows from an open market and more symbols than
 /// every node has room for.
-async fn is_owner_full(state: &HttpState, symbol: &Symbol) -> bool {
+async fn is_owner_full(state: &HttpState, symbol: &Symbol, price: BarPrice) -> bool {
     const DEADLINE: Duration = Duration::from_secs(2);
-    let Some(owner) = state.market.owner_elsewhere(symbol) else { return state.quotes.bars.is_full_for(symbol) };
+    let Some(owner) = state.market.owner_elsewhere(symbol) else {
+        return match price {
+            BarPrice::Mid => state.quotes.bars.is_full_for(symbol),
+            BarPrice::Trade => state.quotes.trade_bars.is_full_for(symbol),
+        };
+    };
     let hours = state.live.load().config.bars.hours(symbol);
     if hours.is_some_and(|hours| hours.period_at(Moment::now().unix_us).trading_day.is_none()) {
         return false;
@@ -164,17 +183,17 @@ async fn records(
     Ok(response)
 }
 
-fn json_body(symbol: &Symbol, interval: Interval, BarHistory { bars, day, missing }: &BarHistory) -> String {
+fn json_body(symbol: &Symbol, interval: Interval, BarHistory { price, bars, day, missing }: &BarHistory) -> String {
     let day = day.map(
         |day| json!({"start": day.start, "high": day.high.to_string(), "low": day.low.to_string(), "gap": day.gap}),
     );
     let (symbol, interval, day) = (json!(symbol.as_str()), interval.name(), json!(day));
-    let mut json = format!(r#"{{"symbol":{symbol},"interval":"{interval}","day":{day}"#);
+    let mut json = format!(r#"{{"symbol":{symbol},"interval":"{interval}","price":"{}","day":{day}"#, price.name());
     if !missing.is_empty() {
         json.push_str(&format!(r#","missing":{}"#, json!(missing)));
     }
     json.push_str(r#","bars":"#);
-    payload::write_bars(&mut json, bars.iter());
+    payload::write_bars(&mut json, bars.iter_any());
     json.push('}');
     json
 }
@@ -201,7 +220,14 @@ mod tests {
     #[test]
     fn range_accepts_the_times_that_publishers_send() {
         let read = |from: &str| {
-            let params = BarsParams { interval: None, from: Some(from.to_owned()), to: None, limit: None, fill: false };
+            let params = BarsParams {
+                interval: None,
+                price: None,
+                from: Some(from.to_owned()),
+                to: None,
+                limit: None,
+                fill: false,
+            };
             query(&params, LIMIT_MAX).ok()?.from
         };
         // In a query, the plus sign of an offset arrives as a space.

@@ -15,12 +15,13 @@ use serde_json::{Value, json};
 use tickwire_market::{
     Batch, IngestReport, Latest, LatestError, Market, Rejected, Symbol,
     decode::{BodyError, decode_csv, decode_json, decode_ndjson},
-    statistics::Statistics,
 };
 use tickwire_pubsub::{NodeId, json::append_members};
 
 use super::{Client, HttpState, PathText, Writer, body, limit, may_read, symbol};
-use crate::{auth::Principal, problem::HttpProblem, quotes::QuotesPage, topics::derived::payload, traces};
+use crate::{
+    auth::Principal, problem::HttpProblem, quotes::LastDay, quotes::QuotesPage, topics::derived::payload, traces,
+};
 
 const ACCEPTED_TYPES: &str = "application/json, application/x-ndjson, text/csv";
 
@@ -186,7 +187,7 @@ impl Listing {
             if std::mem::replace(&mut self.has_quotes, true) {
                 out.push(b',');
             }
-            write_quote(&mut out, &quote.latest, quote.statistics.as_ref());
+            write_quote(&mut out, &quote.latest, &quote.statistics);
         }
         // The position counts all symbols, also those that the client may not read.
         let last = quotes.last().filter(|_| !is_last).map(|last| last.latest.symbol.to_string());
@@ -218,7 +219,7 @@ pub(super) async fn one(
     match future::try_join(latest, statistics).await {
         Ok((latest, statistics)) => {
             let mut out = Vec::new();
-            write_quote(&mut out, &latest, statistics.as_ref());
+            write_quote(&mut out, &latest, &statistics);
             Ok(json_answer(out))
         }
         Err(LatestError::UnknownSymbol) => Err(unknown_symbol(&symbol)),
@@ -227,15 +228,15 @@ pub(super) async fn one(
 }
 
 /// Writes a quote with its last 24 hours, if these are known.
-pub(super) fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: Option<&Statistics>) {
+pub(super) fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: &LastDay) {
     let quote = latest.to_json();
-    match statistics {
-        None => out.extend_from_slice(&quote),
-        Some(_) => append_members(out, &quote, |out| {
-            out.extend_from_slice(b"\"stats\":");
-            out.extend_from_slice(payload::statistics(statistics).as_bytes());
-        }),
+    if statistics.is_empty() {
+        return out.extend_from_slice(&quote);
     }
+    append_members(out, &quote, |out| {
+        out.extend_from_slice(b"\"stats\":");
+        out.extend_from_slice(payload::statistics(statistics).as_bytes());
+    });
 }
 
 /// The response if there was no quote of a symbol.

@@ -71,7 +71,7 @@ async fn body(state: &HttpState, symbols: &[Symbol], has_more: bool) -> Vec<u8> 
                 if !out.ends_with(b"[") {
                     out.push(b',');
                 }
-                write_quote(&mut out, &latest, statistics.as_ref());
+                write_quote(&mut out, &latest, &statistics);
             }
             Err(LatestError::OwnerUnreachable) => unreachable.push(symbol.as_str()),
             // It was asked for by name, or was removed in the meantime.

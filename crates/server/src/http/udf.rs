@@ -14,6 +14,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use serde_json::json;
+use tickwire_market::{Symbol, bars::BarPrice};
 
 pub(super) use self::{
     history::history,
@@ -64,6 +65,13 @@ pub(super) async fn time() -> Response {
 /// The parameters of a request. Unknown ones are ignored, because the library sends some that do not apply here.
 fn params<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, HttpProblem> {
     query.map(|Query(params)| params).map_err(|error| invalid(error.body_text()))
+}
+
+/// Reads a name such as `AAPL` or `AAPL@trade`. No symbol contains `@`.
+fn series(name: &str) -> Result<(Symbol, Option<BarPrice>), HttpProblem> {
+    let with_price = name.rsplit_once('@').and_then(|(symbol, price)| Some((symbol, Some(price.parse().ok()?))));
+    let (symbol, price) = with_price.unwrap_or((name, None));
+    Ok((super::symbol(symbol)?, price))
 }
 
 /// Returns a parameter that the request must have.

@@ -51,6 +51,7 @@ impl Routes {
             routes.push((rule.pattern.clone(), Route::Channel(index)));
         }
         routes.extend(built_in);
+        routes.push((DerivedTopic::active_pattern(), Route::Derived));
         Self(routes)
     }
 
@@ -92,6 +93,7 @@ mod tests {
             ("\u{1}room:1", Route::Internal),
             ("stats", Route::Channel(0)),
             ("top:scores", Route::Channel(1)),
+            ("top:active", Route::Channel(1)),
             ("occupancy:kitchen", Route::Channel(1)),
         ] {
             assert_eq!(routes.find(topic), Some(expected), "{topic}");

@@ -118,7 +118,7 @@ impl Observer {
             ("sockets", sockets.sockets as u64),
             // Those that are kept for clients that resume.
             ("updates", counted(tickwire_market::metrics::RING_BYTES)),
-            ("bars", self.bars.memory() as u64),
+            ("bars", (self.bars.memory() + self.trade_bars.memory()) as u64),
             ("rooms", self.rooms.rules.memory() as u64),
             ("states", self.states.memory() as u64),
             ("documents", self.documents.memory() as u64),

@@ -33,6 +33,7 @@ impl Observer {
         self.workers.sample();
         self.hub.sample();
         self.bars.sample();
+        self.trade_bars.sample();
         self.persistence.sample();
         self.sample_cluster();
         metrics_process::Collector::default().collect();

@@ -19,7 +19,10 @@ pub(crate) mod wire;
 use std::{net::SocketAddr, sync::Arc};
 
 use tickwire_channels::Workers;
-use tickwire_market::{Market, bars::Bars};
+use tickwire_market::{
+    Market,
+    bars::{Bars, TradeBar},
+};
 use tickwire_pubsub::requests::PeerClient;
 
 pub(crate) use self::{
@@ -50,6 +53,7 @@ pub(crate) struct Observer {
     pub(crate) hub: Arc<Hub>,
     pub(crate) market: Market,
     pub(crate) bars: Bars,
+    pub(crate) trade_bars: Bars<TradeBar>,
     pub(crate) rooms: Arc<Rooms>,
     pub(crate) states: Arc<States>,
     pub(crate) documents: Arc<Documents>,

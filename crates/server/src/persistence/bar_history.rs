@@ -6,13 +6,16 @@ use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use tickwire_market::{
     Moment, Symbol,
-    bars::{BarsQuery, CompactBars, Interval, expired_before, expired_row_keys, row_bars, row_keys, row_start},
+    bars::{
+        BarPrice, BarsQuery, CompactBars, Interval, SeriesBar, expired_before, expired_row_keys, row_bars, row_keys,
+        row_start,
+    },
 };
 use tickwire_store::{Change, Entry, KeyRange, Store, StoreError, StoreStamp};
 
 use super::{
     BarRows,
-    bars::{NEWEST, PREFIX},
+    bars::{newest_prefix, prefix},
     free_space::compact_if_mostly_free,
 };
 
@@ -33,7 +36,7 @@ pub(crate) struct StoredHistory {
     pub(crate) bars: CompactBars,
 }
 
-impl BarRows {
+impl<B: SeriesBar> BarRows<B> {
     /// Removes old bars from time to time, and gives their space back.
     pub(super) async fn remove_old_bars(&self, store: &dyn Store) {
         // A compaction would hold up the loading of everything else. This cannot fail, because `self` owns the sender.
@@ -42,6 +45,8 @@ impl BarRows {
             if let Err(error) = self.remove_bars_once(store).await {
                 tracing::warn!(%error, "old bars could not be removed; trying again later");
             } else if !self.is_shared
+                // One compaction serves both series.
+                && B::PRICE == BarPrice::Mid
                 && let Err(error) = compact_if_mostly_free(store).await
             {
                 tracing::warn!(%error, "the store could not be compacted; trying again later");
@@ -52,10 +57,11 @@ impl BarRows {
 
     /// Removes the bars that are older than the age of their interval. In a cluster, each node does this for its own symbols.
     async fn remove_bars_once(&self, store: &dyn Store) -> Result<(), StoreError> {
-        let mut newest = store.scan(NEWEST);
+        let mut newest = store.scan(newest_prefix(B::PRICE));
         while let Some(chunk) = newest.try_next().await? {
             for Entry { key, value, .. } in chunk {
-                let Ok(symbol) = Symbol::new(String::from_utf8_lossy(&key[NEWEST.len()..]).trim_end()) else {
+                let Ok(symbol) = Symbol::new(String::from_utf8_lossy(&key[newest_prefix(B::PRICE).len()..]).trim_end())
+                else {
                     continue;
                 };
                 if self.market.owner_elsewhere(&symbol).is_none() {
@@ -67,12 +73,14 @@ impl BarRows {
     }
 
     async fn remove_bars_of(&self, store: &dyn Store, symbol: &Symbol, newest: Bytes) -> Result<(), StoreError> {
-        let days =
-            store.scan_range(key_range(&row_keys(symbol, Interval::Day, i64::MIN..i64::MAX))).try_concat().await?;
+        let days = store
+            .scan_range(key_range(B::PRICE, &row_keys(symbol, Interval::Day, i64::MIN..i64::MAX)))
+            .try_concat()
+            .await?;
         let days = days.into_iter().map(|row| row.value).collect();
         for (interval, time) in Interval::ALL.into_iter().zip(expired_before(newest, days, &self.ages)) {
             let Some(time) = time else { continue };
-            let mut rows = store.scan_range(key_range(&expired_row_keys(symbol, interval, time)));
+            let mut rows = store.scan_range(key_range(B::PRICE, &expired_row_keys(symbol, interval, time)));
             while let Some(rows) = rows.try_next().await? {
                 let delete = |row: Entry| Change::Delete { key: row.key, stamp: StoreStamp::MAX };
                 store.commit(rows.into_iter().map(delete).collect()).await?;
@@ -84,7 +92,7 @@ impl BarRows {
     /// The newest bars of a query that this node finds in its store. There can be more than the query asks for. `None` if the store does not work.
     pub(crate) async fn read_history(&self, symbol: &Symbol, query: BarsQuery) -> Option<StoredHistory> {
         let store = self.store.borrow().clone()?;
-        let reading = read_history(&*store, symbol, query, Moment::now());
+        let reading = read_history(&*store, B::PRICE, symbol, query, Moment::now());
         let Ok(history) = tokio::time::timeout(READ_TIMEOUT, reading).await else {
             tracing::warn!(%symbol, timeout = ?READ_TIMEOUT, "the history of a symbol is not read in time");
             return None;
@@ -95,6 +103,7 @@ impl BarRows {
 
 async fn read_history(
     store: &dyn Store,
+    price: BarPrice,
     symbol: &Symbol,
     query: BarsQuery,
     now: Moment,
@@ -108,8 +117,12 @@ async fn read_history(
         let from = end.min(now.unix_us).saturating_sub(span);
         // Few quotes are older than 1970, so one read is enough for them.
         let start = if from <= 0 { first } else { row_start(interval, from).max(first) };
-        let part =
-            read_rows(store, symbol, BarsQuery { from: Some(start), to: Some(end), interval, limit: limit - bars });
+        let part = read_rows(
+            store,
+            price,
+            symbol,
+            BarsQuery { from: Some(start), to: Some(end), interval, limit: limit - bars },
+        );
         let part = part.await?;
         bars += part.bars.len();
         parts.push(part);
@@ -128,10 +141,15 @@ async fn read_history(
 }
 
 /// Reads the newest rows of a range that have `limit` bars.
-async fn read_rows(store: &dyn Store, symbol: &Symbol, query: BarsQuery) -> Result<StoredHistory, StoreError> {
+async fn read_rows(
+    store: &dyn Store,
+    price: BarPrice,
+    symbol: &Symbol,
+    query: BarsQuery,
+) -> Result<StoredHistory, StoreError> {
     let BarsQuery { interval, from, to, limit } = query;
     let time = from.unwrap_or(i64::MIN)..to.unwrap_or(i64::MAX);
-    let mut chunks = store.scan_range(key_range(&row_keys(symbol, interval, time.clone())));
+    let mut chunks = store.scan_range(key_range(price, &row_keys(symbol, interval, time.clone())));
     let mut rows = Vec::new();
     while let Some(chunk) = chunks.try_next().await? {
         rows.extend(chunk.into_iter().map(|row| row.value));
@@ -163,7 +181,7 @@ pub(crate) fn decode_rows(interval: Interval, rows: impl IntoIterator<Item = Byt
     bars
 }
 
-pub(super) fn key_range(keys: &Range<String>) -> KeyRange {
-    let key = |key: &str| [PREFIX, key.as_bytes()].concat().into();
+pub(super) fn key_range(price: BarPrice, keys: &Range<String>) -> KeyRange {
+    let key = |key: &str| [prefix(price), key.as_bytes()].concat().into();
     KeyRange { start: key(&keys.start), end: Some(key(&keys.end)) }
 }

@@ -19,7 +19,7 @@ use futures_util::{
 use parking_lot::Mutex;
 use tickwire_market::{
     Market, Moment, Symbol,
-    bars::{BarAges, Bars, SavedBars, UnsavedBars, key_prefixes},
+    bars::{Bar, BarAges, BarPrice, Bars, SavedBars, SeriesBar, UnsavedBars, key_prefixes},
 };
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
@@ -30,10 +30,26 @@ use super::bar_history::key_range;
 use crate::metrics;
 use crate::saved_rows::SavedRows;
 
-pub(super) const PREFIX: &[u8] = b"bars/";
+/// The beginning of the keys of a series. Bars of trades have their own, because nodes up to 0.3.0 would drop their sums when they write a row again.
+pub(super) const fn prefix(price: BarPrice) -> &'static [u8] {
+    match price {
+        BarPrice::Mid => b"bars/",
+        BarPrice::Trade => b"trades/",
+    }
+}
 
-/// The rows with the newest bars of each symbol.
-pub(super) const NEWEST: &[u8] = b"bars/ ";
+/// The beginning of the keys of the rows with the newest bars of each symbol.
+pub(super) const fn newest_prefix(price: BarPrice) -> &'static [u8] {
+    match price {
+        BarPrice::Mid => b"bars/ ",
+        BarPrice::Trade => b"trades/ ",
+    }
+}
+
+/// Whether a row has the newest bars of a symbol.
+pub(super) fn is_newest_row(key: &[u8]) -> bool {
+    [BarPrice::Mid, BarPrice::Trade].into_iter().any(|price| key.starts_with(newest_prefix(price)))
+}
 
 /// How often this node looks for symbols whose saved bars it should send or read.
 const OWNERS_INTERVAL: Duration = Duration::from_secs(1);
@@ -50,10 +66,10 @@ const READS_MAX: usize = 16;
 /// The pauses between attempts to load.
 const RETRY: Backoff = Backoff { first: Duration::from_millis(200), cap: Duration::from_secs(10) };
 
-/// The bars of a node.
+/// One series of the bars of a node.
 #[derive(Debug)]
-pub(crate) struct BarRows {
-    bars: Bars,
+pub(crate) struct BarRows<B: SeriesBar = Bar> {
+    bars: Bars<B>,
     pub(super) market: Market,
     pub(super) is_shared: bool,
     /// How long bars stay in the store.
@@ -69,9 +85,9 @@ pub(crate) struct BarRows {
     unneeded: Mutex<Vec<Change>>,
 }
 
-impl SavedRows for Arc<BarRows> {
+impl<B: SeriesBar> SavedRows for Arc<BarRows<B>> {
     fn prefix(&self) -> &'static [u8] {
-        PREFIX
+        prefix(B::PRICE)
     }
 
     /// The rows are read by [`run`](BarRows::run).
@@ -103,12 +119,12 @@ impl SavedRows for Arc<BarRows> {
         let copied = self.unsaved.lock().take();
         let last = is_last.then(|| self.bars.take_unsaved(Moment::now().unix_us, true));
         let unneeded = std::mem::take(&mut *self.unneeded.lock());
-        let saved = copied.into_iter().chain(last).flat_map(UnsavedBars::encode).map(change);
+        let saved = copied.into_iter().chain(last).flat_map(UnsavedBars::encode).map(change::<B>);
         unneeded.into_iter().chain(saved).collect()
     }
 
     fn rows_of(&self, symbol: &Symbol) -> Vec<Vec<u8>> {
-        prefixes_of(symbol).into()
+        prefixes_of::<B>(symbol).into()
     }
 
     fn forget(&self, symbol: &Symbol) {
@@ -119,20 +135,20 @@ impl SavedRows for Arc<BarRows> {
 }
 
 /// The beginnings of the keys of all rows of a symbol.
-fn prefixes_of(symbol: &Symbol) -> [Vec<u8>; 2] {
-    key_prefixes(symbol).map(|prefix| [PREFIX, prefix.as_bytes()].concat())
+fn prefixes_of<B: SeriesBar>(symbol: &Symbol) -> [Vec<u8>; 2] {
+    key_prefixes(symbol).map(|rest| [prefix(B::PRICE), rest.as_bytes()].concat())
 }
 
-fn change(SavedBars { key, position: (clock, seq), value }: SavedBars) -> Change {
-    let key = [PREFIX, key.as_bytes()].concat().into();
+fn change<B: SeriesBar>(SavedBars { key, position: (clock, seq), value }: SavedBars) -> Change {
+    let key = [prefix(B::PRICE), key.as_bytes()].concat().into();
     match value {
         Some(value) => Change::Put { key, stamp: StoreStamp { clock, incarnation: 0, node: 0, seq }, value },
         None => Change::Delete { key, stamp: StoreStamp::MAX },
     }
 }
 
-impl BarRows {
-    pub(crate) fn new(bars: Bars, market: Market, is_shared: bool, ages: BarAges) -> Self {
+impl<B: SeriesBar> BarRows<B> {
+    pub(crate) fn new(bars: Bars<B>, market: Market, is_shared: bool, ages: BarAges) -> Self {
         Self {
             bars,
             market,
@@ -153,7 +169,7 @@ impl BarRows {
 
     /// Adds saved bars to those in memory. Returns how many rows are unreadable.
     fn add(&self, saved: Vec<Entry>) -> usize {
-        let key = |key: &[u8]| String::from_utf8_lossy(&key[PREFIX.len()..]).into_owned();
+        let key = |key: &[u8]| String::from_utf8_lossy(&key[prefix(B::PRICE).len()..]).into_owned();
         let restored = self.bars.restore(saved.into_iter().map(|row| (key(&row.key), row.value)));
         if !self.is_shared {
             self.loaded.lock().extend(restored.symbols);
@@ -202,7 +218,7 @@ impl BarRows {
         moved.retain(|symbol, _| !self.bars.has(symbol));
         for (symbol, _) in moved.extract_if(.., is_due) {
             // The rows of complete bars stay: the new owner has only those that were in memory.
-            let [newest, _] = prefixes_of(&symbol);
+            let [newest, _] = prefixes_of::<B>(&symbol);
             let Ok(rows) = store.scan(&newest).try_concat().await else { continue };
             let delete = |Entry { key, stamp, .. }| Change::Delete { key, stamp };
             self.unneeded.lock().extend(rows.into_iter().map(delete));
@@ -211,7 +227,7 @@ impl BarRows {
 
     async fn load_all(self: &Arc<Self>, store: &dyn Store) -> Result<(), StoreError> {
         let began = Instant::now();
-        let (mut chunks, mut symbols) = (store.scan(NEWEST), 0);
+        let (mut chunks, mut symbols) = (store.scan(newest_prefix(B::PRICE)), 0);
         while let Some(chunk) = chunks.try_next().await? {
             symbols += chunk.len();
             for newest in chunk {
@@ -231,16 +247,16 @@ impl BarRows {
 
     /// A row with the newest bars of a symbol, and the other rows that the memory keeps.
     async fn with_kept_rows(&self, store: &dyn Store, newest: Entry) -> Result<Vec<Entry>, StoreError> {
-        let key = String::from_utf8_lossy(&newest.key[PREFIX.len()..]);
+        let key = String::from_utf8_lossy(&newest.key[prefix(B::PRICE).len()..]);
         let kept = self.bars.kept_rows(&key, newest.value.clone());
-        let kept = kept.iter().map(|keys| store.scan_range(key_range(keys)).try_concat());
+        let kept = kept.iter().map(|keys| store.scan_range(key_range(B::PRICE, keys)).try_concat());
         let mut rows = try_join_all(kept).await?.concat();
         rows.push(newest);
         Ok(rows)
     }
 
     async fn read(&self, store: &dyn Store, symbol: &Symbol) -> Result<Vec<Entry>, StoreError> {
-        let [newest, _] = prefixes_of(symbol);
+        let [newest, _] = prefixes_of::<B>(symbol);
         match store.scan(&newest).try_concat().await?.pop() {
             Some(newest) => self.with_kept_rows(store, newest).await,
             None => Ok(Vec::new()),

@@ -5,25 +5,13 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tickwire_pubsub::requests::{Handlers, NodeAnswer};
 
-use super::{
-    BarRows, Persistence,
-    wire::{AwaitSaved, ReadBarRows},
-};
+use super::{Persistence, wire::AwaitSaved};
 
 impl Persistence {
     /// Answers the requests of other nodes.
-    pub(crate) fn register(self: &Arc<Self>, bar_rows: &Arc<BarRows>, handlers: &mut Handlers) {
+    pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let persistence = Arc::clone(self);
         handlers.serve(move |_, AwaitSaved| persistence.saved_here());
-        let bar_rows = Arc::clone(bar_rows);
-        let is_configured = self.is_configured();
-        handlers.serve(move |_, ReadBarRows { symbol, query }| {
-            let bar_rows = Arc::clone(&bar_rows);
-            async move {
-                let history = bar_rows.read_history(&symbol, query).await;
-                history.map(|history| history.rows).or((!is_configured).then(Vec::new))
-            }
-        });
     }
 
     /// Waits until each node has all its earlier changes in its store. The deadline applies to each node.

@@ -403,7 +403,7 @@ impl Persistence {
                         // The newest bars of a symbol replace their row, and the ages of its other rows count from them.
                         changes.retain(|change| match change {
                             Change::Delete { .. } => true,
-                            Change::Put { key, .. } => key.starts_with(bars::NEWEST),
+                            Change::Put { key, .. } => bars::is_newest_row(key),
                         });
                         counter!(metrics::STORE_DROPPED).increment((before - changes.len()) as u64);
                     }

@@ -1,6 +1,9 @@
 //! Checks the rows of a store without loading them.
 
-use tickwire_market::{bars::is_bar_row, saved_to_json};
+use tickwire_market::{
+    bars::{BarPrice, is_bar_row, is_trade_bar_row},
+    saved_to_json,
+};
 use tickwire_state::{Records, SharedDocument};
 use tickwire_store::Entry;
 
@@ -13,9 +16,10 @@ pub(crate) fn is_readable(row: &Entry) -> bool {
         saved_to_json(row.value.clone()).is_some()
     } else if row.key.starts_with(rooms::PREFIX) {
         rooms::decode(row).is_some()
-    } else if row.key.starts_with(bars::PREFIX) {
-        let key = std::str::from_utf8(&row.key[bars::PREFIX.len()..]);
-        key.is_ok_and(|key| is_bar_row(key, row.value.clone()))
+    } else if let Some(key) = row.key.strip_prefix(bars::prefix(BarPrice::Mid)) {
+        std::str::from_utf8(key).is_ok_and(|key| is_bar_row(key, row.value.clone()))
+    } else if let Some(key) = row.key.strip_prefix(bars::prefix(BarPrice::Trade)) {
+        std::str::from_utf8(key).is_ok_and(|key| is_trade_bar_row(key, row.value.clone()))
     } else if row.key.starts_with(<Records as Content>::ROWS) {
         shared::is_readable::<Records>(row)
     } else if row.key.starts_with(<SharedDocument as Content>::ROWS) {

@@ -2,14 +2,13 @@
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use tickwire_market::{Symbol, bars::BarsQuery};
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
     Lane,
     requests::{Request, write_message},
 };
 
-use crate::quotes::wire::{bars_request, read_bars_request};
+use crate::quotes::wire::{ReadBars, bars_request, read_bars_request};
 
 /// Asks for an answer as soon as all earlier changes are in the node's store.
 #[derive(Debug)]
@@ -17,10 +16,7 @@ pub(crate) struct AwaitSaved;
 
 /// Reads the rows with the bars of a symbol that the node has in its own store. The answer is `None` if the store does not work.
 #[derive(Debug)]
-pub(crate) struct ReadBarRows {
-    pub(crate) symbol: Symbol,
-    pub(crate) query: BarsQuery,
-}
+pub(crate) struct ReadBarRows(pub(crate) ReadBars);
 
 impl Request for AwaitSaved {
     type Answer = ();
@@ -54,12 +50,11 @@ impl Request for ReadBarRows {
     }
 
     fn encode(&self, body: &mut BytesMut) {
-        write_message(&bars_request(&self.symbol, &self.query), body);
+        write_message(&bars_request(&self.0), body);
     }
 
     fn decode(body: Bytes) -> Option<Self> {
-        let (symbol, query) = read_bars_request(pb::ServerBarsRequest::decode(body).ok()?)?;
-        Some(Self { symbol, query })
+        read_bars_request(pb::ServerBarsRequest::decode(body).ok()?).map(Self)
     }
 
     fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, time::Instant};
 
-use tickwire_market::{Latest, Market, Moment, statistics::Statistics};
+use tickwire_market::{Latest, Market, Moment};
 use tickwire_pubsub::{MemberState, NodeId, requests::NodeAnswer};
 
-use super::{DEADLINE, Quotes, RETRY_PAUSE, wire::ListQuotes};
+use super::{DEADLINE, LastDay, Quotes, RETRY_PAUSE, wire::ListQuotes};
 
 /// The smallest number of quotes to request from a node, about 10 KiB.
 const SHARE_MIN: usize = 32;
@@ -14,8 +14,8 @@ const SHARE_MIN: usize = 32;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LatestWithStatistics {
     pub(crate) latest: Latest,
-    /// `None` without quotes in this time, and from nodes of version 0.2.0.
-    pub(crate) statistics: Option<Statistics>,
+    /// Empty from nodes of version 0.2.0.
+    pub(crate) statistics: LastDay,
 }
 
 /// A part of the list of all quotes.
@@ -32,7 +32,7 @@ impl Quotes {
         let now = Moment::now().unix_us;
         let quotes = self.market.list(after, limit).into_iter();
         quotes
-            .map(|latest| LatestWithStatistics { statistics: self.statistics.read(&latest.symbol, now), latest })
+            .map(|latest| LatestWithStatistics { statistics: self.own_last_day(&latest.symbol, now), latest })
             .collect()
     }
 
@@ -133,7 +133,7 @@ mod tests {
             status: Status { state: State::Ok, since_us: 0 },
             age: Duration::ZERO,
         };
-        LatestWithStatistics { latest, statistics: None }
+        LatestWithStatistics { latest, statistics: LastDay::default() }
     }
 
     #[test]

@@ -6,8 +6,10 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tickwire_market::{
     Latest, State, Status, Symbol,
-    bars::{BarsAnswer, BarsQuery, decode_answer as decode_bars, encode_answer as encode_bars},
-    statistics::{decode_statistics, encode_statistics},
+    bars::{
+        BarPrice, BarsQuery, SeriesAnswer, decode_series_answer as decode_bars, encode_series_answer as encode_bars,
+    },
+    statistics::{decode_statistics, decode_traded, encode_statistics, encode_traded},
 };
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
@@ -17,6 +19,7 @@ use tickwire_pubsub::{
 };
 
 use super::{
+    LastDay,
     list::LatestWithStatistics,
     refresh::{Refreshed, StreamPosition},
 };
@@ -33,10 +36,21 @@ pub(crate) struct ListQuotes {
 }
 
 /// Reads the bars of a symbol from its owner. The answer is `None` if another node owns the symbol.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ReadBars {
     pub(crate) symbol: Symbol,
     pub(crate) query: BarsQuery,
+    /// `None`: the mid price, or trades if the symbol has only bars of these.
+    pub(crate) price: Option<BarPrice>,
+}
+
+/// Follows the interval in a request for bars of trades. Nodes up to 0.3.0 refuse such an interval, whereas they would ignore a new field.
+const OF_TRADES: &str = ":trade";
+
+impl ReadBars {
+    pub(crate) fn asks_for_trades(&self) -> bool {
+        self.price == Some(BarPrice::Trade)
+    }
 }
 
 impl Request for Refresh {
@@ -100,7 +114,7 @@ impl Request for ListQuotes {
 }
 
 impl Request for ReadBars {
-    type Answer = Option<BarsAnswer>;
+    type Answer = Option<SeriesAnswer>;
     const NUMBER: u32 = 10;
     const ANSWER_NUMBER: u32 = 10;
 
@@ -109,12 +123,11 @@ impl Request for ReadBars {
     }
 
     fn encode(&self, body: &mut BytesMut) {
-        write_message(&bars_request(&self.symbol, &self.query), body);
+        write_message(&bars_request(self), body);
     }
 
     fn decode(body: Bytes) -> Option<Self> {
-        let (symbol, query) = read_bars_request(pb::ServerBarsRequest::decode(body).ok()?)?;
-        Some(Self { symbol, query })
+        read_bars_request(pb::ServerBarsRequest::decode(body).ok()?)
     }
 
     fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
@@ -128,22 +141,26 @@ impl Request for ReadBars {
     }
 }
 
-pub(crate) fn bars_request(symbol: &Symbol, query: &BarsQuery) -> pb::ServerBarsRequest {
-    let BarsQuery { interval, from, to, limit } = *query;
+pub(crate) fn bars_request(request: &ReadBars) -> pb::ServerBarsRequest {
+    let BarsQuery { interval, from, to, limit } = request.query;
     pb::ServerBarsRequest {
-        symbol: symbol.as_str().to_owned(),
-        interval: interval.name().to_owned(),
+        symbol: request.symbol.as_str().to_owned(),
+        interval: [interval.name(), if request.asks_for_trades() { OF_TRADES } else { "" }].concat(),
         from,
         to,
         limit: u32::try_from(limit).unwrap_or(u32::MAX),
-        or_trades: false,
+        or_trades: request.price.is_none(),
     }
 }
 
-pub(crate) fn read_bars_request(request: pb::ServerBarsRequest) -> Option<(Symbol, BarsQuery)> {
-    let pb::ServerBarsRequest { symbol, interval, from, to, limit, .. } = request;
+pub(crate) fn read_bars_request(request: pb::ServerBarsRequest) -> Option<ReadBars> {
+    let pb::ServerBarsRequest { symbol, interval, from, to, limit, or_trades } = request;
+    let (interval, price) = match interval.strip_suffix(OF_TRADES) {
+        Some(interval) => (interval, Some(BarPrice::Trade)),
+        None => (interval.as_str(), (!or_trades).then_some(BarPrice::Mid)),
+    };
     let query = BarsQuery { interval: interval.parse().ok()?, from, to, limit: limit as usize };
-    Some((Symbol::new(&symbol).ok()?, query))
+    Some(ReadBars { symbol: Symbol::new(&symbol).ok()?, query, price })
 }
 
 fn latest_to_wire(LatestWithStatistics { latest, statistics }: &LatestWithStatistics) -> pb::server_quotes::Latest {
@@ -154,13 +171,14 @@ fn latest_to_wire(LatestWithStatistics { latest, statistics }: &LatestWithStatis
         stale: latest.status.state == State::Stale,
         since_us: latest.status.since_us,
         age_us: u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX),
-        statistics: encode_statistics(statistics.as_ref()),
-        traded: Bytes::new(),
+        statistics: encode_statistics(statistics.mid.as_ref()),
+        traded: encode_traded(statistics.traded.as_deref()),
     }
 }
 
 fn latest_from_wire(latest: pb::server_quotes::Latest) -> Option<LatestWithStatistics> {
-    let statistics = decode_statistics(latest.statistics).ok()?;
+    let traded = decode_traded(latest.traded).ok()?.map(Box::new);
+    let statistics = LastDay { mid: decode_statistics(latest.statistics).ok()?, traded };
     let state = if latest.stale { State::Stale } else { State::Ok };
     let latest = Latest {
         symbol: Symbol::new(&latest.symbol).ok()?,

@@ -3,22 +3,25 @@
 use tickwire_channels::Pattern;
 use tickwire_market::{
     Symbol, SymbolError, TICKER_PREFIX,
-    bars::{Interval, IntervalError},
+    bars::{BarPrice, Interval, IntervalError},
 };
 
 const BARS_PREFIX: &str = "bars:";
 const STATISTICS_PREFIX: &str = "stats:";
 const MOVERS: &str = "top:movers";
+const ACTIVE: &str = "top:active";
 
 /// A topic whose values are computed from quotes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum DerivedTopic {
-    /// `bars:SYMBOL:INTERVAL`
-    Bars { symbol: Symbol, interval: Interval },
+    /// `bars:SYMBOL:INTERVAL`, optionally with `:mid` or `:trade`
+    Bars { symbol: Symbol, interval: Interval, price: Option<BarPrice> },
     /// `stats:SYMBOL`
     Statistics { symbol: Symbol },
     /// `top:movers`
     Movers,
+    /// `top:active`
+    Active,
 }
 
 /// The topic has the prefix of a derived topic, but the rest is wrong.
@@ -26,7 +29,7 @@ pub(crate) enum DerivedTopic {
 pub(crate) enum DerivedTopicError {
     #[error(transparent)]
     Symbol(#[from] SymbolError),
-    #[error("{0}; the topics of bars are bars:SYMBOL:INTERVAL")]
+    #[error("{0}; the topics of bars are bars:SYMBOL:INTERVAL, optionally with :mid or :trade")]
     Interval(#[from] IntervalError),
 }
 
@@ -41,27 +44,38 @@ impl DerivedTopicError {
 }
 
 impl DerivedTopic {
-    /// The patterns of all derived topics.
+    /// The patterns of the derived topics that a catch-all does not match.
     pub(crate) fn patterns() -> impl Iterator<Item = Pattern> {
         let prefixes = [BARS_PREFIX, STATISTICS_PREFIX].map(|prefix| Pattern::Prefix(prefix.into()));
         prefixes.into_iter().chain([Pattern::Exact(MOVERS.into())])
     }
 
+    /// The pattern of `top:active`. Clients of 0.3.0 can use this name for messages, so every entry that matches it keeps it.
+    pub(crate) fn active_pattern() -> Pattern {
+        Pattern::Exact(ACTIVE.into())
+    }
+
     /// Parses a topic. `None` if it is not a derived one.
     pub(crate) fn parse(topic: &str) -> Option<Result<Self, DerivedTopicError>> {
         if let Some(rest) = topic.strip_prefix(BARS_PREFIX) {
-            // A symbol can contain colons.
-            let (symbol, interval) = rest.rsplit_once(':').unwrap_or((rest, ""));
-            return Some(Self::bars(symbol, interval));
+            return Some(Self::bars(rest));
         }
         if let Some(symbol) = topic.strip_prefix(STATISTICS_PREFIX) {
             return Some(Symbol::new(symbol).map(|symbol| Self::Statistics { symbol }).map_err(Into::into));
         }
-        (topic == MOVERS).then_some(Ok(Self::Movers))
+        match topic {
+            MOVERS => Some(Ok(Self::Movers)),
+            ACTIVE => Some(Ok(Self::Active)),
+            _ => None,
+        }
     }
 
-    fn bars(symbol: &str, interval: &str) -> Result<Self, DerivedTopicError> {
-        Ok(Self::Bars { interval: interval.parse()?, symbol: Symbol::new(symbol)? })
+    /// A symbol can contain colons, so the name is read from its end.
+    fn bars(name: &str) -> Result<Self, DerivedTopicError> {
+        let with_price = name.rsplit_once(':').and_then(|(rest, price)| Some((rest, Some(price.parse().ok()?))));
+        let (rest, price) = with_price.unwrap_or((name, None));
+        let (symbol, interval) = rest.rsplit_once(':').unwrap_or((rest, ""));
+        Ok(Self::Bars { interval: interval.parse()?, symbol: Symbol::new(symbol)?, price })
     }
 
     /// The label of the topic in metrics.
@@ -70,6 +84,7 @@ impl DerivedTopic {
             Self::Bars { .. } => "bars",
             Self::Statistics { .. } => "stats",
             Self::Movers => "movers",
+            Self::Active => "active",
         }
     }
 
@@ -77,7 +92,7 @@ impl DerivedTopic {
     pub(crate) fn symbol(&self) -> Option<&Symbol> {
         match self {
             Self::Bars { symbol, .. } | Self::Statistics { symbol } => Some(symbol),
-            Self::Movers => None,
+            Self::Movers | Self::Active => None,
         }
     }
 
@@ -95,17 +110,29 @@ mod tests {
     #[test]
     fn interval_follows_the_last_colon() {
         let interval = Interval::Minute;
-        for name in ["EURUSD", "X:EUR:USD", "1m"] {
+        for name in ["EURUSD", "X:EUR:USD", "1m", "X:trade"] {
             let symbol = Symbol::new(name).unwrap();
             let topic = DerivedTopic::parse(&format!("bars:{name}:1m")).unwrap().unwrap();
-            assert_eq!(topic, DerivedTopic::Bars { symbol, interval });
+            assert_eq!(topic, DerivedTopic::Bars { symbol: symbol.clone(), interval, price: None });
+            let trades = DerivedTopic::parse(&format!("bars:{name}:1m:trade")).unwrap().unwrap();
+            assert_eq!(trades, DerivedTopic::Bars { symbol, interval, price: Some(BarPrice::Trade) });
             assert_eq!(topic.ticker_topic(), format!("ticker:{name}"));
         }
     }
 
     #[test]
     fn wrong_symbol_or_interval_is_an_error_and_other_topics_are_not_derived() {
-        for topic in ["bars:", "bars:EURUSD", "bars:EURUSD:7m", "bars:EURUSD:", "bars::1m", "stats:", "stats:a b"] {
+        for topic in [
+            "bars:",
+            "bars:EURUSD",
+            "bars:EURUSD:7m",
+            "bars:EURUSD:",
+            "bars::1m",
+            "bars:A:trade",
+            "bars:A:1m:bid",
+            "stats:",
+            "stats:a b",
+        ] {
             assert!(DerivedTopic::parse(topic).unwrap().is_err(), "{topic}");
         }
         for topic in ["ticker:EURUSD", "top:", "top:movers:x", "bar:EURUSD:1m", "stats", ""] {

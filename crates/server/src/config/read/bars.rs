@@ -1,10 +1,10 @@
-//! `[bars]`: open, high, low and close of the mid price.
+//! `[bars]`: open, high, low and close of the mid price and of trades.
 
 use std::{path::PathBuf, sync::Arc};
 
 use tickwire_market::{
     Moment,
-    bars::Interval,
+    bars::{BarPrice, Interval},
     calendar::{Calendar, UnknownMarket},
 };
 
@@ -20,6 +20,11 @@ pub(super) fn bars(s: &Section<'_>) -> BarsSettings {
         Interval::FiveMinutes => age("keep_5m", 730 * DAY),
         Interval::QuarterHour | Interval::Hour | Interval::Day => None,
     });
+    for (symbols, price) in s.string_map("price") {
+        if price != "both" && price.parse::<BarPrice>().is_err() {
+            s.problem("price", format!("{symbols:?} has the price {price:?}, expected mid, trade or both"));
+        }
+    }
     BarsSettings { ages, calendar: calendar(s).map(Arc::new) }
 }
 

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tickwire_market::{
     Decimal, LatestError, Symbol,
-    bars::{Bar, BarsQuery, Interval},
+    bars::{AnyBar, Bar, BarPrice, BarsQuery, Interval, TradeTotals},
     calendar::MarketHours,
 };
 use tickwire_pubsub::{RequestError, requests::CallError};
@@ -21,9 +21,8 @@ use super::{
         bars::{check_room, read_history},
         may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
-        symbol,
     },
-    UdfError, invalid, params, required, resolution,
+    UdfError, invalid, params, required, resolution, series,
 };
 use crate::{
     bar_history::BarHistory,
@@ -51,22 +50,22 @@ pub(in super::super) async fn history(
     query: Result<Query<HistoryParams>, QueryRejection>,
 ) -> Result<Response, UdfError> {
     let params = params(query)?;
-    let symbol = symbol(required("symbol", params.symbol.as_deref())?)?;
+    let (symbol, price) = series(required("symbol", params.symbol.as_deref())?)?;
     may_read(&state.live.load(), &client?.principal, &symbol)?;
     let mut query = range(&params)?;
     if let Some(hours) = state.live.load().config.bars.hours(&symbol).filter(|_| query.interval == Interval::Day) {
         query.to = query.to.map(|to| with_evening(to, &hours));
     }
-    let bars = read(&state, &symbol, query).await?;
+    let bars = read(&state, &symbol, query, price).await?;
     if !bars.is_empty() {
         return Ok(json_answer(columns(&bars)));
     }
     // The library continues with the time of the newest bar before the range.
     let before = match query.from {
-        Some(from) => read(&state, &symbol, BarsQuery { from: None, to: Some(from), limit: 1, ..query }).await?,
+        Some(from) => read(&state, &symbol, BarsQuery { from: None, to: Some(from), limit: 1, ..query }, price).await?,
         None => Vec::new(),
     };
-    if let Some(bar) = before.last() {
+    if let Some(AnyBar { bar, .. }) = before.last() {
         return Ok(json_answer(json!({"s": "no_data", "nextTime": bar.start / MICROS}).to_string()));
     }
     match state.market.latest(&symbol).wait().await {
@@ -75,18 +74,23 @@ pub(in super::super) async fn history(
     }
 }
 
-async fn read(state: &HttpState, symbol: &Symbol, query: BarsQuery) -> Result<Vec<Bar>, HttpProblem> {
-    let history = read_history(state, symbol, query).await?;
-    let BarHistory { bars, day, missing } = history;
+async fn read(
+    state: &HttpState,
+    symbol: &Symbol,
+    query: BarsQuery,
+    price: Option<BarPrice>,
+) -> Result<Vec<AnyBar>, HttpProblem> {
+    let history = read_history(state, symbol, query, price).await?;
+    let BarHistory { price, bars, day, missing } = history;
     // Charts take an empty answer for the end of the history. So it must not come from a present node whose store fails.
     let view = state.peers.view();
     if bars.is_empty() && view.members().iter().any(|member| missing.contains(&*member.node.name)) {
         return Err(owner_unreachable(&CallError::Request(RequestError::Timeout)));
     }
     if bars.is_empty() && day.is_none() {
-        check_room(state, symbol).await?;
+        check_room(state, symbol, price).await?;
     }
-    Ok(bars.iter().collect())
+    Ok(bars.iter_any().collect())
 }
 
 fn range(params: &HistoryParams) -> Result<BarsQuery, HttpProblem> {
@@ -123,25 +127,36 @@ fn seconds(name: &str, text: Option<&str>) -> Result<Option<i64>, HttpProblem> {
     text.map(parse).transpose()
 }
 
-/// Writes `{"s": "ok", "t": […], "o": […], "h": […], "l": […], "c": […], "v": […]}`. Prices keep all their digits.
-fn columns(bars: &[Bar]) -> Vec<u8> {
+/// Writes `{"s": "ok", "t": […], "o": […], "h": […], "l": […], "c": […], "v": […]}`. Prices and volumes keep all their digits.
+fn columns(bars: &[AnyBar]) -> Vec<u8> {
     let mut out = Vec::with_capacity(64 + bars.len() * 56);
     out.extend_from_slice(b"{\"s\":\"ok\"");
-    column(&mut out, "t", bars, |out, bar| out.extend_from_slice((bar.start / MICROS).to_string().as_bytes()));
-    let price = |of: fn(&Bar) -> Decimal| move |out: &mut Vec<u8>, bar: &Bar| of(bar).write(out);
+    column(&mut out, "t", bars, |out, any| out.extend_from_slice((any.bar.start / MICROS).to_string().as_bytes()));
+    let price = |of: fn(&Bar) -> Decimal| move |out: &mut Vec<u8>, any: &AnyBar| of(&any.bar).write(out);
     column(&mut out, "o", bars, price(|bar| bar.open));
     column(&mut out, "h", bars, price(|bar| bar.high));
     column(&mut out, "l", bars, price(|bar| bar.low));
     column(&mut out, "c", bars, price(|bar| bar.close));
-    column(&mut out, "v", bars, |out, bar| out.extend_from_slice(bar.count.to_string().as_bytes()));
-    if bars.iter().any(|bar| bar.gap) {
-        column(&mut out, "gap", bars, |out, bar| out.extend_from_slice(if bar.gap { b"true" } else { b"false" }));
+    if bars.iter().any(|any| any.totals.is_some()) {
+        let sum = |of: fn(TradeTotals) -> String| {
+            move |out: &mut Vec<u8>, any: &AnyBar| {
+                out.extend_from_slice(of(any.totals.unwrap_or(TradeTotals::ZERO)).as_bytes())
+            }
+        };
+        column(&mut out, "v", bars, sum(|totals| totals.volume.to_string()));
+        column(&mut out, "turnover", bars, sum(|totals| totals.turnover.to_string()));
+        column(&mut out, "trades", bars, sum(|totals| totals.trades.to_string()));
+    } else {
+        column(&mut out, "v", bars, |out, any| out.extend_from_slice(any.bar.count.to_string().as_bytes()));
+    }
+    if bars.iter().any(|any| any.bar.gap) {
+        column(&mut out, "gap", bars, |out, any| out.extend_from_slice(if any.bar.gap { b"true" } else { b"false" }));
     }
     out.push(b'}');
     out
 }
 
-fn column(out: &mut Vec<u8>, name: &str, bars: &[Bar], write: impl Fn(&mut Vec<u8>, &Bar)) {
+fn column(out: &mut Vec<u8>, name: &str, bars: &[AnyBar], write: impl Fn(&mut Vec<u8>, &AnyBar)) {
     out.extend_from_slice(format!(",\"{name}\":[").as_bytes());
     for (index, bar) in bars.iter().enumerate() {
         if index > 0 {
@@ -205,7 +220,9 @@ mod tests {
             revision: 0,
             gap: false,
         };
-        let answer = |bars: &[Bar]| String::from_utf8(columns(bars)).unwrap();
+        let answer = |bars: &[Bar]| {
+            String::from_utf8(columns(&bars.iter().copied().map(AnyBar::from).collect::<Vec<_>>())).unwrap()
+        };
         assert_eq!(
             answer(&[bar]),
             r#"{"s":"ok","t":[60],"o":[1.10],"h":[2],"l":[0.5],"c":[1.123456789012345678],"v":[3]}"#

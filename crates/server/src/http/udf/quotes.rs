@@ -9,17 +9,20 @@ use axum::{
 use futures_util::{StreamExt as _, stream};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-use tickwire_market::{LatestError, Symbol, statistics::Statistics};
+use tickwire_market::{LatestError, Symbol, bars::BarPrice, statistics::Statistics};
 
 use super::{
     super::{
         Client, HttpState, listed_names, may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
-        symbol,
     },
-    UdfError, invalid, params, required,
+    UdfError, invalid, params, required, series,
 };
-use crate::{auth::Principal, problem::HttpProblem, quotes::Prices};
+use crate::{
+    auth::Principal,
+    problem::HttpProblem,
+    quotes::{LastDay, Prices},
+};
 
 /// The most symbols of a request.
 const SYMBOLS_MAX: usize = 200;
@@ -57,23 +60,29 @@ async fn entry(state: &HttpState, principal: &Principal, name: &str) -> Value {
 }
 
 async fn read(state: &HttpState, principal: &Principal, name: &str) -> Result<Map<String, Value>, HttpProblem> {
-    let symbol = symbol(name)?;
+    let (symbol, price) = series(name)?;
     may_read(&state.live.load(), principal, &symbol)?;
     let latest = state.market.latest(&symbol).wait().await.map_err(|error| match error {
         LatestError::UnknownSymbol => unknown_symbol(&symbol),
         LatestError::OwnerUnreachable => owner_unreachable(&error),
     })?;
     let statistics = state.derived_source.statistics_of(&symbol).await;
-    Ok(values(&symbol, Prices::of(&latest), statistics.as_ref()))
+    Ok(values(&symbol, Prices::of(&latest), &statistics, price))
 }
 
 /// The members that the protocol has for a symbol. Its price is the chart's price, to which change and range belong. Only a symbol without a mid
 /// price shows its last trade.
-fn values(symbol: &Symbol, prices: Prices, statistics: Option<&Statistics>) -> Map<String, Value> {
+fn values(symbol: &Symbol, prices: Prices, statistics: &LastDay, series: Option<BarPrice>) -> Map<String, Value> {
     let Prices { bid, ask, last } = prices;
+    let has_mid_price = series.map_or(prices.mid().is_some() || last.is_none(), |series| series == BarPrice::Mid);
     // The statistics of a symbol that now has only trades end with an old mid price.
-    let statistics = statistics.filter(|_| prices.mid().is_some() || last.is_none());
-    let price = statistics.map(|statistics| statistics.close).or(prices.mid()).or(last).or(bid).or(ask);
+    let statistics = match &statistics.traded {
+        _ if has_mid_price => statistics.mid.map(|mid| (mid, json!(mid.updates))),
+        Some(traded) => Some((Statistics::from(&traded.bar), number(&traded.totals.volume.to_string()))),
+        None => None,
+    };
+    let close = statistics.as_ref().map(|(statistics, _)| statistics.close);
+    let price = close.or(prices.mid().filter(|_| has_mid_price)).or(last).or(bid).or(ask);
     let mut values = Map::new();
     for name in ["short_name", "description"] {
         values.insert(name.to_owned(), json!(symbol.as_str()));
@@ -87,15 +96,15 @@ fn values(symbol: &Symbol, prices: Prices, statistics: Option<&Statistics>) -> M
 }
 
 /// The members that the protocol has for the last 24 hours.
-fn day(statistics: &Statistics) -> [(String, Value); 6] {
-    let Statistics { open, high, low, updates, .. } = *statistics;
+fn day((statistics, volume): (Statistics, Value)) -> [(String, Value); 6] {
+    let Statistics { open, high, low, .. } = statistics;
     [
         ("ch", number(&statistics.change())),
         ("chp", number(&statistics.change_percent())),
         ("open_price", number(&open.to_string())),
         ("high_price", number(&high.to_string())),
         ("low_price", number(&low.to_string())),
-        ("volume", json!(updates)),
+        ("volume", volume),
     ]
     .map(|(name, value)| (name.to_owned(), value))
 }
@@ -112,7 +121,7 @@ mod tests {
     #[test]
     fn price_is_the_mid_price_if_there_is_one() {
         let price = |text: &str| text.parse().ok();
-        let shown = |prices| values(&Symbol::new("A").unwrap(), prices, None).remove("lp");
+        let shown = |prices| values(&Symbol::new("A").unwrap(), prices, &LastDay::default(), None).remove("lp");
         let quote = Prices { bid: price("1.0"), ask: price("1.1"), last: price("1.2") };
         assert_eq!(shown(quote), Some(json!(1.05)));
         assert_eq!(shown(Prices { ask: None, ..quote }), Some(json!(1.2)));

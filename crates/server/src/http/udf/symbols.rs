@@ -6,11 +6,12 @@ use axum::{
     extract::{Query, State, rejection::QueryRejection},
     response::Response,
 };
+use futures_util::future::try_join;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tickwire_market::{
-    Decimal, LatestError, Moment, Symbol,
-    bars::{BarsQuery, Interval},
+    Decimal, LatestError, Moment,
+    bars::{Amount, BarPrice, BarsQuery, Interval},
 };
 
 use super::{
@@ -18,13 +19,12 @@ use super::{
         Client, HttpState, limit, may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
         search::Search,
-        symbol as parse_symbol,
     },
     UdfError, params, required,
     resolution::{self, Unit},
-    session,
+    series, session,
 };
-use crate::{problem::HttpProblem, quotes::Prices};
+use crate::{bar_history::BarHistory, problem::HttpProblem, quotes::Prices};
 
 /// The default and the maximum number of results of a search.
 const RESULTS: usize = 30;
@@ -55,17 +55,26 @@ pub(in super::super) async fn symbol(
     query: Result<Query<SymbolParams>, QueryRejection>,
 ) -> Result<Response, UdfError> {
     let params = params(query)?;
-    let symbol = parse_symbol(required("symbol", params.symbol.as_deref())?)?;
+    let (symbol, price) = series(required("symbol", params.symbol.as_deref())?)?;
     may_read(&state.live.load(), &client?.principal, &symbol)?;
     let latest = state.market.latest(&symbol).wait().await.map_err(|error| match error {
         LatestError::UnknownSymbol => unknown_symbol(&symbol),
         LatestError::OwnerUnreachable => owner_unreachable(&error),
     })?;
-    let places = places(&state, &symbol, Prices::of(&latest)).await?;
+    let query = BarsQuery { interval: Interval::Hour, from: None, to: None, limit: BARS_READ };
+    let both = try_join(state.bars.bar_history(&symbol, query), state.bars.trade_history(&symbol, query));
+    let (mid, trades) = both.await.map_err(|error| owner_unreachable(&error))?;
+    let prices: Vec<_> = [&mid, &trades].iter().filter(|it| !it.bars.is_empty()).map(|it| it.price.name()).collect();
+    let is_traded = price.map_or(mid.bars.is_empty() && !trades.bars.is_empty(), |price| price == BarPrice::Trade);
+    let history = if is_traded { trades } else { mid };
+    // The library uses this name in all later requests, so one chart never mixes two prices.
+    let ticker =
+        if is_traded || price.is_some() { format!("{symbol}@{}", history.price.name()) } else { symbol.to_string() };
     let hours = state.live.load().config.bars.hours(&symbol);
     let mut body = json!({
         "name": symbol.as_str(),
-        "ticker": symbol.as_str(),
+        "ticker": ticker,
+        "prices": prices,
         "full_name": symbol.as_str(),
         "description": symbol.as_str(),
         "type": "",
@@ -75,7 +84,7 @@ pub(in super::super) async fn symbol(
         "timezone": "Etc/UTC",
         "format": "price",
         "minmov": 1,
-        "pricescale": 10_u64.pow(places),
+        "pricescale": 10_u64.pow(places(&history, Prices::of(&latest))),
         "supported_resolutions": resolution::offered(),
         "has_intraday": true,
         "intraday_multipliers": resolution::multipliers(Unit::Minutes),
@@ -83,9 +92,9 @@ pub(in super::super) async fn symbol(
         "seconds_multipliers": resolution::multipliers(Unit::Seconds),
         "has_daily": !resolution::multipliers(Unit::Days).is_empty(),
         "has_weekly_and_monthly": false,
-        // The volume is the number of quotes.
+        // For the mid price, the volume is the number of quotes.
         "visible_plots_set": "ohlcv",
-        "volume_precision": 0,
+        "volume_precision": volume_places(&history),
         "data_status": "streaming",
     });
     if let Some(hours) = &hours {
@@ -96,17 +105,22 @@ pub(in super::super) async fn symbol(
 
 /// The digits after the point of the prices of a symbol. Publishers may leave out zeros at the end, so recent bars count too. The mid price of two
 /// prices has at most one digit more than they have.
-async fn places(state: &HttpState, symbol: &Symbol, prices: Prices) -> Result<u32, HttpProblem> {
-    let query = BarsQuery { interval: Interval::Hour, from: None, to: None, limit: BARS_READ };
-    let answer = state.bars.bars(symbol, query).await.map_err(|error| owner_unreachable(&error))?;
-    let mid_prices = answer.bars.iter().flat_map(|bar| [bar.open, bar.high, bar.low, bar.close]);
+fn places(history: &BarHistory, prices: Prices) -> u32 {
+    let more = u8::from(history.price == BarPrice::Mid);
+    let bar_prices = history.bars.iter().flat_map(|bar| [bar.open, bar.high, bar.low, bar.close]);
     let from_bars =
-        mid_prices.map(|price| rounded_places(price).unwrap_or_else(|| significant_places(price).saturating_sub(1)));
+        bar_prices.map(|price| rounded_places(price).unwrap_or_else(|| significant_places(price).saturating_sub(more)));
     let from_quote = [prices.bid, prices.ask, prices.last]
         .into_iter()
         .flatten()
         .map(|price| rounded_places(price).unwrap_or_else(|| significant_places(price)));
-    Ok(from_quote.chain(from_bars).max().unwrap_or(0).min(PLACES_MAX).into())
+    from_quote.chain(from_bars).max().unwrap_or(0).min(PLACES_MAX).into()
+}
+
+/// The digits after the point of the volumes of recent bars, without zeros at the end.
+fn volume_places(history: &BarHistory) -> u8 {
+    let places = |volume: Amount| Some(volume.scale().saturating_sub(volume.trailing_zeros()?));
+    history.bars.iter_any().filter_map(|any| places(any.totals?.volume)).max().unwrap_or(0).min(PLACES_MAX)
 }
 
 /// The digits after the point of a price with floating-point noise, after rounding the noise away. `None` for other prices.

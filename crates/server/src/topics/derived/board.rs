@@ -9,26 +9,29 @@ use bytes::Bytes;
 use hashbrown::{HashMap, hash_map::Entry as Place};
 use tickwire_market::{
     Symbol,
-    bars::{Bar, BarsQuery},
-    statistics::Statistics,
+    bars::{BarPrice, BarsQuery, SeriesAnswer},
 };
 use tickwire_pubsub::{Broadcast, Epoch, Payload, Role, Stamp, Topic};
 use tokio::sync::oneshot;
 
 use super::{
     DerivedTopic,
+    active::{ACTIVE, Active, most_active},
     movers::{MOVERS, Movers},
     payload,
     sent_bars::{BarChange, SentBars},
     source::{DerivedAnswer, DerivedQuery},
 };
-use crate::metrics::{self, Counted};
+use crate::{
+    metrics::{self, Counted},
+    quotes::{LastDay, wire::ReadBars},
+};
 
 /// How often bars are read. Statistics and movers are read with every [`SLOW`]th tick.
 pub(super) const TICK: Duration = Duration::from_millis(250);
 const SLOW: u64 = 4;
 
-/// The most topics of a node. Each takes some microseconds of processor time per second, and up to 2 KiB.
+/// The most topics of a node. Each takes some microseconds of processor time per second, and up to 4 KiB.
 pub(super) const TOPICS_MAX: usize = 20_000;
 
 /// The most bars of a read after a pause. A longer one leaves a gap.
@@ -111,8 +114,9 @@ struct Subscribed {
 #[derive(Debug)]
 enum Content {
     Bars(Symbol, SentBars),
-    Statistics(Option<Statistics>),
+    Statistics(LastDay),
     Movers(Movers),
+    Active(Active),
 }
 
 impl Board {
@@ -142,7 +146,7 @@ impl Board {
         let floor = Stamp { epoch: self.epoch, seq: self.seq + 1 };
         if let Some(content) = subscribed.content.as_ref().filter(|content| !content.needs_read()) {
             // The receiver is returned below, so it exists.
-            let _ = reply.send(Ok(snapshot(content.value(&[], limit), floor)));
+            let _ = reply.send(Ok(snapshot(content.value(None, limit), floor)));
         } else {
             subscribed.joins.push(PendingJoin { limit, until, reply });
             self.wanted.push(topic.clone());
@@ -267,12 +271,16 @@ impl Subscribed {
 
     fn query(&self, from: Option<i64>, limit: usize) -> DerivedQuery {
         match &self.source {
-            DerivedTopic::Bars { symbol, interval } => {
+            DerivedTopic::Bars { symbol, interval, price } => {
                 let query = BarsQuery { interval: *interval, from, to: None, limit };
-                DerivedQuery::Bars { symbol: symbol.clone(), query }
+                // A topic stays with the mid price, although the next owner of its symbol can lack these bars for a moment.
+                let has_mid_bars = matches!(&self.content, Some(Content::Bars(_, sent)) if sent.price() == BarPrice::Mid && sent.changes_from().is_some());
+                let price = price.or(has_mid_bars.then_some(BarPrice::Mid));
+                DerivedQuery::Bars(ReadBars { symbol: symbol.clone(), query, price })
             }
             DerivedTopic::Statistics { symbol } => DerivedQuery::Statistics(symbol.clone()),
             DerivedTopic::Movers => DerivedQuery::Movers { limit: MOVERS },
+            DerivedTopic::Active => DerivedQuery::Active { limit: ACTIVE },
         }
     }
 
@@ -287,7 +295,7 @@ impl Subscribed {
             return;
         };
         let content = self.content.get_or_insert(first);
-        let read = if let Some(DerivedAnswer::Bars(read)) = &answer { &read.bars[..] } else { &[] };
+        let read = if let Some(DerivedAnswer::Bars(read)) = &answer { Some(read) } else { None };
         // Many clients join at the same time after a restart, and most of them want the same.
         let mut replies: Vec<(usize, DerivedSnapshot)> = Vec::new();
         for PendingJoin { limit, reply, .. } in joins {
@@ -305,11 +313,26 @@ impl Subscribed {
         let replaceable = |event, payload| vec![Change { event, payload, is_replaceable: true }];
         match (&mut self.content, answer) {
             (Some(Content::Bars(_, sent)), DerivedAnswer::Bars(read)) => {
-                sent.update(&read.bars).into_iter().map(Change::from).collect()
+                if read.price() != sent.price() {
+                    // The name has no price, and the symbol has got its first trade or its first quote.
+                    if read.prices.oldest.is_none() {
+                        return Vec::new();
+                    }
+                    *sent = SentBars::new(sent.interval(), read.price(), &[]);
+                }
+                sent.update(&read.bars().collect::<Vec<_>>()).into_iter().map(Change::from).collect()
             }
             (Some(Content::Statistics(known)), DerivedAnswer::Statistics(read)) if *known != read => {
                 *known = read;
-                replaceable("stats", payload::statistics(read.as_ref()))
+                replaceable("stats", payload::statistics(known))
+            }
+            (Some(Content::Active(known)), DerivedAnswer::Active(read)) => {
+                let read = most_active(read, ACTIVE);
+                if *known == read {
+                    return Vec::new();
+                }
+                *known = read;
+                replaceable("active", payload::active(known))
             }
             (Some(Content::Movers(known)), DerivedAnswer::Movers(read)) => {
                 let read = Movers::of(read, MOVERS);
@@ -329,10 +352,11 @@ impl Content {
     /// What the first subscriber gets. `None` if another node owns the symbol.
     fn new(source: &DerivedTopic, answer: &DerivedAnswer) -> Option<Self> {
         Some(match (source, answer) {
-            (DerivedTopic::Bars { symbol, interval }, DerivedAnswer::Bars(read)) => {
-                Self::Bars(symbol.clone(), SentBars::new(*interval, &read.bars))
+            (DerivedTopic::Bars { symbol, interval, .. }, DerivedAnswer::Bars(read)) => {
+                Self::Bars(symbol.clone(), SentBars::new(*interval, read.price(), &read.bars().collect::<Vec<_>>()))
             }
-            (DerivedTopic::Statistics { .. }, DerivedAnswer::Statistics(read)) => Self::Statistics(*read),
+            (DerivedTopic::Statistics { .. }, DerivedAnswer::Statistics(read)) => Self::Statistics(read.clone()),
+            (DerivedTopic::Active, DerivedAnswer::Active(read)) => Self::Active(most_active(read.clone(), ACTIVE)),
             (DerivedTopic::Movers, DerivedAnswer::Movers(read)) => Self::Movers(Movers::of(read.clone(), MOVERS)),
             _ => return None,
         })
@@ -344,10 +368,15 @@ impl Content {
     }
 
     /// The value for a client that joins, in JSON. `read` has the bars of the owner.
-    fn value(&self, read: &[Bar], limit: usize) -> String {
+    fn value(&self, read: Option<&SeriesAnswer>, limit: usize) -> String {
         match self {
-            Self::Bars(symbol, sent) => payload::bars(symbol, sent.interval(), &sent.snapshot(read, limit)),
-            Self::Statistics(known) => payload::statistics(known.as_ref()),
+            Self::Bars(symbol, sent) => {
+                let read = read.filter(|read| read.price() == sent.price());
+                let read: Vec<_> = read.into_iter().flat_map(SeriesAnswer::bars).collect();
+                payload::bars(symbol, sent.interval(), sent.price(), &sent.snapshot(&read, limit))
+            }
+            Self::Statistics(known) => payload::statistics(known),
+            Self::Active(known) => payload::active(known),
             Self::Movers(known) => payload::movers(known),
         }
     }

@@ -5,6 +5,7 @@
 //!
 //! `Board` decides what to read and what to publish. [`DerivedTopics`] runs it, and [`DerivedSource`] reads the values.
 
+mod active;
 mod board;
 mod kind;
 mod movers;

@@ -2,17 +2,18 @@
 
 use std::fmt::Write as _;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tickwire_market::{
     Symbol,
-    bars::{Bar, Interval},
+    bars::{AnyBar, Bar, BarPrice, Interval, TradeBar, TradeTotals},
     statistics::Statistics,
 };
 
 use super::movers::Movers;
+use crate::quotes::LastDay;
 
 /// Writes bars as a JSON array. There can be thousands, so this builds no tree of values.
-pub(crate) fn write_bars(json: &mut String, bars: impl Iterator<Item = Bar>) {
+pub(crate) fn write_bars(json: &mut String, bars: impl Iterator<Item = AnyBar>) {
     json.push('[');
     for (index, bar) in bars.enumerate() {
         json.push_str(if index == 0 { "" } else { "," });
@@ -21,13 +22,16 @@ pub(crate) fn write_bars(json: &mut String, bars: impl Iterator<Item = Bar>) {
     json.push(']');
 }
 
-fn write_bar(json: &mut String, bar: &Bar) {
+fn write_bar(json: &mut String, AnyBar { bar, totals }: &AnyBar) {
     let Bar { start, open, high, low, close, count, revision, gap } = bar;
     // A string takes any text.
     let _ = write!(
         json,
         r#"{{"start":{start},"open":"{open}","high":"{high}","low":"{low}","close":"{close}","count":{count}"#
     );
+    if let Some(TradeTotals { volume, turnover, trades, .. }) = totals {
+        let _ = write!(json, r#","volume":"{volume}","turnover":"{turnover}","trades":{trades}"#);
+    }
     // Members with their usual value are left out.
     if *revision > 0 {
         let _ = write!(json, r#","revision":{revision}"#);
@@ -36,35 +40,61 @@ fn write_bar(json: &mut String, bar: &Bar) {
 }
 
 /// A bar, as in `GET /v1/bars/{symbol}`.
-pub(super) fn bar(bar: &Bar) -> String {
+pub(super) fn bar(bar: &AnyBar) -> String {
     let mut json = String::new();
     write_bar(&mut json, bar);
     json
 }
 
 /// The join reply of `bars:SYMBOL:INTERVAL`.
-pub(super) fn bars(symbol: &Symbol, interval: Interval, bars: &[Bar]) -> String {
-    let mut json = format!(r#"{{"symbol":{},"interval":"{}","bars":"#, json!(symbol.as_str()), interval.name());
+pub(super) fn bars(symbol: &Symbol, interval: Interval, price: BarPrice, bars: &[AnyBar]) -> String {
+    let symbol = json!(symbol.as_str());
+    let mut json = format!(r#"{{"symbol":{symbol},"interval":"{interval}","price":"{}","bars":"#, price.name());
     write_bars(&mut json, bars.iter().copied());
     json.push('}');
     json
 }
 
-/// The statistics of a symbol. Without quotes in the last 24 hours there are no prices.
-pub(crate) fn statistics(statistics: Option<&Statistics>) -> String {
-    let Some(statistics) = statistics else { return json!({"updates": 0}).to_string() };
+/// The statistics of a symbol. Without quotes in the last 24 hours there are no mid prices.
+pub(crate) fn statistics(LastDay { mid, traded }: &LastDay) -> String {
+    let mut json = mid.as_ref().map_or_else(|| json!({}), prices);
+    json["updates"] = json!(mid.map_or(0, |mid| mid.updates));
+    if let Some(traded) = traded {
+        json["traded"] = trades(traded);
+    }
+    json.to_string()
+}
+
+fn prices(statistics: &Statistics) -> Value {
     let mut json = json!({
         "open": statistics.open.to_string(),
         "high": statistics.high.to_string(),
         "low": statistics.low.to_string(),
         "change": statistics.change(),
         "change_percent": statistics.change_percent(),
-        "updates": statistics.updates,
     });
     if statistics.gap {
         json["gap"] = json!(true);
     }
-    json.to_string()
+    json
+}
+
+fn trades(TradeBar { bar, totals }: &TradeBar) -> Value {
+    let mut json = prices(&bar.into());
+    json["last"] = json!(bar.close.to_string());
+    json["trades"] = json!(totals.trades);
+    json["volume"] = json!(totals.volume.to_string());
+    json["turnover"] = json!(totals.turnover.to_string());
+    if let Some(vwap) = totals.vwap() {
+        json["vwap"] = json!(vwap.to_string());
+    }
+    json
+}
+
+/// The symbols with the most trades.
+pub(super) fn active(symbols: &[(Symbol, TradeBar)]) -> String {
+    let entry = |(symbol, traded): &(Symbol, TradeBar)| json!({"symbol": symbol.as_str(), "traded": trades(traded)});
+    json!({"symbols": symbols.iter().map(entry).collect::<Vec<_>>()}).to_string()
 }
 
 /// The symbols with the largest changes.

@@ -1,6 +1,6 @@
 //! The newest bars of a topic as its subscribers know them. Pure.
 
-use tickwire_market::bars::{Bar, Interval};
+use tickwire_market::bars::{AnyBar, BarPrice, Interval};
 
 /// How many bars are kept. A client that joins reads older bars from their owner, which takes less time than this many bars of a second.
 const KEPT: usize = 16;
@@ -9,54 +9,71 @@ const KEPT: usize = 16;
 #[derive(Debug)]
 pub(super) struct SentBars {
     interval: Interval,
+    price: BarPrice,
     bars: Vec<SentBar>,
+    /// Older bars that corrections or late trades have changed. Their owner returns them for some seconds.
+    revised: Vec<AnyBar>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct SentBar {
-    bar: Bar,
+    bar: AnyBar,
     /// Whether subscribers do not know yet that the bar is complete.
     is_open: bool,
+}
+
+impl SentBar {
+    fn start(&self) -> i64 {
+        self.bar.bar.start
+    }
 }
 
 /// A bar that subscribers do not know yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum BarChange {
     /// The open bar has changed.
-    Open(Bar),
-    /// A bar is complete, or a late quote has changed a complete bar.
-    Complete(Bar),
+    Open(AnyBar),
+    /// A bar is complete, or a late quote or a trade has changed a complete bar.
+    Complete(AnyBar),
 }
 
 impl SentBars {
     /// Begins with the bars that the first subscriber gets.
-    pub(super) fn new(interval: Interval, bars: &[Bar]) -> Self {
+    pub(super) fn new(interval: Interval, price: BarPrice, bars: &[AnyBar]) -> Self {
         let newest = &bars[bars.len().saturating_sub(KEPT)..];
         let sent =
             newest.iter().zip((0..newest.len()).rev()).map(|(bar, later)| SentBar { bar: *bar, is_open: later == 0 });
-        Self { interval, bars: sent.collect() }
+        Self { interval, price, bars: sent.collect(), revised: Vec::new() }
     }
 
     pub(super) fn interval(&self) -> Interval {
         self.interval
     }
 
+    pub(super) fn price(&self) -> BarPrice {
+        self.price
+    }
+
     /// The start of the oldest bar that can still change. Late quotes can change the bar before the open one, or create it.
     pub(super) fn changes_from(&self) -> Option<i64> {
-        let newest = self.bars.last()?.bar.start.saturating_sub(self.interval.micros());
-        let before = self.bars.iter().rev().nth(1).map(|sent| sent.bar.start);
-        let open = self.bars.iter().find(|sent| sent.is_open).map(|sent| sent.bar.start);
+        let newest = self.bars.last()?.start().saturating_sub(self.interval.micros());
+        let before = self.bars.iter().rev().nth(1).map(|sent| sent.start());
+        let open = self.bars.iter().find(|sent| sent.is_open).map(|sent| sent.start());
         [before, open].into_iter().flatten().chain([newest]).min()
     }
 
     /// Takes over the bars since [`changes_from`](Self::changes_from), and returns those that are new or different.
-    pub(super) fn update(&mut self, read: &[Bar]) -> Vec<BarChange> {
-        let mut changes = Vec::new();
+    pub(super) fn update(&mut self, read: &[AnyBar]) -> Vec<BarChange> {
+        let kept_from = self.changes_from().min(self.bars.first().map(SentBar::start)).unwrap_or(i64::MIN);
+        let (revised, read) = read.split_at(read.partition_point(|any| any.bar.start < kept_from));
+        let new = revised.iter().filter(|bar| !self.revised.contains(bar));
+        let mut changes: Vec<_> = new.copied().map(BarChange::Complete).collect();
+        self.revised = revised.to_vec();
         for (place, bar) in read.iter().enumerate() {
             // The next owner of a symbol can lack the newest bars for a while.
-            let is_newest = self.bars.last().is_none_or(|last| bar.start >= last.bar.start);
+            let is_newest = self.bars.last().is_none_or(|last| bar.bar.start >= last.start());
             let sent = SentBar { bar: *bar, is_open: place + 1 == read.len() && is_newest };
-            match self.bars.binary_search_by_key(&bar.start, |known| known.bar.start) {
+            match self.bars.binary_search_by_key(&bar.bar.start, |known| known.start()) {
                 Ok(index) if self.bars[index] == sent => continue,
                 Ok(index) => self.bars[index] = sent,
                 Err(index) => self.bars.insert(index, sent),
@@ -68,9 +85,9 @@ impl SentBars {
     }
 
     /// The newest bars for a client that joins. `read` has older bars; the newest ones are as they were sent, so that the next changes follow.
-    pub(super) fn snapshot(&self, read: &[Bar], limit: usize) -> Vec<Bar> {
-        let sent_from = self.bars.first().map_or(i64::MIN, |sent| sent.bar.start);
-        let older = read.iter().take_while(|bar| bar.start < sent_from);
+    pub(super) fn snapshot(&self, read: &[AnyBar], limit: usize) -> Vec<AnyBar> {
+        let sent_from = self.bars.first().map_or(i64::MIN, |sent| sent.start());
+        let older = read.iter().take_while(|bar| bar.bar.start < sent_from);
         let mut bars: Vec<_> = older.chain(self.bars.iter().map(|sent| &sent.bar)).copied().collect();
         bars.drain(..bars.len().saturating_sub(limit));
         bars
@@ -82,21 +99,21 @@ mod tests {
     use std::collections::BTreeMap;
 
     use proptest::prelude::*;
-    use tickwire_market::Decimal;
+    use tickwire_market::{Decimal, bars::Bar};
 
     use super::*;
 
     const SECOND: i64 = 1_000_000;
 
-    fn bar(second: i64, count: u64) -> Bar {
+    fn bar(second: i64, count: u64) -> AnyBar {
         let price = Decimal::from_parts(count.into(), 0).unwrap();
         let start = second * SECOND;
-        Bar { start, open: price, high: price, low: price, close: price, count, revision: 0, gap: false }
+        Bar { start, open: price, high: price, low: price, close: price, count, revision: 0, gap: false }.into()
     }
 
     #[test]
     fn next_bar_completes_the_open_one() {
-        let mut sent = SentBars::new(Interval::Second, &[bar(1, 5), bar(2, 1)]);
+        let mut sent = SentBars::new(Interval::Second, BarPrice::Mid, &[bar(1, 5), bar(2, 1)]);
         assert_eq!(sent.changes_from(), Some(SECOND));
         assert_eq!(sent.update(&[bar(1, 5), bar(2, 1)]), []);
         assert_eq!(sent.update(&[bar(1, 5), bar(2, 3)]), [BarChange::Open(bar(2, 3))]);
@@ -110,7 +127,7 @@ mod tests {
     /// The next owner of a symbol gets its earlier bars after its first quotes.
     #[test]
     fn bar_is_completed_as_soon_as_its_owner_has_it_again() {
-        let mut sent = SentBars::new(Interval::Second, &[bar(1, 5), bar(2, 1)]);
+        let mut sent = SentBars::new(Interval::Second, BarPrice::Mid, &[bar(1, 5), bar(2, 1)]);
         assert_eq!(sent.update(&[bar(9, 1)]), [BarChange::Open(bar(9, 1))]);
         assert_eq!(sent.changes_from(), Some(2 * SECOND));
         assert_eq!(sent.update(&[bar(2, 1), bar(9, 1)]), [BarChange::Complete(bar(2, 1))]);
@@ -119,10 +136,20 @@ mod tests {
 
     #[test]
     fn owner_without_the_newest_bars_takes_nothing_back() {
-        let mut sent = SentBars::new(Interval::Second, &[bar(1, 5), bar(2, 1)]);
+        let mut sent = SentBars::new(Interval::Second, BarPrice::Mid, &[bar(1, 5), bar(2, 1)]);
         assert_eq!(sent.update(&[bar(1, 5)]), []);
         assert_eq!(sent.update(&[]), []);
         assert_eq!(sent.update(&[bar(1, 5), bar(2, 2)]), [BarChange::Open(bar(2, 2))]);
+    }
+
+    #[test]
+    fn change_of_an_old_bar_is_sent_once() {
+        let mut sent = SentBars::new(Interval::Second, BarPrice::Trade, &[bar(8, 5), bar(9, 1)]);
+        assert_eq!(sent.update(&[bar(1, 2), bar(8, 5), bar(9, 1)]), [BarChange::Complete(bar(1, 2))]);
+        assert_eq!(sent.update(&[bar(1, 2), bar(8, 5), bar(9, 1)]), []);
+        assert_eq!(sent.update(&[bar(1, 3), bar(8, 5), bar(9, 1)]), [BarChange::Complete(bar(1, 3))]);
+        let all = [bar(1, 3), bar(4, 1), bar(8, 5), bar(9, 1)];
+        assert_eq!(sent.snapshot(&all, 9), all);
     }
 
     proptest! {
@@ -134,7 +161,7 @@ mod tests {
         ) {
             let mut owner = BTreeMap::<i64, u64>::new();
             let mut sent: Option<SentBars> = None;
-            let mut client: Option<BTreeMap<i64, Bar>> = None;
+            let mut client: Option<BTreeMap<i64, AnyBar>> = None;
             let mut second = 0;
             for (step, is_late, is_read) in quotes {
                 second += step;
@@ -144,21 +171,21 @@ mod tests {
                     continue;
                 }
                 let Some(sent) = &mut sent else {
-                    sent = Some(SentBars::new(Interval::Second, &all));
+                    sent = Some(SentBars::new(Interval::Second, BarPrice::Mid, &all));
                     continue;
                 };
                 let Some(client) = &mut client else {
-                    client = Some(sent.snapshot(&all, limit).iter().map(|bar| (bar.start, *bar)).collect());
+                    client = Some(sent.snapshot(&all, limit).iter().map(|bar| (bar.bar.start, *bar)).collect());
                     continue;
                 };
                 let from = sent.changes_from().unwrap_or(i64::MIN);
-                let read: Vec<_> = all.iter().filter(|bar| bar.start >= from).copied().collect();
+                let read: Vec<_> = all.iter().filter(|bar| bar.bar.start >= from).copied().collect();
                 for change in sent.update(&read) {
                     let (BarChange::Open(bar) | BarChange::Complete(bar)) = change;
-                    client.insert(bar.start, bar);
+                    client.insert(bar.bar.start, bar);
                 }
                 let oldest = client.keys().next().copied().unwrap_or(i64::MAX);
-                let expected: Vec<_> = all.into_iter().filter(|bar| bar.start >= oldest).collect();
+                let expected: Vec<_> = all.into_iter().filter(|bar| bar.bar.start >= oldest).collect();
                 prop_assert_eq!(client.values().copied().collect::<Vec<_>>(), expected);
             }
         }

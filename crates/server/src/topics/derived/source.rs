@@ -15,7 +15,7 @@ use futures_util::{
 use parking_lot::Mutex;
 use tickwire_market::{
     Moment, Symbol,
-    bars::{BarsAnswer, BarsQuery},
+    bars::{BarPrice, SeriesAnswer, TradeBar},
     statistics::Statistics,
 };
 use tickwire_pubsub::{
@@ -23,11 +23,15 @@ use tickwire_pubsub::{
     requests::{CallError, Handlers},
 };
 
-use super::{movers::Movers, wire::ReadDerived};
+use super::{
+    active::{Active, most_active},
+    movers::Movers,
+    wire::ReadDerived,
+};
 use crate::{
     live::LiveSettings,
     metrics,
-    quotes::{Quotes, wire::ReadBars},
+    quotes::{LastDay, Quotes, wire::ReadBars},
 };
 
 /// How long a node may take to answer.
@@ -39,16 +43,20 @@ pub(super) const QUERIES_MAX: usize = 500;
 /// Nodes of version 0.2.0 answer only one query at a time. This many wait in parallel.
 const SINGLE_QUERIES: usize = 16;
 
+/// For how long the owner adds an older bar to its answers after a correction or a late trade. Nodes ask several times per second.
+const REVISED_US: i64 = 5_000_000;
+
 /// Something that the owner of a symbol computes from its quotes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum DerivedQuery {
-    Bars {
-        symbol: Symbol,
-        query: BarsQuery,
-    },
+    Bars(ReadBars),
     Statistics(Symbol),
     /// The symbols with the largest rise and fall, this many of each.
     Movers {
+        limit: usize,
+    },
+    /// The symbols with the most trades.
+    Active {
         limit: usize,
     },
 }
@@ -58,9 +66,10 @@ pub(crate) enum DerivedQuery {
 pub(crate) enum DerivedAnswer {
     /// Another node owns the symbol.
     Elsewhere,
-    Bars(BarsAnswer),
-    Statistics(Option<Statistics>),
+    Bars(SeriesAnswer),
+    Statistics(LastDay),
     Movers(Vec<(Symbol, Statistics)>),
+    Active(Active),
 }
 
 /// Computes the values of derived topics for the symbols of this node, and reads those of other nodes.
@@ -69,14 +78,16 @@ pub(crate) struct DerivedSource {
     quotes: Arc<Quotes>,
     live: LiveSettings,
     /// The movers of this node. Every node with subscribers asks for them once per second.
-    movers: Mutex<Option<KnownMovers>>,
+    movers: Mutex<Option<KnownList<Statistics>>>,
+    /// The same for the symbols with the most trades.
+    active: Mutex<Option<KnownList<TradeBar>>>,
 }
 
 #[derive(Debug)]
-struct KnownMovers {
+struct KnownList<T> {
     computed_at: Instant,
     limit: usize,
-    symbols: Vec<(Symbol, Statistics)>,
+    symbols: Vec<(Symbol, T)>,
 }
 
 /// The answers to some reads, in any order. `None`: the owner did not answer.
@@ -84,7 +95,7 @@ pub(super) type Answered<R> = Vec<(R, Option<DerivedAnswer>)>;
 
 impl DerivedSource {
     pub(crate) fn new(quotes: Arc<Quotes>, live: LiveSettings) -> Self {
-        Self { quotes, live, movers: Mutex::default() }
+        Self { quotes, live, movers: Mutex::default(), active: Mutex::default() }
     }
 
     /// Answers the requests of other nodes.
@@ -99,24 +110,26 @@ impl DerivedSource {
         reads: Vec<R>,
         query: fn(&R) -> &DerivedQuery,
     ) -> Vec<BoxFuture<'static, Answered<R>>> {
-        let mut by_owner = BTreeMap::<Option<NodeId>, Vec<R>>::new();
+        // Nodes up to 0.3.0 refuse a whole request if it asks for trades, so these queries get their own one.
+        let mut by_owner = BTreeMap::<(Option<NodeId>, bool), Vec<R>>::new();
         let mut answers: Vec<BoxFuture<'static, Answered<R>>> = Vec::new();
         for read in reads {
             match query(&read) {
-                DerivedQuery::Bars { symbol, .. } | DerivedQuery::Statistics(symbol) => {
-                    by_owner.entry(self.quotes.market.owner_elsewhere(symbol)).or_default().push(read);
+                DerivedQuery::Bars(bars) => {
+                    let owner = self.quotes.market.owner_elsewhere(&bars.symbol);
+                    by_owner.entry((owner, bars.asks_for_trades())).or_default().push(read);
                 }
-                DerivedQuery::Movers { limit } => {
+                DerivedQuery::Statistics(symbol) => {
+                    by_owner.entry((self.quotes.market.owner_elsewhere(symbol), false)).or_default().push(read);
+                }
+                list @ (DerivedQuery::Movers { .. } | DerivedQuery::Active { .. }) => {
                     let source = Arc::clone(self);
-                    let limit = *limit;
-                    answers.push(Box::pin(async move {
-                        let movers = source.movers_of_all_nodes(limit).await;
-                        vec![(read, Some(DerivedAnswer::Movers(movers)))]
-                    }));
+                    let list = list.clone();
+                    answers.push(Box::pin(async move { vec![(read, source.list_of_all_nodes(list).await)] }));
                 }
             }
         }
-        for (owner, mut reads) in by_owner {
+        for ((owner, _), mut reads) in by_owner {
             while !reads.is_empty() {
                 let part = reads.split_off(reads.len().saturating_sub(QUERIES_MAX));
                 let queries = part.iter().map(|read| query(read).clone()).collect();
@@ -138,15 +151,14 @@ impl DerivedSource {
         answers
     }
 
-    /// The last 24 hours of a symbol. `None` without quotes in this time, or if the owner does not answer.
-    pub(crate) async fn statistics_of(&self, symbol: &Symbol) -> Option<Statistics> {
+    /// The last 24 hours of a symbol. Empty if the owner does not answer.
+    pub(crate) async fn statistics_of(&self, symbol: &Symbol) -> LastDay {
         let Some(owner) = self.quotes.market.owner_elsewhere(symbol) else {
-            return self.quotes.statistics.read(symbol, Moment::now().unix_us);
+            return self.quotes.own_last_day(symbol, Moment::now().unix_us);
         };
-        let answers = self.ask_derived(&owner, vec![DerivedQuery::Statistics(symbol.clone())]).await;
-        match answers.into_iter().next()?? {
-            DerivedAnswer::Statistics(statistics) => statistics,
-            _ => None,
+        match self.ask_derived(&owner, vec![DerivedQuery::Statistics(symbol.clone())]).await.pop() {
+            Some(Some(DerivedAnswer::Statistics(statistics))) => statistics,
+            _ => LastDay::default(),
         }
     }
 
@@ -155,18 +167,23 @@ impl DerivedSource {
         let now = Moment::now().unix_us;
         let is_owner = |symbol: &Symbol| self.quotes.market.owner_elsewhere(symbol).is_none();
         let answer = |query| match query {
-            DerivedQuery::Bars { symbol, query } if is_owner(&symbol) => {
-                DerivedAnswer::Bars(self.quotes.bars.query(&symbol, query))
+            DerivedQuery::Bars(bars) if is_owner(&bars.symbol) => {
+                DerivedAnswer::Bars(self.quotes.own_bars(&bars, Some(now - REVISED_US)))
             }
             DerivedQuery::Statistics(symbol) if is_owner(&symbol) => {
-                DerivedAnswer::Statistics(self.quotes.statistics.read(&symbol, now))
+                DerivedAnswer::Statistics(self.quotes.own_last_day(&symbol, now))
+            }
+            DerivedQuery::Active { limit } => {
+                let mut active = self.own_active(limit, now);
+                active.retain(|(symbol, _)| self.quotes.market.is_readable_by(from, symbol));
+                DerivedAnswer::Active(active)
             }
             DerivedQuery::Movers { limit } => {
                 let mut movers = self.own_movers(limit, now);
                 movers.retain(|(symbol, _)| self.quotes.market.is_readable_by(from, symbol));
                 DerivedAnswer::Movers(movers)
             }
-            DerivedQuery::Bars { .. } | DerivedQuery::Statistics(_) => DerivedAnswer::Elsewhere,
+            DerivedQuery::Bars(_) | DerivedQuery::Statistics(_) => DerivedAnswer::Elsewhere,
         };
         queries.into_iter().map(answer).collect()
     }
@@ -189,45 +206,61 @@ impl DerivedSource {
         vec![None; count]
     }
 
-    /// Asks a node of version 0.2.0, which has bars but no statistics.
+    /// Asks a node of version 0.2.0, which has bars but no statistics. Nodes up to 0.3.0 have no bars of trades.
     async fn ask_older_node(&self, owner: &NodeId, query: DerivedQuery) -> Option<DerivedAnswer> {
-        let DerivedQuery::Bars { symbol, query } = query else { return Some(DerivedAnswer::Statistics(None)) };
+        let DerivedQuery::Bars(request) = query else { return Some(DerivedAnswer::Statistics(LastDay::default())) };
+        if request.asks_for_trades() {
+            return Some(DerivedAnswer::Bars(SeriesAnswer::of::<TradeBar>(Vec::new())));
+        }
+        let query = request.query;
         let source = query.of_source();
-        let request = ReadBars { symbol, query: source.unwrap_or(query) };
+        let request = ReadBars { query: source.unwrap_or(query), price: Some(BarPrice::Mid), ..request };
         match self.quotes.peers.ask(owner, &request, DEADLINE).await {
-            Ok(Some(bars)) if source.is_some() => Some(DerivedAnswer::Bars(bars.merge(query))),
+            Ok(Some(bars)) if source.is_some() => Some(DerivedAnswer::Bars(bars.prices.merge(query).into())),
             Ok(Some(bars)) => Some(DerivedAnswer::Bars(bars)),
             _ => None,
         }
     }
 
-    /// The symbols with the largest changes of each node.
-    async fn movers_of_all_nodes(&self, limit: usize) -> Vec<(Symbol, Statistics)> {
-        let request = ReadDerived(vec![DerivedQuery::Movers { limit }]);
+    /// The movers or the most active symbols of each node.
+    async fn list_of_all_nodes(&self, list: DerivedQuery) -> Option<DerivedAnswer> {
+        let request = ReadDerived(vec![list]);
         let others = self.quotes.peers.ask_others(&request, DEADLINE).await;
-        let mut all = self.own_movers(limit, Moment::now().unix_us);
+        let mut all = self.answer_derived(self.quotes.peers.local(), request.0).pop()?;
         for other in others {
-            match other.answer {
-                Ok(answers) => {
-                    for answer in answers {
-                        if let DerivedAnswer::Movers(movers) = answer {
-                            all.extend(movers);
-                        }
-                    }
-                }
-                Err(error) => {
-                    tracing::debug!(node = %other.node, %error, "node does not answer; its symbols are not among the movers")
+            match (&mut all, other.answer.map(|mut answers| answers.pop())) {
+                (DerivedAnswer::Movers(all), Ok(Some(DerivedAnswer::Movers(more)))) => all.extend(more),
+                (DerivedAnswer::Active(all), Ok(Some(DerivedAnswer::Active(more)))) => all.extend(more),
+                (_, Ok(_)) => {}
+                (_, Err(error)) => {
+                    tracing::debug!(node = %other.node, %error, "node does not answer; its symbols are not in the top lists");
                 }
             }
         }
-        all
+        Some(all)
     }
 
-    /// The symbols of this node with the largest changes, computed at most once per second. Symbols that not every reader of `ticker:*` may read are
-    /// left out.
+    /// The symbols of this node with the largest changes.
     fn own_movers(&self, limit: usize, now_us: i64) -> Vec<(Symbol, Statistics)> {
+        let read = |symbol: &Symbol| self.quotes.own_last_day(symbol, now_us).ranked();
+        self.own_list(&self.movers, limit, read, |symbols, limit| Movers::of(symbols, limit).into_symbols())
+    }
+
+    /// The symbols of this node with the most trades.
+    fn own_active(&self, limit: usize, now_us: i64) -> Active {
+        self.own_list(&self.active, limit, |symbol| self.quotes.trade_statistics.traded(symbol, now_us), most_active)
+    }
+
+    /// Selects symbols of this node, at most once per second. Symbols that not every reader of `ticker:*` may read are left out.
+    fn own_list<T: Clone>(
+        &self,
+        known: &Mutex<Option<KnownList<T>>>,
+        limit: usize,
+        read: impl Fn(&Symbol) -> Option<T>,
+        select: impl FnOnce(Vec<(Symbol, T)>, usize) -> Vec<(Symbol, T)>,
+    ) -> Vec<(Symbol, T)> {
         const FRESH: Duration = Duration::from_millis(900);
-        let mut known = self.movers.lock();
+        let mut known = known.lock();
         if let Some(known) = known.as_ref().filter(|known| known.limit == limit && known.computed_at.elapsed() < FRESH)
         {
             return known.symbols.clone();
@@ -235,12 +268,8 @@ impl DerivedSource {
         let live = self.live.load();
         let symbols =
             self.quotes.market.owned_symbols().into_iter().filter(|symbol| live.is_for_readers_of_all_tickers(symbol));
-        let changes = symbols.filter_map(|symbol| {
-            let statistics = self.quotes.statistics.read(&symbol, now_us)?;
-            Some((symbol, statistics))
-        });
-        let symbols = Movers::of(changes.collect(), limit).into_symbols();
-        *known = Some(KnownMovers { computed_at: Instant::now(), limit, symbols: symbols.clone() });
+        let symbols = select(symbols.filter_map(|symbol| read(&symbol).map(|value| (symbol, value))).collect(), limit);
+        *known = Some(KnownList { computed_at: Instant::now(), limit, symbols: symbols.clone() });
         symbols
     }
 }

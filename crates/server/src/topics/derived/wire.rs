@@ -4,8 +4,8 @@ use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tickwire_market::{
     Symbol,
-    bars::{BarsQuery, decode_answer as decode_bars, encode_answer as encode_bars},
-    statistics::{Statistics, decode_statistics, encode_statistics},
+    bars::{TradeBar, decode_series_answer as decode_bars, encode_series_answer as encode_bars},
+    statistics::{Statistics, decode_statistics, decode_traded, encode_statistics, encode_traded},
 };
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
@@ -14,7 +14,10 @@ use tickwire_pubsub::{
 };
 
 use super::source::{DerivedAnswer, DerivedQuery, QUERIES_MAX};
-use crate::quotes::wire::{bars_request, read_bars_request};
+use crate::quotes::{
+    LastDay,
+    wire::{bars_request, read_bars_request},
+};
 
 /// Reads what derived topics need. The answers are in the order of the queries.
 #[derive(Debug)]
@@ -49,9 +52,10 @@ impl Request for ReadDerived {
 fn to_request(queries: &[DerivedQuery]) -> pb::ServerDerivedRequest {
     use pb::server_derived_request::{Query, query::Query as Body};
     let query = |query: &DerivedQuery| match query {
-        DerivedQuery::Bars { symbol, query } => Body::Bars(bars_request(symbol, query)),
+        DerivedQuery::Bars(bars) => Body::Bars(bars_request(bars)),
         DerivedQuery::Statistics(symbol) => Body::Statistics(symbol.as_str().to_owned()),
         DerivedQuery::Movers { limit } => Body::Movers(u32::try_from(*limit).unwrap_or(u32::MAX)),
+        DerivedQuery::Active { limit } => Body::Active(u32::try_from(*limit).unwrap_or(u32::MAX)),
     };
     pb::ServerDerivedRequest { queries: queries.iter().map(|it| Query { query: Some(query(it)) }).collect() }
 }
@@ -64,13 +68,10 @@ fn from_request(request: pb::ServerDerivedRequest) -> Option<Vec<DerivedQuery>> 
     }
     let query = |query: pb::server_derived_request::Query| {
         Some(match query.query? {
-            Body::Bars(bars) => {
-                let (symbol, query): (Symbol, BarsQuery) = read_bars_request(bars)?;
-                DerivedQuery::Bars { symbol, query }
-            }
+            Body::Bars(bars) => DerivedQuery::Bars(read_bars_request(bars)?),
             Body::Statistics(symbol) => DerivedQuery::Statistics(Symbol::new(&symbol).ok()?),
             Body::Movers(limit) => DerivedQuery::Movers { limit: limit as usize },
-            Body::Active(_) => return None,
+            Body::Active(limit) => DerivedQuery::Active { limit: limit as usize },
         })
     };
     request.queries.into_iter().map(query).collect()
@@ -83,28 +84,47 @@ fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
         statistics: encode_statistics(Some(statistics)),
         traded: Bytes::new(),
     };
-    let answer = |answer: &DerivedAnswer| match answer {
-        DerivedAnswer::Elsewhere => Body::Elsewhere(true),
-        DerivedAnswer::Bars(bars) => Body::Bars(encode_bars(bars)),
-        DerivedAnswer::Statistics(statistics) => Body::Statistics(encode_statistics(statistics.as_ref())),
-        DerivedAnswer::Movers(movers) => Body::Movers(Movers { movers: movers.iter().map(mover).collect() }),
+    let active = |(symbol, traded): &(Symbol, TradeBar)| Mover {
+        symbol: symbol.as_str().to_owned(),
+        statistics: Bytes::new(),
+        traded: encode_traded(Some(traded)),
     };
-    pb::ServerDerived {
-        answers: answers.iter().map(|it| Answer { answer: Some(answer(it)), traded: Bytes::new() }).collect(),
-    }
+    let answer = |answer: &DerivedAnswer| {
+        let mut traded = Bytes::new();
+        let body = match answer {
+            DerivedAnswer::Elsewhere => Body::Elsewhere(true),
+            DerivedAnswer::Bars(bars) => Body::Bars(encode_bars(bars)),
+            DerivedAnswer::Statistics(statistics) => {
+                traded = encode_traded(statistics.traded.as_deref());
+                Body::Statistics(encode_statistics(statistics.mid.as_ref()))
+            }
+            DerivedAnswer::Movers(movers) => Body::Movers(Movers { movers: movers.iter().map(mover).collect() }),
+            DerivedAnswer::Active(symbols) => Body::Movers(Movers { movers: symbols.iter().map(active).collect() }),
+        };
+        Answer { answer: Some(body), traded }
+    };
+    pb::ServerDerived { answers: answers.iter().map(answer).collect() }
 }
 
+/// An empty list of active symbols is read as an empty list of movers.
 fn from_response(response: pb::ServerDerived) -> Option<Vec<DerivedAnswer>> {
-    use pb::server_derived::answer::Answer as Body;
-    let mover = |mover: pb::server_derived::Mover| {
-        Some((Symbol::new(&mover.symbol).ok()?, decode_statistics(mover.statistics).ok()??))
-    };
-    let answer = |answer: pb::server_derived::Answer| {
-        Some(match answer.answer? {
+    use pb::server_derived::{Answer, Mover, Movers, answer::Answer as Body};
+    let mover = |mover: Mover| Some((Symbol::new(&mover.symbol).ok()?, decode_statistics(mover.statistics).ok()??));
+    let active = |mover: Mover| Some((Symbol::new(&mover.symbol).ok()?, decode_traded(mover.traded).ok()??));
+    let answer = |Answer { answer, traded }| {
+        Some(match answer? {
             Body::Elsewhere(_) => DerivedAnswer::Elsewhere,
             Body::Bars(bars) => DerivedAnswer::Bars(decode_bars(bars).ok()?),
-            Body::Statistics(statistics) => DerivedAnswer::Statistics(decode_statistics(statistics).ok()?),
-            Body::Movers(movers) => DerivedAnswer::Movers(movers.movers.into_iter().map(mover).collect::<Option<_>>()?),
+            Body::Statistics(mid) => {
+                let traded = decode_traded(traded).ok()?.map(Box::new);
+                DerivedAnswer::Statistics(LastDay { mid: decode_statistics(mid).ok()?, traded })
+            }
+            Body::Movers(Movers { movers }) if movers.iter().any(|mover| !mover.traded.is_empty()) => {
+                DerivedAnswer::Active(movers.into_iter().map(active).collect::<Option<_>>()?)
+            }
+            Body::Movers(Movers { movers }) => {
+                DerivedAnswer::Movers(movers.into_iter().map(mover).collect::<Option<_>>()?)
+            }
         })
     };
     response.answers.into_iter().map(answer).collect()

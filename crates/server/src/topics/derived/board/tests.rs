@@ -1,6 +1,7 @@
 use tickwire_market::{
     Decimal,
-    bars::{BarsAnswer, Interval},
+    bars::{Bar, BarsAnswer, Interval},
+    statistics::Statistics,
 };
 
 use super::*;
@@ -14,12 +15,12 @@ fn bars(closes: &[u128]) -> Option<DerivedAnswer> {
         Bar { start, open: price, high: price, low: price, close: price, count: 1, revision: 0, gap: false }
     };
     let bars = (1..).zip(closes).map(bar).collect();
-    Some(DerivedAnswer::Bars(BarsAnswer { bars, ..BarsAnswer::default() }))
+    Some(DerivedAnswer::Bars(BarsAnswer { bars, ..BarsAnswer::default() }.into()))
 }
 
 fn topic() -> (Topic, DerivedTopic) {
     let symbol = "A".parse().unwrap();
-    (Topic::new("bars:A:1s").unwrap(), DerivedTopic::Bars { symbol, interval: Interval::Second })
+    (Topic::new("bars:A:1s").unwrap(), DerivedTopic::Bars { symbol, interval: Interval::Second, price: None })
 }
 
 fn join(board: &mut Board, limit: usize, until: Instant) -> oneshot::Receiver<JoinResult> {
@@ -100,14 +101,16 @@ fn statistics_are_read_once_per_second_and_sent_after_changes() {
     let (topic, source) = (Topic::new("stats:A").unwrap(), DerivedTopic::Statistics { symbol: "A".parse().unwrap() });
     let mut joined = board.join(&topic, &source, 1, now).unwrap();
     let read = only(board.reads_for_joins());
-    board.answer(read, Some(DerivedAnswer::Statistics(None)), now);
+    board.answer(read, Some(DerivedAnswer::Statistics(LastDay::default())), now);
     assert_eq!(joined.try_recv().unwrap().unwrap().reply, r#"{"updates":0}"#);
     let price = Decimal::from_parts(5, 0).unwrap();
     let known = Statistics { open: price, high: price, low: price, close: price, updates: 1, gap: false };
     let mut events = 0;
     for _ in 0..3 * SLOW {
         for read in board.reads_for_tick() {
-            events += board.answer(read, Some(DerivedAnswer::Statistics(Some(known))), now).len();
+            events += board
+                .answer(read, Some(DerivedAnswer::Statistics(LastDay { mid: Some(known), traded: None })), now)
+                .len();
             events += 10;
         }
     }

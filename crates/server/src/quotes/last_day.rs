@@ -1,0 +1,34 @@
+//! The last 24 hours of a symbol in both series of bars.
+
+use tickwire_market::{Symbol, bars::TradeBar, statistics::Statistics};
+
+use super::Quotes;
+
+/// The statistics of a symbol.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct LastDay {
+    /// `None` without quotes in this time.
+    pub(crate) mid: Option<Statistics>,
+    /// All trades as one bar. `None` if there were none.
+    pub(crate) traded: Option<Box<TradeBar>>,
+}
+
+impl LastDay {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.mid.is_none() && self.traded.is_none()
+    }
+
+    /// The prices by which a symbol is ranked: those of its trades if there are any.
+    pub(crate) fn ranked(&self) -> Option<Statistics> {
+        let priced = self.traded.as_ref().filter(|traded| traded.bar.count > 0);
+        priced.map(|traded| Statistics::from(&traded.bar)).or(self.mid)
+    }
+}
+
+impl Quotes {
+    /// The last 24 hours of a symbol that this node owns.
+    pub(crate) fn own_last_day(&self, symbol: &Symbol, now_us: i64) -> LastDay {
+        let traded = self.trade_statistics.traded(symbol, now_us).map(Box::new);
+        LastDay { mid: self.statistics.read(symbol, now_us), traded }
+    }
+}
