@@ -18,10 +18,11 @@ use tickwire_pubsub::{Epoch, EpochTag, NodeId, Role, Stamp, Topic};
 
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Since, State,
-    Status, Symbol, TapUpdate,
+    Status, Symbol, TapUpdate, TradesConfig,
     dedupe::{PublisherMarks, RecentIds},
     ownership::{Arrivals, Directory, Owner, SymbolReplica, Withheld},
     publication::Publications,
+    trades::Ledgers,
     update_ring::Ring,
     value::Value,
 };
@@ -30,6 +31,7 @@ mod attraction;
 mod forgotten;
 mod ownership;
 mod saved;
+mod trades;
 mod withheld;
 
 /// The result for a quote that was not rejected.
@@ -37,6 +39,8 @@ mod withheld;
 pub(crate) enum Applied {
     /// The quote got a stamp. The slot belongs to its symbol.
     Stamped(Slot),
+    /// A trade was accepted. It gets no stamp of its own.
+    Traded(Slot),
     /// The quote was accepted before and changed nothing.
     Duplicate,
     /// Another node owns the symbol.
@@ -214,6 +218,9 @@ pub(crate) struct Aggregator {
     symbols: Slab<SymbolState>,
     serials: u32,
     ids: RecentIds,
+    trades: Ledgers,
+    /// The symbols with trades in the current batch. Empty while the shard is not locked.
+    traded: Vec<trades::BatchTrades>,
     ring_bytes: usize,
     /// The symbol that gives up its oldest update next, if the rings together take too much memory.
     eviction_cursor: usize,
@@ -247,7 +254,7 @@ impl Aggregator {
         now: Moment,
     ) -> Self {
         let ids = RecentIds::new(config.ids_max.div_ceil(config.shards.max(1)), config.ids_age);
-        Self {
+        let mut aggregator = Self {
             config,
             budget,
             epoch,
@@ -259,6 +266,8 @@ impl Aggregator {
             symbols: Slab::new(),
             serials: 0,
             ids,
+            trades: Ledgers::default(),
+            traded: Vec::new(),
             ring_bytes: 0,
             eviction_cursor: 0,
             scratch: Vec::new(),
@@ -271,7 +280,9 @@ impl Aggregator {
             may_have_attracted: false,
             #[cfg(test)]
             crash_on: None,
-        }
+        };
+        aggregator.remember_trades(TradesConfig::default());
+        aggregator
     }
 
     /// Brings the state of symbols into the processor's cache. In these short loops it waits for many of them at once. A quote has so many steps that it
@@ -310,6 +321,9 @@ impl Aggregator {
                 None => self.open(quote.symbol(), now, out)?,
             },
         };
+        if let Some(terms) = quote.trade() {
+            return self.apply_trade(slot, quote, terms, now, out);
+        }
         let state = &self.symbols[slot as usize];
         let serial = state.serial;
         let known_id = quote.id().is_some_and(|id| self.ids.contains(serial, id));
@@ -320,6 +334,7 @@ impl Aggregator {
         if let (Some(seen), Some(current)) = (quote.ts(), current)
             && seen < current
             && self.config.out_of_order == OutOfOrder::Reject
+            && !self.has_only_trades(state)
         {
             return Err(Rejection::OutOfOrder { seen, current });
         }
@@ -492,6 +507,7 @@ impl Aggregator {
         if let Some(directory) = &mut self.directory {
             directory.remove_unneeded_replicas(now.instant);
         }
+        self.sweep_trades(now);
     }
 
     /// Starts a new epoch for all symbols, with their current values. A crash may have left a symbol half updated, so the old epoch gets no

@@ -27,6 +27,7 @@ pub mod statistics;
 mod tap;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod trades;
 mod update_ring;
 mod value;
 mod wire;
@@ -35,7 +36,8 @@ pub use batch::{Answer, IngestReport};
 pub use clock::{Clock, Moment};
 pub use config::{MarketConfig, OutOfOrder, Symbols};
 pub use market::{
-    JoinRefusal, JoinRequest, LatestError, Market, MarketSeams, SavedSymbol, UnsavedValues, saved_at, saved_to_json,
+    JoinRefusal, JoinRequest, JoinedTrades, LatestError, Market, MarketSeams, SavedSymbol, TradeJoin, TradeReader,
+    UnsavedValues, saved_at, saved_to_json,
 };
 pub use older_nodes::OlderNodeError;
 pub use ownership::{AttractionConfig, TakeoverMutation};
@@ -47,3 +49,4 @@ pub use tickwire_quotes::{
     Source, Symbol, SymbolError, TICKER_PREFIX, TimeUnit, TradeAction, TradeEffect, TradeSide, TradeTerms, decode,
     parse_ts, parse_whole, table, text, unix_us_of,
 };
+pub use trades::{TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradeMutation, TradePage, TradesConfig};

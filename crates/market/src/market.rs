@@ -11,6 +11,8 @@ mod publisher_clocks;
 mod remote;
 mod saved;
 mod takeover;
+mod trade_readers;
+mod trades;
 #[cfg(feature = "testing")]
 mod unfinished;
 
@@ -21,9 +23,10 @@ use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub};
 use tickwire_quotes::internal::{BatchParts, Indexed};
 
 pub use self::saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json};
+pub use self::trade_readers::{JoinedTrades, TradeJoin, TradeReader};
 use self::{
     attraction::Attraction, cluster::PeerState, forgotten::Removals, forward::Forwarding,
-    publisher_clocks::PublisherClocks, remote::SnapshotOutcome,
+    publisher_clocks::PublisherClocks, remote::SnapshotOutcome, trade_readers::TradeReaders,
 };
 use crate::{
     Answer, Batch, Clock, IngestReport, JoinSnapshot, Latest, MarketConfig, Rejected, Rejection, Since, Symbol,
@@ -99,6 +102,7 @@ struct Inner {
     peer_state: PeerState,
     publisher_clocks: PublisherClocks,
     removals: Removals,
+    trade_readers: Arc<TradeReaders>,
     hasher: hashbrown::DefaultHashBuilder,
 }
 
@@ -131,6 +135,7 @@ impl Market {
             peer_state,
             publisher_clocks: PublisherClocks::default(),
             removals: Removals::default(),
+            trade_readers: Arc::default(),
             hasher: hashbrown::DefaultHashBuilder::default(),
         }))
     }

@@ -43,6 +43,15 @@ pub const MESSAGES_UNSENT: &str = "tickwire_market_messages_unsent_total";
 /// Snapshots for joining clients by `resume`, the result of the resume.
 pub const SNAPSHOTS: &str = "tickwire_snapshots_total";
 
+/// Trades, corrections and cancellations that this node accepted as the owner of their symbols.
+pub const TRADES_ACCEPTED: &str = "tickwire_trades_accepted_total";
+/// The size of the remembered trades.
+pub const TRADES_BYTES: &str = "tickwire_trades_bytes";
+/// Trades that were forgotten early because of the limit of their memory.
+pub const TRADES_EVICTED: &str = "tickwire_trades_evicted_total";
+/// Trades of which the clients of this node only got the number.
+pub const TRADES_SKIPPED: &str = "tickwire_trades_skipped_total";
+
 /// Registers the descriptions of the metrics.
 pub fn describe() {
     describe_counter!(QUOTES_INGESTED, Unit::Count, "Quotes stamped by this node");
@@ -67,6 +76,10 @@ pub fn describe() {
     describe_counter!(DERIVED_SENT, Unit::Count, "Symbols whose derived state was sent to the next owner, by outcome");
     describe_counter!(GAPS, Unit::Count, "Gaps in the updates of other nodes, by outcome");
     describe_counter!(MESSAGES_UNSENT, Unit::Count, "Messages to the markets of other nodes that could not be sent");
+    describe_counter!(TRADES_ACCEPTED, Unit::Count, "Trades, corrections and cancellations accepted by this node");
+    describe_gauge!(TRADES_BYTES, Unit::Bytes, "Size of the remembered trades");
+    describe_counter!(TRADES_EVICTED, Unit::Count, "Trades forgotten early because of trades.memory");
+    describe_counter!(TRADES_SKIPPED, Unit::Count, "Trades of which the clients of this node only got the number");
     // These counters exist from the start, so that alerts can see their first increase.
     for name in [
         QUOTES_INGESTED,
@@ -77,6 +90,9 @@ pub fn describe() {
         SHOWN_UNCONFIRMED,
         YIELDS,
         MESSAGES_UNSENT,
+        TRADES_ACCEPTED,
+        TRADES_EVICTED,
+        TRADES_SKIPPED,
     ] {
         counter!(name).increment(0);
     }
@@ -150,6 +166,26 @@ pub(crate) fn symbols(symbols: usize, live: usize, unreachable: usize, ring_byte
     gauge!(SYMBOLS_LIVE).set(gauge_value(live));
     gauge!(SYMBOLS_UNREACHABLE).set(gauge_value(unreachable));
     gauge!(RING_BYTES).set(gauge_value(ring_bytes));
+}
+
+pub(crate) fn trades_accepted(trades: usize) {
+    counter!(TRADES_ACCEPTED).increment(trades as u64);
+}
+
+pub(crate) fn trade_bytes(bytes: usize) {
+    gauge!(TRADES_BYTES).set(gauge_value(bytes));
+}
+
+pub(crate) fn trades_evicted(trades: u64) {
+    if trades > 0 {
+        counter!(TRADES_EVICTED).increment(trades);
+    }
+}
+
+pub(crate) fn trades_skipped(trades: u64) {
+    if trades > 0 {
+        counter!(TRADES_SKIPPED).increment(trades);
+    }
 }
 
 /// A count as the value of a gauge.

@@ -1,5 +1,7 @@
 //! A shard: a part of the symbols behind one lock. Panics are caught here.
 
+mod trades;
+
 use std::{
     collections::BTreeMap,
     fmt,
@@ -137,16 +139,23 @@ impl ShardPublisher {
     }
 
     fn offer_to_taps(&self, updates: &[TapUpdate], quotes: &[Indexed], positions: &[u32]) {
+        self.with_each_tap(|tap| offer_with_causes(tap, updates, quotes, positions));
+    }
+
+    fn with_each_tap(&self, offer: impl Fn(&dyn UpdateTap)) {
         // The updates are already published, so a tap that crashes does not stop the quotes.
         for tap in &self.taps {
-            let mut quotes = positions.iter().map(|&position| &quotes[position as usize].quote);
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| tap.offer_with_quotes(updates, &mut quotes)))
+            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| offer(&**tap)))
                 && self.crashes.crashed(std::time::Instant::now())
             {
                 tracing::error!(panic = panic_message(&*panic), "a tap panicked while it took updates");
             }
         }
     }
+}
+
+fn offer_with_causes(tap: &dyn UpdateTap, updates: &[TapUpdate], quotes: &[Indexed], positions: &[u32]) {
+    tap.offer_with_quotes(updates, &mut positions.iter().map(|&position| &quotes[position as usize].quote));
 }
 
 /// The result of a batch on this node.
@@ -285,14 +294,14 @@ impl Shard {
                 aggregator.apply(quote, now, &mut publications)
             }));
             match applied {
-                Ok(Ok(Applied::Stamped(slot))) => {
+                Ok(Ok(ref applied @ (Applied::Stamped(slot) | Applied::Traded(slot)))) => {
                     report.accepted += 1;
                     match way.map(|way| aggregator.note_arrival(slot, way.entrance, now, way.stay_time)) {
                         Some(Hint::Repeated) => outcome.arrivals.repeated.push(position),
                         Some(Hint::Switched) => outcome.arrivals.switched += 1,
                         Some(Hint::None) | None => {}
                     }
-                    if !publisher.taps.is_empty() {
+                    if !publisher.taps.is_empty() && matches!(applied, Applied::Stamped(_)) {
                         tap_updates.push(aggregator.tap_update(slot));
                     }
                 }
@@ -316,9 +325,19 @@ impl Shard {
                 }
             }
         }
+        let by_trades =
+            aggregator.has_traded().then(|| publisher.stamp_traded(&mut aggregator, now, &mut publications));
         let claimed = Self::publish(&mut aggregator, publications.take(), publisher, now);
         if !tap_updates.is_empty() {
             publisher.offer_to_taps(&tap_updates, quotes, positions);
+        }
+        if let Some(updates) = by_trades {
+            publisher.finish_traded(&mut aggregator, now);
+            publisher.with_each_tap(|tap| {
+                if !updates.is_empty() && !tap.skips_updates_by_trades() {
+                    offer_with_causes(tap, &updates, quotes, positions);
+                }
+            });
         }
         drop(aggregator);
         publisher.announce(&claimed, now);

@@ -6,6 +6,7 @@ use tickwire_quotes::internal::BatchParts;
 use crate::{
     Moment, bars,
     ownership::wire::{Message, decode_message, encode_claims, encode_forgotten, encode_replicas},
+    trades::wire::{decode_pages, encode_pages, encode_queries},
     wire::{self, Request, SnapshotResponse},
 };
 
@@ -43,8 +44,12 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
         let again = decode_message(&again, now);
         (format!("{message:?}"), again.map_or_else(|error| error.to_string(), |again| format!("{again:?}")))
     });
+    let pages = decode_pages(bytes.clone()).ok().map(|pages| {
+        let again = decode_pages(encode_pages(&pages));
+        (format!("{pages:?}"), again.map_or_else(|error| error.to_string(), |again| format!("{again:?}")))
+    });
     let bars = bars::wire::read_twice(bytes);
-    request.into_iter().chain(reports).chain(snapshot).chain(message).chain(bars).collect()
+    request.into_iter().chain(reports).chain(snapshot).chain(message).chain(pages).chain(bars).collect()
 }
 
 /// The content of a request, and the request encoded again.
@@ -60,5 +65,6 @@ fn show_request(bytes: Bytes, now: Moment) -> Option<(String, Option<Bytes>)> {
         }
         Request::Handover(symbols) => (format!("{symbols:?}"), Some(wire::encode_handover(&symbols, now))),
         Request::Derived(symbols) => (format!("{symbols:?}"), Some(wire::encode_derived(symbols))),
+        Request::Trades(queries) => (format!("{queries:?}"), Some(encode_queries(&queries))),
     })
 }

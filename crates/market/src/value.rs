@@ -1,6 +1,6 @@
 //! The current value of a symbol and its JSON.
 
-use std::time::Duration;
+use std::{num::NonZeroI64, time::Duration};
 
 use bytes::Bytes;
 use serde::{Deserialize, de::IgnoredAny};
@@ -14,6 +14,8 @@ use crate::{Decimal, LastTrade, Quote, Sides, Source, Symbol};
 pub(crate) struct Value {
     pub(crate) sides: Sides,
     pub(crate) last: Option<LastTrade>,
+    /// The time of the trade that has set `last`. `None` if a quote has set it.
+    pub(crate) last_ts: Option<NonZeroI64>,
     /// The publisher's time of the latest quote, if it had one.
     pub(crate) ts: Option<i64>,
     /// The source of the latest quote.
@@ -28,10 +30,29 @@ impl Value {
         Self {
             sides: quote.sides().copied().unwrap_or(self.sides),
             last: quote.last().copied().or(self.last),
+            last_ts: if quote.last().is_some() { None } else { self.last_ts },
             ts: quote.ts(),
             source: quote.source(),
             is_known: true,
         }
+    }
+
+    pub(crate) fn last_ts(&self) -> Option<i64> {
+        self.last_ts.map(NonZeroI64::get)
+    }
+
+    /// Sets the last trade with its time. Bid and ask keep their time, and their source if they have one.
+    pub(crate) fn set_last(&mut self, last: Option<(LastTrade, i64)>, source: Option<Source>) {
+        self.last = last.map(|(trade, _)| trade);
+        self.last_ts = last.and_then(|(_, ts)| NonZeroI64::new(ts));
+        self.source = source.or(self.source.filter(|_| self.sides != Sides::default()));
+        self.is_known = true;
+    }
+
+    /// This value with the last trade of another one, if that trade is later.
+    pub(crate) fn with_later_trade(self, other: &Self) -> Self {
+        let is_later = self.last_ts.is_some() && other.last_ts > self.last_ts;
+        if is_later { Self { last: other.last, last_ts: other.last_ts, ..self } } else { self }
     }
 
     /// Parses the value in a payload of `update` or `snapshot`. Only an update has a symbol, and every update has a value. Also returns
@@ -39,18 +60,18 @@ impl Value {
     pub(crate) fn from_json(payload: &[u8]) -> Option<(Self, Duration)> {
         let shown: PayloadFields = serde_json::from_slice(payload).ok()?;
         let age = Duration::from_micros(shown.age_us.unwrap_or_default());
-        let PayloadFields { symbol, bid, ask, bid_size, ask_size, last, last_size, ts, source, .. } = match shown.quote
-        {
-            Some(quote) => *quote,
-            None => shown,
-        };
+        let PayloadFields { symbol, bid, ask, bid_size, ask_size, last, last_size, last_ts, ts, source, .. } =
+            match shown.quote {
+                Some(quote) => *quote,
+                None => shown,
+            };
         let number = |text: Option<String>| text.and_then(|text| text.parse().ok());
         let (price, size) = (number(last), number(last_size));
         let sides =
             Sides { bid: number(bid), ask: number(ask), bid_size: number(bid_size), ask_size: number(ask_size) };
         let last = price.map(|price| LastTrade { price, size });
         let source = source.as_deref().and_then(Source::named);
-        symbol.map(|_| (Self { sides, last, ts, source, is_known: true }, age))
+        symbol.map(|_| (Self { sides, last, last_ts, ts, source, is_known: true }, age))
     }
 
     fn is_crossed(&self) -> bool {
@@ -71,6 +92,10 @@ impl Value {
         if let Some(LastTrade { price, size }) = self.last {
             write_decimal(out, b",\"last\":\"", Some(price));
             write_decimal(out, b",\"last_size\":\"", size);
+            if let Some(ts) = self.last_ts() {
+                out.extend_from_slice(b",\"last_ts\":");
+                write_integer(out, ts.unsigned_abs());
+            }
         }
         if let Some(ts) = self.ts {
             out.extend_from_slice(b",\"ts\":");
@@ -112,6 +137,7 @@ struct PayloadFields {
     ask_size: Option<String>,
     last: Option<String>,
     last_size: Option<String>,
+    last_ts: Option<NonZeroI64>,
     ts: Option<i64>,
     source: Option<String>,
 }

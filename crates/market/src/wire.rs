@@ -20,6 +20,10 @@ use crate::{
         ForwardOrder, HandoverState,
         wire::{handover_from_wire, handover_to_wire},
     },
+    trades::{
+        TradeQuery,
+        wire::{add_terms, queries_from_wire, trade_from_wire},
+    },
     unix_us_of,
 };
 
@@ -34,6 +38,8 @@ pub(crate) enum Request {
     Handover(Vec<HandoverState>),
     /// Merge the derived state of these symbols.
     Derived(Vec<DerivedState>),
+    /// Return trades for readers on the other node.
+    Trades(Vec<TradeQuery>),
 }
 
 /// The state that a tap derived from the updates of a symbol.
@@ -144,7 +150,7 @@ pub(crate) fn decode_request(bytes: Bytes, now: Moment) -> Result<Request, WireE
             Ok(Request::Handover(symbols.collect::<Result<_, _>>()?))
         }
         pb::request::Body::Derived(derived) => Ok(Request::Derived(derived_from_wire(derived)?)),
-        pb::request::Body::Trades(_) => Err(WireError::Field("request.trades")),
+        pb::request::Body::Trades(request) => Ok(Request::Trades(queries_from_wire(request)?)),
     }
 }
 
@@ -257,7 +263,7 @@ fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
     let has_no_orders = quote.sides().is_some_and(|sides| sides.bid.is_none() && sides.ask.is_none());
     let mark = quote.mark();
     let (ts, ts_ahead) = ts_to_wire(quote.ts(), now);
-    pb::Quote {
+    let mut encoded = pb::Quote {
         symbol: Bytes::copy_from_slice(quote.symbol().as_str().as_bytes()),
         // A bid of zero is how a publisher writes that there are no orders. Without it, the owner would keep its bid and ask.
         bid: sides.bid.or(has_no_orders.then_some(Decimal::ZERO)).map(decimal_to_wire),
@@ -276,8 +282,14 @@ fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
         ts_ahead,
         ts_checked: true,
         trace: quote.trace().map(|cause| cause.to_bytes().into()).unwrap_or_default(),
-        ..pb::Quote::default()
+        action: 0,
+        side: 0,
+        effect: 0,
+    };
+    if let Some(terms) = quote.trade() {
+        add_terms(&mut encoded, terms);
     }
+    encoded
 }
 
 /// The sender has validated the quote, but its version may have weaker rules.
@@ -288,7 +300,9 @@ fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
             .map(Some)
             .ok_or_else(|| Rejection::number(field, DecimalError::TooManyDigits, b"")),
     };
-    let mut received = Quote::new(QuoteFields {
+    let is_trade = quote.action != 0;
+    let has_mark = quote.has_pseq || (is_trade && !quote.publisher.is_empty());
+    let fields = QuoteFields {
         symbol: symbol_from_wire(&quote.symbol)?,
         bid: number(Field::Bid, quote.bid)?,
         ask: number(Field::Ask, quote.ask)?,
@@ -297,10 +311,14 @@ fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
         last: number(Field::Last, quote.last)?,
         last_size: number(Field::LastSize, quote.last_size)?,
         ts: ts_from_wire(quote.has_ts, if quote.ts_checked { quote.ts } else { unix_us_of(quote.ts) }, quote.ts_ahead),
-        id: (!quote.id.is_empty()).then(|| quote.id.into()),
-        mark: quote.has_pseq.then(|| PublisherMark { publisher: quote.publisher.into(), pseq: quote.pseq }),
+        id: (!quote.id.is_empty() && !is_trade).then(|| quote.id.as_str().into()),
+        mark: has_mark.then(|| PublisherMark { publisher: quote.publisher.into(), pseq: quote.pseq }),
         source: Source::named(&quote.source),
-    })?;
+    };
+    let mut received = match is_trade {
+        true => trade_from_wire(fields, &quote.id, [quote.action, quote.side, quote.effect])?,
+        false => Quote::new(fields)?,
+    };
     received.set_trace(TraceContext::from_bytes(&quote.trace));
     Ok(received)
 }

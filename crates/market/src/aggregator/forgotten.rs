@@ -30,6 +30,9 @@ impl Aggregator {
     ) -> bool {
         let had_replica = self.directory.as_mut().is_some_and(|directory| directory.forget(forgotten));
         let is_covered = self.state(&forgotten.symbol).is_some_and(|state| state.is_covered_by(forgotten));
+        if is_covered || (had_replica && self.state(&forgotten.symbol).is_none()) {
+            self.trades.remove(&forgotten.symbol);
+        }
         let Some(&slot) = self.index.get(&forgotten.symbol).filter(|_| is_covered) else { return had_replica };
         let state = &mut self.symbols[slot as usize];
         (state.value, state.marks) = (Value::default(), PublisherMarks::default());

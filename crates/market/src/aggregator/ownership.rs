@@ -14,11 +14,12 @@ use tickwire_pubsub::{Epoch, MemberState, NodeId, Stamp, View};
 
 use super::{Aggregator, SymbolState, attraction::Destination};
 use crate::{
-    Moment, State, Status, Symbol, TakeoverMutation,
+    Moment, State, Status, Symbol, TakeoverMutation, TradeMutation,
     ownership::{
         Arrivals, Claim, ClaimMessage, ClaimOutcome, Directory, Freshness, HandoverState, Owner, SymbolReplica,
     },
     publication::Publications,
+    trades::Ledger,
     update_ring::Ring,
 };
 
@@ -60,6 +61,7 @@ impl SymbolState {
             value: self.value,
             accepted: self.accepted,
             marks: self.marks.clone(),
+            trades: None,
         }
     }
 
@@ -113,18 +115,22 @@ impl Aggregator {
 
     /// The values that changed since the last call, each with a replica node that must receive it.
     pub(crate) fn take_due_replicas(&mut self) -> Vec<(NodeId, SymbolReplica)> {
-        let Some(directory) = &self.directory else { return Vec::new() };
         let mut replicas = Vec::with_capacity(self.replicas_due.len());
-        for symbol in self.replicas_due.drain(..) {
+        let mut due = std::mem::take(&mut self.replicas_due);
+        for symbol in due.drain(..) {
             let Some(&slot) = self.index.get(&symbol) else { continue };
+            let mut trades = self.take_unreplicated(slot);
             let state = &mut self.symbols[slot as usize];
             state.replica_due = false;
-            if !mutated(Mutation::NoCopies) {
-                let replica_nodes =
-                    directory.replica_nodes(&symbol).take(if mutated(Mutation::OneHeir) { 1 } else { 2 });
-                replicas.extend(replica_nodes.map(|replica_node| (replica_node.clone(), state.replica())));
+            let Some(directory) = self.directory.as_ref().filter(|_| !mutated(Mutation::NoCopies)) else { continue };
+            let mut nodes =
+                directory.replica_nodes(&symbol).take(if mutated(Mutation::OneHeir) { 1 } else { 2 }).peekable();
+            while let Some(node) = nodes.next() {
+                let trades = if nodes.peek().is_some() { trades.clone() } else { trades.take() };
+                replicas.push((node.clone(), SymbolReplica { trades, ..state.replica() }));
             }
         }
+        self.replicas_due = due;
         replicas
     }
 
@@ -257,7 +263,8 @@ impl Aggregator {
                 self.start_new_epoch(slot, now, out);
                 return none;
             }
-            let newest = state.replica();
+            let trades = self.trades.get(&message.symbol).map(|ledger| Box::new(ledger.tail()));
+            let newest = SymbolReplica { trades, ..state.replica() };
             directory.keep_replica(newest.clone());
             gave_up = Some(newest);
             self.remove(slot);
@@ -277,6 +284,9 @@ impl Aggregator {
             .filter(is_newer)
             .filter(|_| matches!(outcome, ClaimOutcome::Accepted))
             .cloned();
+        // The winner must know the trades of this epoch even if its own value is newer. Otherwise their repetitions would count again.
+        let with_trades = gave_up.clone().filter(|own| own.trades.is_some() && own.stamp.epoch != message.claim.epoch);
+        let newer = with_trades.or(newer);
         ClaimEffect { outcome, gave_up, previous_owner, newer }
     }
 
@@ -300,13 +310,17 @@ impl Aggregator {
 
     /// Stores a replica from the current epoch of a living owner, as nearly all are. Returns any other one, which needs
     /// [`merge_replica`](Self::merge_replica).
-    pub(crate) fn keep_if_current(&mut self, replica: SymbolReplica) -> Option<SymbolReplica> {
+    pub(crate) fn keep_if_current(&mut self, mut replica: SymbolReplica, now: Moment) -> Option<SymbolReplica> {
         let Some(directory) = &mut self.directory else { return Some(replica) };
         let is_current = directory.claim_of(&replica.symbol).is_some_and(|claim| claim.epoch == replica.stamp.epoch);
         if !is_current || self.index.contains_key(&replica.symbol) {
             return Some(replica);
         }
+        let trades = replica.trades.take().map(|trades| (replica.symbol.clone(), trades));
         directory.keep_replica(replica);
+        if let Some((symbol, trades)) = trades {
+            self.merge_trades(&symbol, Some(trades), now);
+        }
         None
     }
 
@@ -318,6 +332,7 @@ impl Aggregator {
         now: Moment,
         out: &mut Publications<'_>,
     ) -> Option<(NodeId, SymbolReplica)> {
+        self.merge_trades(&replica.symbol, replica.trades.clone(), now);
         if let Some(&slot) = self.index.get(&replica.symbol) {
             let state = &mut self.symbols[slot as usize];
             let (is_news, is_of_later_run) = (state.is_missing(&replica), replica.stamp.epoch > state.stamp.epoch);
@@ -340,7 +355,8 @@ impl Aggregator {
                 // Acceptance times never decrease within an epoch.
                 let accepted =
                     if replica.accepted.since(state.accepted).is_zero() { state.accepted } else { replica.accepted };
-                self.stamp(slot, replica.value, None, accepted, out);
+                let value = replica.value.with_later_trade(&state.value);
+                self.stamp(slot, value, None, accepted, out);
                 // An old value does not make the symbol live.
                 if now.since(accepted) < self.config.stale_after {
                     self.set_live(slot, accepted, out);
@@ -361,11 +377,11 @@ impl Aggregator {
     }
 
     /// Removes symbols that another node should own, grouped by that node, and stops stamping them. The number is limited, so that clients
-    /// notice no pause. A symbol stays if that node does not accept its name.
+    /// notice no pause. A symbol stays if that node does not accept its name. The flag of `accepts` is set if the node has to know trades.
     pub(crate) fn release_misplaced(
         &mut self,
         now: Moment,
-        accepts: impl Fn(&NodeId, &Symbol) -> bool,
+        accepts: impl Fn(&NodeId, &Symbol, bool) -> bool,
     ) -> BTreeMap<NodeId, Vec<HandoverState>> {
         let (mut leaving, mut serials, mut updates) = (Vec::new(), HashSet::new(), 0);
         while leaving.len() < HANDOVER_SYMBOLS_MAX && updates < HANDOVER_UPDATES_MAX {
@@ -377,15 +393,19 @@ impl Aggregator {
             }
             let Some(destination) = self.take_destination(slot) else { continue };
             let state = &self.symbols[slot as usize];
+            let trades = self.trades.get(&symbol).map(Ledger::len);
+            let is_draining = self.directory.as_ref().and_then(Directory::state) == Some(MemberState::Draining);
+            let needs_trades = trades.is_some() && !is_draining && !mutated(TradeMutation::TradesLeftToOlderNode);
             // A symbol that left and came back can be in the list twice.
-            if accepts(&destination.node, &symbol) && serials.insert(state.serial) {
-                updates += state.ring.kept().len();
+            if accepts(&destination.node, &symbol, needs_trades) && serials.insert(state.serial) {
+                updates += state.ring.kept().len() + trades.unwrap_or_default();
                 leaving.push((destination, slot));
             }
         }
         let mut ids = self.ids.of_symbols(&serials, now.instant);
         let mut released = BTreeMap::<NodeId, Vec<HandoverState>>::new();
         for (Destination { node: owner, attracts }, slot) in leaving {
+            let trades = self.own_trades(slot).map(|trades| trades.ledger.all());
             let state = self.remove(slot);
             let handovers = state.handovers + 1;
             if let Some(directory) = &mut self.directory {
@@ -401,6 +421,7 @@ impl Aggregator {
                 ids: own_ids.collect(),
                 status: state.status,
                 is_attracted: attracts,
+                trades: trades.filter(|_| !mutated(TradeMutation::TradesNotHandedOver)),
             };
             if mutated(Mutation::NoRing) {
                 handover.ring.clear();
@@ -524,7 +545,7 @@ impl Aggregator {
     }
 
     fn restore(&mut self, handover: HandoverState, now: Moment, out: &mut Publications<'_>) -> u32 {
-        let HandoverState { newest, handovers, ring, ids, status, is_attracted } = handover;
+        let HandoverState { newest, handovers, ring, ids, status, is_attracted, trades } = handover;
         self.may_have_attracted |= is_attracted;
         let (symbol, stamp) = (newest.symbol, newest.stamp);
         let ring = ring.into_iter().map(|(accepted, value)| (accepted.instant, value));
@@ -551,6 +572,9 @@ impl Aggregator {
         };
         self.ring_bytes += state.ring.bytes();
         let slot = self.insert(state);
+        if let Some(all) = trades {
+            self.resume_trades(slot, all, now);
+        }
         let state = &self.symbols[slot as usize];
         let serial = state.serial;
         let is_past = self.directory.as_ref().is_some_and(|directory| {

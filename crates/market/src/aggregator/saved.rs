@@ -17,16 +17,15 @@ impl Aggregator {
         for symbol in unsaved {
             // Another node may own the symbol by now.
             let Some(&slot) = self.index.get(&symbol) else { continue };
-            let state = &mut self.symbols[slot as usize];
-            state.is_unsaved = false;
-            values.push(state.replica());
+            self.symbols[slot as usize].is_unsaved = false;
+            values.push(self.replica_with_trades(&self.symbols[slot as usize]));
         }
         values
     }
 
     /// All values of this shard.
     pub(crate) fn replicas(&self) -> Vec<SymbolReplica> {
-        self.symbols.iter().map(|(_, state)| state.replica()).collect()
+        self.symbols.iter().map(|(_, state)| self.replica_with_trades(state)).collect()
     }
 
     /// Saved values that other nodes should continue from.
@@ -62,7 +61,8 @@ impl Aggregator {
         }
         // Symbols that are quoted for the first time must not return to an epoch that clients know from the last run.
         (self.epoch, self.tag, self.reopened) = (epoch, epoch.tag(), true);
-        for value in values {
+        for mut value in values {
+            self.merge_trades(&value.symbol, value.trades.take(), now);
             let Some(&slot) = self.index.get(&value.symbol) else {
                 let symbol = value.symbol.clone();
                 // If there is no room for the symbol, its next quote reports it.

@@ -32,7 +32,7 @@ impl Bench {
         let applied = self.aggregator.apply(quote, self.now, &mut out);
         self.published.extend(out.take());
         match applied {
-            Ok(Applied::Stamped(_)) => "stamped".to_owned(),
+            Ok(Applied::Stamped(_) | Applied::Traded(_)) => "stamped".to_owned(),
             Ok(Applied::Duplicate) => "duplicate".to_owned(),
             Ok(Applied::Remote(owner)) => owner.to_string(),
             Err(rejection) => rejection.code().to_owned(),

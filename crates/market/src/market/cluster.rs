@@ -31,6 +31,7 @@ use crate::{
     },
     publication::Publications,
     shard::Outcome,
+    trades::wire::encode_pages,
     wire::{self, Request},
 };
 
@@ -267,9 +268,10 @@ impl Market {
 
     fn merge_replicas(&self, replicas: impl IntoIterator<Item = SymbolReplica>) {
         let mut for_owners = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
+        let arrived = self.0.publisher.clock.now();
         for replica in replicas {
             let shard = self.shard(&replica.symbol);
-            let Some(replica) = shard.lock().keep_if_current(replica) else { continue };
+            let Some(replica) = shard.lock().keep_if_current(replica, arrived) else { continue };
             let merge = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
                 aggregator.merge_replica(replica, now, out)
             };
@@ -427,7 +429,17 @@ impl Market {
     pub(super) fn send_replicas(&self, replicas: BTreeMap<NodeId, Vec<SymbolReplica>>) {
         let now = self.0.publisher.clock.now();
         for (node, replicas) in replicas {
-            for some in replicas.chunks(CLAIMS_PER_MESSAGE) {
+            let size = |replica: &SymbolReplica| 1 + replica.trades.as_ref().map_or(0, |run| run.records.len());
+            let mut rest = &replicas[..];
+            while !rest.is_empty() {
+                let mut filled = 0;
+                let has_room = |replica: &&SymbolReplica| {
+                    let has_room = filled < CLAIMS_PER_MESSAGE;
+                    filled += size(replica);
+                    has_room
+                };
+                let (some, later) = rest.split_at(rest.iter().take_while(has_room).count());
+                rest = later;
                 if self.0.publisher.send(&node, Lane::Bulk, encode_replicas(some.iter(), now)) == Err(SendError::Full) {
                     // This node's own symbols are sent again with the next replicas.
                     some.iter()
@@ -551,6 +563,7 @@ impl Market {
                 self.accept_derived(symbols);
                 wire::encode_derived_response()
             }
+            Ok(Request::Trades(queries)) => encode_pages(&self.read_own_trades(queries)),
             Err(error) => {
                 tracing::warn!(%from, %error, "malformed request from another node");
                 Bytes::new()
@@ -691,8 +704,10 @@ impl Market {
         aggregator: &mut Aggregator,
         now: crate::Moment,
     ) -> Vec<(impl Future<Output = Option<Vec<u32>>> + use<>, NodeId, Vec<HandoverState>)> {
-        let accepts =
-            |node: &NodeId, symbol: &Symbol| crate::older_nodes::knows(&*self.0.publisher.peers, node, symbol);
+        let peers = &*self.0.publisher.peers;
+        let accepts = |node: &NodeId, symbol: &Symbol, needs_trades: bool| {
+            crate::older_nodes::knows(peers, node, symbol) && (!needs_trades || peers.knows_trades(node))
+        };
         let released = aggregator.release_misplaced(now, accepts).into_iter();
         let send = |(to, symbols): (NodeId, Vec<HandoverState>)| {
             self.0.peer_state.moved_symbols.note(&symbols, now);

@@ -147,10 +147,11 @@ impl Market {
         &self,
         buffer: &mut ForwardBuffer,
         owner: &NodeId,
-        quotes: Vec<Indexed>,
+        mut quotes: Vec<Indexed>,
         unclaimed: Vec<Symbol>,
         since: Instant,
     ) -> PartialReport {
+        let unsupported = self.reject_for_older_owner(owner, &mut quotes);
         let in_flight = buffer.start_request(owner);
         let now = self.0.publisher.clock.now();
         let request = wire::encode_forward(quotes.iter(), buffer.order_of(&in_flight), self.room(now.instant), now);
@@ -163,6 +164,7 @@ impl Market {
             let answer = answer.await;
             let (mut report, returned) = pending.read_response(quotes, answer, since);
             drop(pending);
+            report.rejected.extend(unsupported);
             for late in returned {
                 report.add(late.await);
             }

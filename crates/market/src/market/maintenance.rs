@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, future::join, stream};
 use tickwire_faults::{Unit, point};
 use tickwire_pubsub::NodeId;
 use tokio::time::MissedTickBehavior;
@@ -44,13 +44,18 @@ impl Market {
     /// Marks silent symbols stale, removes expired data and updates the gauges. [`run`](Self::run) calls it regularly.
     pub fn sweep(&self) {
         let (mut live, mut ring_bytes) = (0, 0);
+        let mut trade_bytes = 0;
         for shard in &self.0.shards {
             shard.sweep(&self.0.publisher);
-            let state = shard.lock();
+            let mut state = shard.lock();
+            let (bytes, evicted) = state.take_trade_usage();
+            trade_bytes += bytes;
+            metrics::trades_evicted(evicted);
             live += state.live();
             ring_bytes += state.ring_bytes();
         }
         metrics::symbols(self.symbols(), live, self.unreachable(), ring_bytes);
+        metrics::trade_bytes(trade_bytes);
         self.0.peer_state.moved_symbols.expire(self.0.publisher.clock.now());
         self.sweep_attracted();
         self.sweep_forgotten();
@@ -60,11 +65,13 @@ impl Market {
 
     /// Runs the background tasks until cancelled.
     pub async fn run(self, cancel: CancellationToken) {
+        let on_every_node = join(self.run_sweeps(&cancel), cancel.run_until_cancelled(self.run_trade_readers()));
         if self.0.members.is_lone() {
-            return self.run_sweeps(&cancel).await;
+            on_every_node.await;
+            return;
         }
         tokio::join!(
-            self.run_sweeps(&cancel),
+            on_every_node,
             self.run_replication(&cancel),
             self.run_forwarding(&cancel),
             cancel.run_until_cancelled(self.run_announcements()),
@@ -176,6 +183,7 @@ impl Market {
     async fn run_gap_repair(&self) {
         loop {
             let topics = self.0.publisher.pubsub.missing(GAP_DELAY).await;
+            topics.iter().for_each(|topic| self.repair_trade_gap(topic));
             let symbols = topics.iter().filter_map(Symbol::from_ticker_topic);
             let symbols: Vec<_> = symbols.collect();
             let catch_up = |symbol| async move {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use smol_str::SmolStr;
 use tickwire_pubsub::{Broadcast, Stamp};
 
-use crate::{Latest, Moment, Status, Symbol, clock::event_us, dedupe::PublisherMarks, value::Value};
+use crate::{Latest, Moment, Status, Symbol, clock::event_us, dedupe::PublisherMarks, trades::TradeRun, value::Value};
 
 /// The age of a value. The event time decides, and the acceptance time if there is no event time or it is equal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +40,8 @@ pub(crate) struct SymbolReplica {
     pub(crate) value: Value,
     pub(crate) accepted: Moment,
     pub(crate) marks: PublisherMarks,
+    /// The newest trades, if the symbol has any.
+    pub(crate) trades: Option<Box<TradeRun>>,
 }
 
 impl SymbolReplica {
@@ -52,6 +54,7 @@ impl SymbolReplica {
             value,
             accepted: now.at(message.accepted_at).before(age),
             marks: PublisherMarks::default(),
+            trades: None,
         })
     }
 
@@ -83,6 +86,8 @@ pub(crate) struct HandoverState {
     pub(crate) status: Status,
     /// Whether the symbol moves because its quotes arrive at the next owner.
     pub(crate) is_attracted: bool,
+    /// All remembered trades, if the symbol has any.
+    pub(crate) trades: Option<TradeRun>,
 }
 
 impl HandoverState {

@@ -2,7 +2,7 @@
 //!
 //! Times are sent as ages, because the clocks of two machines are never compared.
 
-use std::time::Duration;
+use std::{num::NonZeroI64, time::Duration};
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -16,6 +16,7 @@ use super::{Claim, ClaimMessage, Forgotten, Freshness, HandoverState, SymbolRepl
 use crate::{
     LastTrade, Moment, PublisherMark, Sides, Source, State, Status, Symbol,
     dedupe::PublisherMarks,
+    trades::wire::{run_from_wire, run_to_wire},
     value::Value,
     wire::{decimal_from_wire, decimal_to_wire, symbol_from_wire, ts_from_wire, ts_to_wire},
 };
@@ -143,7 +144,7 @@ fn replica_to_wire(replica: &SymbolReplica, now: Moment) -> pb::Copy {
             .iter()
             .map(|mark| pb::Mark { publisher: mark.publisher.to_string(), pseq: mark.pseq })
             .collect(),
-        trades: None,
+        trades: replica.trades.as_deref().map(run_to_wire),
     }
 }
 
@@ -159,6 +160,7 @@ fn replica_from_wire(replica: pb::Copy, now: Moment) -> Result<SymbolReplica, Wi
         value,
         accepted,
         marks,
+        trades: replica.trades.map(run_from_wire).transpose()?.map(Box::new),
     })
 }
 
@@ -191,7 +193,7 @@ fn value_to_wire(value: &Value, accepted: Moment, now: Moment) -> pb::Value {
         age_us: age(accepted, now),
         ts_ahead,
         known: value.is_known,
-        last_ts: 0,
+        last_ts: value.last_ts().unwrap_or_default(),
     }
 }
 
@@ -210,6 +212,7 @@ fn value_from_wire(value: &pb::Value, now: Moment) -> Result<(Moment, Value), Wi
         },
         last: number(&value.last)?.map(|price| LastTrade { price, size }),
         ts: ts_from_wire(value.has_ts, value.ts, value.ts_ahead),
+        last_ts: NonZeroI64::new(value.last_ts),
         source: Source::named(&value.source),
         // Nodes up to 0.2 have no values without a price.
         is_known: value.known || value.bid.is_some() || value.ask.is_some() || value.last.is_some(),
@@ -226,7 +229,7 @@ pub(crate) fn handover_to_wire(state: &HandoverState, now: Moment) -> pb::Handed
         state: state.status.state.as_str().to_owned(),
         state_age_us: u64::try_from(now.unix_us.saturating_sub(state.status.since_us)).unwrap_or_default(),
         attracted: state.is_attracted,
-        trades: None,
+        trades: state.trades.as_ref().map(run_to_wire),
     }
 }
 
@@ -246,6 +249,7 @@ pub(crate) fn handover_from_wire(state: pb::Handed, now: Moment) -> Result<Hando
             since_us: now.before(Duration::from_micros(state.state_age_us)).unix_us,
         },
         is_attracted: state.attracted,
+        trades: state.trades.map(run_from_wire).transpose()?,
     })
 }
 
@@ -272,7 +276,14 @@ mod tests {
         });
         let value = Value::default().with(&quote);
         let stamp = tickwire_pubsub::Stamp { epoch: epoch(5), seq: 2 };
-        SymbolReplica { symbol: symbol("EURUSD"), stamp, value, accepted: now.before(Duration::from_secs(2)), marks }
+        SymbolReplica {
+            symbol: symbol("EURUSD"),
+            stamp,
+            value,
+            accepted: now.before(Duration::from_secs(2)),
+            marks,
+            trades: None,
+        }
     }
 
     #[test]
@@ -286,6 +297,7 @@ mod tests {
             ids: vec![("x".into(), Duration::from_secs(1))],
             status: Status { state: State::Ok, since_us: now.unix_us - 7 },
             is_attracted: true,
+            trades: None,
         };
         let arrived = handover_from_wire(handover_to_wire(&state, now), now).unwrap();
         assert_eq!(format!("{arrived:?}"), format!("{state:?}"));

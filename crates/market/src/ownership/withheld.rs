@@ -32,11 +32,18 @@ impl Withheld {
         is_replaced && quote.ts().is_none_or(|ts| ts >= self.since_us)
     }
 
+    /// Records that a trade has set the last price.
+    pub(crate) fn note_trade(&mut self) {
+        self.has_last = true;
+    }
+
     /// The owner's value, in which the inherited parts are those of a later value of the former owner.
     pub(crate) fn complete(&self, own: Value, later: &Value) -> Value {
+        let last = if self.has_last { own.with_later_trade(later) } else { *later };
         Value {
             sides: if self.has_sides { own.sides } else { later.sides },
-            last: if self.has_last { own.last } else { later.last },
+            last: last.last,
+            last_ts: last.last_ts,
             ..own
         }
     }

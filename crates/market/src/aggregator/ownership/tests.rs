@@ -43,7 +43,14 @@ fn see(shard: &mut Aggregator, names: &[&str]) {
 fn replica(name: &str, bid: u64, clock: u64) -> SymbolReplica {
     let stamp = Stamp { epoch: Epoch { clock, ..epoch(1) }, seq: 5 };
     let value = crate::value::Value::default().with(&quote(name, bid));
-    SymbolReplica { symbol: symbol(name), stamp, value, accepted: Moment::now(), marks: Default::default() }
+    SymbolReplica {
+        symbol: symbol(name),
+        stamp,
+        value,
+        accepted: Moment::now(),
+        marks: Default::default(),
+        trades: None,
+    }
 }
 
 fn state(name: &str, bid: u64, clock: u64) -> HandoverState {
@@ -53,6 +60,7 @@ fn state(name: &str, bid: u64, clock: u64) -> HandoverState {
         ring: vec![(newest.accepted, newest.value)],
         newest,
         is_attracted: false,
+        trades: None,
         handovers: 1,
         ids: vec![],
         status,
@@ -82,7 +90,7 @@ fn previous_owner_restores_a_symbol_if_the_new_owner_dies_at_once() {
     see(&mut shard, &["a"]);
     publish(&mut shard, "B3", 1);
     see(&mut shard, &["a", "b"]);
-    assert_eq!(shard.release_misplaced(Moment::now(), |_, _| true).len(), 1);
+    assert_eq!(shard.release_misplaced(Moment::now(), |_, _, _| true).len(), 1);
     see(&mut shard, &["a"]);
     assert!(shard.latest("B3", Moment::now()).is_some());
 }

@@ -1,0 +1,239 @@
+//! Applies trades to the symbols of a shard. The trades of a batch change the ticker of a symbol once, at the end of the batch.
+
+use smallvec::SmallVec;
+use tickwire_faults::mutated;
+use tickwire_pubsub::Topic;
+
+use super::{Aggregator, Applied, Slot, SymbolState};
+use crate::{
+    Moment, OutOfOrder, Quote, Rejection, Sides, Symbol, TapTrades, TapUpdate, TradeAction, TradeChange, TradeMutation,
+    TradePage, TradeTerms, TradesConfig,
+    ownership::SymbolReplica,
+    publication::Publications,
+    trades::{SymbolTrades, Tenure, TradeQuery, TradeRun},
+    value::Value,
+};
+
+/// The trades of one symbol in the current batch.
+#[derive(Debug)]
+pub(super) struct BatchTrades {
+    slot: u32,
+    /// The key of its ledger.
+    key: usize,
+    /// The latest event time before the batch.
+    newest_ts: Option<i64>,
+    changes: SmallVec<[TradeChange; 1]>,
+    /// The number of the update after which a trade has changed the value. A later update has the change.
+    changed_after: Option<u64>,
+}
+
+impl SymbolState {
+    pub(super) fn tenure(&self) -> Tenure {
+        Tenure { epoch: self.stamp.epoch, handovers: self.handovers }
+    }
+}
+
+impl Aggregator {
+    pub(crate) fn remember_trades(&mut self, mut config: TradesConfig) {
+        config.bytes_max /= self.config.shards.max(1);
+        self.trades.config = config;
+    }
+
+    /// Applies a trade, a correction or a cancellation. The caller must [finish](Self::stamp_traded) the batch before it unlocks the shard.
+    #[inline(never)]
+    pub(super) fn apply_trade(
+        &mut self,
+        slot: u32,
+        quote: &Quote,
+        terms: TradeTerms,
+        now: Moment,
+        out: &mut Publications<'_>,
+    ) -> Result<Applied, Rejection> {
+        let key = self.trades.open(quote.symbol());
+        let state = &mut self.symbols[slot as usize];
+        let trades = enter(self.trades.at(key), state);
+        let newest_ts = trades.ledger.newest_ts();
+        let Some(booking) = trades.ledger.book(quote, terms, now.unix_us)? else { return Ok(Applied::Duplicate) };
+        let place = *trades.in_batch.get_or_insert(self.traded.len());
+        if place == self.traded.len() {
+            self.traded.push(BatchTrades { slot, key, newest_ts, changes: SmallVec::new(), changed_after: None });
+        }
+        let traded = &mut self.traded[place];
+        traded.changes.push(booking.change);
+        let last = trades.ledger.last_price().map(|last| (last.trade, last.ts));
+        // After a crash, the value can be from a trade that the ledger has not got.
+        let is_overtaken = terms.action == TradeAction::New
+            && last
+                .is_some_and(|(_, ts)| state.value.last_ts().is_some_and(|shown| ts < shown && shown <= now.unix_us));
+        if booking.is_last_changed && !is_overtaken {
+            state.value.set_last(last, quote.source());
+            traded.changed_after = Some(state.stamp.seq);
+        }
+        if quote.sides().is_none() {
+            return Ok(Applied::Traded(Slot(slot)));
+        }
+        Ok(self.apply_sides_of_trade(slot, quote, now, out))
+    }
+
+    /// Applies the bid and ask that come with a trade, unless they are out of order.
+    #[cold]
+    fn apply_sides_of_trade(&mut self, slot: u32, quote: &Quote, now: Moment, out: &mut Publications<'_>) -> Applied {
+        let state = &self.symbols[slot as usize];
+        let is_old = quote.ts().is_some_and(|ts| ts < state.event_us()) && !self.has_only_trades(state);
+        if is_old && state.value.is_known && self.config.out_of_order == OutOfOrder::Reject {
+            return Applied::Traded(Slot(slot));
+        }
+        let sides = quote.sides().copied().unwrap_or_default();
+        let value = Value { sides, ts: quote.ts(), source: quote.source(), is_known: true, ..state.value };
+        self.stamp(slot, value, None, now, out);
+        self.set_live(slot, now, out);
+        if self.symbols[slot as usize].withheld.is_some() {
+            self.note_withheld_quote(slot, quote, now, out);
+        }
+        Applied::Stamped(Slot(slot))
+    }
+
+    /// Whether the value of a symbol is from trades alone. No quote is out of order then.
+    #[cold]
+    pub(super) fn has_only_trades(&self, state: &SymbolState) -> bool {
+        state.value.ts.is_none() && state.value.sides == Sides::default() && self.trades.get(&state.symbol).is_some()
+    }
+
+    /// Whether the current batch had trades.
+    pub(crate) fn has_traded(&self) -> bool {
+        !self.traded.is_empty()
+    }
+
+    /// Stamps the values that the trades of the batch have changed. Adds these updates to `tapped`, if there are taps.
+    pub(crate) fn stamp_traded(
+        &mut self,
+        now: Moment,
+        out: &mut Publications<'_>,
+        mut tapped: Option<&mut Vec<TapUpdate>>,
+    ) {
+        out.cause = None;
+        for place in 0..self.traded.len() {
+            let BatchTrades { slot, key, changed_after, .. } = self.traded[place];
+            let state = &mut self.symbols[slot as usize];
+            if let Some(withheld) = state.withheld.as_mut().filter(|_| changed_after.is_some()) {
+                withheld.note_trade();
+            }
+            if changed_after != Some(state.stamp.seq) {
+                // Replica nodes and the store need the trades, although the value stays.
+                state.mark_unsaved(&mut self.unsaved);
+                if self.directory.is_some() && !std::mem::replace(&mut state.replica_due, true) {
+                    self.replicas_due.push(state.symbol.clone());
+                }
+                continue;
+            }
+            let value = state.value;
+            self.stamp(slot, value, None, now, out);
+            self.set_live(slot, now, out);
+            if let Some(tapped) = &mut tapped {
+                let mut update = self.tap_update(Slot(slot));
+                // Taps that skip this update learn it from the first quote.
+                self.symbols[slot as usize].resumes = update.resumes;
+                update.resumes &= !std::mem::replace(&mut self.trades.at(key).has_tapped_update, true);
+                tapped.push(update);
+            }
+        }
+    }
+
+    /// Ends a batch. `publish` gets the trades of each symbol whose topic is `wanted`, and `tap` those of every symbol. Returns their number.
+    pub(crate) fn finish_traded(
+        &mut self,
+        now: Moment,
+        wanted: impl Fn(&Topic) -> bool,
+        mut publish: impl FnMut(&Topic, TradeRun),
+        mut tap: impl FnMut(&TapTrades<'_>),
+    ) -> usize {
+        let mut count = 0;
+        for BatchTrades { slot, key, newest_ts, changes, .. } in &self.traded {
+            let SymbolTrades { ledger, topic, resumes, in_batch, .. } = self.trades.at(*key);
+            *in_batch = None;
+            count += changes.len();
+            if wanted(topic) {
+                publish(topic, ledger.run(ledger.seq() - changes.len() as u64, ledger.seq()));
+            }
+            tap(&TapTrades {
+                symbol: &self.symbols[*slot as usize].symbol,
+                accepted_us: now.unix_us,
+                resumes: std::mem::take(resumes),
+                changes,
+                newest_ts: *newest_ts,
+                remembered: &|| ledger.for_taps(),
+            });
+        }
+        // The limit of the memory can remove trades of any symbol, so it applies when all are published.
+        for traded in self.traded.drain(..) {
+            self.trades.trim(traded.key, now.unix_us);
+        }
+        count
+    }
+
+    /// The trades of a symbol that this shard owns, or would open.
+    pub(crate) fn read_trades(&mut self, query: &TradeQuery) -> TradePage {
+        let own = self.index.get(&query.symbol).copied().and_then(|slot| self.own_trades(slot));
+        own.map_or_else(|| TradePage::empty(query), |trades| trades.ledger.read(query))
+    }
+
+    /// The trades of the symbol in a slot, if it has any.
+    pub(super) fn own_trades(&mut self, slot: u32) -> Option<&mut SymbolTrades> {
+        let state = &self.symbols[slot as usize];
+        let key = self.trades.key_of(&state.symbol)?;
+        Some(enter(self.trades.at(key), state))
+    }
+
+    /// The trades that the replica nodes of a symbol have not got yet.
+    pub(super) fn take_unreplicated(&mut self, slot: u32) -> Option<Box<TradeRun>> {
+        let trades = self.own_trades(slot).filter(|_| !mutated(TradeMutation::TradesNotReplicated))?;
+        Some(Box::new(trades.ledger.take_unreplicated()))
+    }
+
+    /// The value of a symbol with its newest trades.
+    pub(super) fn replica_with_trades(&self, state: &SymbolState) -> SymbolReplica {
+        let trades = self.trades.get(&state.symbol).map(|ledger| Box::new(ledger.tail()));
+        SymbolReplica { trades, ..state.replica() }
+    }
+
+    /// Takes the trades that have come with a replica or a saved value.
+    pub(super) fn merge_trades(&mut self, symbol: &Symbol, run: Option<Box<TradeRun>>, now: Moment) {
+        let Some(run) = run else { return };
+        let tenure = self.state(symbol).map(SymbolState::tenure);
+        let key = self.trades.open(symbol);
+        self.trades.at(key).ledger.merge(*run, tenure);
+        self.trades.trim(key, now.unix_us);
+    }
+
+    /// Continues the trades of a symbol that was handed over.
+    pub(super) fn resume_trades(&mut self, slot: u32, all: TradeRun, now: Moment) {
+        let state = &self.symbols[slot as usize];
+        let key = self.trades.open(&state.symbol);
+        let trades = self.trades.at(key);
+        trades.ledger.resume(all, state.tenure());
+        trades.resumes = true;
+        trades.has_tapped_update = false;
+        self.trades.trim(key, now.unix_us);
+    }
+
+    pub(super) fn sweep_trades(&mut self, now: Moment) {
+        let Self { trades, index, directory, .. } = self;
+        let has_replica = |symbol: &Symbol| directory.as_ref().is_some_and(|it| it.replica_of(symbol).is_some());
+        trades.sweep(now.unix_us, |symbol| index.contains_key(symbol) || has_replica(symbol));
+    }
+
+    /// The size of the remembered trades, and how many were forgotten for lack of memory since the last call.
+    pub(crate) fn take_trade_usage(&mut self) -> (usize, u64) {
+        (self.trades.bytes(), self.trades.take_evicted())
+    }
+}
+
+/// Makes a ledger that of the symbol's owner. All ways in which a symbol comes to a shard or changes its epoch end here, except for a handover.
+fn enter<'a>(trades: &'a mut SymbolTrades, state: &SymbolState) -> &'a mut SymbolTrades {
+    if trades.ledger.enter(state.tenure()) {
+        // If the ledger of an earlier owner is lost, the value can still show that there were trades.
+        trades.resumes = trades.ledger.seq() > 0 || state.value.last_ts.is_some();
+        trades.has_tapped_update = false;
+    }
+    trades
+}

@@ -1,0 +1,135 @@
+//! Reads trades from the owners of their symbols, and keeps them away from owners that do not know trades.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures_util::future::join_all;
+use tickwire_faults::mutated;
+use tickwire_pubsub::{Lane, NodeId, Part};
+use tickwire_quotes::internal::Indexed;
+
+use super::{Market, count_rejected};
+use crate::{
+    LatestError, Rejected, Rejection, Since, Symbol, TRADES_PER_MESSAGE, TradeMutation, TradePage, TradesConfig,
+    ownership::Owner,
+    trades::{ReadOrder, TradeQuery, wire},
+};
+
+/// The pause before the next request, if the owner is not known yet or the node does not know that it owns the symbol.
+pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(5);
+
+/// The most trades in one answer to a node that follows symbols, about 200 KiB.
+pub(super) const FOLLOWED_PER_ANSWER: usize = 4_096;
+
+impl Market {
+    /// Sets how many trades the market remembers. Call it before the first one arrives.
+    pub fn remember_trades(&self, config: TradesConfig) {
+        self.0.shards.iter().for_each(|shard| shard.lock().remember_trades(config));
+    }
+
+    /// Up to `limit` trades of a symbol: the oldest remembered ones after `since`, or the newest ones if that position is absent or of another epoch.
+    ///
+    /// # Errors
+    /// If the symbol is not accepted, or its owner does not answer in time.
+    pub async fn trades(&self, symbol: Symbol, since: Option<Since>, limit: usize) -> Result<TradePage, LatestError> {
+        self.check_trade_symbol(&symbol)?;
+        let query = TradeQuery { symbol, since, limit, resume_limit: limit, order: ReadOrder::Oldest };
+        let answer = tokio::time::timeout(self.0.config.owner_timeout, self.read_until_answered(query));
+        answer.await.map_err(|_| LatestError::OwnerUnreachable)
+    }
+
+    pub(super) fn check_trade_symbol(&self, symbol: &Symbol) -> Result<(), LatestError> {
+        let is_known = self.0.config.symbols.take(symbol) && self.check_symbol(symbol).is_ok();
+        is_known.then_some(()).ok_or(LatestError::UnknownSymbol)
+    }
+
+    pub(super) async fn read_until_answered(&self, query: TradeQuery) -> TradePage {
+        loop {
+            if let Some(Some(page)) = self.read_from_owners(std::slice::from_ref(&query)).await.pop() {
+                return page;
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Asks each owner once. `None` for a query that got no answer.
+    pub(super) async fn read_from_owners(&self, queries: &[TradeQuery]) -> Vec<Option<TradePage>> {
+        let mut by_owner = BTreeMap::<NodeId, Vec<usize>>::new();
+        for (place, query) in queries.iter().enumerate() {
+            match self.shard(&query.symbol).lock().owner(&query.symbol) {
+                Owner::This => by_owner.entry(self.0.members.local().clone()).or_default().push(place),
+                Owner::Other(owner) => by_owner.entry(owner).or_default().push(place),
+                Owner::Nobody => {}
+            }
+        }
+        let ask = |(owner, places): (NodeId, Vec<usize>)| async move {
+            let own: Vec<_> = places.iter().map(|place| queries[*place].clone()).collect();
+            places.into_iter().zip(self.read_from(&owner, own).await).collect::<Vec<_>>()
+        };
+        let mut pages = vec![None; queries.len()];
+        for (place, page) in join_all(by_owner.into_iter().map(ask)).await.into_iter().flatten() {
+            pages[place] = page;
+        }
+        pages
+    }
+
+    /// Empty if the node does not answer.
+    async fn read_from(&self, owner: &NodeId, queries: Vec<TradeQuery>) -> Vec<Option<TradePage>> {
+        if owner == self.0.members.local() {
+            return self.read_own_trades(queries);
+        }
+        if self.is_without_trades(owner) {
+            return queries.iter().map(|query| Some(TradePage::empty(query))).collect();
+        }
+        // The interest of this node takes the lane for control. So the owner knows it before it answers a join.
+        let is_large = queries.iter().any(|query| query.limit > TRADES_PER_MESSAGE);
+        let lane = if is_large { Lane::Bulk } else { Lane::Control };
+        let request = wire::encode_queries(&queries);
+        let answer = self.0.publisher.peers.request(owner, lane, Part::Market, request, self.0.config.owner_timeout);
+        let Ok(answer) = answer.await else { return Vec::new() };
+        wire::decode_pages(answer).unwrap_or_else(|error| {
+            tracing::warn!(%owner, %error, "malformed trades from the owner of a symbol");
+            Vec::new()
+        })
+    }
+
+    /// Answers queries. `None` for a symbol that this node does not own, or does not show yet.
+    pub(super) fn read_own_trades(&self, queries: Vec<TradeQuery>) -> Vec<Option<TradePage>> {
+        let mut room = FOLLOWED_PER_ANSWER;
+        let read = |mut query: TradeQuery| {
+            if query.order == ReadOrder::Following {
+                query.resume_limit = query.resume_limit.min(room);
+            }
+            let mut shard = self.shard(&query.symbol).lock();
+            let is_own = shard.owner(&query.symbol) == Owner::This && !shard.is_withheld(&query.symbol);
+            let page = is_own.then(|| shard.read_trades(&query))?;
+            room = room.saturating_sub(page.run.records.len());
+            Some(page)
+        };
+        queries.into_iter().map(read).collect()
+    }
+
+    /// Whether a node is linked and has version 0.3.0 or older.
+    fn is_without_trades(&self, node: &NodeId) -> bool {
+        let peers = &self.0.publisher.peers;
+        // The link can come up between the first two calls.
+        !peers.knows_trades(node) && peers.nodes().contains(node) && !peers.knows_trades(node)
+    }
+
+    /// Removes the records that an owner without trades would take for its last price, and returns their rejections.
+    pub(super) fn reject_for_older_owner(&self, owner: &NodeId, quotes: &mut Vec<Indexed>) -> Vec<Rejected> {
+        if self.0.publisher.peers.knows_trades(owner) || mutated(TradeMutation::CorrectionSentToOlderNode) {
+            return Vec::new();
+        }
+        let unsupported = quotes.extract_if(.., |indexed| indexed.quote.trade().is_some_and(|terms| !terms.is_plain()));
+        let indexes: Vec<_> = unsupported.map(|indexed| indexed.index).collect();
+        // Without a link, the version of the owner is unknown.
+        let rejection = match !indexes.is_empty() && self.is_without_trades(owner) {
+            true => Rejection::trades_unsupported(&owner.name),
+            false => Rejection::OwnerUnreachable,
+        };
+        let rejected: Vec<_> =
+            indexes.into_iter().map(|index| Rejected { index, rejection: rejection.clone() }).collect();
+        count_rejected(&rejected);
+        rejected
+    }
+}

@@ -1,0 +1,57 @@
+//! The end of a batch with trades: their updates, their way to readers, and their way to taps.
+
+use std::{
+    panic::{AssertUnwindSafe, catch_unwind},
+    sync::Arc,
+};
+
+use tickwire_pubsub::{Broadcast, Payload, Role, Topic};
+
+use super::ShardPublisher;
+use crate::{
+    Moment, TapUpdate,
+    aggregator::Aggregator,
+    metrics,
+    panic_message::panic_message,
+    publication::Publications,
+    trades::{TradeRun, wire::encode_run},
+};
+
+impl ShardPublisher {
+    /// Stamps the values that trades have changed. Returns these updates for the taps.
+    pub(super) fn stamp_traded(
+        &self,
+        aggregator: &mut Aggregator,
+        now: Moment,
+        publications: &mut Publications<'_>,
+    ) -> Vec<TapUpdate> {
+        let mut updates = Vec::new();
+        let whole = publications.len();
+        let tapped = (!self.taps.is_empty()).then_some(&mut updates);
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| aggregator.stamp_traded(now, publications, tapped))) {
+            publications.truncate(whole);
+            self.reopen(aggregator, now, &panic_message(&*panic), publications);
+        }
+        updates
+    }
+
+    /// Gives the trades of the batch to the taps and to the nodes with readers.
+    pub(super) fn finish_traded(&self, aggregator: &mut Aggregator, now: Moment) {
+        let mut batches = Vec::new();
+        let publish = |topic: &Topic, run: TradeRun| {
+            let payload = Payload::Binary(encode_run(&run));
+            let event = Arc::clone(&self.update);
+            let mut batch = Broadcast::latest(topic.clone(), event, payload, Role::Update, run.last, now.instant);
+            batch.covers = u32::try_from(run.records.len()).unwrap_or(u32::MAX);
+            batches.push(Arc::new(batch));
+        };
+        let wanted = |topic: &Topic| self.pubsub.wants(topic);
+        let count =
+            aggregator.finish_traded(now, wanted, publish, |trades| self.with_each_tap(|tap| tap.offer_trades(trades)));
+        metrics::trades_accepted(count);
+        // The nodes of readers fetch the trades that they miss after a panic.
+        if !batches.is_empty() && catch_unwind(AssertUnwindSafe(|| self.pubsub.broadcast(&batches))).is_err() {
+            self.crashes.crashed(now.instant);
+        }
+    }
+}

@@ -1,0 +1,397 @@
+//! The remembered trades of one symbol.
+
+use std::{collections::VecDeque, hash::BuildHasher as _};
+
+use hashbrown::{DefaultHashBuilder, HashTable};
+use tickwire_faults::mutated;
+use tickwire_pubsub::{Epoch, Stamp};
+
+use super::{
+    Horizon, ReadOrder, TradeMutation, TradePage, TradeQuery, TradeRecord, TradeRun, TradesConfig, page::is_before_all,
+};
+use crate::{LastTrade, Quote, Rejection, TapTrade, TradeAction, TradeChange, TradeTerms};
+
+/// The most trades with the newest time that a store gets. Any others with this time are refused after a restart.
+const TAIL_MAX: u64 = 16;
+
+/// A new owner sends its replica nodes this many trades again. They may not have got the last ones of the former owner.
+const RESENT_MAX: u64 = 256;
+
+/// The memory for a record and its place in the index, plus a half for unused capacity.
+const RECORD_BYTES: usize = (size_of::<TradeRecord>() + size_of::<u64>()) * 3 / 2;
+
+/// A period in which this node owns a symbol without interruption.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Tenure {
+    pub(crate) epoch: Epoch,
+    pub(crate) handovers: u32,
+}
+
+/// The trade that gives a symbol its last price.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct LastPrice {
+    pub(crate) trade: LastTrade,
+    pub(crate) ts: i64,
+    order: (i64, u64),
+}
+
+impl LastPrice {
+    fn of(record: &TradeRecord) -> Self {
+        Self { trade: LastTrade { price: record.price, size: record.size }, ts: record.ts, order: record.order() }
+    }
+}
+
+/// An accepted record that was no repetition.
+#[derive(Debug)]
+pub(crate) struct Booking {
+    pub(crate) change: TradeChange,
+    /// Whether [`Ledger::last_price`] has changed.
+    pub(crate) is_last_changed: bool,
+}
+
+/// The newest records of a symbol, numbered without gaps. Each trade that was ever accepted is either in the index or behind the horizon, unless it
+/// has no id.
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    /// `None` in the copy on a node that does not own the symbol.
+    tenure: Option<Tenure>,
+    last: Stamp,
+    epoch_start: u64,
+    records: VecDeque<TradeRecord>,
+    /// The number of the newest record of each id.
+    index: HashTable<u64>,
+    hasher: DefaultHashBuilder,
+    /// The size of the ids that are too long to be stored in their records.
+    id_bytes: usize,
+    forgotten: Horizon,
+    /// Covers all but the last [`TAIL_MAX`] records, so that the end of the ledger can be sent without reading all of it.
+    before_tail: Horizon,
+    last_price: Option<LastPrice>,
+    /// The latest event time.
+    newest_ts: Option<i64>,
+    /// The number of the last record that the replica nodes were sent.
+    replicated: u64,
+}
+
+impl Ledger {
+    /// Makes it the owner's ledger. Returns `true` if it was not, or if the symbol was elsewhere in between. Trades may be missing then, so a new epoch
+    /// begins.
+    pub(crate) fn enter(&mut self, tenure: Tenure) -> bool {
+        if self.tenure.replace(tenure) == Some(tenure) {
+            return false;
+        }
+        self.replicated = self.last.seq;
+        if self.last.seq == 0 || !mutated(TradeMutation::EpochContinuedAfterCrash) {
+            // The epoch of the symbol continues if an older node had it in between, so the handovers tell the two periods apart.
+            self.last.epoch = Epoch { node: tenure.epoch.node.wrapping_add(tenure.handovers.into()), ..tenure.epoch };
+            self.epoch_start = self.last.seq;
+        }
+        true
+    }
+
+    /// Applies a trade, a correction or a cancellation. `None` for a repetition.
+    pub(crate) fn book(&mut self, quote: &Quote, terms: TradeTerms, now_us: i64) -> Result<Option<Booking>, Rejection> {
+        let id = quote.id().cloned().unwrap_or_default();
+        let known = self.find(&id);
+        match (terms.action, known, quote.last()) {
+            (TradeAction::New, Some(_), _) => Ok(None),
+            (TradeAction::New, None, Some(last)) => {
+                if let Some(ts) = quote.ts().filter(|ts| self.forgotten.covers(*ts)) {
+                    return Err(Rejection::too_late(ts));
+                }
+                Ok(Some(self.add(TradeRecord {
+                    id,
+                    price: last.price,
+                    size: last.size,
+                    ts: quote.ts().unwrap_or(now_us),
+                    accepted_us: now_us,
+                    original: self.last.seq + 1,
+                    changed_ts: 0,
+                    action: TradeAction::New,
+                    side: terms.side,
+                    effect: terms.effect.unwrap_or_default(),
+                })))
+            }
+            (_, Some(known), _) => self.change(known.clone(), quote, terms),
+            (_, None, _) => Err(Rejection::unknown_trade(&id)),
+        }
+    }
+
+    fn add(&mut self, record: TradeRecord) -> Booking {
+        let change = TradeChange { removed: None, added: record.for_taps() };
+        Booking { change, is_last_changed: self.push(record) }
+    }
+
+    #[cold]
+    fn change(&mut self, old: TradeRecord, quote: &Quote, terms: TradeTerms) -> Result<Option<Booking>, Rejection> {
+        let mut new = TradeRecord { action: terms.action, changed_ts: quote.ts().unwrap_or_default(), ..old.clone() };
+        if let Some(last) = quote.last() {
+            new.price = last.price;
+            new.size = last.size.or(old.size);
+            new.side = terms.side.or(old.side);
+            new.effect = terms.effect.unwrap_or(old.effect);
+        }
+        if self.is_repeated_change(&old, &new, quote) {
+            return Ok(None);
+        }
+        if old.action == TradeAction::Cancel {
+            return Err(Rejection::unknown_trade(&old.id));
+        }
+        let change = TradeChange { removed: old.for_taps(), added: new.for_taps() };
+        let before = self.last_price;
+        self.push(new);
+        Ok(Some(Booking { change, is_last_changed: self.last_price != before }))
+    }
+
+    /// A correction without a time can return to earlier values. So it only repeats an earlier one if it has the same time, or if the trade is gone.
+    fn is_repeated_change(&self, old: &TradeRecord, new: &TradeRecord, quote: &Quote) -> bool {
+        let is_cancelled = old.action == TradeAction::Cancel;
+        let Some(sent) = quote.last() else { return is_cancelled };
+        if !is_cancelled && (old.price, old.size, old.side, old.effect) == (new.price, new.size, new.side, new.effect) {
+            return true;
+        }
+        let terms = quote.trade().unwrap_or_default();
+        let is_same = |earlier: &TradeRecord| {
+            (earlier.original, earlier.action, earlier.changed_ts) == (new.original, new.action, new.changed_ts)
+                && earlier.price == sent.price
+                && sent.size.is_none_or(|size| Some(size) == earlier.size)
+                && terms.side.is_none_or(|side| Some(side) == earlier.side)
+                && terms.effect.is_none_or(|effect| effect == earlier.effect)
+        };
+        (is_cancelled || quote.ts().is_some()) && self.records.iter().any(is_same)
+    }
+
+    /// Appends a record. Returns whether it has become the last price.
+    fn push(&mut self, record: TradeRecord) -> bool {
+        if let Some(leaving) = self.get(self.last.seq.saturating_sub(TAIL_MAX - 1)) {
+            let mut before_tail = self.before_tail;
+            before_tail.add(leaving);
+            self.before_tail = before_tail;
+        }
+        let order = record.order();
+        self.newest_ts = self.newest_ts.max(Some(order.0));
+        let was_last = self.last_price.is_some_and(|last| last.order == order);
+        let is_last = record.sets_last() && self.last_price.is_none_or(|last| last.order <= order);
+        if is_last {
+            self.last_price = Some(LastPrice::of(&record));
+        }
+        self.index_next(&record);
+        if self.records.len() == self.records.capacity() {
+            // The capacity grows by half instead of doubling, because the records are nearly all of the memory.
+            self.records.reserve_exact((self.records.len() / 2).max(4));
+        }
+        self.records.push_back(record);
+        self.last.seq += 1;
+        if was_last && !is_last {
+            let latest = self.current().filter(|record| record.sets_last()).max_by_key(|record| record.order());
+            self.last_price = latest.map(LastPrice::of);
+        }
+        is_last
+    }
+
+    /// Lets the index point to the record that is appended next.
+    fn index_next(&mut self, record: &TradeRecord) {
+        if record.id.is_empty() {
+            return;
+        }
+        self.id_bytes += heap_bytes(record);
+        let first = self.before() + 1;
+        let Self { records, index, hasher, .. } = self;
+        let id_of = |seq: &u64| records[position(seq - first)].id.as_str();
+        let hash = hasher.hash_one(record.id.as_str());
+        index.entry(hash, |seq| id_of(seq) == record.id, |seq| hasher.hash_one(id_of(seq))).insert(self.last.seq + 1);
+    }
+
+    /// The newest record of a trade.
+    fn find(&self, id: &str) -> Option<&TradeRecord> {
+        let has_id = |seq: &u64| self.get(*seq).is_some_and(|record| record.id == id);
+        self.get(*self.index.find(self.hasher.hash_one(id), has_id)?)
+    }
+
+    fn get(&self, seq: u64) -> Option<&TradeRecord> {
+        self.records.get(position(seq.checked_sub(self.before() + 1)?))
+    }
+
+    /// The number before the first remembered record.
+    fn before(&self) -> u64 {
+        self.last.seq - self.records.len() as u64
+    }
+
+    /// The records that no later one has replaced.
+    fn current(&self) -> impl Iterator<Item = &TradeRecord> {
+        let is_current = |record: &&TradeRecord| self.find(&record.id).is_none_or(|it| std::ptr::eq(it, *record));
+        self.records.iter().filter(is_current)
+    }
+
+    /// The remembered trades as they count now, in the order of their arrival.
+    pub(crate) fn for_taps(&self) -> Vec<TapTrade> {
+        let mut current: Vec<_> = self.current().collect();
+        current.sort_by_key(|record| record.original);
+        current.into_iter().filter_map(TradeRecord::for_taps).collect()
+    }
+
+    pub(crate) fn last_price(&self) -> Option<LastPrice> {
+        self.last_price
+    }
+
+    pub(crate) fn newest_ts(&self) -> Option<i64> {
+        self.newest_ts
+    }
+
+    pub(crate) fn seq(&self) -> u64 {
+        self.last.seq
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.records.len()
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.records.len() * RECORD_BYTES + self.id_bytes
+    }
+
+    /// Forgets the trades beyond the limits for one symbol.
+    pub(crate) fn trim(&mut self, config: &TradesConfig, now_us: i64) {
+        if self.records.len() <= config.remembered_min {
+            return;
+        }
+        let oldest_us = now_us.saturating_sub(i64::try_from(config.age.as_micros()).unwrap_or(i64::MAX));
+        let too_many = self.records.len().saturating_sub(config.remembered_max.max(config.remembered_min));
+        let optional = self.records.range(too_many..self.records.len() - config.remembered_min);
+        self.forget(too_many + optional.take_while(|record| record.accepted_us < oldest_us).count());
+    }
+
+    /// Forgets this many of the oldest records.
+    pub(crate) fn forget(&mut self, count: usize) {
+        for seq in (self.before() + 1..).take(count) {
+            let Some(record) = self.records.pop_front() else { break };
+            self.forgotten.add(&record);
+            self.id_bytes -= heap_bytes(&record);
+            if let Ok(entry) = self.index.find_entry(self.hasher.hash_one(record.id.as_str()), |known| *known == seq) {
+                entry.remove();
+            }
+        }
+        if self.records.len() + 4 < self.records.capacity() / 2 {
+            let first = self.before() + 1;
+            let Self { records, index, hasher, .. } = self;
+            records.shrink_to(records.len() + records.len() / 4);
+            index.shrink_to_fit(|seq| hasher.hash_one(records[position(seq - first)].id.as_str()));
+        }
+    }
+
+    /// The records after one number and up to another one, as far as they are remembered.
+    pub(crate) fn run(&self, after: u64, until: u64) -> TradeRun {
+        let skipped = |seq: u64| position(seq.saturating_sub(self.before()));
+        TradeRun {
+            last: Stamp { seq: until, ..self.last },
+            epoch_start: self.epoch_start,
+            records: self.records.range(skipped(after)..skipped(until)).cloned().collect(),
+            horizon: Horizon::default(),
+        }
+    }
+
+    /// Answers a reader.
+    pub(crate) fn read(&self, query: &TradeQuery) -> TradePage {
+        let newest = self.last.seq;
+        let after = match &query.since {
+            Some(since) if since.epoch() == self.last.epoch.tag().as_str() && since.seq() <= newest => {
+                Some(since.seq())
+            }
+            Some(since) if is_before_all(since) && self.epoch_start == 0 => Some(0),
+            _ => (query.order == ReadOrder::Following).then_some(self.epoch_start),
+        };
+        let resume_limit = query.resume_limit as u64;
+        let run = match after.map(|after| after.max(self.before())) {
+            None => self.run(newest.saturating_sub(query.limit as u64), newest),
+            Some(after) if query.order == ReadOrder::Newest => {
+                self.run(after.max(newest.saturating_sub(resume_limit)), newest)
+            }
+            Some(after) => self.run(after, newest.min(after.saturating_add(resume_limit))),
+        };
+        TradePage { run, after }
+    }
+
+    /// All records, for the next owner.
+    pub(crate) fn all(&self) -> TradeRun {
+        let horizon = if mutated(TradeMutation::HorizonNotSent) { Horizon::default() } else { self.forgotten };
+        TradeRun { horizon, ..self.run(0, self.last.seq) }
+    }
+
+    /// The records with the newest time, for a store.
+    pub(crate) fn tail(&self) -> TradeRun {
+        self.end_after(self.last.seq)
+    }
+
+    /// The records since the last call, for the replica nodes.
+    pub(crate) fn take_unreplicated(&mut self) -> TradeRun {
+        let after = std::mem::replace(&mut self.replicated, self.last.seq);
+        self.end_after(after)
+    }
+
+    /// The records after a number, and at least the tail.
+    fn end_after(&self, after: u64) -> TradeRun {
+        let tail = self.records.iter().rev().take(position(TAIL_MAX));
+        let newest_ts = self.records.back().map(|record| record.ts);
+        let same_time = tail.clone().take_while(|record| Some(record.ts) == newest_ts).count();
+        let run = self.run(after.min(self.last.seq - same_time as u64), self.last.seq);
+        let mut horizon = self.forgotten;
+        horizon.merge(self.before_tail);
+        tail.skip(run.records.len()).for_each(|record| horizon.add(record));
+        TradeRun { horizon, ..run }
+    }
+
+    /// Continues where the former owner has stopped.
+    pub(crate) fn resume(&mut self, all: TradeRun, tenure: Tenure) {
+        self.replace(all);
+        self.tenure = Some(tenure);
+        self.replicated = self.last.seq.saturating_sub(RESENT_MAX);
+    }
+
+    /// Takes records from another node or from a store. `tenure` is set if this node owns the symbol.
+    pub(crate) fn merge(&mut self, run: TradeRun, tenure: Option<Tenure>) {
+        let is_in_use = tenure.is_some() && self.tenure == tenure;
+        let is_same_epoch = run.last.epoch == self.last.epoch;
+        if is_in_use || run.last <= self.last {
+            if !is_same_epoch {
+                self.guard_against(&run);
+            }
+        } else if is_same_epoch && run.before() <= self.last.seq {
+            let known = position(self.last.seq - run.before());
+            for record in run.records.into_iter().skip(known) {
+                self.push(record);
+            }
+        } else {
+            self.replace(run);
+        }
+    }
+
+    fn replace(&mut self, run: TradeRun) {
+        let last = Stamp { seq: run.before(), ..run.last };
+        let TradeRun { epoch_start, records, horizon: forgotten, .. } = run;
+        let next = Self { last, epoch_start, forgotten, newest_ts: forgotten.until, ..Self::default() };
+        let replaced = std::mem::replace(self, next);
+        for record in records {
+            self.push(record);
+        }
+        if replaced.last.epoch != last.epoch {
+            self.guard_against(&replaced.all());
+        }
+    }
+
+    /// Refuses the repetitions of trades that another owner has accepted, for example during a split of the cluster. Its bars have them.
+    fn guard_against(&mut self, run: &TradeRun) {
+        let mut horizon = run.horizon;
+        run.records.iter().filter(|record| self.find(&record.id).is_none()).for_each(|record| horizon.add(record));
+        self.forgotten.merge(horizon);
+        self.newest_ts = self.newest_ts.max(horizon.until);
+    }
+}
+
+fn heap_bytes(record: &TradeRecord) -> usize {
+    if record.id.is_heap_allocated() { record.id.len() + 2 * size_of::<usize>() } else { 0 }
+}
+
+/// A number of records as an index.
+fn position(count: u64) -> usize {
+    usize::try_from(count).unwrap_or(usize::MAX)
+}

@@ -1,0 +1,121 @@
+//! The ledgers of a shard, and the limit of their memory.
+
+use hashbrown::HashMap;
+use slab::Slab;
+use tickwire_pubsub::Topic;
+
+use super::{Ledger, TradesConfig, internal_topic};
+use crate::Symbol;
+
+/// A ledger with what the shard keeps about it.
+#[derive(Debug)]
+pub(crate) struct SymbolTrades {
+    pub(crate) ledger: Ledger,
+    pub(crate) topic: Topic,
+    /// Whether taps must be told that the earlier trades were accepted by another node or in another epoch.
+    pub(crate) resumes: bool,
+    /// Whether taps have got an update by a trade since then.
+    pub(crate) has_tapped_update: bool,
+    /// Its place among the symbols with trades in the current batch.
+    pub(crate) in_batch: Option<usize>,
+    /// Its part of [`Ledgers::bytes`].
+    counted_bytes: usize,
+}
+
+/// The ledgers of the shard's symbols, and the copies for symbols that it may have to take over. They are not a part of the state of a symbol, so
+/// symbols without trades pay nothing.
+#[derive(Debug, Default)]
+pub(crate) struct Ledgers {
+    /// `bytes_max` is the part of this shard.
+    pub(crate) config: TradesConfig,
+    index: HashMap<Symbol, usize>,
+    all: Slab<SymbolTrades>,
+    bytes: usize,
+    /// The ledger that is checked next if all together take too much memory.
+    eviction_cursor: usize,
+    /// The number of trades that were forgotten for this reason.
+    evicted: u64,
+}
+
+impl Ledgers {
+    pub(crate) fn get(&self, symbol: &Symbol) -> Option<&Ledger> {
+        self.key_of(symbol).map(|key| &self.all[key].ledger)
+    }
+
+    pub(crate) fn key_of(&self, symbol: &Symbol) -> Option<usize> {
+        self.index.get(symbol).copied()
+    }
+
+    /// The key of a symbol's ledger, which is created if there is none.
+    pub(crate) fn open(&mut self, symbol: &Symbol) -> usize {
+        if let Some(key) = self.key_of(symbol) {
+            return key;
+        }
+        let key = self.all.insert(SymbolTrades {
+            ledger: Ledger::default(),
+            topic: internal_topic(symbol),
+            resumes: false,
+            has_tapped_update: false,
+            in_batch: None,
+            counted_bytes: 0,
+        });
+        self.index.insert(symbol.clone(), key);
+        key
+    }
+
+    pub(crate) fn at(&mut self, key: usize) -> &mut SymbolTrades {
+        &mut self.all[key]
+    }
+
+    /// Applies the limits after a ledger has grown.
+    pub(crate) fn trim(&mut self, key: usize, now_us: i64) {
+        self.all[key].ledger.trim(&self.config, now_us);
+        self.count(key);
+        while self.bytes > self.config.bytes_max {
+            self.eviction_cursor = (self.eviction_cursor + 1) % self.all.capacity();
+            let average = self.bytes / self.all.len();
+            let Some(trades) = self.all.get_mut(self.eviction_cursor) else { continue };
+            // A symbol with few trades keeps them. A sixteenth at once makes this search rare.
+            if trades.counted_bytes >= average {
+                let count = trades.ledger.len().div_ceil(16);
+                trades.ledger.forget(count);
+                self.evicted += count as u64;
+                self.count(self.eviction_cursor);
+            }
+        }
+    }
+
+    fn count(&mut self, key: usize) {
+        let trades = &mut self.all[key];
+        let bytes = trades.ledger.bytes();
+        self.bytes = self.bytes + bytes - std::mem::replace(&mut trades.counted_bytes, bytes);
+    }
+
+    pub(crate) fn remove(&mut self, symbol: &Symbol) {
+        if let Some(key) = self.index.remove(symbol) {
+            self.bytes -= self.all.remove(key).counted_bytes;
+        }
+    }
+
+    /// Removes the ledgers that are no longer needed, and the expired trades of the others.
+    pub(crate) fn sweep(&mut self, now_us: i64, is_needed: impl Fn(&Symbol) -> bool) {
+        for (_, key) in self.index.extract_if(|symbol, _| !is_needed(symbol)) {
+            self.all.remove(key);
+        }
+        self.bytes = 0;
+        for (_, trades) in &mut self.all {
+            trades.ledger.trim(&self.config, now_us);
+            trades.counted_bytes = trades.ledger.bytes();
+            self.bytes += trades.counted_bytes;
+        }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The number of trades that were forgotten for lack of memory since the last call.
+    pub(crate) fn take_evicted(&mut self) -> u64 {
+        std::mem::take(&mut self.evicted)
+    }
+}

@@ -1,0 +1,27 @@
+//! Remembered trades and their readers. Pure. The ADR *trades* has the rules.
+//!
+//! The owner of a symbol keeps its newest trades in a [`Ledger`], which recognises repetitions and applies corrections. A [`TradeRun`] is a part of
+//! a ledger on its way to another node or to a store, and a [`TradePage`] is the answer to a reader. A node with readers of a symbol has a
+//! [`Follower`], which turns pages into messages. The module `aggregator::trades` applies the rules to a shard.
+
+mod config;
+mod follower;
+mod horizon;
+mod ledger;
+mod ledgers;
+mod mutation;
+mod page;
+mod record;
+#[cfg(test)]
+mod tests;
+pub(crate) mod wire;
+
+pub use config::TradesConfig;
+pub(crate) use follower::{FULL_MESSAGE_PAUSE, Follower, Outgoing};
+pub(crate) use horizon::Horizon;
+pub(crate) use ledger::{Ledger, Tenure};
+pub(crate) use ledgers::{Ledgers, SymbolTrades};
+pub use mutation::TradeMutation;
+pub(crate) use page::{ReadOrder, TradeQuery, internal_topic, symbol_of_internal_topic};
+pub use page::{TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradePage};
+pub(crate) use record::{TradeRecord, TradeRun};

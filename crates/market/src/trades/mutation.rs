@@ -1,0 +1,24 @@
+//! Deliberate bugs that count a trade twice, or lose it without a sign.
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in how trades move between nodes. The simulator must find each of them.
+    #[non_exhaustive]
+    TradeMutation:
+
+    /// A symbol moves without its remembered trades.
+    TradesNotHandedOver,
+    /// The times of forgotten trades stay at the former owner.
+    HorizonNotSent,
+    /// Replica nodes get no trades.
+    TradesNotReplicated,
+    /// The next owner continues the epoch of a lost one.
+    EpochContinuedAfterCrash,
+    /// A node passes trades on to its clients although earlier ones are missing.
+    MissingTradesSkipped,
+    /// A node does not ask the owner about a symbol that has become quiet.
+    QuietSymbolUnchecked,
+    /// A node of version 0.3.0 gets corrections, and takes them for the last price.
+    CorrectionSentToOlderNode,
+    /// A symbol with trades moves to a node of version 0.3.0 without need.
+    TradesLeftToOlderNode,
+}

@@ -1,0 +1,98 @@
+//! An accepted trade, its JSON, and runs of such trades.
+
+use smol_str::SmolStr;
+use tickwire_pubsub::Stamp;
+use tickwire_quotes::internal::write_integer;
+
+use super::Horizon;
+use crate::{Decimal, TapTrade, TradeAction, TradeEffect, TradeSide, clock::event_us};
+
+/// A trade, or the whole trade again after its correction or cancellation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct TradeRecord {
+    /// Empty if the venue has no ids.
+    pub(super) id: SmolStr,
+    pub(super) price: Decimal,
+    pub(super) size: Option<Decimal>,
+    /// The publisher's time of the original trade, or its acceptance if it had none.
+    pub(super) ts: i64,
+    /// When the original trade was accepted. Both times are microseconds since the Unix epoch, so that every node finds the same bar.
+    pub(super) accepted_us: i64,
+    /// The number of the original trade. It orders trades with the same time.
+    pub(super) original: u64,
+    /// The time that the publisher has sent with a correction, or 0.
+    pub(super) changed_ts: i64,
+    pub(super) action: TradeAction,
+    pub(super) side: Option<TradeSide>,
+    pub(super) effect: TradeEffect,
+}
+
+impl TradeRecord {
+    /// Its place among the trades of the symbol by time.
+    pub(super) fn order(&self) -> (i64, u64) {
+        (event_us(self.ts, self.accepted_us), self.original)
+    }
+
+    pub(super) fn sets_last(&self) -> bool {
+        self.effect == TradeEffect::All && self.action != TradeAction::Cancel
+    }
+
+    /// The trade as it counts in bars. `None` if it is cancelled.
+    pub(super) fn for_taps(&self) -> Option<TapTrade> {
+        (self.action != TradeAction::Cancel).then(|| TapTrade {
+            ts: self.order().0,
+            price: self.price,
+            size: self.size.unwrap_or(Decimal::ZERO),
+            effect: self.effect,
+        })
+    }
+
+    /// Appends the trade as clients get it.
+    pub(super) fn write_json(&self, out: &mut Vec<u8>) {
+        let write_name = |out: &mut Vec<u8>, key: &[u8], name: &str| {
+            out.extend_from_slice(key);
+            out.extend_from_slice(name.as_bytes());
+        };
+        out.push(b'{');
+        if !self.id.is_empty() {
+            out.extend_from_slice(b"\"trade\":");
+            serde_json::to_writer(&mut *out, self.id.as_str()).expect("a text can be written to memory");
+            out.push(b',');
+        }
+        out.extend_from_slice(b"\"price\":\"");
+        self.price.write(out);
+        if let Some(size) = self.size {
+            out.extend_from_slice(b"\",\"size\":\"");
+            size.write(out);
+        }
+        if let Some(side) = self.side {
+            write_name(out, b"\",\"side\":\"", side.as_str());
+        }
+        if self.effect != TradeEffect::All {
+            write_name(out, b"\",\"effect\":\"", self.effect.as_str());
+        }
+        write_name(out, b"\",\"action\":\"", self.action.as_str());
+        out.extend_from_slice(b"\",\"ts\":");
+        write_integer(out, self.ts.unsigned_abs());
+        out.push(b'}');
+    }
+}
+
+/// Records of a symbol whose numbers follow each other.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct TradeRun {
+    /// The position of the last record. Without records, the position at which the run ends.
+    pub(crate) last: Stamp,
+    /// The number of the last record before this epoch. Numbers continue in a new epoch.
+    pub(super) epoch_start: u64,
+    pub(crate) records: Vec<TradeRecord>,
+    /// Covers all earlier trades. Readers do not get it.
+    pub(super) horizon: Horizon,
+}
+
+impl TradeRun {
+    /// The number before the first record.
+    pub(super) fn before(&self) -> u64 {
+        self.last.seq - self.records.len() as u64
+    }
+}

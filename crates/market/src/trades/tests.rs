@@ -1,0 +1,265 @@
+//! The rules for trades on one node, through the interface of the market.
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tickwire_pubsub::{LoneNode, NodeId, PubSub, ReaderQueue, Topic};
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    Clock, Market, MarketConfig, MarketSeams, Quote, QuoteFields, Since, TapTrades, TapUpdate, TradeAction,
+    TradeEffect, TradeJoin, TradeTerms, TradesConfig, UpdateTap,
+    fixtures::{quote_with, symbol},
+};
+
+/// Adds up the sizes as bars do, and counts the updates by quotes.
+#[derive(Debug, Default)]
+struct Totals {
+    volume: Mutex<f64>,
+    /// The prices of the remembered trades after the last batch.
+    remembered: Mutex<Vec<String>>,
+    updates: Mutex<usize>,
+}
+
+impl UpdateTap for Totals {
+    fn offer(&self, updates: &[TapUpdate]) {
+        *self.updates.lock() += updates.len();
+    }
+
+    fn offer_trades(&self, trades: &TapTrades<'_>) {
+        let size = |trade: Option<crate::TapTrade>| trade.map_or(0.0, |trade| trade.size.to_f64());
+        *self.volume.lock() += trades.changes.iter().map(|it| size(it.added) - size(it.removed)).sum::<f64>();
+        *self.remembered.lock() = (trades.remembered)().iter().map(|trade| trade.price.to_string()).collect();
+    }
+
+    fn skips_updates_by_trades(&self) -> bool {
+        true
+    }
+}
+
+struct Bench {
+    market: Market,
+    pubsub: PubSub,
+    clock: Clock,
+    totals: Arc<Totals>,
+}
+
+impl Bench {
+    /// A market that remembers between `min` and `max` trades.
+    fn new(min: usize, max: usize) -> Self {
+        let node = Arc::new(LoneNode::new(NodeId::new("lone", 1)));
+        let pubsub = PubSub::new(node.clone());
+        let clock = Clock::manual();
+        let totals = Arc::new(Totals::default());
+        let taps = vec![totals.clone() as Arc<dyn UpdateTap>];
+        let seams =
+            MarketSeams { members: node.clone(), peers: node, pubsub: pubsub.clone(), clock: clock.clone(), taps };
+        let market = Market::new(MarketConfig { shards: 1, ..MarketConfig::default() }, seams);
+        market.remember_trades(TradesConfig { remembered_min: min, remembered_max: max, ..TradesConfig::default() });
+        Self { market, pubsub, clock, totals }
+    }
+
+    /// Sends a batch. Returns the number of repetitions and the codes of the rejections.
+    async fn send(&self, records: impl IntoIterator<Item = Quote>) -> (u64, Vec<String>) {
+        let report = self.market.ingest(records.into_iter().collect()).await;
+        (report.duplicates, report.rejected.iter().map(|it| it.rejection.code().to_owned()).collect())
+    }
+
+    async fn ticker(&self) -> Value {
+        serde_json::from_slice(&self.market.latest(&symbol("A")).wait().await.unwrap().quote).unwrap()
+    }
+
+    async fn page(&self, since: Option<Since>, limit: usize) -> Value {
+        serde_json::from_slice(&self.market.trades(symbol("A"), since, limit).await.unwrap().to_json()).unwrap()
+    }
+
+    fn volume(&self) -> f64 {
+        *self.totals.volume.lock()
+    }
+}
+
+fn record(name: &str, id: u32, ts: Option<i64>, values: (u32, u32), set: impl FnOnce(&mut TradeTerms)) -> Quote {
+    let mut fields = QuoteFields::new(symbol(name));
+    fields.last = Some(values.0.to_string().parse().unwrap());
+    fields.last_size = Some(values.1.to_string().parse().unwrap());
+    fields.ts = ts;
+    let mut terms = TradeTerms::default();
+    set(&mut terms);
+    Quote::new_trade(fields, Some(id.to_string().into()), terms).unwrap()
+}
+
+/// A trade of size 1 whose id is also its time and its price.
+fn trade(id: u32) -> Quote {
+    record("A", id, Some(id.into()), (id, 1), |_| {})
+}
+
+fn correct(id: u32, ts: Option<i64>, values: (u32, u32)) -> Quote {
+    record("A", id, ts, values, |terms| terms.action = TradeAction::Correct)
+}
+
+fn cancel(id: u32) -> Quote {
+    record("A", id, None, (1, 1), |terms| terms.action = TradeAction::Cancel)
+}
+
+fn position(message: &Value, seq: u64) -> Option<Since> {
+    Since::new(message["epoch"].as_str().unwrap(), seq).ok()
+}
+
+fn ids(message: &Value) -> Vec<u32> {
+    message["trades"].as_array().unwrap().iter().map(|it| it["trade"].as_str().unwrap().parse().unwrap()).collect()
+}
+
+#[tokio::test]
+async fn trades_of_a_batch_change_the_ticker_once_and_leave_the_quote() {
+    let bench = Bench::new(10, 10);
+    let quote = quote_with("A", 7, |fields| (fields.ts, fields.id) = (Some(900), Some("2".into())));
+    assert_eq!(bench.send([quote, trade(2), trade(5), trade(3)]).await, (0, vec![]));
+    let mut ticker = bench.ticker().await;
+    ticker["epoch"].take();
+    let expected = json!({
+        "symbol": "A", "bid": "7", "last": "5", "last_size": "1", "last_ts": 5, "ts": 900, "epoch": null, "seq": 2
+    });
+    assert_eq!(ticker, expected);
+    let odd_lot = record("A", 8, Some(8), (8, 1), |terms| terms.effect = Some(TradeEffect::Volume));
+    bench.send([odd_lot, trade(4)]).await;
+    assert_eq!(bench.ticker().await["seq"], 2);
+    assert_eq!((bench.volume(), *bench.totals.updates.lock()), (5.0, 1));
+}
+
+#[tokio::test]
+async fn recorded_quote_after_the_first_trade_is_not_out_of_order() {
+    let bench = Bench::new(10, 10);
+    bench.send([trade(5)]).await;
+    let quote = |ts| quote_with("A", 7, |fields| fields.ts = Some(ts));
+    assert_eq!(bench.send([quote(4), quote(3)]).await, (0, vec!["out_of_order".to_owned()]));
+}
+
+#[tokio::test]
+async fn repeated_trade_counts_once_whether_it_is_remembered_or_not() {
+    let bench = Bench::new(2, 4);
+    bench.send((1..=6).map(trade)).await;
+    assert_eq!(bench.send((1..=6).map(trade)).await, (4, vec!["too_late".to_owned(); 2]));
+    bench.clock.advance(Duration::from_secs(61));
+    bench.market.sweep();
+    assert_eq!(bench.send((1..=7).map(trade)).await, (2, vec!["too_late".to_owned(); 4]));
+    assert_eq!(bench.volume(), 7.0);
+}
+
+#[tokio::test]
+async fn trade_with_a_time_far_ahead_keeps_no_others_out() {
+    let bench = Bench::new(1, 1);
+    let now = bench.clock.now().unix_us;
+    let at = |id, ts| record("A", id, Some(ts), (id, 1), |_| {});
+    let ahead = at(1, now + 3_600_000_000);
+    for trade in [ahead.clone(), at(2, now), at(3, now + 1)] {
+        assert_eq!(bench.send([trade]).await, (0, vec![]));
+    }
+    assert_eq!(bench.ticker().await["last"], "3");
+    assert_eq!(bench.send([ahead]).await.1, ["too_late"]);
+}
+
+#[tokio::test]
+async fn corrections_and_cancellations_are_exact_also_when_repeated() {
+    let bench = Bench::new(20, 20);
+    let changes = [correct(3, Some(10), (30, 5)), correct(3, Some(11), (31, 7)), correct(1, None, (9, 2)), cancel(1)];
+    let all: Vec<_> = (1..=3).map(trade).chain(changes).collect();
+    assert_eq!(bench.send(all.clone()).await, (0, vec![]));
+    assert_eq!(bench.send(all).await, (7, vec![]));
+    assert_eq!((bench.volume(), bench.totals.remembered.lock().join(" ")), (8.0, "2 31".to_owned()));
+    let ticker = bench.ticker().await;
+    assert_eq!((&ticker["last"], &ticker["last_ts"]), (&json!("31"), &json!(3)));
+    bench.send([cancel(3)]).await;
+    assert_eq!(bench.ticker().await["last"], "2");
+    let page = bench.page(None, 1).await;
+    assert_eq!(page["trades"], json!([{"trade": "3", "price": "31", "size": "7", "action": "cancel", "ts": 3}]));
+    assert_eq!(bench.send([correct(3, None, (4, 4)), cancel(99), cancel(2)]).await.1, ["unknown_trade"; 2]);
+    assert_eq!((bench.volume(), bench.ticker().await.get("last").cloned()), (0.0, None));
+}
+
+#[tokio::test]
+async fn correction_can_return_to_earlier_values() {
+    let bench = Bench::new(20, 20);
+    bench.send([trade(1), correct(1, None, (1, 5)), correct(1, None, (1, 9)), correct(1, None, (1, 5))]).await;
+    assert_eq!(bench.volume(), 5.0);
+}
+
+#[tokio::test]
+async fn repeated_trades_do_not_count_after_a_restart() {
+    let before = Bench::new(100, 100);
+    let with_newest_time = |id| record("A", id, Some(40), (id, 1), |_| {});
+    let all: Vec<_> = (1..40).map(trade).chain([40, 41].map(with_newest_time)).collect();
+    before.send(all.clone()).await;
+    let after = Bench::new(100, 100);
+    after.market.restore(before.market.all_values().encode().into_iter().filter_map(|saved| saved.value), false);
+    assert_eq!(after.send(all).await, (2, vec!["too_late".to_owned(); 39]));
+    assert_eq!(after.ticker().await["last_ts"], 40);
+    assert_eq!((after.send([with_newest_time(42)]).await, after.volume()), ((0, vec![]), 1.0));
+    assert_ne!(after.page(None, 1).await["epoch"], before.page(None, 1).await["epoch"]);
+}
+
+#[tokio::test]
+async fn limit_of_the_memory_takes_trades_from_the_busiest_symbol() {
+    let bench = Bench::new(1, 1);
+    bench.market.remember_trades(TradesConfig { bytes_max: 16 << 10, ..TradesConfig::default() });
+    let busy = || (1..=1_000).map(|id| record("B", id, Some(id.into()), (1, 1), |_| {}));
+    bench.send((1..=5).map(trade).chain(busy())).await;
+    assert_eq!(ids(&bench.page(None, 10).await), [1, 2, 3, 4, 5]);
+    let (remembered, refused) = bench.send(busy()).await;
+    assert!((50..110).contains(&remembered), "{remembered}");
+    assert_eq!((refused.len() as u64 + remembered, bench.volume()), (1_000, 1_005.0));
+}
+
+#[tokio::test]
+async fn page_counts_the_trades_that_are_forgotten() {
+    let bench = Bench::new(4, 4);
+    let empty = bench.page(None, 10).await;
+    bench.send((1..=6).map(trade)).await;
+    let newest = bench.page(None, 2).await;
+    assert_eq!((ids(&newest), &newest["recovered"]), (vec![5, 6], &json!(false)));
+    for (since, limit, expected, seq, n, recovered) in [
+        (position(&newest, 3), 2, vec![4, 5], 5, 2, true),
+        (position(&newest, 1), 9, vec![3, 4, 5, 6], 6, 5, false),
+        (position(&empty, 0), 9, vec![3, 4, 5, 6], 6, 6, false),
+        (position(&newest, 6), 9, vec![], 6, 0, true),
+        (position(&newest, 7), 1, vec![6], 6, 1, false),
+    ] {
+        let page = bench.page(since, limit).await;
+        assert_eq!(
+            (ids(&page), json!([page["seq"], page["n"], page["recovered"]])),
+            (expected, json!([seq, n, recovered]))
+        );
+    }
+}
+
+#[tokio::test]
+async fn slow_reader_gets_the_newest_trades_and_the_number_of_all() {
+    let bench = Bench::new(100, 100);
+    let topic = Topic::new("trades:A").unwrap();
+    let reading = async {
+        bench.send((1..=3).map(trade)).await;
+        let mut queue = ReaderQueue::new(&bench.pubsub, 4, None);
+        let subscription = queue.subscribe(&topic).unwrap();
+        let join = TradeJoin { symbol: symbol("A"), topic: topic.clone(), since: None, limit: 2 };
+        let joined = bench.market.join_trades(join).await.unwrap();
+        subscription.start(Some(joined.floor));
+        assert_eq!(ids(&serde_json::from_slice(&joined.reply).unwrap()), [2, 3]);
+        for first in (4..9_004).step_by(900) {
+            bench.send((first..first + 900).map(trade)).await;
+            tokio::task::yield_now().await;
+        }
+        let delivery = queue.next().await.unwrap().pop().unwrap();
+        let merged: Value =
+            serde_json::from_slice(delivery.message.merged_payload(delivery.n).unwrap().bytes()).unwrap();
+        let seq = u32::try_from(merged["seq"].as_u64().unwrap()).unwrap();
+        assert!(seq > 8_000, "{seq}");
+        assert_eq!((ids(&merged), &merged["n"]), ((seq - 999..=seq).collect(), &json!(seq - 3)));
+        drop(joined);
+        assert!(!bench.pubsub.wants(&super::internal_topic(&symbol("A"))));
+    };
+    tokio::select! {
+        biased;
+        () = bench.market.clone().run(CancellationToken::new()) => {}
+        () = reading => {}
+    }
+}

@@ -1,0 +1,197 @@
+//! Trades between nodes and in stores, as protobuf.
+
+use bytes::Bytes;
+use prost::Message as _;
+use smol_str::SmolStr;
+use tickwire_proto::mesh::v1 as pb;
+use tickwire_pubsub::wire::{WireError, stamp_from_wire, stamp_to_wire};
+
+use super::{Horizon, ReadOrder, TradePage, TradeQuery, TradeRecord, TradeRun};
+use crate::{
+    Quote, QuoteFields, Rejection, Since, TradeAction, TradeEffect, TradeSide, TradeTerms,
+    wire::{decimal_from_wire, decimal_to_wire, symbol_from_wire},
+};
+
+/// An older owner keeps the ids of trades with those of quotes. With this prefix, trade 7 is no repetition of quote 7.
+const ID_PREFIX: &str = "trade:";
+
+/// Numbers above this are invalid, so that further trades cannot overflow them.
+const SEQ_MAX: u64 = u64::MAX / 2;
+
+/// Adds what makes a forwarded record a trade.
+pub(crate) fn add_terms(quote: &mut pb::Quote, terms: TradeTerms) {
+    if !quote.id.is_empty() {
+        quote.id.insert_str(0, ID_PREFIX);
+    }
+    quote.has_pseq = false;
+    quote.action = action_to_wire(terms.action);
+    quote.side = side_to_wire(terms.side);
+    quote.effect = terms.effect.map_or(0, effect_to_wire);
+}
+
+/// Validates a forwarded trade. `names` are the fields `action`, `side` and `effect`.
+pub(crate) fn trade_from_wire(fields: QuoteFields, id: &str, names: [i32; 3]) -> Result<Quote, Rejection> {
+    let [action, side, effect] = names;
+    let unknown = || Rejection::invalid_trade("the owner does not know the action or the effect; upgrade all nodes");
+    let mut terms = TradeTerms::default();
+    terms.action = action_from_wire(action).ok_or_else(unknown)?;
+    terms.side = side_from_wire(side);
+    terms.effect = (effect != 0).then(|| effect_from_wire(effect).ok_or_else(unknown)).transpose()?;
+    Quote::new_trade(fields, id.strip_prefix(ID_PREFIX).map(SmolStr::new), terms)
+}
+
+fn action_to_wire(action: TradeAction) -> i32 {
+    i32::from(match action {
+        TradeAction::New => pb::TradeAction::New,
+        TradeAction::Correct => pb::TradeAction::Correct,
+        TradeAction::Cancel => pb::TradeAction::Cancel,
+    })
+}
+
+fn action_from_wire(action: i32) -> Option<TradeAction> {
+    [TradeAction::New, TradeAction::Correct, TradeAction::Cancel].into_iter().find(|it| action_to_wire(*it) == action)
+}
+
+fn side_to_wire(side: Option<TradeSide>) -> i32 {
+    i32::from(match side {
+        None => pb::TradeSide::Unspecified,
+        Some(TradeSide::Buy) => pb::TradeSide::Buy,
+        Some(TradeSide::Sell) => pb::TradeSide::Sell,
+    })
+}
+
+fn side_from_wire(side: i32) -> Option<TradeSide> {
+    [TradeSide::Buy, TradeSide::Sell].into_iter().find(|it| side_to_wire(Some(*it)) == side)
+}
+
+fn effect_to_wire(effect: TradeEffect) -> i32 {
+    i32::from(match effect {
+        TradeEffect::All => pb::TradeEffect::All,
+        TradeEffect::Volume => pb::TradeEffect::Volume,
+        TradeEffect::None => pb::TradeEffect::None,
+    })
+}
+
+fn effect_from_wire(effect: i32) -> Option<TradeEffect> {
+    [TradeEffect::All, TradeEffect::Volume, TradeEffect::None].into_iter().find(|it| effect_to_wire(*it) == effect)
+}
+
+fn record_to_wire(record: &TradeRecord) -> pb::Trade {
+    pb::Trade {
+        id: record.id.to_string(),
+        price: Some(decimal_to_wire(record.price)),
+        size: record.size.map(decimal_to_wire),
+        ts: record.ts,
+        accepted: record.accepted_us.wrapping_sub(record.ts),
+        action: action_to_wire(record.action),
+        side: side_to_wire(record.side),
+        effect: effect_to_wire(record.effect),
+        original: if record.action == TradeAction::New { 0 } else { record.original },
+        changed_ts: record.changed_ts,
+    }
+}
+
+fn record_from_wire(trade: pb::Trade, seq: u64) -> Option<TradeRecord> {
+    let action = action_from_wire(trade.action)?;
+    Some(TradeRecord {
+        id: trade.id.into(),
+        price: decimal_from_wire(&trade.price?)?,
+        size: match trade.size {
+            Some(size) => Some(decimal_from_wire(&size)?),
+            None => None,
+        },
+        ts: trade.ts,
+        accepted_us: trade.ts.wrapping_add(trade.accepted),
+        original: if action == TradeAction::New { seq } else { trade.original },
+        changed_ts: trade.changed_ts,
+        action,
+        side: side_from_wire(trade.side),
+        effect: effect_from_wire(trade.effect)?,
+    })
+}
+
+pub(crate) fn run_to_wire(run: &TradeRun) -> pb::Trades {
+    let (ahead_from, ahead_until) = run.horizon.ahead.unwrap_or_default();
+    pb::Trades {
+        last: Some(stamp_to_wire(run.last)),
+        epoch_start: run.epoch_start,
+        trades: run.records.iter().map(record_to_wire).collect(),
+        horizon: Some(pb::trades::Horizon { until: run.horizon.until, ahead_from, ahead_until }),
+    }
+}
+
+pub(crate) fn run_from_wire(run: pb::Trades) -> Result<TradeRun, WireError> {
+    let last = stamp_from_wire(&run.last.ok_or(WireError::Field("trades.last"))?)?;
+    let before = last.seq.checked_sub(run.trades.len() as u64).filter(|_| last.seq.max(run.epoch_start) <= SEQ_MAX);
+    let numbered = run.trades.into_iter().zip(before.ok_or(WireError::Field("trades.last"))? + 1..);
+    let records: Option<_> = numbered.map(|(trade, seq)| record_from_wire(trade, seq)).collect();
+    let pb::trades::Horizon { until, ahead_from, ahead_until } = run.horizon.unwrap_or_default();
+    Ok(TradeRun {
+        last,
+        epoch_start: run.epoch_start,
+        records: records.ok_or(WireError::Field("trades.trades"))?,
+        horizon: Horizon { until, ahead: Some((ahead_from, ahead_until)).filter(|ahead| *ahead != (0, 0)) },
+    })
+}
+
+/// The payload of a message on the internal topic of a symbol.
+pub(crate) fn encode_run(run: &TradeRun) -> Bytes {
+    run_to_wire(run).encode_to_vec().into()
+}
+
+pub(crate) fn decode_run(bytes: Bytes) -> Result<TradeRun, WireError> {
+    run_from_wire(pb::Trades::decode(bytes)?)
+}
+
+pub(crate) fn encode_queries(queries: &[TradeQuery]) -> Bytes {
+    let query = |query: &TradeQuery| pb::trades_request::Query {
+        symbol: Bytes::copy_from_slice(query.symbol.as_str().as_bytes()),
+        since_epoch: query.since.as_ref().map(|since| since.epoch().to_owned()).unwrap_or_default(),
+        since_seq: query.since.as_ref().map_or(0, Since::seq),
+        limit: u32::try_from(query.limit).unwrap_or(u32::MAX),
+        resume_limit: u32::try_from(query.resume_limit).unwrap_or(u32::MAX),
+        is_oldest_first: query.order != ReadOrder::Newest,
+        is_following: query.order == ReadOrder::Following,
+    };
+    let request = pb::TradesRequest { queries: queries.iter().map(query).collect() };
+    pb::Request { body: Some(pb::request::Body::Trades(request)) }.encode_to_vec().into()
+}
+
+pub(crate) fn queries_from_wire(request: pb::TradesRequest) -> Result<Vec<TradeQuery>, WireError> {
+    let query = |query: pb::trades_request::Query| {
+        let since = (!query.since_epoch.is_empty()).then(|| Since::new(&query.since_epoch, query.since_seq));
+        Ok(TradeQuery {
+            symbol: symbol_from_wire(&query.symbol).map_err(|_| WireError::Field("trades.symbol"))?,
+            since: since.transpose().map_err(|_| WireError::Field("trades.since_epoch"))?,
+            limit: query.limit as usize,
+            resume_limit: query.resume_limit as usize,
+            order: match (query.is_following, query.is_oldest_first) {
+                (true, _) => ReadOrder::Following,
+                (false, true) => ReadOrder::Oldest,
+                (false, false) => ReadOrder::Newest,
+            },
+        })
+    };
+    request.queries.into_iter().map(query).collect()
+}
+
+/// `None` stands for a symbol that this node does not own.
+pub(crate) fn encode_pages(pages: &[Option<TradePage>]) -> Bytes {
+    let answer = |page: &Option<TradePage>| pb::trades_response::Answer {
+        trades: page.as_ref().map(|page| run_to_wire(&page.run)),
+        after: page.as_ref().and_then(|page| page.after),
+    };
+    let response = pb::TradesResponse { answers: pages.iter().map(answer).collect() };
+    pb::Response { body: Some(pb::response::Body::Trades(response)) }.encode_to_vec().into()
+}
+
+pub(crate) fn decode_pages(bytes: Bytes) -> Result<Vec<Option<TradePage>>, WireError> {
+    let Some(pb::response::Body::Trades(response)) = pb::Response::decode(bytes)?.body else {
+        return Err(WireError::Field("response.trades"));
+    };
+    let page = |pb::trades_response::Answer { trades, after }| match trades.map(run_from_wire).transpose()? {
+        Some(run) if after > Some(run.before()) => Err(WireError::Field("trades.after")),
+        run => Ok(run.map(|run| TradePage { run, after })),
+    };
+    response.answers.into_iter().map(page).collect()
+}
