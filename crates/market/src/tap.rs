@@ -129,6 +129,11 @@ pub trait UpdateTap: Send + Sync + Debug {
         false
     }
 
+    /// The new owner of a symbol knows no trades, and would ignore state about them. Returns whether the tap keeps its state for a later owner.
+    fn withhold_state(&self, _symbol: &Symbol) -> bool {
+        false
+    }
+
     /// Removes the state of a symbol that another node owns now, and returns it encoded.
     fn remove_state(&self, _symbol: &Symbol) -> Option<Bytes> {
         None

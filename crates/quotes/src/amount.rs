@@ -99,7 +99,7 @@ impl Amount {
         }
     }
 
-    /// Reads what [`write_varint`](Self::write_varint) has written, and moves `bytes` behind it. `None` if that is not an amount.
+    /// Reads the output of [`write_varint`](Self::write_varint), and removes it from `bytes`. `None` if it is not an amount.
     pub fn read_varint(bytes: &mut &[u8], zeros: u8, scale: u8) -> Option<Self> {
         let (varint, rest) = bytes.split_at(bytes.iter().position(|byte| *byte < 128)? + 1);
         *bytes = rest;

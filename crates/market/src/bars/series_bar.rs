@@ -1,4 +1,4 @@
-//! What differs between bars of the mid price and bars of trades. All other code is the same for both.
+//! The differences between bars of the mid price and bars of trades. All other code is the same for both.
 
 use std::{fmt::Debug, str::FromStr};
 
@@ -68,7 +68,7 @@ impl From<Bar> for AnyBar {
 pub trait SeriesBar: Copy + Debug + Eq + Send + Sync + 'static {
     /// The price of the series.
     const PRICE: BarPrice;
-    /// What the bar has beside its prices.
+    /// The other fields of the bar.
     type Totals: Copy + Debug + Eq + Send + Sync;
     /// An entry in the queue of a worker.
     type Input: Debug + Send;

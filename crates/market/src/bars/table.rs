@@ -70,7 +70,7 @@ impl<B: SeriesBar> SymbolTable<B> {
         self.entries.get(symbol).map(|entry| &entry.bars.saving)
     }
 
-    /// Adds to the open second if that is the one of `ts`, and else to the bars. `None` if the symbol is not in the table.
+    /// Adds to the open second if `ts` lies in it, and else to the bars. `None` if the symbol is not in the table.
     #[inline]
     fn apply_with(
         &mut self,

@@ -4,7 +4,7 @@ use super::{Bar, SeriesBar, TradeTotals};
 
 /// Unites two versions of a bar, or two parts of it.
 ///
-/// Parts with quotes may have some of them in common, so the count is that of the larger one. Parts with trades are added up if they were accepted at
+/// Parts with quotes may have some of them in common, so the larger count applies. Parts with trades are added up if they were accepted at
 /// different times.
 pub(super) fn unite<B: SeriesBar>(one: &B, other: &B) -> B {
     if is_earlier_part(one, other) {
@@ -22,7 +22,7 @@ pub(super) fn unite<B: SeriesBar>(one: &B, other: &B) -> B {
     }
 }
 
-/// Puts bars in order, and unites those of the same time.
+/// Puts bars in order, and unites bars with the same start.
 pub(super) fn unite_same<B: SeriesBar>(bars: &mut Vec<B>) {
     bars.sort_by_key(B::start);
     bars.dedup_by(|next, bar| {
@@ -44,7 +44,7 @@ pub(super) fn unite_saved<B: SeriesBar>(saved: &B, own: &B) -> B {
     united.with_bar(Bar { open: saved.bar().open, close: own.bar().close, ..*united.bar() })
 }
 
-/// Whether all trades of one bar were accepted before those of another.
+/// Whether the last trade of one bar was accepted before the first trade of another.
 pub(super) fn is_earlier_part<B: SeriesBar>(one: &B, other: &B) -> bool {
     one.totals().zip(other.totals()).is_some_and(|(one, other)| one.accepted.is_before(other.accepted))
 }
@@ -55,7 +55,7 @@ pub(super) fn has_trades_of<B: SeriesBar>(own: &B, earlier: &B) -> bool {
     periods.is_some_and(|(own, earlier)| !own.is_known() || own.first == earlier.first)
 }
 
-/// The newer version of a bar of trades. Its prices stay, because those of the older one can have been corrected.
+/// The newer version of a bar of trades. Its prices stay, because a correction can have replaced the older ones.
 fn newer_version<B: SeriesBar>(older: TradeTotals, bar: B, mut newer: TradeTotals, is_same: bool) -> B {
     // Rows have the period of their newest bar only.
     if is_same && !newer.accepted.is_known() {

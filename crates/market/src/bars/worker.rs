@@ -26,7 +26,7 @@ use super::queue::{Queue, Received};
 use super::saved::SavedSymbolBars;
 use super::symbol::PerInterval;
 use super::wire::{decode_symbol, encode_symbol};
-use super::{Bar, BarPrices, Interval, Revised, SeriesBar, TradeBar};
+use super::{Bar, BarPrice, BarPrices, Interval, Revised, SeriesBar, TradeBar};
 
 /// The number of threads and the limits for bars.
 #[derive(Debug, Clone)]
@@ -360,6 +360,11 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
 
     fn state_name(&self) -> Option<&'static str> {
         Some(B::PRICE.state_name())
+    }
+
+    fn withhold_state(&self, symbol: &Symbol) -> bool {
+        // The trades that the older node accepts will be missing.
+        B::PRICE == BarPrice::Trade && self.lanes[self.lane_of(symbol)].builder.lock().mark_gap_of(symbol)
     }
 
     fn remove_state(&self, symbol: &Symbol) -> Option<Bytes> {

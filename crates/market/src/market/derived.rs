@@ -31,6 +31,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before state is sent again whose owner had no link or did not confirm it.
 const RESEND_INTERVAL: Duration = Duration::from_millis(200);
 
+/// How often a node looks whether the symbols of withheld state have a newer owner.
+const WITHHELD_INTERVAL: Duration = Duration::from_millis(500);
+
 /// How long a node that shuts down waits until its derived state is sent.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -47,6 +50,8 @@ struct State {
     offered: BTreeSet<Symbol>,
     /// Symbols that were handed over.
     symbols: Vec<Symbol>,
+    /// Symbols with state that their owner does not know, because it runs an earlier version. The state stays here until the next owner.
+    withheld: BTreeSet<Symbol>,
     is_sending: bool,
 }
 
@@ -155,7 +160,7 @@ impl Market {
         }
         let transfer = &self.0.peer_state.derived_transfer;
         loop {
-            transfer.changed.notified().await;
+            self.transfer_due().await;
             let symbols = {
                 let mut state = transfer.state.lock();
                 state.is_sending = !state.symbols.is_empty();
@@ -189,6 +194,27 @@ impl Market {
         }
     }
 
+    /// Resolves when there may be state to send.
+    async fn transfer_due(&self) {
+        let transfer = &self.0.peer_state.derived_transfer;
+        while !transfer.state.lock().withheld.is_empty() {
+            // Shards are locked before this state, so it is not locked while the owners are read.
+            let withheld = std::mem::take(&mut transfer.state.lock().withheld);
+            let has_older_owner = |symbol: &Symbol| {
+                self.owner_elsewhere(symbol).is_some_and(|owner| !self.0.publisher.peers.knows_trades(&owner))
+            };
+            let (withheld, due): (BTreeSet<_>, BTreeSet<_>) = withheld.into_iter().partition(has_older_owner);
+            transfer.state.lock().withheld = withheld;
+            if !due.is_empty() {
+                self.transfer_derived(due.into_iter());
+            }
+            if tokio::time::timeout(WITHHELD_INTERVAL, transfer.changed.notified()).await.is_ok() {
+                return;
+            }
+        }
+        transfer.changed.notified().await;
+    }
+
     /// Sends one message at a time, so that derived state never fills the queue of the link. Returns the symbols to try again.
     async fn send_derived(&self, to: &NodeId, symbols: &[Symbol]) -> Vec<Symbol> {
         let mut symbols = symbols.iter().peekable();
@@ -199,7 +225,7 @@ impl Market {
                 && let Some(symbol) = symbols.next()
             {
                 let known = states.len();
-                states.extend(self.remove_states(symbol));
+                states.extend(self.remove_states(symbol, to));
                 bytes += states[known..].iter().map(|derived| derived.state.len()).sum::<usize>();
                 if states.len() > known {
                     sent.push(symbol);
@@ -220,13 +246,18 @@ impl Market {
         symbols.cloned().collect()
     }
 
-    fn remove_states(&self, symbol: &Symbol) -> impl Iterator<Item = DerivedState> {
+    fn remove_states(&self, symbol: &Symbol, to: &NodeId) -> impl Iterator<Item = DerivedState> {
         // A handover begins under the shard's lock, so both facts belong to one moment.
         let shard = self.shard(symbol).lock();
         let has_moved = matches!(shard.owner(symbol), Owner::Other(_))
             && !self.0.peer_state.derived_transfer.state.lock().offered.contains(symbol);
         drop(shard);
-        self.stateful_taps().filter(move |_| has_moved).filter_map(|(name, tap)| {
+        let knows_trades = self.0.publisher.peers.knows_trades(to);
+        self.stateful_taps().filter(move |_| has_moved).filter_map(move |(name, tap)| {
+            if !knows_trades && tap.withhold_state(symbol) {
+                self.0.peer_state.derived_transfer.state.lock().withheld.insert(symbol.clone());
+                return None;
+            }
             let state = tap.remove_state(symbol)?;
             Some(DerivedState { symbol: symbol.clone(), tap: name.into(), state })
         })

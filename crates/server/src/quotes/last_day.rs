@@ -18,7 +18,7 @@ impl LastDay {
         self.mid.is_none() && self.traded.is_none()
     }
 
-    /// The prices by which a symbol is ranked: those of its trades if there are any.
+    /// The prices by which a symbol is ranked. Trades have priority over the mid price.
     pub(crate) fn ranked(&self) -> Option<Statistics> {
         let priced = self.traded.as_ref().filter(|traded| traded.bar.count > 0);
         priced.map(|traded| Statistics::from(&traded.bar)).or(self.mid)

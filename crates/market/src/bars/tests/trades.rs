@@ -163,7 +163,7 @@ fn restored_builder(bounds: Bounds) -> BarBuilder<TradeBar> {
     builder
 }
 
-/// What a bar says about its trades.
+/// The values of a bar that its trades determine.
 #[derive(Debug, PartialEq, Eq)]
 struct Figures {
     start: i64,
