@@ -169,6 +169,7 @@ test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.pac
 	@tests/install-prometheus "$(TARGET)/tools"
 	@tests/install-databases "$(TARGET)/tools"
 	@tests/install-clients "$(CLIENT_TOOLS)"
+	@deploy/install-python "$(TARGET)/tools/duckdb" duckdb==2.0.1
 	@tests/unpack-package "$(TARGET)/tools" nats-server nats-server
 
 .PHONY: dashboards

@@ -30,5 +30,6 @@ mod symbols;
 mod template;
 mod tidy;
 mod traces;
+mod trade_bars;
 mod udf_history;
 mod wire;

@@ -38,7 +38,7 @@ fn shown(bar: &Value) -> (i64, String) {
 }
 
 /// Reads events until one of this name arrives that fulfils a condition.
-async fn event(socket: &mut Socket, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
+pub(crate) async fn event(socket: &mut Socket, name: &str, holds: impl Fn(&Value) -> bool) -> Value {
     loop {
         let message = socket.next().await;
         if message[3] == name && holds(&message[4]) {

@@ -23,3 +23,4 @@ mod tls;
 mod tokens;
 mod udf;
 mod upgrades;
+mod volume;

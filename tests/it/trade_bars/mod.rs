@@ -1,0 +1,195 @@
+//! Bars of trades in clusters of real processes: drains, crashes, restarts and released versions.
+
+mod recorded;
+
+use std::{path::Path, time::SystemTime};
+
+use serde_json::{Value, json};
+use tickwire_tests::{
+    PUBLISH_KEY, binary,
+    cluster::{Cluster, Node, Plan},
+    eventually, eventually_or,
+    versions::named,
+};
+
+const MINUTE_US: i64 = 60_000_000;
+
+/// Enough symbols to have owners on all nodes.
+const SYMBOLS: usize = 12;
+
+/// Nodes that keep their symbols, each with its own store in a folder.
+fn plan_with_stores(nodes: usize, folder: &Path) -> Plan {
+    let store = |index: usize| vec![format!("store.path={}", folder.join(index.to_string()).display())];
+    let plan = Plan { sets_of_each: (0..nodes).map(store).collect(), ..Plan::new(nodes) };
+    plan.with(&["store.kind=embedded", "market.attract_max=0", "drain.delay=0s", "drain.spread=0s"])
+}
+
+/// Sends lines of NDJSON until no rejection is worth another attempt. Returns the last report.
+async fn publish(node: &Node, lines: &str) -> Value {
+    eventually("the trades are accepted or refused", async || {
+        let request = reqwest::Client::new().post(node.url("/v1/quotes")).bearer_auth(PUBLISH_KEY);
+        let request = request.header("content-type", "application/x-ndjson").body(lines.to_owned());
+        let report: Value = request.send().await.ok()?.json().await.ok()?;
+        let is_final = report["rejected"].as_array()?.iter().all(|rejection| rejection["retryable"] == false);
+        is_final.then_some(report)
+    })
+    .await
+}
+
+/// The start of a minute that is less than a day ago. The next ten minutes are in the same day.
+fn first_minute() -> i64 {
+    let now = i64::try_from(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_micros()).unwrap();
+    (now / (60 * MINUTE_US) - 1) * 60 * MINUTE_US
+}
+
+/// Sends this trade for each symbol.
+async fn trade(node: &Node, mut trade: Value) {
+    let line = |index| {
+        trade["symbol"] = json!(format!("S{index}"));
+        format!("{trade}\n")
+    };
+    let report = publish(node, &(0..SYMBOLS).map(line).collect::<String>()).await;
+    assert_eq!(report["rejected_total"], 0, "{report}");
+}
+
+/// The bars of trades of a symbol. Empty if there are none.
+async fn bars(node: &Node, symbol: &str, interval: &str) -> Vec<Value> {
+    let answer = node.get(&format!("/v1/bars/{symbol}?price=trade&interval={interval}&limit=10000")).await;
+    answer.and_then(|answer| answer["bars"].as_array().cloned()).unwrap_or_default()
+}
+
+/// Waits until each symbol has these bars, written as high, volume and turnover.
+async fn expect_bars(node: &Node, interval: &str, expected: &[&str]) {
+    let shown = |bar: &Value| ["high", "volume", "turnover"].map(|name| bar[name].as_str().unwrap()).join(" ");
+    for index in 0..SYMBOLS {
+        let mut seen = Vec::new();
+        eventually_or(async || {
+            seen = bars(node, &format!("S{index}"), interval).await.iter().map(shown).collect();
+            seen == expected
+        })
+        .await;
+        assert_eq!(seen, expected, "S{index} {interval} at {}", node.name);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn minutes_add_up_to_their_day_through_restarts_and_corrections() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(plan_with_stores(3, folder.path())).await;
+    let minute = first_minute();
+    trade(&cluster.nodes[0], json!({"trade": 1, "last": "2", "last_size": "1", "ts": minute})).await;
+    expect_bars(&cluster.nodes[0], "1d", &["2 1 2"]).await;
+    for node in &mut cluster.nodes {
+        node.drain().await;
+    }
+    cluster.start_all_again().await;
+    trade(&cluster.nodes[0], json!({"trade": 2, "last": "9", "last_size": "20", "ts": minute + 1})).await;
+    trade(&cluster.nodes[0], json!({"trade": 3, "last": "3", "last_size": "300", "ts": minute + 5 * MINUTE_US})).await;
+    let changes = [
+        json!({"trade": 4, "last": "8", "last_size": "4000", "ts": minute + 2 * MINUTE_US}),
+        json!({"trade": 2, "action": "cancel"}),
+        json!({"trade": 4, "action": "correct", "last": "4", "last_size": "0.5"}),
+    ];
+    // Each node comes back with saved versions of bars that have changed since.
+    for (index, change) in changes.into_iter().enumerate() {
+        cluster.nodes[index].drain().await;
+        trade(&cluster.nodes[(index + 1) % 3], change).await;
+        cluster.start_again(index).await;
+        cluster.agree().await;
+    }
+    expect_bars(&cluster.nodes[0], "1m", &["2 1 2", "4 0.5 2.0", "3 300 900"]).await;
+    expect_bars(&cluster.nodes[1], "1d", &["4 301.5 904.0"]).await;
+    cluster.assert_no_errors();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn volume_that_a_crash_has_lost_shows_as_a_gap() {
+    let mut cluster = Cluster::start(Plan::new(3).with(&["market.attract_max=0"])).await;
+    let minute = first_minute();
+    trade(&cluster.nodes[0], json!({"trade": 1, "last": "2", "last_size": "1", "ts": minute})).await;
+    expect_bars(&cluster.nodes[0], "1m", &["2 1 2"]).await;
+    let owner = busiest_owner(&cluster).await;
+    cluster.nodes[owner].kill().await;
+    cluster.agree().await;
+    let node = &cluster.nodes[(owner + 1) % 3];
+    trade(node, json!({"trade": 2, "last": "2", "last_size": "20", "ts": minute + 1})).await;
+    let mut lost = 0;
+    for index in 0..SYMBOLS {
+        let has_second_trade =
+            async || bars(node, &format!("S{index}"), "1m").await.pop().filter(|bar| bar["volume"] != "1");
+        let bar = eventually("the second trade is in its bar", has_second_trade).await;
+        assert_eq!(bar["volume"], if bar["gap"] == true { "20" } else { "21" }, "{bar}");
+        lost += usize::from(bar["gap"] == true);
+    }
+    assert!(lost > 0);
+}
+
+/// The index of the node that has built bars from the most trades.
+async fn busiest_owner(cluster: &Cluster) -> usize {
+    let mut trades = Vec::new();
+    for node in &cluster.nodes {
+        trades.push(node.metric("tickwire_bars_updates_total", "").await);
+    }
+    (0..trades.len()).max_by(|one, other| trades[*one].total_cmp(&trades[*other])).unwrap()
+}
+
+#[tokio::test]
+#[ignore = "needs version 0.3.0"]
+async fn store_keeps_its_volumes_while_the_last_release_runs_on_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(plan_with_stores(1, folder.path())).await;
+    let minute = first_minute();
+    for (id, size) in [(0, "0.1"), (1, "20")] {
+        let ts = minute + id * MINUTE_US;
+        trade(&cluster.nodes[0], json!({"trade": id, "last": "2", "last_size": size, "ts": ts})).await;
+    }
+    expect_bars(&cluster.nodes[0], "1m", &["2 0.1 0.2", "2 20 40"]).await;
+    cluster.nodes[0].drain().await;
+
+    cluster.nodes[0].program = named("0.3.0").program;
+    cluster.start_again(0).await;
+    trade(&cluster.nodes[0], json!({"bid": "7", "ask": "7", "ts": minute + MINUTE_US + 1})).await;
+    eventually("the release has bars of its own", async || cluster.nodes[0].get("/v1/bars/S0").await).await;
+    cluster.nodes[0].drain().await;
+
+    cluster.nodes[0].program = binary();
+    cluster.start_again(0).await;
+    let node = &cluster.nodes[0];
+    expect_bars(node, "1m", &["2 0.1 0.2", "2 20 40"]).await;
+    trade(node, json!({"trade": 2, "last": "3", "last_size": "300", "ts": minute + MINUTE_US + 2})).await;
+    expect_bars(node, "1m", &["2 0.1 0.2", "3 320 940"]).await;
+    expect_bars(node, "1d", &["3 320.1 940.2"]).await;
+    assert_eq!(node.metric("tickwire_store_unreadable_total", "").await, 0.0);
+    cluster.assert_no_errors();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs version 0.3.0"]
+async fn last_release_takes_no_bars_of_trades_for_those_of_the_mid_price() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(plan_with_stores(2, folder.path())).await;
+    let minute = first_minute();
+    cluster.nodes[1].drain().await;
+    trade(&cluster.nodes[0], json!({"bid": "7", "ask": "7", "ts": minute})).await;
+    trade(&cluster.nodes[0], json!({"trade": 1, "last": "2", "last_size": "5", "ts": minute + 1})).await;
+    expect_bars(&cluster.nodes[0], "1m", &["2 5 10"]).await;
+
+    // The release takes over some symbols.
+    cluster.nodes[1].program = named("0.3.0").program;
+    cluster.start_again(1).await;
+    cluster.agree().await;
+    for index in 0..SYMBOLS {
+        for node in &cluster.nodes {
+            let read = async || node.get(&format!("/v1/bars/S{index}")).await.filter(|it| it["bars"][0].is_object());
+            let mid = eventually("the bars of the mid price have moved", read).await;
+            assert_eq!((&mid["bars"][0]["low"], &mid["bars"][0]["count"]), (&json!("7"), &json!(1)), "{mid}");
+        }
+        let trades = bars(&cluster.nodes[0], &format!("S{index}"), "1m").await;
+        assert!(trades.iter().all(|bar| bar["high"] == "2" && bar["volume"] == "5"), "{trades:?}");
+    }
+
+    // The volumes come back with their symbols.
+    cluster.nodes[1].drain().await;
+    expect_bars(&cluster.nodes[0], "1d", &["2 5 10"]).await;
+    cluster.assert_no_errors();
+}
