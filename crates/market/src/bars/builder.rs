@@ -7,7 +7,7 @@ use crate::{Decimal, Symbol, calendar::Calendar};
 use super::{
     Bar, BarPrices, DayRange, Interval, Revised, SeriesBar, TradeBar, metrics as names,
     saved::{Budget, SavedSymbolBars, UnsavedBars},
-    symbol::{PerInterval, SymbolBars, SymbolHours},
+    symbol::{PerInterval, SymbolBars, SymbolHours, Waiting},
     table::SymbolTable,
     trade_input::{BarTrade, RememberedPrices},
 };
@@ -262,6 +262,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         }
         bars.series().iter_mut().zip(saved.bars).for_each(|(series, saved)| series.restore(saved));
         bars.note_revision(i64::MIN);
+        bars.apply_waiting(Waiting::default());
     }
 
     /// Records that the saved bars of all symbols are here. From now on, bars can be saved.

@@ -33,6 +33,8 @@ pub(super) struct BarTrade {
     pub(super) accepted_us: i64,
     pub(super) sets_prices: bool,
     pub(super) role: TradeRole,
+    /// The restored bars have this change already. It only waits in case the previous owner still sends its bars.
+    pub(super) is_in_restored: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +60,15 @@ impl BarTrade {
     fn new(trade: TapTrade, role: TradeRole, accepted_us: i64) -> Option<Self> {
         let TapTrade { ts, price, size, effect } = trade;
         let sets_prices = effect == TradeEffect::All;
-        (effect != TradeEffect::None).then_some(Self { ts, price, size, accepted_us, sets_prices, role })
+        (effect != TradeEffect::None).then_some(Self {
+            ts,
+            price,
+            size,
+            accepted_us,
+            sets_prices,
+            role,
+            is_in_restored: false,
+        })
     }
 
     #[inline]

@@ -100,5 +100,6 @@ pub(super) fn waiting_from_wire(trade: &pb::WaitingTrade) -> Option<BarTrade> {
         accepted_us: trade.accepted,
         sets_prices: trade.sets_prices,
         role: if trade.is_removed { TradeRole::Removed } else { TradeRole::New },
+        is_in_restored: false,
     })
 }

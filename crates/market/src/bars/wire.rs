@@ -101,7 +101,7 @@ fn read_series_twice<B: SeriesBar>(bytes: &Bytes) -> Vec<(String, String)> {
 
 /// Encodes all bars of a symbol for its next owner.
 pub(super) fn encode_symbol<B: SeriesBar>(bars: &mut SymbolBars<B>) -> Bytes {
-    let waiting = bars.waiting.trades.iter().map(waiting_to_wire).collect();
+    let waiting = bars.waiting.trades.iter().filter(|trade| !trade.is_in_restored).map(waiting_to_wire).collect();
     let mut message = pb::SymbolBars { waiting, ..Default::default() };
     for (interval, series) in Interval::ALL.into_iter().zip(bars.series()) {
         let parts = series.parts();

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use super::Series;
 use crate::bars::{
-    Bar, SeriesBar,
+    AcceptedPeriod, Bar, SeriesBar,
     timed::TimedBar,
     trade_input::{BarTrade, TradeRole},
 };
@@ -53,6 +53,28 @@ impl<B: SeriesBar> Series<B> {
             timed.bar = Bar { open: close, high: close, low: close, close, ..timed.bar };
         }
         Some(timed)
+    }
+
+    /// The restored bar at `start` with or without a trade. `None` if the restored bars do not reach that far, or cannot have the trade.
+    pub(in crate::bars) fn changed_restored(&self, start: i64, trade: &BarTrade) -> Option<B> {
+        let known = self.restored.get::<B>(self.restored.before(start))?;
+        let known = Some(known).filter(|bar| bar.start() == start);
+        let mut timed = match (trade.role, known.map(TimedBar::untimed)) {
+            (TradeRole::Removed, known) => known?.without(trade)?,
+            (_, Some(known)) => known.with_late(trade),
+            (_, None) => TimedBar::of_trade(start, trade, None),
+        };
+        timed.bar.revision = timed.bar.revision.saturating_add((trade.role != TradeRole::Replacement).into());
+        // The bar stays an earlier part than the bars of this node.
+        let accepted = known.and_then(B::totals).map_or(AcceptedPeriod::UNKNOWN, |totals| totals.accepted);
+        B::trade_totals(&mut timed.totals)?.accepted = accepted;
+        Some(timed.whole())
+    }
+
+    /// Like [`put`](Self::put), for a restored bar.
+    pub(in crate::bars) fn put_restored(&mut self, bar: B, row: i64) {
+        self.overflow.keep_from(row);
+        self.restored.put(bar);
     }
 
     /// Replaces a bar or inserts it. `row` is the start of its row in the store.

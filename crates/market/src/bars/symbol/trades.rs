@@ -69,15 +69,33 @@ impl<B: SeriesBar> SymbolBars<B> {
                 .for_each(|(index, timed)| self.put(index, timed.filter(|_| changing[index])));
             return Applied::Added;
         }
-        if !is_complete && self.lacks_history() && self.waiting.trades.len() < WAITING_TRADES_MAX {
-            self.waiting.trades.push(*trade);
-            return Applied::Added;
+        if !is_complete && self.lacks_history() {
+            let is_in_restored = trade.is_in_restored || self.change_restored(starts, changing, trade);
+            let has_room = self.waiting.trades.len() < WAITING_TRADES_MAX;
+            self.waiting.trades.extend(has_room.then_some(BarTrade { is_in_restored, ..*trade }));
+            if has_room || is_in_restored {
+                return Applied::Added;
+            }
         }
         for index in (0..starts.len()).filter(|index| changing[*index]) {
             let known = self.series[index].timed_at(starts[index]);
             self.put(index, known.map(TimedBar::with_lost_change));
         }
         Applied::Late
+    }
+
+    /// Changes a trade from before a restart or a crash, whose bars are from a store. Returns whether they could take the change.
+    fn change_restored(&mut self, starts: PerInterval<i64>, changing: PerInterval<bool>, trade: &BarTrade) -> bool {
+        let indexes = (0..starts.len()).filter(|index| changing[*index]);
+        let changed = indexes.map(|index| Some((index, self.series[index].changed_restored(starts[index], trade)?)));
+        let Some(changed) = changed.collect::<Option<Vec<_>>>().filter(|_| changing[Interval::Minute.index()]) else {
+            return false;
+        };
+        for (index, bar) in changed {
+            self.series[index].put_restored(bar, row_start(Interval::ALL[index], starts[index]));
+            self.saving.revised(index, starts[index]);
+        }
+        true
     }
 
     /// Builds the prices of changed bars again. A bar needs all its trades for this, or shorter bars that have them all.
@@ -122,7 +140,7 @@ impl<B: SeriesBar> SymbolBars<B> {
     }
 
     /// Applies the changes that have waited for earlier bars, after these have arrived.
-    pub(super) fn apply_waiting(&mut self, earlier: Waiting) {
+    pub(in crate::bars) fn apply_waiting(&mut self, earlier: Waiting) {
         let Some(newest) = self.series[Interval::Day.index()].newest_first().next().and_then(B::totals) else {
             return self.waiting.trades.extend(earlier.trades);
         };

@@ -292,6 +292,33 @@ fn saved_version_of_a_continued_bar_does_not_count_twice() {
 }
 
 #[test]
+fn change_of_a_trade_from_before_a_restart_counts_once() {
+    let volumes = |figures: Vec<Figures>| figures.iter().map(|it| (it.start, it.volume, it.trades)).collect::<Vec<_>>();
+    for is_loaded_first in [true, false] {
+        let mut owner = Owner::new(BOUNDS);
+        [(0, "1"), (MINUTE, "20"), (MINUTE + 1, "300")]
+            .into_iter()
+            .for_each(|(ts, size)| owner.add(trade(ts, "2", size)));
+        owner.save(true);
+        owner.hand_over();
+        if is_loaded_first {
+            owner.load();
+        }
+        owner.replace(2, Some(trade(MINUTE + 1, "2", "0.5")));
+        owner.replace(1, None);
+        for _ in 0..2 {
+            owner.load();
+            let state = owner.hand_over();
+            owner.receive(state);
+            for interval in Interval::ALL {
+                assert_eq!(volumes(figures(&owner.history(interval))), volumes(owner.expected(interval)), "{interval}");
+            }
+            owner.restart();
+        }
+    }
+}
+
+#[test]
 fn lost_bars_of_the_last_owner_show_as_a_gap() {
     let mut owner = Owner::new(BOUNDS);
     owner.add(trade(0, "2", "5"));
