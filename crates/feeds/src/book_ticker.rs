@@ -21,8 +21,6 @@ pub(super) enum MessageError {
     Json(#[from] serde_json::Error),
     #[error("not a trade message: {0}")]
     Trade(serde_json::Error),
-    #[error("the trade has no id: expected a whole number in t, or in a for aggTrade")]
-    NoTradeId,
     #[error("{field} is {seen:?}: {source}")]
     Number { field: &'static str, seen: String, source: DecimalError },
 }

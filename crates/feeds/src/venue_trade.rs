@@ -27,7 +27,7 @@ pub(super) struct VenueTrade<'a> {
     pub(super) stream: TradeStream,
     /// The time of the trade in nanoseconds since the Unix epoch.
     pub(super) venue_ns: Option<i64>,
-    pub(super) id: SmolStr,
+    pub(super) id: Option<SmolStr>,
     price: Option<Decimal>,
     size: Option<Decimal>,
     terms: TradeTerms,
@@ -40,7 +40,7 @@ impl VenueTrade<'_> {
 
     /// Validates the trade. `fields` has its symbol and its time.
     pub(super) fn record(self, fields: QuoteFields) -> Result<Quote, Rejection> {
-        Quote::new_trade(QuoteFields { last: self.price, last_size: self.size, ..fields }, Some(self.id), self.terms)
+        Quote::new_trade(QuoteFields { last: self.price, last_size: self.size, ..fields }, self.id, self.terms)
     }
 }
 
@@ -106,7 +106,7 @@ pub(super) fn parse(message: &[u8]) -> Result<Option<VenueTrade<'_>>, MessageErr
         instrument: data.s,
         stream,
         venue_ns: data.trade_time.or(data.event_time).and_then(whole).and_then(unix_ns),
-        id: id.and_then(whole).ok_or(MessageError::NoTradeId)?.to_smolstr(),
+        id: id.and_then(whole).map(|id| id.to_smolstr()),
         price,
         size,
         terms,
@@ -124,7 +124,8 @@ mod tests {
             Err(error) => return error.to_string(),
         };
         let VenueTrade { stream, id, terms, .. } = &trade;
-        let (price, size) = (trade.price.unwrap(), trade.size.unwrap());
+        let id = id.as_deref().unwrap_or("-");
+        let [price, size] = [trade.price, trade.size].map(Option::unwrap);
         format!("{stream:?} {id} {price} {size} {:?} {:?} {:?}", terms.side, terms.effect, trade.venue_ns)
     }
 
@@ -146,7 +147,7 @@ mod tests {
             (r#"{"e":"trade","s":"X","t":7,"p":"0","q":"0","X":"NA"}"#, "skipped"),
             (r#"{"e":"depthUpdate","s":"X"}"#, "skipped"),
             (r#"{"event":"trade","data":{"price":1}}"#, "skipped"),
-            (r#"{"e":"trade","s":"X","a":7,"p":"1","q":"2"}"#, "the trade has no id"),
+            (r#"{"e":"trade","s":"X","a":7,"p":"1","q":"2"}"#, "Single - 1 2"),
             (r#"{"e":"trade","s":"X","t":7,"q":"2"}"#, "not a trade message: missing field `p`"),
             (r#"{"e":"trade","s":"X","t":7,"p":"1","q":"-2"}"#, "q is \"-2\""),
         ] {

@@ -73,7 +73,7 @@ impl Row<'_> {
             }
             Values::Stream(VenueMessage::Quote(ticker)) => ticker.record(QuoteFields::new(symbol)),
             Values::Stream(VenueMessage::Trade(mut trade)) => {
-                trade.id = in_pass(trade.id);
+                trade.id = trade.id.map(in_pass);
                 trade.record(QuoteFields::new(symbol))
             }
         }
@@ -177,7 +177,7 @@ impl Parser {
             }
             Self::Stream(parser) => {
                 let quote = parser.parse(line.bytes).map_err(|error| error.to_string())?;
-                Ok(quote.map(stream_row))
+                Ok(quote.map(|quote| stream_row(quote, line.number)))
             }
         }
     }
@@ -189,9 +189,16 @@ fn has_content(TableRecord { row, trade, .. }: &TableRecord) -> bool {
     row.time.is_some() || row.numbers.iter().any(Option::is_some) || is_cancellation
 }
 
-fn stream_row(StreamQuote { received_ns, message }: StreamQuote<'_>) -> Row<'_> {
+fn stream_row(StreamQuote { received_ns, mut message }: StreamQuote<'_>, line: u64) -> Row<'_> {
     let venue_ns = message.venue_ns().unwrap_or(received_ns);
-    let trade = if let VenueMessage::Trade(trade) = &message { Some(trade.stream) } else { None };
+    let trade = match &mut message {
+        VenueMessage::Quote(_) => None,
+        VenueMessage::Trade(trade) => {
+            // The time tells the files apart.
+            trade.id.get_or_insert_with(|| format_smolstr!("{received_ns:x}-{line}"));
+            Some(trade.stream)
+        }
+    };
     Row { received_ns, venue_ns, is_time_of_day: false, trade, values: Values::Stream(message) }
 }
 

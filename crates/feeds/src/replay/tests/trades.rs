@@ -25,7 +25,9 @@ fn each_pass_has_new_ids_unless_the_times_are_kept() {
 #[test]
 fn two_players_of_files_without_ids_agree_on_unique_ids() {
     let rows = "34200000,45000.1,2\n34200000,45000.1,2\n";
-    let files = [("20240102_btcusd_tick_trade.csv", rows), ("20240103_btcusd_tick_trade.csv", rows)];
+    let stream = "1723161257465 {\"e\":\"trade\",\"s\":\"X\",\"p\":\"1\",\"q\":\"2\"}\n".repeat(2);
+    let files =
+        [("20240102_btcusd_tick_trade.csv", rows), ("20240103_btcusd_tick_trade.csv", rows), ("x.jsonl", &stream)];
     let [one, other] = [(); 2].map(|()| {
         let folder = tempfile::tempdir().unwrap();
         ticks(&ReplayConfig { repeat: true, csv_start: None, ..ReplayConfig::new(vec![written(&folder, &files)]) }, 12)
