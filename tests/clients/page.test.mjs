@@ -63,10 +63,15 @@ seed = 7
   });
 
   test("the first chart has a past", async () => {
-    await eventually(async () => (await (await fetch(server.url("/v1/bars/XOM?limit=500"))).json()).bars.length === 500, { what: "the past of the last symbol", within: 60_000 });
+    await eventually(async () => (await (await fetch(server.url("/v1/bars/XOM?limit=500&price=trade"))).json()).bars?.length === 500, { what: "the past of the last symbol", within: 60_000 });
     const first = await browser.newPage();
     await first.goto(server.url("/?symbol=BTCUSDT"));
     await eventually(async () => Number(await first.getByTestId("plot").getAttribute("data-bars")) >= 500, { what: "500 candles of a minute" });
+    await first.getByTestId("legend").locator('[data-name="VWAP"]').waitFor();
+    await first.getByTestId("tape").waitFor();
+    await first.getByTestId("price-mid").click();
+    await first.getByTestId("legend").getByText("quote").waitFor();
+    assert.ok(Number(await first.getByTestId("plot").getAttribute("data-bars")) >= 500, "the mid price has a past too");
     await first.close();
   });
 
@@ -306,6 +311,61 @@ describe("the page in Chromium, with published quotes", () => {
     await page.getByTestId("account").click();
     await hasState(page, "signed-out");
     assert.ok(await page.getByTestId("token").isVisible());
+  });
+
+  const figure = (page, name, value) => page.getByTestId("legend").locator(`[data-name="${name}"]`).getByText(value, { exact: true }).waitFor();
+  const tape = (page) => page.getByTestId("tape").locator("tbody tr").evaluateAll((shown) => shown.map((row) => `${row.dataset.side} ${row.cells[1].textContent} ${row.cells[2].textContent}`));
+  const hasTape = (page, expected) => eventually(async () => String(await tape(page)) === String(expected), { what: `the trades ${expected}` });
+  /** Noon of yesterday in seconds, so that no test meets the start of a minute or a day. */
+  const noon = (Math.floor(Date.now() / 86_400_000) - 0.5) * 86_400;
+
+  test("a symbol with only trades has a price, volume, VWAP and its last trades", async (t) => {
+    const { server, page } = await start(t);
+    const trade = (id, last, last_size, side) => ({ symbol: "ACME", trade: id, last, last_size, side, ts: noon + id });
+    await server.publish(trade(1, "10.00", "1", "buy"), trade(2, "10.25", "3", "sell"));
+    await page.goto(server.url("/"));
+    await page.getByTestId("row-ACME").getByText("10.25").click();
+    await figure(page, "Volume", "4");
+    await figure(page, "VWAP", "10.19");
+    await hasTape(page, ["sell 10.25 3", "buy 10.00 1"]);
+    assert.ok(await page.getByTestId("price-mid").isHidden());
+    await server.publish(trade(3, "12.00", "4", "buy"), { ...trade(1, "11.00", "2"), action: "correct" }, { symbol: "ACME", trade: 2, action: "cancel" });
+    await hasTape(page, ["buy 12 4", "buy 11 2"]);
+    await figure(page, "Volume", "6");
+    await figure(page, "VWAP", "11.67");
+    await page.setViewportSize({ width: 390, height: 844 });
+    await eventually(() => page.evaluate(() => document.documentElement.scrollWidth <= window.innerWidth), { what: "the chart fits on a phone" });
+    assert.ok(await page.getByTestId("tape").isVisible());
+  });
+
+  test("the VWAP includes the trades of the day before the loaded candles", async (t) => {
+    const { server, page } = await start(t);
+    const trade = (minute) => ({ symbol: "ACME", trade: minute, last: minute < 100 ? "40.25" : "10.25", last_size: 1, ts: noon + minute * 60 });
+    await server.publish(...Array.from({ length: 600 }, (_, minute) => trade(minute)));
+    await page.goto(server.url("/?symbol=ACME"));
+    await figure(page, "VWAP", "15.25");
+    assert.equal(await page.getByTestId("plot").getAttribute("data-bars"), "500");
+  });
+
+  test("the user chooses between the mid price and trades, and the link keeps the choice", async (t) => {
+    const { server, page } = await start(t);
+    await server.publish(quote("ACME"), quote("EURUSD"));
+    await page.goto(server.url("/?symbol=ACME"));
+    await page.getByTestId("legend").getByText("1 quote").waitFor();
+    assert.ok(await page.getByTestId("price-trade").isHidden());
+    await server.publish({ symbol: "ACME", trade: 1, last: "2.5", last_size: "7" });
+    await eventually(async () => (await fetch(server.url("/v1/bars/ACME?price=trade"))).ok, { what: "a bar of the trade" });
+    await page.getByTestId("price-trade").click();
+    await figure(page, "Volume", "7");
+    await page.getByTestId("price-mid").click();
+    await page.reload();
+    await page.getByTestId("legend").getByText("1 quote").waitFor();
+    assert.equal(await page.getByTestId("price-mid").getAttribute("aria-checked"), "true");
+    await page.getByTestId("price-mid").press("ArrowRight");
+    await figure(page, "Volume", "7");
+    await page.getByTestId("row-EURUSD").click();
+    await page.getByTestId("legend").getByText("1 quote").waitFor();
+    assert.ok((await page.getByTestId("tape").isHidden()) && (await page.getByTestId("price-trade").isHidden()));
   });
 
   test("symbols with ^, = and & have rows, charts and links", async (t) => {

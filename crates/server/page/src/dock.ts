@@ -1,12 +1,14 @@
 /** The place of the chart in the page: opens and closes it, and keeps the address and the focus right. */
 
 import { DEFAULT_INTERVAL, readSelection, withSelection, type Selection } from "./address";
-import type { Interval } from "./chart/bars";
-import type { ChartPanel, PanelElements, PanelSource } from "./chart/panel";
-import { IntervalButtons } from "./intervals";
+import { INTERVALS, PRICES } from "./chart/bars";
+import type { ChartPanel, PanelButtons, PanelElements, PanelSource } from "./chart/panel";
+import { RadioButtons } from "./radio";
 
 export interface DockElements extends PanelElements {
   readonly title: HTMLElement;
+  readonly intervals: HTMLElement;
+  readonly prices: HTMLElement;
   readonly close: HTMLButtonElement;
 }
 
@@ -14,7 +16,7 @@ export class Dock {
   private readonly elements: DockElements;
   private readonly source: PanelSource;
   private readonly changed: (symbol: string | null) => void;
-  private readonly intervals: IntervalButtons;
+  private readonly buttons: PanelButtons;
   private panel: Promise<ChartPanel> | null = null;
   private selection: Selection | null = null;
 
@@ -23,7 +25,11 @@ export class Dock {
     this.elements = elements;
     this.source = source;
     this.changed = changed;
-    this.intervals = new IntervalButtons(elements.intervals, (interval) => this.choose(interval));
+    const prices = { name: "price", values: PRICES, labels: { mid: "Mid", trade: "Trades" } };
+    this.buttons = {
+      intervals: new RadioButtons(elements.intervals, { name: "interval", values: INTERVALS }, (interval) => this.choose({ interval })),
+      prices: new RadioButtons(elements.prices, prices, (price) => this.choose({ price })),
+    };
     elements.close.addEventListener("click", () => this.close());
     addEventListener("popstate", () => this.followAddress());
   }
@@ -37,9 +43,9 @@ export class Dock {
     return this.selection?.symbol ?? null;
   }
 
-  /** Opens the chart of a symbol with the interval of the last one, and moves the focus to it. */
+  /** Opens the chart of a symbol with the interval and the price of the last one, and moves the focus to it. */
   open(symbol: string): void {
-    const selection = { symbol, interval: this.selection?.interval ?? DEFAULT_INTERVAL };
+    const selection = { interval: DEFAULT_INTERVAL, price: null, ...this.selection, symbol };
     const address = withSelection(location.href, selection);
     // The browser's button "Back" closes the chart.
     if (this.selection === null) history.pushState({ opened: true }, "", address);
@@ -66,21 +72,23 @@ export class Dock {
     void this.panel?.then((panel) => panel.recolour());
   }
 
-  private choose(interval: Interval): void {
+  private choose(change: Partial<Selection>): void {
     if (this.selection === null) return;
-    const selection = { ...this.selection, interval };
+    const selection = { ...this.selection, ...change };
     history.replaceState(history.state, "", withSelection(location.href, selection));
     this.show(selection);
   }
 
   private show(selection: Selection | null): void {
     const before = this.selection;
-    if (before?.symbol === selection?.symbol && before?.interval === selection?.interval) return;
+    if (before?.symbol === selection?.symbol && before?.interval === selection?.interval && before?.price === selection?.price) return;
     this.selection = selection;
     this.elements.section.hidden = selection === null;
     document.documentElement.toggleAttribute("data-chart", selection !== null);
     this.elements.title.textContent = selection?.symbol ?? "";
-    this.intervals.mark(selection?.interval);
+    this.buttons.intervals.mark(selection?.interval);
+    // The panel offers them again if the symbol has trades.
+    if (before?.symbol !== selection?.symbol) this.buttons.prices.offer([]);
     void this.draw(selection);
     if (before?.symbol !== selection?.symbol) this.changed(selection?.symbol ?? null);
   }
@@ -93,8 +101,8 @@ export class Dock {
       const panel = await this.panel;
       // Another one may have been selected while the library was loading.
       if (selection !== this.selection) return;
-      if (selection === null) panel.stop();
-      else await panel.show(selection.symbol, selection.interval);
+      if (selection === null) panel.close();
+      else await panel.show(selection);
     } catch {
       this.panel = null;
       status.hidden = false;
@@ -104,6 +112,6 @@ export class Dock {
 
   private async load(): Promise<ChartPanel> {
     const { ChartPanel } = await import("./chart/panel");
-    return new ChartPanel(this.elements, this.source);
+    return new ChartPanel(this.elements, this.buttons, this.source);
   }
 }

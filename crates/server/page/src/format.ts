@@ -1,5 +1,7 @@
 /** Formats values for display. */
 
+const VOLUME = new Intl.NumberFormat("en", { notation: "compact", maximumSignificantDigits: 4 });
+
 /** Formats an age in its largest whole unit. */
 export function formatAge(ageMs: number): string {
   const seconds = Math.floor(ageMs / 1000);
@@ -20,6 +22,11 @@ export function formatPercent(percent: number): string {
 /** Formats an integer with narrow spaces between groups of three digits. */
 export function formatCount(count: number): string {
   return Math.round(count).toString().replace(/\B(?=(\d{3})+$)/g, "\u202f");
+}
+
+/** Formats a volume with four digits, such as `41.25M` or `0.003125`. */
+export function formatVolume(volume: number): string {
+  return VOLUME.format(volume);
 }
 
 /** Writes a topic as one argument of a command. Topics have no quotation marks. */

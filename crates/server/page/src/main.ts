@@ -166,6 +166,8 @@ const dock = new Dock(
     section: find("chart", HTMLElement),
     title: find("chart-title", HTMLElement),
     intervals: find("intervals", HTMLElement),
+    prices: find("prices", HTMLElement),
+    tape: find("tape", HTMLElement),
     close: find("chart-close", HTMLButtonElement),
     legend: find("legend", HTMLElement),
     plot: find("plot", HTMLElement),

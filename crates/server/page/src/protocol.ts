@@ -135,7 +135,8 @@ function parseListing(item: unknown): Listing | null {
     state: parseFeedState(from.status),
     ageMs: typeof from.age_us === "number" ? from.age_us / 1000 : null,
     simulated: from.source === "simulated",
-    day: parseDay(from.stats),
+    // A symbol without quotes has only the figures of its trades.
+    day: parseDay(from.stats) ?? parseDay(fields(from.stats)?.traded),
   };
 }
 

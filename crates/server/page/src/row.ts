@@ -119,11 +119,14 @@ export class Row {
   paint(ticker: Ticker, nowMs: number): void {
     const { quote, position } = ticker;
     const state = shownState(ticker);
-    for (const price of [quote?.bid, quote?.ask]) {
+    // Without bid and ask, the last price takes their place.
+    const last = quote?.bid === undefined && quote?.ask === undefined ? quote?.last : undefined;
+    for (const price of [quote?.bid, quote?.ask, last]) {
       if (price !== undefined) this.priceScale = Math.max(this.priceScale, shownScale(price));
     }
-    this.paintPrice("bid", quote?.bid, nowMs);
-    this.paintPrice("ask", quote?.ask, nowMs);
+    this.paintPrice("bid", quote?.bid, nowMs, last === undefined ? UNKNOWN : "last");
+    this.paintPrice("ask", quote?.ask ?? last, nowMs, UNKNOWN);
+    this.cells.bid.classList.toggle("label", last !== undefined);
     this.paintSpread(quote?.bid, quote?.ask);
     this.paintChange(changePercent(ticker), explainChange(ticker));
     if (nowMs - this.drawnAtMs >= DRAW_MS) this.draw(nowMs);
@@ -157,10 +160,10 @@ export class Row {
     this.lineOutdated = false;
   }
 
-  private paintPrice(side: Side, price: string | undefined, nowMs: number): void {
+  private paintPrice(side: Side, price: string | undefined, nowMs: number, instead: string): void {
     const before = this.shown[side];
     const element = this.cells[side];
-    const text = price === undefined ? UNKNOWN : withScale(price, this.priceScale);
+    const text = price === undefined ? instead : withScale(price, this.priceScale);
     write(element, text);
     if (price === before && price !== undefined) return;
     element.classList.toggle("long", text.length > LONG_PRICE);

@@ -13,9 +13,9 @@ it("parses a history of columns", () => {
 });
 
 it("parses the digits and the intervals of a symbol", () => {
-  const info = { pricescale: 100_000, supported_resolutions: ["1S", "1", "30", "60", "1D", "1W"] };
-  expect(parseSymbol(info)).toEqual({ places: 5, intervals: ["1s", "1m", "1h", "1d"] });
-  expect(parseSymbol({})).toEqual({ places: 0, intervals: [] });
+  const info = { pricescale: 100_000, supported_resolutions: ["1S", "1", "30", "60", "1D", "1W"], prices: ["trade"] };
+  expect(parseSymbol(info)).toEqual({ places: 5, intervals: ["1s", "1m", "1h", "1d"], prices: ["trade"] });
+  expect(parseSymbol({})).toEqual({ places: 0, intervals: [], prices: [] });
 });
 
 it("parses the bars of a channel", () => {

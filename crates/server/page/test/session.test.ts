@@ -131,7 +131,7 @@ describe("bars", () => {
       return [{ time: 60, open: 1, high: 2, low: 1, close: 7, count: 1, gap: false }];
     };
     const source = { channel: (topic: string, params: object) => session.channel(topic, params), newest };
-    stop = followBars(source, SYMBOL, "1m", (bars) => seen.push(...bars.map(({ time, close }) => [time, close] as const)));
+    stop = followBars(source, { symbol: SYMBOL, interval: "1m", price: "mid" }, (bars) => seen.push(...bars.map(({ time, close }) => [time, close] as const)));
   }
 
   afterEach(() => stop());

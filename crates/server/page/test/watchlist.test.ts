@@ -26,11 +26,11 @@ it.each([null, "", "{", "5", "[]", '{"symbols": 7}'])("reads %j as an empty list
 });
 
 it("names the chart in the address, and keeps the other parameters", () => {
-  const selection = { symbol: "BTC/USD", interval: "5m" } as const;
+  const selection = { symbol: "BTC/USD", interval: "5m", price: "mid" } as const;
   const address = withSelection("http://host/?token=x", selection);
-  expect(address).toBe("http://host/?token=x&symbol=BTC%2FUSD&interval=5m");
+  expect(address).toBe("http://host/?token=x&symbol=BTC%2FUSD&interval=5m&price=mid");
   expect(readSelection(new URL(address).search)).toEqual(selection);
   expect(withSelection(address, null)).toBe("http://host/?token=x");
-  expect(readSelection("?symbol=A&interval=7m")).toEqual({ symbol: "A", interval: "1m" });
+  expect(readSelection("?symbol=A&interval=7m&price=bid")).toEqual({ symbol: "A", interval: "1m", price: null });
   expect(readSelection("?interval=1m")).toBeNull();
 });

@@ -14,16 +14,29 @@ export const SECONDS: Readonly<Record<Interval, number>> = {
   "1d": 86_400,
 };
 
+/** The prices of which candles are made. */
+export const PRICES = ["mid", "trade"] as const;
+export type Price = (typeof PRICES)[number];
+
+/** The sums of some trades. */
+export interface Traded {
+  readonly volume: number;
+  /** The sum of price times size. */
+  readonly turnover: number;
+}
+
 export interface Bar {
   readonly time: number;
   readonly open: number;
   readonly high: number;
   readonly low: number;
   readonly close: number;
-  /** The number of quotes. */
+  /** The number of quotes or trades. */
   readonly count: number;
   /** Whether quotes may be missing. */
   readonly gap: boolean;
+  /** Only bars of trades have it. */
+  readonly traded?: Traded;
 }
 
 /** How many places without a candle show a pause. More would fill the chart with nights and weekends. */
@@ -50,7 +63,7 @@ type Fields = Readonly<Record<string, unknown>>;
 /** Parses a bar of a `bars` channel, whose prices are decimal strings and whose times are microseconds. */
 export function parseBar(payload: unknown): Bar | null {
   if (typeof payload !== "object" || payload === null) return null;
-  const { start, open, high, low, close, count, gap } = payload as Fields;
+  const { start, open, high, low, close, count, gap, volume, turnover, trades } = payload as Fields;
   const prices = [open, high, low, close].map((price) => (typeof price === "string" ? Number(price) : Number.NaN));
   if (typeof start !== "number" || !prices.every(Number.isFinite)) return null;
   return {
@@ -59,8 +72,9 @@ export function parseBar(payload: unknown): Bar | null {
     high: prices[1]!,
     low: prices[2]!,
     close: prices[3]!,
-    count: typeof count === "number" ? count : 0,
+    count: Number(trades ?? count ?? 0),
     gap: gap === true,
+    ...(typeof volume === "string" && { traded: { volume: Number(volume), turnover: Number(turnover) } }),
   };
 }
 

@@ -15,8 +15,9 @@ import {
   type UTCTimestamp,
   type WhitespaceData,
 } from "lightweight-charts";
-import { pause, type Bar, type Interval } from "./bars";
+import { pause, type Bar, type Interval, type Price } from "./bars";
 import { readColours, type Colours } from "./colours";
+import { VolumeSeries, type Drawn } from "./volume";
 
 /** More bars are loaded when fewer than this are left before or after the visible ones. */
 const AHEAD = 50;
@@ -28,6 +29,8 @@ const WIDTH_MAX = 60;
 
 /** The empty places to the right of the newest candle. */
 const RIGHT_PLACES = 4;
+
+const NOTHING: Drawn = { bars: [], vwaps: [] };
 
 type Item = CandlestickData<UTCTimestamp> | WhitespaceData<UTCTimestamp>;
 
@@ -44,7 +47,8 @@ export class Candles {
   /** The newest price. The line of the library would have the colour of the inside of a candle, which is not visible. */
   private readonly price: IPriceLine;
   private colours: Colours = readColours();
-  private bars: readonly Bar[] = [];
+  private drawn = NOTHING;
+  private volume: VolumeSeries | null = null;
   private newest: Bar | undefined;
   private interval: Interval = "1m";
   /** The place to which the chart scrolls in the next frame. Until then, the library still reports the one before. */
@@ -68,12 +72,18 @@ export class Candles {
   }
 
   /** Starts a new chart. */
-  begin(interval: Interval, places: number): void {
+  begin(interval: Interval, price: Price, places: number): void {
+    this.volume?.remove();
+    this.volume = price === "trade" ? new VolumeSeries(this.chart, interval) : null;
     this.interval = interval;
     this.series.applyOptions({ priceFormat: { type: "price", precision: places, minMove: 10 ** -places } });
     this.series.priceScale().applyOptions({ autoScale: true });
     this.chart.applyOptions({ timeScale: { timeVisible: interval !== "1d", secondsVisible: interval.endsWith("s") } });
-    this.show([]);
+    this.clear();
+  }
+
+  clear(): void {
+    this.show(NOTHING);
   }
 
   /** Whether the last bar is visible. */
@@ -96,14 +106,16 @@ export class Candles {
   }
 
   /** Replaces all bars. At the end, the chart follows new bars. Elsewhere, and with `keepsPlace`, the same bars stay visible. */
-  show(bars: readonly Bar[], keepsPlace = !this.isAtEnd): void {
+  show(drawn: Drawn, keepsPlace = !this.isAtEnd): void {
+    const { bars } = drawn;
     const scale = this.chart.timeScale();
     const isFirst = this.bars.length === 0;
     const visible = scale.getVisibleRange()?.from ?? (this.bars[0]?.time as UTCTimestamp | undefined);
     // How far the right edge of the chart is from a visible bar.
     const distance = this.indexOfNewest() + this.place - this.indexAt(visible);
-    this.bars = bars;
+    this.drawn = drawn;
     this.series.setData(bars.flatMap((bar, index) => this.items(bars[index - 1], bar)));
+    this.volume?.show(drawn, this.colours);
     if (isFirst) {
       scale.applyOptions({ barSpacing: CANDLE_WIDTH });
       this.scrollToEnd();
@@ -117,11 +129,12 @@ export class Candles {
   }
 
   /** Draws the last bar, which follows or replaces `before`. */
-  update(bars: readonly Bar[], before: Bar): void {
-    const newest = bars.at(-1);
-    this.bars = bars;
+  update(drawn: Drawn, before: Bar): void {
+    const newest = drawn.bars.at(-1);
+    this.drawn = drawn;
     if (newest === undefined) return;
     for (const item of this.items(newest.time === before.time ? undefined : before, newest)) this.series.update(item);
+    this.volume?.update(drawn, this.colours);
   }
 
   /** Puts the crosshair on a bar, and scrolls to it if it is outside of the visible part. */
@@ -153,7 +166,7 @@ export class Candles {
     const { surface, line, edge, soft, up, down, accent } = this.colours;
     const crosshair = { color: soft, labelBackgroundColor: accent };
     this.chart.applyOptions({
-      layout: { background: { type: ColorType.Solid, color: surface }, textColor: soft },
+      layout: { background: { type: ColorType.Solid, color: surface }, textColor: soft, panes: { separatorColor: edge } },
       grid: { vertLines: { color: line }, horzLines: { color: line } },
       crosshair: { vertLine: crosshair, horzLine: crosshair },
       timeScale: { borderColor: edge },
@@ -168,7 +181,7 @@ export class Candles {
       wickUpColor: up,
       wickDownColor: down,
     });
-    if (this.bars.length > 0) this.show(this.bars);
+    if (this.bars.length > 0) this.show(this.drawn);
     this.markPrice(this.newest);
   }
 
@@ -180,6 +193,10 @@ export class Candles {
     const color = isVisible && newest.close < newest.open ? down : up;
     const label = { axisLabelVisible: isVisible, axisLabelColor: color, axisLabelTextColor: surface };
     this.price.applyOptions({ price: newest?.close ?? 0, color, lineVisible: isVisible, ...label });
+  }
+
+  private get bars(): readonly Bar[] {
+    return this.drawn.bars;
   }
 
   /** The number of places between the newest bar and the right edge of the chart, negative if the bar is not visible. */

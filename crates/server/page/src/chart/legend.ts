@@ -1,6 +1,6 @@
 /** Describes a bar in text, for the line above the chart and for screen readers. */
 
-import { formatPercent } from "../format";
+import { formatPercent, formatVolume } from "../format";
 import type { Bar, Interval } from "./bars";
 
 /** The time of a bar in UTC, as precise as the interval needs. */
@@ -14,6 +14,8 @@ export interface Legend {
   readonly prices: readonly (readonly [name: string, price: string])[];
   readonly change: string;
   readonly direction: "up" | "down" | "flat";
+  /** The volume and the VWAP of a bar of trades. */
+  readonly figures: readonly (readonly [name: string, value: string])[];
   readonly note: string;
 }
 
@@ -23,21 +25,26 @@ function formatPrice(price: number, places: number): string {
   return (Math.round(price * scale) / scale).toFixed(places);
 }
 
-export function describeBar(bar: Bar, interval: Interval, places: number): Legend {
-  const { open, high, low, close, count, gap } = bar;
+export function describeBar(bar: Bar, interval: Interval, places: number, vwap: number | null = null): Legend {
+  const { open, high, low, close, count, gap, traded } = bar;
   const names = { Open: open, High: high, Low: low, Close: close };
   const change = open === 0 ? "" : formatPercent((close / open - 1) * 100);
-  const quotes = count === 1 ? "1 quote" : `${count} quotes`;
+  const counted = `${count} ${traded === undefined ? "quote" : "trade"}${count === 1 ? "" : "s"}`;
   return {
     time: formatTime(bar.time, interval),
     prices: Object.entries(names).map(([name, price]) => [name, formatPrice(price, places)] as const),
     change,
     direction: change.startsWith("+") ? "up" : change.startsWith("−") ? "down" : "flat",
-    note: gap ? `${quotes}, some may be missing` : quotes,
+    figures: [
+      ...(traded === undefined ? [] : [["Volume", formatVolume(traded.volume)] as const]),
+      ...(vwap === null ? [] : [["VWAP", formatPrice(vwap, places)] as const]),
+    ],
+    note: gap ? `${counted}, some may be missing` : counted,
   };
 }
 
 /** The same as a sentence. */
-export function readAloud({ time, prices, change, note }: Legend): string {
-  return [`${time} UTC`, ...prices.map(([name, price]) => `${name} ${price}`), change, note].join(", ");
+export function readAloud({ time, prices, change, figures, note }: Legend): string {
+  const named = (values: Legend["prices"]): string[] => values.map((pair) => pair.join(" "));
+  return [`${time} UTC`, ...named(prices), change, ...named(figures), note].join(", ");
 }

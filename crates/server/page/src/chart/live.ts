@@ -1,7 +1,7 @@
 /** Follows the newest bars of a symbol. */
 
 import type { Channel } from "phoenix";
-import { parseBar, parseBars, type Bar, type Interval } from "./bars";
+import { parseBar, parseBars, type Bar, type Interval, type Price } from "./bars";
 
 /** How often to ask for the newest bars if the server has no channel for them. */
 const POLL_MS = 2000;
@@ -13,17 +13,23 @@ export interface BarSource {
   newest(): Promise<readonly Bar[]>;
 }
 
+/** The bars of one length and one price. */
+export interface Series {
+  readonly symbol: string;
+  readonly interval: Interval;
+  readonly price: Price;
+}
+
 /**
  * Calls `changed` with new and changed bars until the returned function is called. The reply to each join has the newest
  * bars, so nothing is missed after a reconnect.
  */
 export function followBars(
   source: BarSource,
-  symbol: string,
-  interval: Interval,
+  { symbol, interval, price }: Series,
   changed: (bars: readonly Bar[]) => void,
 ): () => void {
-  const channel = source.channel(`bars:${symbol}:${interval}`, {});
+  const channel = source.channel(`bars:${symbol}:${interval}${price === "trade" ? ":trade" : ""}`, {});
   let timer: ReturnType<typeof setTimeout> | undefined;
   let ended = false;
 

@@ -4,13 +4,18 @@
  */
 
 import type { Channel } from "phoenix";
+import type { Selection } from "../address";
 import { isShortcut } from "../keys";
-import { SECONDS, type Bar, type Interval } from "./bars";
+import type { RadioButtons } from "../radio";
+import { PRICES, SECONDS, type Bar, type Interval, type Price } from "./bars";
 import { Candles } from "./candles";
 import { BarHistory } from "./history";
-import { describeBar, readAloud } from "./legend";
+import { describeBar, readAloud, type Legend } from "./legend";
 import { followBars } from "./live";
-import { Udf, UdfError, type SymbolInfo } from "./udf";
+import { Tape } from "./tape";
+import { seriesName, Udf, UdfError, type SymbolInfo } from "./udf";
+import type { Drawn } from "./volume";
+import { firstWholeMinute, readDayStart, startOf, vwaps, type DayStart } from "./vwap";
 
 /** The number of bars that are loaded at once. */
 const PAGE_BARS = 500;
@@ -33,7 +38,12 @@ export interface PanelElements {
   readonly newest: HTMLButtonElement;
   readonly legend: HTMLElement;
   readonly status: HTMLElement;
-  readonly intervals: HTMLElement;
+  readonly tape: HTMLElement;
+}
+
+export interface PanelButtons {
+  readonly intervals: RadioButtons<Interval>;
+  readonly prices: RadioButtons<Price>;
 }
 
 export interface PanelSource {
@@ -41,9 +51,12 @@ export interface PanelSource {
   channel(topic: string, params: object): Channel;
 }
 
-/** The chart that is shown. A new symbol or interval starts a new one. */
+/** The chart that is shown. A new symbol, interval or price starts a new one. */
 interface Shown {
-  readonly symbol: string;
+  readonly selection: Selection;
+  /** The name of its bars in requests. */
+  readonly name: string;
+  readonly price: Price;
   readonly interval: Interval;
   readonly info: SymbolInfo;
   readonly history: BarHistory;
@@ -54,7 +67,13 @@ export class ChartPanel {
   private readonly elements: PanelElements;
   private readonly source: PanelSource;
   private readonly udf: Udf;
+  private readonly buttons: PanelButtons;
   private readonly candles: Candles;
+  private readonly tape: Tape;
+  /** The trades before the loaded bars, and the minute for which they were requested last. */
+  private dayStart: DayStart | null = null;
+  private dayStartWanted: number | null = null;
+  private vwaps: Drawn["vwaps"] = [];
   private shown: Shown | null = null;
   private running = new AbortController();
   private isLoading = false;
@@ -62,8 +81,10 @@ export class ChartPanel {
   private selected: Bar | null = null;
   private framePending = false;
 
-  constructor(elements: PanelElements, source: PanelSource) {
+  constructor(elements: PanelElements, buttons: PanelButtons, source: PanelSource) {
     this.elements = elements;
+    this.buttons = buttons;
+    this.tape = new Tape(elements.tape, source, () => this.offerTrades());
     this.source = source;
     this.udf = new Udf(source.token);
     this.candles = new Candles(elements.plot, {
@@ -87,19 +108,20 @@ export class ChartPanel {
   }
 
   /**
-   * Shows a symbol. Another interval of the same symbol shows the same time. Failed requests are repeated until another
+   * Shows a symbol. Another interval or price of the same symbol shows the same time. Failed requests are repeated until another
    * symbol is shown.
    */
-  async show(symbol: string, interval: Interval): Promise<void> {
+  async show(selection: Selection): Promise<void> {
     const { shown } = this;
-    const end = shown?.symbol === symbol && !this.isAtNewest ? this.candles.visibleEnd : null;
+    const end = shown?.selection.symbol === selection.symbol && !this.isAtNewest ? this.candles.visibleEnd : null;
     const to = shown === null || end === null ? FUTURE : end + SECONDS[shown.interval];
     this.stop();
+    this.tape.follow(selection.symbol);
     const { signal } = this.running;
     this.report("Loading…");
     while (!signal.aborted) {
       try {
-        await this.start(symbol, interval, to, signal);
+        await this.start(selection, to, signal);
         return;
       } catch (error) {
         if (signal.aborted) return;
@@ -110,7 +132,12 @@ export class ChartPanel {
   }
 
   /** Ends all requests and updates. */
-  stop(): void {
+  close(): void {
+    this.stop();
+    this.tape.follow(null);
+  }
+
+  private stop(): void {
     this.running.abort();
     this.running = new AbortController();
     this.shown = null;
@@ -118,7 +145,9 @@ export class ChartPanel {
     this.isLoading = false;
     this.elements.legend.replaceChildren();
     this.elements.newest.hidden = true;
-    this.candles.show([]);
+    this.dayStart = null;
+    this.dayStartWanted = null;
+    this.candles.clear();
     this.candles.markPrice(undefined);
   }
 
@@ -135,37 +164,73 @@ export class ChartPanel {
   }
 
   /** Loads the bars before `to`, and follows the newest ones. */
-  private async start(symbol: string, interval: Interval, to: number, signal: AbortSignal): Promise<void> {
-    const newest = (count: number): Promise<Bar[]> => this.udf.bars(symbol, interval, FUTURE, count, signal);
+  private async start(selection: Selection, to: number, signal: AbortSignal): Promise<void> {
+    const { symbol, interval } = selection;
+    const known = await this.udf.symbol(symbol, signal);
+    // Trades come first, because only they have a volume.
+    const price = [selection.price, "trade" as const].find((price) => price !== null && known.prices.includes(price)) ?? "mid";
+    const name = seriesName(symbol, price);
+    const newest = (count: number): Promise<Bar[]> => this.udf.bars(name, interval, FUTURE, count, signal);
     const [info, found] = await Promise.all([
-      this.udf.symbol(symbol, signal),
-      to < FUTURE ? this.udf.bars(symbol, interval, to, PAGE_BARS, signal) : newest(PAGE_BARS),
+      name === symbol ? known : this.udf.symbol(name, signal),
+      to < FUTURE ? this.udf.bars(name, interval, to, PAGE_BARS, signal) : newest(PAGE_BARS),
     ]);
     // Short bars are not kept for years.
     const isOlder = to < FUTURE && found.length > 0;
     const bars = to === FUTURE || isOlder ? found : await newest(PAGE_BARS);
     if (signal.aborted) return;
-    this.shown = { symbol, interval, info, history: new BarHistory(bars, isOlder), signal };
-    for (const button of this.elements.intervals.querySelectorAll<HTMLButtonElement>("button")) {
-      button.hidden = !info.intervals.includes(button.value as Interval);
-    }
-    this.candles.begin(interval, info.places);
-    this.draw(bars.length === 0 ? "No candles yet. The first one appears with the next quote." : "");
+    this.shown = { selection, name, price, interval, info, history: new BarHistory(bars, isOlder), signal };
+    this.buttons.intervals.offer(info.intervals);
+    this.buttons.prices.offer(known.prices.includes("trade") ? known.prices : []);
+    this.buttons.prices.mark(price);
+    this.elements.section.dataset.price = price;
+    this.candles.begin(interval, price, info.places);
+    this.draw(bars.length === 0 ? `No candles yet. The first one appears with the next ${price === "mid" ? "quote" : "trade"}.` : "");
     const { source } = this;
     const feed = {
       channel: (topic: string, params: object) => source.channel(topic, params),
       newest: () => newest(SKIPPED),
     };
-    signal.addEventListener("abort", followBars(feed, symbol, interval, (changed) => this.apply(changed)));
+    signal.addEventListener("abort", followBars(feed, { symbol, interval, price }, (changed) => this.apply(changed)));
+  }
+
+  /** Offers the candles of trades, if the first trade of the symbol came after the chart was opened. */
+  private offerTrades(): void {
+    if (this.shown?.info.prices.includes("trade") === false) this.buttons.prices.offer(PRICES);
   }
 
   /** Draws all bars. */
   private draw(message = "", keepsPlace?: boolean): void {
-    this.candles.show(this.bars, keepsPlace);
+    this.candles.show(this.withVwaps(), keepsPlace);
     this.candles.markPrice(this.shown?.history.newest);
     this.elements.newest.hidden = this.isAtNewest;
     this.report(message);
     this.describe();
+  }
+
+  /** Computes the VWAP of the loaded bars, and asks for the earlier trades of their first day if these have changed. */
+  private withVwaps(): Drawn {
+    const { shown, bars } = this;
+    const hasTrades = shown?.price === "trade" && bars.length > 0;
+    const until = firstWholeMinute(bars);
+    // The bars after these sums are no longer loaded.
+    if (this.dayStart !== null && this.dayStart.until < startOf("1m", bars[0]?.time ?? 0)) this.dayStart = null;
+    if (hasTrades && shown.interval !== "1d" && until !== this.dayStartWanted) void this.loadDayStart(shown, until);
+    this.vwaps = hasTrades ? vwaps(bars, shown.interval, this.dayStart) : [];
+    return { bars, vwaps: this.vwaps };
+  }
+
+  private async loadDayStart({ name, signal }: Shown, until: number): Promise<void> {
+    this.dayStartWanted = until;
+    const start = await readDayStart((interval, from, to) => this.udf.range(name, interval, from, to, signal), until).catch(() => null);
+    if (signal.aborted || this.dayStartWanted !== until) return;
+    if (start === null) {
+      // The next change of a bar repeats the request.
+      this.dayStartWanted = null;
+      return;
+    }
+    this.dayStart = start;
+    this.draw();
   }
 
   private apply(changed: readonly Bar[]): void {
@@ -179,7 +244,7 @@ export class ChartPanel {
       return;
     }
     if (change === "all") this.draw();
-    else if (change === "newest" && before !== undefined) this.candles.update(this.bars, before);
+    else if (change === "newest" && before !== undefined) this.candles.update(this.withVwaps(), before);
     this.candles.markPrice(shown.history.newest);
     this.describe();
     // Newer bars are loaded up to the live ones, so the first of these may start it.
@@ -190,9 +255,9 @@ export class ChartPanel {
   private async loadNewest(): Promise<void> {
     const { shown } = this;
     if (shown === null) return;
-    const { symbol, interval, signal } = shown;
+    const { name, interval, signal } = shown;
     // If this fails, the next change loads the missing bars.
-    const bars = await this.udf.bars(symbol, interval, FUTURE, PAGE_BARS, signal).catch(() => []);
+    const bars = await this.udf.bars(name, interval, FUTURE, PAGE_BARS, signal).catch(() => []);
     if (signal.aborted || bars.length === 0) return;
     this.shown = { ...shown, history: new BarHistory(bars, false) };
     this.draw();
@@ -224,28 +289,28 @@ export class ChartPanel {
   }
 
   private async loadOlder(shown: Shown): Promise<void> {
-    const { symbol, interval, history, signal } = shown;
+    const { name, interval, history, signal } = shown;
     const oldest = history.bars[0]?.time ?? 0;
-    const older = await this.udf.bars(symbol, interval, oldest, PAGE_BARS, signal);
+    const older = await this.udf.bars(name, interval, oldest, PAGE_BARS, signal);
     if (this.shown !== shown) return;
     history.addOlder(older);
     if (older.length > 0) this.draw();
   }
 
   private async loadNewer(shown: Shown): Promise<void> {
-    const { symbol, interval, history, signal } = shown;
+    const { name, interval, history, signal } = shown;
     const length = SECONDS[interval];
     let to = (history.bars.at(-1)?.time ?? 0) + 1 + PAGE_BARS * length;
-    let newer = await this.udf.range(symbol, interval, to - PAGE_BARS * length, to, signal);
+    let newer = await this.udf.range(name, interval, to - PAGE_BARS * length, to, signal);
     while (newer.length === 0 && to <= (history.newest?.time ?? 0)) {
       // Pauses can be long. Bars of an hour show where they end.
       const longer = Math.max(length, SECONDS["1h"]);
       const since = to - (to % longer);
       const end = since + RANGE_MAX * longer;
-      const [next] = await this.udf.range(symbol, longer === length ? interval : "1h", since, end, signal);
+      const [next] = await this.udf.range(name, longer === length ? interval : "1h", since, end, signal);
       const from = Math.max(to, next?.time ?? end);
       to = from + Math.max(PAGE_BARS * length, SECONDS["1h"]);
-      newer = await this.udf.range(symbol, interval, from, to, signal);
+      newer = await this.udf.range(name, interval, from, to, signal);
     }
     if (this.shown !== shown) return;
     history.addNewer(newer, to);
@@ -272,7 +337,7 @@ export class ChartPanel {
     const { shown } = this;
     const bar = this.current();
     if (shown === null || bar === undefined) return;
-    const { time, prices, change, direction, note } = describeBar(bar, shown.interval, shown.info.places);
+    const { time, prices, change, direction, figures, note } = this.legendOf(shown, bar);
     const part = (name: string, text: string): HTMLElement => {
       const element = document.createElement("span");
       element.className = name;
@@ -284,10 +349,20 @@ export class ChartPanel {
       element.dataset.name = name.charAt(0);
       return element;
     });
+    const traded = figures.map(([name, value]) => {
+      const element = part("figure", value);
+      element.dataset.name = name;
+      if (name === "VWAP") element.title = "The average price of the day's trades, weighted by their sizes";
+      return element;
+    });
     const changed = part("move", change);
     changed.dataset.direction = direction;
-    this.elements.legend.replaceChildren(part("time", `${time} UTC`), ...labelled, changed, part("quotes", note));
+    this.elements.legend.replaceChildren(part("time", `${time} UTC`), ...labelled, changed, ...traded, part("quotes", note));
     this.elements.plot.dataset.bars = String(this.bars.length);
+  }
+
+  private legendOf({ interval, info }: Shown, bar: Bar): Legend {
+    return describeBar(bar, interval, info.places, this.vwaps[this.bars.lastIndexOf(bar)]);
   }
 
   private current(): Bar | undefined {
@@ -316,7 +391,7 @@ export class ChartPanel {
     const { plot } = this.elements;
     plot.setAttribute("aria-valuemax", String(this.bars.length));
     plot.setAttribute("aria-valuenow", String(index + 1));
-    plot.setAttribute("aria-valuetext", readAloud(describeBar(bar, shown.interval, shown.info.places)));
+    plot.setAttribute("aria-valuetext", readAloud(this.legendOf(shown, bar)));
   }
 
   private onKey(event: KeyboardEvent): void {

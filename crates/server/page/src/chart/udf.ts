@@ -1,6 +1,6 @@
 /** Reads the history of a symbol from `/udf`, TradingView's protocol for charts. */
 
-import { INTERVALS, type Bar, type Interval } from "./bars";
+import { INTERVALS, PRICES, type Bar, type Interval, type Price } from "./bars";
 
 /** The names that the protocol has for the intervals. */
 const RESOLUTIONS: Readonly<Record<Interval, string>> = {
@@ -22,6 +22,13 @@ export interface SymbolInfo {
   readonly places: number;
   /** The intervals for which the server has bars. */
   readonly intervals: readonly Interval[];
+  /** The prices for which the server has bars. */
+  readonly prices: readonly Price[];
+}
+
+/** The name under which the protocol has the bars of a price. */
+export function seriesName(symbol: string, price: Price): string {
+  return price === "trade" ? `${symbol}@trade` : symbol;
 }
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -29,15 +36,19 @@ type Fields = Readonly<Record<string, unknown>>;
 export function parseHistory(body: Fields): Bar[] {
   if (body.s !== "ok") return [];
   const column = (name: string): readonly unknown[] => (Array.isArray(body[name]) ? (body[name] as unknown[]) : []);
-  const [open, high, low, close, count, gap] = ["o", "h", "l", "c", "v", "gap"].map(column);
+  const [open, high, low, close, volume, gap] = ["o", "h", "l", "c", "v", "gap"].map(column);
+  const [turnover, trades] = ["turnover", "trades"].map(column);
+  // Bars of the mid price have the number of their quotes as the volume.
+  const hasTrades = Array.isArray(body.trades);
   return column("t").map((time, index) => ({
     time: Number(time),
     open: Number(open?.[index]),
     high: Number(high?.[index]),
     low: Number(low?.[index]),
     close: Number(close?.[index]),
-    count: Number(count?.[index] ?? 0),
+    count: Number((hasTrades ? trades : volume)?.[index] ?? 0),
     gap: gap?.[index] === true,
+    ...(hasTrades && { traded: { volume: Number(volume?.[index]), turnover: Number(turnover?.[index]) } }),
   }));
 }
 
@@ -47,6 +58,7 @@ export function parseSymbol(body: Fields): SymbolInfo {
   return {
     places: Math.max(0, Math.round(Math.log10(scale))),
     intervals: INTERVALS.filter((interval) => names.includes(RESOLUTIONS[interval])),
+    prices: PRICES.filter((price) => Array.isArray(body.prices) && body.prices.includes(price)),
   };
 }
 

@@ -1,0 +1,70 @@
+/** The table of the last trades beside the chart. It is hidden for symbols without trades. */
+
+import type { Channel } from "phoenix";
+import { shownScale, withScale } from "../decimal";
+import { applyTrades, TRADES_MAX, type Trade } from "./trades";
+
+/** People cannot read a faster table. */
+const MAX_RATE = "250ms";
+
+export interface TapeSource {
+  /** A channel that is not joined yet. */
+  channel(topic: string, params: object): Channel;
+}
+
+export class Tape {
+  private readonly element: HTMLElement;
+  private readonly body: HTMLElement;
+  private readonly source: TapeSource;
+  private readonly appeared: () => void;
+  private channel: Channel | null = null;
+  private symbol: string | null = null;
+  private trades: readonly Trade[] = [];
+
+  /** Calls `appeared` with the first trades of a symbol. */
+  constructor(element: HTMLElement, source: TapeSource, appeared: () => void) {
+    this.element = element;
+    this.body = element.querySelector("table")?.createTBody() ?? element;
+    this.source = source;
+    this.appeared = appeared;
+  }
+
+  /** Shows the trades of a symbol, or none. The reply to each join has the last trades, so none is missing after a reconnect. */
+  follow(symbol: string | null): void {
+    if (symbol === this.symbol) return;
+    this.symbol = symbol;
+    this.channel?.leave();
+    this.channel = null;
+    this.show([]);
+    if (symbol === null) return;
+    const channel = this.source.channel(`trades:${symbol}`, { limit: TRADES_MAX, max_rate: MAX_RATE });
+    this.channel = channel;
+    const apply = (before: readonly Trade[], payload: unknown): void => {
+      if (this.channel === channel && channel.state === "joined") this.show(applyTrades(before, payload));
+    };
+    channel.on("trades", (payload: unknown) => apply(this.trades, payload));
+    channel.join().receive("ok", (reply: unknown) => apply([], reply));
+  }
+
+  private show(trades: readonly Trade[]): void {
+    const isFirst = this.trades.length === 0 && trades.length > 0;
+    this.trades = trades;
+    this.element.hidden = trades.length === 0;
+    // All numbers of a column have the same places, so that their points are in line.
+    const places = (name: "price" | "size"): number => Math.max(0, ...trades.map((trade) => shownScale(trade[name] ?? "0")));
+    const scales = { price: places("price"), size: places("size") };
+    const row = ({ ts, price, size, side, action }: Trade): HTMLElement => {
+      const element = document.createElement("tr");
+      const time = new Date(ts / 1000).toISOString().slice(11, 19);
+      for (const text of [time, withScale(price, scales.price), size === null ? "–" : withScale(size, scales.size)]) {
+        element.insertCell().textContent = text;
+      }
+      if (side !== null) element.dataset.side = side;
+      element.dataset.action = action;
+      element.title = [side ?? [], action === "correct" ? "corrected" : []].flat().join(", ");
+      return element;
+    };
+    this.body.replaceChildren(...trades.map(row));
+    if (isFirst) this.appeared();
+  }
+}
