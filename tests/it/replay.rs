@@ -177,16 +177,22 @@ async fn assert_feed_keeps_digits(folders: &[PathBuf], speed: &str, recordings: 
         let mut rows = Rows::of(files);
         let topic = format!("ticker:{symbol}");
         let (join_ref, reply) = socket.join(&topic, &json!({})).await.unwrap();
-        if let Some(quote) = Snapshot::parse(&reply).unwrap().quote {
+        if let Some(quote) = Snapshot::parse(&reply).unwrap().quote.filter(|quote| quote.bid.is_some()) {
             rows.advance_to(&shown(&quote));
         }
         let mut seen = 0;
+        let mut before = None;
         while seen < UPDATES {
             let message = soon("an update", socket.next()).await.unwrap();
             let Body::Event { event, payload } = message.body else { panic!("expected an event, got a reply") };
             if event == "update" && message.topic == topic {
-                rows.advance_to(&shown(&Update::parse(&text(&payload)).unwrap().quote));
-                seen += 1;
+                let quote = Update::parse(&text(&payload)).unwrap().quote;
+                // A trade leaves bid and ask as they are, and can come before the first quote.
+                let pair = quote.bid.zip(quote.ask).filter(|pair| before.as_ref() != Some(pair));
+                if let Some(pair) = pair {
+                    rows.advance_to(before.insert(pair));
+                }
+                seen += usize::from(before.is_some());
             }
         }
         let leave = socket.send(Some(join_ref), &topic, "phx_leave", &json!({})).await;
@@ -215,7 +221,12 @@ async fn replay_accounts_for_every_row() {
 async fn replay_accounts_for_every_row_of_real_recordings() {
     let Some(folder) = data::folder("replay_accounts_for_every_row_of_real_recordings") else { return };
     let csv = folder.join("fx-ticks/oanda-nzdusd-20140508-quote.csv.gz");
-    let stream = folder.join("binance-raw/spot-ethusdt_20240808.jsonl.gz");
+    // Trades are updates too, and several of them can be one.
+    let recorded = File::open(folder.join("binance-raw/spot-ethusdt_20240808.jsonl.gz")).unwrap();
+    let lines = BufReader::new(MultiGzDecoder::new(BufReader::new(recorded))).lines().map(|line| line.unwrap() + "\n");
+    let quotes: String = lines.filter(|line| !line.contains("@trade")).collect();
+    let scratch = tempfile::tempdir().unwrap();
+    let stream = write(scratch.path(), "spot-ethusdt_20240808.jsonl", &quotes);
     tokio::join!(
         assert_every_row_is_accounted_for(&csv, "NZDUSD"),
         assert_every_row_is_accounted_for(&stream, "ETHUSDT")
@@ -252,6 +263,32 @@ async fn feed_keeps_digits_of_real_recordings() {
         ("BTCUSD.P", stream("cm-btcusd_perp", &["20240808", "20240809"])),
     ];
     assert_feed_keeps_digits(&[folder.join("fx-ticks"), folder.join("binance-raw")], "5", recordings).await;
+}
+
+/// Two players over both protocols and `publish` send the same files, one with ids and one without.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn trades_of_a_file_count_once_however_often_it_is_sent() {
+    let now_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
+    let rows = |row: &dyn Fn(u32) -> String| (0..300).map(row).collect::<String>();
+    let with_ids = rows(&|id| format!("{id},45000.10,0.001,45.0001,{now_ms},True,True\n"));
+    let without_ids = format!("time,price,size\n{}", rows(&|_| format!("{now_ms},10.25,2\n")));
+    let folder = tempfile::tempdir().unwrap();
+    let files = [write(folder.path(), "BTCUSDT-trades.csv", &with_ids), write(folder.path(), "acme.csv", &without_ids)];
+    let server = Process::start(&[]).await;
+    let over_http = ["--to", &server.url("")];
+    let players = tokio::join!(replay(&server, folder.path(), &[]), replay(&server, folder.path(), &over_http));
+    assert!(players.0.status.success() && players.1.status.success(), "{players:?}");
+    for (file, (symbol, volume)) in files.iter().zip([("BTCUSDT", "0.300"), ("ACME", "600")]) {
+        let mut publish = server.cli(&["publish", "--json", "--url", &server.url(""), "--file"]);
+        let output = publish.arg(file).env("TICKWIRE_KEY", PUBLISH_KEY).output().await.unwrap();
+        assert_eq!(report(&output)["duplicates"], 300, "{output:?}");
+        eventually("the volume of one file", async || {
+            let (_, listed) = server.get(&format!("/v1/symbols?names={symbol}")).await;
+            let traded = &listed["quotes"][0]["stats"]["traded"];
+            (traded["trades"] == 300 && traded["volume"] == volume).then_some(())
+        })
+        .await;
+    }
 }
 
 /// Timestamps that go back within a recording do not lose quotes, because the replay is one publisher. A publisher whose clock is ahead does not keep

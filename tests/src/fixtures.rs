@@ -31,7 +31,7 @@ pub fn quote_csv(rows: u64) -> (String, Vec<Pair>) {
     (text, pairs)
 }
 
-/// A recorded Binance combined stream with quotes, trades and depth, and the prices of its quotes.
+/// A recorded Binance combined stream with quotes and depth, and the prices of its quotes.
 #[must_use]
 pub fn book_tickers(symbol: &str, quotes: u64) -> (String, Vec<Pair>) {
     let mut text = String::new();
@@ -49,7 +49,7 @@ pub fn book_tickers(symbol: &str, quotes: u64) -> (String, Vec<Pair>) {
         if row % 5 == 0 {
             writeln!(
                 text,
-                r#"{ns} {{"stream":"{lower}@trade","data":{{"e":"trade","s":"{symbol}","p":"{}","q":"0.1"}}}}"#,
+                r#"{ns} {{"stream":"{lower}@depth","data":{{"e":"depthUpdate","s":"{symbol}","b":[["{}","0.1"]]}}}}"#,
                 pair.0
             )
             .unwrap();

@@ -14,6 +14,7 @@ mod quotes;
 mod settings;
 mod tasks;
 mod telemetry;
+mod trades;
 // The template is not a member of the workspace, so its test runs here.
 #[path = "../../../../template/src/app.rs"]
 mod template;
