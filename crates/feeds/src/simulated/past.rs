@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use tickwire_quotes::{Bar, Decimal, Interval, Symbol};
+use tickwire_quotes::{Amount, Bar, Decimal, Interval, Symbol, TradeBar};
 
-use super::{Class, DAY_S, Instrument, normal, whole};
+use super::{Class, DAY_S, Instrument, normal, trades::TRADES_PER_QUOTE, whole};
 
 /// How far the bars of each length reach back. The short ones are about as many as the memory keeps.
 const REACH: [(Interval, Duration); 3] = [
@@ -34,7 +34,7 @@ struct Movement {
 }
 
 impl SimulatedPast {
-    /// The most symbols of a market that get a past. Each needs up to 100 KB of memory, and a market can have 100,000.
+    /// The most symbols of a market that get a past. Each needs up to 100 KB of memory for each series, and a market can have 100,000.
     pub const SYMBOLS_MAX: usize = 1_000;
 
     pub(super) fn new(seed: u64, instruments: &[Instrument], now_us: i64) -> Self {
@@ -57,11 +57,43 @@ impl SimulatedPast {
     #[must_use]
     pub fn bars(&self, symbol: &Symbol) -> Vec<(Interval, Bar)> {
         let Some(index) = self.symbols().position(|known| known == symbol) else { return Vec::new() };
+        let scale = self.instruments[index].listing.scale;
+        let (movements, factor) = self.movements(index);
+        movements.iter().filter_map(|movement| Some((movement.interval, movement.bar(factor, scale)?))).collect()
+    }
+
+    /// The symbols that also have a past of trades.
+    pub fn traded_symbols(&self) -> impl Iterator<Item = &Symbol> {
+        self.instruments
+            .iter()
+            .filter(|instrument| instrument.listing.has_trades())
+            .map(|instrument| &instrument.symbol)
+    }
+
+    /// As [`bars`](Self::bars), for the trades of one of the [`traded_symbols`](Self::traded_symbols). They follow the same prices.
+    #[must_use]
+    pub fn trade_bars(&self, symbol: &Symbol) -> Vec<(Interval, TradeBar)> {
+        let is_traded = |instrument: &Instrument| instrument.symbol == *symbol && instrument.listing.has_trades();
+        let Some(index) = self.instruments.iter().position(is_traded) else { return Vec::new() };
+        let listing = &self.instruments[index].listing;
+        let mut rng = self.rng(Class::COUNT + Self::SYMBOLS_MAX + index);
+        let (movements, factor) = self.movements(index);
+        let trade_bar = |movement: Movement| {
+            let quotes = f64::from(u32::try_from(movement.quotes).unwrap_or(u32::MAX));
+            let trades = (quotes * TRADES_PER_QUOTE + rng.f64()).floor();
+            let bar = Movement { quotes: u64::try_from(whole(trades)).ok()?, ..movement }.bar(factor, listing.scale)?;
+            let volume = listing.traded_size(trades, &mut rng)?;
+            Some((movement.interval, TradeBar::new(bar, volume.into(), Amount::product(bar.close, volume))))
+        };
+        movements.into_iter().filter_map(trade_bar).collect()
+    }
+
+    /// The movements of an instrument, and the factor with which they end at its present price.
+    fn movements(&self, index: usize) -> (Vec<Movement>, f64) {
         let present = &self.instruments[index];
         let movements = self.walk(present.clone(), index);
         let factor = movements.last().map_or(1.0, |last| present.mid / last.close);
-        let bar = |movement: &Movement| Some((movement.interval, movement.bar(factor, present.listing.scale)?));
-        movements.iter().filter_map(bar).collect()
+        (movements, factor)
     }
 
     /// Runs the model with one step for each bar.
@@ -158,6 +190,17 @@ mod tests {
         }
         let (interval, last) = bars[bars.len() - 1];
         assert_eq!((last.start + interval.micros(), last.close.to_string()), (past.until(), "1.08254".to_owned()));
+    }
+
+    #[test]
+    fn past_has_trades_of_shares_and_none_of_currencies() {
+        let past = past(SimulatedConfig::default());
+        assert!(past.trade_bars(&Symbol::new("EURUSD").unwrap()).is_empty());
+        let bars = past.trade_bars(&Symbol::new("AAPL").unwrap());
+        assert!(bars.len() > 2_880, "{} bars", bars.len());
+        for (_, TradeBar { bar, totals }) in bars {
+            assert!(totals.vwap().is_some_and(|vwap| (bar.low..=bar.high).contains(&vwap)), "{bar:?} {totals:?}");
+        }
     }
 
     #[test]

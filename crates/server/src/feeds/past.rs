@@ -9,7 +9,7 @@ use std::{
 use futures_util::{StreamExt as _, stream};
 use tickwire_market::{
     Decimal, Symbol,
-    bars::{BarsQuery, Interval},
+    bars::{BarPrice, BarsQuery, Interval},
     feed::simulated::SimulatedPast,
 };
 use tickwire_pubsub::MemberState;
@@ -77,23 +77,29 @@ async fn saved_values_exchanged(saved: &SavedMarket) {
     }
 }
 
-/// Adds the past to the bars of each symbol that has no earlier ones, and brings these bars to the owner of the symbol.
+/// Adds the past to each series that has no earlier bars, and brings these bars to the owner of the symbol.
 pub(super) async fn fill(saved: &SavedMarket, past: SimulatedPast) {
     let past = Arc::new(past);
-    let is_accepted = |symbol: &&Symbol| saved.quotes.market.config().symbols.take(symbol);
-    let mut waiting: VecDeque<_> = past.symbols().filter(is_accepted).cloned().collect();
+    let mid = past.symbols().map(|symbol| (symbol.clone(), BarPrice::Mid));
+    let trades = past.traded_symbols().map(|symbol| (symbol.clone(), BarPrice::Trade));
+    let is_built = |(symbol, price): &(Symbol, BarPrice)| match price {
+        BarPrice::Mid => saved.quotes.bars.is_built_for(symbol),
+        BarPrice::Trade => saved.quotes.trade_bars.is_built_for(symbol),
+    };
+    let is_accepted = |(symbol, _): &(Symbol, BarPrice)| saved.quotes.market.config().symbols.take(symbol);
+    let mut waiting: VecDeque<_> = mid.chain(trades).filter(is_accepted).filter(is_built).collect();
     let mut unsent = BTreeSet::new();
     let mut retries = 0;
     while retries < RETRIES_MAX && !(waiting.is_empty() && unsent.is_empty()) {
-        let symbol = waiting.pop_front();
-        let has_bars = match &symbol {
-            Some(symbol) => has_bars_before(saved, symbol, past.until()).await,
+        let series = waiting.pop_front();
+        let has_bars = match &series {
+            Some((symbol, price)) => has_bars_before(saved, symbol, *price, past.until()).await,
             None => None,
         };
-        match (symbol, has_bars) {
+        match (series, has_bars) {
             (Some(_), Some(true)) => {}
-            (Some(symbol), Some(false)) => {
-                add_bars(saved, &past, symbol.clone()).await;
+            (Some((symbol, price)), Some(false)) => {
+                add_bars(saved, &past, symbol.clone(), price).await;
                 unsent.insert(symbol);
             }
             (undecided, _) => {
@@ -110,21 +116,28 @@ pub(super) async fn fill(saved: &SavedMarket, past: SimulatedPast) {
 }
 
 /// Whether a symbol has bars before the minute of this time. `None` while a store or a node that may have some does not answer.
-async fn has_bars_before(saved: &SavedMarket, symbol: &Symbol, time: i64) -> Option<bool> {
+async fn has_bars_before(saved: &SavedMarket, symbol: &Symbol, price: BarPrice, time: i64) -> Option<bool> {
     let interval = Interval::Minute;
     let to = time - time.rem_euclid(interval.micros());
-    let history =
-        saved.bars.bar_history(symbol, BarsQuery { interval, from: None, to: Some(to), limit: 1 }).await.ok()?;
+    let query = BarsQuery { interval, from: None, to: Some(to), limit: 1 };
+    let history = match price {
+        BarPrice::Mid => saved.bars.bar_history(symbol, query).await.ok()?,
+        BarPrice::Trade => saved.bars.trade_history(symbol, query).await.ok()?,
+    };
     let has_bars = !history.bars.is_empty();
     (has_bars || history.missing.is_empty()).then_some(has_bars)
 }
 
-async fn add_bars(saved: &SavedMarket, past: &Arc<SimulatedPast>, symbol: Symbol) {
-    let bars = saved.quotes.bars.clone();
+async fn add_bars(saved: &SavedMarket, past: &Arc<SimulatedPast>, symbol: Symbol, price: BarPrice) {
+    let quotes = Arc::clone(&saved.quotes);
     let past = Arc::clone(past);
     let began = Instant::now();
     // A panic is logged by its hook, and leaves the symbol without a past.
-    let _ = tokio::task::spawn_blocking(move || bars.add_past(&symbol, &past.bars(&symbol))).await;
+    let added = tokio::task::spawn_blocking(move || match price {
+        BarPrice::Mid => quotes.bars.add_past(&symbol, &past.bars(&symbol)),
+        BarPrice::Trade => quotes.trade_bars.add_past(&symbol, &past.trade_bars(&symbol)),
+    });
+    let _ = added.await;
     // Clients get at least half of the time of a core.
     tokio::time::sleep(began.elapsed()).await;
 }
