@@ -114,7 +114,9 @@ impl Snapshot {
     pub(crate) fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
         match self.routes.find(topic)? {
             Route::Channel(index) => Some(&self.channels[index]),
-            Route::Own(_) | Route::Derived | Route::Occupancy | Route::Operators | Route::Internal => None,
+            Route::Own(_) | Route::Derived | Route::Trades | Route::Occupancy | Route::Operators | Route::Internal => {
+                None
+            }
         }
     }
 
@@ -125,7 +127,7 @@ impl Snapshot {
     pub(crate) fn mqtt_channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
         match self.routes.find(topic)? {
             Route::Channel(index) => Some(&self.channels[index]),
-            Route::Derived | Route::Occupancy => {
+            Route::Derived | Route::Trades | Route::Occupancy => {
                 let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
                 catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
             }
@@ -149,7 +151,7 @@ impl Snapshot {
         match self.routes.find(topic)? {
             Route::Channel(index) => self.channels[index].room.as_ref(),
             Route::Operators => Some(&self.events),
-            Route::Own(_) | Route::Derived | Route::Occupancy | Route::Internal => None,
+            Route::Own(_) | Route::Derived | Route::Trades | Route::Occupancy | Route::Internal => None,
         }
     }
 

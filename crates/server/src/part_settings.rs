@@ -4,9 +4,9 @@ use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use rustix::process::{Resource, Rlimit};
 use tickwire_broker::rooms::RoomBounds;
-use tickwire_channels::{MountLimits, WorkersConfig, websocket};
+use tickwire_channels::{MountLimits, Pattern, WorkersConfig, websocket};
 use tickwire_market::{
-    AttractionConfig, Batch, Market, Quote, Rejection,
+    AttractionConfig, Batch, Market, Quote, Rejection, TRADES_PREFIX,
     bars::BarsConfig,
     feed::{Offered, QuoteSink, SinkError},
 };
@@ -46,6 +46,22 @@ pub(crate) fn attraction(config: &Config) -> AttractionConfig {
     let fitting = symbols_fitting_memory().unwrap_or(BarsConfig::default().symbols).min(config.market.symbols_max);
     attraction.symbols_max = config.attract_max().unwrap_or(attraction.symbols_max).min(fitting / 2);
     attraction
+}
+
+/// Gives the market the limits of `[trades]`, and logs the entry that keeps clients from the topics of trades.
+pub(crate) fn apply_trades(config: &Config, market: &Market) {
+    market.remember_trades(config.trades().unwrap_or_default());
+    let overlaps = |pattern: &&Pattern| {
+        let (Pattern::Exact(names) | Pattern::Prefix(names)) = pattern;
+        pattern.matches(TRADES_PREFIX) || names.starts_with(TRADES_PREFIX)
+    };
+    let entry = config.channels.iter().map(|rule| &rule.pattern).find(overlaps);
+    if let Some(pattern) = entry.filter(|_| !config.reserves_trade_topics()) {
+        tracing::info!(
+            %pattern,
+            "a [[channel]] entry keeps the topics trades:SYMBOL for messages; set trades.topics = true to read trades there"
+        );
+    }
 }
 
 pub(crate) fn bars(config: &Config, layout: &Layout) -> BarsConfig {

@@ -7,6 +7,7 @@ use std::{sync::Arc, time::Instant};
 use serde::Deserialize;
 use serde_json::json;
 use tickwire_channels::{Common, Context, Flow, Renewal, Router, Status};
+use tickwire_market::{TICKER_PREFIX, TRADES_PREFIX};
 use tickwire_pubsub::{Payload, Topic};
 
 use crate::{
@@ -74,7 +75,10 @@ impl Renewer {
         if let Some(gate) = self.gates.find(topic) {
             return Some((gate, topic.to_string()));
         }
-        let ticker = DerivedTopic::parse(topic)?.ok()?.ticker_topic();
+        let ticker = match topic.strip_prefix(TRADES_PREFIX) {
+            Some(symbol) => format!("{TICKER_PREFIX}{symbol}"),
+            None => DerivedTopic::parse(topic)?.ok()?.ticker_topic(),
+        };
         Some((self.gates.find(&ticker)?, ticker))
     }
 

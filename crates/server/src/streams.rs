@@ -13,7 +13,10 @@ use std::{
 use ::metrics::{Counter, Histogram, counter, histogram};
 use bytes::Bytes;
 use tickwire_faults::{Unit, point};
-use tickwire_market::{JoinRequest, JoinSnapshot, Market, Since, Symbol, TICKER_PREFIX};
+use tickwire_market::{
+    JoinRequest, JoinSnapshot, JoinedTrades, Market, Since, Symbol, TICKER_PREFIX, TRADES_PREFIX, TradeJoin,
+    TradeReader,
+};
 use tickwire_pubsub::{Delivery, PubSub, ReaderEnd, ReaderHub, ReaderQueue, Topic};
 use tokio::time::Sleep;
 
@@ -22,7 +25,7 @@ use crate::{
     admission::{ConnectionLimiter, ConnectionPermit},
     auth::{AuthError, Principal},
     config::ChannelKind,
-    live::{ChannelSetting, LiveSettings, Snapshot},
+    live::{ChannelSetting, LiveSettings, Route, Snapshot},
     metrics::{self, Counted},
     telemetry,
     topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, DerivedTopicError},
@@ -30,6 +33,7 @@ use crate::{
         derived::{DerivedError, DerivedReader, DerivedSnapshot, DerivedTopics},
         room::{Rooms, StreamRooms},
         state::{StateGuard, StateSnapshot, States},
+        trades::SNAPSHOT_TRADES,
     },
 };
 
@@ -136,6 +140,7 @@ pub(crate) struct ReadableTopic {
 #[derive(Debug, Clone)]
 pub(crate) enum TopicSource {
     Ticker(Symbol),
+    Trades(Symbol),
     Derived(DerivedTopic),
     State,
     /// Rooms and occupancy. These topics have no snapshot.
@@ -146,6 +151,8 @@ pub(crate) enum TopicSource {
 #[derive(Debug)]
 pub(crate) enum TopicSnapshot {
     Ticker(JoinSnapshot),
+    /// The join reply of trades.
+    Trades(Bytes),
     /// The join reply of a derived topic.
     Derived(Bytes),
     /// The join reply of a state.
@@ -287,6 +294,12 @@ impl StreamRegistry {
                 ChannelKind::Doc(_) => return Err(SubscribeError::Document { topic: topic() }),
                 ChannelKind::Room { .. } | ChannelKind::Occupancy | ChannelKind::Topic { .. } => TopicSource::Others,
             }
+        } else if live.route_of(text) == Some(Route::Trades) {
+            let symbol = Symbol::new(text.strip_prefix(TRADES_PREFIX).unwrap_or_default());
+            let symbol = symbol.map_err(|error| unknown(&error))?;
+            let ticker = symbol.ticker_topic();
+            may_join(live.channel_of(&ticker).ok_or_else(unmatched)?, &ticker)?;
+            TopicSource::Trades(symbol)
         } else {
             let derived = DerivedTopic::parse(text).ok_or_else(unmatched)?;
             let derived = derived.map_err(|cause| SubscribeError::NotDerived { topic: topic(), cause })?;
@@ -328,6 +341,7 @@ pub(crate) struct StreamSubscription {
     timer: Option<Pin<Box<Sleep>>>,
     rooms: StreamRooms,
     states: Vec<StateGuard>,
+    trades: Vec<TradeReader>,
     derived: DerivedReader,
     _counted: Counted,
     _permit: ConnectionPermit,
@@ -368,6 +382,7 @@ impl StreamSubscription {
             timer: None,
             rooms: StreamRooms::default(),
             states: Vec::new(),
+            trades: Vec::new(),
             derived: DerivedReader::default(),
             _counted: Counted::new(metrics::STREAMS, "transport", transport),
             _permit: permit,
@@ -401,6 +416,16 @@ impl StreamSubscription {
                 let snapshot = self.registry.market.join(request).wait().await.ok();
                 let floor = snapshot.as_ref().and_then(|snapshot| snapshot.floor);
                 (snapshot.map(TopicSnapshot::Ticker), floor)
+            }
+            TopicSource::Trades(symbol) => {
+                let since = since.cloned();
+                let join = TradeJoin { symbol: symbol.clone(), topic: topic.clone(), since, limit: SNAPSHOT_TRADES };
+                let joined = self.registry.market.join_trades(join).await;
+                let unreachable =
+                    |_| SubscribeError::NotJoined { topic: topic.clone(), cause: DerivedError::OwnerUnreachable };
+                let JoinedTrades { reply, floor, reader } = joined.map_err(unreachable)?;
+                self.trades.push(reader);
+                (Some(TopicSnapshot::Trades(reply)), Some(floor))
             }
             TopicSource::Derived(derived) => {
                 let joined = self.derived.join(&self.registry.derived, topic, derived).await;
@@ -496,7 +521,7 @@ impl StreamSubscription {
 impl TopicSource {
     fn symbol(&self) -> Option<&Symbol> {
         match self {
-            Self::Ticker(symbol) => Some(symbol),
+            Self::Ticker(symbol) | Self::Trades(symbol) => Some(symbol),
             Self::Derived(derived) => derived.symbol(),
             Self::State | Self::Others => None,
         }

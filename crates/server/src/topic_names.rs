@@ -14,3 +14,6 @@ pub(crate) const OWN_STATE_PREFIX: &str = "app-state:";
 
 /// The events of devices, for API keys with the scope `devices`.
 pub(crate) const DEVICE_EVENTS: &str = "events:devices";
+
+/// The beginning of the names under which MQTT clients read trades. No client can publish on a topic that begins with `$`.
+pub(crate) const MQTT_TRADES_PREFIX: &str = "$trades:";

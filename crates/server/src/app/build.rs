@@ -417,6 +417,7 @@ fn market(
     let forget_after = config.store.place.is_some().then_some(config.store.keep);
     let market = Market::new(MarketConfig { forget_after, ..config.market.clone() }, seams);
     market.attract_symbols(part_settings::attraction(config));
+    part_settings::apply_trades(config, &market);
     market
 }
 

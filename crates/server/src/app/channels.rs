@@ -22,6 +22,7 @@ use crate::{
         room::{RoomKind, Rooms},
         state::{StateKind, States},
         ticker::TickerKind,
+        trades::TradesKind,
     },
 };
 
@@ -45,10 +46,11 @@ impl ChannelParts {
         let gate_of = |route| match route {
             Route::Channel(index) => Some(live.channels[index].gate),
             Route::Own(index) => Some(Gate::new(&live.own_channels[index])),
-            Route::Derived | Route::Occupancy | Route::Operators | Route::Internal => None,
+            Route::Derived | Route::Trades | Route::Occupancy | Route::Operators | Route::Internal => None,
         };
         let gates: Gates = live.routes().map(|(pattern, route)| (pattern, gate_of(route))).collect();
         let renewer = Renewer::new(Arc::clone(&live.auth), gates.clone(), demo.clone());
+        let trades: Arc<dyn Kind> = Arc::new(TradesKind { market: self.market.clone(), gates: gates.clone() });
         let derived: Arc<dyn Kind> =
             Arc::new(DerivedKind { topics: Arc::clone(&self.derived), market: self.market.clone(), gates });
         live.routes().fold(demo.common(Arc::new(renewer)), |router, (pattern, route)| {
@@ -56,6 +58,7 @@ impl ChannelParts {
                 Route::Channel(index) => self.kind(&live.channels[index]),
                 Route::Own(index) => self.own_kind(index, &live.own_channels[index]),
                 Route::Derived => Arc::clone(&derived),
+                Route::Trades => Arc::clone(&trades),
                 // Sockets have no scope. API keys can follow the events over event streams and gRPC.
                 Route::Operators => Arc::new(RefusingKind("unauthorized")),
                 Route::Occupancy | Route::Internal => Arc::new(RefusingKind("unmatched topic")),

@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use serde::de::DeserializeOwned;
 use tickwire_cluster::balance::BalanceRule;
+use tickwire_market::TradesConfig;
 use tickwire_market::bars::BarPrices;
 
 use super::{ChannelRule, Config, parse_duration, parse_size, read::access_named};
@@ -59,6 +60,21 @@ impl Config {
     /// `market.attract_max`: up to how many symbols a node takes those whose quotes arrive at it.
     pub(crate) fn attract_max(&self) -> Option<usize> {
         self.added("market.attract_max")
+    }
+
+    /// The limits of `[trades]`.
+    pub(crate) fn trades(&self) -> Option<TradesConfig> {
+        let mut trades = TradesConfig::default();
+        trades.remembered_min = self.added("trades.remembered_min")?;
+        trades.remembered_max = self.added("trades.remembered_max")?;
+        trades.age = parse_duration(&self.added::<String>("trades.remembered_age")?)?;
+        trades.bytes_max = self.added_size("trades.memory")?;
+        Some(trades)
+    }
+
+    /// `trades.topics`: whether `trades:SYMBOL` has trades even if a `[[channel]]` entry matches it.
+    pub(crate) fn reserves_trade_topics(&self) -> bool {
+        self.added("trades.topics").unwrap_or(false)
     }
 
     /// `runtime.app_threads`: the number of threads for own code.

@@ -29,9 +29,9 @@ use super::settings::*;
 use super::values::Setting;
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 21] = [
+pub(super) const SECTIONS: [&str; 22] = [
     "node", "listen", "cluster", "auth", "limits", "drain", "balance", "demo", "examples", "socket", "channel",
-    "presence", "feed", "market", "mqtt", "store", "bars", "runtime", "log", "otel", "app",
+    "presence", "feed", "market", "trades", "mqtt", "store", "bars", "runtime", "log", "otel", "app",
 ];
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -70,6 +70,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     let feeds = feed::feeds(root);
     let (market, delivery) =
         root.until_restart(|root| root.section("market", |s| (market::market(s), market::delivery(s))));
+    root.until_restart(|root| root.section("trades", market::trades));
     let store = root.until_restart(|root| root.section("store", store::store));
     let bars = root.until_restart(|root| root.section("bars", bars::bars));
     let runtime = root.until_restart(|root| root.section("runtime", runtime));

@@ -2,13 +2,13 @@
 
 use std::marker::PhantomData;
 
-use super::{derived, state};
+use super::{derived, state, trades};
 use bytes::{BufMut as _, Bytes};
 use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint},
 };
-use tickwire_market::decode::update_from_json;
+use tickwire_market::{TRADES_EVENT, decode::update_from_json};
 use tickwire_proto::v1::{self as pb, subscribe_response};
 use tickwire_pubsub::{Broadcast, Class, Delivery, FrameSlot, Role, Topic};
 use tonic::{
@@ -80,7 +80,8 @@ impl EncodedResponse {
             return message.frame(FrameSlot::Grpc.index(), build).cloned().map(Self::Complete);
         }
         if message.merges.is_some() {
-            let encode = |payload: &[u8]| Some(state::event(&message.topic, payload)?.encode_to_vec().into());
+            let convert = if &*message.event == TRADES_EVENT { trades::message } else { state::event };
+            let encode = |payload: &[u8]| Some(convert(&message.topic, payload)?.encode_to_vec().into());
             return match message.merged_payload(delivery.n) {
                 Some(merged) => encode(merged.bytes()).map(Self::Complete),
                 None => {

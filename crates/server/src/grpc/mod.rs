@@ -15,6 +15,7 @@ mod read;
 mod state;
 #[cfg(test)]
 mod tests;
+mod trades;
 
 use std::{pin::Pin, sync::Arc};
 

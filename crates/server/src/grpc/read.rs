@@ -124,6 +124,9 @@ impl SubscribeStream {
                 Some(TopicSnapshot::Derived(value)) => {
                     snapshots.extend(derived::snapshot(&topic.topic, &topic.source, &value).map(Into::into));
                 }
+                Some(TopicSnapshot::Trades(value)) => {
+                    snapshots.extend(super::trades::message(&topic.topic, &value).map(Into::into));
+                }
                 Some(TopicSnapshot::State(value)) => {
                     snapshots.extend(state::snapshot(&topic.topic, &value).map(Into::into));
                 }
@@ -196,7 +199,7 @@ fn min_interval(max_rate_ms: u32) -> Result<Option<Duration>, GrpcError> {
 fn status_in(snapshot: Option<&TopicSnapshot>) -> Option<tickwire_market::Status> {
     match snapshot? {
         TopicSnapshot::Ticker(snapshot) => Some(snapshot.status),
-        TopicSnapshot::Derived(_) | TopicSnapshot::State(_) => {
+        TopicSnapshot::Trades(_) | TopicSnapshot::Derived(_) | TopicSnapshot::State(_) => {
             Some(tickwire_market::Status { state: State::Ok, since_us: Moment::now().unix_us })
         }
     }

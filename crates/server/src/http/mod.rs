@@ -20,6 +20,7 @@ mod quotes;
 mod search;
 mod state;
 mod stream;
+mod trades;
 mod udf;
 mod unread;
 mod ws;
@@ -124,6 +125,7 @@ fn routes() -> Router<Arc<HttpState>> {
         .route("/v1/quotes/{*symbol}", get(quotes::one).delete(control::remove))
         .route("/v1/symbols", get(search::symbols))
         .route("/v1/bars/{*symbol}", get(bars::read))
+        .route("/v1/trades/{*symbol}", get(trades::read))
         .route("/v1/stream", get(stream::follow))
         .route("/v1/topics/{*rest}", post(broadcast::publish))
         .route("/v1/state/{*name}", get(state::read).patch(state::change))

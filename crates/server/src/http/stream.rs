@@ -77,7 +77,7 @@ pub(crate) async fn follow(
         let snapshot = subscription.add(topic, since.as_ref()).await.map_err(refusal)?;
         match snapshot {
             Some(TopicSnapshot::Ticker(snapshot)) => write_snapshot(&mut events, &topic.topic, &snapshot),
-            Some(TopicSnapshot::State(value)) => {
+            Some(TopicSnapshot::State(value) | TopicSnapshot::Trades(value)) => {
                 events.extend_from_slice(b"event: snapshot\n");
                 write_state_event(&mut events, &topic.topic, &value);
                 events.extend_from_slice(END);
@@ -205,7 +205,7 @@ impl Chunk {
 
     fn push(&mut self, delivery: &Delivery) {
         let merged = delivery.message.merged_payload(delivery.n);
-        let merged = merged.and_then(|payload| build_state_change(&delivery.message.topic, &payload));
+        let merged = merged.and_then(|payload| build_change(&delivery.message, &payload));
         if let Some(merged) = merged {
             self.joined.extend_from_slice(&std::mem::take(&mut self.single));
             return self.joined.extend_from_slice(&merged);
@@ -245,7 +245,7 @@ fn shared(message: &Broadcast) -> Option<&Bytes> {
 /// Encodes a message as an event. Payloads are compact JSON, so they contain no line break, which would end the data.
 fn build(message: &Broadcast) -> Option<Bytes> {
     if message.merges.is_some() {
-        return build_state_change(&message.topic, &message.payload);
+        return build_change(message, &message.payload);
     }
     let Payload::Json(payload) = &message.payload else { return None };
     let mut out = Vec::with_capacity(payload.len() + 96);
@@ -279,17 +279,17 @@ fn build(message: &Broadcast) -> Option<Bytes> {
     Some(out.into())
 }
 
-/// Encodes a change of a state as an event.
-fn build_state_change(topic: &Topic, payload: &Payload) -> Option<Bytes> {
+/// Encodes a change of a state, or trades, as an event.
+fn build_change(message: &Broadcast, payload: &Payload) -> Option<Bytes> {
     let Payload::Json(payload) = payload else { return None };
     let mut out = Vec::with_capacity(payload.len() + 96);
-    out.extend_from_slice(b"event: change\n");
-    write_state_event(&mut out, topic, payload);
+    out.extend_from_slice(format!("event: {}\n", message.event).as_bytes());
+    write_state_event(&mut out, &message.topic, payload);
     out.extend_from_slice(END);
     Some(out.into())
 }
 
-/// Writes the id and the data of an event that has a position in a state.
+/// Writes the id and the data of an event whose payload has its position.
 fn write_state_event(out: &mut Vec<u8>, topic: &Topic, payload: &[u8]) {
     if let Some(position) = event_position(payload) {
         out.extend_from_slice(format!("id: {position}\n").as_bytes());

@@ -1,6 +1,7 @@
 //! Finds the route of a topic: a `[[channel]]` entry or a part of the server. All transports use this one table, so they cannot disagree.
 
 use tickwire_channels::Pattern;
+use tickwire_market::TRADES_PREFIX;
 use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::{
@@ -17,6 +18,8 @@ pub(crate) enum Route {
     Own(usize),
     /// Bars, statistics and movers, which have the rights of their ticker.
     Derived,
+    /// The trades of a symbol, which have the rights of its ticker.
+    Trades,
     /// Events of presence that no entry of the kind `occupancy` offers to clients.
     Occupancy,
     /// Events that only API keys can follow.
@@ -40,6 +43,9 @@ impl Routes {
         // Other nodes may have these channels, so a catch-all must not open their topics.
         let absent = config.own_channels().into_iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
         routes.extend(absent.map(|rule| (rule.pattern, Route::Internal)));
+        // Up to version 0.3.0, any entry that matches these names has served them.
+        let trades = (Pattern::Prefix(TRADES_PREFIX.into()), Route::Trades);
+        routes.extend(config.reserves_trade_topics().then(|| trades.clone()));
         let mut built_in: Vec<_> = DerivedTopic::patterns().map(|pattern| (pattern, Route::Derived)).collect();
         built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
         // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
@@ -51,6 +57,7 @@ impl Routes {
             routes.push((rule.pattern.clone(), Route::Channel(index)));
         }
         routes.extend(built_in);
+        routes.push(trades);
         routes.push((DerivedTopic::active_pattern(), Route::Derived));
         Self(routes)
     }
@@ -108,6 +115,16 @@ mod tests {
         assert_eq!(routes.find("stats:cpu0"), Some(Route::Channel(0)));
         assert_eq!(routes.find("top:movers"), Some(Route::Channel(1)));
         assert_eq!(routes.find("stats:EURUSD"), Some(Route::Derived));
+    }
+
+    #[test]
+    fn entry_that_matches_the_topics_of_trades_keeps_them_until_they_are_reserved() {
+        assert_eq!(routes("{pattern = 'room:*', kind = 'room'}").find("trades:A"), Some(Route::Trades));
+        let catch_all = "channel = [{pattern = '*', kind = 'room'}]";
+        for (topics, expected) in [(false, Route::Channel(0)), (true, Route::Trades)] {
+            let config = Config::parse("t.toml", &format!("{catch_all}\ntrades.topics = {topics}")).unwrap();
+            assert_eq!(Routes::new(&config, &[]).find("trades:A"), Some(expected));
+        }
     }
 
     #[test]

@@ -12,12 +12,13 @@ use crate::{
     config::ChannelKind,
     live::RoomRule,
     live::Snapshot,
+    topic_names::MQTT_TRADES_PREFIX,
 };
 
 /// The kind of a topic, from its `[[channel]]`.
 #[derive(Debug, Clone)]
 pub(crate) enum Place {
-    /// The quotes of a symbol.
+    /// The quotes of a symbol, or its trades.
     Ticker(Symbol),
     /// A room, whose messages have events.
     Room(Arc<RoomRule>),
@@ -85,6 +86,10 @@ impl Topics<'_> {
     /// # Errors
     /// If it may not, or if the topic does not exist.
     pub(crate) fn may_read(self, principal: &Principal, name: &str) -> Result<Place, Reason> {
+        if let Some(symbol) = name.strip_prefix(MQTT_TRADES_PREFIX) {
+            let ticker = self.may_read(principal, &format!("{TICKER_PREFIX}{symbol}"))?;
+            return if matches!(ticker, Place::Ticker(_)) { Ok(ticker) } else { Err(Reason::NotAuthorized) };
+        }
         let (place, gate) = self.find(name)?;
         gate.check_join(principal, name).map_err(|_| Reason::NotAuthorized)?;
         Ok(place)

@@ -8,3 +8,4 @@ pub(crate) mod room;
 pub(crate) mod shared;
 pub(crate) mod state;
 pub(crate) mod ticker;
+pub(crate) mod trades;

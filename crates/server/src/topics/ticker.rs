@@ -103,7 +103,7 @@ pub(crate) fn refuse_symbol(cause: &dyn std::error::Error) -> Refusal {
     Refusal(Payload::Json(json!({"reason": "unknown symbol", "message": cause.to_string()}).to_string().into()))
 }
 
-fn refuse_params(message: &str) -> Refusal {
+pub(crate) fn refuse_params(message: &str) -> Refusal {
     Refusal(Payload::Json(json!({"reason": "invalid_params", "message": message}).to_string().into()))
 }
 

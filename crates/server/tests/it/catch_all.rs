@@ -63,7 +63,7 @@ impl MqttClient {
     }
 
     /// Whether the server grants a subscription.
-    async fn subscribe(&mut self, filter: &str) -> bool {
+    pub(crate) async fn subscribe(&mut self, filter: &str) -> bool {
         self.send(0x82, &[&[0, 1], &string(filter), &[0]]).await;
         self.next().await == [0x90, 3, 0, 1, 0]
     }
@@ -81,7 +81,7 @@ impl MqttClient {
         self.0.send(Message::binary(packet)).await.unwrap();
     }
 
-    async fn next(&mut self) -> Vec<u8> {
+    pub(crate) async fn next(&mut self) -> Vec<u8> {
         tokio::time::timeout(PATIENCE, self.0.next()).await.unwrap().unwrap().unwrap().into_data().into()
     }
 }

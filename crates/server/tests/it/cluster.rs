@@ -17,7 +17,7 @@ pub(crate) async fn nodes(count: usize) -> Vec<TestNode> {
 }
 
 /// Starts nodes with a setting that depends on their number.
-async fn nodes_with(count: usize, setting: impl Fn(usize) -> String) -> Vec<TestNode> {
+pub(crate) async fn nodes_with(count: usize, setting: impl Fn(usize) -> String) -> Vec<TestNode> {
     let mut nodes: Vec<TestNode> = Vec::new();
     for number in 0..count {
         let seeds: Vec<_> = nodes.first().iter().map(|node| node.addresses.mesh.unwrap().to_string()).collect();

@@ -21,6 +21,7 @@ mod stock_clients;
 mod stream;
 mod tls;
 mod tokens;
+mod trades;
 mod udf;
 mod upgrades;
 mod volume;

@@ -1,9 +1,9 @@
-//! `[market]`: how symbols and their updates are stored, and how updates are sent to sockets.
+//! `[market]` and `[trades]`: how symbols, their updates and their trades are stored, and how updates are sent to sockets.
 
 use std::time::Duration;
 
 use tickwire_channels::WorkersConfig;
-use tickwire_market::{AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols};
+use tickwire_market::{AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols, TradesConfig};
 
 use super::{DAY, millis, secs};
 use crate::config::reader::Section;
@@ -35,6 +35,20 @@ pub(super) fn market(s: &Section<'_>) -> MarketConfig {
         // Not configurable.
         owner_timeout: default.owner_timeout,
     }
+}
+
+pub(super) fn trades(s: &Section<'_>) {
+    let default = TradesConfig::default();
+    // All trades of a symbol move in one request.
+    let most = 200_000;
+    s.value("topics", false);
+    let min = s.between("remembered_min", default.remembered_min, 1, most);
+    let max = s.between("remembered_max", default.remembered_max, 1, most);
+    if max < min && s.is_valid("remembered_min") && s.is_valid("remembered_max") {
+        s.problem("remembered_max", format!("is below {}; raise it to {min} or more", s.key("remembered_min")));
+    }
+    s.between("remembered_age", default.age, secs(1), DAY);
+    s.between("memory", Size(default.bytes_max), Size(1 << 20), Size(1 << 40));
 }
 
 fn symbols(s: &Section<'_>) -> Symbols {

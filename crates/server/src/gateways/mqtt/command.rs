@@ -6,7 +6,10 @@ use tickwire_market::{JoinRefusal, JoinSnapshot, Symbol};
 use tickwire_mqtt::Reason;
 use tickwire_workers::CommandQueue;
 
-use super::{live_topics::LiveSubscription, subscribe::NewSubscription};
+use super::{
+    live_topics::{JoinedTradesOf, LiveSubscription},
+    subscribe::NewSubscription,
+};
 
 /// The commands of one worker, each with its connection.
 #[derive(Debug)]
@@ -26,6 +29,8 @@ pub(super) enum Command {
     FollowSymbols,
     /// A ticker has answered.
     Joined { slot: u32, joined: Box<(LiveSubscription, Result<JoinSnapshot, JoinRefusal>)> },
+    /// The owner of a symbol has answered a subscription to its trades.
+    TradesJoined { slot: u32, joined: Box<JoinedTradesOf> },
 }
 
 impl WorkerQueue {

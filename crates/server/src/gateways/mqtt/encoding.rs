@@ -33,7 +33,10 @@ fn frame(number: usize, message: &Broadcast) -> Option<&Bytes> {
 }
 
 fn merged_frame(number: usize, message: &Broadcast, n: u64) -> Option<Bytes> {
-    encode(number, message, with_n(content(message)?, n))
+    match message.merged_payload(n) {
+        Some(merged) => encode(number, message, merged.bytes().clone()),
+        None => encode(number, message, with_n(content(message)?, n)),
+    }
 }
 
 fn encode(number: usize, message: &Broadcast, payload: Bytes) -> Option<Bytes> {
@@ -43,7 +46,7 @@ fn encode(number: usize, message: &Broadcast, payload: Bytes) -> Option<Bytes> {
         Class::Lossless => event_property(&message.event),
         Class::Latest(_) => Bytes::new(),
     };
-    let topic = Arc::from(topic_of(&message.topic));
+    let topic = Arc::from(topic_of(message.topic.trim_start_matches(crate::topic_names::INTERNAL_PREFIX)));
     let message = Message::new(topic, payload, properties, Qos::AtMostOnce, false);
     let packet = message.plain_frame(version);
     Some(if is_websocket { websocket::frame(packet) } else { packet.clone() })

@@ -1,4 +1,4 @@
-//! Tickers and rooms. The worker delivers their messages to the socket directly, and merges the updates of tickers for slow clients.
+//! Tickers, trades and rooms. The worker delivers their messages to the socket directly, and merges the updates of tickers for slow clients.
 
 use std::{sync::Arc, time::Instant};
 
@@ -6,12 +6,18 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
 use tickwire_broker::{Subscribed, rooms::RoomGuard};
-use tickwire_market::{Answer, JoinRefusal, JoinRequest, JoinSnapshot};
+use tickwire_market::{
+    Answer, JoinRefusal, JoinRequest, JoinSnapshot, JoinedTrades, LatestError, Symbol, TradeJoin, TradeReader,
+};
 use tickwire_mqtt::{Filter, Message, Qos, write};
-use tickwire_pubsub::{OriginId, Topic};
+use tickwire_pubsub::{OriginId, Stamp, Topic};
 
 use super::{all_tickers::SymbolQueue, client::MqttClient, command::Command, encoding, protocol::Turn};
-use crate::messages::{Place, Topics, name_of};
+use crate::{
+    messages::{Place, Topics, name_of},
+    topic_names::{INTERNAL_PREFIX, MQTT_TRADES_PREFIX},
+    topics::trades::SNAPSHOT_TRADES,
+};
 
 /// No message excludes this receiver.
 const NOBODY: OriginId = OriginId(0);
@@ -45,6 +51,14 @@ impl LiveSubscription {
     }
 }
 
+/// The answer to a subscription to trades.
+#[derive(Debug)]
+pub(super) struct JoinedTradesOf {
+    subscription: LiveSubscription,
+    symbol: Symbol,
+    answer: Result<JoinedTrades, LatestError>,
+}
+
 /// The tickers and rooms that a connection follows, each in a slot of its worker.
 #[derive(Debug, Default)]
 pub(super) struct FollowedTopics(Option<Box<Slots>>);
@@ -57,6 +71,7 @@ struct Slots {
     symbols: SymbolQueue,
     /// By slot. Without a guard, a node gets no messages of a room with a history from its home.
     rooms: HashMap<u32, RoomGuard>,
+    trades: HashMap<u32, TradeReader>,
 }
 
 impl FollowedTopics {
@@ -105,6 +120,7 @@ impl FollowedTopics {
         let slot = slots.by_filter.remove(filter)?;
         slots.filters[slot as usize] = None;
         slots.rooms.remove(&slot);
+        slots.trades.remove(&slot);
         slots.free.push(slot);
         Some(slot)
     }
@@ -120,7 +136,13 @@ impl Turn<'_> {
 
     /// Follows a ticker or a room. A ticker's newest value arrives as its retained message.
     pub(super) fn follow(&mut self, key: usize, subscription: LiveSubscription, place: Place) {
-        let Some(topic) = name_of(subscription.filter.levels()).and_then(|name| Topic::new(&name).ok()) else { return };
+        let Some(mut name) = name_of(subscription.filter.levels()) else { return };
+        let is_trades = name.starts_with(MQTT_TRADES_PREFIX);
+        if is_trades {
+            // A catch-all would let Phoenix clients use the plain name, without the rights of the ticker.
+            name = format!("{INTERNAL_PREFIX}{INTERNAL_PREFIX}{name}").into();
+        }
+        let Ok(topic) = Topic::new(&name) else { return };
         let Some(socket) = self.mqtt.socket(key) else { return };
         // A client that subscribes again wants the newest value again.
         let (slot, was_known) = socket.followed.add(&subscription.filter);
@@ -142,6 +164,16 @@ impl Turn<'_> {
             socket.followed.hold_room(slot, guard);
         }
         let Place::Ticker(symbol) = place else { return self.worker.start(key, slot, None, None) };
+        if is_trades {
+            let join = TradeJoin { symbol: symbol.clone(), topic, since: None, limit: SNAPSHOT_TRADES };
+            let market = self.mqtt.hub.parts.market.clone();
+            let queue = Arc::clone(&self.mqtt.queue);
+            self.mqtt.handle.spawn(async move {
+                let joined = JoinedTradesOf { subscription, symbol, answer: market.join_trades(join).await };
+                queue.send(address, Command::TradesJoined { slot, joined: Box::new(joined) });
+            });
+            return;
+        }
         match self.mqtt.hub.parts.market.join(JoinRequest { symbol, since: None, merge_missed: false }) {
             Answer::Ready(answer) => self.joined(key, slot, &subscription, answer),
             Answer::Waiting(answer) => {
@@ -163,17 +195,50 @@ impl Turn<'_> {
         subscription: &LiveSubscription,
         answer: Result<JoinSnapshot, JoinRefusal>,
     ) {
-        let Some(socket) = self.mqtt.socket(key) else { return };
-        // The client may have ended this subscription since, and begun another one.
-        let filter = &subscription.filter;
-        if socket.followed.at(slot).is_none_or(|followed| !followed.is_clone_of(filter)) {
-            return;
-        }
-        let client = &socket.client;
         // A symbol without a quote may get one later.
         let (quote, floor) = answer.map_or((None, None), |snapshot| (snapshot.quote, snapshot.floor));
-        if let Some(quote) = quote.filter(|_| subscription.wants_retained) {
-            let message = Message::new(filter.levels().into(), quote, Bytes::new(), Qos::AtMostOnce, true);
+        if self.still_follows(key, slot, subscription) {
+            self.start_with(key, slot, subscription, quote, floor);
+        }
+    }
+
+    /// Sends the newest trades, and then every later one.
+    pub(super) fn trades_joined(&mut self, key: usize, slot: u32, joined: JoinedTradesOf) {
+        let JoinedTradesOf { subscription, symbol, answer } = joined;
+        if !self.still_follows(key, slot, &subscription) {
+            return;
+        }
+        match answer {
+            Ok(JoinedTrades { reply, floor, reader }) => {
+                let Some(socket) = self.mqtt.socket(key) else { return };
+                socket.followed.0.get_or_insert_default().trades.insert(slot, reader);
+                self.start_with(key, slot, &subscription, Some(reply), Some(floor));
+            }
+            // The client has its acknowledgement already, and would not subscribe again.
+            Err(LatestError::OwnerUnreachable) => self.follow(key, subscription, Place::Ticker(symbol)),
+            Err(LatestError::UnknownSymbol) => self.worker.start(key, slot, None, None),
+        }
+    }
+
+    /// The client may have ended a subscription while its owner was asked, and begun another one.
+    fn still_follows(&mut self, key: usize, slot: u32, subscription: &LiveSubscription) -> bool {
+        let Some(socket) = self.mqtt.socket(key) else { return false };
+        socket.followed.at(slot).is_some_and(|followed| followed.is_clone_of(&subscription.filter))
+    }
+
+    /// Sends the first value of a topic as its retained message, and then the messages after `floor`.
+    fn start_with(
+        &mut self,
+        key: usize,
+        slot: u32,
+        subscription: &LiveSubscription,
+        first: Option<Bytes>,
+        floor: Option<Stamp>,
+    ) {
+        let Some(socket) = self.mqtt.socket(key) else { return };
+        let client = &socket.client;
+        if let Some(first) = first.filter(|_| subscription.wants_retained) {
+            let message = Message::new(subscription.filter.levels().into(), first, Bytes::new(), Qos::AtMostOnce, true);
             let how = write::Publishing { retain: true, subscription_ids: &subscription.numbers, ..Default::default() };
             self.worker.push(key, client.frame(write::publish(client.version, &message, how)));
         }

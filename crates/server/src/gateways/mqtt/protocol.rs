@@ -243,6 +243,7 @@ impl Turn<'_> {
             Command::Subscribed { answer, added } => self.subscribed(key, answer, added),
             Command::Symbols(symbols) => self.add_symbols(key, symbols),
             Command::FollowSymbols => self.follow_symbols(key),
+            Command::TradesJoined { slot, joined } => self.trades_joined(key, slot, *joined),
             Command::Joined { slot, joined } => {
                 let (subscription, answer) = *joined;
                 self.joined(key, slot, &subscription, answer);
