@@ -34,6 +34,13 @@ pub(crate) fn quote(symbol: String, number: usize) -> pb::Quote {
     }
 }
 
+/// The trade with this number: it has the bid of that quote as its price, and the number as its id.
+pub(crate) fn trade(symbol: String, number: usize) -> pb::Quote {
+    let pb::Quote { symbol, bid, bid_size, ts, .. } = quote(symbol, number);
+    let side = if number.is_multiple_of(3) { "sell" } else { "buy" }.to_owned();
+    pb::Quote { symbol, last: bid, last_size: bid_size, ts, trade: number.to_string(), side, ..pb::Quote::default() }
+}
+
 /// The media types of `POST /v1/quotes`.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Body {
@@ -53,7 +60,12 @@ impl Body {
 
     fn write(self, quotes: &[pb::Quote]) -> Result<String> {
         let object = |quote: &pb::Quote| {
-            let pb::Quote { symbol, bid, ask, bid_size, ask_size, ts, .. } = quote;
+            let pb::Quote { symbol, bid, ask, bid_size, ask_size, last, last_size, ts, trade, side, .. } = quote;
+            if !trade.is_empty() {
+                return format!(
+                    r#"{{"symbol":"{symbol}","last":"{last}","last_size":"{last_size}","ts":{ts},"trade":{trade},"side":"{side}"}}"#
+                );
+            }
             format!(
                 r#"{{"symbol":"{symbol}","bid":"{bid}","ask":"{ask}","bid_size":"{bid_size}","ask_size":"{ask_size}","ts":{ts}}}"#
             )

@@ -8,7 +8,7 @@ use tickwire_proto::v1 as pb;
 use crate::{
     callgrind::Count,
     cluster,
-    publisher::{Body, GrpcPublisher, HttpPublisher, SYMBOLS, quote, symbol},
+    publisher::{Body, GrpcPublisher, HttpPublisher, SYMBOLS, quote, symbol, trade},
     server::Server,
     socket::{Events, Format, Http, Socket},
     windows,
@@ -161,6 +161,11 @@ pub(crate) const ALL: &[Scenario] = &[
             pieces: BATCH,
             work: |server, batches| post(server, Body::Ndjson, batches),
         },
+    },
+    Scenario {
+        name: "trade_ndjson",
+        what: "as quote_ndjson, a trade with an id",
+        method: Method::Difference { sets: &[], amounts: [4, 24], pieces: BATCH, work: post_trades },
     },
     Scenario {
         name: "quote_csv",
@@ -324,6 +329,14 @@ fn joins(server: &Server, count: usize) -> Result<()> {
 fn post(server: &Server, body: Body, batches: usize) -> Result<()> {
     let mut publisher = HttpPublisher::connect(server)?;
     (0..batches).try_for_each(|index| publisher.publish(body, &batch(index * BATCH, BATCH)))
+}
+
+fn post_trades(server: &Server, batches: usize) -> Result<()> {
+    let mut publisher = HttpPublisher::connect(server)?;
+    (0..batches).try_for_each(|index| {
+        let trades: Vec<_> = (index * BATCH..(index + 1) * BATCH).map(|number| trade(symbol(number), number)).collect();
+        publisher.publish(Body::Ndjson, &trades)
+    })
 }
 
 fn stream(server: &Server, batches: usize) -> Result<()> {

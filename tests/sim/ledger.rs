@@ -106,4 +106,8 @@ impl UpdateTap for Tap {
             records.record_stamped(&self.node, update.symbol.as_str(), update.stamp, bid);
         }
     }
+
+    fn skips_updates_by_trades(&self) -> bool {
+        true
+    }
 }

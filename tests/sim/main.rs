@@ -28,6 +28,7 @@ mod scenarios;
 mod shared_state;
 mod singletons;
 mod takeover;
+mod trades;
 mod watcher;
 mod world;
 mod zones;

@@ -126,7 +126,7 @@ impl Shared {
 pub(crate) struct World {
     pub(crate) random: fastrand::Rng,
     pub(crate) shared: Arc<Shared>,
-    network: Arc<Network>,
+    pub(crate) network: Arc<Network>,
     node_infos: NodeInfos,
     incarnations: u64,
     /// The time within which the loss of a node must be detected.

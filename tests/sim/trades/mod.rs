@@ -1,0 +1,167 @@
+//! Trades are sent twice while owners leave or crash and messages get lost. Readers move between the nodes. Each trade reaches them once and in order,
+//! and they can see any loss.
+
+mod clients;
+
+use std::time::Duration;
+
+use tickwire_faults::mutate;
+use tickwire_market::{Quote, QuoteFields, Symbol, TradeAction, TradeMutation, TradeTerms, TradesConfig};
+use tickwire_pubsub::Lane;
+
+use self::clients::Clients;
+use crate::{
+    any_seed::try_all,
+    publisher::quote,
+    scenarios::{Scenario, failure},
+    world::World,
+};
+
+/// The scenario that finds a mutation, and a part of the message.
+const FOUND: [(TradeMutation, Scenario, &str); 8] = [
+    (TradeMutation::TradesNotHandedOver, rolling_restart, "without a crash"),
+    (TradeMutation::HorizonNotSent, rolling_restart, "counts twice"),
+    (TradeMutation::TradesNotReplicated, crash, "counts twice"),
+    (TradeMutation::EpochContinuedAfterCrash, crash, "hides the crash"),
+    (TradeMutation::MissingTradesSkipped, lost_messages, "leaves out"),
+    (TradeMutation::QuietSymbolUnchecked, lost_messages, "has stopped at"),
+    (TradeMutation::CorrectionSentToOlderNode, older_node, "has got a cancellation"),
+    (TradeMutation::TradesLeftToOlderNode, older_node, "has moved to the older node"),
+];
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+/// Runs a scenario on three nodes while clients publish and read.
+fn with_clients(seed: u64, remembered: usize, scenario: impl AsyncFnOnce(&mut World, &Clients)) -> u64 {
+    World::run(seed, async |world| {
+        NAMES.iter().for_each(|name| start(world, name, remembered));
+        world.wait_until_ready().await;
+        world.advance(300..400).await;
+        let clients = Clients::new(world, remembered);
+        tokio::select! {
+            biased;
+            () = clients.run() => {}
+            () = async {
+                scenario(world, &clients).await;
+                clients.pause().await;
+                world.advance(2_500..2_600).await;
+                clients.check_all_arrived().await;
+            } => {}
+        }
+    })
+}
+
+fn start(world: &mut World, name: &str, remembered: usize) {
+    let mut config = TradesConfig::default();
+    config.remembered_min = remembered;
+    config.remembered_max = remembered;
+    world.start(name);
+    world.shared.running_nodes.lock().unwrap().values().for_each(|node| node.market.remember_trades(config));
+}
+
+/// Nodes leave and return. In half of the runs, they remember so few trades that most repetitions are of forgotten ones.
+fn rolling_restart(seed: u64) -> u64 {
+    let remembered = if seed % 8 < 4 { 20 } else { 2_000 };
+    with_clients(seed, remembered, async |world, _| {
+        for name in &NAMES[..2] {
+            world.advance(300..600).await;
+            world.drain(name).await;
+            world.advance(100..300).await;
+            start(world, name, remembered);
+            world.wait_until_ready().await;
+        }
+        world.advance(300..400).await;
+    })
+}
+
+/// Batches of trades get lost between the nodes, also the last ones.
+fn lost_messages(seed: u64) -> u64 {
+    with_clients(seed, 2_000, async |world, clients| {
+        let nodes = NAMES.map(|name| world.node(name).unwrap().id.clone());
+        for is_lossy in [true, false, true, false, true] {
+            world.advance(100..300).await;
+            for (from, to) in nodes.iter().flat_map(|from| nodes.iter().map(move |to| (from, to))) {
+                world.network.set_lossy(from, to, Lane::Publish, is_lossy);
+            }
+        }
+        clients.stop_moving();
+        world.advance(600..700).await;
+    })
+}
+
+/// An owner crashes. In half of the runs, its replica node has all trades by then, and none may count twice.
+fn crash(seed: u64) -> u64 {
+    with_clients(seed, 2_000, async |world, clients| {
+        world.advance(600..800).await;
+        let is_replicated = seed % 8 < 4;
+        if is_replicated {
+            clients.pause().await;
+            world.advance(1_000..1_100).await;
+        }
+        let symbol = &clients.symbols()[0];
+        let owner = world.node("a").unwrap().market.owner_elsewhere(symbol);
+        let epoch = clients.epoch_of(symbol).await;
+        clients.expect_crash(is_replicated);
+        world.crash(owner.as_ref().map_or("a", |owner| &owner.name));
+        clients.resume();
+        tokio::time::sleep(world.detection_max + Duration::from_millis(500)).await;
+        assert_ne!(clients.epoch_of(symbol).await, epoch, "the epoch of {symbol} hides the crash");
+    })
+}
+
+/// A node of version 0.3.0 joins.
+fn older_node(seed: u64) -> u64 {
+    with_clients(seed, 2_000, async |world, clients| {
+        world.advance(500..600).await;
+        world.network.set_trade_support(|node| &*node.name != "old");
+        world.start("old");
+        world.wait_until_ready().await;
+        world.advance(800..900).await;
+        let node = world.node("a").unwrap();
+        let is_at_old = |symbol: &&Symbol| node.market.owner_elsewhere(symbol).is_some_and(|it| &*it.name == "old");
+        assert_eq!(clients.symbols().iter().find(is_at_old), None, "it has moved to the older node");
+        clients.pause().await;
+        let others: Vec<_> = (0..100).map(|number| Symbol::new(&format!("NEW{number}")).unwrap()).collect();
+        let symbol = others.iter().find(is_at_old).unwrap();
+        let mut terms = TradeTerms::default();
+        terms.action = TradeAction::Cancel;
+        let cancellation = Quote::new_trade(QuoteFields::new(symbol.clone()), Some("1".into()), terms).unwrap();
+        let report = node.market.ingest(vec![cancellation, quote(symbol, 1)].into()).await;
+        let first = &report.rejected[0];
+        assert_eq!((first.index, first.rejection.code()), (0, "trades_unsupported"), "it has got a cancellation");
+    })
+}
+
+#[test]
+fn any_seed_trades_count_once_in_a_rolling_restart() {
+    try_all(rolling_restart);
+}
+
+#[test]
+fn any_seed_lost_trades_are_fetched() {
+    try_all(lost_messages);
+}
+
+#[test]
+fn any_seed_crash_is_visible_in_the_trades() {
+    try_all(crash);
+}
+
+#[test]
+fn any_seed_older_node_gets_only_plain_trades() {
+    try_all(older_node);
+}
+
+#[test]
+fn simulator_finds_each_mutation_of_trades() {
+    assert_eq!(FOUND.map(|(mutation, ..)| mutation), TradeMutation::ALL);
+    let is_found = |(mutation, scenario, reason): &(TradeMutation, Scenario, &str)| {
+        let _active = mutate(*mutation);
+        (0..16).filter_map(|seed| Some((seed, failure(*scenario, seed)?))).any(|(seed, failure)| {
+            println!("{mutation:?}, seed {seed}: {failure}");
+            failure.contains(reason)
+        })
+    };
+    let missed: Vec<_> = FOUND.iter().filter(|found| !is_found(found)).map(|(mutation, ..)| mutation).collect();
+    assert!(missed.is_empty(), "no seed finds {missed:?}");
+}
