@@ -139,7 +139,7 @@ impl Aggregator {
         }
     }
 
-    /// Ends a batch. `publish` gets the trades of each symbol whose topic is `wanted`, and `tap` those of every symbol. Returns their number.
+    /// Ends a batch. `publish` gets the trades of each symbol whose topic is `wanted`, and `tap` gets all trades. Returns their number.
     pub(crate) fn finish_traded(
         &mut self,
         now: Moment,
@@ -228,7 +228,7 @@ impl Aggregator {
     }
 }
 
-/// Makes a ledger that of the symbol's owner. All ways in which a symbol comes to a shard or changes its epoch end here, except for a handover.
+/// Prepares a ledger for the symbol's owner. All ways in which a symbol comes to a shard or changes its epoch end here, except for a handover.
 fn enter<'a>(trades: &'a mut SymbolTrades, state: &SymbolState) -> &'a mut SymbolTrades {
     if trades.ledger.enter(state.tenure()) {
         // If the ledger of an earlier owner is lost, the value can still show that there were trades.

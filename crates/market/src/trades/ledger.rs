@@ -41,7 +41,7 @@ impl LastPrice {
     }
 }
 
-/// An accepted record that was no repetition.
+/// The effect of a new record.
 #[derive(Debug)]
 pub(crate) struct Booking {
     pub(crate) change: TradeChange,

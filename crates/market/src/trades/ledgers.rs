@@ -7,7 +7,7 @@ use tickwire_pubsub::Topic;
 use super::{Ledger, TradesConfig, internal_topic};
 use crate::Symbol;
 
-/// A ledger with what the shard keeps about it.
+/// A ledger with the shard's notes about it.
 #[derive(Debug)]
 pub(crate) struct SymbolTrades {
     pub(crate) ledger: Ledger,
@@ -22,7 +22,7 @@ pub(crate) struct SymbolTrades {
     counted_bytes: usize,
 }
 
-/// The ledgers of the shard's symbols, and the copies for symbols that it may have to take over. They are not a part of the state of a symbol, so
+/// The ledgers of the shard's symbols, and the copies for symbols that it may have to take over. They are kept apart from the state of a symbol, so
 /// symbols without trades pay nothing.
 #[derive(Debug, Default)]
 pub(crate) struct Ledgers {

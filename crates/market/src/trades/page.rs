@@ -1,4 +1,4 @@
-//! What readers ask the owner of a symbol, and its answer.
+//! The request of a reader for trades, and the owner's answer.
 
 use bytes::Bytes;
 use tickwire_pubsub::{Stamp, Topic};

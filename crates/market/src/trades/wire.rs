@@ -12,13 +12,13 @@ use crate::{
     wire::{decimal_from_wire, decimal_to_wire, symbol_from_wire},
 };
 
-/// An older owner keeps the ids of trades with those of quotes. With this prefix, trade 7 is no repetition of quote 7.
+/// An older owner has one list for the ids of trades and quotes. Without this prefix, it would drop trade 7 after quote 7.
 const ID_PREFIX: &str = "trade:";
 
 /// Numbers above this are invalid, so that further trades cannot overflow them.
 const SEQ_MAX: u64 = u64::MAX / 2;
 
-/// Adds what makes a forwarded record a trade.
+/// Marks a forwarded record as a trade.
 pub(crate) fn add_terms(quote: &mut pb::Quote, terms: TradeTerms) {
     if !quote.id.is_empty() {
         quote.id.insert_str(0, ID_PREFIX);
