@@ -44,8 +44,9 @@ impl Routes {
         let absent = config.own_channels().into_iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
         routes.extend(absent.map(|rule| (rule.pattern, Route::Internal)));
         // Up to version 0.3.0, any entry that matches these names has served them.
-        let trades = (Pattern::Prefix(TRADES_PREFIX.into()), Route::Trades);
-        routes.extend(config.reserves_trade_topics().then(|| trades.clone()));
+        let trades =
+            [(Pattern::Prefix(TRADES_PREFIX.into()), Route::Trades), (DerivedTopic::active_pattern(), Route::Derived)];
+        routes.extend(trades.iter().filter(|_| config.reserves_trade_topics()).cloned());
         let mut built_in: Vec<_> = DerivedTopic::patterns().map(|pattern| (pattern, Route::Derived)).collect();
         built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
         // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
@@ -57,8 +58,7 @@ impl Routes {
             routes.push((rule.pattern.clone(), Route::Channel(index)));
         }
         routes.extend(built_in);
-        routes.push(trades);
-        routes.push((DerivedTopic::active_pattern(), Route::Derived));
+        routes.extend(trades);
         Self(routes)
     }
 

@@ -50,7 +50,7 @@ impl DerivedTopic {
         prefixes.into_iter().chain([Pattern::Exact(MOVERS.into())])
     }
 
-    /// The pattern of `top:active`. Clients of 0.3.0 can use this name for messages, so every entry that matches it keeps it.
+    /// The pattern of `top:active`. Clients of 0.3.0 can use this name for messages, so an entry that matches it keeps it until `trades.topics` is set.
     pub(crate) fn active_pattern() -> Pattern {
         Pattern::Exact(ACTIVE.into())
     }
