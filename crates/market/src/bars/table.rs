@@ -3,7 +3,7 @@
 use hashbrown::HashMap;
 
 use super::{
-    Bar, SeriesBar, TradeBar,
+    Bar, BarPrice, SeriesBar, TradeBar,
     builder::Applied,
     saved::Saving,
     symbol::SymbolBars,
@@ -156,7 +156,10 @@ impl<B: SeriesBar> SymbolEntry<B> {
         let applied = apply(&mut self.bars);
         if applied != Applied::OutsideSessions {
             self.bars.saving.changed();
-            self.second = self.bars.open_second().take();
+            let open = self.bars.open_second().as_ref().map(|second| second.bar.start);
+            if B::PRICE == BarPrice::Mid || !open.is_some_and(|start| self.bars.waiting.needs_trades_at(start)) {
+                self.second = self.bars.open_second().take();
+            }
         }
         self.save_at = self.bars.saving.due_at();
         applied

@@ -112,16 +112,25 @@ impl RememberedPrices {
 
     #[cold]
     fn around(changed: BTreeSet<i64>, remembered: &[TapTrade]) -> Self {
-        let minutes: BTreeSet<_> = changed.iter().map(|second| start_of(*second, Interval::Minute)).collect();
-        let mut seconds = BTreeMap::<i64, TimedBar>::new();
-        for &TapTrade { ts, price, effect, .. } in remembered {
-            if effect == TradeEffect::All && minutes.contains(&start_of(ts, Interval::Minute)) {
-                let start = start_of(ts, Interval::Second);
-                let first = || TimedBar::new(start, ts, price, ());
-                seconds.entry(start).and_modify(|second| second.add(ts, price)).or_insert_with(first);
-            }
+        let mut prices = Self { changed, seconds: BTreeMap::new() };
+        let priced = remembered.iter().filter(|trade| trade.effect == TradeEffect::All);
+        priced.for_each(|trade| prices.add(trade.ts, trade.price));
+        prices
+    }
+
+    /// Whether a time lies in a minute with changed prices.
+    pub(super) fn covers(&self, ts: i64) -> bool {
+        let minute = start_of(ts, Interval::Minute);
+        self.changed.range(minute..minute.saturating_add(Interval::Minute.micros())).next().is_some()
+    }
+
+    /// Adds the price of the next trade, if its time is covered.
+    pub(super) fn add(&mut self, ts: i64, price: Decimal) {
+        if self.covers(ts) {
+            let start = start_of(ts, Interval::Second);
+            let first = || TimedBar::new(start, ts, price, ());
+            self.seconds.entry(start).and_modify(|second| second.add(ts, price)).or_insert_with(first);
         }
-        Self { changed, seconds }
     }
 }
 

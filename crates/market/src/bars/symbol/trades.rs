@@ -28,6 +28,14 @@ pub(in crate::bars) struct Waiting {
     prices: VecDeque<RememberedPrices>,
 }
 
+impl Waiting {
+    /// Whether waiting prices need the trades of this time. They must stay complete until the earlier bars arrive.
+    #[inline]
+    pub(in crate::bars) fn needs_trades_at(&self, ts: i64) -> bool {
+        self.prices.iter().any(|prices| prices.covers(ts))
+    }
+}
+
 /// Changes whenever bars change that are not the newest ones.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Revised {
@@ -39,6 +47,9 @@ pub(crate) struct Revised {
 impl<B: SeriesBar> SymbolBars<B> {
     /// Adds or removes a trade.
     pub(in crate::bars) fn apply_trade(&mut self, trade: &BarTrade) -> Applied {
+        if trade.role == TradeRole::New && trade.sets_prices {
+            self.waiting.prices.iter_mut().for_each(|prices| prices.add(trade.ts, trade.price));
+        }
         let open = self.collected[0].as_ref().map(|open| open.bar.start);
         let newest = open.max(self.series[0].newest_known()).unwrap_or(i64::MIN);
         if trade.role == TradeRole::Removed || trade.ts < newest {
