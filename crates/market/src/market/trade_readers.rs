@@ -11,12 +11,13 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Broadcast, Epoch, MergedUpdates, Payload, Role, Sink, SinkId, Stamp, Subscription, Topic};
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep, timeout, timeout_at},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{
@@ -25,6 +26,7 @@ use super::{
 };
 use crate::{
     LatestError, Since, Symbol, TRADES_EVENT, TRADES_PER_MESSAGE, TradeMutation, metrics,
+    ownership::Owner,
     trades::{
         FULL_MESSAGE_PAUSE, Follower, Outgoing, ReadOrder, TradeQuery, internal_topic, symbol_of_internal_topic, wire,
     },
@@ -153,6 +155,16 @@ impl TradeReaders {
     fn mark_unsent(&self, symbol: &Symbol) {
         self.state.lock().unsent.insert(symbol.clone());
         self.has_unsent.notify_one();
+    }
+
+    /// The symbols whose owners have sent no trades since the last call.
+    fn take_quiet(&self) -> Vec<Symbol> {
+        let mut state = self.state.lock();
+        let quiet = state
+            .by_symbol
+            .iter_mut()
+            .filter_map(|(symbol, followed)| (!std::mem::take(&mut followed.is_active)).then(|| symbol.clone()));
+        quiet.filter(|_| !mutated(TradeMutation::QuietSymbolUnchecked)).collect()
     }
 
     fn mark_behind(&self, symbols: impl IntoIterator<Item = Symbol>) {
@@ -284,31 +296,55 @@ impl Market {
         }
     }
 
+    /// Has one request in flight to each owner, so that a silent one does not delay the symbols of the others.
     async fn run_trade_checks(&self) {
         let readers = &self.0.trade_readers;
         let mut next_check = Instant::now();
+        let mut asked = BTreeSet::new();
+        let mut in_progress = FuturesUnordered::new();
         loop {
-            if readers.state.lock().by_symbol.is_empty() {
-                readers.has_behind.notified().await;
-            } else {
-                let _ = timeout_at(next_check, readers.has_behind.notified()).await;
+            let has_readers = !readers.state.lock().by_symbol.is_empty();
+            tokio::select! {
+                            biased;
+                            Some(owner) = in_progress.next() => {
+             asked.remove(&owner);
             }
-            let behind = std::mem::take(&mut readers.state.lock().behind);
-            let mut due = behind.clone();
+                            () = readers.has_behind.notified() => {}
+                            () = sleep_until(next_check), if has_readers => {}
+                        }
+            // `true` for a symbol that is known to be behind.
+            let mut due = BTreeMap::new();
             if Instant::now() >= next_check {
                 next_check = Instant::now() + CHECK_INTERVAL;
-                for (symbol, followed) in &mut readers.state.lock().by_symbol {
-                    if !std::mem::take(&mut followed.is_active) && !mutated(TradeMutation::QuietSymbolUnchecked) {
-                        due.insert(symbol.clone());
-                    }
+                due.extend(readers.take_quiet().into_iter().map(|symbol| (symbol, false)));
+            }
+            due.extend(std::mem::take(&mut readers.state.lock().behind).into_iter().map(|symbol| (symbol, true)));
+            let mut by_owner = BTreeMap::<_, BTreeMap<Symbol, bool>>::new();
+            for (symbol, is_behind) in due {
+                let owner = match self.shard(&symbol).lock().owner(&symbol) {
+                    Owner::Other(owner) => Some(owner),
+                    Owner::This | Owner::Nobody => None,
+                };
+                if asked.contains(&owner) {
+                    readers.state.lock().behind.insert(symbol);
+                } else {
+                    by_owner.entry(owner).or_default().insert(symbol, is_behind);
                 }
             }
-            let mut unanswered = self.catch_up_trades(due.into_iter().collect()).await;
-            unanswered.retain(|symbol| behind.contains(symbol));
-            if !unanswered.is_empty() {
-                sleep(CHECK_RETRY).await;
-                readers.mark_behind(unanswered);
+            for (owner, symbols) in by_owner {
+                asked.insert(owner.clone());
+                in_progress.push(self.check_trades(symbols).map(move |()| owner));
             }
+        }
+    }
+
+    /// Asks for these symbols, and later again for the unanswered ones that are known to be behind.
+    async fn check_trades(&self, symbols: BTreeMap<Symbol, bool>) {
+        let mut unanswered = self.catch_up_trades(symbols.keys().cloned().collect()).await;
+        unanswered.retain(|symbol| symbols[symbol]);
+        if !unanswered.is_empty() {
+            sleep(CHECK_RETRY).await;
+            self.0.trade_readers.mark_behind(unanswered);
         }
     }
 

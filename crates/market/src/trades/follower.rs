@@ -133,7 +133,7 @@ impl Follower {
     }
 
     /// Completes the owner's answer to a join with the trades that this node has got since, up to `limit` in all. Returns it with the number after
-    /// which the client gets messages. `None`: this follower has to catch up first.
+    /// which the client gets messages. `None`: this follower has to catch up first, or the page is too old.
     pub(crate) fn join(&mut self, page: &TradePage, limit: usize) -> Option<(TradePage, u64)> {
         let at = *self.position.get_or_insert(page.run.last);
         if page.run.last.epoch == Epoch::default() && at.epoch != Epoch::default() {
@@ -144,7 +144,10 @@ impl Follower {
         if page.run.last.epoch != at.epoch || !self.receive(&page.run) {
             return None;
         }
-        Some(self.complete(page.clone(), limit))
+        // Another join may have started this follower after the page was read. Then it lacks the trades in between.
+        let later = self.position?.seq - page.run.last.seq;
+        (self.newest(self.received.saturating_sub(later), self.received).len() as u64 == later)
+            .then(|| self.complete(page.clone(), limit))
     }
 
     fn complete(&mut self, mut page: TradePage, limit: usize) -> (TradePage, u64) {

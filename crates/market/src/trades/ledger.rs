@@ -150,6 +150,13 @@ impl Ledger {
         if !is_cancelled && (old.price, old.size, old.side, old.effect) == (new.price, new.size, new.side, new.effect) {
             return true;
         }
+        match quote.ts() {
+            // The earlier correction may be forgotten, or may have changed nothing.
+            Some(ts) if ts < old.changed_ts => return true,
+            Some(ts) if ts > old.changed_ts && old.changed_ts > 0 && !is_cancelled => return false,
+            _ if old.action == TradeAction::New => return false,
+            _ => {}
+        }
         let terms = quote.trade().unwrap_or_default();
         let is_same = |earlier: &TradeRecord| {
             (earlier.original, earlier.action, earlier.changed_ts) == (new.original, new.action, new.changed_ts)
@@ -183,10 +190,21 @@ impl Ledger {
         self.records.push_back(record);
         self.last.seq += 1;
         if was_last && !is_last {
-            let latest = self.current().filter(|record| record.sets_last()).max_by_key(|record| record.order());
-            self.last_price = latest.map(LastPrice::of);
+            self.last_price = self.find_last_price();
         }
         is_last
+    }
+
+    /// Nearly always, it is one of the newest records. So the others need no look-up in the index.
+    #[cold]
+    fn find_last_price(&self) -> Option<LastPrice> {
+        let mut latest: Option<LastPrice> = None;
+        for record in self.records.iter().rev().filter(|record| record.sets_last()) {
+            if latest.is_none_or(|latest| latest.order < record.order()) && self.is_current(record) {
+                latest = Some(LastPrice::of(record));
+            }
+        }
+        latest
     }
 
     /// Lets the index point to the record that is appended next.
@@ -217,15 +235,14 @@ impl Ledger {
         self.last.seq - self.records.len() as u64
     }
 
-    /// The records that no later one has replaced.
-    fn current(&self) -> impl Iterator<Item = &TradeRecord> {
-        let is_current = |record: &&TradeRecord| self.find(&record.id).is_none_or(|it| std::ptr::eq(it, *record));
-        self.records.iter().filter(is_current)
+    /// Whether no later record has replaced this one.
+    fn is_current(&self, record: &TradeRecord) -> bool {
+        self.find(&record.id).is_none_or(|newest| std::ptr::eq(newest, record))
     }
 
     /// The remembered trades as they count now, in the order of their arrival.
     pub(crate) fn for_taps(&self) -> Vec<TapTrade> {
-        let mut current: Vec<_> = self.current().collect();
+        let mut current: Vec<_> = self.records.iter().filter(|record| self.is_current(record)).collect();
         current.sort_by_key(|record| record.original);
         current.into_iter().filter_map(TradeRecord::for_taps).collect()
     }

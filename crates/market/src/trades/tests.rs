@@ -185,6 +185,27 @@ async fn correction_can_return_to_earlier_values() {
 }
 
 #[tokio::test]
+async fn correction_that_changed_nothing_stays_without_effect_in_a_retry() {
+    let bench = Bench::new(20, 20);
+    let all = [trade(1), correct(1, Some(10), (1, 1)), correct(1, Some(11), (1, 5))];
+    bench.send(all.clone()).await;
+    assert_eq!((bench.send(all).await, bench.volume()), ((3, vec![]), 5.0));
+}
+
+#[tokio::test]
+async fn join_that_a_later_one_has_overtaken_reads_again() {
+    let bench = Bench::new(20, 20);
+    let mut pages = Vec::new();
+    for id in 1..=2 {
+        bench.send([trade(id)]).await;
+        pages.push(bench.market.trades(symbol("A"), None, 9).await.unwrap());
+    }
+    let mut follower = super::Follower::default();
+    assert_eq!(follower.join(&pages[1], 9), Some((pages[1].clone(), 0)));
+    assert_eq!(follower.join(&pages[0], 9), None);
+}
+
+#[tokio::test]
 async fn repeated_trades_do_not_count_after_a_restart() {
     let before = Bench::new(100, 100);
     let with_newest_time = |id| record("A", id, Some(40), (id, 1), |_| {});
