@@ -108,7 +108,7 @@ struct QuoteArgs {
     /// The figures in which the trade counts: all, volume or none
     #[arg(long, requires = "trade")]
     effect: Option<String>,
-    /// What to do with the trade: new, correct or cancel
+    /// The action for the trade: new, correct or cancel
     #[arg(long, requires = "trade")]
     action: Option<String>,
 }

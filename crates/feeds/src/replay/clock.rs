@@ -9,9 +9,9 @@ const FILE_GAP_MAX: Duration = Duration::from_secs(1);
 /// The longest pause within a file that is played. Exchanges close for at most eleven days, so a longer pause is an error in the data, such as
 /// one wrong date, or rows of two days that are mixed.
 const PAUSE_MAX: Duration = Duration::from_secs(14 * 24 * 3600);
-/// What is left of a longer pause.
+/// The length to which a longer pause is shortened.
 pub(super) const PAUSE_SHORTENED: Duration = Duration::from_secs(1);
-/// The most by which the delay of a trade differs from that of another one. A larger difference is a wrong clock.
+/// The largest difference between the delays of two trades. A larger one means that a clock is wrong.
 const DELAY_MAX: Duration = Duration::from_secs(60);
 
 /// Converts recorded times to offsets from the start of the playback.

@@ -368,7 +368,7 @@ impl Replay {
     }
 }
 
-/// Groups recordings by source, ordered by day. Tables of trades are apart from those of quotes, so that both play together. The groups are in the order in which their sources were found.
+/// Groups recordings by source, ordered by day. Trades and quotes have separate groups, so they play together. The groups are in the order in which their sources were found.
 fn by_source(recordings: Vec<Recording>) -> Vec<Vec<Recording>> {
     let mut index = BTreeMap::new();
     let mut tracks: Vec<Vec<Recording>> = Vec::new();

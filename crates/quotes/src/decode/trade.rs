@@ -13,7 +13,7 @@ pub(crate) struct TradeTexts<'a> {
     pub(crate) action: &'a [u8],
 }
 
-/// What a record says about its trade, beside price, size and time.
+/// The fields of a trade other than price, size and time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct TradeFields {
@@ -24,7 +24,7 @@ pub struct TradeFields {
 }
 
 impl TradeTexts<'_> {
-    /// `None` if the record is no trade. The other texts are not checked then, because publishers of quotes may use these names for other things.
+    /// `None` if the record is not a trade. The other texts are not checked then, because publishers of quotes may use these names for other things.
     pub(crate) fn parse(&self) -> Result<Option<TradeFields>, Rejection> {
         if is_absent(self.trade) || self.trade.eq_ignore_ascii_case(b"false") {
             return Ok(None);

@@ -29,7 +29,7 @@ impl RowTime {
 /// The header for rows of [`TableRow::write_csv`].
 pub const CSV_HEADER: &str = "symbol,bid,ask,bid_size,ask_size,last,last_size,ts,id,publisher,pseq";
 
-/// The further columns for trades of [`TableRecord::write_csv`]. Versions up to 0.3.0 ignore `id` beside them, so only trades should get them.
+/// The further columns for trades of [`TableRecord::write_csv`]. Versions up to 0.3.0 ignore `id` in a table with them, so only trades should get them.
 pub const CSV_TRADE_COLUMNS: &str = ",trade,side,effect,action";
 
 /// A row, which can be a trade.

@@ -129,7 +129,7 @@ impl TradeLayout {
         Self { rows: TradeRows::Marked, columns: columns.collect() }
     }
 
-    /// Puts its columns among those of the table.
+    /// Marks its columns in the table.
     pub(super) fn apply(&self, columns: &mut [Column]) {
         for &(at, column) in &self.columns {
             columns[at] = Column::Trade(column);
