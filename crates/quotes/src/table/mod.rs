@@ -205,7 +205,7 @@ impl Table {
     /// Whether each row is a trade.
     #[must_use]
     pub fn has_only_trades(&self) -> bool {
-        matches!(self.trades, Some(TradeRows::All | TradeRows::Aggregated))
+        self.trades.is_some_and(|rows| rows != TradeRows::Marked)
     }
 
     /// Whether each row is the sum of the trades of one order at one price, as in Binance's `aggTrades`.
@@ -361,7 +361,7 @@ impl Table {
             _ => {}
         }
         if let Some(rows) = self.trades {
-            *trade = rows.trade(&trade_cells.unwrap_or_default())?;
+            *trade = rows.trade(&trade_cells.unwrap_or_default(), row.time)?;
         }
         Ok(())
     }

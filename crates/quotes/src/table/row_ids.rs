@@ -61,7 +61,7 @@ mod tests {
 
     #[test]
     fn rows_of_a_pipe_have_ids_only_with_their_times() {
-        assert_eq!(ids("price,size\n1.5,2\n", None), [None]);
+        assert_eq!(ids("price,size,side\n1.5,2,buy\n", None), [None]);
         assert!(ids("time,price,size\n1704187800,1.5,2\n", None)[0].is_some());
     }
 }

@@ -1,8 +1,9 @@
 //! Tables of trades: which tables have trades, and which columns have their ids and sides.
 
 use smallvec::SmallVec;
+use smol_str::format_smolstr;
 
-use super::{columns::Column, detect::Source, header::normalized};
+use super::{RowTime, columns::Column, detect::Source, header::normalized};
 use crate::{
     Field, Rejection, TradeSide, TradeTerms,
     decode::trade::{self, TradeFields, TradeTexts},
@@ -15,6 +16,8 @@ pub(super) enum TradeRows {
     Marked,
     /// All rows.
     All,
+    /// All rows, and their `id` may only number them. It is unique together with the time.
+    Numbered,
     /// All rows, and each is the sum of the trades of one order at one price.
     Aggregated,
 }
@@ -106,19 +109,27 @@ impl TradeLayout {
         }
         let sale = names.find(SALES).map(|at| (at, TradeColumn::IsSale));
         let side = sale.or_else(|| names.find(SIDES).map(|at| (at, TradeColumn::Side)));
+        let has_time = columns.iter().any(|column| column.is_time());
         // Programs send a table of current prices again and again. Its `id` numbers the symbols, and its `volume` is the sum of a day.
-        let is_sure = || {
-            let has_own_size = side.is_some() || !names.is_one_of(size, &["volume", "vol"]);
-            has_trade_id || (id.is_some() && has_own_size && columns.iter().any(|column| column.is_time()))
+        let has_day_volume =
+            side.is_none() && columns.contains(&Column::Symbol) && names.is_one_of(size, &["volume", "vol"]);
+        let has_trades = match (source, id) {
+            _ if has_trade_id => true,
+            (_, Some(_)) => has_time && !has_day_volume,
+            (Source::File, None) => has_time || side.is_some(),
+            (Source::Body, None) => false,
         };
-        if source == Source::Body && !is_sure() {
+        if !has_trades {
             return None;
         }
-        let is_aggregated = names.find(&["aggtradeid", "firsttradeid"]).is_some();
-        Some(Self {
-            rows: if is_aggregated { TradeRows::Aggregated } else { TradeRows::All },
-            columns: id.map(|at| (at, TradeColumn::Id)).into_iter().chain(side).collect(),
-        })
+        // Binance, Kaiko, tardis.dev and Finam have the venue's id under the plain name.
+        let has_venue_id = has_trade_id || is_finam || sale.is_some() || names.find(&["exchange"]).is_some();
+        let rows = match names.find(&["aggtradeid", "firsttradeid"]) {
+            Some(_) => TradeRows::Aggregated,
+            None if has_venue_id => TradeRows::All,
+            None => TradeRows::Numbered,
+        };
+        Some(Self { rows, columns: id.map(|at| (at, TradeColumn::Id)).into_iter().chain(side).collect() })
     }
 
     fn marked(names: &Names<'_>) -> Self {
@@ -139,7 +150,7 @@ impl TradeLayout {
 
 impl TradeRows {
     /// The trade of a row, if it is one.
-    pub(super) fn trade(self, cells: &TradeCells<'_>) -> Result<Option<TradeFields>, Rejection> {
+    pub(super) fn trade(self, cells: &TradeCells<'_>, time: Option<RowTime>) -> Result<Option<TradeFields>, Rejection> {
         let [id, side, is_sale, effect, action] = *cells;
         let side = if side.is_empty() { side_of_flag(is_sale) } else { side };
         if self == Self::Marked {
@@ -147,6 +158,10 @@ impl TradeRows {
         }
         // These tables are written for other programs. An odd id or side must not cost the volume of the trade.
         let id = Some(id).filter(|id| !trade::is_absent(id) && *id != b"None").and_then(|id| trade::id(id).ok());
+        let id = match self {
+            Self::Numbered => id.zip(time).map(|(id, time)| format_smolstr!("{id}@{}", time.nanoseconds() / 1_000)),
+            _ => id,
+        };
         // For databento, a seller's order is an ask.
         let side = if side == b"A" { Some(TradeSide::Sell) } else { trade::side(side).unwrap_or_default() };
         Ok(Some(TradeFields { id, terms: TradeTerms { side, ..TradeTerms::default() } }))
@@ -170,7 +185,7 @@ mod tests {
     fn show(record: &TableRecord) -> String {
         let Some(trade) = &record.trade else { return "quote".to_owned() };
         // The ids of file and row begin with a hash.
-        let id = trade.id.as_deref().filter(|id| id.len() < 9).unwrap_or("-");
+        let id = trade.id.as_deref().filter(|id| id.len() < 9 || id.contains('@')).unwrap_or("-");
         format!("{id} {}", trade.terms.side.map_or("-", |side| side.as_str()))
     }
 
@@ -215,6 +230,10 @@ mod tests {
             ("time,bid,ask,last,last_size,trade\n1704187800,1,2,,,\n1704187800,,,1.5,3,7", "quote, 7 -"),
             ("time,last,last_size,id\n1704187800,1.5,2,7", "quote"),
             ("time,price\n1704187800,1.5", "quote"),
+            ("symbol,price,volume\nA,100,5000", "quote"),
+            ("id,symbol,price,size\n1,A,100,5", "quote"),
+            ("id,symbol,price,volume,time\n1,A,100,5000,1704187800", "quote"),
+            ("id,time,price,volume\n1,1704187800,1,2\n1,1704274200,1,2", "1@1704187800000000 -, 1@1704274200000000 -"),
             ("<DATE>;<TIME>;<BID>;<ASK>;<LAST>;<VOLUME>\n2024.01.02;09:30:00;1;2;1.5;10", "quote"),
         ] {
             assert_eq!(read(text, "x.csv", ""), expected, "{text}");
@@ -225,7 +244,8 @@ mod tests {
     #[test]
     fn option_names_the_columns_of_trades() {
         for (columns, expected) in [
-            ("time,price,size,id,side", "7 sell"),
+            ("time,price,size,trade_id,side", "7 sell"),
+            ("time,price,size,id,side", "7@1704187800000000 sell"),
             ("time,price,size,-,-", "- -"),
             ("time,last,last_size,trade,side", "7 sell"),
             ("time,last,last_size,-,-", "quote"),
