@@ -185,6 +185,10 @@ fn report(args: &Args, progress: &Progress, problems: &[String], sink: &ServerSi
     for (code, reason) in &reasons {
         output::print_info(format_args!("rejected {} × {code}, for example {}", reason.count, reason.example));
     }
+    if sink.duplicates() > 0 {
+        let trades = output::count(sink.duplicates(), "trade");
+        output::print_info(format_args!("the server already had the ids of {trades}, which changed nothing"));
+    }
     let seconds = took.as_secs_f64();
     if args.json {
         let reasons: serde_json::Map<_, _> = reasons

@@ -45,6 +45,7 @@ enum Transport {
 struct SinkState {
     failure: Option<Failure>,
     reasons: BTreeMap<String, Reason>,
+    duplicates: u64,
 }
 
 /// A rejection reason with an example.
@@ -86,6 +87,11 @@ impl ServerSink {
         self.state().reasons.clone()
     }
 
+    /// The number of accepted records that the server already had. Only HTTP reports them.
+    pub(crate) fn duplicates(&self) -> u64 {
+        self.state().duplicates
+    }
+
     fn state(&self) -> std::sync::MutexGuard<'_, SinkState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -115,6 +121,7 @@ impl QuoteSink for ServerSink {
             self.state().failure = Some(failure);
             SinkError::from(Box::<dyn std::error::Error + Send + Sync>::from(ConnectionFailed))
         })?;
+        self.state().duplicates += report.duplicates;
         for rejected_quote in report.rejected.iter().filter(|rejected_quote| !rejected_quote.retryable) {
             self.count_rejection(&quotes, rejected_quote);
         }
