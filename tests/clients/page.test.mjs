@@ -338,6 +338,16 @@ describe("the page in Chromium, with published quotes", () => {
     assert.ok(await page.getByTestId("tape").isVisible());
   });
 
+  test("an empty chart shows the first trade of its symbol", async (t) => {
+    const { server, page } = await start(t);
+    await server.publish({ symbol: "ACME", last: "10" });
+    await page.goto(server.url("/?symbol=ACME"));
+    await page.getByText("No candles yet").waitFor();
+    await server.publish({ symbol: "ACME", trade: 1, last: "10.5", last_size: "7" });
+    await figure(page, "Volume", "7");
+    assert.equal(await page.getByTestId("price-trade").getAttribute("aria-checked"), "true");
+  });
+
   test("the VWAP includes the trades of the day before the loaded candles", async (t) => {
     const { server, page } = await start(t);
     const trade = (minute) => ({ symbol: "ACME", trade: minute, last: minute < 100 ? "40.25" : "10.25", last_size: 1, ts: noon + minute * 60 });

@@ -137,7 +137,7 @@ describe("bars", () => {
   afterEach(() => stop());
 
   it("follows the open bar and complete bars, also after a lost connection", async () => {
-    const topic = `bars:${SYMBOL}:1m`;
+    const topic = `bars:${SYMBOL}:1m:mid`;
     node.publishBar(topic, "bar", bar(60, "1.5"));
     follow();
     await vi.waitFor(() => expect(seen).toEqual([[60, 1.5]]), WITHIN);

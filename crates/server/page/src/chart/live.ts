@@ -29,7 +29,7 @@ export function followBars(
   { symbol, interval, price }: Series,
   changed: (bars: readonly Bar[]) => void,
 ): () => void {
-  const channel = source.channel(`bars:${symbol}:${interval}${price === "trade" ? ":trade" : ""}`, {});
+  const channel = source.channel(`bars:${symbol}:${interval}:${price}`, {});
   let timer: ReturnType<typeof setTimeout> | undefined;
   let ended = false;
 

@@ -168,11 +168,12 @@ export class ChartPanel {
     const { symbol, interval } = selection;
     const known = await this.udf.symbol(symbol, signal);
     // Trades come first, because only they have a volume.
-    const price = [selection.price, "trade" as const].find((price) => price !== null && known.prices.includes(price)) ?? "mid";
+    const prices = known.prices.length === 0 && this.tape.hasTrades ? (["trade"] as const) : known.prices;
+    const price = [selection.price, "trade" as const].find((price) => price !== null && prices.includes(price)) ?? "mid";
     const name = seriesName(symbol, price);
     const newest = (count: number): Promise<Bar[]> => this.udf.bars(name, interval, FUTURE, count, signal);
     const [info, found] = await Promise.all([
-      name === symbol ? known : this.udf.symbol(name, signal),
+      price === "mid" ? known : this.udf.symbol(name, signal),
       to < FUTURE ? this.udf.bars(name, interval, to, PAGE_BARS, signal) : newest(PAGE_BARS),
     ]);
     // Short bars are not kept for years.
@@ -181,7 +182,7 @@ export class ChartPanel {
     if (signal.aborted) return;
     this.shown = { selection, name, price, interval, info, history: new BarHistory(bars, isOlder), signal };
     this.buttons.intervals.offer(info.intervals);
-    this.buttons.prices.offer(known.prices.includes("trade") ? known.prices : []);
+    this.buttons.prices.offer(prices.includes("trade") ? prices : []);
     this.buttons.prices.mark(price);
     this.elements.section.dataset.price = price;
     this.candles.begin(interval, price, info.places);
@@ -194,9 +195,12 @@ export class ChartPanel {
     signal.addEventListener("abort", followBars(feed, { symbol, interval, price }, (changed) => this.apply(changed)));
   }
 
-  /** Offers the candles of trades, if the first trade of the symbol came after the chart was opened. */
+  /** Offers the candles of trades, if the first trade of the symbol came after the chart was opened. An empty chart changes to them. */
   private offerTrades(): void {
-    if (this.shown?.info.prices.includes("trade") === false) this.buttons.prices.offer(PRICES);
+    const { shown } = this;
+    if (shown?.price !== "mid") return;
+    if (this.bars.length === 0) void this.show(shown.selection);
+    else this.buttons.prices.offer(PRICES);
   }
 
   /** Draws all bars. */

@@ -29,6 +29,10 @@ export class Tape {
     this.appeared = appeared;
   }
 
+  get hasTrades(): boolean {
+    return this.trades.length > 0;
+  }
+
   /** Shows the trades of a symbol, or none. The reply to each join has the last trades, so none is missing after a reconnect. */
   follow(symbol: string | null): void {
     if (symbol === this.symbol) return;

@@ -28,7 +28,7 @@ export interface SymbolInfo {
 
 /** The name under which the protocol has the bars of a price. */
 export function seriesName(symbol: string, price: Price): string {
-  return price === "trade" ? `${symbol}@trade` : symbol;
+  return `${symbol}@${price}`;
 }
 
 type Fields = Readonly<Record<string, unknown>>;
