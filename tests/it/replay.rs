@@ -273,7 +273,8 @@ async fn trades_of_a_file_count_once_however_often_it_is_sent() {
     let with_ids = rows(&|id| format!("{id},45000.10,0.001,45.0001,{now_ms},True,True\n"));
     let without_ids = format!("time,price,size\n{}", rows(&|_| format!("{now_ms},10.25,2\n")));
     let folder = tempfile::tempdir().unwrap();
-    let files = [write(folder.path(), "BTCUSDT-trades.csv", &with_ids), write(folder.path(), "acme.csv", &without_ids)];
+    let files =
+        [write(folder.path(), "BTCUSDT-trades-2024-01.csv", &with_ids), write(folder.path(), "acme.csv", &without_ids)];
     let server = Process::start(&[]).await;
     let over_http = ["--to", &server.url("")];
     let players = tokio::join!(replay(&server, folder.path(), &[]), replay(&server, folder.path(), &over_http));
