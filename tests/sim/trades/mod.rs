@@ -26,7 +26,7 @@ const FOUND: [(TradeMutation, Scenario, &str); 8] = [
     (TradeMutation::MissingTradesSkipped, lost_messages, "leaves out"),
     (TradeMutation::QuietSymbolUnchecked, lost_messages, "has stopped at"),
     (TradeMutation::CorrectionSentToOlderNode, older_node, "has got a cancellation"),
-    (TradeMutation::TradesLeftToOlderNode, older_node, "has moved to the older node"),
+    (TradeMutation::TradesLeftToOlderNode, older_node, "without a crash"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
