@@ -29,5 +29,6 @@ ORDER BY symbol, seconds, start
 """
 
 database = duckdb.connect(config={"autoinstall_known_extensions": False, "threads": 1})
+database.execute("SET enable_progress_bar = false")
 for row in database.execute(QUERY, {"files": f"{sys.argv[1]}/*.jsonl.gz"}).fetchall():
     print(*row)

@@ -17,11 +17,11 @@ const MINUTE_US: i64 = 60_000_000;
 /// Enough symbols to have owners on all nodes.
 const SYMBOLS: usize = 12;
 
-/// Nodes that keep their symbols, each with its own store in a folder.
+/// Nodes with a store in a folder of their own. Version 0.3.0 knows all these settings.
 fn plan_with_stores(nodes: usize, folder: &Path) -> Plan {
     let store = |index: usize| vec![format!("store.path={}", folder.join(index.to_string()).display())];
     let plan = Plan { sets_of_each: (0..nodes).map(store).collect(), ..Plan::new(nodes) };
-    plan.with(&["store.kind=embedded", "market.attract_max=0", "drain.delay=0s", "drain.spread=0s"])
+    plan.with(&["store.kind=embedded", "drain.delay=0s", "drain.spread=0s"])
 }
 
 /// Sends lines of NDJSON until no rejection is worth another attempt. Returns the last report.
@@ -137,7 +137,8 @@ async fn busiest_owner(cluster: &Cluster) -> usize {
 #[ignore = "needs version 0.3.0"]
 async fn store_keeps_its_volumes_while_the_last_release_runs_on_it() {
     let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(plan_with_stores(1, folder.path())).await;
+    // The release takes the acceptance of the last trade for the time of the value, and would refuse an earlier quote.
+    let mut cluster = Cluster::start(plan_with_stores(1, folder.path()).with(&["market.out_of_order=accept"])).await;
     let minute = first_minute();
     for (id, size) in [(0, "0.1"), (1, "20")] {
         let ts = minute + id * MINUTE_US;

@@ -2,12 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    env, fs,
-    io::{BufRead as _, BufReader},
+    env,
     path::{Path, PathBuf},
 };
 
-use flate2::read::MultiGzDecoder;
 use serde_json::Value;
 use tickwire_market::bars::Interval;
 use tickwire_tests::{
@@ -21,32 +19,29 @@ use super::{bars, busiest_owner, plan_with_stores, publish};
 /// The number of batches. Each has a part of every symbol's trades, and fewer than an owner remembers.
 const BATCHES: usize = 40;
 
-/// The trades of each market and symbol as lines of NDJSON.
-fn recorded_trades(folder: &Path) -> BTreeMap<String, Vec<String>> {
-    let mut files: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
-    files.sort();
+/// The trades of each market and symbol as lines of NDJSON. A debug build would need most of the test's time to unpack the files.
+async fn recorded_trades(folder: &Path) -> BTreeMap<String, Vec<String>> {
     let mut trades = BTreeMap::<String, Vec<String>>::new();
-    for path in files {
-        let (symbol, _date) = path.file_name().unwrap().to_str().unwrap().rsplit_once('_').unwrap();
-        let lines = BufReader::new(MultiGzDecoder::new(fs::File::open(&path).unwrap())).lines().map(Result::unwrap);
-        let as_trade = |line: String| {
-            let message: Value = serde_json::from_str(line.split_once(' ').unwrap().1).unwrap();
-            let [id, price, size, ts] = ["t", "p", "q", "T"].map(|name| &message["data"][name]);
-            format!("{{\"symbol\":\"{symbol}\",\"trade\":{id},\"last\":{price},\"last_size\":{size},\"ts\":{ts}}}\n")
-        };
-        trades.entry(symbol.to_owned()).or_default().extend(lines.filter(|line| line.contains("@trade")).map(as_trade));
+    for line in run_python(include_str!("trades.py"), folder).await.split_inclusive('\n') {
+        let (symbol, trade) = line.split_once(' ').unwrap();
+        trades.entry(symbol.to_owned()).or_default().push(trade.to_owned());
     }
     trades
 }
 
 /// One line for each bar, as `bars.py` prints them.
 async fn bars_of_duckdb(folder: &Path) -> Vec<String> {
+    run_python(include_str!("bars.py"), folder).await.lines().map(without_final_zeros).collect()
+}
+
+/// The output of a script that gets a folder as its argument.
+async fn run_python(script: &str, folder: &Path) -> String {
     let tools = || env::current_exe().unwrap().ancestors().nth(3).unwrap().join("tools");
     let python = env::var_os("TICKWIRE_TOOLS").map_or_else(tools, PathBuf::from).join("duckdb/bin/python");
     assert!(python.exists(), "{} is missing: `make test-tools` installs it", python.display());
-    let output = command(python).args(["-c", include_str!("bars.py")]).arg(folder).output().await.unwrap();
+    let output = command(python).args(["-c", script]).arg(folder).output().await.unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    String::from_utf8(output.stdout).unwrap().lines().map(without_final_zeros).collect()
+    String::from_utf8(output.stdout).unwrap()
 }
 
 /// The same lines from a node. A bar with a gap has one more word.
@@ -86,9 +81,8 @@ async fn recorded_trades_sent_twice_through_a_drain_give_the_bars_of_duckdb() {
     let Some(data) = data::folder("bars of recorded trades") else { return };
     let recordings = data.join("binance-raw");
     let stores = tempfile::tempdir().unwrap();
-    let (expected, mut cluster) =
-        tokio::join!(bars_of_duckdb(&recordings), Cluster::start(plan_with_stores(3, stores.path())));
-    let trades = recorded_trades(&recordings);
+    let (expected, trades) = tokio::join!(bars_of_duckdb(&recordings), recorded_trades(&recordings));
+    let mut cluster = Cluster::start(plan_with_stores(3, stores.path()).with(&["market.attract_max=0"])).await;
     assert_eq!(trades.values().map(Vec::len).sum::<usize>(), 66_634);
     let batch = |number: usize| -> String {
         let part =
