@@ -129,7 +129,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         Self { prices, ..self }
     }
 
-    pub(super) fn is_built_for(&self, symbol: &Symbol) -> bool {
+    fn is_built_for(&self, symbol: &Symbol) -> bool {
         self.prices.includes(symbol, B::PRICE)
     }
 

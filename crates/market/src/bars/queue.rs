@@ -89,11 +89,22 @@ impl<T> Queue<T> {
 
     /// Adds updates in order until the queue is full. Returns how many were refused.
     pub(super) fn offer(&self, updates: impl Iterator<Item = impl Into<T>>) -> u64 {
+        self.offer_up_to(self.capacity, updates)
+    }
+
+    /// Adds all updates, or none if the queue is full. So the queue can exceed its capacity by one batch.
+    pub(super) fn offer_whole(&self, updates: impl Iterator<Item = T>) -> u64 {
+        self.offer_up_to(usize::MAX, updates)
+    }
+
+    #[inline]
+    fn offer_up_to(&self, length_max: usize, updates: impl Iterator<Item = impl Into<T>>) -> u64 {
         let mut state = self.state.lock();
         let waiting = state.updates.len();
+        let length_max = if waiting < self.capacity { length_max } else { 0 };
         let mut refused = 0;
         for update in updates {
-            if state.updates.len() < self.capacity {
+            if state.updates.len() < length_max {
                 state.updates.push(update.into());
             } else {
                 refused += 1;

@@ -267,6 +267,8 @@ impl<B: SeriesBar> SymbolBars<B> {
 
     /// The memory of these bars in bytes.
     pub(super) fn memory(&self) -> usize {
-        size_of::<Self>() + self.series.iter().map(Series::capacity_bytes).sum::<usize>()
+        size_of::<Self>()
+            + self.waiting.capacity_bytes()
+            + self.series.iter().map(Series::capacity_bytes).sum::<usize>()
     }
 }

@@ -83,9 +83,9 @@ impl TradeWork {
     pub(super) fn all<'a>(trades: &TapTrades<'a>) -> impl Iterator<Item = Self> + use<'a> {
         let accepted_us = trades.accepted_us;
         let of_change = move |change: &TradeChange| {
-            let role = if change.removed.is_some() { TradeRole::Replacement } else { TradeRole::New };
-            let added = change.added.and_then(|trade| BarTrade::new(trade, role, accepted_us));
             let removed = change.removed.and_then(|trade| BarTrade::new(trade, TradeRole::Removed, accepted_us));
+            let role = if removed.is_some() { TradeRole::Replacement } else { TradeRole::New };
+            let added = change.added.and_then(|trade| BarTrade::new(trade, role, accepted_us));
             added.into_iter().chain(removed).map(Self::Trade)
         };
         let resume = trades.resumes.then_some(Self::Resume);

@@ -103,6 +103,7 @@ pub struct SentBars {
 struct Lane<B: SeriesBar> {
     queue: Queue<B::Input>,
     apply: Apply<B>,
+    prices: BarPrices,
     bounds: Bounds,
     builder: Mutex<BarBuilder<B>>,
     crashes: CrashBudget,
@@ -225,7 +226,7 @@ impl<B: SeriesBar> Bars<B> {
     /// Whether the settings give a symbol this series.
     #[must_use]
     pub fn is_built_for(&self, symbol: &Symbol) -> bool {
-        self.lanes[self.lane_of(symbol)].builder.lock().is_built_for(symbol)
+        self.lanes[0].prices.includes(symbol, B::PRICE)
     }
 
     /// Whether the workers panic rarely enough for this node to accept new clients.
@@ -436,6 +437,7 @@ impl<B: SeriesBar> Lane<B> {
         Self {
             queue: Queue::new(config.queue),
             apply,
+            prices: prices.clone(),
             bounds,
             builder: Mutex::new(builder.with_prices(prices.clone())),
             crashes: CrashBudget::new(CRASHES_MAX),

@@ -19,6 +19,9 @@ pub(in crate::bars) const WAITING_TRADES_MAX: usize = 2_000;
 /// For how many batches the remembered prices wait too. Without them, high and low can still have a price that was removed.
 const WAITING_PRICES_MAX: usize = 16;
 
+/// How long changes wait. After a restart or a crash, no earlier bars come, and the first bars have a gap.
+const WAITING_US: i64 = 5 * Interval::Minute.micros();
+
 const DAY_US: i64 = Interval::Day.micros();
 
 /// Changes that need the bars of the previous owner.
@@ -26,9 +29,25 @@ const DAY_US: i64 = Interval::Day.micros();
 pub(in crate::bars) struct Waiting {
     pub(in crate::bars) trades: Vec<BarTrade>,
     prices: VecDeque<RememberedPrices>,
+    /// When the first of them was accepted.
+    since_us: i64,
 }
 
 impl Waiting {
+    /// Gives up if the earlier bars are overdue.
+    fn expire(&mut self, now_us: i64) {
+        let is_empty = self.trades.is_empty() && self.prices.is_empty();
+        if is_empty || now_us.saturating_sub(self.since_us) > WAITING_US {
+            *self = Self { since_us: now_us, ..Self::default() };
+        }
+    }
+
+    /// The allocated memory in bytes, approximately.
+    pub(super) fn capacity_bytes(&self) -> usize {
+        let seconds: usize = self.prices.iter().map(|prices| prices.seconds.len()).sum();
+        self.trades.capacity() * size_of::<BarTrade>() + seconds * size_of::<TimedBar>()
+    }
+
     /// Whether waiting prices need the trades of this time. They must stay complete until the earlier bars arrive.
     #[inline]
     pub(in crate::bars) fn needs_trades_at(&self, ts: i64) -> bool {
@@ -47,6 +66,7 @@ pub(crate) struct Revised {
 impl<B: SeriesBar> SymbolBars<B> {
     /// Adds or removes a trade.
     pub(in crate::bars) fn apply_trade(&mut self, trade: &BarTrade) -> Applied {
+        self.waiting.expire(trade.accepted_us);
         if trade.role == TradeRole::New && trade.sets_prices {
             self.waiting.prices.iter_mut().for_each(|prices| prices.add(trade.ts, trade.price));
         }
@@ -119,12 +139,30 @@ impl<B: SeriesBar> SymbolBars<B> {
             for start in starts {
                 let rebuilt = self.rebuilt(interval, start, &remembered);
                 self.put(index, rebuilt);
+                self.pass_close_on(index, start);
             }
         }
         self.note_revision(i64::MIN);
         if self.lacks_history() {
             self.waiting.prices.push_back(remembered);
             self.waiting.prices.drain(..self.waiting.prices.len().saturating_sub(WAITING_PRICES_MAX));
+        }
+    }
+
+    /// Gives the close of a bar to the following bars in which no trade has set prices.
+    fn pass_close_on(&mut self, index: usize, start: i64) {
+        let Some(close) = self.series[index].timed_at(start).map(|timed| timed.bar.close) else { return };
+        let unpriced =
+            self.series[index].timed_in(start.saturating_add(1)..i64::MAX).take_while(|timed| timed.bar.count == 0);
+        let outdated: Vec<_> =
+            unpriced.filter(|timed| timed.bar.close != close && self.can_change(index, timed.bar.start)).collect();
+        for mut timed in outdated {
+            let revision = timed.bar.revision.saturating_add(1);
+            timed.bar = Bar { open: close, high: close, low: close, close, revision, ..timed.bar };
+            if let Some(totals) = B::trade_totals(&mut timed.totals) {
+                totals.accepted.last = totals.accepted.last.max(self.revised.accepted_us);
+            }
+            self.put(index, Some(timed));
         }
     }
 
@@ -153,14 +191,17 @@ impl<B: SeriesBar> SymbolBars<B> {
     /// Applies the changes that have waited for earlier bars, after these have arrived.
     pub(in crate::bars) fn apply_waiting(&mut self, earlier: Waiting) {
         let Some(newest) = self.series[Interval::Day.index()].newest_first().next().and_then(B::totals) else {
+            let since_us = earlier.trades.first().map_or(i64::MIN, |trade| trade.accepted_us);
+            self.waiting.since_us = self.waiting.since_us.max(since_us);
             return self.waiting.trades.extend(earlier.trades);
         };
         self.note_revision(newest.accepted.last);
-        let Waiting { trades, prices } = std::mem::take(&mut self.waiting);
+        let Waiting { trades, prices, since_us } = std::mem::take(&mut self.waiting);
         for trade in earlier.trades.iter().chain(&trades) {
             self.apply_trade(trade);
         }
         prices.into_iter().for_each(|prices| self.rebuild_prices(prices));
+        self.waiting.since_us = self.waiting.since_us.max(since_us);
     }
 
     pub(in crate::bars) fn note_revision(&mut self, accepted_us: i64) {

@@ -354,6 +354,26 @@ fn bar_without_priced_trades_has_the_close_before() {
     assert_eq!(shown(&owner.bars(Interval::Day)[0]), "2 11 ×2 r1");
 }
 
+#[test]
+fn cancelled_close_leaves_the_following_bars_without_priced_trades() {
+    let mut owner = Owner::new(BOUNDS);
+    owner.add(trade(0, "2", "1"));
+    owner.add(trade(SECOND, "9999", "1"));
+    owner.add(TapTrade { effect: TradeEffect::Volume, ..trade(MINUTE, "3", "1") });
+    owner.replace(1, None);
+    let highs: Vec<_> = owner.bars(Interval::Minute).iter().map(|it| (it.bar.high, it.bar.revision)).collect();
+    assert_eq!(highs, [(decimal("2"), 1); 2]);
+}
+
+#[test]
+fn trade_that_begins_to_count_revises_its_bar() {
+    let mut owner = Owner::new(BOUNDS);
+    owner.add(TapTrade { effect: TradeEffect::None, ..trade(0, "2", "1") });
+    owner.add(trade(9 * MINUTE, "3", "1"));
+    owner.replace(0, Some(trade(0, "2", "1")));
+    assert_eq!(owner.bars(Interval::Minute)[0].bar.revision, 1);
+}
+
 /// `docs/bars.md` has these numbers.
 #[test]
 fn trade_bars_need_less_than_400_kib_and_30_bytes_in_a_row() {

@@ -6,7 +6,7 @@ use super::Bars;
 use crate::{
     Moment, Symbol, TapTrades, TapUpdate,
     bars::{
-        SeriesBar, TradeBar,
+        BarPrice, SeriesBar, TradeBar,
         builder::{Applied, BarBuilder},
         metrics as names,
         queue::BarInput,
@@ -35,8 +35,13 @@ impl Bars {
 
 impl Bars<TradeBar> {
     pub(in crate::bars) fn queue_trades(&self, trades: &TapTrades<'_>) {
+        let lane = &self.lanes[self.lane_of(trades.symbol)];
+        if !lane.prices.includes(trades.symbol, BarPrice::Trade) {
+            return;
+        }
         let inputs = TradeWork::all(trades).map(|work| TradeInput { symbol: trades.symbol.clone(), work });
-        count_refused(self.lanes[self.lane_of(trades.symbol)].queue.offer(inputs));
+        // Half of a correction would count its trade twice.
+        count_refused(lane.queue.offer_whole(inputs));
     }
 }
 
