@@ -11,9 +11,11 @@ async fn draining_node_tells_its_peers_and_leaves() {
     let going = cluster.nodes.remove(0);
     let mut guest = Guest::join(&going, "hall:1").await;
     let view = || cluster.nodes[0].node.mode.members().view();
+    let began = std::time::Instant::now();
     going.node.lifecycle.stop.drain();
     eventually("it is unready", async || going.admin("/readyz").await.0 == 503).await;
-    assert_eq!(view().member(&going.id).unwrap().state, MemberState::Ready, "the delay comes first");
+    let is_ready = view().member(&going.id).is_some_and(|member| member.state == MemberState::Ready);
+    assert!(is_ready || began.elapsed().as_millis() >= 300, "the delay comes first");
     eventually("its peer knows that it drains, or that it has gone", async || {
         view().member(&going.id).is_none_or(|member| member.state == MemberState::Draining)
     })

@@ -59,7 +59,7 @@ fn many_clients_poll_and_post_concurrently() {
 /// A client that posts on one connection and polls on another gets all of its messages in order.
 fn talk(address: std::net::SocketAddr, token: &str, messages: usize) {
     let target = format!("/socket/longpoll?token={token}");
-    let (mut post, mut poll) = (Raw::connect(address), Raw::connect(address));
+    let mut post = Raw::connect(address);
     let mut send = |body: &str| {
         let length = body.len().to_string();
         let headers = [("Host", "localhost"), ("Content-Type", BATCH), ("Content-Length", length.as_str())];
@@ -70,6 +70,8 @@ fn talk(address: std::net::SocketAddr, token: &str, messages: usize) {
     for i in 0..messages {
         send(&format!(r#"["1","m","room:own","push_me",{{"i":{i}}}]"#));
     }
+    // The server closes a connection that waits too long for its first request.
+    let mut poll = Raw::connect(address);
     let mut next = 0;
     while next < messages {
         poll.write(method_request("GET", &target, &[("Host", "localhost")]).as_bytes());
