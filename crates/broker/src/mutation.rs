@@ -71,4 +71,6 @@ tickwire_faults::mutations! {
     LostSubscriptionRefuses,
     /// A will whose delay has ended during a pause of its node is published at once, with the present time.
     DelayedWillTrusted,
+    /// A former holder drops its subscriptions for a copy that has never had them, and then its missed messages.
+    BranchEndsSubscriptions,
 }

@@ -77,6 +77,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         FullUserUncounted => (cases::full_session_of_a_user, "left == right"),
         DelayedWillTrusted => (cases::delayed_will_in_a_frozen_node, "has replaced"),
         LostSubscriptionRefuses => (|_| scenarios::faults(LOST_SUBSCRIPTION_SEED), "no member has got"),
+        BranchEndsSubscriptions => (|_| scenarios::faults(EMPTY_BRANCH_SEEDS[0]), "has not got"),
         other => panic!("no scenario finds {other:?}"),
     }
 }
@@ -140,6 +141,16 @@ const LOST_SUBSCRIPTION_SEED: u64 = 13_000_273;
 #[test]
 fn forwarded_message_reaches_a_session_that_has_lost_its_subscriptions() {
     scenarios::faults(LOST_SUBSCRIPTION_SEED);
+}
+
+/// A session began empty behind a partition. It then moved to a former holder that was about to read its missed messages.
+const EMPTY_BRANCH_SEEDS: [u64; 2] = [14_002_144, 14_002_732];
+
+#[test]
+fn former_holder_keeps_its_subscriptions_for_a_session_that_began_empty() {
+    for seed in EMPTY_BRANCH_SEEDS {
+        scenarios::faults(seed);
+    }
 }
 
 /// A failure can only be analysed if its seed reproduces it.

@@ -6,13 +6,14 @@
 use std::sync::Arc;
 
 use hashbrown::HashSet;
+use tickwire_faults::mutated;
 
 use super::{
     ClientSession, CloseCause, DepartureStage, FormerNode, LastWill, Lineage, Phase, Rank, SessionId, SessionState,
     Signal, Subscribed, Subscriber,
 };
 use crate::{
-    Broker, DropReason, FilterTree, Message, MessageId, SavedRights, SavedSession, Session, message,
+    Broker, BrokerMutation, DropReason, FilterTree, Message, MessageId, SavedRights, SavedSession, Session, message,
     session::{Receipt, ReceiptStage},
     wait::Pending,
 };
@@ -193,7 +194,10 @@ impl Broker {
         match state.enter(Phase::Held) {
             Phase::Held => {}
             Phase::Left(departure) => {
-                own.subscriptions.clear();
+                // A copy of another branch may never have had them, and missed messages for them may still arrive here.
+                if copy.lineage.gap_us == own.lineage.gap_us || mutated(BrokerMutation::BranchEndsSubscriptions) {
+                    own.subscriptions.clear();
+                }
                 if let DepartureStage::Taken(given) = departure.stage {
                     replaced.extend(given.undelivered_ids().filter(|_| !self.has_shared_store()));
                 }
