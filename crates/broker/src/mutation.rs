@@ -73,4 +73,6 @@ tickwire_faults::mutations! {
     DelayedWillTrusted,
     /// A former holder drops its subscriptions for a copy that has never had them, and then its missed messages.
     BranchEndsSubscriptions,
+    /// A former holder that has forgotten a session drops a forwarded message when the new holder is lost.
+    UnconfirmedForwardDropped,
 }

@@ -78,6 +78,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         DelayedWillTrusted => (cases::delayed_will_in_a_frozen_node, "has replaced"),
         LostSubscriptionRefuses => (|_| scenarios::faults(LOST_SUBSCRIPTION_SEED), "no member has got"),
         BranchEndsSubscriptions => (|_| scenarios::faults(EMPTY_BRANCH_SEEDS[0]), "has not got"),
+        UnconfirmedForwardDropped => (|_| scenarios::faults(UNCONFIRMED_FORWARD_SEED), "has not got"),
         other => panic!("no scenario finds {other:?}"),
     }
 }
@@ -151,6 +152,14 @@ fn former_holder_keeps_its_subscriptions_for_a_session_that_began_empty() {
     for seed in EMPTY_BRANCH_SEEDS {
         scenarios::faults(seed);
     }
+}
+
+/// A holder got a message twice, acknowledged the repeat and crashed. The former holder that had forwarded it had just forgotten the session.
+const UNCONFIRMED_FORWARD_SEED: u64 = 14_002_946;
+
+#[test]
+fn forwarded_message_outlasts_the_crash_of_its_receiver() {
+    scenarios::faults(UNCONFIRMED_FORWARD_SEED);
 }
 
 /// A failure can only be analysed if its seed reproduces it.

@@ -11,7 +11,9 @@ use smallvec::SmallVec;
 use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
 
-use super::{Answer, Cluster, Request, links::ANSWER_TIMEOUT, older_nodes::LATE_MESSAGES, requests::Forward};
+use super::{
+    Answer, Cluster, Request, WireMessage, links::ANSWER_TIMEOUT, older_nodes::LATE_MESSAGES, requests::Forward,
+};
 use crate::{
     Broker, BrokerMutation, MessageId, Qos, Queued,
     clients::{ClientSession, DepartureStage, Phase, SessionState},
@@ -110,7 +112,10 @@ impl Broker {
                         done(saved).await;
                         return true;
                     }
-                    Detour::Nowhere => return false,
+                    Detour::Nowhere => {
+                        return !is_unknown_there
+                            && tried.last().is_some_and(|node| broker.keep_for_lost(node, &forward));
+                    }
                 }
             }
         })
@@ -151,6 +156,16 @@ impl Broker {
             self.settle_soon(session);
         }
         Detour::Kept(saved)
+    }
+
+    /// Keeps a forwarded message for a holder that was lost before it answered. That node may have acknowledged the same message from its publisher
+    /// as a repeat, without having saved it. Returns whether the message is kept.
+    fn keep_for_lost(&self, node: &NodeId, forward: &Forward) -> bool {
+        let (Some(cluster), Some(queued)) = (&self.cluster, forward.messages.first()) else { return false };
+        let is_kept = !mutated(BrokerMutation::UnconfirmedForwardDropped)
+            && cluster.missed.add_for(node, &WireMessage::new(&queued.message));
+        self.count_lost_missed(cluster);
+        is_kept
     }
 
     /// Takes messages that a former holder forwards.

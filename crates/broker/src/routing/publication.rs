@@ -316,7 +316,7 @@ impl Broker {
         }
     }
 
-    fn count_lost_missed(&self, cluster: &Cluster) {
+    pub(crate) fn count_lost_missed(&self, cluster: &Cluster) {
         self.dropped(DropReason::NodeUnreachable, cluster.missed.take_lost(), "nodes that are away");
     }
 
