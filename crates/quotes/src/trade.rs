@@ -1,4 +1,4 @@
-//! What a trade has beside its price, size and time.
+//! The side, effect and action of a trade.
 
 use smol_str::SmolStr;
 
@@ -25,7 +25,7 @@ pub enum TradeEffect {
     None,
 }
 
-/// What a record does with the trade that it names.
+/// Whether a record adds, corrects or cancels a trade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub enum TradeAction {
     /// Adds it.
@@ -78,7 +78,7 @@ fn unknown_name(field: &str, expected: &str, seen: &[u8]) -> Rejection {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct TradeTerms {
-    /// What the record does.
+    /// Whether the record adds, corrects or cancels the trade.
     pub action: TradeAction,
     /// The side that started the trade.
     pub side: Option<TradeSide>,

@@ -1,4 +1,4 @@
-//! The bars of recorded trades against those that DuckDB computes from the same files.
+//! Compares the bars of recorded trades with the bars that DuckDB computes from the same files.
 
 use std::{
     collections::BTreeMap,

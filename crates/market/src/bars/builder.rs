@@ -227,7 +227,7 @@ impl<B: SeriesBar> BarBuilder<B> {
             bars.mark_gap();
         }
         bars.note_revision(i64::MIN);
-        // If the symbol has returned meanwhile, rows without these bars may have replaced the earlier ones.
+        // The symbol may have returned already. Then rows without these bars may have replaced the earlier rows.
         bars.saving.not_saved();
     }
 

@@ -390,7 +390,7 @@ impl<B: SeriesBar> Series<B> {
     }
 }
 
-/// Whether the first bar from this time on has a gap. Prices of that time are then not late: they may be those that the bar lacks.
+/// Whether the first bar from this time on has a gap. Prices of that time are then not late, because they may fill the gap.
 fn has_gap_from<B: SeriesBar>(bars: &BTreeMap<i64, TimedBar<B>>, time: i64) -> bool {
     bars.range(time..).next().is_some_and(|(_, timed)| timed.bar.gap)
 }
