@@ -1,0 +1,1 @@
+//! The tick log, and what reads it: sinks and Parquet files.

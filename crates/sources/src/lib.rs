@@ -1,0 +1,1 @@
+//! Reads quotes and trades from message brokers.
