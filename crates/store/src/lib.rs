@@ -4,6 +4,8 @@
 //! of [`StoreConfig`]. Each value has a [`StoreStamp`], and a newer value is never replaced with an older one. So two nodes that both believe that
 //! they own a key cannot undo each other's changes.
 //!
+//! [`segments`] is independent of that: a log of numbered records in a folder.
+//!
 //! ```
 //! # tokio::runtime::Builder::new_multi_thread().enable_all().build()?.block_on(async {
 //! use futures_util::TryStreamExt;
@@ -32,6 +34,7 @@ mod pages;
 mod postgres;
 mod redis;
 mod secret;
+pub mod segments;
 mod sharded;
 mod stamp;
 mod store;
