@@ -31,6 +31,7 @@ mod attraction;
 mod forgotten;
 mod ownership;
 mod saved;
+mod ticks;
 mod trades;
 mod withheld;
 

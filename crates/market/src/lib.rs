@@ -27,6 +27,7 @@ pub mod statistics;
 mod tap;
 #[cfg(feature = "testing")]
 pub mod testing;
+mod tick;
 mod trades;
 mod update_ring;
 mod value;
@@ -43,6 +44,7 @@ pub use older_nodes::OlderNodeError;
 pub use ownership::{AttractionConfig, TakeoverMutation};
 pub use snapshot::{JoinSnapshot, Latest, Resume, Since, SinceError, State, Status};
 pub use tap::{TapTrade, TapTrades, TapUpdate, TradeChange, UpdateTap};
+pub use tick::{Tick, TickKind, TickRecorder, TradeTick};
 pub use tickwire_feeds as feed;
 pub use tickwire_quotes::{
     Batch, Decimal, DecimalError, Field, LastTrade, PublisherMark, Quote, QuoteFields, Rejected, Rejection, Sides,

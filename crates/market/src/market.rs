@@ -30,7 +30,7 @@ use self::{
 };
 use crate::{
     Answer, Batch, Clock, IngestReport, JoinSnapshot, Latest, MarketConfig, Rejected, Rejection, Since, Symbol,
-    UpdateTap,
+    TickRecorder, UpdateTap,
     aggregator::{Aggregator, SymbolBudget},
     batch::ShardBatches,
     metrics,
@@ -110,11 +110,17 @@ impl Market {
     /// Creates an empty market.
     #[must_use]
     pub fn new(config: MarketConfig, seams: MarketSeams) -> Self {
+        Self::with_recorder(config, seams, None)
+    }
+
+    /// Creates an empty market that gives each accepted quote and trade to a recorder.
+    #[must_use]
+    pub fn with_recorder(config: MarketConfig, seams: MarketSeams, recorder: Option<Arc<dyn TickRecorder>>) -> Self {
         let MarketSeams { members, peers, pubsub, clock, taps } = seams;
         let config = Arc::new(config);
         let budget = Arc::new(SymbolBudget::new(config.symbols_max));
         let epochs = Arc::new(EpochClock::new(members.local()));
-        let publisher = ShardPublisher::new(pubsub, peers, clock, Arc::clone(&epochs), taps);
+        let publisher = ShardPublisher::new(pubsub, peers, clock, Arc::clone(&epochs), taps, recorder);
         let now = publisher.clock.now();
         let shard = |_| {
             let epoch = open_epoch(&publisher, now);
@@ -308,6 +314,12 @@ impl Market {
     #[must_use]
     pub fn symbols(&self) -> usize {
         self.0.budget.taken()
+    }
+
+    /// The tick log of this node, if it has one.
+    #[must_use]
+    pub fn recorder(&self) -> Option<&Arc<dyn TickRecorder>> {
+        self.0.publisher.recorder.as_ref()
     }
 
     /// The current settings.

@@ -19,7 +19,7 @@ use tickwire_quotes::internal::Indexed;
 use tokio::sync::Notify;
 
 use crate::{
-    Clock, IngestReport, Moment, Rejection, Symbol, TapUpdate, UpdateTap,
+    Clock, IngestReport, Moment, Rejection, Symbol, TapUpdate, TickRecorder, UpdateTap,
     aggregator::{Aggregator, Applied},
     clock::clock_lead,
     metrics,
@@ -39,6 +39,7 @@ pub(crate) struct ShardPublisher {
     pub(crate) epochs: Arc<EpochClock>,
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) taps: Vec<Arc<dyn UpdateTap>>,
+    pub(crate) recorder: Option<Arc<dyn TickRecorder>>,
     pub(crate) crashes: CrashBudget,
     /// Wakes the task that ends withheld epochs. Each of them begins with a claim.
     pub(crate) announced: Notify,
@@ -54,10 +55,23 @@ impl ShardPublisher {
         clock: Clock,
         epochs: Arc<EpochClock>,
         taps: Vec<Arc<dyn UpdateTap>>,
+        recorder: Option<Arc<dyn TickRecorder>>,
     ) -> Self {
         let [update, snapshot, status] = ["update", "snapshot", "status"].map(Arc::from);
         let crashes = CrashBudget::new(CRASHES_MAX);
-        Self { pubsub, peers, clock, epochs, taps, crashes, announced: Notify::new(), update, snapshot, status }
+        Self {
+            pubsub,
+            peers,
+            clock,
+            epochs,
+            taps,
+            recorder,
+            crashes,
+            announced: Notify::new(),
+            update,
+            snapshot,
+            status,
+        }
     }
 
     /// Builds a message for the topic of a symbol.
@@ -272,6 +286,9 @@ impl Shard {
         let wanted = |topic: &Topic| publisher.pubsub.wants(topic);
         let mut publications = Publications::new(&wanted);
         let mut tap_updates = Vec::with_capacity(if publisher.taps.is_empty() { 0 } else { positions.len() });
+        let mut ticks = publisher.recorder.as_ref().map(|_| Vec::with_capacity(positions.len()));
+        // With this flag, a node without a tick log makes no test for the log on each quote.
+        let has_only_taps = !publisher.taps.is_empty() && ticks.is_none();
         let mut aggregator = self.0.lock();
         if is_late() {
             // A symbol may have come to this node just now. Its earlier quotes are still on their way back from the old owner.
@@ -301,7 +318,12 @@ impl Shard {
                         Some(Hint::Switched) => outcome.arrivals.switched += 1,
                         Some(Hint::None) | None => {}
                     }
-                    if !publisher.taps.is_empty() && matches!(applied, Applied::Stamped(_)) {
+                    let is_tapped = has_only_taps
+                        || ticks.as_mut().is_some_and(|ticks| {
+                            aggregator.add_ticks(quote, applied, now, ticks);
+                            !publisher.taps.is_empty()
+                        });
+                    if is_tapped && matches!(applied, Applied::Stamped(_)) {
                         tap_updates.push(aggregator.tap_update(slot));
                     }
                 }
@@ -328,6 +350,11 @@ impl Shard {
         let by_trades =
             aggregator.has_traded().then(|| publisher.stamp_traded(&mut aggregator, now, &mut publications));
         let claimed = Self::publish(&mut aggregator, publications.take(), publisher, now);
+        if let Some(ticks) = ticks
+            && let Some(recorder) = publisher.recorder.as_ref().filter(|_| !ticks.is_empty())
+        {
+            recorder.record(ticks);
+        }
         if !tap_updates.is_empty() {
             publisher.offer_to_taps(&tap_updates, quotes, positions);
         }

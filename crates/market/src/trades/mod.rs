@@ -14,6 +14,7 @@ mod page;
 mod record;
 #[cfg(test)]
 mod tests;
+mod tick;
 pub(crate) mod wire;
 
 pub use config::TradesConfig;

@@ -1,0 +1,26 @@
+//! The ticks of an accepted quote or trade.
+
+use super::{Aggregator, Applied};
+use crate::{Moment, Quote, Tick, TickKind};
+
+impl Aggregator {
+    /// Adds the ticks of the quote that was applied last. A trade that has brought bid and ask gives two.
+    #[inline(never)]
+    pub(crate) fn add_ticks(&self, quote: &Quote, applied: &Applied, now: Moment, ticks: &mut Vec<Tick>) {
+        let is_trade = quote.trade().is_some();
+        if is_trade {
+            ticks.extend(self.trades.get(quote.symbol()).and_then(|ledger| ledger.newest_tick(quote, now.unix_us)));
+        }
+        let Applied::Stamped(slot) = applied else { return };
+        ticks.push(Tick {
+            symbol: quote.symbol().clone(),
+            stamp: self.symbols[slot.0 as usize].stamp,
+            accepted_us: now.unix_us,
+            ts: quote.ts(),
+            id: quote.id().filter(|_| !is_trade).cloned(),
+            mark: quote.mark().cloned(),
+            source: quote.source(),
+            kind: TickKind::Quote { sides: quote.sides().copied(), last: quote.last().filter(|_| !is_trade).copied() },
+        });
+    }
+}
