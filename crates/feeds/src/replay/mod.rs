@@ -25,6 +25,7 @@ mod json_values;
 mod naming;
 mod reader;
 mod recording;
+mod source;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -49,10 +50,12 @@ use super::{QuoteSink, SinkError, Tick, unix_us};
 
 pub use naming::{MapOrigin, SymbolMap, UnnamedSource};
 pub use recording::RecordingError;
+pub use source::TickSource;
+pub use track::Problems;
 
 use recording::{Found, Recording, TableOptions};
 use timeline::Timeline;
-use track::{Problems, Track, TrackOptions};
+use track::{Track, TrackOptions};
 
 /// The kinds of recordings, for the fuzz targets.
 #[cfg(feature = "testing")]
@@ -234,6 +237,8 @@ impl Observer for () {}
 /// Recordings that were found and can be played.
 pub struct Replay {
     tracks: Vec<Track>,
+    /// Plays instead of the tracks.
+    source: Option<Box<dyn TickSource + Send + Sync>>,
     /// The files that are not played.
     skipped: Problems,
     files: usize,
@@ -274,6 +279,7 @@ impl Replay {
         };
         let mut replay = Self {
             tracks: Vec::new(),
+            source: None,
             skipped: Problems { reported: skipped.iter().map(Problem::of_skipped).collect(), total: 0 },
             files: 0,
             speed: config.speed,
@@ -344,9 +350,12 @@ impl Replay {
         tracker: &TaskTracker,
         cancel: &CancellationToken,
     ) -> Result<Progress, ReplayError> {
-        let Self { tracks, skipped, speed, keep_times, bytes_read, bytes_total, .. } = self;
+        let Self { tracks, source, skipped, speed, keep_times, bytes_read, bytes_total, .. } = self;
         let (sender, receiver) = mpsc::channel(BATCHES_AHEAD);
-        let reader = tracker.spawn_blocking(move || read(Timeline::new(tracks), &sender));
+        let reader = tracker.spawn_blocking(move || match source {
+            Some(mut source) => read(&mut *source, &sender),
+            None => read(&mut Timeline::new(tracks), &sender),
+        });
         let mut playback = Playback {
             delivery: Delivery::new(name, sink, RetryLimit::Unlimited),
             observer,
@@ -394,7 +403,7 @@ struct Batch {
 }
 
 /// Reads ahead of the playback, until the end of the time line or of the playback.
-fn read(mut timeline: Timeline, sender: &mpsc::Sender<Batch>) {
+fn read(timeline: &mut (impl TickSource + ?Sized), sender: &mpsc::Sender<Batch>) {
     loop {
         let mut ticks = Vec::with_capacity(BATCH);
         while ticks.len() < BATCH

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::Tick;
 
+use super::TickSource;
 use super::track::{Problems, Track};
 
 /// Merges tracks by the times of their ticks. For equal times the earlier track comes first, so every playback has the same order.
@@ -31,28 +32,28 @@ impl Timeline {
         timeline
     }
 
-    /// The next tick. `None` after the end of all tracks.
-    pub(super) fn next_tick(&mut self) -> Option<Tick> {
+    fn refill(&mut self, track: usize) {
+        if let Some(tick) = self.tracks[track].next_tick(&mut self.problems) {
+            self.order.push(Reverse((tick.at, track)));
+            self.pending[track] = Some(tick);
+        }
+    }
+}
+
+impl TickSource for Timeline {
+    fn next_tick(&mut self) -> Option<Tick> {
         let Reverse((_, track)) = self.order.pop()?;
         let tick = self.pending[track].take();
         self.refill(track);
         tick
     }
 
-    /// The problems since the last call.
-    pub(super) fn take_problems(&mut self) -> Problems {
+    fn take_problems(&mut self) -> Problems {
         std::mem::take(&mut self.problems)
     }
 
     /// The number of finished passes of the slowest track.
-    pub(super) fn passes(&self) -> u64 {
+    fn passes(&self) -> u64 {
         self.tracks.iter().map(Track::passes).min().unwrap_or(0)
-    }
-
-    fn refill(&mut self, track: usize) {
-        if let Some(tick) = self.tracks[track].next_tick(&mut self.problems) {
-            self.order.push(Reverse((tick.at, track)));
-            self.pending[track] = Some(tick);
-        }
     }
 }

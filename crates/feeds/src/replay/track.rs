@@ -45,10 +45,11 @@ pub(super) struct TrackOptions {
 
 /// The input that could not be read since the last call.
 #[derive(Debug, Default)]
-pub(super) struct Problems {
-    pub(super) reported: Vec<Problem>,
+pub struct Problems {
+    /// The problems to show.
+    pub reported: Vec<Problem>,
     /// The number of all problems, reported or not.
-    pub(super) total: u64,
+    pub total: u64,
 }
 
 /// Plays the files of one source in the order of their days. It reads line by line, and needs memory for only one line.
