@@ -1,1 +1,3 @@
 //! The tick log, and what reads it: sinks and Parquet files.
+
+pub mod log;

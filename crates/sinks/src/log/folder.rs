@@ -1,0 +1,67 @@
+//! A log that another process writes or has written.
+
+use std::{
+    ops::Range,
+    path::{Path, PathBuf},
+};
+
+use tickwire_store::segments::{LogExtent, segment_start};
+use tokio::sync::watch;
+
+use super::{LogError, LogId, LogReader, LogStatus, Position};
+
+/// The ticks that a log had synced at one moment. Reading them neither changes nor locks the log.
+#[derive(Debug, Clone)]
+pub struct LogFolder {
+    path: PathBuf,
+    id: LogId,
+    positions: Range<Position>,
+}
+
+impl LogFolder {
+    /// Opens the folder of a log, or one of its segments.
+    ///
+    /// # Errors
+    /// If the path cannot be read or is no log.
+    pub fn open(path: &Path) -> Result<Self, LogError> {
+        let is_file = path.metadata().map_err(LogError::at(path))?.is_file();
+        let segment =
+            is_file.then(|| segment_start(path).ok_or_else(|| LogError::NoLog(path.to_owned()))).transpose()?;
+        let folder = if is_file { path.with_file_name(".") } else { path.to_owned() };
+        let LogExtent { id, segments, end } = LogExtent::of(&folder)?;
+        let first = segment.or(segments.first().copied()).unwrap_or(end).min(end);
+        let next_segment = segments.into_iter().find(|start| segment.is_some_and(|segment| *start > segment));
+        Ok(Self { path: folder, id: LogId(id), positions: first..next_segment.unwrap_or(end).min(end) })
+    }
+
+    /// Whether a path is a segment, or a folder with a log.
+    #[must_use]
+    pub fn is_at(path: &Path) -> bool {
+        segment_start(path).is_some() || LogExtent::of(path).is_ok()
+    }
+
+    /// The folder.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The id of the log.
+    #[must_use]
+    pub fn id(&self) -> LogId {
+        self.id
+    }
+
+    /// The positions from the oldest tick to the synced end.
+    #[must_use]
+    pub fn positions(&self) -> Range<Position> {
+        self.positions.clone()
+    }
+
+    /// Creates a reader from a position to the end of [`positions`](Self::positions).
+    #[must_use]
+    pub fn reader(&self, from: Position) -> LogReader {
+        let (_, status) = watch::channel(LogStatus { id: self.id, end: self.positions.end, ..LogStatus::default() });
+        LogReader::new(&self.path, status, from)
+    }
+}
