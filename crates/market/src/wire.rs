@@ -285,6 +285,7 @@ fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
         action: 0,
         side: 0,
         effect: 0,
+        follows_gap: false,
     };
     if let Some(terms) = quote.trade() {
         add_terms(&mut encoded, terms);

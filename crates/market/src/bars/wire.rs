@@ -121,7 +121,7 @@ pub(super) fn encode_symbol<B: SeriesBar>(bars: &mut SymbolBars<B>) -> Bytes {
 }
 
 pub(super) fn decode_symbol<B: SeriesBar>(bytes: Bytes, bounds: &Bounds) -> Result<SymbolBars<B>, WireError> {
-    let pb::SymbolBars { seconds, minutes, days, more, waiting } = pb::SymbolBars::decode(bytes)?;
+    let pb::SymbolBars { seconds, minutes, days, more, waiting, .. } = pb::SymbolBars::decode(bytes)?;
     let mut bars = SymbolBars::new(bounds, None);
     let waiting: Option<_> = waiting.iter().take(WAITING_TRADES_MAX).map(waiting_from_wire).collect();
     bars.waiting.trades = waiting.ok_or(WireError::Field("bars.waiting"))?;

@@ -17,8 +17,15 @@ use crate::{
 pub fn encode_statistics(statistics: Option<&Statistics>) -> Bytes {
     let Some(Statistics { open, high, low, close, updates, gap }) = statistics.copied() else { return Bytes::new() };
     let price = |price| Some(decimal_to_wire(price));
-    let message =
-        pb::Statistics { open: price(open), high: price(high), low: price(low), close: price(close), updates, gap };
+    let message = pb::Statistics {
+        open: price(open),
+        high: price(high),
+        low: price(low),
+        close: price(close),
+        updates,
+        gap,
+        activity: None,
+    };
     message.encode_to_vec().into()
 }
 
@@ -30,7 +37,7 @@ pub fn decode_statistics(bytes: Bytes) -> Result<Option<Statistics>, WireError> 
     if bytes.is_empty() {
         return Ok(None);
     }
-    let pb::Statistics { open, high, low, close, updates, gap } = pb::Statistics::decode(bytes)?;
+    let pb::Statistics { open, high, low, close, updates, gap, .. } = pb::Statistics::decode(bytes)?;
     let (open, high, low, close) = (price(open)?, price(high)?, price(low)?, price(close)?);
     Ok(Some(Statistics { open, high, low, close, updates, gap }))
 }

@@ -720,6 +720,9 @@ pub struct Quote {
     pub side: i32,
     #[prost(enumeration = "TradeEffect", tag = "20")]
     pub effect: i32,
+    /// of a trade: its publisher may have missed earlier trades
+    #[prost(bool, tag = "21")]
+    pub follows_gap: bool,
 }
 /// A trade as its owner has accepted it, or as it is after a correction or cancellation. Times are microseconds since the Unix epoch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1102,6 +1105,14 @@ pub struct SymbolBars {
     /// only in bars of trades
     #[prost(message, repeated, tag = "15")]
     pub waiting: ::prost::alloc::vec::Vec<WaitingTrade>,
+    /// The others are only in bars of the mid price.
+    ///
+    /// of the last minute, oldest first
+    #[prost(message, repeated, tag = "16")]
+    pub spreads: ::prost::alloc::vec::Vec<Spreads>,
+    /// of the last day, oldest first
+    #[prost(message, repeated, tag = "17")]
+    pub returns: ::prost::alloc::vec::Vec<SquaredReturns>,
 }
 /// Nested message and enum types in `SymbolBars`.
 pub mod symbol_bars {
@@ -1144,6 +1155,28 @@ pub mod symbol_bars {
         #[prost(message, optional, tag = "2")]
         pub series: ::core::option::Option<Series>,
     }
+}
+/// The spreads of the quotes in one second, in basis points. Times are microseconds since the Unix epoch.
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct Spreads {
+    #[prost(sint64, tag = "1")]
+    pub first: i64,
+    #[prost(sint64, tag = "2")]
+    pub last: i64,
+    /// the sum of each spread times the microseconds until the next one
+    #[prost(double, tag = "3")]
+    pub weighted: f64,
+    #[prost(double, tag = "4")]
+    pub newest: f64,
+}
+/// The sum of the squared log returns of the minutes in five minutes.
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct SquaredReturns {
+    /// microseconds since the Unix epoch
+    #[prost(sint64, tag = "1")]
+    pub start: i64,
+    #[prost(double, tag = "2")]
+    pub sum: f64,
 }
 /// A trade that is added to bars or removed from them when their earlier part has arrived.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1293,6 +1326,21 @@ pub struct Statistics {
     /// quotes may be missing
     #[prost(bool, tag = "6")]
     pub gap: bool,
+    #[prost(message, optional, tag = "7")]
+    pub activity: ::core::option::Option<Activity>,
+}
+/// How often and how much the quotes of a symbol change.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Activity {
+    /// in the last minute
+    #[prost(uint64, tag = "1")]
+    pub quotes: u64,
+    /// in ten-thousandths of a basis point
+    #[prost(sint64, optional, tag = "2")]
+    pub spread: ::core::option::Option<i64>,
+    /// in ten-thousandths of a percent
+    #[prost(sint64, optional, tag = "3")]
+    pub volatility: ::core::option::Option<i64>,
 }
 /// A symbol with the state that its next owner needs to continue without a gap.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1618,7 +1666,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -1664,13 +1712,17 @@ pub mod server_request {
         Call(super::ServerCall),
         #[prost(message, tag = "19")]
         Singleton(super::ServerSingletonRequest),
+        #[prost(message, tag = "20")]
+        Feeds(super::ServerFeeds),
+        #[prost(message, tag = "21")]
+        LogSync(super::ServerLogSyncRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -1715,6 +1767,10 @@ pub mod server_response {
         Called(super::ServerCalled),
         #[prost(message, tag = "18")]
         Singleton(super::ServerSingleton),
+        #[prost(message, tag = "19")]
+        Feeds(super::ServerFeeds),
+        #[prost(message, tag = "20")]
+        LogSynced(super::ServerLogSynced),
     }
 }
 /// A message to one node that needs no answer.
@@ -1871,6 +1927,28 @@ pub mod server_singleton {
             }
         }
     }
+}
+/// The feeds from message brokers that a node can read. The receiver answers with its own ones.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerFeeds {
+    /// rises with each change during one run of the node
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    /// hashes of the groups and topics that the node can read now
+    #[prost(fixed64, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<u64>,
+    /// hashes of the partitions that it reads now
+    #[prost(fixed64, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<u64>,
+}
+/// Asks for an answer as soon as all earlier ticks are on the disk of the node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerLogSyncRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerLogSynced {
+    /// false if the node has no tick log, or one that may drop ticks
+    #[prost(bool, tag = "1")]
+    pub is_logged: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerLoadRequest {}

@@ -507,6 +507,17 @@ pub struct Statistics {
     /// absent without trades in this time
     #[prost(message, optional, tag = "8")]
     pub traded: ::core::option::Option<Traded>,
+    /// The others are empty if they are not known.
+    ///
+    /// quotes per second in the last minute
+    #[prost(string, tag = "9")]
+    pub rate: ::prost::alloc::string::String,
+    /// the mean spread of the last minute in basis points, weighted by time
+    #[prost(string, tag = "10")]
+    pub spread_bp: ::prost::alloc::string::String,
+    /// the realized volatility from the returns of minutes, in percent
+    #[prost(string, tag = "11")]
+    pub volatility: ::prost::alloc::string::String,
 }
 /// The trades of a symbol in the last 24 hours.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -588,6 +599,114 @@ pub struct GetQuoteResponse {
     /// microseconds since the quote was accepted
     #[prost(uint64, tag = "3")]
     pub age_us: u64,
+}
+/// A row of a sink with `what = "quotes"` or `"latest"`. It can also be read as an `Update`. An empty string means that the field is absent.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct QuoteRow {
+    #[prost(string, tag = "1")]
+    pub symbol: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub bid: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub ask: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub bid_size: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub ask_size: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub last: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub last_size: ::prost::alloc::string::String,
+    /// the publisher's time in microseconds since the Unix epoch
+    #[prost(int64, tag = "8")]
+    pub ts: i64,
+    #[prost(string, tag = "9")]
+    pub epoch: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "10")]
+    pub seq: u64,
+    #[prost(string, tag = "13")]
+    pub source: ::prost::alloc::string::String,
+    /// when the owner accepted the quote
+    #[prost(int64, tag = "20")]
+    pub accepted_us: i64,
+    /// orders the epochs of a symbol
+    #[prost(uint64, tag = "21")]
+    pub epoch_us: u64,
+    #[prost(string, tag = "22")]
+    pub publisher: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "23")]
+    pub pseq: u64,
+}
+/// A row of a sink with `what = "trades"`: a trade, or the correction or cancellation of one.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TradeRow {
+    #[prost(string, tag = "1")]
+    pub symbol: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub trade: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub price: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub size: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub side: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub effect: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub action: ::prost::alloc::string::String,
+    #[prost(int64, tag = "8")]
+    pub ts: i64,
+    #[prost(string, tag = "9")]
+    pub epoch: ::prost::alloc::string::String,
+    /// its number in `trades:SYMBOL`
+    #[prost(uint64, tag = "10")]
+    pub seq: u64,
+    #[prost(string, tag = "13")]
+    pub source: ::prost::alloc::string::String,
+    #[prost(int64, tag = "20")]
+    pub accepted_us: i64,
+    #[prost(uint64, tag = "21")]
+    pub epoch_us: u64,
+    #[prost(string, tag = "22")]
+    pub publisher: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "23")]
+    pub pseq: u64,
+}
+/// A row of a sink with `what = "bars"`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BarRow {
+    #[prost(string, tag = "1")]
+    pub symbol: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub interval: ::prost::alloc::string::String,
+    /// "mid" or "trade"
+    #[prost(string, tag = "3")]
+    pub series: ::prost::alloc::string::String,
+    #[prost(int64, tag = "4")]
+    pub start: i64,
+    #[prost(string, tag = "5")]
+    pub open: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub high: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub low: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub close: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "9")]
+    pub count: u64,
+    #[prost(uint32, tag = "10")]
+    pub revision: u32,
+    #[prost(bool, tag = "11")]
+    pub gap: bool,
+    #[prost(string, tag = "12")]
+    pub volume: ::prost::alloc::string::String,
+    #[prost(string, tag = "13")]
+    pub turnover: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "14")]
+    pub trades: u64,
+    /// when the bar was read; of two rows for one bar, the later one counts
+    #[prost(int64, tag = "15")]
+    pub as_of_us: i64,
 }
 /// Generated client implementations.
 pub mod market_service_client {

@@ -98,7 +98,17 @@ struct Statistics {
 
 impl From<Statistics> for pb::Statistics {
     fn from(Statistics { open, high, low, change, change_percent, updates, gap, traded }: Statistics) -> Self {
-        Self { open, high, low, change, change_percent, updates, gap, traded: traded.map(Into::into) }
+        Self {
+            open,
+            high,
+            low,
+            change,
+            change_percent,
+            updates,
+            gap,
+            traded: traded.map(Into::into),
+            ..Self::default()
+        }
     }
 }
 

@@ -260,6 +260,8 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Shared(_) => exchange.check::<SharedRequest>(),
             Asked::Call(_) => exchange.check::<CallRequest>(),
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),
+            // The crate `sources` has these types, and compares their bytes.
+            Asked::Feeds(_) | Asked::LogSync(_) => {}
         }
     }
     for notice in [
