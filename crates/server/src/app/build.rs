@@ -8,10 +8,11 @@ use parking_lot::Mutex;
 use tickwire_broker::rooms::SavedIn;
 use tickwire_channels::{Router as ChannelRouter, Workers};
 use tickwire_market::{
-    Clock, Market, MarketConfig, MarketSeams, Moment, UpdateTap, bars::Bars, statistics::StatisticsReader,
+    Clock, Market, MarketConfig, MarketSeams, Moment, TickRecorder, UpdateTap, bars::Bars, statistics::StatisticsReader,
 };
 use tickwire_presence::Presence;
 use tickwire_pubsub::{NodeId, PubSub, Tracer, requests::PeerClient};
+use tickwire_sinks::log::TickLog;
 use tickwire_store::StoreConfig;
 use tickwire_workers::{Protocol, WorkerHandle};
 use tokio::runtime::Handle;
@@ -65,7 +66,7 @@ pub enum BuildError {
     /// The system provides no random bytes for keys.
     #[error("cannot create keys: the system provides no random bytes")]
     Randomness,
-    /// The system has no thread or poll left.
+    /// The system has no thread or poll left, or the tick log cannot be opened.
     #[error("cannot start {what}: {cause}")]
     Threads {
         /// The purpose of the threads.
@@ -185,8 +186,10 @@ impl Node {
         let (trade_bars, trade_workers) = Bars::start_for_trades(&part_settings::trade_bars(&config, &layout), &prices)
             .map_err(|cause| BuildError::Threads { what: "the bars", cause })?;
         let quote_taps = QuoteTap::all(&program);
-        let market =
-            market(&mode, &config, &pubsub, [Arc::new(bars.clone()), Arc::new(trade_bars.clone())], &quote_taps);
+        let tick_log = open_tick_log(&config, &pubsub)?;
+        let recorder = tick_log.clone().map(|log| Arc::new(log) as _);
+        let bar_taps = [Arc::new(bars.clone()) as _, Arc::new(trade_bars.clone()) as _];
+        let market = market(&mode, &config, &pubsub, bar_taps, &quote_taps, recorder);
         let rooms = rooms(&pubsub, &peers, &config);
         let is_saved = config.store.place.is_some();
         let compute = Compute::start(layout.compute_threads())
@@ -365,6 +368,7 @@ impl Node {
             limiter,
             tls,
             persistence,
+            tick_log,
             traces,
             program,
             own,
@@ -399,12 +403,18 @@ fn session_tokens(config: &Config, peers: &PeerClient) -> Option<SessionTokens> 
     Some(SessionTokens::new(secrets(config).keys(&[b"longpoll"]), id))
 }
 
+fn open_tick_log(config: &Config, pubsub: &PubSub) -> Result<Option<TickLog>, BuildError> {
+    let opened = config.tick_log().map(|config| TickLog::open(config, pubsub.pressure())).transpose();
+    opened.map_err(|error| BuildError::Threads { what: "the tick log", cause: std::io::Error::other(error) })
+}
+
 fn market(
     mode: &ClusterMode,
     config: &Config,
     pubsub: &PubSub,
     bars: [Arc<dyn UpdateTap>; 2],
     own: &[Arc<QuoteTap>],
+    recorder: Option<Arc<dyn TickRecorder>>,
 ) -> Market {
     let own = own.iter().map(|tap| Arc::clone(tap) as _);
     let seams = MarketSeams {
@@ -415,7 +425,7 @@ fn market(
         taps: bars.into_iter().chain(own).collect(),
     };
     let forget_after = config.store.place.is_some().then_some(config.store.keep);
-    let market = Market::new(MarketConfig { forget_after, ..config.market.clone() }, seams);
+    let market = Market::with_recorder(MarketConfig { forget_after, ..config.market.clone() }, seams, recorder);
     market.attract_symbols(part_settings::attraction(config));
     part_settings::apply_trades(config, &market);
     market

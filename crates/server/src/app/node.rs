@@ -8,6 +8,7 @@ use tickwire_channels::Workers;
 use tickwire_market::{Market, bars::BarsWorkers};
 use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, ReaderHub, requests::PeerClient};
+use tickwire_sinks::log::TickLog;
 use tokio_util::sync::CancellationToken;
 
 use super::channels::ChannelParts;
@@ -68,6 +69,8 @@ pub(crate) struct Node {
     /// The certificate of the public ports, if `listen.tls` is set.
     pub(crate) tls: Option<Arc<Tls>>,
     pub(crate) persistence: Arc<Persistence>,
+    /// `None` without `tick_log.path`.
+    pub(crate) tick_log: Option<TickLog>,
     /// `None` without `otel.endpoint`.
     pub(crate) traces: Option<Arc<Traces>>,
     pub(super) program: Arc<Program>,

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use tickwire_cluster::balance::BalanceRule;
 use tickwire_market::TradesConfig;
 use tickwire_market::bars::BarPrices;
+use tickwire_sinks::log::{TickLogConfig, WhenFull};
 
 use super::{ChannelRule, Config, parse_duration, parse_size, read::access_named};
 
@@ -70,6 +71,17 @@ impl Config {
         trades.age = parse_duration(&self.added::<String>("trades.remembered_age")?)?;
         trades.bytes_max = self.added_size("trades.memory")?;
         Some(trades)
+    }
+
+    /// `[tick_log]`, if it has a path.
+    pub(crate) fn tick_log(&self) -> Option<TickLogConfig> {
+        let waits = self.added::<String>("tick_log.when_full")? == "wait";
+        Some(TickLogConfig {
+            path: self.added("tick_log.path")?,
+            keep: parse_duration(&self.added::<String>("tick_log.keep")?)?,
+            bytes: parse_size(&self.added::<String>("tick_log.bytes")?)?,
+            when_full: if waits { WhenFull::Wait } else { WhenFull::Drop },
+        })
     }
 
     /// `trades.topics`: whether `trades:SYMBOL` has trades even if a `[[channel]]` entry matches it.

@@ -12,6 +12,7 @@ mod mqtt;
 mod own_ports;
 mod socket;
 mod store;
+mod tick_log;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU32;
@@ -29,9 +30,9 @@ use super::settings::*;
 use super::values::Setting;
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 22] = [
+pub(super) const SECTIONS: [&str; 23] = [
     "node", "listen", "cluster", "auth", "limits", "drain", "balance", "demo", "examples", "socket", "channel",
-    "presence", "feed", "market", "trades", "mqtt", "store", "bars", "runtime", "log", "otel", "app",
+    "presence", "feed", "market", "trades", "mqtt", "store", "tick_log", "bars", "runtime", "log", "otel", "app",
 ];
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -72,6 +73,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
         root.until_restart(|root| root.section("market", |s| (market::market(s), market::delivery(s))));
     root.until_restart(|root| root.section("trades", market::trades));
     let store = root.until_restart(|root| root.section("store", store::store));
+    root.until_restart(|root| root.section("tick_log", tick_log::tick_log));
     let bars = root.until_restart(|root| root.section("bars", bars::bars));
     let runtime = root.until_restart(|root| root.section("runtime", runtime));
     let log = root.section("log", log);

@@ -1,0 +1,20 @@
+//! `[tick_log]`.
+
+use std::path::PathBuf;
+
+use tickwire_sinks::log::{TickLogConfig, WhenFull};
+
+use super::{DAY, Section, secs};
+use crate::config::values::Size;
+
+/// Checks and records the settings. `config::added` returns them.
+pub(super) fn tick_log(s: &Section<'_>) {
+    match s.option::<PathBuf>("path") {
+        Some(path) if path.is_file() => s.problem("path", "is a file; name a folder that only this node uses"),
+        _ => {}
+    }
+    let default = TickLogConfig::new("");
+    s.between("keep", default.keep, secs(1), 3_660 * DAY);
+    s.between("bytes", Size(default.bytes.try_into().unwrap_or(usize::MAX)), Size(1 << 20), Size(1 << 50));
+    s.choice("when_full", default.when_full, &[("drop", WhenFull::Drop), ("wait", WhenFull::Wait)]);
+}
