@@ -3,6 +3,7 @@
 mod bench;
 mod completions;
 mod device;
+mod export;
 mod observe;
 mod publish;
 mod replay;
@@ -41,6 +42,7 @@ struct Cli {
 enum Command {
     Serve(serve::Args),
     Replay(replay::Args),
+    Export(export::Args),
     Publish(publish::Args),
     Watch(watch::Args),
     Check(check::Args),
@@ -61,6 +63,7 @@ impl Command {
         match self {
             Self::Serve(args) => serve::run(args, Program::default()),
             Self::Replay(args) => run_async(replay::run(args)),
+            Self::Export(args) => export::run(args),
             Self::Publish(args) => run_async(publish::run(args)),
             Self::Watch(args) => run_async(watch::run(args)),
             Self::Check(args) => run_async(check::run(args)),

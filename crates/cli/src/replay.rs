@@ -13,6 +13,7 @@ use tickwire_feeds::{
     replay::{MapOrigin, Observer, Problem, Progress, Replay, ReplayConfig, ReplayError, SymbolMap},
 };
 use tickwire_quotes::{Symbol, table::Columns};
+use tickwire_sinks::{log::LogFolder, playback::replay_logs};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
@@ -32,18 +33,21 @@ const SOURCES_SHOWN_MAX: usize = 30;
 ///
 /// PATH is a table of quotes or trades, or a recorded Binance stream, also in a gzip or zip file, or a folder of such files. All recordings
 /// start together, and the days of one instrument play one after the other. The times of the quotes are shifted to now, unless --keep-times is set.
+///
+/// PATH can also be the folder of a tick log, or one of its segments. Several logs play as one market.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tickwire replay ticks/ --to http://127.0.0.1:4000
   tickwire replay oanda-eurusd-20140508-quote.csv.gz --to grpc://127.0.0.1:4001 --speed 10
   tickwire replay ticks/ --to http://127.0.0.1:4000 --speed max --json
   tickwire replay ticks/ --to http://127.0.0.1:4000 --only EURUSD --loop
+  tickwire replay /var/lib/tickwire/ticks --to http://127.0.0.1:4000 --keep-times
 
 http:// publishes with POST /v1/quotes. grpc:// uses a faster stream with acknowledgements.
 The exit code is 1 if a line could not be read or a quote was rejected. The other quotes are still
 published.")]
 pub(crate) struct Args {
-    /// Recordings, or folders of recordings
+    /// Recordings, folders of recordings, or tick logs
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
     /// The URL of the server: http://HOST:4000 or grpc://HOST:4001
@@ -153,6 +157,10 @@ fn open(args: &Args) -> Result<Replay, Failure> {
     config.keep_times = args.keep_times;
     if args.from_start || args.keep_times {
         config.csv_start = None;
+    }
+    if args.paths.iter().any(|path| LogFolder::is_at(path)) {
+        let logs = args.paths.iter().map(|path| LogFolder::open(path)).collect::<Result<_, _>>();
+        return Ok(replay_logs(logs.map_err(Failure::usage)?, &config, args.mappings.clone()));
     }
     let replay = Replay::open(config).map_err(failure)?;
     check_mappings(&args.mappings, &replay)?;

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use tickwire_proto::v1::{self, PublishRequest, PublishResponse};
-use tickwire_quotes::{Decimal, Quote, TradeEffect, TradeSide};
+use tickwire_quotes::{Decimal, Quote, Sides, TradeEffect, TradeSide};
 
 use crate::remote::{PublishResult, RejectedQuote};
 
@@ -14,7 +14,7 @@ pub(crate) fn quote_json(quote: &Quote) -> Value {
             object[name] = json!(value.to_string());
         }
     };
-    if let Some(sides) = quote.sides() {
+    if let Some(sides) = written_sides(quote) {
         number("bid", sides.bid);
         number("ask", sides.ask);
         number("bid_size", sides.bid_size);
@@ -35,6 +35,12 @@ pub(crate) fn quote_json(quote: &Quote) -> Value {
     object
 }
 
+/// A market without orders is written as a bid of zero. Without any price, the server would keep the old bid and ask.
+fn written_sides(quote: &Quote) -> Option<Sides> {
+    let sides = *quote.sides()?;
+    Some(if sides == Sides::default() { Sides { bid: Some(Decimal::ZERO), ..sides } } else { sides })
+}
+
 /// `trade`, `side`, `effect` and `action`. All are empty for a quote.
 fn trade_texts(quote: &Quote) -> [&str; 4] {
     let Some(terms) = quote.trade() else { return [""; 4] };
@@ -53,7 +59,7 @@ pub(crate) fn publish_request(quotes: &[Quote]) -> PublishRequest {
 
 fn quote(quote: &Quote) -> v1::Quote {
     let text = |value: Option<Decimal>| value.map(|value| value.to_string()).unwrap_or_default();
-    let sides = quote.sides().copied().unwrap_or_default();
+    let sides = written_sides(quote).unwrap_or_default();
     let [trade, side, effect, action] = trade_texts(quote).map(str::to_owned);
     v1::Quote {
         symbol: quote.symbol().as_str().to_owned(),

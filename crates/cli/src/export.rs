@@ -1,0 +1,92 @@
+//! `tickwire export`
+
+use std::path::PathBuf;
+
+use crate::failure::{Failure, Outcome};
+
+/// Convert tick logs to Parquet files
+///
+/// LOG is the folder of a tick log (tick_log.path). Its node may be running. The target gets the folders quotes and trades, with one folder for
+/// each day. A further call with the same target adds only the new ticks.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  tickwire export /var/lib/tickwire/ticks --to history
+  tickwire export node1/ticks node2/ticks node3/ticks --to history --json
+  duckdb -c \"SELECT symbol, count(*) FROM 'history/quotes/*/*.parquet' GROUP BY symbol\"
+
+The exit code is 1 if a log has a gap. The other ticks are still exported.")]
+pub(crate) struct Args {
+    /// Folders of tick logs
+    #[arg(required = true, value_name = "LOG")]
+    logs: Vec<PathBuf>,
+    /// The folder for the Parquet files
+    #[arg(long, value_name = "FOLDER")]
+    to: PathBuf,
+    /// Print a JSON object at the end
+    #[arg(long)]
+    json: bool,
+}
+
+#[cfg(not(feature = "parquet"))]
+pub(crate) fn run(Args { logs: _, to: _, json: _ }: Args) -> Outcome {
+    Err(Failure::usage("this build cannot write Parquet; use a released binary, or build with --features parquet"))
+}
+
+#[cfg(feature = "parquet")]
+pub(crate) use self::parquet::run;
+
+#[cfg(feature = "parquet")]
+mod parquet {
+    use std::path::Path;
+
+    use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+    use serde_json::json;
+    use tickwire_sinks::{
+        export::{Export, Exported},
+        log::LogFolder,
+    };
+
+    use super::{Args, Failure, Outcome};
+    use crate::output;
+
+    pub(crate) fn run(args: Args) -> Outcome {
+        let exports: Vec<_> = args.logs.iter().map(|log| open(log, &args.to)).collect::<Result<_, _>>()?;
+        let total = exports.iter().map(Export::remaining).sum();
+        let bar = ProgressBar::with_draw_target(Some(total), ProgressDrawTarget::stderr_with_hz(8));
+        let style = ProgressStyle::with_template("{bar:30} {percent:>3} %  {human_pos} ticks  {eta} left");
+        bar.set_style(style.expect("the template is a constant that every run uses"));
+        let exported: Result<Vec<_>, _> =
+            exports.into_iter().map(|export| export.run(|ticks| bar.inc(ticks))).collect();
+        bar.finish_and_clear();
+        report(&args, &exported.map_err(Failure::failed)?)
+    }
+
+    fn open(log: &Path, target: &Path) -> Result<Export, Failure> {
+        // The position of an export is that of the whole log, so a single segment would hide the earlier ones from later calls.
+        if log.is_file() {
+            return Err(Failure::usage(format!("{} is a file; name the folder of the tick log", log.display())));
+        }
+        Export::open(LogFolder::open(log).map_err(Failure::usage)?, target).map_err(Failure::failed)
+    }
+
+    fn report(args: &Args, exported: &[Exported]) -> Outcome {
+        let quotes: u64 = exported.iter().map(|log| log.quotes).sum();
+        let trades: u64 = exported.iter().map(|log| log.trades).sum();
+        let files: Vec<_> = exported.iter().flat_map(|log| &log.files).map(|file| file.to_string_lossy()).collect();
+        let mut gaps = Vec::new();
+        for (log, exported) in args.logs.iter().zip(exported) {
+            for gap in &exported.gaps {
+                output::print_warning(format_args!("{}: {gap}", log.display()));
+                gaps.push(json!({"log": log.to_string_lossy(), "position": gap.start, "ticks": gap.ticks(), "cause": gap.cause.as_str()}));
+            }
+        }
+        if args.json {
+            output::print_json(&json!({"quotes": quotes, "trades": trades, "files": files, "gaps": gaps}))?;
+        } else {
+            let quotes = output::count(quotes, "quote");
+            let trades = output::count(trades, "trade");
+            output::print(format_args!("exported {quotes} and {trades} to {}\n", output::count(files.len(), "file")))?;
+        }
+        if gaps.is_empty() { Ok(()) } else { Err(Failure::Reported) }
+    }
+}
