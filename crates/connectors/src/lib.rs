@@ -1,1 +1,15 @@
-//! Clients of message brokers. They know only bytes.
+//! Clients of Kafka, NATS JetStream and RabbitMQ, for both directions. They know only bytes.
+//!
+//! A [`Connector`] opens a [`Connection`], which reads partitions and sends records. No call repeats its work for long: each fails within
+//! [`CALL_TIMEOUT`], and the caller decides what follows. After an error, drop the connection with its readers, pause, and connect again.
+
+mod connection;
+mod error;
+pub mod memory;
+mod record;
+mod settings;
+
+pub use connection::{CALL_TIMEOUT, Connection, Connector, OpenPartition, Progress, Reader, check, connector};
+pub use error::{BrokerError, ErrorKind};
+pub use record::{Batch, OutgoingRecord, Partition, Record, Start};
+pub use settings::{BrokerKind, ClientCertificate, ConnectionSettings, Credentials, Mechanism, TlsSettings};

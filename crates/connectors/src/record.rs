@@ -1,0 +1,70 @@
+//! Partitions and their records.
+
+use bytes::Bytes;
+
+/// A part of a topic whose records have an order. A stream of NATS and a queue of RabbitMQ have one partition.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct Partition {
+    /// The topic of Kafka, the stream of NATS, or the queue of RabbitMQ.
+    pub topic: String,
+    /// The number within the topic, from 0.
+    pub index: u32,
+    /// Identifies the broker's cluster and the topic. It is the same on all nodes, and changes when a topic of Kafka or NATS is created again.
+    pub topic_id: String,
+    /// Whether a record always has the same offset. The queues of RabbitMQ that are not streams number the records anew for each reader.
+    pub has_offsets: bool,
+}
+
+/// The first record that a reader gets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    /// The record with this offset. If it has been removed, the oldest record.
+    Offset(u64),
+    /// The first record at or after this time, in microseconds since 1970.
+    Time(i64),
+    /// The oldest record.
+    Oldest,
+    /// The next record that arrives.
+    Newest,
+}
+
+/// A record that was read.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Record {
+    /// Grows within a partition, and may skip numbers.
+    pub offset: u64,
+    /// The key of Kafka, the last token of the subject of NATS, or the routing key of RabbitMQ.
+    pub key: Option<Bytes>,
+    /// The payload. It is empty for a tombstone.
+    pub value: Bytes,
+    /// The headers that have text or bytes as their value.
+    pub headers: Vec<(String, Bytes)>,
+    /// Microseconds since 1970. RabbitMQ has whole seconds, and only if the producer sets them.
+    pub timestamp_us: Option<i64>,
+    /// `message_id` of RabbitMQ, or `Nats-Msg-Id`.
+    pub id: Option<String>,
+}
+
+/// The result of one read.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Batch {
+    /// At least one record, in the order of the offsets.
+    pub records: Vec<Record>,
+    /// The offset to commit when all records are done.
+    pub next: u64,
+}
+
+/// A record to send.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct OutgoingRecord {
+    /// Chooses the partition of Kafka. With NATS and RabbitMQ, it replaces `{symbol}` in the topic.
+    pub key: Option<Bytes>,
+    /// The payload.
+    pub value: Bytes,
+    /// Names are ASCII without spaces and colons.
+    pub headers: Vec<(String, String)>,
+    /// Microseconds since 1970. Without it, and with NATS, a record has the time of sending.
+    pub timestamp_us: Option<i64>,
+    /// `message_id` of RabbitMQ, or `Nats-Msg-Id`, by which NATS drops repeats. Kafka does not get it.
+    pub id: Option<String>,
+}
