@@ -52,10 +52,10 @@ impl Config {
 
 pub(super) const MASK: &str = "\"***\"";
 
-/// The header of a section: `[listen]` for the table `listen`, and `[[channel.keys]]` for the entry `channel[0].keys[1]`.
+/// The header of a section: `[feed.tls]` for the table `feed[0].tls`, and `[[channel.keys]]` for the entry `channel[0].keys[1]`.
 fn header(section: &str) -> String {
     let name: String = section.split('[').map(|part| part.split_once(']').map_or(part, |(_, rest)| rest)).collect();
-    if name == section { format!("[{section}]") } else { format!("[[{name}]]") }
+    if section.ends_with(']') { format!("[[{name}]]") } else { format!("[{name}]") }
 }
 
 fn source_of(origin: &Origin) -> &'static str {
