@@ -9,6 +9,7 @@ TARGET := $(or $(CARGO_TARGET_DIR),target)
 PAGE := crates/server/page
 CLIENTS := tests/clients
 MONITORING := tests/monitoring
+STREAMS := tests/streams
 LINT := tests/lint
 CLIENT_TOOLS := $(TARGET)/client-tools
 PEERS := $(TARGET)/peers
@@ -154,7 +155,7 @@ guard-binary:
 	$(CARGO) build --profile guard --bin tickwire --quiet
 
 .PHONY: test-tools
-test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.package-lock.json $(MONITORING)/node_modules/.package-lock.json ## Install everything that `make test-all` needs
+test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.package-lock.json $(MONITORING)/node_modules/.package-lock.json $(STREAMS)/node_modules/.package-lock.json ## Install everything that `make test-all` needs
 	@$(DEBIAN) chromium chromium "1 minute"
 	@$(MOSQUITTO)
 	@$(VALGRIND)
@@ -170,7 +171,7 @@ test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.pac
 	@tests/install-databases "$(TARGET)/tools"
 	@tests/install-clients "$(CLIENT_TOOLS)"
 	@deploy/install-python "$(TARGET)/tools/duckdb" duckdb==2.0.1
-	@tests/unpack-package "$(TARGET)/tools" nats-server nats-server
+	@tests/install-streams "$(TARGET)/tools"
 
 .PHONY: dashboards
 dashboards: ## Regenerate Grafana's dashboards in the chart from deploy/monitoring/dashboards.mjs
