@@ -74,7 +74,21 @@ pub trait Progress: Send + Sync {
 
 /// The connector for these settings. Does no I/O, and fails only if this build has no client for the broker.
 pub fn connector(settings: &ConnectionSettings) -> Result<Arc<dyn Connector>, BrokerError> {
-    Err(settings.kind.not_built())
+    settings.kind.check_built()?;
+    Ok(Arc::new(SettingsConnector(settings.clone())))
+}
+
+#[derive(Debug)]
+struct SettingsConnector(ConnectionSettings);
+
+#[async_trait]
+impl Connector for SettingsConnector {
+    async fn connect(&self) -> Result<Arc<dyn Connection>, BrokerError> {
+        #[cfg(any(feature = "kafka", feature = "nats", feature = "rabbitmq"))]
+        return crate::clients::connect(&self.0).await;
+        #[cfg(not(any(feature = "kafka", feature = "nats", feature = "rabbitmq")))]
+        Err(self.0.kind.not_built())
+    }
 }
 
 /// Connects once and looks for topics: those that a feed reads, and those that get records.

@@ -3,6 +3,8 @@
 //! A [`Connector`] opens a [`Connection`], which reads partitions and sends records. No call repeats its work for long: each fails within
 //! [`CALL_TIMEOUT`], and the caller decides what follows. After an error, drop the connection with its readers, pause, and connect again.
 
+#[cfg(any(feature = "kafka", feature = "nats", feature = "rabbitmq"))]
+mod clients;
 mod connection;
 mod error;
 pub mod memory;

@@ -11,7 +11,7 @@ pub struct Partition {
     pub index: u32,
     /// Identifies the broker's cluster and the topic. It is the same on all nodes, and changes when a topic of Kafka or NATS is created again.
     pub topic_id: String,
-    /// Whether a record always has the same offset. The queues of RabbitMQ that are not streams number the records anew for each reader.
+    /// Whether a record always has the same offset. The queues of RabbitMQ that are not streams give each reader other numbers.
     pub has_offsets: bool,
 }
 
@@ -33,7 +33,7 @@ pub enum Start {
 pub struct Record {
     /// Grows within a partition, and may skip numbers.
     pub offset: u64,
-    /// The key of Kafka, the last token of the subject of NATS, or the routing key of RabbitMQ.
+    /// The key of Kafka, or the last token of the subject of NATS or of the routing key of RabbitMQ.
     pub key: Option<Bytes>,
     /// The payload. It is empty for a tombstone.
     pub value: Bytes,

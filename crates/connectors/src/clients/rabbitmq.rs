@@ -1,0 +1,206 @@
+//! RabbitMQ, through AMQP 0-9-1. Streams are read by offset. Other queues deliver a message until it is acknowledged.
+
+mod consume;
+mod dial;
+mod offsets;
+mod publish;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use async_trait::async_trait;
+use lapin::options::{BasicAckOptions, ExchangeDeclareOptions, QueueDeclareOptions};
+use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
+use lapin::types::{FieldTable, ShortString};
+use lapin::{Channel, ExchangeKind};
+use parking_lot::Mutex;
+
+use self::offsets::OffsetLog;
+use self::publish::Publisher;
+use super::routing::PLACEHOLDER;
+use super::stream_reader::reader;
+use crate::{
+    BrokerError, Connection, ConnectionSettings, ErrorKind, OpenPartition, OutgoingRecord, Partition, Progress, Start,
+};
+
+struct RabbitConnection {
+    connection: lapin::Connection,
+    /// AMQP has no id for a cluster or a queue, so the addresses and the virtual host replace it.
+    cluster_id: String,
+    /// Whether a queue is a stream. Asking leaves an error in the broker's log, so it is done once.
+    is_stream: Mutex<HashMap<String, bool>>,
+    /// The channel of the last send, unless that has failed or a send is using it.
+    publisher: Mutex<Option<Publisher>>,
+}
+
+pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Connection>, BrokerError> {
+    let connection = dial::dial(settings).await?;
+    let mut servers = settings.servers.clone();
+    servers.sort();
+    let cluster_id = format!("rabbitmq/{}/{}", servers.join(","), settings.virtual_host);
+    Ok(Arc::new(RabbitConnection { connection, cluster_id, is_stream: Mutex::default(), publisher: Mutex::default() }))
+}
+
+impl RabbitConnection {
+    /// An error closes its channel, so each job has its own.
+    async fn channel(&self) -> Result<Channel, BrokerError> {
+        self.connection.create_channel().await.map_err(classify)
+    }
+}
+
+#[async_trait]
+impl Connection for RabbitConnection {
+    async fn partitions(&self, topic: &str) -> Result<Vec<Partition>, BrokerError> {
+        let channel = self.channel().await?;
+        waiting_messages(&channel, topic).await?;
+        let known = self.is_stream.lock().get(topic).copied();
+        let has_offsets = match known {
+            Some(is_stream) => is_stream,
+            None => consume::is_stream(&channel, topic).await?,
+        };
+        self.is_stream.lock().insert(topic.to_owned(), has_offsets);
+        Ok(vec![Partition {
+            topic: topic.to_owned(),
+            index: 0,
+            topic_id: format!("{}/{topic}", self.cluster_id),
+            has_offsets,
+        }])
+    }
+
+    async fn committed(&self, partition: &Partition, group: &str) -> Result<Option<u64>, BrokerError> {
+        if !partition.has_offsets {
+            return Ok(None);
+        }
+        OffsetLog::open(self.channel().await?, partition, group).await?.last().await
+    }
+
+    async fn open(&self, partition: &Partition, group: &str, start: Start) -> Result<OpenPartition, BrokerError> {
+        let channel = self.channel().await?;
+        let queue = partition.topic.clone();
+        if !partition.has_offsets {
+            let reader = reader(consume::queue(&channel, &queue).await?);
+            let progress = QueueProgress { channel, queue, acknowledged: AtomicU64::new(0) };
+            return Ok(OpenPartition { first: None, reader, progress: Arc::new(progress) });
+        }
+        let offsets = OffsetLog::open(self.channel().await?, partition, group).await?;
+        let reader = reader(consume::stream(&channel, &queue, start).await?);
+        let first = if let Start::Offset(offset) = start { Some(offset) } else { None };
+        Ok(OpenPartition { first, reader, progress: Arc::new(StreamProgress { channel, queue, offsets }) })
+    }
+
+    async fn send(&self, topic: &str, records: &[OutgoingRecord]) -> Result<(), BrokerError> {
+        let idle = self.publisher.lock().take();
+        let publisher = match idle {
+            Some(publisher) => publisher,
+            None => Publisher::new(self.channel().await?).await?,
+        };
+        publisher.send(Destination::of(topic), records).await?;
+        *self.publisher.lock() = Some(publisher);
+        Ok(())
+    }
+
+    async fn check_destination(&self, topic: &str) -> Result<(), BrokerError> {
+        let channel = self.channel().await?;
+        match Destination::of(topic) {
+            // The names of the queues depend on the records.
+            Destination { exchange: "", route } if route.contains(PLACEHOLDER) => Ok(()),
+            Destination { exchange: "", route } => waiting_messages(&channel, route).await.map(drop),
+            Destination { exchange, .. } => {
+                let options = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
+                channel
+                    .exchange_declare(name(exchange)?, ExchangeKind::Direct, options, FieldTable::default())
+                    .await
+                    .map_err(classify)
+            }
+        }
+    }
+}
+
+/// Where messages are sent. The exchange without a name takes the name of a queue as the route.
+#[derive(Clone, Copy)]
+struct Destination<'a> {
+    exchange: &'a str,
+    route: &'a str,
+}
+
+impl<'a> Destination<'a> {
+    /// Reads `EXCHANGE/ROUTING_KEY` or `QUEUE`.
+    fn of(topic: &'a str) -> Self {
+        let (exchange, route) = topic.split_once('/').unwrap_or(("", topic));
+        Self { exchange, route }
+    }
+}
+
+struct QueueProgress {
+    channel: Channel,
+    queue: String,
+    /// The broker closes a channel that acknowledges a message twice.
+    acknowledged: AtomicU64,
+}
+
+#[async_trait]
+impl Progress for QueueProgress {
+    async fn commit(&self, next: u64) -> Result<(), BrokerError> {
+        let last = next.saturating_sub(1);
+        if self.acknowledged.fetch_max(last, Ordering::Relaxed) >= last {
+            return Ok(());
+        }
+        self.channel.basic_ack(last, BasicAckOptions { multiple: true }).await.map_err(classify)
+    }
+
+    async fn lag(&self, _next: u64) -> Result<Option<u64>, BrokerError> {
+        waiting_messages(&self.channel, &self.queue).await.map(Some)
+    }
+}
+
+struct StreamProgress {
+    channel: Channel,
+    queue: String,
+    offsets: OffsetLog,
+}
+
+#[async_trait]
+impl Progress for StreamProgress {
+    async fn commit(&self, next: u64) -> Result<(), BrokerError> {
+        self.offsets.append(next).await
+    }
+
+    /// The broker reports the length of a stream, but not its last offset.
+    async fn lag(&self, _next: u64) -> Result<Option<u64>, BrokerError> {
+        waiting_messages(&self.channel, &self.queue).await.map(|_| None)
+    }
+}
+
+/// The number of messages that no consumer has. Fails if the queue does not exist.
+async fn waiting_messages(channel: &Channel, queue: &str) -> Result<u64, BrokerError> {
+    let options = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
+    let queue = channel.queue_declare(name(queue)?, options, FieldTable::default()).await.map_err(classify)?;
+    Ok(queue.message_count().into())
+}
+
+fn name(text: &str) -> Result<ShortString, BrokerError> {
+    ShortString::try_new(text)
+        .map_err(|_| BrokerError::new(ErrorKind::Unsupported, format!("the name {text:?} has more than 255 bytes")))
+}
+
+fn amqp_error(error: &lapin::Error) -> Option<&AMQPErrorKind> {
+    if let lapin::ErrorKind::ProtocolError(error) = error.kind() { Some(error.kind()) } else { None }
+}
+
+fn is_failed_precondition(error: &lapin::Error) -> bool {
+    matches!(amqp_error(error), Some(AMQPErrorKind::Soft(AMQPSoftError::PRECONDITIONFAILED)))
+}
+
+fn classify(error: lapin::Error) -> BrokerError {
+    let is_tls = |cause: &std::io::Error| cause.get_ref().is_some_and(|cause| cause.is::<rustls::Error>());
+    let kind = match amqp_error(&error) {
+        Some(AMQPErrorKind::Soft(AMQPSoftError::ACCESSREFUSED) | AMQPErrorKind::Hard(AMQPHardError::NOTALLOWED)) => {
+            ErrorKind::Denied
+        }
+        Some(AMQPErrorKind::Soft(AMQPSoftError::NOTFOUND)) => ErrorKind::NotFound,
+        _ if matches!(error.kind(), lapin::ErrorKind::IOError(cause) if is_tls(cause)) => ErrorKind::Denied,
+        _ => ErrorKind::Unavailable,
+    };
+    BrokerError::new(kind, error)
+}

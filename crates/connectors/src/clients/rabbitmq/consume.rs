@@ -1,0 +1,96 @@
+//! Receives the messages of queues and streams.
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use lapin::message::Delivery;
+use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions};
+use lapin::types::{AMQPValue, FieldTable, ShortString};
+use lapin::{Channel, Consumer};
+
+use super::{classify, is_failed_precondition, name};
+use crate::clients::routing::key_of;
+use crate::{BrokerError, ErrorKind, Record, Start};
+
+/// The number of messages that the broker sends ahead of their acknowledgement.
+const IN_FLIGHT_MAX: u16 = 1_000;
+/// In a stream, an acknowledgement only makes room for more messages.
+const STREAM_ACK_EVERY: u64 = 250;
+/// The argument with the start of a consumer, and the header with the offset of a message.
+const STREAM_OFFSET: &str = "x-stream-offset";
+
+/// AMQP cannot ask for the type of a queue. But only a stream accepts a consumer with an offset. Other queues close the channel.
+pub(super) async fn is_stream(channel: &Channel, queue: &str) -> Result<bool, BrokerError> {
+    match subscribe(channel, name(queue)?, starting_at(Start::Newest)).await {
+        Ok(_) => Ok(true),
+        Err(error) if is_failed_precondition(&error) => Ok(false),
+        Err(error) => Err(classify(error)),
+    }
+}
+
+/// The messages of a queue. Their offsets are the delivery tags of this channel.
+pub(super) async fn queue(
+    channel: &Channel,
+    queue: &str,
+) -> Result<impl Stream<Item = Result<Record, BrokerError>> + use<>, BrokerError> {
+    let consumer = subscribe(channel, name(queue)?, FieldTable::default()).await.map_err(classify)?;
+    Ok(consumer.map_err(classify).map_ok(|delivery| incoming(delivery.delivery_tag, delivery)))
+}
+
+pub(super) async fn stream(
+    channel: &Channel,
+    queue: &str,
+    start: Start,
+) -> Result<impl Stream<Item = Result<Record, BrokerError>> + use<>, BrokerError> {
+    let consumer = subscribe(channel, name(queue)?, starting_at(start)).await.map_err(classify)?;
+    Ok(consumer.then(|delivery| async move {
+        let delivery = delivery.map_err(classify)?;
+        if delivery.delivery_tag.is_multiple_of(STREAM_ACK_EVERY) {
+            delivery.acker.ack(BasicAckOptions { multiple: true }).await.map_err(classify)?;
+        }
+        let offset = delivery
+            .properties
+            .headers()
+            .as_ref()
+            .and_then(|headers| headers.inner().get(STREAM_OFFSET)?.as_long_long_int());
+        let offset =
+            offset.ok_or_else(|| BrokerError::new(ErrorKind::Unsupported, "a message of the stream has no offset"))?;
+        Ok(incoming(offset.cast_unsigned(), delivery))
+    }))
+}
+
+async fn subscribe(channel: &Channel, queue: ShortString, arguments: FieldTable) -> lapin::Result<Consumer> {
+    channel.basic_qos(IN_FLIGHT_MAX, BasicQosOptions::default()).await?;
+    channel.basic_consume(queue, ShortString::default(), BasicConsumeOptions::default(), arguments).await
+}
+
+fn starting_at(start: Start) -> FieldTable {
+    let position = match start {
+        Start::Offset(offset) => AMQPValue::LongLongInt(offset.cast_signed()),
+        Start::Time(time_us) => AMQPValue::Timestamp(time_us.max(0).cast_unsigned() / 1_000_000),
+        Start::Oldest => AMQPValue::LongString("first".into()),
+        Start::Newest => AMQPValue::LongString("next".into()),
+    };
+    let mut arguments = FieldTable::default();
+    arguments.insert(STREAM_OFFSET.into(), position);
+    arguments
+}
+
+fn incoming(offset: u64, delivery: Delivery) -> Record {
+    let Delivery { routing_key, properties, data, .. } = delivery;
+    let header = |(name, value): (&ShortString, &AMQPValue)| {
+        let value = match value {
+            AMQPValue::LongString(text) => text.as_bytes(),
+            AMQPValue::ByteArray(bytes) => bytes.as_slice(),
+            _ => return None,
+        };
+        Some((name.to_string(), Bytes::copy_from_slice(value)))
+    };
+    Record {
+        offset,
+        key: key_of(routing_key.as_str()),
+        value: data.into(),
+        headers: properties.headers().iter().flat_map(FieldTable::inner).filter_map(header).collect(),
+        timestamp_us: properties.timestamp().and_then(|seconds| i64::try_from(seconds).ok()?.checked_mul(1_000_000)),
+        id: properties.message_id().as_ref().map(ToString::to_string),
+    }
+}

@@ -1,0 +1,61 @@
+//! Keeps the committed offsets of a stream in a second, small stream. AMQP has no other place for them.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::pin::pin;
+
+use futures_util::TryStreamExt as _;
+use lapin::Channel;
+use lapin::options::QueueDeclareOptions;
+use lapin::types::{AMQPValue, FieldTable};
+
+use super::publish::Publisher;
+use super::{Destination, classify, consume, name};
+use crate::{BrokerError, ErrorKind, OutgoingRecord, Partition, Start};
+
+/// The broker removes whole segments. Two of this size hold some hundred commits, which are read in a moment.
+const SEGMENT_BYTES: i64 = 50_000;
+
+/// The commits of one group for one stream.
+pub(super) struct OffsetLog {
+    channel: Channel,
+    publisher: Publisher,
+    queue: String,
+}
+
+impl OffsetLog {
+    /// Creates the stream if it is missing.
+    pub(super) async fn open(channel: Channel, partition: &Partition, group: &str) -> Result<Self, BrokerError> {
+        let queue = format!("tickwire.offsets.{group}.{}", partition.topic);
+        let mut arguments = FieldTable::default();
+        arguments.insert("x-queue-type".into(), AMQPValue::LongString("stream".into()));
+        arguments.insert("x-stream-max-segment-size-bytes".into(), AMQPValue::LongLongInt(SEGMENT_BYTES));
+        arguments.insert("x-max-length-bytes".into(), AMQPValue::LongLongInt(2 * SEGMENT_BYTES));
+        let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
+        channel.queue_declare(name(&queue)?, options, arguments).await.map_err(classify)?;
+        Ok(Self { publisher: Publisher::new(channel.clone()).await?, channel, queue })
+    }
+
+    pub(super) async fn append(&self, next: u64) -> Result<(), BrokerError> {
+        self.write(next.to_string()).await
+    }
+
+    /// The last commit. A consumer cannot see the end of a stream, so this appends a marker and reads up to it.
+    pub(super) async fn last(self) -> Result<Option<u64>, BrokerError> {
+        let marker = format!("marker {:x}", RandomState::new().hash_one(&self.queue));
+        self.write(marker.clone()).await?;
+        let mut records = pin!(consume::stream(&self.channel, &self.queue, Start::Oldest).await?);
+        let mut last = None;
+        while let Some(record) = records.try_next().await? {
+            if record.value == marker {
+                return Ok(last);
+            }
+            last = str::from_utf8(&record.value).ok().and_then(|text| text.parse().ok()).or(last);
+        }
+        Err(BrokerError::new(ErrorKind::Unavailable, format!("the broker has ended the delivery of {:?}", self.queue)))
+    }
+
+    async fn write(&self, text: String) -> Result<(), BrokerError> {
+        let record = OutgoingRecord { value: text.into(), ..OutgoingRecord::default() };
+        self.publisher.send(Destination { exchange: "", route: &self.queue }, &[record]).await
+    }
+}

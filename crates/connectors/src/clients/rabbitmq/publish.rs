@@ -1,0 +1,94 @@
+//! Sends persistent messages, and waits for their confirmations.
+
+use lapin::options::{BasicPublishOptions, ConfirmSelectOptions};
+use lapin::types::{AMQPValue, FieldTable, ShortString};
+use lapin::{BasicProperties, Channel, Confirmation, PublisherConfirm};
+
+use super::{Destination, classify, is_failed_precondition, name};
+use crate::clients::routing::with_key;
+use crate::{BrokerError, ErrorKind, OutgoingRecord};
+
+/// The delivery mode of messages that survive a restart of the broker.
+const PERSISTENT: u8 = 2;
+
+/// A channel whose messages the broker confirms.
+pub(super) struct Publisher(Channel);
+
+impl Publisher {
+    pub(super) async fn new(channel: Channel) -> Result<Self, BrokerError> {
+        channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(classify)?;
+        Ok(Self(channel))
+    }
+
+    pub(super) async fn send(&self, to: Destination<'_>, records: &[OutgoingRecord]) -> Result<(), BrokerError> {
+        let mut confirmations = Vec::with_capacity(records.len());
+        let mut result = Ok(());
+        for record in records {
+            match self.publish(to, record).await {
+                Ok(confirmation) => confirmations.push(confirmation),
+                Err(error) => {
+                    result = Err(error);
+                    break;
+                }
+            }
+        }
+        // If the broker has closed the channel, the confirmations have its reason.
+        for confirmation in confirmations {
+            match confirmation.await.map_err(send_failure)? {
+                Confirmation::Ack(None) => {}
+                Confirmation::Ack(Some(_)) => {
+                    return Err(BrokerError::new(
+                        ErrorKind::NotFound,
+                        format!("the queue {:?} does not exist", to.route),
+                    ));
+                }
+                Confirmation::Nack(_) | Confirmation::NotRequested => {
+                    return Err(BrokerError::new(
+                        ErrorKind::Unavailable,
+                        "the broker has not stored a message; a queue may be full",
+                    ));
+                }
+            }
+        }
+        result
+    }
+
+    async fn publish(&self, to: Destination<'_>, record: &OutgoingRecord) -> Result<PublisherConfirm, BrokerError> {
+        let route = short(with_key(to.route, record.key.as_deref()))?;
+        // An exchange may have bindings for only some symbols. But a message for a missing queue would be lost.
+        let options = BasicPublishOptions { mandatory: to.exchange.is_empty(), ..BasicPublishOptions::default() };
+        self.0
+            .basic_publish(name(to.exchange)?, route, options, &record.value, properties_of(record)?)
+            .await
+            .map_err(send_failure)
+    }
+}
+
+fn properties_of(record: &OutgoingRecord) -> Result<BasicProperties, BrokerError> {
+    let mut properties = BasicProperties::default().with_delivery_mode(PERSISTENT);
+    if let Some(id) = &record.id {
+        properties = properties.with_message_id(short(id.clone())?);
+    }
+    if let Some(time_us) = record.timestamp_us {
+        properties = properties.with_timestamp(time_us.max(0).cast_unsigned() / 1_000_000);
+    }
+    if !record.headers.is_empty() {
+        let mut headers = FieldTable::default();
+        for (name, value) in &record.headers {
+            headers.insert(short(name.clone())?, AMQPValue::LongString(value.as_str().into()));
+        }
+        properties = properties.with_headers(headers);
+    }
+    Ok(properties)
+}
+
+fn short(text: String) -> Result<ShortString, BrokerError> {
+    ShortString::try_new(text).map_err(|_| {
+        BrokerError::new(ErrorKind::Refused, "a routing key, an id or the name of a header has more than 255 bytes")
+    })
+}
+
+/// The broker reports a message that is too large as a failed precondition.
+fn send_failure(error: lapin::Error) -> BrokerError {
+    if is_failed_precondition(&error) { BrokerError::new(ErrorKind::Refused, error) } else { classify(error) }
+}
