@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
 use crate::{
     Batch, BrokerError, Connection, Connector, ErrorKind, OpenPartition, OutgoingRecord, Partition, Progress, Reader,
@@ -15,7 +16,9 @@ use crate::{
 /// A broker with topics and committed offsets. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub struct MemoryBroker {
-    content: watch::Sender<Content>,
+    content: Arc<Mutex<Content>>,
+    /// Wakes in the order of waiting, so that a seed of the simulator repeats.
+    changed: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
@@ -52,7 +55,7 @@ impl MemoryBroker {
     }
 
     fn create(&self, name: &str, partitions: u32, has_offsets: bool) {
-        self.content.send_modify(|content| {
+        self.change(|content| {
             content.topics_created += 1;
             let id = format!("memory/{name}/{}", content.topics_created);
             let partitions = vec![PartitionLog::default(); partitions as usize];
@@ -62,7 +65,7 @@ impl MemoryBroker {
 
     /// Appends a record to a partition that exists, and gives it the next offset.
     pub fn push(&self, topic: &str, partition: u32, record: Record) {
-        self.content.send_modify(|content| {
+        self.change(|content| {
             let topic = content.topics.get_mut(topic).expect("the test has created the topic");
             topic.partitions[partition as usize].push(record);
         });
@@ -70,35 +73,38 @@ impl MemoryBroker {
 
     /// All records of a partition that exists.
     pub fn records(&self, topic: &str, partition: u32) -> Vec<Record> {
-        self.content.borrow().topics[topic].partitions[partition as usize].records.clone()
+        self.content.lock().topics[topic].partitions[partition as usize].records.clone()
     }
 
     /// The offset that a group has committed in a partition that exists.
     pub fn committed_offset(&self, topic: &str, partition: u32, group: &str) -> Option<u64> {
-        self.content.borrow().topics[topic].partitions[partition as usize].committed.get(group).copied()
+        self.content.lock().topics[topic].partitions[partition as usize].committed.get(group).copied()
     }
 
     /// Makes all calls fail with this kind of error, also reads that wait. `None` ends the failure.
     pub fn fail(&self, failure: Option<ErrorKind>) {
-        self.content.send_modify(|content| content.failure = failure);
+        self.change(|content| content.failure = failure);
     }
 
     /// Refuses each batch that has a longer value.
     pub fn limit_values(&self, bytes_max: usize) {
-        self.content.send_modify(|content| content.value_bytes_max = Some(bytes_max));
+        self.change(|content| content.value_bytes_max = Some(bytes_max));
     }
 
     /// Waits until `condition` holds. It is checked after each change of the broker.
     pub async fn until(&self, mut condition: impl FnMut(&Self) -> bool) {
-        let mut changes = self.content.subscribe();
-        while !condition(self) {
-            changes.changed().await.expect("this broker is a sender");
+        loop {
+            let changed = self.changed.notified();
+            if condition(self) {
+                return;
+            }
+            changed.await;
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut Content) -> Result<(), BrokerError>) -> Result<(), BrokerError> {
-        let mut result = Ok(());
-        self.content.send_modify(|content| result = change(content));
+    fn change<T>(&self, change: impl FnOnce(&mut Content) -> T) -> T {
+        let result = change(&mut self.content.lock());
+        self.changed.notify_waiters();
         result
     }
 }
@@ -154,7 +160,7 @@ impl PartitionLog {
 #[async_trait]
 impl Connector for MemoryBroker {
     async fn connect(&self) -> Result<Arc<dyn Connection>, BrokerError> {
-        self.content.borrow().check_up()?;
+        self.content.lock().check_up()?;
         Ok(Arc::new(self.clone()))
     }
 }
@@ -162,7 +168,7 @@ impl Connector for MemoryBroker {
 #[async_trait]
 impl Connection for MemoryBroker {
     async fn partitions(&self, name: &str) -> Result<Vec<Partition>, BrokerError> {
-        let content = self.content.borrow();
+        let content = self.content.lock();
         let topic = content.topic(name)?;
         let partition = |(index, _)| Partition {
             topic: name.to_owned(),
@@ -174,11 +180,11 @@ impl Connection for MemoryBroker {
     }
 
     async fn committed(&self, partition: &Partition, group: &str) -> Result<Option<u64>, BrokerError> {
-        Ok(self.content.borrow().log(partition)?.committed.get(group).copied().filter(|_| partition.has_offsets))
+        Ok(self.content.lock().log(partition)?.committed.get(group).copied().filter(|_| partition.has_offsets))
     }
 
     async fn open(&self, partition: &Partition, group: &str, start: Start) -> Result<OpenPartition, BrokerError> {
-        let content = self.content.borrow();
+        let content = self.content.lock();
         let log = content.log(partition)?;
         let acknowledged = log.committed.get(group).copied().unwrap_or_default();
         let next = if partition.has_offsets { log.offset_of(start) } else { acknowledged };
@@ -205,7 +211,7 @@ impl Connection for MemoryBroker {
     }
 
     async fn check_destination(&self, topic: &str) -> Result<(), BrokerError> {
-        self.content.borrow().topic(topic).map(drop)
+        self.content.lock().topic(topic).map(drop)
     }
 }
 
@@ -218,9 +224,9 @@ struct MemoryReader {
 #[async_trait]
 impl Reader for MemoryReader {
     async fn read(&mut self, records_max: usize) -> Result<Batch, BrokerError> {
-        let mut changes = self.broker.content.subscribe();
         let is_ready = |content: &Content| content.log(&self.partition).ok().is_none_or(|log| log.end() > self.next);
-        let content = changes.wait_for(is_ready).await.expect("this reader holds a sender");
+        self.broker.until(|broker| is_ready(&broker.content.lock())).await;
+        let content = self.broker.content.lock();
         let all = &content.log(&self.partition)?.records;
         let unread = &all[all.partition_point(|record| record.offset < self.next)..];
         let records = unread[..unread.len().min(records_max)].to_vec();
@@ -247,6 +253,6 @@ impl Progress for MemoryProgress {
     }
 
     async fn lag(&self, next: u64) -> Result<Option<u64>, BrokerError> {
-        Ok(Some(self.broker.content.borrow().log(&self.partition)?.end().saturating_sub(next)))
+        Ok(Some(self.broker.content.lock().log(&self.partition)?.end().saturating_sub(next)))
     }
 }

@@ -11,7 +11,7 @@ use async_nats::header::NATS_MESSAGE_ID;
 use async_nats::jetstream::consumer::DeliverPolicy;
 use async_nats::jetstream::consumer::pull::OrderedConfig;
 use async_nats::jetstream::context::{GetStreamByNameErrorKind, GetStreamErrorKind, PublishError, PublishErrorKind};
-use async_nats::jetstream::stream::{RetentionPolicy, Stream};
+use async_nats::jetstream::stream::{self, DiscardPolicy, RetentionPolicy, Stream};
 use async_nats::jetstream::{self, ErrorCode, kv};
 use async_nats::{Auth, AuthError, ConnectErrorKind, ConnectOptions, Event, HeaderMap, HeaderValue, ServerError};
 use async_trait::async_trait;
@@ -187,13 +187,19 @@ impl NatsConnection {
 
     /// Opens the bucket of the offsets. A new one gets as many replicas as the stream.
     async fn bucket(&self, stream: &Stream) -> Result<kv::Store, BrokerError> {
-        if let Ok(bucket) = self.context.get_key_value(OFFSETS_BUCKET).await {
-            return Ok(bucket);
-        }
-        let num_replicas = stream.cached_info().config.num_replicas;
-        let config =
-            kv::Config { bucket: OFFSETS_BUCKET.to_owned(), history: 1, num_replicas, ..kv::Config::default() };
-        self.context.create_key_value(config).await.map_err(|error| self.failure(error))
+        // A bucket is a stream with these settings. The library's own way to create one fails with servers of version 2.9.
+        let config = stream::Config {
+            name: format!("KV_{OFFSETS_BUCKET}"),
+            subjects: vec![format!("$KV.{OFFSETS_BUCKET}.>")],
+            max_messages_per_subject: 1,
+            num_replicas: stream.cached_info().config.num_replicas,
+            discard: DiscardPolicy::New,
+            allow_rollup: true,
+            deny_delete: true,
+            ..stream::Config::default()
+        };
+        self.context.get_or_create_stream(config).await.map_err(|error| self.failure(error))?;
+        self.context.get_key_value(OFFSETS_BUCKET).await.map_err(|error| self.failure(error))
     }
 
     fn failure(&self, error: impl Error) -> BrokerError {

@@ -13,7 +13,7 @@ use async_trait::async_trait;
 use lapin::options::{BasicAckOptions, ExchangeDeclareOptions, QueueDeclareOptions};
 use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
 use lapin::types::{FieldTable, ShortString};
-use lapin::{Channel, ExchangeKind};
+use lapin::{Channel, ExchangeKind, Queue};
 use parking_lot::Mutex;
 
 use self::offsets::OffsetLog;
@@ -53,7 +53,7 @@ impl RabbitConnection {
 impl Connection for RabbitConnection {
     async fn partitions(&self, topic: &str) -> Result<Vec<Partition>, BrokerError> {
         let channel = self.channel().await?;
-        waiting_messages(&channel, topic).await?;
+        describe(&channel, topic).await?;
         let known = self.is_stream.lock().get(topic).copied();
         let has_offsets = match known {
             Some(is_stream) => is_stream,
@@ -105,7 +105,7 @@ impl Connection for RabbitConnection {
         match Destination::of(topic) {
             // The names of the queues depend on the records.
             Destination { exchange: "", route } if route.contains(PLACEHOLDER) => Ok(()),
-            Destination { exchange: "", route } => waiting_messages(&channel, route).await.map(drop),
+            Destination { exchange: "", route } => describe(&channel, route).await.map(drop),
             Destination { exchange, .. } => {
                 let options = ExchangeDeclareOptions { passive: true, ..ExchangeDeclareOptions::default() };
                 channel
@@ -168,15 +168,19 @@ impl Progress for StreamProgress {
 
     /// The broker reports the length of a stream, but not its last offset.
     async fn lag(&self, _next: u64) -> Result<Option<u64>, BrokerError> {
-        waiting_messages(&self.channel, &self.queue).await.map(|_| None)
+        describe(&self.channel, &self.queue).await.map(|_| None)
     }
 }
 
-/// The number of messages that no consumer has. Fails if the queue does not exist.
+/// The number of messages that no consumer has.
 async fn waiting_messages(channel: &Channel, queue: &str) -> Result<u64, BrokerError> {
+    Ok(describe(channel, queue).await?.message_count().into())
+}
+
+/// Fails if the queue does not exist.
+async fn describe(channel: &Channel, queue: &str) -> Result<Queue, BrokerError> {
     let options = QueueDeclareOptions { passive: true, ..QueueDeclareOptions::default() };
-    let queue = channel.queue_declare(name(queue)?, options, FieldTable::default()).await.map_err(classify)?;
-    Ok(queue.message_count().into())
+    channel.queue_declare(name(queue)?, options, FieldTable::default()).await.map_err(classify)
 }
 
 fn name(text: &str) -> Result<ShortString, BrokerError> {

@@ -1,5 +1,7 @@
 //! Receives the messages of queues and streams.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
 use lapin::message::Delivery;
@@ -7,7 +9,7 @@ use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions};
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{Channel, Consumer};
 
-use super::{classify, is_failed_precondition, name};
+use super::{classify, describe, is_failed_precondition, name};
 use crate::clients::routing::key_of;
 use crate::{BrokerError, ErrorKind, Record, Start};
 
@@ -15,6 +17,10 @@ use crate::{BrokerError, ErrorKind, Record, Start};
 const IN_FLIGHT_MAX: u16 = 1_000;
 /// In a stream, an acknowledgement only makes room for more messages.
 const STREAM_ACK_EVERY: u64 = 250;
+/// The time that the broker gets to take back the messages of a consumer that has left.
+const REQUEUE_TIME: Duration = Duration::from_millis(250);
+/// How often a reader waits that long for another consumer to leave.
+const WAITS_MAX: usize = 20;
 /// The argument with the start of a consumer, and the header with the offset of a message.
 const STREAM_OFFSET: &str = "x-stream-offset";
 
@@ -32,8 +38,24 @@ pub(super) async fn queue(
     channel: &Channel,
     queue: &str,
 ) -> Result<impl Stream<Item = Result<Record, BrokerError>> + use<>, BrokerError> {
+    wait_until_unused(channel, queue).await?;
     let consumer = subscribe(channel, name(queue)?, FieldTable::default()).await.map_err(classify)?;
     Ok(consumer.map_err(classify).map_ok(|delivery| incoming(delivery.delivery_tag, delivery)))
+}
+
+/// The unacknowledged messages of the former consumer must be back in the queue. Otherwise they would arrive after newer ones.
+async fn wait_until_unused(channel: &Channel, queue: &str) -> Result<(), BrokerError> {
+    for _ in 0..WAITS_MAX {
+        let is_unused = describe(channel, queue).await?.consumer_count() == 0;
+        tokio::time::sleep(REQUEUE_TIME).await;
+        if is_unused {
+            return Ok(());
+        }
+    }
+    let message = format!(
+        "the queue {queue:?} has another consumer, which takes some of the messages; give the feed its own queue"
+    );
+    Err(BrokerError::new(ErrorKind::Unavailable, message))
 }
 
 pub(super) async fn stream(
