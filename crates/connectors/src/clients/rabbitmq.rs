@@ -16,6 +16,7 @@ use lapin::types::{FieldTable, ShortString};
 use lapin::{Channel, ExchangeKind, Queue};
 use parking_lot::Mutex;
 
+use self::consume::QueueConsumer;
 use self::offsets::OffsetLog;
 use self::publish::Publisher;
 use super::routing::PLACEHOLDER;
@@ -79,8 +80,9 @@ impl Connection for RabbitConnection {
         let channel = self.channel().await?;
         let queue = partition.topic.clone();
         if !partition.has_offsets {
-            let reader = reader(consume::queue(&channel, &queue).await?);
-            let progress = QueueProgress { channel, queue, acknowledged: AtomicU64::new(0) };
+            let consumer = QueueConsumer::start(channel, &queue).await?;
+            let reader = reader(consumer.clone().records());
+            let progress = QueueProgress { consumer, queue, acknowledged: AtomicU64::new(0) };
             return Ok(OpenPartition { first: None, reader, progress: Arc::new(progress) });
         }
         let offsets = OffsetLog::open(self.channel().await?, partition, group).await?;
@@ -133,7 +135,7 @@ impl<'a> Destination<'a> {
 }
 
 struct QueueProgress {
-    channel: Channel,
+    consumer: Arc<QueueConsumer>,
     queue: String,
     /// The broker closes a channel that acknowledges a message twice.
     acknowledged: AtomicU64,
@@ -146,11 +148,11 @@ impl Progress for QueueProgress {
         if self.acknowledged.fetch_max(last, Ordering::Relaxed) >= last {
             return Ok(());
         }
-        self.channel.basic_ack(last, BasicAckOptions { multiple: true }).await.map_err(classify)
+        self.consumer.channel.basic_ack(last, BasicAckOptions { multiple: true }).await.map_err(classify)
     }
 
     async fn lag(&self, _next: u64) -> Result<Option<u64>, BrokerError> {
-        waiting_messages(&self.channel, &self.queue).await.map(Some)
+        Ok(Some(describe(&self.consumer.channel, &self.queue).await?.message_count().into()))
     }
 }
 
@@ -170,11 +172,6 @@ impl Progress for StreamProgress {
     async fn lag(&self, _next: u64) -> Result<Option<u64>, BrokerError> {
         describe(&self.channel, &self.queue).await.map(|_| None)
     }
-}
-
-/// The number of messages that no consumer has.
-async fn waiting_messages(channel: &Channel, queue: &str) -> Result<u64, BrokerError> {
-    Ok(describe(channel, queue).await?.message_count().into())
 }
 
 /// Fails if the queue does not exist.

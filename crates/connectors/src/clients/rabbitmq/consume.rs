@@ -1,11 +1,13 @@
 //! Receives the messages of queues and streams.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use lapin::message::Delivery;
 use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions};
+use lapin::protocol::constants::REPLY_SUCCESS;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{Channel, Consumer};
 
@@ -33,14 +35,33 @@ pub(super) async fn is_stream(channel: &Channel, queue: &str) -> Result<bool, Br
     }
 }
 
-/// The messages of a queue. Their offsets are the delivery tags of this channel.
-pub(super) async fn queue(
-    channel: &Channel,
-    queue: &str,
-) -> Result<impl Stream<Item = Result<Record, BrokerError>> + use<>, BrokerError> {
-    wait_until_unused(channel, queue).await?;
-    let consumer = subscribe(channel, name(queue)?, FieldTable::default()).await.map_err(classify)?;
-    Ok(consumer.map_err(classify).map_ok(|delivery| incoming(delivery.delivery_tag, delivery)))
+/// The consumer of a queue that is not a stream.
+pub(super) struct QueueConsumer {
+    pub(super) channel: Channel,
+    consumer: Consumer,
+}
+
+impl QueueConsumer {
+    pub(super) async fn start(channel: Channel, queue: &str) -> Result<Arc<Self>, BrokerError> {
+        wait_until_unused(&channel, queue).await?;
+        let consumer = subscribe(&channel, name(queue)?, FieldTable::default()).await.map_err(classify)?;
+        Ok(Arc::new(Self { channel, consumer }))
+    }
+
+    /// The offsets of the records are the delivery tags of the channel.
+    pub(super) fn records(self: Arc<Self>) -> impl Stream<Item = Result<Record, BrokerError>> {
+        self.consumer.clone().map(move |delivery| {
+            let _keeps_the_channel_open = &self;
+            delivery.map(|delivery| incoming(delivery.delivery_tag, delivery)).map_err(classify)
+        })
+    }
+}
+
+impl Drop for QueueConsumer {
+    fn drop(&mut self) {
+        // The library would cancel the consumer first. A quorum queue would then get its newest messages back before the older ones.
+        self.channel.close(REPLY_SUCCESS, "OK".into()).now_or_never();
+    }
 }
 
 /// The unacknowledged messages of the former consumer must be back in the queue. Otherwise they would arrive after newer ones.
