@@ -166,6 +166,7 @@ fn frameworks_are_used_only_in_allowed_crates() {
                 "testing",
                 "store",
                 "connectors",
+                "sinks",
             ],
         ),
         ("tokio-rustls", &["server", "cluster", "store"]),

@@ -1,0 +1,102 @@
+//! A batch of encoded rows, and the sources that fill it.
+
+use std::{ops::Range, sync::Arc};
+
+use bytes::Bytes;
+use tickwire_market::Symbol;
+
+use super::{Format, failure::Failure, format::Row};
+
+/// A batch ends when it has this size. With its index and one block of the log, a sink then holds less than 16 MiB.
+pub(super) const BATCH_BYTES: usize = 7 << 20;
+
+/// Produces the rows of a sink. Both methods may block.
+pub(super) trait RowSource: Send {
+    /// Returns the next rows.
+    fn read(&mut self) -> Result<Batch, Failure>;
+
+    /// The first rows of the last batch are done. A later batch has the others again.
+    fn confirm(&mut self, batch: &Batch, rows: usize);
+}
+
+/// What a receiver must know about a row.
+#[derive(Debug)]
+pub(super) struct RowKey {
+    pub(super) symbol: Symbol,
+    /// Rises with each row of an [origin](Batch::origin).
+    pub(super) position: u64,
+}
+
+/// Collects rows.
+#[derive(Debug, Default)]
+pub(super) struct BatchBuilder {
+    bytes: Vec<u8>,
+    /// Each row with its end in `bytes`.
+    rows: Vec<(RowKey, usize)>,
+}
+
+impl BatchBuilder {
+    pub(super) fn push(&mut self, format: &Format, key: RowKey, row: &impl Row) {
+        if self.rows.is_empty() {
+            // The buffer doubles when it is full. From a power of two, it ends at 8 MiB.
+            self.bytes.reserve_exact(4 << 10);
+        }
+        format.append(row, &mut self.bytes);
+        self.rows.push((key, self.bytes.len()));
+    }
+
+    pub(super) fn rows(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn finish(self, origin: Arc<str>, has_more: bool) -> Batch {
+        Batch { origin, bytes: self.bytes.into(), rows: self.rows, has_more }
+    }
+}
+
+/// Rows in the order in which they are sent.
+#[derive(Debug)]
+pub(super) struct Batch {
+    /// Makes the positions unique among all sinks and nodes.
+    origin: Arc<str>,
+    bytes: Bytes,
+    rows: Vec<(RowKey, usize)>,
+    /// Whether the source has further rows now.
+    pub(super) has_more: bool,
+}
+
+impl Batch {
+    pub(super) fn rows(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub(super) fn key(&self, row: usize) -> &RowKey {
+        &self.rows[row].0
+    }
+
+    /// The body of a request with at least one row.
+    pub(super) fn body(&self, rows: Range<usize>) -> Bytes {
+        let start = rows.start.checked_sub(1).map_or(0, |before| self.rows[before].1);
+        self.bytes.slice(start..self.rows[rows.end - 1].1)
+    }
+
+    /// One row as a message to a broker.
+    pub(super) fn message(&self, format: &Format, row: usize) -> Bytes {
+        let framed = self.body(row..row + 1);
+        framed.slice_ref(format.message(&framed))
+    }
+
+    /// The name by which a receiver recognises a repeated row.
+    pub(super) fn row_id(&self, row: usize) -> String {
+        format!("{}-{}", self.origin, self.key(row).position)
+    }
+
+    /// The name by which a receiver recognises a repeated request. It has the number of rows, because a reload can choose other symbols.
+    pub(super) fn token(&self, rows: Range<usize>) -> String {
+        format!("{}-{}-{}", self.row_id(rows.start), self.key(rows.end - 1).position, rows.len())
+    }
+}

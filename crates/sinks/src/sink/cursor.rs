@@ -1,0 +1,108 @@
+//! The file that says how far a sink has come in the tick log.
+//!
+//! It is one line of a fixed length with a checksum, and is overwritten in place. So it also works on a full disk.
+
+use std::{
+    fs::File,
+    io::{self, Read as _},
+    os::unix::fs::FileExt as _,
+    path::Path,
+};
+
+use crate::log::{LogId, Position};
+
+const PREFIX: &str = "tickwire-cursor 1";
+
+/// The progress of a sink.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Cursor {
+    pub(super) log: LogId,
+    /// All ticks before this position are done.
+    pub(super) next: Position,
+    /// The end of the batch on its way. Without one, it is `next`.
+    pub(super) batch_end: Position,
+}
+
+/// The content of a cursor's file.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum SavedCursor {
+    Missing,
+    Damaged,
+    Valid(Cursor),
+}
+
+impl Cursor {
+    pub(super) fn at(log: LogId, next: Position) -> Self {
+        Self { log, next, batch_end: next }
+    }
+
+    pub(super) fn load(path: &Path) -> SavedCursor {
+        let mut text = String::new();
+        match File::open(path).and_then(|file| file.take(256).read_to_string(&mut text)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => SavedCursor::Missing,
+            Err(_) => SavedCursor::Damaged,
+            Ok(_) => Self::parse(&text).map_or(SavedCursor::Damaged, SavedCursor::Valid),
+        }
+    }
+
+    /// Writes the file. It is synced if a batch is on its way: losing a confirmation only repeats that batch.
+    pub(super) fn save(&self, path: &Path) -> io::Result<()> {
+        let file = File::options().write(true).create(true).truncate(false).open(path)?;
+        let line = self.line();
+        file.write_all_at(line.as_bytes(), 0)?;
+        if file.metadata()?.len() > line.len() as u64 {
+            file.set_len(line.len() as u64)?;
+        }
+        if self.batch_end > self.next { file.sync_data() } else { Ok(()) }
+    }
+
+    fn line(&self) -> String {
+        let fields = format!("{PREFIX} {:016x} {:020} {:020}", self.log.0, self.next, self.batch_end);
+        let mut checksum = flate2::Crc::new();
+        checksum.update(fields.as_bytes());
+        format!("{fields} {:08x}\n", checksum.sum())
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut words = text.strip_prefix(PREFIX)?.split_whitespace();
+        let log = LogId(u64::from_str_radix(words.next()?, 16).ok()?);
+        let cursor = Self { log, next: words.next()?.parse().ok()?, batch_end: words.next()?.parse().ok()? };
+        (cursor.line() == text).then_some(cursor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CURSOR: Cursor = Cursor { log: LogId(0xab), next: 7, batch_end: 12 };
+
+    #[test]
+    fn released_line_is_read() {
+        let line = "tickwire-cursor 1 00000000000000ab 00000000000000000007 00000000000000000012 836257d4\n";
+        assert_eq!(CURSOR.line(), line);
+        assert_eq!(Cursor::parse(line), Some(CURSOR));
+    }
+
+    #[test]
+    fn each_changed_or_missing_byte_is_noticed() {
+        let line = CURSOR.line();
+        for at in 0..line.len() {
+            let mut changed = line.clone().into_bytes();
+            changed[at] ^= 1;
+            assert_eq!(Cursor::parse(std::str::from_utf8(&changed).unwrap()), None, "byte {at}");
+            assert_eq!(Cursor::parse(&line[..at]), None, "{at} bytes");
+        }
+    }
+
+    #[test]
+    fn longer_damaged_file_is_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("a.cursor");
+        assert_eq!(Cursor::load(&path), SavedCursor::Missing);
+        std::fs::write(&path, [0xff; 1_000]).unwrap();
+        assert_eq!(Cursor::load(&path), SavedCursor::Damaged);
+        CURSOR.save(&path).unwrap();
+        assert_eq!(Cursor::load(&path), SavedCursor::Valid(CURSOR));
+    }
+}

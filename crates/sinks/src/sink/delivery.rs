@@ -1,0 +1,147 @@
+//! Decides which rows of a batch are sent next. A request that the receiver refuses is halved, until each bad row is alone.
+//!
+//! A wrong schema makes every row look bad. So a row is only given up if the receiver accepts another row of the same batch.
+
+use std::ops::Range;
+
+use super::AllRefused;
+
+/// After this many refused rows in a row, the schema counts as wrong. Each of them costs two requests.
+const SUSPECTS_MAX: usize = 100;
+
+/// A row that the receiver has refused when it was alone.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct RefusedRow {
+    pub(super) row: usize,
+    pub(super) reason: String,
+}
+
+/// The receiver accepts no rows. This has its first reason.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct NoRowAccepted(pub(super) String);
+
+/// The progress of one batch.
+#[derive(Debug)]
+pub(super) struct Delivery {
+    rows: usize,
+    all_refused: AllRefused,
+    /// The requests to make, the next one last.
+    requests: Vec<Range<usize>>,
+    /// The refused rows since the last accepted one.
+    suspects: Vec<RefusedRow>,
+    has_accepted: bool,
+}
+
+impl Delivery {
+    pub(super) fn new(rows: usize, request_rows: usize, all_refused: AllRefused) -> Self {
+        let requests = (0..rows).step_by(request_rows).map(|start| start..rows.min(start + request_rows));
+        Self { rows, all_refused, requests: requests.rev().collect(), suspects: Vec::new(), has_accepted: false }
+    }
+
+    pub(super) fn next_request(&self) -> Option<Range<usize>> {
+        self.requests.last().cloned()
+    }
+
+    /// The number of rows from the start that are accepted or given up.
+    pub(super) fn done(&self) -> usize {
+        let suspect = self.suspects.first().map(|suspect| suspect.row);
+        suspect.or(self.next_request().map(|rows| rows.start)).unwrap_or(self.rows)
+    }
+
+    /// The receiver has accepted the request. Returns the rows to give up.
+    pub(super) fn accept(&mut self) -> Vec<RefusedRow> {
+        self.requests.pop();
+        self.has_accepted = true;
+        std::mem::take(&mut self.suspects)
+    }
+
+    /// The receiver has refused the request. Returns the rows to give up. After an error, the batch ends.
+    pub(super) fn refuse(&mut self, reason: String) -> Result<Vec<RefusedRow>, NoRowAccepted> {
+        let Some(rows) = self.requests.pop() else { return Ok(Vec::new()) };
+        if rows.len() > 1 {
+            let middle = rows.start.midpoint(rows.end);
+            self.requests.extend([middle..rows.end, rows.start..middle]);
+            return Ok(Vec::new());
+        }
+        self.suspects.push(RefusedRow { row: rows.start, reason });
+        let is_last = self.requests.is_empty();
+        if self.all_refused == AllRefused::Skip {
+            return Ok(std::mem::take(&mut self.suspects));
+        }
+        if self.suspects.len() >= SUSPECTS_MAX || (is_last && !self.has_accepted) {
+            return Err(NoRowAccepted(self.suspects[0].reason.clone()));
+        }
+        Ok(if is_last { std::mem::take(&mut self.suspects) } else { Vec::new() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[derive(Debug, Default)]
+    struct Outcome {
+        accepted: Vec<usize>,
+        given_up: Vec<usize>,
+        requests: usize,
+        done: usize,
+    }
+
+    fn deliver(is_bad: &[bool], request_rows: usize, all_refused: AllRefused) -> Outcome {
+        let mut delivery = Delivery::new(is_bad.len(), request_rows, all_refused);
+        let mut outcome = Outcome::default();
+        while let Some(rows) = delivery.next_request() {
+            assert!(rows.len() <= request_rows);
+            outcome.requests += 1;
+            let given_up = if is_bad[rows.clone()].contains(&true) {
+                delivery.refuse("bad".to_owned())
+            } else {
+                outcome.accepted.extend(rows);
+                Ok(delivery.accept())
+            };
+            let Ok(given_up) = given_up else { break };
+            outcome.given_up.extend(given_up.iter().map(|refused| refused.row));
+        }
+        Outcome { done: delivery.done(), ..outcome }
+    }
+
+    proptest! {
+        #[test]
+        fn good_rows_arrive_once_in_order_and_bad_ones_are_given_up(
+            is_bad in prop::collection::vec(prop::bool::weighted(0.3), 0..90),
+            request_rows in 1_usize..100,
+        ) {
+            prop_assume!(is_bad.contains(&false));
+            let outcome = deliver(&is_bad, request_rows, AllRefused::Wait);
+            let (bad, good): (Vec<_>, Vec<_>) = (0..is_bad.len()).partition(|row| is_bad[*row]);
+            prop_assert_eq!(outcome.accepted, good);
+            prop_assert_eq!(outcome.given_up, bad);
+            prop_assert_eq!(outcome.done, is_bad.len());
+        }
+    }
+
+    #[test]
+    fn one_bad_row_costs_two_requests_for_each_halving() {
+        let is_bad: Vec<_> = (0..1 << 15).map(|row| row == 4_711).collect();
+        assert_eq!(deliver(&is_bad, 50_000, AllRefused::Wait).requests, 31);
+    }
+
+    #[test]
+    fn wrong_schema_gives_up_no_row() {
+        for rows in [1, 7, 50_000] {
+            let outcome = deliver(&vec![true; rows], 50_000, AllRefused::Wait);
+            assert!(outcome.given_up.is_empty() && outcome.done == 0 && outcome.requests < 250, "{outcome:?}");
+        }
+    }
+
+    #[test]
+    fn long_run_of_bad_rows_stops_at_its_start_unless_rows_are_skipped() {
+        let is_bad: Vec<_> = (0..500).map(|row| (10..300).contains(&row)).collect();
+        let waiting = deliver(&is_bad, 500, AllRefused::Wait);
+        assert_eq!((waiting.done, waiting.accepted.len(), waiting.given_up.len()), (10, 10, 0));
+        let skipping = deliver(&is_bad, 500, AllRefused::Skip);
+        assert_eq!((skipping.done, skipping.accepted.len(), skipping.given_up.len()), (500, 210, 290));
+    }
+}

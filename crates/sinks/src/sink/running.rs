@@ -1,0 +1,161 @@
+//! The running sinks of a node. A reload replaces one sink without touching the others.
+
+use std::{fmt, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tickwire_connectors::{BrokerError, ConnectionSettings, Connector};
+use tickwire_market::Clock;
+use tokio::sync::watch;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{
+    MarketValues, SinkConfig, SinkStatus,
+    status::Progress,
+    task::{Phase, SinkTask},
+};
+use crate::log::TickLog;
+
+/// How long a reload waits for a request on its way. The next sink of that name repeats an aborted one.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+
+type ConnectorOf = dyn Fn(&ConnectionSettings) -> Result<Arc<dyn Connector>, BrokerError> + Send + Sync;
+
+/// Finds the client of a broker. The default has the real clients.
+#[derive(Clone)]
+pub struct Connect(pub(super) Arc<ConnectorOf>);
+
+impl Default for Connect {
+    fn default() -> Self {
+        Self(Arc::new(tickwire_connectors::connector))
+    }
+}
+
+impl fmt::Debug for Connect {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("Connect")
+    }
+}
+
+/// The parts of a node that sinks use.
+#[derive(Debug, Clone)]
+pub struct SinkParts {
+    /// Quotes and trades come from here. Its folder has the cursors and the refused rows.
+    pub log: Option<TickLog>,
+    /// Latest values and bars come from here.
+    pub market: Arc<dyn MarketValues>,
+    /// The clients of brokers.
+    pub connect: Connect,
+    /// The time.
+    pub clock: Clock,
+}
+
+/// The sinks of a node.
+#[derive(Debug)]
+pub struct Sinks {
+    parts: SinkParts,
+    tracker: TaskTracker,
+    cancel: CancellationToken,
+    running: Mutex<Vec<Arc<Running>>>,
+    /// A reload and the drain take turns with this lock. After the drain, no sink starts.
+    is_drained: tokio::sync::Mutex<bool>,
+}
+
+#[derive(Debug)]
+struct Running {
+    config: Arc<SinkConfig>,
+    progress: Arc<Progress>,
+    phase: watch::Sender<Phase>,
+    abort: CancellationToken,
+}
+
+impl Sinks {
+    /// No sinks yet. Their tasks will run on `tracker`, and `cancel` aborts them.
+    #[must_use]
+    pub fn new(parts: SinkParts, tracker: TaskTracker, cancel: CancellationToken) -> Self {
+        Self { parts, tracker, cancel, running: Mutex::default(), is_drained: tokio::sync::Mutex::new(false) }
+    }
+
+    /// Runs exactly these sinks. Those with unchanged settings keep running. A changed one continues at the cursor of its name.
+    pub async fn replace(&self, configs: &[SinkConfig]) {
+        let is_drained = self.is_drained.lock().await;
+        if *is_drained {
+            return;
+        }
+        let before = self.running.lock().clone();
+        let (kept, ending): (Vec<_>, Vec<_>) = before.into_iter().partition(|sink| configs.contains(&sink.config));
+        join_all(ending.iter().map(|sink| sink.end(Phase::Stopping, STOP_TIMEOUT))).await;
+        for sink in ending.iter().filter(|sink| configs.iter().all(|config| config.name != sink.config.name)) {
+            let SinkStatus { name, lag_ticks, .. } = sink.progress.status();
+            tracing::info!(sink = name, unsent_ticks = lag_ticks, "sink was removed; its cursor stays");
+        }
+        for sink in &kept {
+            sink.phase.send_replace(Phase::Running);
+        }
+        let keep_or_start = |config: &SinkConfig| {
+            kept.iter().find(|sink| *sink.config == *config).map_or_else(|| self.start(config), Arc::clone)
+        };
+        let running = configs.iter().map(keep_or_start).collect();
+        *self.running.lock() = running;
+    }
+
+    fn start(&self, config: &SinkConfig) -> Arc<Running> {
+        tracing::info!(sink = config.name, kind = config.destination.kind(), what = config.what.name(), "sink starts");
+        let progress = Arc::new(Progress::new(config, self.parts.log.clone(), self.parts.clock.clone()));
+        let config = Arc::new(config.clone());
+        let (phase, watched) = watch::channel(Phase::Running);
+        let abort = self.cancel.child_token();
+        let task = SinkTask {
+            config: Arc::clone(&config),
+            parts: self.parts.clone(),
+            progress: Arc::clone(&progress),
+            phase: watched,
+            abort: abort.clone(),
+            newest: self.parts.log.as_ref().map_or(0, TickLog::end),
+        };
+        self.tracker.spawn(task.run());
+        Arc::new(Running { config, progress, phase, abort })
+    }
+
+    /// The status of all sinks, in the order of the configuration.
+    #[must_use]
+    pub fn status(&self) -> Vec<SinkStatus> {
+        self.running.lock().iter().map(|sink| sink.progress.status()).collect()
+    }
+
+    /// Sends the remaining rows and ends all sinks. Call it when the node accepts no more quotes.
+    pub async fn drain(&self, timeout: Duration) {
+        let mut is_drained = self.is_drained.lock().await;
+        *is_drained = true;
+        let running = self.running.lock().clone();
+        if let Some(log) = self.parts.log.as_ref().filter(|_| !running.is_empty()) {
+            // A full disk can block the log.
+            let _ = tokio::time::timeout(STOP_TIMEOUT.min(timeout), log.flush()).await;
+        }
+        join_all(running.iter().map(|sink| sink.end(Phase::Draining, timeout))).await;
+        for SinkStatus { name, lag_ticks, lag_seconds, .. } in self.status() {
+            match lag_ticks {
+                Some(unsent_ticks @ 1..) => tracing::warn!(
+                    sink = name,
+                    unsent_ticks,
+                    "sink has not sent everything; a node that starts with this tick log sends the rest"
+                ),
+                None if lag_seconds > 0.0 => {
+                    tracing::warn!(sink = name, "sink has not sent its newest rows");
+                }
+                _ => tracing::info!(sink = name, "sink has sent everything"),
+            }
+        }
+    }
+}
+
+impl Running {
+    /// Waits until the task has ended. The channel closes with it.
+    async fn end(&self, phase: Phase, timeout: Duration) {
+        self.phase.send_replace(phase);
+        if tokio::time::timeout(timeout, self.phase.closed()).await.is_err() {
+            self.abort.cancel();
+            self.phase.closed().await;
+        }
+    }
+}

@@ -1,0 +1,183 @@
+//! Rows that come from the market's memory. In each round, a sink looks at the symbols that this node owns.
+
+use std::{collections::HashMap, fmt::Debug, sync::Arc};
+
+use tickwire_market::{
+    Answer, Clock, Latest, Market, Symbol,
+    bars::{BarPrice, Bars, BarsQuery, SeriesAnswer, TradeBar},
+};
+
+use super::{
+    SinkConfig,
+    batch::{BATCH_BYTES, Batch, BatchBuilder, RowKey, RowSource},
+    failure::Failure,
+    format::Row,
+    status::Progress,
+};
+
+/// The market, as sinks see it.
+pub trait MarketValues: Debug + Send + Sync {
+    /// The symbols with a value that this node owns.
+    fn owned_symbols(&self) -> Vec<Symbol>;
+    /// The value of a symbol, if this node still owns it.
+    fn latest(&self, symbol: &Symbol) -> Option<Latest>;
+    /// The bars of a query, and the earlier bars that trades have changed since a time.
+    fn bars(&self, symbol: &Symbol, price: BarPrice, query: BarsQuery, revised_since_us: i64) -> SeriesAnswer;
+}
+
+/// The market of a node with its bars.
+#[derive(Debug)]
+pub struct NodeValues {
+    /// The values.
+    pub market: Market,
+    /// The bars of the mid price.
+    pub bars: Bars,
+    /// The bars of trades.
+    pub trade_bars: Bars<TradeBar>,
+}
+
+impl MarketValues for NodeValues {
+    fn owned_symbols(&self) -> Vec<Symbol> {
+        self.market.owned_symbols()
+    }
+
+    fn latest(&self, symbol: &Symbol) -> Option<Latest> {
+        match self.market.latest(symbol) {
+            Answer::Ready(latest) => latest.ok(),
+            Answer::Waiting(_) => None,
+        }
+    }
+
+    fn bars(&self, symbol: &Symbol, price: BarPrice, query: BarsQuery, revised_since_us: i64) -> SeriesAnswer {
+        match price {
+            BarPrice::Mid => self.bars.read(symbol, query),
+            BarPrice::Trade => self.trade_bars.read_with_revised(symbol, query, revised_since_us),
+        }
+    }
+}
+
+/// Decides which rows a symbol gets in a round.
+pub(super) trait Sampler: Send {
+    /// What the receiver has of a symbol. The default is nothing.
+    type Sent: Default + Send;
+
+    /// Adds the rows that the receiver lacks. Returns what it has after them, if that has changed.
+    fn sample(&self, sample: &mut Sample<'_>, sent: &Self::Sent) -> Option<Self::Sent>;
+}
+
+/// One look at one symbol.
+pub(super) struct Sample<'a> {
+    pub(super) market: &'a dyn MarketValues,
+    pub(super) symbol: &'a Symbol,
+    pub(super) clock: &'a Clock,
+    /// Rows that left the memory before they were sent.
+    pub(super) expired: u64,
+    config: &'a SinkConfig,
+    builder: &'a mut BatchBuilder,
+    first_position: u64,
+}
+
+impl Sample<'_> {
+    pub(super) fn push(&mut self, row: &impl Row) {
+        let key = RowKey { symbol: self.symbol.clone(), position: self.first_position + self.builder.rows() as u64 };
+        self.builder.push(&self.config.format, key, row);
+    }
+}
+
+/// The rows of a symbol in the last batch.
+struct Unconfirmed<Sent> {
+    symbol: Symbol,
+    /// The number of rows in the batch up to the last one of this symbol.
+    rows: usize,
+    sent: Sent,
+    expired: u64,
+}
+
+/// The rows of a [`Sampler`].
+pub(super) struct SampledRows<S: Sampler> {
+    sampler: S,
+    config: Arc<SinkConfig>,
+    progress: Arc<Progress>,
+    market: Arc<dyn MarketValues>,
+    clock: Clock,
+    sent: HashMap<Symbol, S::Sent>,
+    /// The rest of a round that needs several batches.
+    round: Vec<Symbol>,
+    unconfirmed: Vec<Unconfirmed<S::Sent>>,
+    /// It is random, because positions begin again with each start.
+    origin: Arc<str>,
+    position: u64,
+}
+
+impl<S: Sampler> SampledRows<S> {
+    pub(super) fn new(
+        sampler: S,
+        config: Arc<SinkConfig>,
+        progress: Arc<Progress>,
+        market: Arc<dyn MarketValues>,
+        clock: Clock,
+    ) -> Self {
+        Self {
+            origin: format!("{:016x}-{}", fastrand::u64(..), config.name).into(),
+            sampler,
+            config,
+            progress,
+            market,
+            clock,
+            sent: HashMap::new(),
+            round: Vec::new(),
+            unconfirmed: Vec::new(),
+            position: 0,
+        }
+    }
+
+    fn begin_round(&mut self) {
+        self.round = self.market.owned_symbols();
+        self.round.retain(|symbol| self.config.includes(symbol));
+        self.round.sort_unstable_by(|one, other| other.as_str().cmp(one.as_str()));
+        // A symbol that has left starts from nothing if it returns.
+        self.sent.retain(|symbol, _| self.round.binary_search_by(|it| symbol.as_str().cmp(it.as_str())).is_ok());
+    }
+}
+
+impl<S: Sampler> RowSource for SampledRows<S> {
+    fn read(&mut self) -> Result<Batch, Failure> {
+        if self.round.is_empty() {
+            self.begin_round();
+        }
+        let nothing = S::Sent::default();
+        let mut builder = BatchBuilder::default();
+        while builder.rows() < self.config.batch_rows && builder.bytes() < BATCH_BYTES {
+            let Some(symbol) = self.round.pop() else { break };
+            let mut sample = Sample {
+                market: &*self.market,
+                symbol: &symbol,
+                clock: &self.clock,
+                expired: 0,
+                config: &self.config,
+                builder: &mut builder,
+                first_position: self.position,
+            };
+            let sent = self.sampler.sample(&mut sample, self.sent.get(&symbol).unwrap_or(&nothing));
+            let expired = sample.expired;
+            self.unconfirmed.extend(sent.map(|sent| Unconfirmed { symbol, rows: builder.rows(), sent, expired }));
+        }
+        self.position += builder.rows() as u64;
+        if builder.rows() > 0 {
+            self.progress.keep_or_set_oldest(self.clock.now().unix_us);
+        }
+        Ok(builder.finish(Arc::clone(&self.origin), !self.round.is_empty()))
+    }
+
+    fn confirm(&mut self, batch: &Batch, rows: usize) {
+        let mut expired = 0;
+        for done in self.unconfirmed.drain(..).take_while(|symbol| symbol.rows <= rows) {
+            expired += done.expired;
+            self.sent.insert(done.symbol, done.sent);
+        }
+        self.progress.count_lost("expired", expired);
+        if rows < batch.rows() {
+            self.round.clear();
+        }
+    }
+}

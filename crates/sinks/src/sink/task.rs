@@ -1,0 +1,296 @@
+//! The loop of one sink: read a batch, deliver it, confirm it, wait.
+
+use std::{ops::Range, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+
+use futures_util::FutureExt as _;
+use parking_lot::Mutex;
+use tickwire_timing::Backoff;
+use tokio::{sync::watch, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Destination, SinkConfig, SinkParts, SinkState, What,
+    bars::BarSampler,
+    batch::{Batch, RowSource},
+    broker::BrokerReceiver,
+    delivery::{Delivery, NoRowAccepted, RefusedRow},
+    failure::{Failure, FailureCode},
+    http::HttpReceiver,
+    latest::LatestSampler,
+    refused::{self, RefusedFile},
+    sampled::SampledRows,
+    status::Progress,
+    ticks::TickRows,
+};
+use crate::log::Position;
+
+const PAUSES: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(10) };
+
+/// A drain gives up after this many failures in a row, so that a dead receiver does not delay a rollout.
+const DRAIN_ATTEMPTS: u32 = 3;
+
+const GAUGES_EVERY: Duration = Duration::from_secs(1);
+
+/// What the owner of a sink wants.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    /// Each reload sets this again.
+    Running,
+    /// Send the rest without waiting, and end.
+    Draining,
+    /// Finish the batch on its way, and end.
+    Stopping,
+}
+
+/// One sink.
+pub(super) struct SinkTask {
+    pub(super) config: Arc<SinkConfig>,
+    pub(super) parts: SinkParts,
+    pub(super) progress: Arc<Progress>,
+    pub(super) phase: watch::Receiver<Phase>,
+    /// Ends a request on its way. Steps on the disk always finish, so that a successor finds the cursor at rest.
+    pub(super) abort: CancellationToken,
+    /// The end of the log at the start.
+    pub(super) newest: Position,
+}
+
+/// What a sink keeps between two rounds. A panic drops it.
+struct Sender {
+    source: Arc<Mutex<dyn RowSource>>,
+    /// `None` after a failure.
+    receiver: Option<Receiver>,
+    /// A batch of the log that is sent again as it is.
+    held: Option<(Arc<Batch>, Delivery)>,
+}
+
+enum Receiver {
+    Http(Box<HttpReceiver>),
+    Broker(BrokerReceiver),
+}
+
+impl SinkTask {
+    pub(super) async fn run(mut self) {
+        let progress = Arc::clone(&self.progress);
+        let update_gauges = async {
+            loop {
+                progress.update_gauges();
+                tokio::time::sleep(GAUGES_EVERY).await;
+            }
+        };
+        let abort = self.abort.clone();
+        let send = async {
+            while AssertUnwindSafe(self.send_until_end()).catch_unwind().await.is_err() {
+                progress.fail(&Failure::new(FailureCode::Crashed, "internal error; see the server log"));
+                self.pause_until(Instant::now() + PAUSES.cap).await;
+                if *self.phase.borrow() != Phase::Running || abort.is_cancelled() {
+                    break;
+                }
+            }
+        };
+        tokio::select! {
+            () = send => {}
+            () = update_gauges => {}
+        }
+        progress.clear_gauges();
+    }
+
+    async fn send_until_end(&mut self) {
+        let Some(source) = self.open_source().await else {
+            let message = "the node was started without a tick log; restart it";
+            self.progress.fail(&Failure::new(FailureCode::Misconfigured, message));
+            let ending = self.phase.wait_for(|phase| *phase != Phase::Running);
+            self.abort.run_until_cancelled(ending).await;
+            return;
+        };
+        let mut sender = Sender { source, receiver: None, held: None };
+        let mut failures = 0;
+        while !self.abort.is_cancelled() {
+            if self.phase.has_changed().unwrap_or(false) {
+                failures = 0;
+                // A reload may have changed the files with the URL and the headers.
+                sender.receiver.take_if(|receiver| matches!(receiver, Receiver::Http(_)));
+            }
+            let phase = *self.phase.borrow_and_update();
+            if phase == Phase::Stopping {
+                return;
+            }
+            let began = Instant::now();
+            match self.round(&mut sender).await {
+                Ok(true) => failures = 0,
+                Ok(false) if phase == Phase::Draining => return,
+                Ok(false) => {
+                    failures = 0;
+                    self.pause_until(began + self.config.every).await;
+                }
+                Err(_) if self.abort.is_cancelled() => return,
+                Err(failure) => {
+                    self.progress.fail(&failure);
+                    let pause = PAUSES.steady_delay_at(failures, fastrand::f64());
+                    failures = failures.saturating_add(1);
+                    if phase == Phase::Draining && failures >= DRAIN_ATTEMPTS {
+                        return;
+                    }
+                    self.pause_until(Instant::now() + pause.max(failure.retry_after.unwrap_or_default())).await;
+                }
+            }
+        }
+    }
+
+    /// A reload or a drain ends the pause.
+    async fn pause_until(&mut self, end: Instant) {
+        tokio::select! {
+            () = tokio::time::sleep_until(end) => {}
+            () = self.abort.cancelled() => {}
+            Ok(()) = self.phase.changed() => self.phase.mark_changed(),
+        }
+    }
+
+    async fn open_source(&self) -> Option<Arc<Mutex<dyn RowSource>>> {
+        let config = Arc::clone(&self.config);
+        let progress = Arc::clone(&self.progress);
+        let SinkParts { log, market, clock, .. } = self.parts.clone();
+        let newest = self.newest;
+        Some(match config.what {
+            What::Quotes | What::Trades => {
+                let log = log?;
+                Arc::new(Mutex::new(blocking(move || TickRows::open(config, progress, log, newest)).await))
+            }
+            What::Latest => Arc::new(Mutex::new(SampledRows::new(LatestSampler, config, progress, market, clock))),
+            What::Bars(interval) => {
+                Arc::new(Mutex::new(SampledRows::new(BarSampler(interval), config, progress, market, clock)))
+            }
+        })
+    }
+
+    /// Sends one batch. Returns whether further rows may be waiting.
+    async fn round(&self, sender: &mut Sender) -> Result<bool, Failure> {
+        let was_held = sender.held.is_some();
+        let (batch, mut delivery) = match sender.held.take() {
+            Some(held) => held,
+            None => {
+                let source = Arc::clone(&sender.source);
+                let batch = blocking(move || source.lock().read()).await?;
+                let delivery = Delivery::new(batch.rows(), self.config.batch_rows, self.config.all_refused);
+                (Arc::new(batch), delivery)
+            }
+        };
+        let delivered = self.deliver(&mut sender.receiver, &batch, &mut delivery).await;
+        // If all rows are refused, the next batch begins with them and has newer ones too. Values from the memory are always read again.
+        let is_held = |failure: &Failure| failure.code != FailureCode::AllRowsRefused;
+        if batch.rows() > 0 && self.config.what.reads_log() && delivered.as_ref().is_err_and(is_held) {
+            sender.held = Some((batch, delivery));
+            return delivered.map(|()| true);
+        }
+        let has_more = batch.has_more || was_held;
+        let is_done = delivery.done() == batch.rows();
+        let source = Arc::clone(&sender.source);
+        blocking(move || source.lock().confirm(&batch, delivery.done())).await;
+        if is_done && !has_more {
+            self.progress.set_oldest(None);
+        }
+        delivered.map(|()| has_more)
+    }
+
+    async fn deliver(
+        &self,
+        connected: &mut Option<Receiver>,
+        batch: &Batch,
+        delivery: &mut Delivery,
+    ) -> Result<(), Failure> {
+        let receiver = match connected.take() {
+            Some(receiver) => receiver,
+            None => self.unless_aborted(self.connect()).await?,
+        };
+        // Operators must learn of a wrong address before the first row.
+        if batch.rows() == 0 && self.progress.state() != SinkState::Ok {
+            self.unless_aborted(receiver.check()).await?;
+            self.progress.succeed(0);
+        }
+        while let Some(rows) = delivery.next_request() {
+            let given_up = match self.unless_aborted(receiver.send(batch, rows.clone())).await {
+                Ok(()) => {
+                    self.progress.succeed(rows.len());
+                    delivery.accept()
+                }
+                Err(failure) if failure.code == FailureCode::RowRefused => {
+                    delivery.refuse(failure.message).map_err(|NoRowAccepted(reason)| {
+                        let message = format!("the receiver refuses all rows; check its schema: {reason}");
+                        Failure::new(FailureCode::AllRowsRefused, message)
+                    })?
+                }
+                Err(failure) => return Err(failure),
+            };
+            self.set_aside(batch, &given_up).await;
+        }
+        *connected = Some(receiver);
+        Ok(())
+    }
+
+    async fn unless_aborted<T>(&self, step: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        let aborted = || Err(Failure::new(FailureCode::Unavailable, "the sink was stopped"));
+        self.abort.run_until_cancelled(step).await.unwrap_or_else(aborted)
+    }
+
+    async fn connect(&self) -> Result<Receiver, Failure> {
+        let format = self.config.format.clone();
+        match &self.config.destination {
+            Destination::Http(settings) => {
+                let settings = settings.clone();
+                Ok(Receiver::Http(Box::new(blocking(move || HttpReceiver::new(&settings, &format)).await?)))
+            }
+            Destination::Broker { connection, topic } => {
+                let connector = (self.parts.connect.0)(connection)?;
+                Ok(Receiver::Broker(BrokerReceiver::connect(&*connector, topic, &format).await?))
+            }
+        }
+    }
+
+    /// Writes rows to the file of refused rows. A failure does not stop the sink, because the tick log still has them.
+    async fn set_aside(&self, batch: &Batch, rows: &[RefusedRow]) {
+        let Some(first) = rows.first() else { return };
+        let now_us = self.parts.clock.now().unix_us;
+        let lines: String = rows.iter().map(|row| refused::line(batch, &self.config.format, row, now_us)).collect();
+        let place = match self.parts.log.as_ref().map(|log| RefusedFile::new(log.folder(), &self.config.name)) {
+            None => "is dropped, because the node has no tick log".to_owned(),
+            Some(file) => {
+                let path = file.path.display().to_string();
+                match blocking(move || file.append(&lines)).await {
+                    Ok(()) => format!("is kept in {path}"),
+                    Err(error) => {
+                        self.progress.note(&Failure::new(FailureCode::Disk, format!("cannot write {path}: {error}")));
+                        format!("is dropped, because {path} cannot be written")
+                    }
+                }
+            }
+        };
+        let symbol = &batch.key(first.row).symbol;
+        self.progress.count_refused(rows.len(), format!("a refused row of {symbol} {place}: {}", first.reason));
+    }
+}
+
+impl Receiver {
+    async fn check(&self) -> Result<(), Failure> {
+        match self {
+            Self::Http(http) => http.check().await,
+            // Connecting has checked the topic.
+            Self::Broker(_) => Ok(()),
+        }
+    }
+
+    async fn send(&self, batch: &Batch, rows: Range<usize>) -> Result<(), Failure> {
+        match self {
+            Self::Http(http) => http.send(batch, rows).await,
+            Self::Broker(broker) => broker.send(batch, rows).await,
+        }
+    }
+}
+
+/// Runs a step that reads files or encodes many rows, away from the threads that serve clients.
+async fn blocking<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(step).await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(value) => value,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and will drop this task too.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}

@@ -1,0 +1,127 @@
+//! Reads the rows of quotes and trades from the tick log.
+
+use std::{path::PathBuf, sync::Arc};
+
+use tickwire_market::{Tick, TickKind};
+
+use super::{
+    SinkConfig, SinkStart, What,
+    batch::{BATCH_BYTES, Batch, BatchBuilder, RowKey, RowSource},
+    cursor::{Cursor, SavedCursor},
+    failure::{Failure, FailureCode},
+    rows::TickRow,
+    status::Progress,
+};
+use crate::log::{Gap, LogRead, LogReader, Position, TickLog};
+
+/// The size of a batch is checked after this many ticks.
+const STEP_TICKS: usize = 1_024;
+
+/// A batch covers at most this many ticks, so that a sink for a few symbols also saves its cursor and can stop.
+const BATCH_TICKS: u64 = 1_000_000;
+
+/// The part of the log that a sink has not sent yet.
+pub(super) struct TickRows {
+    config: Arc<SinkConfig>,
+    progress: Arc<Progress>,
+    log: TickLog,
+    reader: LogReader,
+    cursor: Cursor,
+    path: PathBuf,
+    origin: Arc<str>,
+    /// The gaps before this position are counted.
+    gaps_counted: Position,
+}
+
+impl TickRows {
+    /// Continues at the saved cursor. `newest` is the end of the log at the time when the sink was started.
+    pub(super) fn open(config: Arc<SinkConfig>, progress: Arc<Progress>, log: TickLog, newest: Position) -> Self {
+        let path = log.cursors_folder().join(format!("{}.cursor", config.name));
+        let cursor = match Cursor::load(&path) {
+            SavedCursor::Missing if config.start == SinkStart::Newest => Ok(Cursor::at(log.id(), newest)),
+            SavedCursor::Missing => Ok(Cursor::at(log.id(), log.first())),
+            SavedCursor::Damaged => Err("is damaged"),
+            SavedCursor::Valid(cursor) if cursor.log != log.id() => Err("belongs to another tick log"),
+            SavedCursor::Valid(cursor) if cursor.batch_end > log.end() => Err("is ahead of the tick log"),
+            SavedCursor::Valid(cursor) => Ok(cursor),
+        };
+        let cursor = cursor.unwrap_or_else(|problem| {
+            let cure = "the sink starts again with the oldest tick, so the receiver may get rows twice";
+            progress.note(&Failure::new(FailureCode::Disk, format!("{} {problem}; {cure}", path.display())));
+            Cursor::at(log.id(), log.first())
+        });
+        let origin = format!("{}-{}", log.id(), config.name).into();
+        let rows =
+            Self { reader: log.reader(cursor.next), gaps_counted: 0, config, progress, log, cursor, path, origin };
+        rows.save();
+        rows
+    }
+
+    /// Sending continues without the file. A restart then repeats more rows.
+    fn save(&self) {
+        self.progress.set_cursor(self.cursor.next);
+        if let Err(error) = self.cursor.save(&self.path) {
+            let message = format!("cannot write {}: {error}; a restart will repeat rows", self.path.display());
+            self.progress.note(&Failure::new(FailureCode::Disk, message));
+        }
+    }
+
+    fn append(&self, builder: &mut BatchBuilder, first: Position, ticks: &[Tick]) {
+        let wants_trades = self.config.what == What::Trades;
+        for (position, tick) in (first..).zip(ticks) {
+            if matches!(tick.kind, TickKind::Trade(_)) == wants_trades && self.config.includes(&tick.symbol) {
+                let key = RowKey { symbol: tick.symbol.clone(), position };
+                builder.push(&self.config.format, key, &TickRow { tick, serial: position });
+            }
+        }
+    }
+
+    /// A part of the log is read again after a receiver has refused all rows.
+    fn count_gap(&mut self, gap: Gap) {
+        let uncounted = gap.end.saturating_sub(gap.start.max(self.gaps_counted));
+        self.gaps_counted = self.gaps_counted.max(gap.end);
+        self.progress.count_lost(gap.cause.as_str(), uncounted);
+    }
+}
+
+impl RowSource for TickRows {
+    fn read(&mut self) -> Result<Batch, Failure> {
+        let Cursor { next, batch_end, .. } = self.cursor;
+        if self.reader.position() != next {
+            self.reader = self.log.reader(next);
+        }
+        let log_end = self.log.end();
+        // A batch that was on its way must get the same rows again. Its size only counts if a reload has added symbols.
+        let (until, bytes_max) = if batch_end > next { (batch_end, 2 * BATCH_BYTES) } else { (log_end, BATCH_BYTES) };
+        let mut builder = BatchBuilder::default();
+        let mut ticks_read = 0;
+        while builder.rows() < self.config.batch_rows && builder.bytes() < bytes_max && ticks_read < BATCH_TICKS {
+            let read = self.reader.read(STEP_TICKS.min(self.config.batch_rows - builder.rows()), until);
+            match read.map_err(|error| Failure::new(FailureCode::Disk, format!("cannot read the tick log: {error}")))? {
+                LogRead::Ticks { first, ticks } => {
+                    if let Some(oldest) = ticks.first().filter(|_| ticks_read == 0) {
+                        self.progress.set_oldest(Some(oldest.accepted_us));
+                    }
+                    ticks_read += ticks.len() as u64;
+                    self.append(&mut builder, first, &ticks);
+                }
+                LogRead::Gap(gap) => self.count_gap(gap),
+                LogRead::End => break,
+            }
+        }
+        self.cursor.batch_end = self.reader.position();
+        if builder.rows() > 0 {
+            self.save();
+        }
+        Ok(builder.finish(Arc::clone(&self.origin), self.cursor.batch_end < log_end))
+    }
+
+    fn confirm(&mut self, batch: &Batch, rows: usize) {
+        let next = if rows < batch.rows() { batch.key(rows).position } else { self.cursor.batch_end };
+        let cursor = Cursor::at(self.cursor.log, next);
+        if cursor != self.cursor {
+            self.cursor = cursor;
+            self.save();
+        }
+    }
+}
