@@ -19,6 +19,7 @@ use tickwire_channels::{Workers, metrics as channels};
 use tickwire_faults::{Unit, point};
 use tickwire_market::{Moment, feed::metrics as feeds};
 use tickwire_pubsub::{Member, MemberState, NodeId, Payload, Topic};
+use tickwire_sinks::sink::metrics as sinks;
 use tickwire_workers::survey::ClosedSocket;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
@@ -53,7 +54,7 @@ const CRASH_NOTICED: Duration = Duration::from_secs(15);
 const REPEAT: Duration = Duration::from_mins(1);
 
 /// The counters whose increase is an event, with its name. Their labels are its detail.
-const COUNTED: [(&str, &str); 11] = [
+const COUNTED: [(&str, &str); 13] = [
     (channels::JOINS_REFUSED, "join_refused"),
     (channels::MESSAGES_REFUSED, "message_refused"),
     (metrics::REFUSED, "refused"),
@@ -65,6 +66,8 @@ const COUNTED: [(&str, &str); 11] = [
     (metrics::TLS_RELOADS, "certificate_reloaded"),
     (metrics::STORE_ERRORS, "store_failed"),
     (feeds::RECONNECTS, "feed_reconnected"),
+    (sinks::ERRORS, "sink_failed"),
+    (sinks::LOST, "sink_gap"),
 ];
 
 /// Of the closed sockets, only those of slow clients are events.

@@ -173,6 +173,7 @@ pub(crate) fn describe() {
     tickwire_channels::metrics::describe();
     tickwire_cluster::metrics::describe();
     tickwire_presence::metrics::describe();
+    tickwire_sinks::sink::metrics::describe();
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     counter!(PANICS).absolute(0);
     counter!(BALANCE_CLOSED).increment(0);

@@ -52,6 +52,7 @@ pub(crate) struct AdminState {
     pub(crate) limiter: Arc<ConnectionLimiter>,
     pub(crate) streams: Arc<StreamRegistry>,
     pub(crate) feeds: Arc<RunningFeeds>,
+    pub(crate) sinks: Arc<tickwire_sinks::sink::Sinks>,
     pub(crate) persistence: Arc<Persistence>,
     pub(crate) lifecycle: Lifecycle,
 }
@@ -255,6 +256,7 @@ async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
         "members": members,
         "discovery": discovery,
         "feeds": feeds,
+        "sinks": state.sinks.status(),
     }))
 }
 

@@ -12,7 +12,10 @@ use tickwire_market::{
 };
 use tickwire_presence::Presence;
 use tickwire_pubsub::{NodeId, PubSub, Tracer, requests::PeerClient};
-use tickwire_sinks::log::TickLog;
+use tickwire_sinks::{
+    log::TickLog,
+    sink::{Connect, NodeValues, SinkParts, Sinks},
+};
 use tickwire_store::StoreConfig;
 use tickwire_workers::{Protocol, WorkerHandle};
 use tokio::runtime::Handle;
@@ -190,6 +193,8 @@ impl Node {
         let recorder = tick_log.clone().map(|log| Arc::new(log) as _);
         let bar_taps = [Arc::new(bars.clone()) as _, Arc::new(trade_bars.clone()) as _];
         let market = market(&mode, &config, &pubsub, bar_taps, &quote_taps, recorder);
+        let values = NodeValues { market: market.clone(), bars: bars.clone(), trade_bars: trade_bars.clone() };
+        let sinks = sinks(tick_log.clone(), values, &lifecycle.backend);
         let rooms = rooms(&pubsub, &peers, &config);
         let is_saved = config.store.place.is_some();
         let compute = Compute::start(layout.compute_threads())
@@ -369,6 +374,7 @@ impl Node {
             tls,
             persistence,
             tick_log,
+            sinks,
             traces,
             program,
             own,
@@ -406,6 +412,11 @@ fn session_tokens(config: &Config, peers: &PeerClient) -> Option<SessionTokens> 
 fn open_tick_log(config: &Config, pubsub: &PubSub) -> Result<Option<TickLog>, BuildError> {
     let opened = config.tick_log().map(|config| TickLog::open(config, pubsub.pressure())).transpose();
     opened.map_err(|error| BuildError::Threads { what: "the tick log", cause: std::io::Error::other(error) })
+}
+
+fn sinks(log: Option<TickLog>, values: NodeValues, tasks: &Tasks) -> Arc<Sinks> {
+    let parts = SinkParts { log, market: Arc::new(values), connect: Connect::default(), clock: Clock::system() };
+    Arc::new(Sinks::new(parts, tasks.tracker().clone(), tasks.cancelled().clone()))
 }
 
 fn market(

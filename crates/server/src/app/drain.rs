@@ -59,6 +59,7 @@ impl Node {
         tokio::join!(self.hand_over_states(deadline / 4), self.rooms.hand_over(deadline / 4));
         self.feeds.end().await;
         self.leave_cluster().await;
+        self.sinks.drain(deadline / 4).await;
         self.lifecycle.backend.end().await;
         if let Some(traces) = self.traces.clone() {
             traces.stop().await;

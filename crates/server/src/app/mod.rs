@@ -124,6 +124,9 @@ impl App {
         serve(&node, internal, &admin_tasks);
         // Clients and publishers wait in the queues of their ports, so that the first ones already find the saved values.
         node.persistence.load_at_start().await;
+        // Before the first quote, which a new sink must not skip.
+        let sinks = node.live.load().config.sinks();
+        node.sinks.replace(&sinks).await;
         serve(&node, public, &admin_tasks);
         node.start_housekeeping();
         let has_joined = tokio::select! {
@@ -172,6 +175,7 @@ fn start_reloads(node: &Node, development_key: &DevelopmentKey, sources: Sources
         workers: node.workers.clone(),
         limiter: Arc::clone(&node.limiter),
         feeds: Arc::clone(&node.feeds),
+        sinks: Arc::clone(&node.sinks),
         tls: node.tls.clone(),
         development_key: development_key.key().cloned(),
     });

@@ -8,7 +8,7 @@ use tickwire_channels::Workers;
 use tickwire_market::{Market, bars::BarsWorkers};
 use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, ReaderHub, requests::PeerClient};
-use tickwire_sinks::log::TickLog;
+use tickwire_sinks::{log::TickLog, sink::Sinks};
 use tokio_util::sync::CancellationToken;
 
 use super::channels::ChannelParts;
@@ -71,6 +71,7 @@ pub(crate) struct Node {
     pub(crate) persistence: Arc<Persistence>,
     /// `None` without `tick_log.path`.
     pub(crate) tick_log: Option<TickLog>,
+    pub(crate) sinks: Arc<Sinks>,
     /// `None` without `otel.endpoint`.
     pub(crate) traces: Option<Arc<Traces>>,
     pub(super) program: Arc<Program>,
@@ -136,6 +137,7 @@ impl Node {
             limiter: Arc::clone(&self.limiter),
             streams: Arc::clone(&self.streams),
             feeds: Arc::clone(&self.feeds),
+            sinks: Arc::clone(&self.sinks),
             persistence: Arc::clone(&self.persistence),
             lifecycle: self.lifecycle.clone(),
         })

@@ -13,6 +13,7 @@ use std::{
 
 use ::metrics::{counter, gauge};
 use tickwire_channels::{Router, Workers};
+use tickwire_sinks::sink::Sinks;
 use tokio_util::sync::CancellationToken;
 
 use super::channels::ChannelParts;
@@ -113,6 +114,7 @@ pub(super) struct Reloader {
     pub(super) workers: Workers,
     pub(super) limiter: Arc<ConnectionLimiter>,
     pub(super) feeds: Arc<RunningFeeds>,
+    pub(super) sinks: Arc<Sinks>,
     pub(super) tls: Option<Arc<Tls>>,
     pub(super) development_key: Option<DevKey>,
 }
@@ -149,10 +151,12 @@ impl Reloader {
         }
         self.workers.route(router);
         let feeds = snapshot.config.feeds.clone();
+        let sinks = snapshot.config.sinks();
         let limits = &snapshot.config.limits;
         self.limiter.set(limits.connections_for(part_settings::open_files()), limits);
         self.live.replace(snapshot);
         apply_own();
+        self.sinks.replace(&sinks).await;
         self.feeds.replace(&feeds).await;
         report(&applied, &waiting);
         Ok(())

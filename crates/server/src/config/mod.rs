@@ -7,6 +7,7 @@
 mod added;
 mod app;
 mod calendar;
+mod connection;
 mod dev_key;
 mod file;
 mod flow;
@@ -22,6 +23,7 @@ mod reader;
 mod render;
 mod restart;
 mod settings;
+mod sinks;
 mod units;
 mod values;
 

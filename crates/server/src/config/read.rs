@@ -5,11 +5,13 @@ mod balance;
 mod bars;
 mod channel;
 mod cluster;
+mod connection;
 mod feed;
 mod limits;
 mod market;
 mod mqtt;
 mod own_ports;
+mod sink;
 mod socket;
 mod store;
 mod tick_log;
@@ -30,9 +32,10 @@ use super::settings::*;
 use super::values::Setting;
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 23] = [
+pub(super) const SECTIONS: [&str; 24] = [
     "node", "listen", "cluster", "auth", "limits", "drain", "balance", "demo", "examples", "socket", "channel",
-    "presence", "feed", "market", "trades", "mqtt", "store", "tick_log", "bars", "runtime", "log", "otel", "app",
+    "presence", "feed", "market", "trades", "mqtt", "store", "tick_log", "sink", "bars", "runtime", "log", "otel",
+    "app",
 ];
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -73,7 +76,13 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
         root.until_restart(|root| root.section("market", |s| (market::market(s), market::delivery(s))));
     root.until_restart(|root| root.section("trades", market::trades));
     let store = root.until_restart(|root| root.section("store", store::store));
-    root.until_restart(|root| root.section("tick_log", tick_log::tick_log));
+    let has_tick_log = root.until_restart(|root| {
+        root.section("tick_log", |s| {
+            tick_log::tick_log(s);
+            s.has("path")
+        })
+    });
+    sink::sinks(root, has_tick_log);
     let bars = root.until_restart(|root| root.section("bars", bars::bars));
     let runtime = root.until_restart(|root| root.section("runtime", runtime));
     let log = root.section("log", log);

@@ -459,6 +459,7 @@ impl<'r> Section<'r> {
 fn example_of_list(key: &str) -> &'static str {
     match key {
         "feed" => "[{kind=\"simulated\"}]",
+        "sink" => "[{kind=\"http\", what=\"latest\", url=\"http://127.0.0.1:8428/write\"}]",
         "socket" => "[{path=\"/socket\"}]",
         "channel" => "[{pattern=\"room:*\", kind=\"room\"}]",
         "pem" => "[{file=\"/etc/tickwire/jwt.pem\"}]",

@@ -561,7 +561,8 @@ fn default_file_documents_every_key() {
             let in_list = list.split_once('.').filter(|(outer, _)| section.starts_with(&format!("{outer}[]")));
             section = in_list.map_or_else(|| format!("{list}[]"), |(outer, inner)| format!("{outer}[].{inner}[]"));
         } else if let Some(table) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-            section = table.to_owned();
+            let in_list = table.split_once('.').filter(|(outer, _)| section.starts_with(&format!("{outer}[]")));
+            section = in_list.map_or_else(|| table.to_owned(), |(outer, inner)| format!("{outer}[].{inner}"));
         } else if let Some((key, _)) = line.split_once(" = ").filter(|(key, _)| is_name(key)) {
             written.push(format!("{section}.{key}"));
         } else {

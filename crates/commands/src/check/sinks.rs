@@ -1,0 +1,45 @@
+//! The step of `tickwire check` that asks a node whether its sinks reach their receivers.
+
+use std::time::Instant;
+
+use reqwest::Method;
+use serde_json::Value;
+
+use super::RETRY_PAUSE;
+use crate::{
+    failure::Failure,
+    remote::{self, CaArg, Url},
+};
+
+/// Returns a line for each sink. There are none if the admin port does not answer, which the step of the store has reported.
+pub(super) async fn probe(admin: &Url, ca: &CaArg, deadline: Instant) -> Result<Vec<String>, Failure> {
+    let mut sinks = Vec::new();
+    loop {
+        let request = remote::request_json(Method::GET, admin, "/cluster", None, ca);
+        let Ok(Ok(node)) = tokio::time::timeout_at(deadline.into(), request).await else { break };
+        sinks = node["sinks"].as_array().cloned().unwrap_or_default();
+        if sinks.iter().all(|sink| sink["state"] != "connecting") {
+            break;
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    sinks.iter().map(describe).collect()
+}
+
+fn describe(sink: &Value) -> Result<String, Failure> {
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    let name = text(&sink["name"]);
+    let error = &sink["last_error"];
+    match sink["state"].as_str() {
+        Some("ok") => {
+            let lag = sink["lag_seconds"].as_f64().unwrap_or_default();
+            Ok(format!("{name} reaches its receiver ({}), and is {lag:.1} s behind", text(&sink["kind"])))
+        }
+        Some("connecting") => Err(Failure::failed(format!("the receiver of the sink {name} has not answered yet"))),
+        _ => Err(Failure::failed(format!(
+            "the sink {name} does not work: {} ({})",
+            text(&error["message"]),
+            text(&error["code"])
+        ))),
+    }
+}

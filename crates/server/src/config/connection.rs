@@ -1,0 +1,38 @@
+//! Returns the connection of a `[[feed]]` or a `[[sink]]` from the recorded settings, as `added` does for other settings.
+
+use tickwire_connectors::{BrokerKind, ClientCertificate, ConnectionSettings, Credentials, Mechanism, TlsSettings};
+
+use super::Config;
+
+/// The values of `mechanism`. The first one is the default.
+pub(super) const MECHANISMS: [(&str, Mechanism); 3] =
+    [("plain", Mechanism::Plain), ("scram-sha-256", Mechanism::ScramSha256), ("scram-sha-512", Mechanism::ScramSha512)];
+
+impl Config {
+    /// The connection of an entry such as `feed[2]`, if its kind is a message broker.
+    pub(crate) fn connection(&self, entry: &str) -> Option<ConnectionSettings> {
+        let text = |key: &str| self.added::<String>(&format!("{entry}.{key}"));
+        let kind = BrokerKind::named(&text("kind")?)?;
+        let mut settings = ConnectionSettings::new(kind, self.added(&format!("{entry}.servers"))?);
+        if let Some((username, password_file)) = text("username").zip(text("password_file")) {
+            let name = text("mechanism");
+            let named = MECHANISMS.into_iter().find(|(known, _)| name.as_deref() == Some(known));
+            let (_, mechanism) = named.unwrap_or(MECHANISMS[0]);
+            settings.credentials = Some(Credentials { username, password_file: password_file.into(), mechanism });
+        }
+        if self.added::<bool>(&format!("{entry}.tls.enabled"))? {
+            settings.tls = Some(self.tls_files(entry));
+        }
+        if let Some(virtual_host) = text("virtual_host") {
+            settings.virtual_host = virtual_host;
+        }
+        Some(settings)
+    }
+
+    /// The files in the table `tls` of an entry.
+    pub(super) fn tls_files(&self, entry: &str) -> TlsSettings {
+        let path = |key: &str| self.added(&format!("{entry}.tls.{key}"));
+        let client = path("cert").zip(path("key")).map(|(cert, key)| ClientCertificate { cert, key });
+        TlsSettings { ca: path("ca"), client }
+    }
+}

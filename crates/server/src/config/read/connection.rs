@@ -1,0 +1,95 @@
+//! The settings of a connection to a message broker, which `[[feed]]` and `[[sink]]` share.
+
+use std::path::PathBuf;
+
+use tickwire_connectors::BrokerKind;
+
+use super::Section;
+use crate::certificates::{Identity, check_authority};
+use crate::config::connection::MECHANISMS;
+use crate::config::layers::{TreeNode, read_secret};
+use crate::config::settings::TlsFiles;
+use crate::config::values::Setting;
+
+/// Checks and records the settings. It reads the table `tls`, so the other keys of the entry come before it.
+pub(super) fn connection(s: &Section<'_>, kind: BrokerKind) {
+    if let Err(error) = kind.check_built() {
+        s.problem("kind", error.message);
+    }
+    s.option_by("servers", |node| read_servers(node, kind), Vec::to_toml);
+    if !s.has("servers") {
+        s.problem("servers", format!("is missing; name at least one server, for example [\"{}\"]", example(kind)));
+    }
+    credentials(s, kind);
+    if kind == BrokerKind::RabbitMq {
+        s.value("virtual_host", "/".to_owned());
+    }
+    s.section("tls", tls);
+}
+
+fn example(kind: BrokerKind) -> &'static str {
+    match kind {
+        BrokerKind::Kafka => "kafka:9092",
+        BrokerKind::Nats => "nats:4222",
+        BrokerKind::RabbitMq => "rabbitmq:5672",
+    }
+}
+
+fn read_servers(node: &TreeNode, kind: BrokerKind) -> Result<Vec<String>, String> {
+    let is_address = |server: &String| {
+        let is_host = |host: &str| !host.is_empty() && !host.contains(['/', '@', ',', ' ']);
+        server.rsplit_once(':').is_some_and(|(host, port)| is_host(host) && port.parse::<u16>().is_ok())
+    };
+    let servers = Vec::<String>::read(node)?;
+    if servers.is_empty() || !servers.iter().all(is_address) {
+        return Err(format!("is not a list of hosts with ports, for example [\"{}\"]", example(kind)));
+    }
+    Ok(servers)
+}
+
+/// A user and the file with its password.
+pub(super) fn login(s: &Section<'_>) {
+    s.option::<String>("username");
+    let file = s.option::<PathBuf>("password_file");
+    if let Some(Err(message)) = file.map(|file| read_secret(&file.to_string_lossy())) {
+        s.problem("password_file", message);
+    }
+    both_or_neither(s, ["username", "password_file"]);
+}
+
+fn credentials(s: &Section<'_>, kind: BrokerKind) {
+    login(s);
+    if kind == BrokerKind::Kafka {
+        s.choice("mechanism", MECHANISMS[0].1, &MECHANISMS);
+        if s.has("mechanism") && !s.has("username") {
+            s.problem("mechanism", format!("is only used with {}; set that, or remove it", s.key("username")));
+        }
+    }
+}
+
+fn tls(s: &Section<'_>) {
+    let has_files = ["ca", "cert", "key"].into_iter().any(|key| s.has(key));
+    if !s.value("enabled", has_files) && has_files {
+        s.problem("enabled", "is false, so the files of TLS are not used; remove them, or remove this key");
+    }
+    tls_files(s);
+}
+
+/// The keys `ca`, `cert` and `key` of a table `tls`.
+pub(super) fn tls_files(s: &Section<'_>) {
+    let authority = s.option::<PathBuf>("ca").map(|file| check_authority("ca", &file));
+    let files = s.option::<PathBuf>("cert").zip(s.option::<PathBuf>("key"));
+    both_or_neither(s, ["cert", "key"]);
+    let identity = files.map(|(cert, key)| Identity::read(&TlsFiles { cert, key, client_ca: None }).map(drop));
+    for error in [authority, identity].into_iter().flatten().filter_map(Result::err) {
+        s.problem(error.setting(), error.to_string());
+    }
+}
+
+fn both_or_neither(s: &Section<'_>, [first, second]: [&str; 2]) {
+    for (has, needs) in [(first, second), (second, first)] {
+        if s.has(has) && !s.has(needs) {
+            s.problem(has, format!("needs {}; set both keys, or neither", s.key(needs)));
+        }
+    }
+}
