@@ -28,7 +28,7 @@ pub(crate) struct Args {
 }
 
 #[cfg(not(feature = "parquet"))]
-pub(crate) fn run(Args { logs: _, to: _, json: _ }: Args) -> Outcome {
+pub(crate) fn run(_: Args) -> Outcome {
     Err(Failure::usage("this build cannot write Parquet; use a released binary, or build with --features parquet"))
 }
 

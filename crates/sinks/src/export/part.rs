@@ -1,4 +1,4 @@
-//! The ticks of one pair of files, sorted by symbol. They wait as compressed blocks, so an export fits into the memory beside its node.
+//! The ticks of one pair of files, sorted by symbol. They wait as compressed blocks, so an export needs little memory.
 
 use std::{collections::BTreeMap, ops::Range};
 

@@ -49,7 +49,7 @@ const TAG_ABSENT: u8 = 0;
 const TAG_UNCHANGED: u8 = 1;
 /// The number of zeros at the end of the difference is added to it. Venues pad their numbers to eight places.
 const TAG_DIFFERENCE: u8 = 2;
-/// Is set if the scale differs from that of the previous number.
+/// Says that the previous number had another scale.
 const TAG_NEW_SCALE: u8 = 0x40;
 
 /// The numbers from which the next one is predicted.

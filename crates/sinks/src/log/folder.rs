@@ -22,7 +22,7 @@ impl LogFolder {
     /// Opens the folder of a log, or one of its segments.
     ///
     /// # Errors
-    /// If the path cannot be read or is no log.
+    /// If the path cannot be read or does not have a log.
     pub fn open(path: &Path) -> Result<Self, LogError> {
         let is_file = path.metadata().map_err(LogError::at(path))?.is_file();
         let segment =
