@@ -24,12 +24,16 @@ fn git(arguments: &[&str]) -> Option<String> {
     output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
 }
 
+fn has_history() -> bool {
+    git(&["rev-parse", "--is-shallow-repository"]).is_some_and(|answer| answer.trim() == "false")
+}
+
 #[test]
 fn documented_commits_wrote_the_formats() {
     let page = sources::read("docs/upgrades.md");
     let rows = markdown::rows(&page);
     let text = |row: &markdown::Row<'_>, column| row.cell(column).unwrap_or_default().trim_matches('`').to_owned();
-    let has_history = git(&["rev-parse", "--is-shallow-repository"]).is_some_and(|answer| answer.trim() == "false");
+    let has_history = has_history();
     for (kind, file) in BACK_ENDS {
         let documented: Vec<_> = rows.iter().filter(|row| text(row, "`store.kind`") == kind).collect();
         let formats: Vec<u32> = documented.iter().map(|row| text(row, "format").parse().unwrap()).collect();
@@ -43,5 +47,19 @@ fn documented_commits_wrote_the_formats() {
             let source = source.unwrap_or_else(|| panic!("there is no commit {commit} with a format of {kind}"));
             assert_eq!(written(&source), format, "{kind}: commit {commit} wrote another format");
         }
+    }
+}
+
+#[test]
+fn each_format_of_the_tick_log_has_a_commit_and_a_fixture() {
+    let page = sources::read("docs/upgrades.md");
+    let rows = markdown::rows(&page);
+    for format in 1..=tickwire_store::segments::FORMAT {
+        let row = rows.iter().find(|row| row.cell("tick log format") == Some(format.to_string().as_str()));
+        let commit = row.and_then(|row| row.cell("commit")).expect("docs/upgrades.md lists the format");
+        let constant = format!("pub const FORMAT: u16 = {format};");
+        let search = ["grep", "-F", &constant, commit.trim_matches('`'), "--", "crates/store/src/segments*"];
+        assert!(!has_history() || git(&search).is_some(), "commit {commit} did not write format {format}");
+        assert!(sources::root().join(format!("tests/compat/tick_log/format-{format}/head")).exists());
     }
 }

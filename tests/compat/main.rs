@@ -28,6 +28,7 @@ mod release;
 mod routes;
 mod settings;
 mod sources;
+mod tick_log;
 
 use std::time::Duration;
 

@@ -1,0 +1,72 @@
+//! Tick logs of released formats. `tick_log/format-N` was written by the commit that docs/upgrades.md names, and is never edited.
+
+use std::{fs, sync::Arc};
+
+use tickwire_market::{Decimal, Tick, TickKind, TickRecorder as _};
+use tickwire_sinks::log::{LogRead, TickLog, TickLogConfig};
+
+use crate::sources;
+
+/// Two runs of a node, with three blocks. A `-` is a field that the tick does not have.
+const FORMAT_1: [&str; 10] = [
+    "EURUSD JNeLodDc4Nh 1 1798311831779150 1700000000000000 é 1 - | 1.08253 1.08260 1000000 0.50000000 | -",
+    "EURUSD JNeLodDc4Nh 2 1798311831779150 1700000000000007 - feed/7 | 1.0825 1.08260 1000000 - | -",
+    "EURUSD JNeLodDc4Nh 3 1798311831779150 - - feed/9 | - - - - | -",
+    "EURUSD JNeLodDc4Nh 4 1798311831779150 - - - | - | 999999999999999999.999999999999999999 3",
+    "ES=F BjvhhrjoHl0 1 1798311832287014 1700000000000000 t1 - | new 4500.25 2 buy all",
+    "ES=F BjvhhrjoHl0 1 1798311832287014 1700000000000000 - - | 4500 - - - | -",
+    "ES=F BjvhhrjoHl0 2 1798311832287014 1700000000000000 t1 - | correct 4500.5 2 sell volume",
+    "ES=F BjvhhrjoHl0 3 1798311832287014 1700000000000000 t1 - | cancel 4500.5 2 sell volume",
+    "ES=F BjvhhrjoHl0 4 1798311832287014 1700000000000001 - - | new 4499 - - none",
+    "EURUSD DqwwfsMetzq 1 1798311833041458 - - - | - 1.1 - - | -",
+];
+
+fn field(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| value.to_string())
+}
+
+fn numbers<const N: usize>(numbers: [Option<Decimal>; N]) -> String {
+    numbers.map(field).join(" ")
+}
+
+fn show(tick: &Tick) -> String {
+    let values = match tick.kind {
+        TickKind::Quote { sides, last } => {
+            let sides = sides.map(|it| numbers([it.bid, it.ask, it.bid_size, it.ask_size]));
+            format!("{} | {}", field(sides), field(last.map(|it| numbers([Some(it.price), it.size]))))
+        }
+        TickKind::Trade(it) => {
+            let side = field(it.side.map(|side| side.as_str()));
+            format!("{} {} {side} {}", it.action.as_str(), numbers([Some(it.price), it.size]), it.effect.as_str())
+        }
+    };
+    let mark = field(tick.mark.as_ref().map(|mark| format!("{}/{}", mark.publisher, mark.pseq)));
+    let stamp = format!("{} {}", tick.stamp.epoch.tag(), tick.stamp.seq);
+    format!(
+        "{} {stamp} {} {} {} {mark} | {values}",
+        tick.symbol,
+        tick.accepted_us,
+        field(tick.ts),
+        field(tick.id.as_ref())
+    )
+}
+
+#[test]
+fn log_of_format_1_is_read_whole_and_continued() {
+    let folder = tempfile::tempdir().unwrap();
+    for file in fs::read_dir(sources::root().join("tests/compat/tick_log/format-1")).unwrap().map(Result::unwrap) {
+        // A copy could keep the time of the file, and retention would remove it.
+        fs::write(folder.path().join(file.file_name()), fs::read(file.path()).unwrap()).unwrap();
+    }
+    let log = TickLog::open(TickLogConfig::new(folder.path()), Arc::default()).unwrap();
+    assert_eq!(log.id().to_string(), "49716cfb182e1432");
+    let mut reader = log.reader(0);
+    let mut ticks = Vec::new();
+    while let LogRead::Ticks { ticks: block, .. } = reader.read(usize::MAX, u64::MAX).unwrap() {
+        ticks.extend(block);
+    }
+    assert_eq!(ticks.iter().map(show).collect::<Vec<_>>(), FORMAT_1);
+    log.record(ticks.clone());
+    log.close();
+    assert_eq!(reader.read(usize::MAX, u64::MAX).unwrap(), LogRead::Ticks { first: 10, ticks });
+}
