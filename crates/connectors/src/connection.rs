@@ -91,7 +91,7 @@ impl Connector for SettingsConnector {
     }
 }
 
-/// Connects once and looks for topics: those that a feed reads, and those that get records.
+/// Connects once and looks for the topics that are read and written.
 pub async fn check(connector: &dyn Connector, read: &[String], written: &[String]) -> Result<(), BrokerError> {
     let connection = connector.connect().await?;
     for topic in read {

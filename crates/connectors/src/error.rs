@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-/// What the caller does about an error.
+/// The caller's reaction to an error.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorKind {
     /// The broker is down, slow or busy. Try again after a pause.
@@ -21,7 +21,7 @@ pub enum ErrorKind {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct BrokerError {
-    /// What the caller does about it.
+    /// The caller's reaction.
     pub kind: ErrorKind,
     /// The reason, for operators. It contains no password.
     pub message: String,

@@ -1,7 +1,7 @@
 //! Clients of Kafka, NATS JetStream and RabbitMQ, for both directions. They know only bytes.
 //!
 //! A [`Connector`] opens a [`Connection`], which reads partitions and sends records. No call repeats its work for long: each fails within
-//! [`CALL_TIMEOUT`], and the caller decides what follows. After an error, drop the connection with its readers, pause, and connect again.
+//! [`CALL_TIMEOUT`], and the caller decides how to continue. After an error, drop the connection with its readers, pause, and connect again.
 
 #[cfg(any(feature = "kafka", feature = "nats", feature = "rabbitmq"))]
 mod clients;

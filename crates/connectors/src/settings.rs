@@ -100,7 +100,7 @@ pub enum Mechanism {
 /// The PEM files of a connection with TLS.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TlsSettings {
-    /// The authorities that sign the broker's certificate. Without it, those of the system are used.
+    /// The authorities that sign the broker's certificate. Without it, the system's authorities are used.
     pub ca: Option<PathBuf>,
     /// For brokers that ask for a certificate.
     pub client: Option<ClientCertificate>,

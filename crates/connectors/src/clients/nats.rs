@@ -46,7 +46,7 @@ pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Con
         login.username = Some(credentials.username.clone());
         login.password = Some(files::password(credentials).await?);
     }
-    // The library must not connect again by itself. It would send the end of a batch whose start was lost, and the stream would have them in the
+    // The library must not reconnect automatically. It would send the end of a batch whose start was lost, and the stream would have them in the
     // wrong order. It has no option for that, so later logins fail.
     let was_connected = Arc::new(AtomicBool::new(false));
     let is_repeat = was_connected.clone();

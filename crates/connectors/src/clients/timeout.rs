@@ -1,4 +1,4 @@
-//! Ends each call after [`CALL_TIMEOUT`], whatever the library behind it does.
+//! Ends each call after [`CALL_TIMEOUT`], also if a library would wait longer.
 
 use std::sync::Arc;
 

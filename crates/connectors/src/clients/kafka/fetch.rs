@@ -64,7 +64,7 @@ impl Fetcher {
             Start::Offset(_) | Start::Oldest => listed(OffsetSpec::Earliest).await,
             Start::Newest => listed(OffsetSpec::Latest).await,
             Start::Time(time_us) => {
-                // The end is read first, so that a record that arrives meanwhile is not missed.
+                // The end is read first, so that a record that arrives in between is not missed.
                 let end = listed(OffsetSpec::Latest).await?;
                 let place = [(self.place.topic.as_str(), self.place.partition)];
                 let found = self.consumer.offsets_for_times(&place, time_us.max(0) / 1_000).await;
