@@ -21,6 +21,7 @@ use crate::{
     Status, Symbol, TapUpdate, TradesConfig,
     dedupe::{PublisherMarks, RecentIds},
     ownership::{Arrivals, Directory, Owner, SymbolReplica, Withheld},
+    partitions::is_of_partition,
     publication::Publications,
     trades::Ledgers,
     update_ring::Ring,
@@ -30,6 +31,7 @@ use crate::{
 mod attraction;
 mod forgotten;
 mod ownership;
+mod partitions;
 mod saved;
 mod ticks;
 mod trades;
@@ -111,6 +113,10 @@ struct SymbolState {
     resumes: bool,
     ring: Ring,
     marks: PublisherMarks,
+    /// Whether a trade from a partition has arrived here. Trades leave no marks.
+    has_partition_trades: bool,
+    /// Whether the symbol was found in two partitions.
+    is_interleaved: bool,
     accepted: Moment,
     status: Status,
     arrivals: Arrivals,
@@ -238,6 +244,8 @@ pub(crate) struct Aggregator {
     misplaced: Vec<Symbol>,
     /// The symbols whose epochs are withheld.
     withheld: BTreeSet<Symbol>,
+    /// Symbols that were found in two partitions, and are not reported yet.
+    interleaved: Vec<Symbol>,
     /// `false` if no symbol is here because its quotes arrive here.
     may_have_attracted: bool,
     /// A quote of this symbol crashes the shard when the symbol is half updated.
@@ -278,6 +286,7 @@ impl Aggregator {
             unsaved: None,
             misplaced: Vec::new(),
             withheld: BTreeSet::new(),
+            interleaved: Vec::new(),
             may_have_attracted: false,
             #[cfg(test)]
             crash_on: None,
@@ -323,14 +332,33 @@ impl Aggregator {
             },
         };
         if let Some(terms) = quote.trade() {
+            if quote.mark().is_some_and(is_of_partition) {
+                self.admit_partition_trade(slot)?;
+            }
             return self.apply_trade(slot, quote, terms, now, out);
         }
         let state = &self.symbols[slot as usize];
-        let serial = state.serial;
-        let known_id = quote.id().is_some_and(|id| self.ids.contains(serial, id));
-        if known_id || quote.mark().is_some_and(|mark| state.marks.covers(mark)) {
+        if quote.id().is_some_and(|id| self.ids.contains(state.serial, id)) {
             return Ok(Applied::Duplicate);
         }
+        match quote.mark() {
+            Some(mark) if state.marks.covers(mark) => Ok(Applied::Duplicate),
+            Some(mark) if is_of_partition(mark) => self.apply_from_partition(slot, quote, mark, now, out),
+            _ => self.apply_new(slot, quote, now, out),
+        }
+    }
+
+    /// Applies a quote that is not a duplicate.
+    #[inline(always)]
+    fn apply_new(
+        &mut self,
+        slot: u32,
+        quote: &Quote,
+        now: Moment,
+        out: &mut Publications<'_>,
+    ) -> Result<Applied, Rejection> {
+        let state = &self.symbols[slot as usize];
+        let serial = state.serial;
         let current = state.value.is_known.then(|| state.event_us());
         if let (Some(seen), Some(current)) = (quote.ts(), current)
             && seen < current
@@ -389,10 +417,10 @@ impl Aggregator {
         self.enforce_ring_limit();
     }
 
-    /// Ends the staleness of a symbol.
+    /// Ends the staleness of a symbol, unless its value is from the backlog of a partition.
     fn set_live(&mut self, slot: u32, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
-        if state.status.state != State::Ok {
+        if state.status.state != State::Ok && !state.is_backlog(now, self.config.stale_after) {
             state.set_state(State::Ok, now.unix_us, out);
         }
     }
@@ -440,6 +468,8 @@ impl Aggregator {
             resumes: had_owner || replica.is_some(),
             ring: Ring::default(),
             marks: PublisherMarks::default(),
+            has_partition_trades: false,
+            is_interleaved: false,
             accepted: now,
             status: Status { state: State::Stale, since_us: self.opened.unix_us },
             arrivals: Arrivals::Unknown,
@@ -499,7 +529,9 @@ impl Aggregator {
         for (_, state) in &mut self.symbols {
             state.ring.expire(now.instant, self.config.ring_age);
             ring_bytes += state.ring.bytes();
-            if state.status.state == State::Ok && now.since(state.accepted) >= self.config.stale_after {
+            let stale_after = self.config.stale_after;
+            let is_old = || now.since(state.accepted) >= stale_after || state.is_backlog(now, stale_after);
+            if state.status.state == State::Ok && is_old() {
                 state.set_state(State::Stale, state.accepted.unix_us, out);
             }
         }

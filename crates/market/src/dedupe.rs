@@ -8,8 +8,9 @@ use std::{
 use hashbrown::HashSet;
 use smallvec::SmallVec;
 use smol_str::SmolStr;
+use tickwire_faults::mutated;
 
-use crate::PublisherMark;
+use crate::{PartitionMutation, PublisherMark, partitions::is_of_partition};
 
 /// The serial number of a symbol, and the `id` of one of its quotes.
 type Key = (u32, SmolStr);
@@ -75,19 +76,31 @@ impl PublisherMarks {
     }
 
     /// The marks, least recent publisher first.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = &PublisherMark> {
+    pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &PublisherMark> {
         self.0.iter()
     }
 
-    /// Adds the marks of another replica.
+    /// Adds the marks of another replica, except for those of partitions.
     pub(crate) fn merge(&mut self, other: &Self) {
-        for mark in other.iter().filter(|mark| !self.covers(mark)).cloned().collect::<Vec<_>>() {
+        let is_new = |mark: &&PublisherMark| !self.covers(mark) && !is_of_partition(mark);
+        for mark in other.iter().filter(is_new).cloned().collect::<Vec<_>>() {
             self.note(&mark);
         }
     }
 
+    /// Takes the marks of partitions together with the value of another replica. With the mark of an older value, the quotes between the two
+    /// values would count as new.
+    pub(crate) fn replace_partitions(&mut self, other: &Self) {
+        self.0.retain(|known| !is_of_partition(known) || mutated(PartitionMutation::MarksOutliveValue));
+        other.iter().filter(|mark| is_of_partition(mark)).for_each(|mark| self.note(mark));
+    }
+
     /// Stores a mark that is not covered.
     pub(crate) fn note(&mut self, mark: &PublisherMark) {
+        if let Some(latest) = self.0.last_mut().filter(|latest| latest.publisher == mark.publisher) {
+            latest.pseq = mark.pseq;
+            return;
+        }
         // The publishers are in the order of their last quotes, so the first one is the least recent.
         self.0.retain(|known| known.publisher != mark.publisher);
         if self.0.len() == PUBLISHERS_MAX {

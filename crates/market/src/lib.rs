@@ -20,6 +20,7 @@ pub mod metrics;
 mod older_nodes;
 mod ownership;
 mod panic_message;
+mod partitions;
 mod publication;
 mod shard;
 mod snapshot;
@@ -37,11 +38,12 @@ pub use batch::{Answer, IngestReport};
 pub use clock::{Clock, Moment};
 pub use config::{MarketConfig, OutOfOrder, Symbols};
 pub use market::{
-    JoinRefusal, JoinRequest, JoinedTrades, LatestError, Market, MarketSeams, SavedSymbol, TradeJoin, TradeReader,
-    UnsavedValues, saved_at, saved_to_json,
+    JoinRefusal, JoinRequest, JoinedTrades, LatestError, Market, MarketSeams, Receivers, SavedSymbol, TradeJoin,
+    TradeReader, UnsavedValues, saved_at, saved_to_json,
 };
 pub use older_nodes::OlderNodeError;
 pub use ownership::{AttractionConfig, TakeoverMutation};
+pub use partitions::{PartitionMutation, is_overtaken, partition_publisher};
 pub use snapshot::{JoinSnapshot, Latest, Resume, Since, SinceError, State, Status};
 pub use tap::{TapTrade, TapTrades, TapUpdate, TradeChange, UpdateTap};
 pub use tick::{Tick, TickKind, TickRecorder, TradeTick};

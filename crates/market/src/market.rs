@@ -7,6 +7,7 @@ mod forgotten;
 mod forward;
 mod listing;
 mod maintenance;
+mod partitions;
 mod publisher_clocks;
 mod remote;
 mod saved;
@@ -22,6 +23,7 @@ use futures_util::future::join_all;
 use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub};
 use tickwire_quotes::internal::{BatchParts, Indexed};
 
+pub use self::partitions::Receivers;
 pub use self::saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json};
 pub use self::trade_readers::{JoinedTrades, TradeJoin, TradeReader};
 use self::{

@@ -20,6 +20,8 @@ pub const SYMBOLS: &str = "tickwire_symbols";
 pub const SYMBOLS_LIVE: &str = "tickwire_symbols_live";
 /// Symbols with subscribers on this node whose owner does not answer.
 pub const SYMBOLS_UNREACHABLE: &str = "tickwire_symbols_unreachable";
+/// Symbols whose quotes alternate between two partitions of a message broker.
+pub const SYMBOLS_INTERLEAVED: &str = "tickwire_symbols_interleaved_total";
 /// The size of the updates that are kept for resuming clients.
 pub const RING_BYTES: &str = "tickwire_ring_bytes";
 /// Shards that crashed and continued in a new epoch.
@@ -66,6 +68,7 @@ pub fn describe() {
         Unit::Count,
         "Symbols with subscribers on this node whose owner does not answer"
     );
+    describe_counter!(SYMBOLS_INTERLEAVED, Unit::Count, "Symbols that were found in two partitions of a broker");
     describe_gauge!(RING_BYTES, Unit::Bytes, "Size of the updates kept for resuming clients");
     describe_counter!(SHARD_RESTARTS, Unit::Count, "Shards that crashed and continued in a new epoch");
     describe_counter!(SNAPSHOTS, Unit::Count, "Snapshots for joining clients by the result of the resume");
@@ -89,6 +92,7 @@ pub fn describe() {
         TAKEOVERS,
         SHOWN_UNCONFIRMED,
         YIELDS,
+        SYMBOLS_INTERLEAVED,
         MESSAGES_UNSENT,
         TRADES_ACCEPTED,
         TRADES_EVICTED,
@@ -115,6 +119,10 @@ pub(crate) fn rejected(rejected: &[Rejected]) {
 
 pub(crate) fn clock_ahead(publisher: &str, quotes: usize) {
     counter!(QUOTES_AHEAD, "publisher" => publisher.to_owned()).increment(quotes as u64);
+}
+
+pub(crate) fn interleaved(symbols: usize) {
+    counter!(SYMBOLS_INTERLEAVED).increment(symbols as u64);
 }
 
 pub(crate) fn forwarded(quotes: usize) {

@@ -25,6 +25,7 @@ use crate::{
     metrics,
     ownership::{ClaimMessage, Entrance, Hint, wire::encode_claims},
     panic_message::panic_message,
+    partitions::{is_overtaken, log_dropped},
     publication::{Publication, Publications},
 };
 
@@ -330,6 +331,9 @@ impl Shard {
                 Ok(Ok(Applied::Duplicate)) => {
                     report.accepted += 1;
                     report.duplicates += 1;
+                    if let Some(ticks) = &mut ticks {
+                        log_dropped(quote, now, ticks);
+                    }
                 }
                 Ok(Ok(Applied::Remote(owner))) => {
                     let to_owner = outcome.remote.entry(owner).or_default();
@@ -338,7 +342,12 @@ impl Shard {
                         to_owner.unclaimed.push(quote.symbol().clone());
                     }
                 }
-                Ok(Err(rejection)) => report.reject(*index, rejection),
+                Ok(Err(rejection)) => {
+                    if let Some(ticks) = ticks.as_mut().filter(|_| is_overtaken(&rejection)) {
+                        log_dropped(quote, now, ticks);
+                    }
+                    report.reject(*index, rejection);
+                }
                 Err(panic) => {
                     // Messages from before the crash are valid. Those of the crashing quote may be incomplete.
                     publications.truncate(whole);
@@ -373,6 +382,12 @@ impl Shard {
     /// Marks silent symbols stale and removes expired updates and ids.
     pub(crate) fn sweep(&self, publisher: &ShardPublisher) {
         self.update(publisher, |aggregator, now, out| aggregator.sweep(now, out));
+        let interleaved = self.lock().take_interleaved();
+        if let Some(symbol) = interleaved.first() {
+            metrics::interleaved(interleaved.len());
+            let symbols = interleaved.len();
+            tracing::warn!(%symbol, symbols, "a symbol is in two partitions, so its quotes have no order; use it as the key");
+        }
     }
 }
 

@@ -30,11 +30,13 @@ pub use timestamp::{TimeUnit, parse_ts, unix_us_of};
 pub use trade::{TradeAction, TradeEffect, TradeSide, TradeTerms};
 pub use trade_bar::{AcceptedPeriod, TradeBar, TradeTotals};
 
-/// Parts that `tickwire-market` and `tickwire-feeds` share with this crate. Other programs have no use for them.
+/// Parts that `tickwire-market`, `tickwire-feeds` and `tickwire-sources` share with this crate. Other programs have no use for them.
 pub mod internal {
     pub use crate::{
         batch::{BatchParts, Indexed},
         decimal::write_integer,
+        decode::json::quote_numbers,
+        quote::identify,
         rejection::excerpt,
         timestamp::{days_from_civil, quote_ts},
     };

@@ -285,6 +285,17 @@ impl Quote {
     }
 }
 
+/// Replaces the mark of a quote that a message broker has delivered. `id` applies if the quote has none and it fits. A trade without any id is
+/// known by the mark.
+#[inline]
+pub fn identify(quote: &mut Quote, mark: PublisherMark, id: Option<&str>) {
+    if quote.id.is_none() {
+        let id = id.filter(|id| (1..=TradeTerms::ID_BYTES_MAX).contains(&id.len())).map(SmolStr::new);
+        quote.id = id.or_else(|| quote.trade.map(|_| format_smolstr!("{}/{}", mark.publisher, mark.pseq)));
+    }
+    quote.mark = Some(mark);
+}
+
 #[inline]
 fn sides_of(bid: Level, ask: Level) -> Option<Sides> {
     (bid != Level::Absent || ask != Level::Absent).then(|| Sides {

@@ -43,14 +43,14 @@ pub(crate) struct ClaimEffect {
 impl SymbolState {
     /// Continues from the last value of another epoch. The symbol must be new, or must enter a new epoch next.
     pub(super) fn inherit(&mut self, replica: SymbolReplica, now: Moment, stale_after: Duration) {
-        let is_live = now.since(replica.accepted) < stale_after;
+        (self.value, self.accepted, self.marks, self.inherited) =
+            (replica.value, replica.accepted, replica.marks, replica.stamp);
+        let is_live = now.since(replica.accepted) < stale_after && !self.is_backlog(now, stale_after);
         self.status = if is_live {
             Status { state: State::Ok, since_us: now.unix_us }
         } else {
             Status { state: State::Stale, since_us: replica.accepted.unix_us }
         };
-        (self.value, self.accepted, self.marks, self.inherited) =
-            (replica.value, replica.accepted, replica.marks, replica.stamp);
         self.stamp.seq = 0;
     }
 
@@ -337,6 +337,9 @@ impl Aggregator {
             let state = &mut self.symbols[slot as usize];
             let (is_news, is_of_later_run) = (state.is_missing(&replica), replica.stamp.epoch > state.stamp.epoch);
             state.marks.merge(&replica.marks);
+            if is_news {
+                state.marks.replace_partitions(&replica.marks);
+            }
             if let Some(directory) = self.directory.as_ref().filter(|_| is_of_later_run) {
                 // Some clients follow a later epoch that this owner did not know. They would ignore all updates of the owner's epoch as
                 // old. They have also seen the replica's value, so they must not get the older one again.
@@ -564,6 +567,8 @@ impl Aggregator {
             resumes: false,
             ring: Ring::resumed(stamp.seq, ring, self.config.ring),
             marks: newest.marks,
+            has_partition_trades: false,
+            is_interleaved: false,
             accepted: newest.accepted,
             status,
             arrivals: if is_attracted { Arrivals::Attracted(now.instant) } else { Arrivals::Unknown },

@@ -74,6 +74,7 @@ impl Aggregator {
             let (is_news, is_later) = (state.is_missing(&value), value.stamp.epoch > state.stamp.epoch);
             state.marks.merge(&value.marks);
             if is_news {
+                state.marks.replace_partitions(&value.marks);
                 let marks = std::mem::take(&mut state.marks);
                 state.inherit(SymbolReplica { marks, ..value }, now, self.config.stale_after);
             }

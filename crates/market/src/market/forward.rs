@@ -15,7 +15,7 @@ use tickwire_quotes::internal::Indexed;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::{Market, count_rejected};
+use super::{Market, count_rejected, partitions::OpenBatches};
 use crate::{
     IngestReport, Rejected, Rejection, Symbol, metrics,
     ownership::{BufferedQuote, Entrance, ForwardBuffer, InFlight},
@@ -35,6 +35,7 @@ pub(super) struct Forwarding {
     /// The number of changes of ownership.
     owner_changes: AtomicU64,
     changed: Notify,
+    pub(super) open_batches: OpenBatches,
 }
 
 impl Forwarding {
@@ -302,6 +303,7 @@ impl PendingForward {
         since: Instant,
     ) -> (IngestReport, Vec<PartialReport>) {
         let Market(market) = &self.market;
+        market.forwarding.open_batches.answered(self.in_flight.owner(), &quotes, &report.rejected);
         let now = market.publisher.clock.now().instant;
         let may_retry = now.saturating_duration_since(since) < market.config.owner_timeout;
         let (moved, rejected): (Vec<_>, Vec<_>) = std::mem::take(&mut report.rejected)

@@ -11,7 +11,7 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
-pub(super) use self::numbers::quote_numbers;
+pub use self::numbers::quote_numbers;
 use super::{BodyError, is_nan, mark, number, push, trade::TradeTexts};
 use crate::{
     Batch, Decimal, Field, Quote, QuoteFields, Rejection, Symbol, parse_whole,

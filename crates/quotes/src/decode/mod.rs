@@ -4,7 +4,7 @@
 //! records, the whole body is refused.
 
 mod csv;
-mod json;
+pub(crate) mod json;
 mod ndjson;
 mod protobuf;
 pub(crate) mod trade;

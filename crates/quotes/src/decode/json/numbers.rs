@@ -5,7 +5,8 @@ use serde::de::IgnoredAny;
 use crate::decimal::Written;
 
 /// Puts such numbers in quotation marks. A text that then is JSON is read, and `Infinity` rejects only its own quote. `None` if there are none.
-pub(in super::super) fn quote_numbers(text: &str) -> Option<String> {
+#[must_use]
+pub fn quote_numbers(text: &str) -> Option<String> {
     let mut out = String::with_capacity(text.len() + 64);
     let mut rest = text;
     while let Some(start) = rest.find(|byte: char| byte == '"' || is_part(byte)) {

@@ -1,0 +1,85 @@
+//! Quotes that a feed has read from a partition of a message broker.
+//!
+//! Such a quote can arrive again after any crash, and the tick log must have it at least once. The name of its publisher identifies it on every
+//! node. The ADR *feeds from brokers* has the rules.
+
+use smol_str::{SmolStr, format_smolstr};
+use tickwire_faults::mutated;
+use tickwire_pubsub::Stamp;
+
+use crate::{Decimal, Moment, PublisherMark, Quote, Rejection, Tick, TickKind, TradeTick};
+
+const PREFIX: &str = "stream/";
+
+/// With the digits of a hash, the name is as long as a string can be without an allocation.
+const NAME_BYTES: usize = PREFIX.len() + 16;
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in how an owner treats quotes from brokers. The simulator must find each of them.
+    #[non_exhaustive]
+    PartitionMutation:
+
+    /// An owner does not log a quote that it drops as a duplicate or as late.
+    DroppedQuoteUnlogged,
+    /// An owner stamps quotes before the other nodes have reported their values.
+    StampedWhileWithheld,
+    /// An owner keeps the marks of its replica when it takes a newer value from another node.
+    MarksOutliveValue,
+    /// An owner without a mark shows a quote that has the time of its value.
+    EqualTimeShown,
+}
+
+/// The name of the publisher that stands for the partition with this hash.
+#[must_use]
+pub fn partition_publisher(hash: u64) -> SmolStr {
+    format_smolstr!("{PREFIX}{hash:016x}")
+}
+
+/// Whether a quote was refused only because a newer one has come first. The owner logs such a quote from a partition.
+#[must_use]
+pub fn is_overtaken(rejection: &Rejection) -> bool {
+    matches!(rejection.code(), "out_of_order" | "too_late")
+}
+
+#[inline]
+pub(crate) fn is_of_partition(mark: &PublisherMark) -> bool {
+    mark.publisher.len() == NAME_BYTES && mark.publisher.starts_with(PREFIX)
+}
+
+/// Adds the ticks of a duplicate or a late quote, if it is from a partition. The node that accepted it first may have died before its log was synced.
+#[cold]
+pub(crate) fn log_dropped(quote: &Quote, now: Moment, ticks: &mut Vec<Tick>) {
+    if quote.mark().is_some_and(is_of_partition) && !mutated(PartitionMutation::DroppedQuoteUnlogged) {
+        ticks.extend(unstamped_ticks(quote, now.unix_us));
+    }
+}
+
+/// The ticks of a record that gets no stamp here. A trade with bid and ask has two.
+pub(crate) fn unstamped_ticks(quote: &Quote, accepted_us: i64) -> impl Iterator<Item = Tick> {
+    let last = quote.last().copied();
+    let tick = |kind, ts, id| Tick {
+        symbol: quote.symbol().clone(),
+        stamp: Stamp::default(),
+        accepted_us,
+        ts,
+        id,
+        mark: quote.mark().cloned(),
+        source: quote.source(),
+        kind,
+    };
+    let sides = quote.sides().copied();
+    let Some(terms) = quote.trade() else {
+        return [Some(tick(TickKind::Quote { sides, last }, quote.ts(), quote.id().cloned())), None]
+            .into_iter()
+            .flatten();
+    };
+    let trade = TradeTick {
+        price: last.map_or(Decimal::ZERO, |last| last.price),
+        size: last.and_then(|last| last.size),
+        side: terms.side,
+        effect: terms.effect.unwrap_or_default(),
+        action: terms.action,
+    };
+    let trade = tick(TickKind::Trade(trade), quote.ts().or(Some(accepted_us)), quote.id().cloned());
+    [Some(trade), sides.map(|_| tick(TickKind::Quote { sides, last: None }, quote.ts(), None))].into_iter().flatten()
+}
