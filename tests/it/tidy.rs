@@ -74,7 +74,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("yjs", &[]),
     ("cluster", &["proto", "pubsub", "faults", "timing"]),
     ("connectors", &["timing"]),
-    ("sources", &["connectors", "market", "proto", "pubsub", "faults", "timing"]),
+    ("sources", &["connectors", "market", "proto", "pubsub", "quotes", "faults", "timing"]),
     ("sinks", &["connectors", "market", "store", "proto", "pubsub", "faults", "timing"]),
     ("demo", &["channels", "presence", "pubsub"]),
     ("client", &["channels", "pubsub", "timing"]),

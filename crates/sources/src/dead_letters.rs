@@ -1,0 +1,167 @@
+//! Stores records that can never be accepted.
+
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use serde_json::{Map, Value};
+use tickwire_connectors::{BrokerError, Connection, ErrorKind, OutgoingRecord, Partition, Record};
+
+use crate::{DeadLetterPlace, decode::Fault};
+
+/// A full file stops the partitions of its feed, so that a topic of bad records cannot fill the disk.
+const FILE_BYTES_MAX: u64 = 1 << 30;
+
+/// The part of a value that is sent if the broker refuses the whole one. The offset leads to the rest.
+const SHORTENED_BYTES: usize = 256;
+
+/// The most places that a letter lists.
+const PLACES_MAX: usize = 32;
+
+/// A bad record and the reason.
+#[derive(Debug)]
+pub(crate) struct DeadLetter {
+    pub(crate) record: Record,
+    pub(crate) fault: Fault,
+}
+
+/// A letter was not stored.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum StoreError {
+    #[error("cannot send dead letters to {topic:?}: {cause}")]
+    Topic { topic: String, cause: BrokerError },
+    #[error("cannot write dead letters to {}: {cause}", path.display())]
+    File { path: PathBuf, cause: io::Error },
+}
+
+/// The dead letters of a feed.
+#[derive(Debug)]
+pub(crate) enum DeadLetters {
+    Topic(String),
+    /// The lock keeps the lines of two partitions apart.
+    File(Arc<Mutex<PathBuf>>),
+    Nowhere,
+}
+
+impl DeadLetters {
+    pub(crate) fn new(place: &DeadLetterPlace, feed: &str) -> Self {
+        let name = feed.replace(|letter: char| !letter.is_alphanumeric() && letter != '-', "_");
+        match place {
+            DeadLetterPlace::Topic(topic) => Self::Topic(topic.clone()),
+            DeadLetterPlace::Folder(folder) => Self::File(Arc::new(Mutex::new(folder.join(name + ".ndjson")))),
+            DeadLetterPlace::Log => Self::Nowhere,
+        }
+    }
+
+    /// Resolves when the letters would survive a crash.
+    pub(crate) async fn store(
+        &self,
+        connection: &dyn Connection,
+        partition: &Partition,
+        letters: &[DeadLetter],
+    ) -> Result<(), StoreError> {
+        match self {
+            Self::Topic(topic) => {
+                let sent = send(connection, topic, letters.iter().map(|letter| letter.to_record(partition)).collect());
+                sent.await.map_err(|cause| StoreError::Topic { topic: topic.clone(), cause })
+            }
+            Self::File(path) => {
+                let lines: String = letters.iter().map(|letter| format!("{}\n", letter.to_json(partition))).collect();
+                let path = Arc::clone(path);
+                let write = move || {
+                    let path = path.lock();
+                    append(&path, lines.as_bytes()).map_err(|cause| StoreError::File { path: path.clone(), cause })
+                };
+                let written = tokio::task::spawn_blocking(write).await;
+                written.unwrap_or_else(|error| Err(StoreError::File { path: PathBuf::new(), cause: error.into() }))
+            }
+            Self::Nowhere => Ok(()),
+        }
+    }
+}
+
+impl DeadLetter {
+    /// Where the record comes from, and what is wrong with it.
+    fn facts(&self, partition: &Partition) -> [(&'static str, Value); 6] {
+        [
+            ("code", self.fault.code.as_str().into()),
+            ("error", self.fault.message.as_str().into()),
+            ("topic", partition.topic.as_str().into()),
+            ("partition", partition.index.into()),
+            ("offset", self.record.offset.into()),
+            ("places", self.fault.places.iter().copied().take(PLACES_MAX).collect()),
+        ]
+    }
+
+    /// The original record with further headers, so that it can be sent again as it is.
+    fn to_record(&self, partition: &Partition) -> OutgoingRecord {
+        let Record { key, value, headers, timestamp_us, .. } = &self.record;
+        let symbol = headers.iter().filter(|(name, _)| name == "symbol");
+        let symbol = symbol.map(|(name, value)| (name.clone(), String::from_utf8_lossy(value).into_owned()));
+        let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        let facts = self.facts(partition).map(|(name, value)| (format!("tickwire-{name}"), text(value)));
+        // With the original time, the retention of the topic could remove the letter at once.
+        let time = timestamp_us.map(|time| ("tickwire-timestamp-us".to_owned(), time.to_string()));
+        let headers = symbol.chain(facts).chain(time).collect();
+        OutgoingRecord { key: key.clone(), value: value.clone(), headers, timestamp_us: None, id: None }
+    }
+
+    fn to_json(&self, partition: &Partition) -> Value {
+        let mut line: Map<_, _> =
+            self.facts(partition).map(|(name, value)| (name.to_owned(), value)).into_iter().collect();
+        line.extend(self.record.timestamp_us.map(|time| ("timestamp_us".to_owned(), time.into())));
+        line.extend(self.record.key.as_ref().map(|key| text_or_hex("key", key)));
+        line.extend([text_or_hex("value", &self.record.value)]);
+        line.into()
+    }
+}
+
+fn text_or_hex(name: &str, bytes: &Bytes) -> (String, Value) {
+    match std::str::from_utf8(bytes) {
+        Ok(text) => (name.to_owned(), text.into()),
+        Err(_) => (format!("{name}_hex"), bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into()),
+    }
+}
+
+/// A record that is too large for the topic must not stop its partition, so it is shortened.
+async fn send(connection: &dyn Connection, topic: &str, records: Vec<OutgoingRecord>) -> Result<(), BrokerError> {
+    let is_refused =
+        |sent: &Result<(), BrokerError>| sent.as_ref().is_err_and(|error| error.kind == ErrorKind::Refused);
+    let sent = connection.send(topic, &records).await;
+    if !is_refused(&sent) {
+        return sent;
+    }
+    for mut record in records {
+        let mut sent = connection.send(topic, std::slice::from_ref(&record)).await;
+        if is_refused(&sent) {
+            record.headers.retain(|(name, _)| name != "symbol");
+            record.headers.push(("tickwire-original-bytes".to_owned(), record.value.len().to_string()));
+            record.value.truncate(SHORTENED_BYTES);
+            // A broker can also refuse a record for its key.
+            record.key = Some(Bytes::from_static(b"unknown"));
+            sent = connection.send(topic, &[record]).await;
+        }
+        sent?;
+    }
+    Ok(())
+}
+
+/// Opens the file each time, so that an operator can move it away.
+fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
+    let folder = path.parent().unwrap_or(path);
+    fs::create_dir_all(folder)?;
+    let mut file = OpenOptions::new().append(true).create(true).open(path)?;
+    let size = file.metadata()?.len();
+    if size >= FILE_BYTES_MAX {
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, "the file has reached 1 GiB; move it away"));
+    }
+    // The next attempt must not continue half a line.
+    file.write_all(lines).inspect_err(|_| drop(file.set_len(size)))?;
+    file.sync_data()?;
+    if size == 0 { fs::File::open(folder)?.sync_all() } else { Ok(()) }
+}

@@ -1,0 +1,215 @@
+//! One feed: its connection to the broker, its rate and its status. It waits for the broker for as long as it takes.
+
+mod session;
+
+use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tickwire_connectors::{BrokerError, Connector, ErrorKind, Partition};
+use tickwire_timing::{Backoff, RateLimit};
+use tokio::{sync::Notify, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+use self::session::{KnownPartitions, Session};
+use crate::{
+    Ack, PartitionStatus, SourceConfig, SourceState, SourceStatus,
+    dead_letters::{DeadLetter, DeadLetters},
+    metrics::FeedMetrics,
+    node::Node,
+};
+
+/// The pauses before a connection, a partition or a dead letter is tried again.
+const RETRIES: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(3) };
+
+/// The most quotes in one offer. They hold a shard for less than a millisecond.
+const OFFER_QUOTES_MAX: u32 = 1_000;
+
+/// An error that lasts, or a series of bad records, gets one line in the log in this time.
+const LOG_PAUSE: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(crate) struct Feed {
+    /// Its `rate` is that of the start.
+    pub(crate) config: SourceConfig,
+    pub(crate) node: Arc<Node>,
+    pub(crate) metrics: FeedMetrics,
+    pub(crate) dead_letters: DeadLetters,
+    /// A partition has failed, so the connection may be dead.
+    pub(crate) suspects_connection: Notify,
+    pace: Mutex<Pace>,
+    facts: Mutex<Facts>,
+}
+
+/// The limit that all partitions share.
+#[derive(Debug)]
+struct Pace {
+    rate: Option<NonZeroU32>,
+    used_until: Instant,
+}
+
+/// The facts from which the status follows.
+#[derive(Debug, Default)]
+struct Facts {
+    is_connected: bool,
+    lacks_topic: bool,
+    reconnects: u64,
+    last_error: Option<String>,
+    error_logged: Option<Instant>,
+    letter_logged: Option<Instant>,
+    /// By the hashes of the partitions.
+    partitions: BTreeMap<u64, PartitionStatus>,
+}
+
+impl Feed {
+    pub(crate) fn new(config: SourceConfig, node: Arc<Node>) -> Self {
+        Self {
+            metrics: FeedMetrics::new(&config.name),
+            dead_letters: DeadLetters::new(&config.dead_letters, &config.name),
+            suspects_connection: Notify::new(),
+            pace: Mutex::new(Pace { rate: config.rate, used_until: Instant::now() }),
+            facts: Mutex::default(),
+            config,
+            node,
+        }
+    }
+
+    /// Reads until it is stopped.
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        connector: Result<Arc<dyn Connector>, BrokerError>,
+        stop: CancellationToken,
+    ) {
+        self.metrics.show(&self.status());
+        let connector = match connector.and_then(|connector| self.check_log().map(|()| connector)) {
+            Ok(connector) => connector,
+            Err(error) => return self.report(&error),
+        };
+        let mut known = KnownPartitions::default();
+        let mut failures = 0;
+        while !stop.is_cancelled() {
+            let ended = match stop.run_until_cancelled(connector.connect()).await {
+                Some(Ok(connection)) => Session::new(&self, connection).run(&mut known, &stop).await,
+                Some(Err(error)) => Err(error),
+                None => Ok(()),
+            };
+            let was_connected = std::mem::take(&mut self.facts.lock().is_connected);
+            self.metrics.show(&self.status());
+            let Err(error) = ended else { return };
+            self.report(&error);
+            if was_connected {
+                self.facts.lock().reconnects += 1;
+                self.metrics.reconnected();
+                failures = 0;
+            }
+            stop.run_until_cancelled(self.pause(&mut failures)).await;
+        }
+    }
+
+    /// A reload can add a feed, but not a tick log.
+    fn check_log(&self) -> Result<(), BrokerError> {
+        let cure = "ack = \"logged\" needs a tick log with when_full = \"wait\"; restart the node to open it";
+        let is_possible = self.config.ack == Ack::Stamped || self.node.has_lossless_log();
+        if is_possible { Ok(()) } else { Err(BrokerError::new(ErrorKind::Unsupported, cure)) }
+    }
+
+    /// Waits after a failure, and counts it. The pauses differ between nodes.
+    pub(crate) async fn pause(&self, failures: &mut u32) {
+        let chance = (self.node.peers.local().fingerprint() % 100) as f64 / 100.0;
+        let delay = RETRIES.steady_delay_at(*failures, chance);
+        *failures = failures.saturating_add(1);
+        tokio::time::sleep(delay).await;
+    }
+
+    pub(crate) fn set_rate(&self, rate: Option<NonZeroU32>) {
+        self.pace.lock().rate = rate;
+    }
+
+    /// Waits until the rate permits some of these quotes. Returns their number.
+    pub(crate) async fn admit(&self, waiting: usize) -> usize {
+        let waiting = u32::try_from(waiting).unwrap_or(u32::MAX).min(OFFER_QUOTES_MAX);
+        loop {
+            let wait = {
+                let mut pace = self.pace.lock();
+                let Some(rate) = pace.rate else { return waiting as usize };
+                // Ten offers a second make an even flow.
+                let count = waiting.min(rate.get().div_ceil(10));
+                match RateLimit::per_second(rate).take(pace.used_until, Instant::now(), count) {
+                    Ok(used_until) => {
+                        pace.used_until = used_until;
+                        return count as usize;
+                    }
+                    Err(wait) => wait,
+                }
+            };
+            tokio::time::sleep(wait).await;
+        }
+    }
+
+    /// Reports an error after which the feed tries again.
+    pub(crate) fn report(&self, error: &dyn std::fmt::Display) {
+        let error = error.to_string();
+        let mut facts = self.facts.lock();
+        if is_due(&mut facts.error_logged) {
+            tracing::warn!(feed = self.config.name, error, "feed cannot read from its broker");
+        }
+        facts.last_error = Some(error);
+    }
+
+    /// Reports bad records that are stored.
+    pub(crate) fn report_letters(&self, partition: &Partition, letters: &[DeadLetter]) {
+        letters.iter().for_each(|letter| self.metrics.dead_letter(letter.fault.label));
+        let Some(DeadLetter { record, fault }) = letters.first() else { return };
+        if is_due(&mut self.facts.lock().letter_logged) {
+            let Partition { topic, index, .. } = partition;
+            let feed = &self.config.name;
+            tracing::warn!(
+                feed,
+                topic,
+                partition = index,
+                offset = record.offset,
+                code = fault.code,
+                error = fault.message,
+                "feed has skipped a bad record"
+            );
+        }
+    }
+
+    /// Changes the status of a partition that this node reads.
+    pub(crate) fn update<T>(&self, partition: u64, change: impl FnOnce(&mut PartitionStatus) -> T) -> Option<T> {
+        self.facts.lock().partitions.get_mut(&partition).map(change)
+    }
+
+    pub(crate) fn status(&self) -> SourceStatus {
+        let facts = self.facts.lock();
+        let mut partitions: Vec<_> = facts.partitions.values().cloned().collect();
+        partitions.sort_by(|left, right| (&left.topic, left.index).cmp(&(&right.topic, right.index)));
+        let state = if !facts.is_connected {
+            SourceState::Connecting
+        } else if partitions.iter().any(|partition| partition.is_blocked) {
+            SourceState::Blocked
+        } else if facts.lacks_topic || partitions.iter().any(|partition| partition.is_failing) {
+            SourceState::Failing
+        } else if partitions.is_empty() {
+            SourceState::Standby
+        } else {
+            SourceState::Reading
+        };
+        SourceStatus {
+            name: self.config.name.clone(),
+            kind: self.config.connection.kind,
+            state,
+            reconnects: facts.reconnects,
+            last_error: facts.last_error.clone(),
+            partitions,
+        }
+    }
+}
+
+/// Whether a line may be logged now. If so, the time is stored.
+fn is_due(logged: &mut Option<Instant>) -> bool {
+    let is_due = logged.is_none_or(|logged| logged.elapsed() >= LOG_PAUSE);
+    if is_due {
+        *logged = Some(Instant::now());
+    }
+    is_due
+}

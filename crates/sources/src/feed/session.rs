@@ -1,0 +1,203 @@
+//! One connection of a feed. It finds the partitions, and starts and stops their readers as the assignment says.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use tickwire_connectors::{BrokerError, Connection, ErrorKind, Partition, Start};
+use tokio::{sync::watch, task::JoinSet};
+use tokio_util::sync::CancellationToken;
+
+use super::Feed;
+use crate::{PartitionStatus, names::PartitionKey, node::TICK, partition::PartitionReader};
+
+/// How often the broker is asked for new partitions.
+const LIST_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The same while a topic or a partition fails.
+const LIST_INTERVAL_MIN: Duration = Duration::from_secs(1);
+
+/// For each topic, the hashes of the partitions that it had when the broker first answered about it.
+pub(super) type KnownPartitions = BTreeMap<String, BTreeSet<u64>>;
+
+/// A partition that exists.
+#[derive(Debug, Clone)]
+struct Listed {
+    partition: Partition,
+    key: PartitionKey,
+    /// Where to start without a committed offset.
+    start: Start,
+}
+
+pub(super) struct Session<'a> {
+    feed: &'a Arc<Feed>,
+    connection: Arc<dyn Connection>,
+    /// The topics that this node announces.
+    topics: BTreeSet<u64>,
+    /// The tokens that stop the readers, by the hashes of their partitions.
+    reading: BTreeMap<u64, CancellationToken>,
+    readers: JoinSet<()>,
+}
+
+/// This node reads a partition until this is dropped.
+struct Claim {
+    feed: Arc<Feed>,
+    partition: u64,
+}
+
+impl<'a> Session<'a> {
+    pub(super) fn new(feed: &'a Arc<Feed>, connection: Arc<dyn Connection>) -> Self {
+        Self { feed, connection, topics: BTreeSet::new(), reading: BTreeMap::new(), readers: JoinSet::new() }
+    }
+
+    /// Reads until the feed is stopped or the connection fails. Then the readers finish, and other nodes take the partitions.
+    pub(super) async fn run(
+        mut self,
+        known: &mut KnownPartitions,
+        stop: &CancellationToken,
+    ) -> Result<(), BrokerError> {
+        let (lists, listed) = watch::channel(Vec::new());
+        let feed = self.feed;
+        let connection = Arc::clone(&self.connection);
+        let ended = tokio::select! {
+            biased;
+            () = stop.cancelled() => Ok(()),
+            error = list_repeatedly(feed, &*connection, known, &lists) => Err(error),
+            error = self.follow_assignment(listed) => Err(error),
+        };
+        self.assign(&[]);
+        while self.readers.join_next().await.is_some() {}
+        ended
+    }
+
+    /// Returns only after a reader has panicked.
+    async fn follow_assignment(&mut self, mut listed: watch::Receiver<Vec<Listed>>) -> BrokerError {
+        loop {
+            self.assign(&listed.borrow_and_update());
+            self.feed.metrics.show(&self.feed.status());
+            tokio::select! {
+                biased;
+                Some(Err(panic)) = self.readers.join_next() => {
+                    return BrokerError::new(ErrorKind::Unavailable, format!("internal error: {panic}"));
+                }
+                _ = listed.changed() => {}
+                () = tokio::time::sleep(TICK) => {}
+            }
+        }
+    }
+
+    /// Announces the topics of these partitions, and reads exactly those that belong to this node.
+    fn assign(&mut self, listed: &[Listed]) {
+        let node = &self.feed.node;
+        let view = node.peers.view();
+        let mut assignment = node.assignment.lock();
+        let version = assignment.own().version;
+        let topics: BTreeSet<_> = listed.iter().map(|listed| listed.key.topic).collect();
+        self.topics.difference(&topics).for_each(|topic| assignment.withdraw(*topic));
+        topics.iter().for_each(|topic| assignment.offer(*topic));
+        self.topics = topics;
+        let mut own = BTreeMap::new();
+        for of_topic in listed.chunk_by(|left, right| left.key.topic == right.key.topic) {
+            let readers = assignment.readers(&view, of_topic[0].key.topic);
+            let is_own = |listed: &&Listed| readers.preferred_owner(&listed.key.name) == Some(view.local());
+            own.extend(of_topic.iter().filter(is_own).map(|listed| (listed.key.hash, listed)));
+        }
+        let claimed: Vec<_> = own.values().filter(|listed| assignment.claim(&view, &listed.key)).collect();
+        if assignment.own().version != version {
+            node.announcement_changed.notify_one();
+        }
+        drop(assignment);
+        self.reading.iter().filter(|(hash, _)| !own.contains_key(*hash)).for_each(|(_, stop)| stop.cancel());
+        self.reading.retain(|_, stop| !stop.is_cancelled());
+        claimed.into_iter().for_each(|listed| self.start(listed));
+    }
+
+    fn start(&mut self, Listed { partition, key, start }: &Listed) {
+        let status = PartitionStatus { topic: partition.topic.clone(), index: partition.index, ..Default::default() };
+        self.feed.facts.lock().partitions.insert(key.hash, status);
+        let claim = Claim { feed: Arc::clone(self.feed), partition: key.hash };
+        let reader = PartitionReader {
+            feed: Arc::clone(self.feed),
+            connection: Arc::clone(&self.connection),
+            partition: partition.clone(),
+            hash: key.hash,
+            start: *start,
+            stop: CancellationToken::new(),
+        };
+        self.reading.insert(key.hash, reader.stop.clone());
+        self.readers.spawn(async move {
+            reader.run().await;
+            drop(claim);
+        });
+    }
+}
+
+impl Drop for Claim {
+    fn drop(&mut self) {
+        self.feed.facts.lock().partitions.remove(&self.partition);
+        self.feed.node.assignment.lock().release(self.partition);
+        self.feed.node.announcement_changed.notify_one();
+    }
+}
+
+/// Returns when the connection is of no use.
+async fn list_repeatedly(
+    feed: &Feed,
+    connection: &dyn Connection,
+    known: &mut KnownPartitions,
+    lists: &watch::Sender<Vec<Listed>>,
+) -> BrokerError {
+    loop {
+        let (listed, missing) = match list(feed, connection, known).await {
+            Ok(found) => found,
+            Err(error) => return error,
+        };
+        lists.send_replace(listed);
+        missing.iter().for_each(|error| feed.report(error));
+        feed.facts.lock().lacks_topic = missing.is_some();
+        if !std::mem::replace(&mut feed.facts.lock().is_connected, true) {
+            tracing::info!(feed = feed.config.name, "feed is connected to its broker");
+        }
+        tokio::time::sleep(LIST_INTERVAL_MIN).await;
+        if missing.is_none() {
+            let _ = tokio::time::timeout(LIST_INTERVAL - LIST_INTERVAL_MIN, feed.suspects_connection.notified()).await;
+        }
+    }
+}
+
+/// The partitions of all topics, and the error of a topic that cannot be read. Such a topic does not stop the others.
+async fn list(
+    feed: &Feed,
+    connection: &dyn Connection,
+    known: &mut KnownPartitions,
+) -> Result<(Vec<Listed>, Option<BrokerError>), BrokerError> {
+    let mut listed = Vec::new();
+    let mut missing = None;
+    for topic in &feed.config.topics {
+        let partitions = match connection.partitions(topic).await {
+            Ok(partitions) => partitions,
+            Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
+            Err(error) => {
+                if error.kind == ErrorKind::NotFound {
+                    known.entry(topic.clone()).or_default();
+                }
+                missing = Some(error);
+                continue;
+            }
+        };
+        let key = |partition: &Partition| PartitionKey::new(&feed.config.group, partition);
+        let first = known.entry(topic.clone()).or_insert_with(|| partitions.iter().map(|it| key(it).hash).collect());
+        for partition in partitions {
+            let key = key(&partition);
+            // All records of a partition that was created since then are new.
+            let is_new = feed.config.start == Start::Newest && !first.contains(&key.hash);
+            listed.push(Listed { partition, key, start: if is_new { Start::Oldest } else { feed.config.start } });
+        }
+    }
+    match missing {
+        Some(error) if listed.is_empty() => Err(error),
+        missing => Ok((listed, missing)),
+    }
+}

@@ -1,0 +1,162 @@
+//! Reads JSON whose fields have other names. It writes each object again with the usual names, so that the usual decoder decides about the values.
+
+use std::{borrow::Cow, collections::BTreeMap, fmt};
+
+use serde::{
+    Deserialize, Deserializer,
+    de::{MapAccess, Visitor},
+};
+use serde_json::value::RawValue;
+use tickwire_quotes::internal::quote_numbers;
+
+/// The fields of a quote or a trade. `publisher` and `pseq` come from the partition.
+const NAMES: [&str; 13] = [
+    "symbol",
+    "bid",
+    "ask",
+    "bid_size",
+    "ask_size",
+    "last",
+    "last_size",
+    "ts",
+    "id",
+    "trade",
+    "side",
+    "effect",
+    "action",
+];
+
+/// For each field, where the records have it. A field that is not listed has its own name.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Fields(BTreeMap<String, String>);
+
+/// A name that is not a field.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a field of a quote; write the field first, as in {{ bid = \"b\" }}; the fields are {names}", names = NAMES.join(", "))]
+pub struct FieldError(String);
+
+impl Fields {
+    /// Takes pairs of a field and a path. In a path, dots separate the keys of objects and the positions in arrays. An empty path ignores the field.
+    ///
+    /// # Errors
+    /// If a name is not a field.
+    pub fn new(paths: impl IntoIterator<Item = (String, String)>) -> Result<Self, FieldError> {
+        let paths: BTreeMap<_, _> = paths.into_iter().collect();
+        match paths.keys().find(|name| !NAMES.contains(&name.as_str())) {
+            Some(unknown) => Err(FieldError(unknown.clone())),
+            None => Ok(Self(paths)),
+        }
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// An object, or an array of objects, with the usual names. Objects without a symbol get `symbol`.
+    pub(crate) fn rename(&self, text: &str, symbol: Option<&str>) -> Result<String, serde_json::Error> {
+        let strictly = |text: &str| self.rename_strictly(text, symbol);
+        strictly(text).or_else(|error| quote_numbers(text).and_then(|text| strictly(&text).ok()).ok_or(error))
+    }
+
+    fn rename_strictly(&self, text: &str, symbol: Option<&str>) -> Result<String, serde_json::Error> {
+        let mut out = String::with_capacity(text.len() + 64);
+        if !text.trim_ascii_start().starts_with('[') {
+            self.write_object(&serde_json::from_str(text)?, symbol, &mut out);
+            return Ok(out);
+        }
+        out.push('[');
+        for (index, element) in serde_json::from_str::<Vec<&RawValue>>(text)?.into_iter().enumerate() {
+            out.push_str(if index == 0 { "" } else { "," });
+            match serde_json::from_str(element.get()) {
+                Ok(object) => self.write_object(&object, symbol, &mut out),
+                // The decoder rejects it, and accepts the others.
+                Err(_) => out.push_str(element.get()),
+            }
+        }
+        out.push(']');
+        Ok(out)
+    }
+
+    fn write_object<'a>(&'a self, object: &Object<'a>, symbol: Option<&str>, out: &mut String) {
+        let mut nested = Nested::default();
+        let mut separator = "";
+        out.push('{');
+        for name in NAMES {
+            let path = self.0.get(name).map_or(name, String::as_str);
+            let value = match nested.find(object, path).filter(|_| !path.is_empty()) {
+                None | Some("null") if name == "symbol" => {
+                    symbol.map(|it| serde_json::Value::from(it).to_string().into())
+                }
+                value => value.map(Cow::Borrowed),
+            };
+            if let Some(value) = value {
+                out.extend([separator, "\"", name, "\":", &value]);
+                separator = ",";
+            }
+        }
+        out.push('}');
+    }
+}
+
+/// The members of an object with their original texts, so that no number becomes a float.
+#[derive(Debug)]
+struct Object<'a>(Vec<(Key<'a>, &'a RawValue)>);
+
+#[derive(Debug, Deserialize)]
+struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+
+impl<'a> Object<'a> {
+    fn get(&self, key: &str) -> Option<&'a str> {
+        self.0.iter().find(|(Key(known), _)| known == key).map(|(_, value)| value.get())
+    }
+}
+
+/// The inner objects of a record that were parsed so far, by their paths. Most paths of a record begin in the same way.
+#[derive(Debug, Default)]
+struct Nested<'a>(Vec<(&'a str, Object<'a>)>);
+
+impl<'a> Nested<'a> {
+    fn find(&mut self, root: &Object<'a>, path: &'a str) -> Option<&'a str> {
+        // A key can contain dots.
+        if let Some(value) = root.get(path) {
+            return Some(value);
+        }
+        let (parent, key) = path.rsplit_once('.')?;
+        if let Some((_, object)) = self.0.iter().find(|(known, _)| *known == parent) {
+            return object.get(key);
+        }
+        let text = self.find(root, parent)?;
+        if text.starts_with('[') {
+            let elements: Vec<&RawValue> = serde_json::from_str(text).ok()?;
+            return elements.get(key.parse::<usize>().ok()?).map(|value| value.get());
+        }
+        let object: Object<'a> = serde_json::from_str(text).ok()?;
+        let value = object.get(key);
+        self.0.push((parent, object));
+        value
+    }
+}
+
+impl<'de> Deserialize<'de> for Object<'de> {
+    fn deserialize<D: Deserializer<'de>>(reader: D) -> Result<Self, D::Error> {
+        reader.deserialize_map(ObjectVisitor)
+    }
+}
+
+struct ObjectVisitor;
+
+impl<'de> Visitor<'de> for ObjectVisitor {
+    type Value = Object<'de>;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Object<'de>, A::Error> {
+        let mut object = Vec::with_capacity(NAMES.len());
+        while let Some(member) = members.next_entry()? {
+            object.push(member);
+        }
+        Ok(Object(object))
+    }
+}

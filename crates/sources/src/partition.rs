@@ -1,0 +1,258 @@
+//! Reads one partition. Records are offered to the market one batch at a time. Beside that, and without holding it up, offsets are committed.
+
+mod confirm;
+mod offer;
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use tickwire_connectors::{BrokerError, Connection, OpenPartition, Partition, Progress, Reader, Start};
+use tickwire_faults::mutated;
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::{PartitionStatus, SourceMutation, decode::Decoder, feed::Feed, names, unacknowledged::Unacknowledged};
+
+/// The most records of one batch.
+const RECORDS_MAX: usize = 1_000;
+
+/// After a crash, the records of this time are read again.
+const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Kafka removes the offsets of a group without members some days after their last commit.
+const COMMIT_REFRESH: Duration = Duration::from_secs(3_600);
+
+const LAG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long a reader that must stop may take for its last batch, and then for its last commit. The next reader waits in this time.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The reader of a partition that this node has claimed.
+pub(crate) struct PartitionReader {
+    pub(crate) feed: Arc<Feed>,
+    pub(crate) connection: Arc<dyn Connection>,
+    pub(crate) partition: Partition,
+    /// Identifies it in the status of the feed.
+    pub(crate) hash: u64,
+    /// Where to start without a committed offset.
+    pub(crate) start: Start,
+    pub(crate) stop: CancellationToken,
+}
+
+/// The partition while it is open. Its parts run in one task.
+struct Reading<'a> {
+    reader: &'a PartitionReader,
+    progress: Arc<dyn Progress>,
+    decoder: Decoder,
+    unacknowledged: Mutex<Unacknowledged>,
+    /// The offset that may be committed.
+    done: watch::Sender<Option<u64>>,
+    /// A span was added.
+    pushed: Notify,
+    /// A round of confirmations has ended.
+    confirmed: Notify,
+    head: Mutex<Head>,
+}
+
+/// How far the reader is in time.
+#[derive(Debug, Clone, Copy)]
+struct Head {
+    /// The time of the newest record that was read, or the last time at which no record waited, in microseconds since the Unix epoch.
+    unix_us: Option<i64>,
+    /// Whether the reader waits for records.
+    is_idle: bool,
+}
+
+impl PartitionReader {
+    /// Reads until it is stopped. After an error it starts again from the committed offset.
+    pub(crate) async fn run(self) {
+        let mut failures = 0;
+        while let Some(opened) = self.stop.run_until_cancelled(self.open()).await {
+            let ended = match opened {
+                Ok(open) => self.read(open).await,
+                Err(error) => Err(error),
+            };
+            let Err(error) = ended else { return };
+            if !self.fail(&error) {
+                failures = 0;
+            }
+            self.feed.suspects_connection.notify_one();
+            self.stop.run_until_cancelled(self.feed.pause(&mut failures)).await;
+        }
+    }
+
+    async fn open(&self) -> Result<OpenPartition, BrokerError> {
+        let group = &self.feed.config.group;
+        let committed = self.connection.committed(&self.partition, group).await?;
+        let open = self.connection.open(&self.partition, group, committed.map_or(self.start, Start::Offset)).await?;
+        let Partition { topic, index, .. } = &self.partition;
+        let feed = &self.feed.config.name;
+        tracing::info!(feed, topic, partition = index, offset = open.first, "feed reads a partition");
+        if let Some((committed, first)) = committed.zip(open.first).filter(|(committed, first)| first > committed) {
+            self.feed.metrics.expired.increment(first - committed);
+            tracing::error!(
+                feed,
+                topic,
+                partition = index,
+                committed,
+                first,
+                "the broker has removed records before they were read"
+            );
+        }
+        self.update(|status| (status.position, status.committed) = (open.first, committed));
+        Ok(open)
+    }
+
+    async fn read(&self, OpenPartition { first, reader, progress }: OpenPartition) -> Result<(), BrokerError> {
+        let reading = Reading::new(self, progress);
+        if let Some(first) = first {
+            reading.commit_start(first).await?;
+        }
+        let give_up = async {
+            self.stop.cancelled().await;
+            tokio::time::sleep(FINISH_TIMEOUT).await;
+        };
+        // The reader lives until the last commit, because a queue takes its records back when it ends.
+        let mut reader = reader;
+        let ended = tokio::select! {
+            biased;
+            () = give_up => Ok(()),
+            never = reading.confirm_repeatedly() => match never {},
+            error = reading.commit_repeatedly() => Err(error),
+            error = reading.measure_lag() => Err(error),
+            ended = reading.read_all(&mut *reader) => ended,
+        };
+        let done = *reading.done.borrow();
+        if let Some(done) = done.filter(|_| done != self.committed()) {
+            // If this fails, the next reader repeats some records.
+            let _ = tokio::time::timeout(FINISH_TIMEOUT, reading.commit(done)).await;
+        }
+        ended
+    }
+
+    fn committed(&self) -> Option<u64> {
+        self.feed.update(self.hash, |status| status.committed).flatten()
+    }
+
+    fn update(&self, change: impl FnOnce(&mut PartitionStatus)) {
+        self.feed.update(self.hash, change);
+    }
+
+    /// Reports an error. Returns whether the partition has been failing before.
+    fn fail(&self, error: &BrokerError) -> bool {
+        self.feed.report(&format_args!("{}, partition {}: {error}", self.partition.topic, self.partition.index));
+        self.feed.update(self.hash, |status| std::mem::replace(&mut status.is_failing, true)) == Some(true)
+    }
+}
+
+impl<'a> Reading<'a> {
+    fn new(reader: &'a PartitionReader, progress: Arc<dyn Progress>) -> Self {
+        let node = &reader.feed.node;
+        let this_reading = format!("{} {}", node.peers.local(), node.clock.now().unix_us);
+        let decoder = Decoder {
+            format: reader.feed.config.format.clone(),
+            publisher: names::publisher(&reader.partition, &this_reading),
+            uses_message_ids: !reader.partition.has_offsets,
+            quotes_max: node.market.config().batch_max,
+        };
+        reader.update(|status| (status.is_blocked, status.unacknowledged_bytes) = (false, 0));
+        Self {
+            reader,
+            progress,
+            decoder,
+            unacknowledged: Mutex::default(),
+            done: watch::Sender::new(None),
+            pushed: Notify::new(),
+            confirmed: Notify::new(),
+            head: Mutex::new(Head { unix_us: None, is_idle: true }),
+        }
+    }
+
+    /// Returns after a stop, when all records that were read are done.
+    async fn read_all(&self, reader: &mut dyn Reader) -> Result<(), BrokerError> {
+        let stop = &self.reader.stop;
+        loop {
+            let is_stopping = stop.is_cancelled();
+            if is_stopping && self.unacknowledged.lock().is_empty() {
+                return Ok(());
+            }
+            let may_read = !is_stopping && self.unacknowledged.lock().has_room();
+            self.head.lock().is_idle = may_read;
+            let batch = tokio::select! {
+                biased;
+                () = stop.cancelled(), if !is_stopping => None,
+                () = self.confirmed.notified() => None,
+                batch = reader.read(RECORDS_MAX), if may_read => Some(batch?),
+            };
+            if let Some(first) = batch.as_ref().and_then(|batch| batch.records.first()) {
+                let unix_us = first.timestamp_us.unwrap_or_else(|| self.reader.feed.node.clock.now().unix_us);
+                self.advance_head(unix_us, false);
+                self.commit_start(first.offset).await?;
+            }
+            self.offer(batch).await;
+        }
+    }
+
+    fn advance_head(&self, unix_us: i64, is_idle: bool) {
+        let mut head = self.head.lock();
+        *head = Head { unix_us: head.unix_us.max(Some(unix_us)), is_idle };
+    }
+
+    /// Without a first commit, the next reader would start at the newest record again, and skip the records in between.
+    async fn commit_start(&self, first: u64) -> Result<(), BrokerError> {
+        let is_needed = self.reader.partition.has_offsets && self.reader.committed().is_none();
+        if is_needed && !mutated(SourceMutation::StartNotCommitted) { self.commit(first).await } else { Ok(()) }
+    }
+
+    async fn commit(&self, next: u64) -> Result<(), BrokerError> {
+        self.progress.commit(next).await?;
+        self.reader.update(|status| (status.committed, status.is_failing) = (Some(next), false));
+        Ok(())
+    }
+
+    /// Returns only if a queue refuses an acknowledgement. Offsets are committed again later, and quotes flow in the meantime.
+    async fn commit_repeatedly(&self) -> BrokerError {
+        let has_offsets = self.reader.partition.has_offsets;
+        let mut done = self.done.subscribe();
+        loop {
+            let is_new = |done: &Option<u64>| done.is_some() && *done != self.reader.committed();
+            let next =
+                tokio::time::timeout(COMMIT_REFRESH, done.wait_for(is_new)).await.ok().and_then(|done| *done.ok()?);
+            let Some(next) = next.or_else(|| self.reader.committed().filter(|_| has_offsets)) else { continue };
+            match self.commit(next).await {
+                Err(error) if !has_offsets => return error,
+                Err(error) => drop(self.reader.fail(&error)),
+                Ok(()) => {}
+            }
+            // A queue sends no more records until earlier ones are acknowledged.
+            if has_offsets {
+                tokio::time::sleep(COMMIT_INTERVAL).await;
+            }
+        }
+    }
+
+    /// Returns when the broker does not answer. Reading alone does not show this.
+    async fn measure_lag(&self) -> BrokerError {
+        let PartitionReader { feed, hash, .. } = self.reader;
+        let mut is_first = true;
+        loop {
+            tokio::time::sleep(LAG_INTERVAL).await;
+            let position = feed.update(*hash, |status| status.position).flatten();
+            let lag_records = match self.progress.lag(position.unwrap_or_default()).await {
+                Ok(records) => records,
+                Err(error) => return error,
+            };
+            let now_us = feed.node.clock.now().unix_us;
+            if self.head.lock().is_idle && lag_records.is_none_or(|records| records == 0) {
+                self.advance_head(now_us, true);
+            }
+            let behind_us = self.head.lock().unix_us.map_or(0, |head| now_us.saturating_sub(head));
+            let has_recovered = std::mem::take(&mut is_first);
+            self.reader.update(|status| {
+                status.lag_records = lag_records;
+                status.lag = Duration::from_micros(behind_us.try_into().unwrap_or_default());
+                status.is_failing &= !has_recovered;
+            });
+        }
+    }
+}

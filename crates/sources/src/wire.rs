@@ -1,0 +1,96 @@
+//! The requests between the feeds of two nodes, in protobuf.
+
+use bytes::{Bytes, BytesMut};
+use prost::Message as _;
+use tickwire_proto::mesh::v1 as pb;
+use tickwire_pubsub::{
+    Lane,
+    requests::{Request, write_message},
+};
+
+use crate::assignment::Announcement;
+
+impl Request for Announcement {
+    type Answer = Self;
+    const NUMBER: u32 = 20;
+    const ANSWER_NUMBER: u32 = 19;
+
+    fn lane(&self) -> Lane {
+        Lane::Control
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        let topics = self.topics.iter().copied().collect();
+        let partitions = self.partitions.iter().copied().collect();
+        write_message(&pb::ServerFeeds { version: self.version, topics, partitions }, body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        let pb::ServerFeeds { version, topics, partitions } = pb::ServerFeeds::decode(body).ok()?;
+        Some(Self { version, topics: topics.into_iter().collect(), partitions: partitions.into_iter().collect() })
+    }
+
+    fn encode_answer(answer: &Self, body: &mut BytesMut) {
+        answer.encode(body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<Self> {
+        Self::decode(body)
+    }
+}
+
+/// Asks whether all ticks that a node has had so far are on its disk.
+#[derive(Debug)]
+pub(crate) struct SyncLog;
+
+impl Request for SyncLog {
+    type Answer = bool;
+    const NUMBER: u32 = 21;
+    const ANSWER_NUMBER: u32 = 20;
+
+    /// It is sent after the answers to the quotes, so it needs no order. Claims and joins must not wait for it.
+    fn lane(&self) -> Lane {
+        Lane::Bulk
+    }
+
+    fn encode(&self, body: &mut BytesMut) {
+        write_message(&pb::ServerLogSyncRequest {}, body);
+    }
+
+    fn decode(body: Bytes) -> Option<Self> {
+        pb::ServerLogSyncRequest::decode(body).ok().map(|_| Self)
+    }
+
+    fn encode_answer(is_logged: &bool, body: &mut BytesMut) {
+        write_message(&pb::ServerLogSynced { is_logged: *is_logged }, body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<bool> {
+        Some(pb::ServerLogSynced::decode(body).ok()?.is_logged)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tickwire_pubsub::requests::{decode_answer, encode_answer, encode_request};
+
+    use self::pb::{server_request::Body as Asked, server_response::Body as Answered};
+    use super::*;
+
+    fn check<R: Request<Answer: PartialEq + std::fmt::Debug>>(own: (R, R::Answer), asked: Asked, answered: Answered) {
+        assert_eq!(encode_request(&own.0), pb::ServerRequest { body: Some(asked) }.encode_to_vec());
+        assert_eq!(encode_answer::<R>(&own.1), pb::ServerResponse { body: Some(answered) }.encode_to_vec());
+        assert_eq!(decode_answer::<R>(encode_answer::<R>(&own.1)), Some(own.1));
+    }
+
+    #[test]
+    fn messages_have_the_bytes_of_the_generated_types() {
+        let own = Announcement { version: 3, topics: [1, 2].into(), partitions: [u64::MAX].into() };
+        let feeds = pb::ServerFeeds { version: 3, topics: vec![1, 2], partitions: vec![u64::MAX] };
+        check((own.clone(), own), Asked::Feeds(feeds.clone()), Answered::Feeds(feeds));
+        for is_logged in [false, true] {
+            let answered = Answered::LogSynced(pb::ServerLogSynced { is_logged });
+            check((SyncLog, is_logged), Asked::LogSync(pb::ServerLogSyncRequest {}), answered);
+        }
+    }
+}
