@@ -1,5 +1,6 @@
 //! `tickwire check`
 
+mod feeds;
 mod sinks;
 
 use std::time::{Duration, Instant, SystemTime};
@@ -110,6 +111,9 @@ pub async fn run(args: Args) -> Outcome {
     if args.expect.is_some() || !is_default(&args.admin, DEFAULT_ADMIN) || is_default(&args.url, remote::DEFAULT_URL) {
         let seen = crate::store::probe(&args.admin, &args.ca, deadline).await?;
         seen.map_or(Ok(()), |seen| args.print_step("store", &seen))?;
+        for seen in feeds::probe(&args.admin, &args.ca, deadline).await? {
+            args.print_step("feed", &seen)?;
+        }
         for seen in sinks::probe(&args.admin, &args.ca, deadline).await? {
             args.print_step("sink", &seen)?;
         }

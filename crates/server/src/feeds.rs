@@ -8,9 +8,11 @@ use tickwire_market::{
     Decimal, Quote, Symbol,
     feed::{FeedConfig, FeedStatus, Feeds, Offered, QuoteSink, SinkError, simulated::SimulatedPast},
 };
+use tickwire_sources::Sources;
 
 pub(crate) use self::past::SavedMarket;
 use crate::{
+    config::Config,
     lifecycle::Tasks,
     part_settings::{FeedSink, MarketSink},
 };
@@ -18,6 +20,8 @@ use crate::{
 /// The feeds of a node.
 #[derive(Debug)]
 pub(crate) struct RunningFeeds {
+    /// The feeds from message brokers.
+    pub(crate) sources: Arc<Sources>,
     sink: MarketSink,
     saved: Arc<SavedMarket>,
     root: Tasks,
@@ -33,12 +37,18 @@ struct Running {
 
 impl RunningFeeds {
     /// No feeds yet. All later ones end with `root`.
-    pub(crate) fn new(sink: MarketSink, saved: SavedMarket, root: Tasks) -> Self {
-        Self { sink, saved: Arc::new(saved), root, running: parking_lot::Mutex::default() }
+    pub(crate) fn new(sink: MarketSink, saved: SavedMarket, sources: Sources, root: Tasks) -> Self {
+        Self { sources: Arc::new(sources), sink, saved: Arc::new(saved), root, running: parking_lot::Mutex::default() }
     }
 
-    /// Runs exactly these feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
-    pub(crate) async fn replace(&self, configs: &[FeedConfig]) {
+    /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
+    pub(crate) async fn replace(&self, config: &Config) {
+        self.replace_local(&config.feeds).await;
+        self.sources.replace(&config.sources(), tickwire_connectors::connector).await;
+    }
+
+    /// The feeds that each node runs for itself.
+    async fn replace_local(&self, configs: &[FeedConfig]) {
         /// A feed stops between two quotes. A feed that hangs for longer is abandoned.
         const STOP_TIMEOUT: Duration = Duration::from_secs(5);
         let ending: Vec<_> = {
@@ -64,13 +74,14 @@ impl RunningFeeds {
         Running { config: config.clone(), feed, tasks }
     }
 
-    /// The status of all feeds, in the order of the configuration.
+    /// The status of all feeds but the [`sources`](Self::sources), in the order of the configuration.
     pub(crate) fn status(&self) -> Vec<FeedStatus> {
         self.running.lock().iter().flat_map(|feed| feed.feed.status()).collect()
     }
 
     /// Stops all feeds and waits for them.
     pub(crate) async fn end(&self) {
+        self.sources.stop().await;
         let ending: Vec<_> = self.running.lock().iter().map(|feed| feed.tasks.clone()).collect();
         futures_util::future::join_all(ending.iter().map(Tasks::end)).await;
     }

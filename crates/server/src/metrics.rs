@@ -170,6 +170,7 @@ pub(crate) fn describe() {
     tickwire_market::metrics::describe();
     tickwire_market::bars::metrics::describe();
     tickwire_market::feed::metrics::describe();
+    tickwire_sources::metrics::describe();
     tickwire_channels::metrics::describe();
     tickwire_cluster::metrics::describe();
     tickwire_presence::metrics::describe();

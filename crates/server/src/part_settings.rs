@@ -6,7 +6,7 @@ use rustix::process::{Resource, Rlimit};
 use tickwire_broker::rooms::RoomBounds;
 use tickwire_channels::{MountLimits, Pattern, WorkersConfig, websocket};
 use tickwire_market::{
-    AttractionConfig, Batch, Market, Quote, Rejection, TRADES_PREFIX,
+    AttractionConfig, Batch, Market, Quote, TRADES_PREFIX,
     bars::BarsConfig,
     feed::{Offered, QuoteSink, SinkError},
 };
@@ -150,10 +150,8 @@ impl QuoteSink for FeedSink {
         let mut offered = Offered { accepted: report.accepted, ..Offered::default() };
         let mut quotes: Vec<_> = quotes.into_iter().map(Some).collect();
         for rejected in report.rejected {
-            let is_retryable =
-                matches!(rejected.rejection, Rejection::Busy | Rejection::OwnerUnreachable | Rejection::NotOwner);
             match quotes.get_mut(rejected.index as usize).and_then(Option::take) {
-                Some(quote) if is_retryable => offered.rest.push(quote),
+                Some(quote) if rejected.rejection.retryable() => offered.rest.push(quote),
                 _ => offered.rejected += 1,
             }
         }

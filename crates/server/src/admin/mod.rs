@@ -244,7 +244,8 @@ async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
             "error": discovery.error,
         })
     });
-    let feeds: Vec<_> = state.feeds.status().iter().map(feed_json).collect();
+    let mut feeds: Vec<_> = state.feeds.status().iter().map(feed_json).collect();
+    feeds.extend(state.feeds.sources.status().iter().map(source_json));
     no_store(json!({
         "cluster": state.live.load().config.cluster.name,
         "node": &*state.observer.peers.local().name,
@@ -258,6 +259,28 @@ async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
         "feeds": feeds,
         "sinks": state.sinks.status(),
     }))
+}
+
+fn source_json(feed: &tickwire_sources::SourceStatus) -> serde_json::Value {
+    let partitions = feed.partitions.iter().map(|partition| {
+        json!({
+            "topic": partition.topic,
+            "partition": partition.index,
+            "position": partition.position,
+            "committed": partition.committed,
+            "lag_records": partition.lag_records,
+        })
+    });
+    json!({
+        "name": feed.name,
+        "kind": feed.kind.name(),
+        "state": feed.state.name(),
+        "restarts": 0,
+        "reconnects": feed.reconnects,
+        "last_error": feed.last_error,
+        "lag_seconds": feed.lag().as_secs_f64(),
+        "partitions": partitions.collect::<Vec<_>>(),
+    })
 }
 
 fn feed_json(feed: &FeedStatus) -> serde_json::Value {

@@ -16,6 +16,7 @@ use tickwire_sinks::{
     log::TickLog,
     sink::{Connect, NodeValues, SinkParts, Sinks},
 };
+use tickwire_sources::{SourceSeams, Sources};
 use tickwire_store::StoreConfig;
 use tickwire_workers::{Protocol, WorkerHandle};
 use tokio::runtime::Handle;
@@ -312,6 +313,7 @@ impl Node {
         let feeds = RunningFeeds::new(
             part_settings::MarketSink { market: market.clone(), traces: traces.clone() },
             SavedMarket { live: live.clone(), quotes: Arc::clone(&quotes), bars: Arc::clone(&bar_reader) },
+            sources(&market, &peers, &lifecycle.backend),
             lifecycle.backend.branch(),
         );
         let feeds = Arc::new(feeds);
@@ -440,6 +442,16 @@ fn market(
     market.attract_symbols(part_settings::attraction(config));
     part_settings::apply_trades(config, &market);
     market
+}
+
+fn sources(market: &Market, peers: &PeerClient, tasks: &Tasks) -> Sources {
+    Sources::new(SourceSeams {
+        market: market.clone(),
+        peers: peers.clone(),
+        clock: Clock::system(),
+        tasks: tasks.tracker().clone(),
+        cancel: tasks.cancelled().clone(),
+    })
 }
 
 fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config) -> Arc<Rooms> {

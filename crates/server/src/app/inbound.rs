@@ -40,6 +40,7 @@ impl PeerMessageHandler {
         node.disconnects.register(&mut handlers);
         node.remote_polls.register(&node.workers, &mut handlers);
         node.observer.register(&mut handlers);
+        node.feeds.sources.register(&mut handlers);
         own::register(node.own.as_ref(), &mut handlers);
         Self { pubsub: node.pubsub.clone(), market: node.market.clone(), presence: node.presence.clone(), handlers }
     }

@@ -137,8 +137,9 @@ impl App {
         };
         // Also before a drain: connecting devices wait for it, and it takes at most one round of answers.
         node.mqtt.hub.broker.join().await;
-        let feeds = node.live.load().config.feeds.clone();
-        node.feeds.replace(&feeds).await;
+        let broker_feeds = Arc::clone(&node.feeds.sources);
+        node.supervise("feeds from brokers", move |_| Arc::clone(&broker_feeds).run());
+        node.feeds.replace(&node.live.load().config).await;
         // A node that has not met the others would take the singletons.
         if let Some(own) = node.own.as_ref().filter(|_| has_joined) {
             own.start();

@@ -150,14 +150,13 @@ impl Reloader {
             telemetry::set_level(&snapshot.config.log.level);
         }
         self.workers.route(router);
-        let feeds = snapshot.config.feeds.clone();
         let sinks = snapshot.config.sinks();
         let limits = &snapshot.config.limits;
         self.limiter.set(limits.connections_for(part_settings::open_files()), limits);
         self.live.replace(snapshot);
         apply_own();
         self.sinks.replace(&sinks).await;
-        self.feeds.replace(&feeds).await;
+        self.feeds.replace(&self.live.load().config).await;
         report(&applied, &waiting);
         Ok(())
     }

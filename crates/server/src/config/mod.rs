@@ -24,6 +24,7 @@ mod render;
 mod restart;
 mod settings;
 mod sinks;
+mod sources;
 mod units;
 mod values;
 

@@ -13,6 +13,7 @@ mod mqtt;
 mod own_ports;
 mod sink;
 mod socket;
+mod source;
 mod store;
 mod tick_log;
 
@@ -71,7 +72,6 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     let channels = channel::channels(root, auth.anonymous, channel::Gateways { has_mqtt, has_own_ports });
     let channels = example_channels.into_iter().chain(channels).collect();
     let presence = root.until_restart(|root| root.section("presence", presence));
-    let feeds = feed::feeds(root);
     let (market, delivery) =
         root.until_restart(|root| root.section("market", |s| (market::market(s), market::delivery(s))));
     root.until_restart(|root| root.section("trades", market::trades));
@@ -85,6 +85,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     sink::sinks(root, has_tick_log);
     let bars = root.until_restart(|root| root.section("bars", bars::bars));
     let runtime = root.until_restart(|root| root.section("runtime", runtime));
+    let feeds = feed::feeds(root);
     let log = root.section("log", log);
     let otel = root.until_restart(|root| root.section("otel", otel));
     warnings.extend(security_warnings(&auth, &listen));

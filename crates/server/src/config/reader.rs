@@ -218,6 +218,11 @@ impl<'r> Section<'r> {
         self.nodes.iter().any(|(name, node)| name == key && matches!(node.as_structure().item, Item::Table(_)))
     }
 
+    /// The value of a setting that was read before, as TOML. `key` is its whole path.
+    pub(super) fn recorded(&self, key: &str) -> Option<String> {
+        self.reader.entries.borrow().iter().rfind(|entry| entry.key == key)?.value.clone()
+    }
+
     /// Whether any source sets the key.
     pub(super) fn has(&self, key: &str) -> bool {
         self.nodes.iter().any(|(name, _)| name == key)

@@ -1,6 +1,7 @@
 //! The checks of `/readyz`.
 
 use tickwire_market::feed::{FeedState, FeedStatus};
+use tickwire_sources::{SourceState, SourceStatus};
 
 use super::Observer;
 use crate::{
@@ -29,6 +30,7 @@ impl Observer {
         checks.extend(recorder_problem().map(|problem| Check::optional("metrics", Some(problem.to_owned()))));
         checks.extend(self.persistence.check());
         checks.extend(self.feeds.status().iter().map(feed_check));
+        checks.extend(self.feeds.sources.status().iter().map(source_check));
         // `/readyz` has a line for each check, and errors can quote other servers.
         for text in
             checks.iter_mut().flat_map(|check| [&mut check.problem, &mut check.note, &mut check.finding]).flatten()
@@ -45,6 +47,13 @@ impl Observer {
 
 fn check(name: &str, is_healthy: bool, problem: &str) -> Check {
     Check::new(name, (!is_healthy).then(|| problem.to_owned()))
+}
+
+/// A feed from a broker never gives up, so it never makes the node unready.
+fn source_check(feed: &SourceStatus) -> Check {
+    let works = matches!(feed.state, SourceState::Reading | SourceState::Standby);
+    let cause = feed.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+    Check::new(format!("feed {}", feed.name), None).with_note((!works).then(|| format!("{}{cause}", feed.state.name())))
 }
 
 /// A feed that reconnects does not make the node unready: its source may return at any moment, and is down for the other nodes too.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tickwire_connectors::BrokerKind;
 use tickwire_market::Symbol;
 use tickwire_market::feed::binance::BinanceConfig;
 use tickwire_market::feed::replay::{ReplayConfig, SymbolMap};
@@ -11,29 +12,37 @@ use tickwire_market::feed::simulated::SimulatedConfig;
 use tickwire_market::feed::{FeedConfig, FeedKind, RestartPolicy, Speed};
 use tickwire_market::table::{Columns, TableError};
 
+use super::source::{ReadTopics, source};
 use super::{HOUR, secs};
 use crate::config::layers::{Item, TreeNode};
 use crate::config::reader::Section;
 use crate::config::values::Setting;
 
+const KINDS: &str = "\"replay\", \"binance\", \"simulated\", \"kafka\", \"nats\", \"rabbitmq\"";
+
+/// Returns all feeds but those from message brokers, which are only recorded.
 pub(super) fn feeds(root: &Section<'_>) -> Vec<FeedConfig> {
     let mut names = HashSet::new();
+    let mut topics = ReadTopics::new();
     let entries = root.sections("feed", |s| {
-        let feed = feed(s)?;
-        if !names.insert(feed.name.clone()) {
-            s.problem(
-                "name",
-                format!("{} is also the name of an earlier [[feed]]; set a unique name", feed.name.to_toml()),
-            );
+        let kind = s.kind();
+        let name = s.value("name", kind.clone().unwrap_or_default());
+        let feed = match kind.as_deref().and_then(BrokerKind::named) {
+            Some(broker) => {
+                source(s, broker, &mut topics);
+                None
+            }
+            None => Some(feed(s, kind, name.clone())?),
+        };
+        if !names.insert(name.clone()) {
+            s.problem("name", format!("{} is also the name of an earlier [[feed]]; set a unique name", name.to_toml()));
         }
-        Some(feed)
+        feed
     });
     entries.unwrap_or_default().into_iter().flatten().collect()
 }
 
-fn feed(s: &Section<'_>) -> Option<FeedConfig> {
-    let kind = s.kind();
-    let name = s.value("name", kind.clone().unwrap_or_default());
+fn feed(s: &Section<'_>, kind: Option<String>, name: String) -> Option<FeedConfig> {
     let kind = match kind.as_deref() {
         Some("replay") => FeedKind::Replay(replay(s)?),
         Some("binance") => FeedKind::Binance(binance(s)),
@@ -43,12 +52,12 @@ fn feed(s: &Section<'_>) -> Option<FeedConfig> {
             count: s.between("count", SimulatedConfig::default().count, 1, 100_000),
         }),
         Some(other) => {
-            s.problem("kind", format!("{other:?} is not one of \"replay\", \"binance\", \"simulated\""));
+            s.problem("kind", format!("{other:?} is not one of {KINDS}"));
             return s.without_kind();
         }
         None => {
             if !s.has("kind") {
-                s.problem("kind", "is missing; set it to \"replay\", \"binance\" or \"simulated\"");
+                s.problem("kind", format!("is missing; set it to one of {KINDS}"));
             }
             return s.without_kind();
         }

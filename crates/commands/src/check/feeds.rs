@@ -1,0 +1,43 @@
+//! The step of `tickwire check` that asks a node whether its feeds reach their message brokers.
+
+use std::time::Instant;
+
+use reqwest::Method;
+use serde_json::Value;
+
+use super::RETRY_PAUSE;
+use crate::{
+    failure::Failure,
+    remote::{self, CaArg, Url},
+};
+
+/// Returns a line for each feed from a broker. There are none if the admin port does not answer, which the step of the store has reported.
+pub(super) async fn probe(admin: &Url, ca: &CaArg, deadline: Instant) -> Result<Vec<String>, Failure> {
+    let mut feeds = Vec::new();
+    loop {
+        let request = remote::request_json(Method::GET, admin, "/cluster", None, ca);
+        let Ok(Ok(node)) = tokio::time::timeout_at(deadline.into(), request).await else { break };
+        feeds = node["feeds"].as_array().cloned().unwrap_or_default();
+        feeds.retain(|feed| feed["partitions"].is_array());
+        if feeds.iter().all(works) {
+            break;
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+    feeds.iter().map(describe).collect()
+}
+
+fn works(feed: &Value) -> bool {
+    matches!(feed["state"].as_str(), Some("reading" | "standby"))
+}
+
+fn describe(feed: &Value) -> Result<String, Failure> {
+    let [name, kind, state] = ["name", "kind", "state"].map(|key| feed[key].as_str().unwrap_or_default());
+    if !works(feed) {
+        let error = feed["last_error"].as_str().unwrap_or("the broker has not answered yet");
+        return Err(Failure::failed(format!("the feed {name} does not work ({state}): {error}")));
+    }
+    let lag = feed["lag_seconds"].as_f64().unwrap_or_default();
+    let partitions = feed["partitions"].as_array().map_or(0, Vec::len);
+    Ok(format!("{name} reaches its broker ({kind}); this node reads {partitions} of the partitions, {lag:.1} s behind"))
+}
