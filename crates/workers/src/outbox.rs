@@ -42,6 +42,10 @@ const BEFORE_REPLY_MAX: usize = 1_024;
 /// A snapshot searches a queue of at most this length for the messages that it replaces. When a node fails, thousands of snapshots arrive at once.
 const SEARCHED_ENTRIES_MAX: usize = 4_096;
 
+/// The most bytes that an update counts if it [merges](Broadcast::merges) changes. All sockets share its frame, and a blocked one keeps a single
+/// update of each join. So a few busy topics with large messages must not make it a slow consumer.
+const CHANGES_BYTES_MAX: usize = 512;
+
 /// Entries can also be inserted at the front, which decreases the number.
 const FRONT_NUMBER_START: u64 = 1 << 62;
 
@@ -342,7 +346,7 @@ impl Outbox {
     }
 
     fn queue_latest(&mut self, slot: u32, role: Role, message: &Arc<Broadcast>, number: u64) {
-        let Some(len) = self.encoding.frame(message).map(Bytes::len) else { return };
+        let Some(len) = counted_len(message, self.encoding) else { return };
         let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
         let entry = Entry::Latest { message: Arc::clone(message), slot, number };
         if role == Role::Snapshot {
@@ -456,10 +460,17 @@ impl Entry {
     fn len(&self, encoding: &Encoding) -> usize {
         match self {
             Self::Frame(frame) | Self::Control(frame) | Self::Lossless(frame) | Self::Remainder(frame) => frame.len(),
-            Self::Latest { message, .. } => encoding.frame(message).map_or(0, Bytes::len),
+            Self::Latest { message, .. } => counted_len(message, encoding).unwrap_or(0),
             Self::Removed => 0,
         }
     }
+}
+
+/// The length with which a message that may be conflated counts. `None` if it has no frame.
+#[inline]
+fn counted_len(message: &Broadcast, encoding: &Encoding) -> Option<usize> {
+    let len = encoding.frame(message)?.len();
+    Some(if len > CHANGES_BYTES_MAX && message.merges.is_some() { CHANGES_BYTES_MAX } else { len })
 }
 
 /// The index of an entry in the queue. Joins forget the numbers of entries that have left the queue.

@@ -153,6 +153,25 @@ impl Fixture {
 }
 
 #[test]
+fn large_changes_of_many_topics_leave_a_blocked_socket_a_small_backlog() {
+    let mut fixture = Fixture::new(None);
+    fixture.block();
+    let payload = Payload::Json(format!("\"{}\"", "x".repeat(60_000)).into());
+    for slot in 1..=20 {
+        let mut track = Track::default();
+        fixture.outbox.open_join(slot, OriginId(1));
+        fixture.outbox.start_join(slot, track.join(Some(stamp(1, 0))), None, None, fixture.now);
+        for stamp in [stamp(1, 1), stamp(1, 2)] {
+            let topic = Topic::new("a").unwrap();
+            let message = Broadcast::latest(topic, "trades".into(), payload.clone(), Role::Update, stamp, fixture.now);
+            let message = Arc::new(message.merged_by(Arc::new(Changes)));
+            fixture.outbox.offer(slot, &message, track.receive(stamp).unwrap(), fixture.now, fixture.now);
+        }
+    }
+    assert_eq!(fixture.outbox.backlog_bytes(), 20 * CHANGES_BYTES_MAX);
+}
+
+#[test]
 fn updates_are_not_merged_while_the_socket_accepts_data() {
     let mut fixture = Fixture::new(None);
     for seq in 1..=3 {
