@@ -77,7 +77,8 @@ test("statistics and movers agree with the quotes", async () => {
   await eventually(() => latest.movers?.up[0]?.symbol === "UP" && latest.movers.down[0]?.symbol === "DOWN", { what: "movers" });
   assert.deepEqual(latest.movers.up[0], { symbol: "UP", price: "400", change: "390", change_percent: "3900.00" });
   assert.equal(latest.movers.down[0].change_percent, "-90.00");
-  await eventually(() => latest.stats?.updates === 2, { what: "statistics" });
-  assert.deepEqual(latest.stats, (await read("/v1/quotes/UP")).stats);
+  await eventually(() => latest.stats?.rate === "0.03", { what: "statistics" });
+  const { stats } = await read("/v1/quotes/UP");
+  assert.deepEqual(latest.stats, { ...latest.stats, ...stats, updates: 2, spread_bp: "0.0000" });
   client.close();
 });

@@ -259,8 +259,8 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.sessions)
     }
 
-    fn knows_trades(&self, node: &NodeId) -> bool {
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.trades)
+    fn knows_trades(&self, node: &NodeId) -> Option<bool> {
+        self.mesh.links.load().get(node).map(|link| link.peer.capabilities.trades)
     }
 
     fn relink(&self, peer: &NodeId) {

@@ -164,7 +164,7 @@ pub(super) async fn run<S: QuoteSink>(
     let states = &states;
     let connections = urls.iter().enumerate().map(|(index, url)| {
         let instrument = |(name, symbol): (&String, &Symbol)| {
-            (name.to_uppercase(), Instrument { symbol: symbol.clone(), update_id: 0, trades: None })
+            (name.to_uppercase(), Instrument { symbol: symbol.clone(), update_id: 0, trades: None, last_trade: None })
         };
         let mut reader = StreamReader {
             config,
@@ -175,6 +175,7 @@ pub(super) async fn run<S: QuoteSink>(
             delivery: Delivery::new(&feed, sink, RetryLimit::For(DELIVERY_TIMEOUT)),
             instruments: config.symbols.iter().map(instrument).collect(),
             has_all_instruments: url.contains("!bookTicker"),
+            connections: 0,
             replaced_until: None,
             log_limit: LogLimit::default(),
         };
@@ -221,6 +222,17 @@ struct Instrument {
     update_id: u64,
     /// The stream of its first trade. A URL can name both streams, which would double the volume.
     trades: Option<TradeStream>,
+    /// The id of its newest trade, and the connection that has delivered it.
+    last_trade: Option<(Option<u64>, u64)>,
+}
+
+impl Instrument {
+    /// Notes a trade. Returns whether earlier ones may have happened while the feed had no connection. The venue numbers its trades without gaps.
+    fn note_trade(&mut self, id: Option<u64>, connection: u64) -> bool {
+        let Some((last_id, last_connection)) = self.last_trade.replace((id, connection)) else { return connection > 1 };
+        let is_next = id.zip(last_id).is_some_and(|(id, last_id)| id <= last_id.saturating_add(1));
+        connection != last_connection && !is_next
+    }
 }
 
 /// Reads some of the streams, and keeps its state across connections.
@@ -236,6 +248,8 @@ struct StreamReader<'a, S> {
     instruments: BTreeMap<String, Instrument>,
     /// Whether the venue also sends instruments that are not configured.
     has_all_instruments: bool,
+    /// The number of connections so far. One that replaces an open one does not count.
+    connections: u64,
     /// Until this time, the connection can repeat updates that the one before it delivered.
     replaced_until: Option<Instant>,
     log_limit: LogLimit,
@@ -286,6 +300,7 @@ impl<S: QuoteSink> StreamReader<'_, S> {
             Ok(socket) => socket,
             Err(ended) => return StopReason::Disconnected(ended),
         };
+        self.connections += 1;
         tracing::info!(feed = &*self.reporter.name(), url = self.config.url, "feed connected");
         let Err(reason) = self.read(&mut socket).await;
         close(&mut socket);
@@ -343,7 +358,13 @@ impl<S: QuoteSink> StreamReader<'_, S> {
         }
         self.reporter.note_quote(Instant::now());
         self.states.set_delivering(self.index);
-        self.delivery.deliver(quotes).await?;
+        let offered = quotes.len() as u64;
+        let delivered = self.delivery.deliver(quotes).await?;
+        if delivered.accepted + delivered.rejected < offered {
+            // The dropped ones may be trades. No connection has the number 0, so the next trade of each instrument follows a gap.
+            let traded = self.instruments.values_mut().filter_map(|instrument| instrument.last_trade.as_mut());
+            traded.for_each(|last_trade| *last_trade = (None, 0));
+        }
         Ok(())
     }
 
@@ -372,6 +393,7 @@ impl<S: QuoteSink> StreamReader<'_, S> {
         match next {
             Ok(socket) => {
                 tracing::info!(feed = &*feed, "feed changed to a new connection");
+                self.connections += u64::from(!is_old_open);
                 self.replaced_until = Some(Instant::now() + REPEATED_FOR);
                 Ok(Some(socket))
             }
@@ -429,8 +451,13 @@ impl<S: QuoteSink> StreamReader<'_, S> {
         let fields = QuoteFields { ts: Some(ts), ..QuoteFields::new(instrument.symbol.clone()) };
         let quote = match parsed {
             // The market knows a repeated trade by its id.
-            VenueMessage::Trade(trade) => {
-                (*instrument.trades.get_or_insert(trade.stream) == trade.stream).then(|| trade.record(fields))?
+            VenueMessage::Trade(mut trade) => {
+                if *instrument.trades.get_or_insert(trade.stream) != trade.stream {
+                    return None;
+                }
+                let id = trade.id.as_ref().and_then(|id| id.parse().ok());
+                trade.terms.follows_gap = instrument.note_trade(id, self.connections);
+                trade.record(fields)
             }
             VenueMessage::Quote(ticker) => {
                 if let Some(update_id) = ticker.update_id {

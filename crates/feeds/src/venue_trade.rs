@@ -30,7 +30,7 @@ pub(super) struct VenueTrade<'a> {
     pub(super) id: Option<SmolStr>,
     price: Option<Decimal>,
     size: Option<Decimal>,
-    terms: TradeTerms,
+    pub(super) terms: TradeTerms,
 }
 
 impl VenueTrade<'_> {

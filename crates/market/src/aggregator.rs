@@ -368,17 +368,25 @@ impl Aggregator {
             return Err(Rejection::OutOfOrder { seen, current });
         }
         let value = state.value.with(quote);
-        let is_withheld = state.withheld.is_some();
         out.cause = quote.trace();
-        self.stamp(slot, value, quote.mark(), now, out);
-        self.set_live(slot, now, out);
-        if is_withheld {
-            self.note_withheld_quote(slot, quote, now, out);
-        }
+        self.stamp_live(slot, value, Some(quote), now, out);
         if let Some(id) = quote.id() {
             self.ids.insert(serial, id, now.instant);
         }
         Ok(Applied::Stamped(Slot(slot)))
+    }
+
+    /// Stamps a new value from a publisher, and ends the staleness of its symbol. `quote` is `None` if only trades have changed the value.
+    #[inline]
+    fn stamp_live(&mut self, slot: u32, value: Value, quote: Option<&Quote>, now: Moment, out: &mut Publications<'_>) {
+        let is_withheld = self.symbols[slot as usize].withheld.is_some();
+        // The number of a trade must not make a later quote of its publisher a duplicate.
+        let mark = quote.filter(|quote| quote.trade().is_none()).and_then(Quote::mark);
+        self.stamp(slot, value, mark, now, out);
+        self.set_live(slot, now, out);
+        if let Some(quote) = quote.filter(|_| is_withheld) {
+            self.note_withheld_quote(slot, quote, now, out);
+        }
     }
 
     /// Stores a value under the next sequence number.

@@ -54,3 +54,16 @@ pub(crate) fn json_field(payload: &[u8], key: &str) -> String {
         other => other.to_string(),
     }
 }
+
+/// The folder with recorded data. If it is not configured, prints a note and returns `None`.
+pub(crate) fn recorded_data() -> Option<std::path::PathBuf> {
+    if let Some(path) = std::env::var_os("TICKWIRE_DATA").filter(|path| !path.is_empty()) {
+        return Some(path.into());
+    }
+    assert!(
+        std::env::var_os("TICKWIRE_REQUIRE_DATA").is_none_or(|value| value != "1"),
+        "TICKWIRE_DATA is required and not set"
+    );
+    println!("skipped: TICKWIRE_DATA not set");
+    None
+}

@@ -12,6 +12,7 @@ mod publisher_clocks;
 mod remote;
 mod saved;
 mod takeover;
+mod trade_overlaps;
 mod trade_readers;
 mod trades;
 #[cfg(feature = "testing")]

@@ -47,12 +47,14 @@ pub const SNAPSHOTS: &str = "tickwire_snapshots_total";
 
 /// Trades, corrections and cancellations that this node accepted as the owner of their symbols.
 pub const TRADES_ACCEPTED: &str = "tickwire_trades_accepted_total";
-/// The size of the remembered trades.
+/// The size of the remembered trades, and of the trades that are kept for readers.
 pub const TRADES_BYTES: &str = "tickwire_trades_bytes";
 /// Trades that were forgotten early because of the limit of their memory.
 pub const TRADES_EVICTED: &str = "tickwire_trades_evicted_total";
 /// Trades of which the clients of this node only got the number.
 pub const TRADES_SKIPPED: &str = "tickwire_trades_skipped_total";
+/// Symbols with trades on both sides of a split of the cluster, by `outcome`.
+pub const TRADES_OVERLAPS: &str = "tickwire_trades_overlaps_total";
 
 /// Registers the descriptions of the metrics.
 pub fn describe() {
@@ -80,9 +82,10 @@ pub fn describe() {
     describe_counter!(GAPS, Unit::Count, "Gaps in the updates of other nodes, by outcome");
     describe_counter!(MESSAGES_UNSENT, Unit::Count, "Messages to the markets of other nodes that could not be sent");
     describe_counter!(TRADES_ACCEPTED, Unit::Count, "Trades, corrections and cancellations accepted by this node");
-    describe_gauge!(TRADES_BYTES, Unit::Bytes, "Size of the remembered trades");
+    describe_gauge!(TRADES_BYTES, Unit::Bytes, "Size of the remembered trades and of the trades for readers");
     describe_counter!(TRADES_EVICTED, Unit::Count, "Trades forgotten early because of trades.memory");
     describe_counter!(TRADES_SKIPPED, Unit::Count, "Trades of which the clients of this node only got the number");
+    describe_counter!(TRADES_OVERLAPS, Unit::Count, "Symbols with trades on both sides of a split, by outcome");
     // These counters exist from the start, so that alerts can see their first increase.
     for name in [
         QUOTES_INGESTED,
@@ -194,6 +197,10 @@ pub(crate) fn trades_skipped(trades: u64) {
     if trades > 0 {
         counter!(TRADES_SKIPPED).increment(trades);
     }
+}
+
+pub(crate) fn trades_overlapped(is_exact: bool) {
+    counter!(TRADES_OVERLAPS, "outcome" => if is_exact { "removed" } else { "unknown" }).increment(1);
 }
 
 /// A count as the value of a gauge.

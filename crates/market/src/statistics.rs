@@ -1,5 +1,6 @@
 //! The statistics of a symbol over the last 24 hours, merged from its bars.
 
+mod activity;
 mod reader;
 #[cfg(test)]
 mod tests;
@@ -10,8 +11,12 @@ use std::cmp::Ordering;
 use crate::{Decimal, bars::Bar};
 
 pub use self::{
+    activity::Activity,
     reader::StatisticsReader,
-    wire::{decode_statistics, decode_traded, encode_statistics, encode_traded},
+    wire::{
+        decode_active_statistics, decode_statistics, decode_traded, encode_active_statistics, encode_statistics,
+        encode_traded,
+    },
 };
 
 /// Open, high, low and close of the mid price over the last 24 hours.

@@ -1,10 +1,10 @@
 //! The interface for computations that follow every update, such as bars.
 
-use std::fmt::Debug;
+use std::{fmt::Debug, ops::Range};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
-use tickwire_pubsub::Stamp;
+use tickwire_pubsub::{NodeId, Peers, Stamp};
 
 use crate::{Decimal, LastTrade, Quote, Source, Symbol, TradeEffect};
 
@@ -72,9 +72,8 @@ pub struct TapTrades<'a> {
     pub changes: &'a [TradeChange],
     /// The latest event time of all trades before this batch.
     pub newest_ts: Option<i64>,
-    /// Returns the remembered trades after this batch in the order of their arrival, with their corrections and without the cancelled ones. It
-    /// takes time for each of them.
-    pub remembered: &'a dyn Fn() -> Vec<TapTrade>,
+    /// Returns the remembered trades that set prices in a range of event time, in the order of time. They are as they count after this batch.
+    pub remembered: &'a dyn Fn(Range<i64>) -> Vec<TapTrade>,
 }
 
 impl Debug for TapTrades<'_> {
@@ -103,6 +102,10 @@ pub trait UpdateTap: Send + Sync + Debug {
     /// Receives the trades of a symbol, once for each batch. The rules of [`offer`](Self::offer) apply.
     fn offer_trades(&self, _trades: &TapTrades<'_>) {}
 
+    /// The sums of a symbol's trades may be wrong, for example because a publisher has missed some. `changes` undo the trades that this node has
+    /// accepted during a split of the cluster, and that the other side has counted too. Readers of trades do not get them. This must not block.
+    fn revise_trades(&self, _symbol: &Symbol, _accepted_us: i64, _changes: &[TradeChange]) {}
+
     /// Whether the tap only wants the updates that quotes cause. An update by a trade repeats bid and ask.
     fn skips_updates_by_trades(&self) -> bool {
         false
@@ -129,7 +132,12 @@ pub trait UpdateTap: Send + Sync + Debug {
         false
     }
 
-    /// The new owner of a symbol knows no trades, and would ignore state about them. Returns whether the tap keeps its state for a later owner.
+    /// Whether a linked node has the capability that the state needs. Any other node would ignore it.
+    fn is_state_known_by(&self, _peers: &dyn Peers, _node: &NodeId) -> bool {
+        true
+    }
+
+    /// The new owner of a symbol would ignore its state. Returns whether the tap keeps state for a later owner. Then the market asks again.
     fn withhold_state(&self, _symbol: &Symbol) -> bool {
         false
     }

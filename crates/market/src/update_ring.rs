@@ -27,15 +27,14 @@ pub(crate) struct Ring {
     entries: VecDeque<Entry>,
     /// The `seq` of the newest update, even if it was removed.
     last_seq: u64,
-    /// No stored update is older. Most checks of the age end here, and need not read the oldest update, which has long left the processor's cache.
-    none_before: Option<Instant>,
+    /// No stored update expires before this time. Most checks of the age end here, and need not read the oldest update, which has long left the processor's cache.
+    kept_until: Option<Instant>,
 }
 
 impl Ring {
     /// Adds the next update and keeps the newest `count`, which is at least 1.
     pub(crate) fn push(&mut self, value: Value, accepted: Instant, count: usize) {
         self.last_seq += 1;
-        self.none_before.get_or_insert(accepted);
         while self.entries.len() >= count {
             self.entries.pop_front();
         }
@@ -71,13 +70,12 @@ impl Ring {
 
     /// Removes the updates older than `age`.
     pub(crate) fn expire(&mut self, now: Instant, age: Duration) {
-        let is_too_old = |accepted: Instant| now.saturating_duration_since(accepted) > age;
-        if !self.none_before.is_some_and(is_too_old) {
+        if self.kept_until.is_some_and(|until| now <= until) {
             return;
         }
         // Acceptance times never decrease.
-        while self.entries.pop_front_if(|entry| is_too_old(entry.accepted)).is_some() {}
-        self.none_before = self.entries.front().map(|entry| entry.accepted);
+        while self.entries.pop_front_if(|entry| now.saturating_duration_since(entry.accepted) > age).is_some() {}
+        self.kept_until = self.entries.front().and_then(|entry| entry.accepted.checked_add(age));
         self.give_back();
     }
 

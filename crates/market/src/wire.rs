@@ -317,7 +317,7 @@ fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
         source: Source::named(&quote.source),
     };
     let mut received = match is_trade {
-        true => trade_from_wire(fields, &quote.id, [quote.action, quote.side, quote.effect])?,
+        true => trade_from_wire(fields, &quote.id, [quote.action, quote.side, quote.effect], quote.follows_gap)?,
         false => Quote::new(fields)?,
     };
     received.set_trace(TraceContext::from_bytes(&quote.trace));

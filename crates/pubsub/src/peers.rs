@@ -149,10 +149,9 @@ pub trait Peers: Send + Sync + Debug {
         false
     }
 
-    /// Whether a linked node remembers trades. Any other node reads a trade as a quote with `last`.
-    fn knows_trades(&self, node: &NodeId) -> bool {
-        let _ = node;
-        false
+    /// Whether a node remembers trades. Any other node reads a trade as a quote with `last`. `None` without a link.
+    fn knows_trades(&self, node: &NodeId) -> Option<bool> {
+        self.nodes().contains(node).then_some(false)
     }
 
     /// Breaks the link to a node soon and reconnects. Call it if a message that must not be lost did not fit into a lane: the complete state is sent

@@ -108,6 +108,14 @@ impl Amount {
         (scale <= Self::SCALE_MAX).then_some(Self { mantissa, scale })
     }
 
+    /// Adds `mantissa / 10^scale`. This is quick for the usual term, which has the same scale and changes only the lower bits.
+    #[inline]
+    pub(crate) fn add_parts(&mut self, mantissa: u128, scale: u8) {
+        if scale != self.scale || !self.mantissa.add_to_lower(mantissa) {
+            *self = *self + Self { mantissa: mantissa.into(), scale };
+        }
+    }
+
     /// The mantissa at a scale that is not smaller than its own.
     #[inline]
     fn at(self, scale: u8) -> Wide {

@@ -38,6 +38,7 @@ pub mod internal {
         decode::json::quote_numbers,
         quote::identify,
         rejection::excerpt,
+        table::row_ids::without_copy_marks,
         timestamp::{days_from_civil, quote_ts},
     };
 }

@@ -160,6 +160,7 @@ impl Rejection {
                 b"invalid_price" => "invalid_price",
                 b"invalid_trade" => "invalid_trade",
                 b"too_late" => "too_late",
+                b"store_not_loaded" => "store_not_loaded",
                 b"unknown_trade" => "unknown_trade",
                 b"trades_unsupported" => "trades_unsupported",
                 _ => "remote",
@@ -205,16 +206,30 @@ impl Rejection {
     #[must_use]
     pub fn too_late(ts: i64) -> Self {
         let message = format!(
-            "ts {ts} is not later than all trades that the node has forgotten, so the trade may be a repetition; trades.remembered_min keeps more"
+            "the trade at ts {ts} is too old to be checked for a repetition: the node remembers only its newest trades (trades.remembered_min), \
+             and none from before a restart"
         );
         Self::of_trade("too_late", message)
+    }
+
+    /// The rejection of a trade that may be among the saved ones, which are not loaded yet.
+    #[must_use]
+    pub fn store_not_loaded() -> Self {
+        let message =
+            "the trade may be from before the start of the node, and cannot be checked until the store is loaded";
+        Self::Remote { code: "store_not_loaded".to_owned(), message: message.to_owned(), retryable: true }
     }
 
     /// The rejection of a correction or cancellation whose trade is not remembered.
     #[must_use]
     pub fn unknown_trade(id: &str) -> Self {
         let id = excerpt(id.as_bytes());
-        Self::of_trade("unknown_trade", format!("trade {id:?} was never accepted, is cancelled, or is forgotten"))
+        Self::of_trade(
+            "unknown_trade",
+            format!(
+                "trade {id:?} was never accepted, is cancelled, or is forgotten because it is old or from before a restart"
+            ),
+        )
     }
 
     /// The rejection of a trade that the owner of its symbol would take for the last price.

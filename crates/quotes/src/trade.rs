@@ -84,6 +84,8 @@ pub struct TradeTerms {
     pub side: Option<TradeSide>,
     /// `None` means [`TradeEffect::All`] for a new trade, and no change for a correction.
     pub effect: Option<TradeEffect>,
+    /// Whether the publisher may have missed the trades before this one. The bars then get a gap.
+    pub follows_gap: bool,
 }
 
 impl TradeTerms {

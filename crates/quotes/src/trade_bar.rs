@@ -69,6 +69,19 @@ impl TradeTotals {
         self.accepted = self.accepted.with(other.accepted);
     }
 
+    /// Adds one trade.
+    #[inline]
+    pub fn add_trade(&mut self, price: Decimal, size: Decimal, accepted_us: i64) {
+        let (Ok(price_digits), Ok(size_digits)) = (u64::try_from(price.mantissa()), u64::try_from(size.mantissa()))
+        else {
+            return self.add(&Self::of_trade(price, size, accepted_us));
+        };
+        self.volume.add_parts(size_digits.into(), size.scale());
+        self.turnover.add_parts(u128::from(price_digits) * u128::from(size_digits), price.scale() + size.scale());
+        self.trades = self.trades.saturating_add(1);
+        self.accepted = self.accepted.with(AcceptedPeriod { first: accepted_us, last: accepted_us });
+    }
+
     /// The sums without some of the trades. `None` if they cannot be among them.
     #[must_use]
     pub fn without(&self, other: &Self) -> Option<Self> {
@@ -113,6 +126,20 @@ impl AcceptedPeriod {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn single_trades_add_up_beyond_128_bits() {
+        let mut quick = TradeTotals::ZERO;
+        let mut general = TradeTotals::ZERO;
+        let large = "999999999999999999.9";
+        let longest = "999999999999999999.999999999999999999";
+        for text in [large; 9].into_iter().chain(["1.5", "2", longest, "0.25"]) {
+            let number = text.parse().unwrap();
+            quick.add_trade(number, number, 7);
+            general.add(&TradeTotals::of_trade(number, number, 7));
+            assert_eq!(format!("{quick:?}"), format!("{general:?}"));
+        }
+    }
 
     #[test]
     fn vwap_has_four_more_places_than_the_prices() {

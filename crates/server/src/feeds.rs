@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 
 use tickwire_market::{
     Decimal, Quote, Symbol,
-    feed::{FeedConfig, FeedStatus, Feeds, Offered, QuoteSink, SinkError, simulated::SimulatedPast},
+    feed::{FeedConfig, FeedKind, FeedStatus, Feeds, Offered, QuoteSink, SinkError, simulated::SimulatedPast},
 };
 use tickwire_sources::Sources;
 
@@ -67,6 +67,14 @@ impl RunningFeeds {
     fn keep_or_start(&self, config: &FeedConfig, before: &mut Vec<Running>) -> Running {
         if let Some(at) = before.iter().position(|feed| feed.config == *config) {
             return before.swap_remove(at);
+        }
+        if matches!(&config.kind, FeedKind::Replay(replay) if !replay.keep_times)
+            && !self.saved.quotes.peers.is_single_node()
+        {
+            tracing::info!(
+                feed = config.name,
+                "this replay gives its trades new times; they count twice if another node begins the same files later"
+            );
         }
         let tasks = self.root.branch();
         let sink = Arc::new(NodeSink { quotes: self.sink.of_feed(&config.name), saved: Arc::clone(&self.saved) });

@@ -1,5 +1,6 @@
 //! Bars of trades in clusters of real processes: drains, crashes, restarts and released versions.
 
+mod databases;
 mod recorded;
 
 use std::{path::Path, time::SystemTime};
@@ -157,7 +158,9 @@ async fn store_keeps_its_volumes_while_the_last_release_runs_on_it() {
     cluster.start_again(0).await;
     let node = &cluster.nodes[0];
     expect_bars(node, "1m", &["2 0.1 0.2", "2 20 40"]).await;
-    trade(node, json!({"trade": 2, "last": "3", "last_size": "300", "ts": minute + MINUTE_US + 2})).await;
+    let repeated = json!({"symbol": "S0", "trade": 1, "last": "2", "last_size": "20", "ts": minute + MINUTE_US});
+    assert_eq!(publish(node, &repeated.to_string()).await["rejected"][0]["code"], "too_late");
+    trade(node, json!({"trade": 2, "last": "3", "last_size": "300", "ts": minute + MINUTE_US + 1_000_000})).await;
     expect_bars(node, "1m", &["2 0.1 0.2", "3 320 940"]).await;
     expect_bars(node, "1d", &["3 320.1 940.2"]).await;
     assert_eq!(node.metric("tickwire_store_unreadable_total", "").await, 0.0);
@@ -193,4 +196,58 @@ async fn last_release_takes_no_bars_of_trades_for_those_of_the_mid_price() {
     cluster.nodes[1].drain().await;
     expect_bars(&cluster.nodes[0], "1d", &["2 5 10"]).await;
     cluster.assert_no_errors();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs version 0.3.0"]
+async fn last_release_in_the_cluster_shows_no_wrong_last_price() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(plan_with_stores(2, folder.path()).with(&["market.attract_max=0"])).await;
+    cluster.nodes[1].drain().await;
+    cluster.nodes[1].program = named("0.3.0").program;
+    cluster.start_again(1).await;
+    cluster.agree().await;
+    let minute = first_minute();
+    let mut corrected = 0;
+    // With so many symbols, each node owns some.
+    for symbol in (0..32).map(|index| format!("S{index}")) {
+        let records = [
+            json!({"symbol": symbol, "trade": 1, "last": "2", "ts": minute}),
+            json!({"symbol": symbol, "trade": 2, "last": "3", "ts": minute + 1}),
+            json!({"symbol": symbol, "trade": 1, "action": "correct", "last": "9"}),
+            json!({"symbol": symbol, "trade": 3, "effect": "volume", "last": "8", "ts": minute + 2}),
+            json!({"symbol": symbol, "trade": 2, "action": "cancel"}),
+        ];
+        let report = publish(&cluster.nodes[0], &records.map(|record| format!("{record}\n")).concat()).await;
+        let codes: Vec<_> = report["rejected"].as_array().unwrap().iter().map(|it| &it["code"]).collect();
+        assert!(codes.is_empty() || codes == ["trades_unsupported"; 3], "{report}");
+        corrected += usize::from(codes.is_empty());
+        for node in &cluster.nodes {
+            let quote = node.get(&format!("/v1/quotes/{symbol}")).await.unwrap();
+            assert_eq!(quote["last"], if codes.is_empty() { "9" } else { "3" }, "{symbol} at {}", node.name);
+        }
+    }
+    assert!((1..32).contains(&corrected), "{corrected}");
+    cluster.assert_no_errors();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn topics_name_the_node_that_is_away_with_its_volumes() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(plan_with_stores(2, folder.path())).await;
+    trade(&cluster.nodes[0], json!({"trade": 1, "last": "2", "last_size": "1"})).await;
+    // A node notes its peers with each save, before it saves values.
+    let saved = async || cluster.nodes[0].metric("tickwire_store_saved_total", "").await;
+    eventually("the trades are saved", async || (saved().await > 0.0).then_some(())).await;
+    cluster.nodes[1].kill().await;
+    cluster.agree().await;
+    let expected = format!(r#""missing":["{}"]"#, cluster.nodes[1].name);
+    for topic in ["stats:S0", "bars:S0:1m:trade", "top:active"] {
+        let mut events = reqwest::get(cluster.nodes[0].url(&format!("/v1/stream?topics={topic}"))).await.unwrap();
+        let mut text = String::new();
+        while !(text.contains("snapshot") && text.ends_with("\n\n")) {
+            text.push_str(std::str::from_utf8(&events.chunk().await.unwrap().unwrap()).unwrap());
+        }
+        assert!(text.contains(&expected), "{text}");
+    }
 }

@@ -2,6 +2,7 @@
 //! and they can see any loss.
 
 mod clients;
+mod split;
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use tickwire_faults::mutate;
 use tickwire_market::{Quote, QuoteFields, Symbol, TradeAction, TradeMutation, TradeTerms, TradesConfig};
 use tickwire_pubsub::Lane;
 
-use self::clients::Clients;
+use self::{clients::Clients, split::split};
 use crate::{
     any_seed::try_all,
     publisher::quote,
@@ -18,7 +19,7 @@ use crate::{
 };
 
 /// The scenario that finds a mutation, and a part of the message.
-const FOUND: [(TradeMutation, Scenario, &str); 8] = [
+const FOUND: [(TradeMutation, Scenario, &str); 9] = [
     (TradeMutation::TradesNotHandedOver, rolling_restart, "without a crash"),
     (TradeMutation::HorizonNotSent, rolling_restart, "counts twice"),
     (TradeMutation::TradesNotReplicated, crash, "counts twice"),
@@ -27,6 +28,7 @@ const FOUND: [(TradeMutation, Scenario, &str); 8] = [
     (TradeMutation::QuietSymbolUnchecked, lost_messages, "has stopped at"),
     (TradeMutation::CorrectionSentToOlderNode, older_node, "has got a cancellation"),
     (TradeMutation::TradesLeftToOlderNode, older_node, "without a crash"),
+    (TradeMutation::OverlapKept, split, "after the split"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -123,13 +125,21 @@ fn older_node(seed: u64) -> u64 {
         clients.pause().await;
         let others: Vec<_> = (0..100).map(|number| Symbol::new(&format!("NEW{number}")).unwrap()).collect();
         let symbol = others.iter().find(is_at_old).unwrap();
-        let mut terms = TradeTerms::default();
-        terms.action = TradeAction::Cancel;
-        let cancellation = Quote::new_trade(QuoteFields::new(symbol.clone()), Some("1".into()), terms).unwrap();
-        let report = node.market.ingest(vec![cancellation, quote(symbol, 1)].into()).await;
+        let report = node.market.ingest(vec![cancellation(symbol, 1), quote(symbol, 1)].into()).await;
         let first = &report.rejected[0];
         assert_eq!((first.index, first.rejection.code()), (0, "trades_unsupported"), "it has got a cancellation");
     })
+}
+
+fn cancellation(symbol: &Symbol, id: u64) -> Quote {
+    let mut terms = TradeTerms::default();
+    terms.action = TradeAction::Cancel;
+    Quote::new_trade(QuoteFields::new(symbol.clone()), Some(id.to_string().into()), terms).unwrap()
+}
+
+#[test]
+fn any_seed_trades_of_both_sides_of_a_split_count_once() {
+    try_all(split);
 }
 
 #[test]

@@ -183,7 +183,8 @@ fn lost_time(row: &TableRow) -> Option<&'static str> {
         RowTime::Utc(_) => None,
         RowTime::OfDay(_) => Some("the times have no date, so the quotes get the time at which they arrive"),
         RowTime::Local(_) => Some(
-            "the times have no time zone, so the quotes get the time at which they arrive; add the zone, for example --columns zone=+00:00",
+            "the times have no time zone, so the quotes get the time at which they arrive, and trades can count again if the file is sent again; \
+             add the zone, for example --columns zone=+00:00",
         ),
     }
 }

@@ -201,6 +201,19 @@ async fn only_one_stream_of_trades_is_read() {
 }
 
 #[tokio::test]
+async fn trade_after_a_reconnect_marks_a_gap_if_ids_are_missing() {
+    let trade = |id: u32| Act::Send(format!(r#"{{"e":"aggTrade","s":"BTCUSDT","a":{id},"p":"1","q":"2"}}"#));
+    let scripts =
+        vec![vec![trade(7), Act::Close], vec![trade(8), Act::Close], vec![trade(12), trade(13), Act::Silence]];
+    let venue = Venue::open(scripts).await;
+    let run = Run::start(&venue.url(), |config| config.silence = Duration::from_secs(60));
+    eventually("all trades", || run.sink.count() == 4).await;
+    let gaps: Vec<_> = run.sink.taken().iter().map(|trade| trade.trade().unwrap().follows_gap).collect();
+    assert_eq!(gaps, [false, false, true, false]);
+    run.stop().await;
+}
+
+#[tokio::test]
 async fn spot_quotes_get_their_arrival_time() {
     let venue = Venue::open(vec![vec![quote("1.10"), Act::Silence]]).await;
     let run = Run::start(&venue.url(), |_| {});

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tickwire_quotes::internal::days_from_civil;
+use tickwire_quotes::internal::{days_from_civil, without_copy_marks};
 
 use super::naming::{source_of_stream, utc_offset_hours};
 
@@ -81,6 +81,9 @@ const CONTENT: [&str; 22] = [
     "stream",
 ];
 
+/// The endings that are also removed from names without a date, as QuantConnect Lean and Binance write them.
+const ENDINGS: [&str; 4] = ["-quote", "_quote", "-trades", "-aggtrades"];
+
 /// A name without its extensions, taken apart.
 #[derive(Debug, Default)]
 struct Parts {
@@ -103,7 +106,7 @@ impl Parts {
         let stem = without_extensions(&rest);
         let stem = stem.as_str();
         if start.is_none() {
-            let stem = stem.strip_suffix("-quote").or_else(|| stem.strip_suffix("_quote")).unwrap_or(stem);
+            let stem = ENDINGS.iter().find_map(|ending| stem.strip_suffix(ending)).unwrap_or(stem);
             return Self { source: Some(stem.to_owned()).filter(|stem| !stem.is_empty()), start };
         }
         let mut source = String::new();
@@ -147,20 +150,6 @@ fn contract_of(name: &str) -> Option<(&str, &str)> {
     let is_lean = digits_of(name).len() == 8 && date_of_digits(digits_of(name)).is_some();
     let contract = ["_tick_trade_", "_tick_quote_"].iter().find_map(|kind| Some(name.find(kind)? + kind.len() - 1));
     contract.filter(|_| is_lean).map(|at| name.split_at(at))
-}
-
-/// Removes what file managers and browsers add to the name of a second copy: `eurusd (1).csv`, `eurusd - copy.csv`, `copy of eurusd.csv`.
-fn without_copy_marks(name: &str) -> String {
-    let (stem, extension) = name.split_at(name.find('.').unwrap_or(name.len()));
-    let mut stem = stem.strip_prefix("copy of ").unwrap_or(stem).trim_end();
-    if let Some((rest, number)) = stem.strip_suffix(')').and_then(|rest| rest.rsplit_once('('))
-        && !number.is_empty()
-        && number.bytes().all(|byte| byte.is_ascii_digit())
-    {
-        stem = rest.trim_end();
-    }
-    let stem = stem.strip_suffix(" - copy").or_else(|| stem.strip_suffix(" copy")).unwrap_or(stem);
-    format!("{stem}{extension}")
 }
 
 /// Replaces every date in a name by a separator. Returns the rest and the first date with its time.
@@ -338,6 +327,8 @@ mod tests {
             ("600519.csv", "600519", 0),
             ("T_20240102.csv", "t", day(2024, 1, 2)),
             ("my_ticks.csv", "my_ticks", 0),
+            ("BTCUSDT-trades.csv", "btcusdt", 0),
+            ("BTCUSDT-aggTrades.zip", "btcusdt", 0),
             ("BRK.A.csv", "brk.a", 0),
             ("000001.SZ.csv.gz", "000001.sz", 0),
             ("000001.SH_20240102.csv", "000001.sh", day(2024, 1, 2)),

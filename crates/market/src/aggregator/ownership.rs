@@ -267,6 +267,7 @@ impl Aggregator {
             let newest = SymbolReplica { trades, ..state.replica() };
             directory.keep_replica(newest.clone());
             gave_up = Some(newest);
+            self.give_up_trades(&message.symbol);
             self.remove(slot);
         }
         let Some(directory) = &mut self.directory else { return none };
@@ -461,6 +462,9 @@ impl Aggregator {
         let replaced = self.index.get(&symbol).copied().map(|slot| self.remove_keeping_budget(slot).replica());
         if replaced.is_none() && self.budget.take().is_err() {
             return false;
+        }
+        if replaced.is_some() {
+            self.give_up_trades(&symbol);
         }
         let kept = self.directory.as_mut().and_then(|directory| directory.take_replica(&symbol));
         let slot = self.restore(handover, now, out);

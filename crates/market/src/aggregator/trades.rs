@@ -49,9 +49,13 @@ impl Aggregator {
         now: Moment,
         out: &mut Publications<'_>,
     ) -> Result<Applied, Rejection> {
-        let key = self.trades.open(quote.symbol());
+        let key = self.trades.open_slot(slot as usize, quote.symbol());
+        let unloaded_before = self.trades.unloaded_before;
         let state = &mut self.symbols[slot as usize];
         let trades = enter(self.trades.at(key), state);
+        if unloaded_before.is_some_and(|start_us| trades.ledger.may_be_saved(quote, terms, start_us)) {
+            return Err(Rejection::store_not_loaded());
+        }
         let newest_ts = trades.ledger.newest_ts();
         let Some(booking) = trades.ledger.book(quote, terms, now.unix_us)? else { return Ok(Applied::Duplicate) };
         let place = *trades.in_batch.get_or_insert(self.traded.len());
@@ -69,6 +73,9 @@ impl Aggregator {
             state.value.set_last(last, quote.source());
             traded.changed_after = Some(state.stamp.seq);
         }
+        if terms.follows_gap {
+            self.trades.gaps.push(quote.symbol().clone());
+        }
         if quote.sides().is_none() {
             return Ok(Applied::Traded(Slot(slot)));
         }
@@ -85,11 +92,7 @@ impl Aggregator {
         }
         let sides = quote.sides().copied().unwrap_or_default();
         let value = Value { sides, ts: quote.ts(), source: quote.source(), is_known: true, ..state.value };
-        self.stamp(slot, value, None, now, out);
-        self.set_live(slot, now, out);
-        if self.symbols[slot as usize].withheld.is_some() {
-            self.note_withheld_quote(slot, quote, now, out);
-        }
+        self.stamp_live(slot, value, Some(quote), now, out);
         Applied::Stamped(Slot(slot))
     }
 
@@ -104,7 +107,7 @@ impl Aggregator {
         !self.traded.is_empty()
     }
 
-    /// Stamps the values that the trades of the batch have changed. Adds these updates to `tapped`, if there are taps.
+    /// Stamps the values that the trades of the batch have changed. Adds these updates to `tapped`, if a tap wants them.
     pub(crate) fn stamp_traded(
         &mut self,
         now: Moment,
@@ -127,8 +130,7 @@ impl Aggregator {
                 continue;
             }
             let value = state.value;
-            self.stamp(slot, value, None, now, out);
-            self.set_live(slot, now, out);
+            self.stamp_live(slot, value, None, now, out);
             if let Some(tapped) = &mut tapped {
                 let mut update = self.tap_update(Slot(slot));
                 // Taps that skip this update learn it from the first quote.
@@ -161,13 +163,14 @@ impl Aggregator {
                 resumes: std::mem::take(resumes),
                 changes,
                 newest_ts: *newest_ts,
-                remembered: &|| ledger.for_taps(),
+                remembered: &|time| ledger.priced_in(time),
             });
         }
         // The limit of the memory can remove trades of any symbol, so it applies when all are published.
-        for traded in self.traded.drain(..) {
+        for traded in &self.traded {
             self.trades.trim(traded.key, now.unix_us);
         }
+        self.traded.clear();
         count
     }
 
@@ -201,8 +204,45 @@ impl Aggregator {
         let Some(run) = run else { return };
         let tenure = self.state(symbol).map(SymbolState::tenure);
         let key = self.trades.open(symbol);
-        self.trades.at(key).ledger.merge(*run, tenure);
+        if self.trades.at(key).ledger.merge(*run, tenure) {
+            self.trades.gaps.push(symbol.clone());
+        }
         self.trades.trim(key, now.unix_us);
+    }
+
+    /// Keeps the trades of a symbol whose epoch another owner replaces. That owner may have counted some of them too.
+    pub(super) fn give_up_trades(&mut self, symbol: &Symbol) {
+        let all = self.trades.get(symbol).map(|ledger| (symbol.clone(), ledger.all()));
+        self.trades.given_up.extend(all);
+    }
+
+    pub(crate) fn has_given_up_trades(&self) -> bool {
+        !self.trades.given_up.is_empty()
+    }
+
+    /// The result of [`give_up_trades`](Self::give_up_trades) since the last call.
+    pub(crate) fn take_given_up_trades(&mut self) -> Vec<(Symbol, TradeRun)> {
+        std::mem::take(&mut self.trades.given_up)
+    }
+
+    /// The symbols whose trades may be missing or may count twice since the last call.
+    pub(crate) fn take_trade_gaps(&mut self) -> Vec<Symbol> {
+        std::mem::take(&mut self.trades.gaps)
+    }
+
+    /// Refuses trades from before this time that may be among the saved ones. `None`: those are loaded.
+    pub(crate) fn set_unloaded_before(&mut self, start_us: Option<i64>) {
+        self.trades.unloaded_before = start_us;
+    }
+
+    /// The part of this shard in the limit for the memory of trades.
+    pub(crate) fn trade_bytes_max(&self) -> usize {
+        self.trades.config.bytes_max
+    }
+
+    /// Leaves some of that memory to the trades for readers.
+    pub(crate) fn reserve_trade_bytes(&mut self, bytes: usize) {
+        self.trades.reserved_bytes = bytes;
     }
 
     /// Continues the trades of a symbol that was handed over.

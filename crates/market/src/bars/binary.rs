@@ -2,13 +2,19 @@
 
 use std::ops::Range;
 
-use super::compact::{CompactBar, CompactBars};
+use super::{
+    Amount, TradeBar,
+    compact::{CompactBar, CompactBars},
+};
 use crate::Decimal;
 
 /// The first bytes of every answer.
 const MAGIC: [u8; 8] = *b"TWBARS01";
 const HEADER_BYTES: usize = 16;
 const RECORD_BYTES: usize = 48;
+
+/// A record of trades also has volume, turnover and the number of trades.
+const TRADE_RECORD_BYTES: usize = RECORD_BYTES + 24;
 
 /// The most records in one part of [`BarRecords`]. A part stays in the cache of the processor until it is sent.
 const PART_RECORDS: usize = (64 << 10) / RECORD_BYTES;
@@ -46,8 +52,8 @@ impl BarRecords {
     #[must_use]
     pub fn bytes_left(&self) -> usize {
         match self.next {
-            None => HEADER_BYTES + RECORD_BYTES * self.bars.len(),
-            Some(next) => RECORD_BYTES * (self.bars.len() - next),
+            None => HEADER_BYTES + self.bars.record_bytes() * self.bars.len(),
+            Some(next) => self.bars.record_bytes() * (self.bars.len() - next),
         }
     }
 }
@@ -58,7 +64,7 @@ impl Iterator for BarRecords {
     fn next(&mut self) -> Option<Vec<u8>> {
         let Some(first) = self.next else {
             self.next = Some(0);
-            return Some(header(self.scale));
+            return Some(self.bars.header(self.scale));
         };
         let end = self.bars.len().min(first + PART_RECORDS);
         self.next = Some(end);
@@ -66,17 +72,21 @@ impl Iterator for BarRecords {
     }
 }
 
-fn header(scale: u8) -> Vec<u8> {
-    let record_bytes = u32::try_from(RECORD_BYTES).unwrap_or_default();
-    [&MAGIC[..], &u32::from(scale).to_le_bytes()[..], &record_bytes.to_le_bytes()[..]].concat()
-}
-
 impl CompactBars {
+    fn record_bytes(&self) -> usize {
+        if self.iter_any().next().is_some_and(|any| any.totals.is_some()) { TRADE_RECORD_BYTES } else { RECORD_BYTES }
+    }
+
+    fn header(&self, scale: u8) -> Vec<u8> {
+        let record_bytes = u32::try_from(self.record_bytes()).unwrap_or_default();
+        [&MAGIC[..], &u32::from(scale).to_le_bytes()[..], &record_bytes.to_le_bytes()[..]].concat()
+    }
+
     /// Encodes the bars. `None` if a price has too many digits for 64 bits.
     #[must_use]
     pub fn to_records(&self) -> Option<Vec<u8>> {
         let scale = self.record_scale()?;
-        Some([header(scale), self.records(0..self.len(), scale)?].concat())
+        Some([self.header(scale), self.records(0..self.len(), scale)?].concat())
     }
 
     /// The largest number of digits after the point. `None` if a price with so many digits does not fit into 64 bits.
@@ -93,6 +103,22 @@ impl CompactBars {
     }
 
     fn records(&self, positions: Range<usize>, scale: u8) -> Option<Vec<u8>> {
+        let prices = self.price_records(positions.clone(), scale)?;
+        if self.record_bytes() == RECORD_BYTES {
+            return Some(prices);
+        }
+        let mut records = Vec::with_capacity(positions.len() * TRADE_RECORD_BYTES);
+        for (position, prices) in positions.zip(prices.chunks(RECORD_BYTES)) {
+            let totals = self.get::<TradeBar>(position)?.totals;
+            records.extend_from_slice(prices);
+            records.extend_from_slice(&nearest_float(totals.volume)?.to_le_bytes());
+            records.extend_from_slice(&nearest_float(totals.turnover)?.to_le_bytes());
+            records.extend_from_slice(&totals.trades.to_le_bytes());
+        }
+        Some(records)
+    }
+
+    fn price_records(&self, positions: Range<usize>, scale: u8) -> Option<Vec<u8>> {
         let mut records = Vec::<[[u8; 8]; RECORD_BYTES / 8]>::with_capacity(positions.len());
         for bar in self.compact(positions) {
             let [open, high, low, close] = bar.prices_at(scale)?;
@@ -109,6 +135,11 @@ impl CompactBars {
         }
         Some(records.into_flattened().into_flattened())
     }
+}
+
+/// Sums have up to 96 digits, which no integer of a record could keep.
+fn nearest_float(amount: Amount) -> Option<f64> {
+    amount.to_string().parse().ok()
 }
 
 /// A mantissa with more zeros at its end. `None` if that is too large for a record.
@@ -167,7 +198,7 @@ impl CompactBar {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Bar;
+    use super::super::{Bar, SeriesBar as _};
     use super::*;
 
     #[test]
@@ -194,6 +225,20 @@ mod tests {
         let long: CompactBars = [bar(0, "999999999999999999.5", 1)].into_iter().collect();
         assert_eq!(long.to_records(), None);
         assert!(BarRecords::new(long).is_none());
+    }
+
+    #[test]
+    fn records_of_trades_have_their_sums() {
+        let [price, size] = ["2.5", "0.1"].map(|text| text.parse().unwrap());
+        let bar =
+            Bar { start: 0, open: price, high: price, low: price, close: price, count: 3, revision: 0, gap: false };
+        let traded = TradeBar::new(bar, Amount::from(size), Amount::product(price, size));
+        let bars: CompactBars = [traded.any()].into_iter().collect();
+        let bytes = bars.to_records().unwrap();
+        assert_eq!((bytes[12], bytes[24], bytes.len()), (72, 25, HEADER_BYTES + 72));
+        assert_eq!(bytes[64..], [0.1_f64.to_le_bytes(), 0.25_f64.to_le_bytes(), 3_u64.to_le_bytes()].concat());
+        let parts = BarRecords::new(bars).unwrap();
+        assert_eq!((parts.bytes_left(), parts.flatten().collect()), (bytes.len(), bytes));
     }
 
     #[test]

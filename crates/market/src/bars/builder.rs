@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::{Decimal, Symbol, calendar::Calendar};
+use crate::{Symbol, calendar::Calendar, statistics::Activity};
 
 use super::{
-    Bar, BarPrices, DayRange, Interval, Revised, SeriesBar, TradeBar, metrics as names,
+    Bar, BarPrices, DayRange, Interval, Revised, SeriesBar, TradeBar,
+    activity::QuotePrices,
+    metrics as names,
     saved::{Budget, SavedSymbolBars, UnsavedBars},
     symbol::{PerInterval, SymbolBars, SymbolHours, Waiting},
     table::SymbolTable,
@@ -57,11 +59,22 @@ pub(super) struct BarBuilder<B: SeriesBar = Bar> {
 }
 
 impl BarBuilder {
-    /// Adds a price. `ts` is the event time in microseconds.
+    /// Adds a quote. `ts` is the event time in microseconds.
     #[inline]
-    pub(super) fn apply(&mut self, symbol: &Symbol, ts: i64, mid: Decimal) -> Applied {
-        let applied = self.symbols.apply(symbol, ts, mid);
-        applied.unwrap_or_else(|| self.apply_first(symbol, |symbols| symbols.apply(symbol, ts, mid)))
+    pub(super) fn apply_quote(&mut self, symbol: &Symbol, ts: i64, prices: QuotePrices) -> Applied {
+        let applied = self.symbols.apply(symbol, ts, prices);
+        applied.unwrap_or_else(|| self.apply_first(symbol, |symbols| symbols.apply(symbol, ts, prices)))
+    }
+
+    /// Adds a quote whose bid is also its ask.
+    #[cfg(test)]
+    pub(super) fn apply(&mut self, symbol: &Symbol, ts: i64, mid: crate::Decimal) -> Applied {
+        self.apply_quote(symbol, ts, QuotePrices::new(mid, mid))
+    }
+
+    /// The activity of a symbol now. Its volatility begins at `day_from`.
+    pub(super) fn activity(&mut self, symbol: &Symbol, now_us: i64, day_from: i64) -> Option<Activity> {
+        Some(self.symbols.get_mut(symbol)?.activity(now_us, day_from))
     }
 }
 
@@ -222,6 +235,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         for (series, sent) in bars.series().iter_mut().zip(sent.series()) {
             series.restore(sent.newest_first().collect());
         }
+        bars.merge_activity(&sent);
         // The new owner may have the waiting changes, so they are given up.
         if !sent.waiting.trades.is_empty() {
             bars.mark_gap();
@@ -261,6 +275,7 @@ impl<B: SeriesBar> BarBuilder<B> {
             bars.saving = saved.saving;
         }
         bars.series().iter_mut().zip(saved.bars).for_each(|(series, saved)| series.restore(saved));
+        bars.returns.note_earlier_bars();
         bars.note_revision(i64::MIN);
         bars.apply_waiting(Waiting::default());
     }

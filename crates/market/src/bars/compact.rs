@@ -272,7 +272,7 @@ impl CompactBars {
 }
 
 /// Makes room for one more item. Beyond that, it reserves no room for more than `items_max` items.
-fn reserve_one<T>(items: &mut VecDeque<T>, items_max: usize) {
+pub(super) fn reserve_one<T>(items: &mut VecDeque<T>, items_max: usize) {
     if items.len() == items.capacity() {
         let most = items_max.saturating_sub(items.len()).max(1);
         items.reserve_exact((items.len() / 2).clamp(1, most));

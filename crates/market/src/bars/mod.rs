@@ -21,6 +21,7 @@
 //! `Bars<TradeBar>` is a second tap with the same code, which builds bars from trades. These have volumes, and differ in one rule: a late trade, a
 //! correction or a cancellation changes any bar that is still in memory.
 
+mod activity;
 mod age;
 mod archive;
 mod binary;
@@ -58,7 +59,7 @@ pub use compact::CompactBars;
 pub use day_range::DayRange;
 pub use prices::BarPrices;
 pub use query::{BarsAnswer, BarsQuery, SeriesAnswer};
-pub use saved::{RestoredBars, SavedBars, UnsavedBars, is_bar_row, is_trade_bar_row, key_prefixes};
+pub use saved::{RestoredBars, SavedBars, UnsavedBars, is_bar_row, is_trade_bar_row, key_prefixes, traded_until};
 pub use series_bar::{AnyBar, BarPrice, BarPriceError, SeriesBar};
 pub(crate) use symbol::Revised;
 pub use tickwire_quotes::{AcceptedPeriod, Amount, Bar, Interval, IntervalError, TradeBar, TradeTotals};

@@ -38,12 +38,12 @@ const BATCH_DELAY: Duration = Duration::from_millis(20);
 /// The capacity that a buffer keeps after a burst.
 const BUFFER_KEPT: usize = 4096;
 
-/// The fields of an update that bars need. The queue copies every one, so they fit into 64 bytes.
+/// The fields of an update that bars need. The queue copies every one, so they are few.
 #[derive(Debug)]
 pub struct BarInput {
     pub(super) symbol: Symbol,
-    /// `None` if bid or ask is missing.
-    pub(super) mid: Option<Decimal>,
+    pub(super) bid: Option<Decimal>,
+    pub(super) ask: Option<Decimal>,
     /// Event time in microseconds since the Unix epoch.
     pub(super) event_us: i64,
     pub(super) resumes: bool,
@@ -55,7 +55,8 @@ impl From<&TapUpdate> for BarInput {
         let TapUpdate { symbol, bid, ask, ts, accepted_us, resumes, .. } = update;
         Self {
             symbol: symbol.clone(),
-            mid: bid.zip(*ask).map(|(bid, ask)| bid.midpoint(ask)),
+            bid: *bid,
+            ask: *ask,
             // A quote of a publisher whose clock is ahead would close the current bars too early.
             event_us: ts.map_or(*accepted_us, |ts| event_us(ts, *accepted_us)),
             resumes: *resumes,
@@ -89,27 +90,35 @@ impl<T> Queue<T> {
 
     /// Adds updates in order until the queue is full. Returns how many were refused.
     pub(super) fn offer(&self, updates: impl Iterator<Item = impl Into<T>>) -> u64 {
-        self.offer_up_to(self.capacity, updates)
+        self.fill(|waiting| {
+            let mut refused = 0;
+            for update in updates {
+                if waiting.len() < self.capacity {
+                    waiting.push(update.into());
+                } else {
+                    refused += 1;
+                }
+            }
+            refused
+        })
     }
 
-    /// Adds all updates, or none if the queue is full. So the queue can exceed its capacity by one batch.
-    pub(super) fn offer_whole(&self, updates: impl Iterator<Item = T>) -> u64 {
-        self.offer_up_to(usize::MAX, updates)
-    }
-
+    /// Takes all updates that `add` appends, or none if the queue is full. So the queue can exceed its capacity by one batch.
     #[inline]
-    fn offer_up_to(&self, length_max: usize, updates: impl Iterator<Item = impl Into<T>>) -> u64 {
+    pub(super) fn offer_whole(&self, add: impl FnOnce(&mut Vec<T>)) -> u64 {
+        self.fill(|waiting| {
+            let before = waiting.len();
+            add(waiting);
+            if before < self.capacity { 0 } else { waiting.drain(before..).len() as u64 }
+        })
+    }
+
+    /// `add` appends updates, and returns how many it has refused.
+    #[inline]
+    fn fill(&self, add: impl FnOnce(&mut Vec<T>) -> u64) -> u64 {
         let mut state = self.state.lock();
         let waiting = state.updates.len();
-        let length_max = if waiting < self.capacity { length_max } else { 0 };
-        let mut refused = 0;
-        for update in updates {
-            if state.updates.len() < length_max {
-                state.updates.push(update.into());
-            } else {
-                refused += 1;
-            }
-        }
+        let refused = add(&mut state.updates);
         state.refused += refused;
         let wake = waiting < state.wake_at && state.updates.len() >= state.wake_at;
         drop(state);

@@ -404,6 +404,14 @@ pub fn is_trade_bar_row(key: &str, value: Bytes) -> bool {
     read_row::<TradeBar>(key, value).is_some()
 }
 
+/// The end of the last second with trades in the row with the newest bars of a symbol, in microseconds since the Unix epoch. `None` if the row is
+/// unreadable.
+#[must_use]
+pub fn traded_until(newest_row: Bytes) -> Option<i64> {
+    let [seconds, ..] = decode_row::<TradeBar>(newest_row).ok()?;
+    Some(seconds.last()?.start().saturating_add(SECOND_US - 1))
+}
+
 /// The symbol of a row, whether the row has the newest bars, and its bars.
 fn read_row<B: SeriesBar>(key: &str, value: Bytes) -> Option<(Symbol, bool, RowBars<B>)> {
     let (symbol, is_newest) = match key.strip_prefix(' ') {

@@ -269,11 +269,10 @@ impl<B: SeriesBar> Series<B> {
         self.overflow.take_oldest(&mut self.older, excess);
     }
 
-    pub(super) fn mark_gap(&mut self) {
-        if let Some(open) = self.newest.back_mut() {
-            open.bar.gap = true;
-        }
-        self.gap_before_next = true;
+    /// Marks the open bar and the next one. Returns whether one of them had no mark yet.
+    pub(super) fn mark_gap(&mut self) -> bool {
+        let is_open_marked = self.newest.back_mut().is_none_or(|open| std::mem::replace(&mut open.bar.gap, true));
+        !std::mem::replace(&mut self.gap_before_next, true) || !is_open_marked
     }
 
     /// All bars of this node with their edges, where these are known.

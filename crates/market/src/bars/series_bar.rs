@@ -5,7 +5,7 @@ use std::{fmt::Debug, str::FromStr};
 use tickwire_quotes::internal::excerpt;
 
 use super::{Bar, Bars, TradeBar, TradeTotals, queue::BarInput, timed::TimedBar, trade_input::TradeInput};
-use crate::{TapTrades, TapUpdate};
+use crate::{Symbol, TapTrades, TapUpdate, TradeChange};
 
 /// The price from which a series of bars is built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -87,6 +87,8 @@ pub trait SeriesBar: Copy + Debug + Eq + Send + Sync + 'static {
     fn offer_updates(_bars: &Bars<Self>, _updates: &[TapUpdate]) {}
     /// Queues trades, if the series is built from them.
     fn offer_trades(_bars: &Bars<Self>, _trades: &TapTrades<'_>) {}
+    /// The same for a [revision](crate::UpdateTap::revise_trades).
+    fn revise_trades(_bars: &Bars<Self>, _symbol: &Symbol, _accepted_us: i64, _changes: &[TradeChange]) {}
 
     /// The start of the interval.
     #[inline]
@@ -197,5 +199,9 @@ impl SeriesBar for TradeBar {
     #[inline]
     fn offer_trades(bars: &Bars<Self>, trades: &TapTrades<'_>) {
         bars.queue_trades(trades);
+    }
+
+    fn revise_trades(bars: &Bars<Self>, symbol: &Symbol, accepted_us: i64, changes: &[TradeChange]) {
+        bars.queue_revision(symbol, accepted_us, changes);
     }
 }

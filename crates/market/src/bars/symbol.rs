@@ -1,5 +1,6 @@
 //! All bars of one symbol.
 
+mod activity;
 mod trades;
 
 use std::sync::Arc;
@@ -8,6 +9,7 @@ pub(crate) use self::trades::Revised;
 pub(super) use self::trades::{WAITING_TRADES_MAX, Waiting};
 use super::{
     Bar, Interval, SeriesBar,
+    activity::{SecondSpreads, Spreads, SquaredReturns},
     builder::{Applied, Bounds},
     saved::Saving,
     series::Series,
@@ -47,6 +49,9 @@ pub(super) struct SymbolBars<B: SeriesBar = Bar> {
     pub(super) saving: Saving,
     pub(super) waiting: Waiting,
     pub(super) revised: Revised,
+    /// Both are empty in bars of trades.
+    pub(super) spreads: Spreads,
+    pub(super) returns: SquaredReturns,
 }
 
 /// The trading hours of a symbol.
@@ -84,6 +89,8 @@ impl<B: SeriesBar> SymbolBars<B> {
             saving: Saving::default(),
             waiting: Waiting::default(),
             revised: Revised::default(),
+            spreads: Spreads::default(),
+            returns: SquaredReturns::default(),
         }
     }
 
@@ -176,6 +183,8 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.series().iter_mut().for_each(|series| series.remove_after(last(series)));
         self.newest_day = self.series[Interval::Day.index()].newest_start().unwrap_or(i64::MIN);
         self.day = i64::MIN;
+        self.spreads = Spreads::default();
+        self.returns = SquaredReturns::default();
         self.saving.went_back();
         self.note_revision(i64::MIN);
     }
@@ -213,8 +222,9 @@ impl<B: SeriesBar> SymbolBars<B> {
     }
 
     pub(super) fn mark_gap(&mut self) {
-        self.series().iter_mut().for_each(Series::mark_gap);
-        self.saving.changed();
+        if self.series().iter_mut().map(Series::mark_gap).filter(|is_changed| *is_changed).count() > 0 {
+            self.saving.changed();
+        }
     }
 
     /// Records that the next price is the first since the symbol moved to this node.
@@ -243,6 +253,7 @@ impl<B: SeriesBar> SymbolBars<B> {
     /// Puts earlier bars from another node in front.
     pub(super) fn prepend(&mut self, earlier: &mut Self) {
         let waiting = std::mem::take(&mut earlier.waiting);
+        self.merge_activity(earlier);
         let (later, earlier) = (self.series(), earlier.series());
         let is_history = later[0].is_empty() && !earlier[0].is_empty();
         later.iter_mut().zip(earlier).for_each(|(series, earlier)| series.prepend(earlier));
@@ -269,6 +280,8 @@ impl<B: SeriesBar> SymbolBars<B> {
     pub(super) fn memory(&self) -> usize {
         size_of::<Self>()
             + self.waiting.capacity_bytes()
+            + self.spreads.seconds.capacity() * size_of::<SecondSpreads>()
+            + self.returns.sums.capacity() * size_of::<(i64, f64)>()
             + self.series.iter().map(Series::capacity_bytes).sum::<usize>()
     }
 }

@@ -4,13 +4,14 @@ use hashbrown::HashMap;
 
 use super::{
     Bar, BarPrice, SeriesBar, TradeBar,
+    activity::{QuotePrices, SecondSpreads},
     builder::Applied,
     saved::Saving,
     symbol::SymbolBars,
     timed::TimedBar,
     trade_input::{BarTrade, TradeRole},
 };
-use crate::{Decimal, Symbol};
+use crate::Symbol;
 
 /// The bars of many symbols.
 ///
@@ -29,16 +30,24 @@ pub(super) struct SymbolTable<B: SeriesBar = Bar> {
 struct SymbolEntry<B: SeriesBar> {
     /// The open second, which is missing in `bars` while it is here. The bars already count as changed, so further prices need not touch them.
     second: Option<TimedBar<B>>,
+    /// The spreads of that second, which are missing in `bars` too.
+    spreads: Option<SecondSpreads>,
     /// There is nothing to save before this time.
     save_at: i64,
     bars: Box<SymbolBars<B>>,
 }
 
 impl SymbolTable {
-    /// Adds a price. `None` if the symbol is not in the table.
+    /// Adds a quote. `None` if the symbol is not in the table.
     #[inline]
-    pub(super) fn apply(&mut self, symbol: &Symbol, ts: i64, mid: Decimal) -> Option<Applied> {
-        self.apply_with(symbol, Some(ts), |second| second.add(ts, mid), |bars| bars.apply(ts, mid))
+    pub(super) fn apply(&mut self, symbol: &Symbol, ts: i64, prices: QuotePrices) -> Option<Applied> {
+        let to_second = |second: &mut TimedBar, spreads: &mut Option<SecondSpreads>| {
+            second.add(ts, prices.mid);
+            if let Some(spreads) = spreads {
+                spreads.add(ts, prices.spread_bp);
+            }
+        };
+        self.apply_with(symbol, Some(ts), to_second, |bars| bars.apply_quote(ts, prices))
     }
 }
 
@@ -47,7 +56,7 @@ impl SymbolTable<TradeBar> {
     #[inline]
     pub(super) fn apply_trade(&mut self, symbol: &Symbol, trade: &BarTrade) -> Option<Applied> {
         let ts = (trade.role != TradeRole::Removed).then_some(trade.ts);
-        self.apply_with(symbol, ts, |second| second.add_trade(trade), |bars| bars.apply_trade(trade))
+        self.apply_with(symbol, ts, |second, _| second.add_trade(trade), |bars| bars.apply_trade(trade))
     }
 }
 
@@ -76,14 +85,14 @@ impl<B: SeriesBar> SymbolTable<B> {
         &mut self,
         symbol: &Symbol,
         ts: Option<i64>,
-        to_second: impl FnOnce(&mut TimedBar<B>),
+        to_second: impl FnOnce(&mut TimedBar<B>, &mut Option<SecondSpreads>),
         to_bars: impl FnOnce(&mut SymbolBars<B>) -> Applied,
     ) -> Option<Applied> {
         let entry = self.entries.get_mut(symbol)?;
         if let Some(second) = &mut entry.second
             && ts.is_some_and(|ts| second.is_second_of(ts))
         {
-            to_second(second);
+            to_second(second, &mut entry.spreads);
             return Some(Applied::Added);
         }
         let applied = entry.apply_to_bars(to_bars);
@@ -103,7 +112,7 @@ impl<B: SeriesBar> SymbolTable<B> {
         new: impl FnOnce() -> SymbolBars<B>,
     ) -> &mut SymbolBars<B> {
         self.note_change();
-        let entry = || SymbolEntry { second: None, save_at: i64::MIN, bars: Box::new(new()) };
+        let entry = || SymbolEntry { second: None, spreads: None, save_at: i64::MIN, bars: Box::new(new()) };
         self.entries.entry_ref(symbol).or_insert_with(entry).bars_mut()
     }
 
@@ -159,6 +168,7 @@ impl<B: SeriesBar> SymbolEntry<B> {
             let open = self.bars.open_second().as_ref().map(|second| second.bar.start);
             if B::PRICE == BarPrice::Mid || !open.is_some_and(|start| self.bars.waiting.needs_trades_at(start)) {
                 self.second = self.bars.open_second().take();
+                self.spreads = open.and_then(|start| self.bars.spreads.take_second(start));
             }
         }
         self.save_at = self.bars.saving.due_at();
@@ -175,6 +185,7 @@ impl<B: SeriesBar> SymbolEntry<B> {
     fn return_second(&mut self) {
         if let Some(second) = self.second.take() {
             *self.bars.open_second() = Some(second);
+            self.bars.spreads.seconds.extend(self.spreads.take());
         }
     }
 }
@@ -183,6 +194,7 @@ impl<B: SeriesBar> SymbolEntry<B> {
 mod tests {
     use super::super::{Interval, UnsavedBars, builder::Bounds, saved::Budget};
     use super::*;
+    use crate::Decimal;
 
     const SECOND: i64 = Interval::Second.micros();
     const BOUNDS: Bounds = Bounds { bars: [20; Interval::ALL.len()], symbols: 1, is_saved: true };
@@ -227,7 +239,7 @@ mod tests {
                 5..60 => {
                     let ts = if random.u8(..8) == 0 { now - random.i64(0..3 * SECOND) } else { now };
                     let mid = Decimal::from_parts(random.u128(1..500), 2).unwrap();
-                    assert_eq!(table.apply(&symbol, ts, mid), Some(plain.apply(ts, mid)));
+                    assert_eq!(table.apply(&symbol, ts, QuotePrices::new(mid, mid)), Some(plain.apply(ts, mid)));
                     plain.saving.changed();
                 }
                 _ => {
@@ -243,7 +255,7 @@ mod tests {
     fn symbol_without_quotes_is_not_visited_until_a_bar_ends() {
         let symbol = Symbol::new("X").unwrap();
         let mut table = table_with(&symbol);
-        table.apply(&symbol, 0, Decimal::ZERO);
+        table.apply(&symbol, 0, QuotePrices::new(Decimal::ZERO, Decimal::ZERO));
         let mut visits = |seconds: std::ops::Range<i64>| -> usize {
             seconds.map(|second| save(&mut table, second * SECOND).1).sum()
         };
@@ -258,7 +270,7 @@ mod tests {
         let mut table = table_with(&symbol);
         let empty = table.memory();
         for second in 0..10 {
-            table.apply(&symbol, second * SECOND, Decimal::ZERO);
+            table.apply(&symbol, second * SECOND, QuotePrices::new(Decimal::ZERO, Decimal::ZERO));
         }
         assert!(table.memory() > empty);
         table.remove(&symbol);

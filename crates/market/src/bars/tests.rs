@@ -124,7 +124,8 @@ fn symbol_with_all_its_bars_needs_less_than_180_kib() {
     let quarter_hours = (0..200 * 96).map(|index| index * 900);
     let end = 200 * 86_400;
     let seconds = quarter_hours.chain((end..end + 86_400).step_by(60)).chain(end + 86_400..end + 90_000);
-    seconds.for_each(|second| assert_eq!(bars.apply(second * SECOND, decimal("1.08255")), Applied::Added));
+    let prices = activity::QuotePrices::new(decimal("1.0825"), decimal("1.0826"));
+    seconds.for_each(|second| assert_eq!(bars.apply_quote(second * SECOND, prices), Applied::Added));
     let lengths = bars.series().each_ref().map(|series| series.newest_first().count());
     assert_eq!(lengths, bounds.bars);
     assert!(bars.memory() < 180 << 10, "{} bytes", bars.memory());

@@ -146,7 +146,7 @@ impl TimedBar<TradeBar> {
         if self.bar.count == 0 {
             return self.append(&Self::of_trade(self.bar.start, trade, None));
         }
-        self.totals.add(&trade.totals());
+        self.totals.add_trade(trade.price, trade.size, trade.accepted_us);
         if trade.sets_prices {
             self.add(trade.ts, trade.price);
         }

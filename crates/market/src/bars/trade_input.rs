@@ -8,6 +8,9 @@ use crate::{Decimal, Symbol, TapTrade, TapTrades, TradeChange, TradeEffect};
 /// The newest bars of a second know the times of their open and close. A trade that is later than this can belong to a bar that does not.
 const TIMED_US: i64 = 5 * Interval::Second.micros();
 
+/// The memory has all seconds of a minute that is younger than this, so the prices of the minute can be merged from them.
+const SECONDS_KEPT_US: i64 = 4 * Interval::Minute.micros();
+
 /// An entry in the queue of a worker for trades.
 #[derive(Debug)]
 pub struct TradeInput {
@@ -21,7 +24,9 @@ pub(super) enum TradeWork {
     Resume,
     Trade(BarTrade),
     /// Follows the corrections and late trades of a batch.
-    Prices(RememberedPrices),
+    Prices(Box<RememberedPrices>),
+    /// Trades may be missing here, or may count twice.
+    Gap,
 }
 
 /// A trade that is added to bars or removed from them.
@@ -50,7 +55,7 @@ pub(super) enum TradeRole {
 pub(super) struct RememberedPrices {
     /// The starts of the seconds whose prices have changed.
     pub(super) changed: BTreeSet<i64>,
-    /// The seconds in the minutes of these times, by their starts.
+    /// These seconds by their starts. Of older minutes, also the other seconds.
     pub(super) seconds: BTreeMap<i64, TimedBar>,
 }
 
@@ -78,43 +83,54 @@ impl BarTrade {
 }
 
 impl TradeWork {
-    /// The work for the trades of a batch, in order.
+    /// Passes on the work for the trades of a batch, in order.
     #[inline]
-    pub(super) fn all<'a>(trades: &TapTrades<'a>) -> impl Iterator<Item = Self> + use<'a> {
-        let accepted_us = trades.accepted_us;
-        let of_change = move |change: &TradeChange| {
-            let removed = change.removed.and_then(|trade| BarTrade::new(trade, TradeRole::Removed, accepted_us));
-            let role = if removed.is_some() { TradeRole::Replacement } else { TradeRole::New };
-            let added = change.added.and_then(|trade| BarTrade::new(trade, role, accepted_us));
-            added.into_iter().chain(removed).map(Self::Trade)
-        };
-        let resume = trades.resumes.then_some(Self::Resume);
-        let prices = RememberedPrices::of(trades).map(Self::Prices);
-        resume.into_iter().chain(trades.changes.iter().flat_map(of_change)).chain(prices)
+    pub(super) fn for_each(trades: &TapTrades<'_>, mut take: impl FnMut(Self)) {
+        if trades.resumes {
+            take(Self::Resume);
+        }
+        let mut newest = trades.newest_ts.unwrap_or(i64::MIN);
+        let mut changed = Vec::new();
+        for change in trades.changes {
+            Self::for_each_of_change(change, trades.accepted_us, &mut take);
+            let Some(ts) = change.removed.as_ref().or(change.added.as_ref()).map(|trade| trade.ts) else { continue };
+            if change.removed.is_some() || ts < newest.saturating_sub(TIMED_US) {
+                changed.push(start_of(ts, Interval::Second));
+            }
+            newest = newest.max(ts);
+        }
+        if !changed.is_empty() {
+            take(Self::Prices(Box::new(RememberedPrices::of(changed, newest, trades))));
+        }
+    }
+
+    #[inline]
+    pub(super) fn for_each_of_change(change: &TradeChange, accepted_us: i64, take: &mut impl FnMut(Self)) {
+        let removed = change.removed.and_then(|trade| BarTrade::new(trade, TradeRole::Removed, accepted_us));
+        let role = if removed.is_some() { TradeRole::Replacement } else { TradeRole::New };
+        if let Some(added) = change.added.and_then(|trade| BarTrade::new(trade, role, accepted_us)) {
+            take(Self::Trade(added));
+        }
+        if let Some(removed) = removed {
+            take(Self::Trade(removed));
+        }
     }
 }
 
 impl RememberedPrices {
-    /// `None` if the bars need no earlier trades for this batch, which is the usual case.
-    #[inline]
-    fn of(trades: &TapTrades<'_>) -> Option<Self> {
-        let mut newest = trades.newest_ts.unwrap_or(i64::MIN);
-        let mut changed = BTreeSet::new();
-        for TradeChange { removed, added } in trades.changes {
-            let Some(trade) = removed.or(*added) else { continue };
-            if removed.is_some() || trade.ts < newest.saturating_sub(TIMED_US) {
-                changed.insert(start_of(trade.ts, Interval::Second));
-            }
-            newest = newest.max(trade.ts);
-        }
-        (!changed.is_empty()).then(|| Self::around(changed, &(trades.remembered)()))
-    }
-
+    /// Reads as few trades as possible, because the shard is locked.
     #[cold]
-    fn around(changed: BTreeSet<i64>, remembered: &[TapTrade]) -> Self {
-        let mut prices = Self { changed, seconds: BTreeMap::new() };
-        let priced = remembered.iter().filter(|trade| trade.effect == TradeEffect::All);
-        priced.for_each(|trade| prices.add(trade.ts, trade.price));
+    fn of(changed: Vec<i64>, newest: i64, trades: &TapTrades<'_>) -> Self {
+        let mut prices = Self { changed: changed.into_iter().collect(), seconds: BTreeMap::new() };
+        let needed = |second: &i64| {
+            let is_recent = start_of(*second, Interval::Minute) > newest.saturating_sub(SECONDS_KEPT_US);
+            let interval = if is_recent { Interval::Second } else { Interval::Minute };
+            let start = start_of(*second, interval);
+            start..start.saturating_add(interval.micros())
+        };
+        let mut times: Vec<_> = prices.changed.iter().map(needed).collect();
+        times.dedup();
+        times.into_iter().flat_map(trades.remembered).for_each(|trade| prices.add(trade.ts, trade.price));
         prices
     }
 

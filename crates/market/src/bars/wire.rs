@@ -9,6 +9,7 @@ use tickwire_pubsub::wire::WireError;
 use super::row_wire::{decode_row, encode_row};
 use super::{
     Bar, BarPrice, BarsAnswer, DayRange, Interval, SeriesAnswer, SeriesBar, TradeTotals,
+    activity::{PERIODS_MAX, SECONDS_MAX, SecondSpreads},
     builder::Bounds,
     row_wire::{decode_series, encode_series},
     series::{Series, SeriesParts},
@@ -102,7 +103,10 @@ fn read_series_twice<B: SeriesBar>(bytes: &Bytes) -> Vec<(String, String)> {
 /// Encodes all bars of a symbol for its next owner.
 pub(super) fn encode_symbol<B: SeriesBar>(bars: &mut SymbolBars<B>) -> Bytes {
     let waiting = bars.waiting.trades.iter().filter(|trade| !trade.is_in_restored).map(waiting_to_wire).collect();
-    let mut message = pb::SymbolBars { waiting, ..Default::default() };
+    let spreads = |&SecondSpreads { first, last, weighted, newest }: &_| pb::Spreads { first, last, weighted, newest };
+    let spreads = bars.spreads.seconds.iter().map(spreads).collect();
+    let returns = bars.returns.sums.iter().map(|&(start, sum)| pb::SquaredReturns { start, sum }).collect();
+    let mut message = pb::SymbolBars { waiting, spreads, returns, ..Default::default() };
     for (interval, series) in Interval::ALL.into_iter().zip(bars.series()) {
         let parts = series.parts();
         let series = match interval {
@@ -121,8 +125,11 @@ pub(super) fn encode_symbol<B: SeriesBar>(bars: &mut SymbolBars<B>) -> Bytes {
 }
 
 pub(super) fn decode_symbol<B: SeriesBar>(bytes: Bytes, bounds: &Bounds) -> Result<SymbolBars<B>, WireError> {
-    let pb::SymbolBars { seconds, minutes, days, more, waiting, .. } = pb::SymbolBars::decode(bytes)?;
+    let pb::SymbolBars { seconds, minutes, days, more, waiting, spreads, returns } = pb::SymbolBars::decode(bytes)?;
     let mut bars = SymbolBars::new(bounds, None);
+    let second = |pb::Spreads { first, last, weighted, newest }| SecondSpreads { first, last, weighted, newest };
+    bars.spreads.seconds = spreads.into_iter().take(SECONDS_MAX).map(second).collect();
+    bars.returns.sums = returns.into_iter().take(PERIODS_MAX).map(|period| (period.start, period.sum)).collect();
     let waiting: Option<_> = waiting.iter().take(WAITING_TRADES_MAX).map(waiting_from_wire).collect();
     bars.waiting.trades = waiting.ok_or(WireError::Field("bars.waiting"))?;
     read_series(seconds, bars.series_of(Interval::Second))?;

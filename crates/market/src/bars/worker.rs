@@ -12,11 +12,14 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tickwire_pubsub::CrashBudget;
+use tickwire_pubsub::{CrashBudget, NodeId, Peers};
 use tickwire_timing::Backoff;
 
 use crate::metrics::gauge_value;
-use crate::{Moment, Symbol, TapTrades, TapUpdate, UpdateTap, calendar::Calendar, panic_message::panic_message};
+use crate::{
+    Moment, Symbol, TapTrades, TapUpdate, TradeChange, UpdateTap, calendar::Calendar, panic_message::panic_message,
+    statistics::Activity,
+};
 
 use self::inputs::Counts;
 use super::builder::{BarBuilder, Bounds};
@@ -63,8 +66,8 @@ impl Default for BarsConfig {
 }
 
 /// The fewest bars of trades in memory, in the order of [`Interval::ALL`]. A trade can change only the bars there, so they cover a day of 25 hours and
-/// one more row of the store.
-pub(super) const TRADE_BARS_MIN: PerInterval<usize> = [0, 0, 1_560, 372, 0, 0, 0];
+/// one more row of the store. The prices of the last minutes are built again from their seconds.
+pub(super) const TRADE_BARS_MIN: PerInterval<usize> = [300, 0, 1_560, 372, 0, 0, 0];
 
 /// A worker that ran for this long after a panic counts as recovered.
 const HEALTHY_AFTER: Duration = Duration::from_secs(30);
@@ -154,6 +157,10 @@ impl Bars {
     #[must_use]
     pub fn query(&self, symbol: &Symbol, query: BarsQuery) -> BarsAnswer {
         self.read(symbol, query).prices
+    }
+
+    pub(crate) fn activity(&self, symbol: &Symbol, now_us: i64, day_from: i64) -> Option<Activity> {
+        self.lanes[self.lane_of(symbol)].builder.lock().activity(symbol, now_us, day_from)
     }
 }
 
@@ -339,6 +346,10 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
         B::offer_trades(self, trades);
     }
 
+    fn revise_trades(&self, symbol: &Symbol, accepted_us: i64, changes: &[TradeChange]) {
+        B::revise_trades(self, symbol, accepted_us, changes);
+    }
+
     fn skips_updates_by_trades(&self) -> bool {
         true
     }
@@ -363,9 +374,13 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
         Some(B::PRICE.state_name())
     }
 
+    fn is_state_known_by(&self, peers: &dyn Peers, node: &NodeId) -> bool {
+        B::PRICE == BarPrice::Mid || peers.knows_trades(node) != Some(false)
+    }
+
     fn withhold_state(&self, symbol: &Symbol) -> bool {
         // The trades that the older node accepts will be missing.
-        B::PRICE == BarPrice::Trade && self.lanes[self.lane_of(symbol)].builder.lock().mark_gap_of(symbol)
+        self.lanes[self.lane_of(symbol)].builder.lock().mark_gap_of(symbol)
     }
 
     fn remove_state(&self, symbol: &Symbol) -> Option<Bytes> {

@@ -706,7 +706,7 @@ impl Market {
     ) -> Vec<(impl Future<Output = Option<Vec<u32>>> + use<>, NodeId, Vec<HandoverState>)> {
         let peers = &*self.0.publisher.peers;
         let accepts = |node: &NodeId, symbol: &Symbol, needs_trades: bool| {
-            crate::older_nodes::knows(peers, node, symbol) && (!needs_trades || peers.knows_trades(node))
+            crate::older_nodes::knows(peers, node, symbol) && (!needs_trades || peers.knows_trades(node) == Some(true))
         };
         let released = aggregator.release_misplaced(now, accepts).into_iter();
         let send = |(to, symbols): (NodeId, Vec<HandoverState>)| {

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tickwire_pubsub::{Lane, MemberState, NodeId, Part, RequestError};
+use tickwire_timing::Backoff;
 use tokio::sync::Notify;
 
 use super::Market;
@@ -28,11 +29,11 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout for one message.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The pause before state is sent again whose owner had no link or did not confirm it.
-const RESEND_INTERVAL: Duration = Duration::from_millis(200);
+/// The pauses before state is sent again that could not be sent yet.
+const RETRY: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(1) };
 
-/// How often a node looks whether the symbols of withheld state have a newer owner.
-const WITHHELD_INTERVAL: Duration = Duration::from_millis(500);
+/// After this many messages without a confirmation, the state of a symbol stays here.
+const UNCONFIRMED_MAX: u32 = 20;
 
 /// How long a node that shuts down waits until its derived state is sent.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -50,9 +51,25 @@ struct State {
     offered: BTreeSet<Symbol>,
     /// Symbols that were handed over.
     symbols: Vec<Symbol>,
-    /// Symbols with state that their owner does not know, because it runs an earlier version. The state stays here until the next owner.
-    withheld: BTreeSet<Symbol>,
     is_sending: bool,
+}
+
+/// The symbols whose state is sent again after a pause.
+#[derive(Debug, Default)]
+struct Unsent {
+    /// Each with the number of its messages that were not confirmed.
+    symbols: BTreeMap<Symbol, u32>,
+    /// Whether a node that shuts down waits for one of them. It does not wait until an older owner is replaced.
+    is_awaited: bool,
+}
+
+impl Unsent {
+    fn await_all(&mut self, symbols: impl IntoIterator<Item = (Symbol, u32)>) {
+        for (symbol, unconfirmed) in symbols {
+            self.symbols.insert(symbol, unconfirmed);
+            self.is_awaited = true;
+        }
+    }
 }
 
 impl DerivedTransfer {
@@ -75,11 +92,11 @@ impl Market {
 
     /// Schedules the transfer of derived state for symbols that have moved to other nodes.
     pub(super) fn transfer_derived(&self, symbols: impl Iterator<Item = Symbol>) {
+        let transfer = &self.0.peer_state.derived_transfer;
         if self.stateful_taps().next().is_some() {
-            let transfer = &self.0.peer_state.derived_transfer;
             transfer.state.lock().symbols.extend(symbols);
-            transfer.changed.notify_one();
         }
+        transfer.changed.notify_one();
     }
 
     /// Records the end of a handover. The state of the symbols that have moved follows them.
@@ -155,112 +172,94 @@ impl Market {
 
     /// Sends the derived state of moved symbols to their new owners.
     pub(super) async fn run_derived_transfer(&self) {
-        if self.stateful_taps().next().is_none() {
-            return;
-        }
         let transfer = &self.0.peer_state.derived_transfer;
+        let mut unsent = Unsent::default();
+        let mut retries = 0_u32;
         loop {
-            self.transfer_due().await;
-            let symbols = {
-                let mut state = transfer.state.lock();
-                state.is_sending = !state.symbols.is_empty();
-                std::mem::take(&mut state.symbols)
-            };
-            // The last updates of these symbols can still wait in the queues of the taps.
-            let caught_up = join_all(self.stateful_taps().map(|(_, tap)| tap.prepare_states(&symbols)));
-            let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await;
-            let mut by_owner = BTreeMap::<NodeId, Vec<Symbol>>::new();
-            let mut unsent = BTreeSet::new();
-            for symbol in symbols {
-                if let Some(owner) = self.owner_elsewhere(&symbol) {
-                    by_owner.entry(owner).or_default().push(symbol);
-                }
+            let pause = tokio::time::sleep(RETRY.steady_delay_at(retries, 1.0));
+            tokio::select! {
+                biased;
+                () = transfer.changed.notified() => retries = 0,
+                () = pause, if !unsent.symbols.is_empty() => retries = retries.saturating_add(1),
             }
-            for (owner, symbols) in by_owner {
-                unsent.extend(self.send_derived(&owner, &symbols).await);
-                let is_late = |symbol: &Symbol| self.stateful_taps().any(|(_, tap)| tap.is_state_late(symbol));
-                let late: Vec<_> =
-                    symbols.into_iter().filter(|symbol| !unsent.contains(symbol)).filter(is_late).collect();
-                if !late.is_empty() {
-                    self.transfer_derived(late.into_iter());
-                }
-            }
-            if !unsent.is_empty() {
-                // Further handovers do not wait for the pause.
-                let _ = tokio::time::timeout(RESEND_INTERVAL, transfer.changed.notified()).await;
-                self.transfer_derived(unsent.into_iter());
-            }
-            transfer.state.lock().is_sending = false;
-        }
-    }
-
-    /// Resolves when there may be state to send.
-    async fn transfer_due(&self) {
-        let transfer = &self.0.peer_state.derived_transfer;
-        while !transfer.state.lock().withheld.is_empty() {
-            // Shards are locked before this state, so it is not locked while the owners are read.
-            let withheld = std::mem::take(&mut transfer.state.lock().withheld);
-            let has_older_owner = |symbol: &Symbol| {
-                self.owner_elsewhere(symbol).is_some_and(|owner| !self.0.publisher.peers.knows_trades(&owner))
-            };
-            let (withheld, due): (BTreeSet<_>, BTreeSet<_>) = withheld.into_iter().partition(has_older_owner);
-            transfer.state.lock().withheld = withheld;
-            if !due.is_empty() {
-                self.transfer_derived(due.into_iter());
-            }
-            if tokio::time::timeout(WITHHELD_INTERVAL, transfer.changed.notified()).await.is_ok() {
-                return;
-            }
-        }
-        transfer.changed.notified().await;
-    }
-
-    /// Sends one message at a time, so that derived state never fills the queue of the link. Returns the symbols to try again.
-    async fn send_derived(&self, to: &NodeId, symbols: &[Symbol]) -> Vec<Symbol> {
-        let mut symbols = symbols.iter().peekable();
-        // A node that was paused can hear of a new owner from a third node, before its own link is back.
-        while symbols.peek().is_some() && self.0.publisher.peers.nodes().contains(to) {
-            let (mut states, mut sent, mut bytes) = (Vec::new(), Vec::new(), 0);
-            while bytes < MESSAGE_BYTES
-                && let Some(symbol) = symbols.next()
+            let mut symbols = std::mem::take(&mut unsent).symbols;
             {
-                let known = states.len();
-                states.extend(self.remove_states(symbol, to));
-                bytes += states[known..].iter().map(|derived| derived.state.len()).sum::<usize>();
-                if states.len() > known {
-                    sent.push(symbol);
-                }
+                let mut state = transfer.state.lock();
+                state.is_sending = true;
+                symbols.extend(state.symbols.drain(..).map(|symbol| (symbol, 0)));
             }
-            if !sent.is_empty() {
-                let is_taken = self.request_derived(to, encode_derived(states)).await;
-                metrics::derived_sent(is_taken, sent.len());
-                for (_, tap) in self.stateful_taps() {
-                    sent.iter().for_each(|symbol| tap.state_sent(symbol, is_taken));
-                }
-                if !is_taken {
-                    tracing::warn!(%to, symbols = sent.len(), "the new owner did not confirm the state of its symbols");
-                    return sent.into_iter().chain(symbols).cloned().collect();
-                }
-            }
+            self.remove_trade_overlaps().await;
+            self.send_to_owners(symbols, &mut unsent).await;
+            transfer.state.lock().is_sending = unsent.is_awaited;
         }
-        symbols.cloned().collect()
     }
 
-    fn remove_states(&self, symbol: &Symbol, to: &NodeId) -> impl Iterator<Item = DerivedState> {
+    async fn send_to_owners(&self, symbols: BTreeMap<Symbol, u32>, unsent: &mut Unsent) {
+        // The last updates of these symbols can still wait in the queues of the taps.
+        let names: Vec<_> = symbols.keys().cloned().collect();
+        let caught_up = join_all(self.stateful_taps().map(|(_, tap)| tap.prepare_states(&names)));
+        let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await;
+        let mut by_owner = BTreeMap::<NodeId, Vec<_>>::new();
+        for (symbol, unconfirmed) in symbols {
+            if let Some(owner) = self.owner_elsewhere(&symbol) {
+                by_owner.entry(owner).or_default().push((symbol, unconfirmed));
+            }
+        }
+        for (owner, symbols) in by_owner {
+            self.send_derived(&owner, symbols, unsent).await;
+        }
+    }
+
+    /// Sends one message at a time, so that derived state never fills the queue of the link.
+    async fn send_derived(&self, to: &NodeId, symbols: Vec<(Symbol, u32)>, unsent: &mut Unsent) {
+        let mut symbols = symbols.into_iter();
+        // A node that was paused can hear of a new owner from a third node, before its own link is back.
+        while symbols.len() > 0 && self.0.publisher.peers.nodes().contains(to) {
+            let mut states = Vec::new();
+            let mut sent = Vec::new();
+            let mut bytes = 0;
+            while bytes < MESSAGE_BYTES
+                && let Some((symbol, unconfirmed)) = symbols.next()
+            {
+                let removed = self.remove_states(&symbol, to, unsent);
+                bytes += removed.iter().map(|derived| derived.state.len()).sum::<usize>();
+                sent.extend((!removed.is_empty()).then_some((symbol, unconfirmed)));
+                states.extend(removed);
+            }
+            if sent.is_empty() {
+                continue;
+            }
+            let is_taken = self.request_derived(to, encode_derived(states)).await;
+            metrics::derived_sent(is_taken, sent.len());
+            for (_, tap) in self.stateful_taps() {
+                sent.iter().for_each(|(symbol, _)| tap.state_sent(symbol, is_taken));
+            }
+            if !is_taken {
+                retry_unconfirmed(to, sent, unsent);
+                break;
+            }
+        }
+        unsent.await_all(symbols);
+    }
+
+    /// The states of a symbol that can be sent now. If there are others, the symbol is added to `unsent`.
+    fn remove_states(&self, symbol: &Symbol, to: &NodeId, unsent: &mut Unsent) -> Vec<DerivedState> {
         // A handover begins under the shard's lock, so both facts belong to one moment.
         let shard = self.shard(symbol).lock();
         let has_moved = matches!(shard.owner(symbol), Owner::Other(_))
             && !self.0.peer_state.derived_transfer.state.lock().offered.contains(symbol);
         drop(shard);
-        let knows_trades = self.0.publisher.peers.knows_trades(to);
-        self.stateful_taps().filter(move |_| has_moved).filter_map(move |(name, tap)| {
-            if !knows_trades && tap.withhold_state(symbol) {
-                self.0.peer_state.derived_transfer.state.lock().withheld.insert(symbol.clone());
-                return None;
+        let mut states = Vec::new();
+        for (name, tap) in self.stateful_taps().filter(|_| has_moved) {
+            if !tap.is_state_known_by(&*self.0.publisher.peers, to) {
+                unsent.symbols.extend(tap.withhold_state(symbol).then(|| (symbol.clone(), 0)));
+            } else if let Some(state) = tap.remove_state(symbol) {
+                states.push(DerivedState { symbol: symbol.clone(), tap: name.into(), state });
+            } else if tap.is_state_late(symbol) {
+                unsent.await_all([(symbol.clone(), 0)]);
             }
-            let state = tap.remove_state(symbol)?;
-            Some(DerivedState { symbol: symbol.clone(), tap: name.into(), state })
-        })
+        }
+        states
     }
 
     async fn request_derived(&self, to: &NodeId, message: Bytes) -> bool {
@@ -286,4 +285,16 @@ impl Market {
         };
         let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, done).await;
     }
+}
+
+/// Plans the next attempt after a message without a confirmation. Only the first and the last failure are logged.
+fn retry_unconfirmed(to: &NodeId, sent: Vec<(Symbol, u32)>, unsent: &mut Unsent) {
+    let counted = sent.into_iter().map(|(symbol, unconfirmed)| (symbol, unconfirmed + 1));
+    let (given_up, again): (Vec<_>, Vec<_>) = counted.partition(|(_, unconfirmed)| *unconfirmed >= UNCONFIRMED_MAX);
+    if !given_up.is_empty() {
+        tracing::warn!(%to, symbols = given_up.len(), "the new owner never confirmed the state of its symbols; it stays on this node");
+    } else if again.iter().any(|(_, unconfirmed)| *unconfirmed == 1) {
+        tracing::warn!(%to, symbols = again.len(), "the new owner did not confirm the state of its symbols; trying again");
+    }
+    unsent.await_all(again);
 }

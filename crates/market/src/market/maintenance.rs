@@ -44,10 +44,15 @@ impl Market {
     /// Marks silent symbols stale, removes expired data and updates the gauges. [`run`](Self::run) calls it regularly.
     pub fn sweep(&self) {
         let (mut live, mut ring_bytes) = (0, 0);
-        let mut trade_bytes = 0;
+        let mut trade_bytes = self.limit_trade_readers();
         for shard in &self.0.shards {
             shard.sweep(&self.0.publisher);
             let mut state = shard.lock();
+            self.0.publisher.mark_trade_gaps(&mut state, self.0.publisher.clock.now());
+            if state.has_given_up_trades() {
+                // A handover can replace an epoch of this node, and then nothing else wakes the task that compares the trades.
+                self.transfer_derived(std::iter::empty());
+            }
             let (bytes, evicted) = state.take_trade_usage();
             trade_bytes += bytes;
             metrics::trades_evicted(evicted);

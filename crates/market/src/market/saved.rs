@@ -15,6 +15,7 @@ use crate::{
         Forgotten, SymbolReplica,
         wire::{decode_stored, encode_stored},
     },
+    trades::TradeRun,
 };
 
 /// The newest value of a symbol, encoded for a store.
@@ -102,16 +103,43 @@ impl Market {
         decode_stored(value, now).ok().map(|replica| now.since(replica.accepted))
     }
 
+    /// Says that a store has values which are not restored yet. Until [`saved_loaded`](Self::saved_loaded), trades with earlier times than now are
+    /// refused for a later attempt, because the saved bars may have them.
+    pub fn expect_saved(&self) {
+        let now = self.0.publisher.clock.now();
+        self.0.shards.iter().for_each(|shard| shard.lock().set_unloaded_before(Some(now.unix_us)));
+    }
+
+    /// Says that all saved values are restored.
+    pub fn saved_loaded(&self) {
+        self.0.shards.iter().for_each(|shard| shard.lock().set_unloaded_before(None));
+    }
+
     /// Continues from saved values. Newer values stay as they are, and values without a quote for too long are left out. `is_shared` means that all nodes load the same values. Returns how many values were
     /// unreadable.
     pub fn restore(&self, values: impl IntoIterator<Item = Bytes>, is_shared: bool) -> usize {
+        self.restore_traded(values, is_shared, |_| None)
+    }
+
+    /// The same with a store that has bars of trades. `traded_until` returns the [end](crate::bars::traded_until) of a symbol's saved bars. Version
+    /// 0.3.0 saves a value without its trades, and their repetitions are then refused up to this time.
+    pub fn restore_traded(
+        &self,
+        values: impl IntoIterator<Item = Bytes>,
+        is_shared: bool,
+        traded_until: impl Fn(&Symbol) -> Option<i64>,
+    ) -> usize {
         let now = self.0.publisher.clock.now();
         let (mut by_shard, mut unreadable) = (BTreeMap::<_, Vec<_>>::new(), 0);
         for value in values {
             match decode_stored(value, now) {
                 Ok(replica) if self.0.config.forget_after.is_some_and(|after| now.since(replica.accepted) >= after) => {
                 }
-                Ok(replica) => {
+                Ok(mut replica) => {
+                    if replica.trades.is_none() {
+                        let forgotten = |ts| Box::new(TradeRun::forgotten_until(replica.stamp.epoch, ts));
+                        replica.trades = traded_until(&replica.symbol).map(forgotten);
+                    }
                     if !mutated(Mutation::SavedEpochsIgnored) {
                         self.0.publisher.epochs.observe(replica.stamp.epoch);
                     }

@@ -11,10 +11,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tickwire_faults::mutated;
-use tickwire_pubsub::{Broadcast, Epoch, MergedUpdates, Payload, Role, Sink, SinkId, Stamp, Subscription, Topic};
+use tickwire_pubsub::{
+    Broadcast, Epoch, MergedUpdates, NodeId, Payload, Role, Sink, SinkId, Stamp, Subscription, Topic,
+};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, sleep_until, timeout},
@@ -26,7 +28,6 @@ use super::{
 };
 use crate::{
     LatestError, Since, Symbol, TRADES_EVENT, TRADES_PER_MESSAGE, TradeMutation, metrics,
-    ownership::Owner,
     trades::{
         FULL_MESSAGE_PAUSE, Follower, Outgoing, ReadOrder, TradeQuery, internal_topic, symbol_of_internal_topic, wire,
     },
@@ -210,7 +211,8 @@ impl Market {
                 if let Some(joined) = shared.follower.lock().join(&page, limit) {
                     return joined;
                 }
-                self.catch_up_trades(vec![query.symbol.clone()]).await;
+                let owner = self.owner_elsewhere(&query.symbol);
+                self.catch_up_trades(owner.as_ref(), vec![query.symbol.clone()]).await;
                 if let Some(joined) = shared.follower.lock().join(&page, limit) {
                     return joined;
                 }
@@ -243,6 +245,18 @@ impl Market {
         let followed = state.by_symbol.entry(symbol.clone()).or_insert_with(follow);
         *followed.topics.entry(topic.clone()).or_default() += 1;
         (TradeReader { readers: Arc::clone(readers), symbol: symbol.clone(), topic }, Arc::clone(&followed.shared))
+    }
+
+    /// Gives the trades for readers their part of the memory for all trades, and the shards the rest. Returns the size of that part.
+    pub(crate) fn limit_trade_readers(&self) -> usize {
+        let shards = &self.0.shards;
+        let bytes_max: usize = shards.iter().map(|shard| shard.lock().trade_bytes_max()).sum();
+        let followers: Vec<_> =
+            self.0.trade_readers.state.lock().by_symbol.values().map(|followed| Arc::clone(&followed.shared)).collect();
+        let share = bytes_max / 2 / followers.len().max(1);
+        let bytes: usize = followers.iter().map(|shared| shared.follower.lock().limit(share)).sum();
+        shards.iter().for_each(|shard| shard.lock().reserve_trade_bytes(bytes / shards.len()));
+        bytes
     }
 
     /// Sends trades to the clients of this node, and fetches the missing ones. Never ends.
@@ -305,13 +319,13 @@ impl Market {
         loop {
             let has_readers = !readers.state.lock().by_symbol.is_empty();
             tokio::select! {
-                            biased;
-                            Some(owner) = in_progress.next() => {
-             asked.remove(&owner);
+                biased;
+                Some(owner) = in_progress.next() => {
+                    asked.remove(&owner);
+                }
+                () = readers.has_behind.notified() => {}
+                () = sleep_until(next_check), if has_readers => {}
             }
-                            () = readers.has_behind.notified() => {}
-                            () = sleep_until(next_check), if has_readers => {}
-                        }
             // `true` for a symbol that is known to be behind.
             let mut due = BTreeMap::new();
             if Instant::now() >= next_check {
@@ -321,10 +335,7 @@ impl Market {
             due.extend(std::mem::take(&mut readers.state.lock().behind).into_iter().map(|symbol| (symbol, true)));
             let mut by_owner = BTreeMap::<_, BTreeMap<Symbol, bool>>::new();
             for (symbol, is_behind) in due {
-                let owner = match self.shard(&symbol).lock().owner(&symbol) {
-                    Owner::Other(owner) => Some(owner),
-                    Owner::This | Owner::Nobody => None,
-                };
+                let owner = self.owner_elsewhere(&symbol);
                 if asked.contains(&owner) {
                     readers.state.lock().behind.insert(symbol);
                 } else {
@@ -333,23 +344,24 @@ impl Market {
             }
             for (owner, symbols) in by_owner {
                 asked.insert(owner.clone());
-                in_progress.push(self.check_trades(symbols).map(move |()| owner));
+                in_progress.push(self.check_trades(owner, symbols));
             }
         }
     }
 
-    /// Asks for these symbols, and later again for the unanswered ones that are known to be behind.
-    async fn check_trades(&self, symbols: BTreeMap<Symbol, bool>) {
-        let mut unanswered = self.catch_up_trades(symbols.keys().cloned().collect()).await;
+    /// Asks for these symbols, and later again for the unanswered ones that are known to be behind. Returns the owner.
+    async fn check_trades(&self, owner: Option<NodeId>, symbols: BTreeMap<Symbol, bool>) -> Option<NodeId> {
+        let mut unanswered = self.catch_up_trades(owner.as_ref(), symbols.keys().cloned().collect()).await;
         unanswered.retain(|symbol| symbols[symbol]);
         if !unanswered.is_empty() {
             sleep(CHECK_RETRY).await;
             self.0.trade_readers.mark_behind(unanswered);
         }
+        owner
     }
 
-    /// Asks the owners of followed symbols for the trades that this node misses. Returns the symbols without an answer.
-    async fn catch_up_trades(&self, symbols: Vec<Symbol>) -> Vec<Symbol> {
+    /// Asks the owner of followed symbols for the trades that this node misses. Returns the symbols without an answer.
+    async fn catch_up_trades(&self, owner: Option<&NodeId>, symbols: Vec<Symbol>) -> Vec<Symbol> {
         let readers = &self.0.trade_readers;
         let mut unanswered = Vec::new();
         let mut followers = Vec::new();
@@ -368,7 +380,8 @@ impl Market {
             queries.push(TradeQuery { symbol, since, limit: 0, resume_limit: FOLLOWED_PER_ANSWER, order });
             followers.push(shared);
         }
-        let pages = self.read_from_owners(&queries).await;
+        let mut pages = if queries.is_empty() { Vec::new() } else { self.read_from(owner, &queries).await };
+        pages.resize(queries.len(), None);
         if pages.iter().flatten().map(|page| page.run.records.len()).sum::<usize>() >= FOLLOWED_PER_ANSWER {
             readers.mark_behind(queries.iter().map(|query| query.symbol.clone()));
         }
@@ -386,7 +399,7 @@ impl Market {
                 readers.mark_unsent(&symbol);
             }
             if let Some(position) = position.filter(|_| !self.0.members.is_lone()) {
-                // Later batches may wait for the ones that this answer had.
+                // Later batches must not wait for the trades of this answer.
                 self.0.publisher.pubsub.pass_stream(&internal_topic(&symbol), position);
             }
         }

@@ -1,8 +1,7 @@
 //! Reads trades from the owners of their symbols, and keeps them away from owners that do not know trades.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use futures_util::future::join_all;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Lane, NodeId, Part};
 use tickwire_quotes::internal::Indexed;
@@ -44,46 +43,24 @@ impl Market {
 
     pub(super) async fn read_until_answered(&self, query: TradeQuery) -> TradePage {
         loop {
-            if let Some(Some(page)) = self.read_from_owners(std::slice::from_ref(&query)).await.pop() {
+            let owner = self.owner_elsewhere(&query.symbol);
+            if let Some(Some(page)) = self.read_from(owner.as_ref(), std::slice::from_ref(&query)).await.pop() {
                 return page;
             }
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }
 
-    /// Asks each owner once. `None` for a query that got no answer.
-    pub(super) async fn read_from_owners(&self, queries: &[TradeQuery]) -> Vec<Option<TradePage>> {
-        let mut by_owner = BTreeMap::<NodeId, Vec<usize>>::new();
-        for (place, query) in queries.iter().enumerate() {
-            match self.shard(&query.symbol).lock().owner(&query.symbol) {
-                Owner::This => by_owner.entry(self.0.members.local().clone()).or_default().push(place),
-                Owner::Other(owner) => by_owner.entry(owner).or_default().push(place),
-                Owner::Nobody => {}
-            }
-        }
-        let ask = |(owner, places): (NodeId, Vec<usize>)| async move {
-            let own: Vec<_> = places.iter().map(|place| queries[*place].clone()).collect();
-            places.into_iter().zip(self.read_from(&owner, own).await).collect::<Vec<_>>()
-        };
-        let mut pages = vec![None; queries.len()];
-        for (place, page) in join_all(by_owner.into_iter().map(ask)).await.into_iter().flatten() {
-            pages[place] = page;
-        }
-        pages
-    }
-
-    /// Empty if the node does not answer.
-    async fn read_from(&self, owner: &NodeId, queries: Vec<TradeQuery>) -> Vec<Option<TradePage>> {
-        if owner == self.0.members.local() {
-            return self.read_own_trades(queries);
-        }
-        if self.is_without_trades(owner) {
+    /// Asks another node, or else this one. A query without an answer gets `None`, and the last ones can be missing.
+    pub(super) async fn read_from(&self, owner: Option<&NodeId>, queries: &[TradeQuery]) -> Vec<Option<TradePage>> {
+        let Some(owner) = owner else { return self.read_own_trades(queries.to_vec()) };
+        if self.0.publisher.peers.knows_trades(owner) == Some(false) {
             return queries.iter().map(|query| Some(TradePage::empty(query))).collect();
         }
         // The interest of this node takes the lane for control. So the owner knows it before it answers a join.
         let is_large = queries.iter().any(|query| query.limit > TRADES_PER_MESSAGE);
         let lane = if is_large { Lane::Bulk } else { Lane::Control };
-        let request = wire::encode_queries(&queries);
+        let request = wire::encode_queries(queries);
         let answer = self.0.publisher.peers.request(owner, lane, Part::Market, request, self.0.config.owner_timeout);
         let Ok(answer) = answer.await else { return Vec::new() };
         wire::decode_pages(answer).unwrap_or_else(|error| {
@@ -108,22 +85,16 @@ impl Market {
         queries.into_iter().map(read).collect()
     }
 
-    /// Whether a node is linked and has version 0.3.0 or older.
-    fn is_without_trades(&self, node: &NodeId) -> bool {
-        let peers = &self.0.publisher.peers;
-        // The link can come up between the first two calls.
-        !peers.knows_trades(node) && peers.nodes().contains(node) && !peers.knows_trades(node)
-    }
-
     /// Removes the records that an owner without trades would take for its last price, and returns their rejections.
     pub(super) fn reject_for_older_owner(&self, owner: &NodeId, quotes: &mut Vec<Indexed>) -> Vec<Rejected> {
-        if self.0.publisher.peers.knows_trades(owner) || mutated(TradeMutation::CorrectionSentToOlderNode) {
+        let knows_trades = self.0.publisher.peers.knows_trades(owner);
+        if knows_trades == Some(true) || mutated(TradeMutation::CorrectionSentToOlderNode) {
             return Vec::new();
         }
         let unsupported = quotes.extract_if(.., |indexed| indexed.quote.trade().is_some_and(|terms| !terms.is_plain()));
         let indexes: Vec<_> = unsupported.map(|indexed| indexed.index).collect();
         // Without a link, the version of the owner is unknown.
-        let rejection = match !indexes.is_empty() && self.is_without_trades(owner) {
+        let rejection = match !indexes.is_empty() && knows_trades.is_some() {
             true => Rejection::trades_unsupported(&owner.name),
             false => Rejection::OwnerUnreachable,
         };

@@ -9,7 +9,7 @@ use tickwire_pubsub::{Broadcast, Payload, Role, Topic};
 
 use super::ShardPublisher;
 use crate::{
-    Moment, TapUpdate,
+    Moment, Symbol, TapUpdate, TradeChange,
     aggregator::Aggregator,
     metrics,
     panic_message::panic_message,
@@ -27,7 +27,7 @@ impl ShardPublisher {
     ) -> Vec<TapUpdate> {
         let mut updates = Vec::new();
         let whole = publications.len();
-        let tapped = (!self.taps.is_empty()).then_some(&mut updates);
+        let tapped = self.taps.iter().any(|tap| !tap.skips_updates_by_trades()).then_some(&mut updates);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| aggregator.stamp_traded(now, publications, tapped))) {
             publications.truncate(whole);
             self.reopen(aggregator, now, &panic_message(&*panic), publications);
@@ -35,8 +35,20 @@ impl ShardPublisher {
         updates
     }
 
+    /// Tells the taps which symbols have a gap in their trades.
+    pub(crate) fn mark_trade_gaps(&self, aggregator: &mut Aggregator, now: Moment) {
+        for symbol in aggregator.take_trade_gaps() {
+            self.revise_trades(&symbol, now, &[]);
+        }
+    }
+
+    pub(crate) fn revise_trades(&self, symbol: &Symbol, now: Moment, changes: &[TradeChange]) {
+        self.with_each_tap(|tap| tap.revise_trades(symbol, now.unix_us, changes));
+    }
+
     /// Gives the trades of the batch to the taps and to the nodes with readers.
     pub(super) fn finish_traded(&self, aggregator: &mut Aggregator, now: Moment) {
+        self.mark_trade_gaps(aggregator, now);
         let mut batches = Vec::new();
         let publish = |topic: &Topic, run: TradeRun| {
             let payload = Payload::Binary(encode_run(&run));

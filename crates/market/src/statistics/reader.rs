@@ -5,7 +5,7 @@ use std::sync::Arc;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 
-use super::Statistics;
+use super::{Activity, Statistics};
 use crate::{
     Symbol,
     bars::{Bar, Bars, Interval, Revised, SeriesBar, TradeBar},
@@ -59,6 +59,12 @@ impl StatisticsReader {
     pub fn read(&self, symbol: &Symbol, now_us: i64) -> Option<Statistics> {
         self.last_day(symbol, now_us).as_ref().map(Statistics::from)
     }
+
+    /// The rate, the spread and the volatility of a symbol. `None` if it has no bars. This takes several times as long as [`read`](Self::read).
+    #[must_use]
+    pub fn activity(&self, symbol: &Symbol, now_us: i64) -> Option<Activity> {
+        self.bars.activity(symbol, now_us, day_from(now_us))
+    }
 }
 
 impl StatisticsReader<TradeBar> {
@@ -78,7 +84,7 @@ impl<B: SeriesBar> StatisticsReader<B> {
 
     /// Merges the bars of the last 24 hours.
     fn last_day(&self, symbol: &Symbol, now_us: i64) -> Option<B> {
-        let from = now_us.saturating_sub(DAY_US).div_euclid(INTERVAL.micros()) * INTERVAL.micros();
+        let from = day_from(now_us);
         let mut period = self.period.lock();
         if period.from != from {
             *period = Period { from, sums: HashMap::new() };
@@ -98,6 +104,11 @@ impl<B: SeriesBar> StatisticsReader<B> {
         drop(period);
         changing.iter().fold(merged, add)
     }
+}
+
+/// The start of the last 24 hours.
+fn day_from(now_us: i64) -> i64 {
+    now_us.saturating_sub(DAY_US).div_euclid(INTERVAL.micros()) * INTERVAL.micros()
 }
 
 fn add<B: SeriesBar>(sum: Option<B>, bar: &B) -> Option<B> {

@@ -5,7 +5,7 @@ use prost::Message as _;
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::wire::WireError;
 
-use super::Statistics;
+use super::{Activity, Statistics};
 use crate::{
     Decimal,
     bars::{SeriesAnswer, TradeBar, decode_series_answer, encode_series_answer},
@@ -15,18 +15,16 @@ use crate::{
 /// Encodes statistics for another node. Without statistics, the result is empty.
 #[must_use]
 pub fn encode_statistics(statistics: Option<&Statistics>) -> Bytes {
+    encode_active_statistics(statistics, None)
+}
+
+/// The same with the activity of the symbol.
+#[must_use]
+pub fn encode_active_statistics(statistics: Option<&Statistics>, activity: Option<Activity>) -> Bytes {
     let Some(Statistics { open, high, low, close, updates, gap }) = statistics.copied() else { return Bytes::new() };
-    let price = |price| Some(decimal_to_wire(price));
-    let message = pb::Statistics {
-        open: price(open),
-        high: price(high),
-        low: price(low),
-        close: price(close),
-        updates,
-        gap,
-        activity: None,
-    };
-    message.encode_to_vec().into()
+    let [open, high, low, close] = [open, high, low, close].map(|price| Some(decimal_to_wire(price)));
+    let activity = activity.map(|Activity { quotes, spread, volatility }| pb::Activity { quotes, spread, volatility });
+    pb::Statistics { open, high, low, close, updates, gap, activity }.encode_to_vec().into()
 }
 
 /// Decodes statistics.
@@ -34,12 +32,21 @@ pub fn encode_statistics(statistics: Option<&Statistics>) -> Bytes {
 /// # Errors
 /// If the message is malformed.
 pub fn decode_statistics(bytes: Bytes) -> Result<Option<Statistics>, WireError> {
+    Ok(decode_active_statistics(bytes)?.0)
+}
+
+/// The same with the activity of the symbol. Nodes up to 0.3.0 send none.
+///
+/// # Errors
+/// If the message is malformed.
+pub fn decode_active_statistics(bytes: Bytes) -> Result<(Option<Statistics>, Option<Activity>), WireError> {
     if bytes.is_empty() {
-        return Ok(None);
+        return Ok((None, None));
     }
-    let pb::Statistics { open, high, low, close, updates, gap, .. } = pb::Statistics::decode(bytes)?;
+    let pb::Statistics { open, high, low, close, updates, gap, activity } = pb::Statistics::decode(bytes)?;
     let (open, high, low, close) = (price(open)?, price(high)?, price(low)?, price(close)?);
-    Ok(Some(Statistics { open, high, low, close, updates, gap }))
+    let activity = activity.map(|pb::Activity { quotes, spread, volatility }| Activity { quotes, spread, volatility });
+    Ok((Some(Statistics { open, high, low, close, updates, gap }), activity))
 }
 
 /// Encodes the trades of 24 hours for another node. Without trades, the result is empty.

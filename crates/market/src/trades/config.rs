@@ -12,7 +12,7 @@ pub struct TradesConfig {
     pub remembered_max: usize,
     /// The time since the acceptance of a trade.
     pub age: Duration,
-    /// The most bytes for the trades of all symbols, replicas included. Above it, the symbols with the most trades forget their oldest ones.
+    /// The most bytes for the trades of all symbols, replicas included. The trades for readers take up to half of it. Above it, the symbols with the most trades forget their oldest ones.
     pub bytes_max: usize,
 }
 

@@ -16,6 +16,9 @@ use super::{TRADES_PER_MESSAGE, TradeMutation, TradePage, TradeRecord, TradeRun,
 /// The trades that are kept after they were sent. A merged message needs the thousand before a message that may have waited.
 const SENT_KEPT: usize = 2 * TRADES_PER_MESSAGE;
 
+/// The same if the memory is short. A join needs the trades that have overtaken its answer.
+const SENT_KEPT_MIN: usize = 32;
+
 /// The most trades that wait to be sent. If there are more, clients get the number of the oldest ones instead.
 const UNSENT_MAX: usize = 50_000;
 
@@ -60,6 +63,8 @@ pub(crate) struct Follower {
     paused_until: Option<Instant>,
     /// The trades that no client got, because the owner had forgotten them or too many were waiting.
     lost: u64,
+    /// By how many trades the limit of the memory lowers [`SENT_KEPT`].
+    sent_spared: usize,
 }
 
 impl Follower {
@@ -174,11 +179,7 @@ impl Follower {
         if !self.has_unsent() || self.paused_until.is_some_and(|until| now < until) {
             return None;
         }
-        let first = self.kept.partition_point(|kept| kept.number <= self.sent);
-        self.kept.drain(..first.saturating_sub(SENT_KEPT));
-        if self.kept.len() < self.kept.capacity() / 4 {
-            self.kept.shrink_to(2 * self.kept.len());
-        }
+        self.drop_sent();
         let first = self.kept.partition_point(|kept| kept.number <= self.sent);
         let oldest = self.kept.get(first)?.number;
         while self.message_ends.pop_front_if(|end| *end < oldest).is_some() {}
@@ -190,6 +191,23 @@ impl Follower {
         self.sent = message.number;
         self.message_ends.pop_front_if(|end| *end == message.number);
         Some(message)
+    }
+
+    fn drop_sent(&mut self) {
+        let sent = self.kept.partition_point(|kept| kept.number <= self.sent);
+        self.kept.drain(..sent.saturating_sub(SENT_KEPT - self.sent_spared));
+        if self.kept.len() < self.kept.capacity() / 4 {
+            self.kept.shrink_to(2 * self.kept.len());
+        }
+    }
+
+    /// Keeps no more sent trades than fit into this many bytes. Returns the size of all its trades.
+    pub(crate) fn limit(&mut self, bytes_max: usize) -> usize {
+        // Half as much again for unused capacity.
+        const TRADE_BYTES: usize = size_of::<Numbered>() * 3 / 2;
+        self.sent_spared = SENT_KEPT - (bytes_max / TRADE_BYTES).clamp(SENT_KEPT_MIN, SENT_KEPT);
+        self.drop_sent();
+        self.kept.len() * TRADE_BYTES
     }
 
     /// The payload that stands for `covers` numbers up to `number`, after which the owner was at `last`.

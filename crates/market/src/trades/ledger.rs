@@ -1,6 +1,11 @@
 //! The remembered trades of one symbol.
 
-use std::{collections::VecDeque, hash::BuildHasher as _};
+use std::{
+    cell::OnceCell,
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    hash::BuildHasher as _,
+    ops::Range,
+};
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 use tickwire_faults::mutated;
@@ -19,6 +24,12 @@ const RESENT_MAX: u64 = 256;
 
 /// The memory for a record and its place in the index, plus a half for unused capacity.
 const RECORD_BYTES: usize = (size_of::<TradeRecord>() + size_of::<u64>()) * 3 / 2;
+
+/// The memory for an entry in one of the trees, with unused capacity.
+const TREE_ENTRY_BYTES: usize = 48;
+
+/// The numbers of the records that set prices now, by their [order](TradeRecord::order).
+type Priced = BTreeMap<(i64, u64), u64>;
 
 /// A period in which this node owns a symbol without interruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -61,6 +72,10 @@ pub(crate) struct Ledger {
     /// The number of the newest record of each id.
     index: HashTable<u64>,
     hasher: DefaultHashBuilder,
+    /// Only corrections and late trades need it, so the first of them builds it.
+    priced: OnceCell<Priced>,
+    /// The numbers of corrections and cancellations, each after the number of its trade.
+    changes: BTreeSet<(u64, u64)>,
     /// The size of the ids that are too long to be stored in their records.
     id_bytes: usize,
     forgotten: Horizon,
@@ -87,6 +102,16 @@ impl Ledger {
             self.epoch_start = self.last.seq;
         }
         true
+    }
+
+    /// Whether a record may be about a trade that is saved and not loaded yet. `start_us` is the start of the node.
+    #[cold]
+    pub(crate) fn may_be_saved(&self, quote: &Quote, terms: TradeTerms, start_us: i64) -> bool {
+        if self.forgotten.until.is_some() || quote.id().is_some_and(|id| self.find(id).is_some()) {
+            return false;
+        }
+        let first_ts = self.records.front().map_or(start_us, |first| first.ts.min(start_us));
+        terms.action != TradeAction::New || quote.ts().is_some_and(|ts| ts < first_ts)
     }
 
     /// Applies a trade, a correction or a cancellation. `None` for a repetition.
@@ -159,13 +184,14 @@ impl Ledger {
         }
         let terms = quote.trade().unwrap_or_default();
         let is_same = |earlier: &TradeRecord| {
-            (earlier.original, earlier.action, earlier.changed_ts) == (new.original, new.action, new.changed_ts)
+            (earlier.action, earlier.changed_ts) == (new.action, new.changed_ts)
                 && earlier.price == sent.price
                 && sent.size.is_none_or(|size| Some(size) == earlier.size)
                 && terms.side.is_none_or(|side| Some(side) == earlier.side)
                 && terms.effect.is_none_or(|effect| effect == earlier.effect)
         };
-        (is_cancelled || quote.ts().is_some()) && self.records.iter().any(is_same)
+        let earlier = self.changes.range((new.original, 0)..=(new.original, u64::MAX));
+        (is_cancelled || quote.ts().is_some()) && earlier.filter_map(|(_, seq)| self.get(*seq)).any(is_same)
     }
 
     /// Appends a record. Returns whether it has become the last price.
@@ -183,6 +209,12 @@ impl Ledger {
             self.last_price = Some(LastPrice::of(&record));
         }
         self.index_next(&record);
+        if let Some(priced) = self.priced.get_mut() {
+            note_price(priced, &record, self.last.seq + 1);
+        }
+        if record.action != TradeAction::New {
+            self.changes.insert((record.original, self.last.seq + 1));
+        }
         if self.records.len() == self.records.capacity() {
             // The capacity grows by half instead of doubling, because the records are nearly all of the memory.
             self.records.reserve_exact((self.records.len() / 2).max(4));
@@ -190,21 +222,18 @@ impl Ledger {
         self.records.push_back(record);
         self.last.seq += 1;
         if was_last && !is_last {
-            self.last_price = self.find_last_price();
+            self.last_price = self.priced().values().next_back().and_then(|seq| self.get(*seq)).map(LastPrice::of);
         }
         is_last
     }
 
-    /// Nearly always, it is one of the newest records. So the others need no look-up in the index.
     #[cold]
-    fn find_last_price(&self) -> Option<LastPrice> {
-        let mut latest: Option<LastPrice> = None;
-        for record in self.records.iter().rev().filter(|record| record.sets_last()) {
-            if latest.is_none_or(|latest| latest.order < record.order()) && self.is_current(record) {
-                latest = Some(LastPrice::of(record));
-            }
-        }
-        latest
+    fn priced(&self) -> &Priced {
+        self.priced.get_or_init(|| {
+            let mut priced = Priced::new();
+            self.records.iter().zip(self.before() + 1..).for_each(|(record, seq)| note_price(&mut priced, record, seq));
+            priced
+        })
     }
 
     /// Lets the index point to the record that is appended next.
@@ -235,16 +264,10 @@ impl Ledger {
         self.last.seq - self.records.len() as u64
     }
 
-    /// Whether no later record has replaced this one.
-    fn is_current(&self, record: &TradeRecord) -> bool {
-        self.find(&record.id).is_none_or(|newest| std::ptr::eq(newest, record))
-    }
-
-    /// The remembered trades as they count now, in the order of their arrival.
-    pub(crate) fn for_taps(&self) -> Vec<TapTrade> {
-        let mut current: Vec<_> = self.records.iter().filter(|record| self.is_current(record)).collect();
-        current.sort_by_key(|record| record.original);
-        current.into_iter().filter_map(TradeRecord::for_taps).collect()
+    /// The trades that set prices in a range of event time, as they count now and in the order of time.
+    pub(crate) fn priced_in(&self, time: Range<i64>) -> Vec<TapTrade> {
+        let numbers = self.priced().range((time.start, 0)..(time.end.max(time.start), 0));
+        numbers.filter_map(|(_, seq)| self.get(*seq)?.for_taps()).collect()
     }
 
     pub(crate) fn last_price(&self) -> Option<LastPrice> {
@@ -264,7 +287,8 @@ impl Ledger {
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        self.records.len() * RECORD_BYTES + self.id_bytes
+        let in_trees = self.priced.get().map_or(0, Priced::len) + self.changes.len();
+        self.records.len() * RECORD_BYTES + self.id_bytes + in_trees * TREE_ENTRY_BYTES
     }
 
     /// Forgets the trades beyond the limits for one symbol.
@@ -284,6 +308,12 @@ impl Ledger {
             let Some(record) = self.records.pop_front() else { break };
             self.forgotten.add(&record);
             self.id_bytes -= heap_bytes(&record);
+            if let Some(priced) = self.priced.get_mut().filter(|priced| priced.get(&record.order()) == Some(&seq)) {
+                priced.remove(&record.order());
+            }
+            if record.action != TradeAction::New {
+                self.changes.remove(&(record.original, seq));
+            }
             if let Ok(entry) = self.index.find_entry(self.hasher.hash_one(record.id.as_str()), |known| *known == seq) {
                 entry.remove();
             }
@@ -364,15 +394,19 @@ impl Ledger {
         self.replicated = self.last.seq.saturating_sub(RESENT_MAX);
     }
 
-    /// Takes records from another node or from a store. `tenure` is set if this node owns the symbol.
-    pub(crate) fn merge(&mut self, run: TradeRun, tenure: Option<Tenure>) {
+    /// Takes records from another node or from a store. `tenure` is set if this node owns the symbol. Returns `true` if they come too late, because
+    /// this owner may have accepted some of them again.
+    pub(crate) fn merge(&mut self, run: TradeRun, tenure: Option<Tenure>) -> bool {
         let is_in_use = tenure.is_some() && self.tenure == tenure;
         let is_same_epoch = run.last.epoch == self.last.epoch;
         if is_in_use || run.last <= self.last {
+            let before = self.forgotten;
             if !is_same_epoch {
                 self.guard_against(&run);
             }
-        } else if is_same_epoch && run.before() <= self.last.seq {
+            return is_in_use && !is_same_epoch && self.may_have_repeated(&run, before);
+        }
+        if is_same_epoch && run.before() <= self.last.seq {
             let known = position(self.last.seq - run.before());
             for record in run.records.into_iter().skip(known) {
                 self.push(record);
@@ -380,6 +414,18 @@ impl Ledger {
         } else {
             self.replace(run);
         }
+        false
+    }
+
+    /// Whether a trade of this epoch would have been refused if a run had been known. `before` is the horizon without that run.
+    fn may_have_repeated(&self, run: &TradeRun, before: Horizon) -> bool {
+        let is_own = |record: &TradeRecord| record.original > self.epoch_start;
+        let is_own_too = |other: &TradeRecord| {
+            self.find(&other.id).is_some_and(|record| is_own(record) && record.accepted_us != other.accepted_us)
+        };
+        let is_newly_covered =
+            |record: &TradeRecord| is_own(record) && self.forgotten.covers(record.ts) && !before.covers(record.ts);
+        run.records.iter().any(is_own_too) || (self.forgotten != before && self.records.iter().any(is_newly_covered))
     }
 
     fn replace(&mut self, run: TradeRun) {
@@ -401,6 +447,15 @@ impl Ledger {
         run.records.iter().filter(|record| self.find(&record.id).is_none()).for_each(|record| horizon.add(record));
         self.forgotten.merge(horizon);
         self.newest_ts = self.newest_ts.max(horizon.until);
+    }
+}
+
+/// Lets a record replace the earlier ones of its trade.
+fn note_price(priced: &mut Priced, record: &TradeRecord, seq: u64) {
+    if record.sets_last() {
+        priced.insert(record.order(), seq);
+    } else {
+        priced.remove(&record.order());
     }
 }
 

@@ -4,12 +4,13 @@ use hashbrown::HashMap;
 use slab::Slab;
 use tickwire_pubsub::Topic;
 
-use super::{Ledger, TradesConfig, internal_topic};
+use super::{Ledger, TradeRun, TradesConfig, internal_topic};
 use crate::Symbol;
 
 /// A ledger with the shard's notes about it.
 #[derive(Debug)]
 pub(crate) struct SymbolTrades {
+    symbol: Symbol,
     pub(crate) ledger: Ledger,
     pub(crate) topic: Topic,
     /// Whether taps must be told that the earlier trades were accepted by another node or in another epoch.
@@ -28,7 +29,17 @@ pub(crate) struct SymbolTrades {
 pub(crate) struct Ledgers {
     /// `bytes_max` is the part of this shard.
     pub(crate) config: TradesConfig,
+    /// The part of it that the trades for readers take.
+    pub(crate) reserved_bytes: usize,
+    /// Set until the saved values are loaded: the start of the node, in microseconds since the Unix epoch.
+    pub(crate) unloaded_before: Option<i64>,
+    /// The symbols whose bars need a gap.
+    pub(crate) gaps: Vec<Symbol>,
+    /// The trades of epochs that another owner has replaced, until they are compared with its trades.
+    pub(crate) given_up: Vec<(Symbol, TradeRun)>,
     index: HashMap<Symbol, usize>,
+    /// The key that each slot of the shard had last, which saves a look-up in the index.
+    keys_of_slots: Vec<usize>,
     all: Slab<SymbolTrades>,
     bytes: usize,
     /// The ledger that is checked next if all together take too much memory.
@@ -52,6 +63,7 @@ impl Ledgers {
             return key;
         }
         let key = self.all.insert(SymbolTrades {
+            symbol: symbol.clone(),
             ledger: Ledger::default(),
             topic: internal_topic(symbol),
             resumes: false,
@@ -63,6 +75,18 @@ impl Ledgers {
         key
     }
 
+    /// The same for the symbol in a slot.
+    #[inline]
+    pub(crate) fn open_slot(&mut self, slot: usize, symbol: &Symbol) -> usize {
+        let last = self.keys_of_slots.get(slot).copied();
+        if let Some(key) = last.filter(|key| self.all.get(*key).is_some_and(|trades| trades.symbol == *symbol)) {
+            return key;
+        }
+        self.keys_of_slots.resize(self.keys_of_slots.len().max(slot + 1), 0);
+        self.keys_of_slots[slot] = self.open(symbol);
+        self.keys_of_slots[slot]
+    }
+
     pub(crate) fn at(&mut self, key: usize) -> &mut SymbolTrades {
         &mut self.all[key]
     }
@@ -71,7 +95,13 @@ impl Ledgers {
     pub(crate) fn trim(&mut self, key: usize, now_us: i64) {
         self.all[key].ledger.trim(&self.config, now_us);
         self.count(key);
-        while self.bytes > self.config.bytes_max {
+        self.evict();
+    }
+
+    /// Forgets trades until all ledgers together are within their limit.
+    #[inline]
+    fn evict(&mut self) {
+        while self.bytes + self.reserved_bytes.min(self.config.bytes_max / 2) > self.config.bytes_max {
             self.eviction_cursor = (self.eviction_cursor + 1) % self.all.capacity();
             let average = self.bytes / self.all.len();
             let Some(trades) = self.all.get_mut(self.eviction_cursor) else { continue };
@@ -108,6 +138,7 @@ impl Ledgers {
             trades.counted_bytes = trades.ledger.bytes();
             self.bytes += trades.counted_bytes;
         }
+        self.evict();
     }
 
     pub(crate) fn bytes(&self) -> usize {

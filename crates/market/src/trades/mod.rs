@@ -10,6 +10,7 @@ mod horizon;
 mod ledger;
 mod ledgers;
 mod mutation;
+mod overlap;
 mod page;
 mod record;
 #[cfg(test)]
@@ -23,6 +24,7 @@ pub(crate) use horizon::Horizon;
 pub(crate) use ledger::{Ledger, Tenure};
 pub(crate) use ledgers::{Ledgers, SymbolTrades};
 pub use mutation::TradeMutation;
+pub(crate) use overlap::Overlap;
 pub(crate) use page::{ReadOrder, TradeQuery, internal_topic, symbol_of_internal_topic};
 pub use page::{TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradePage};
 pub(crate) use record::{TradeRecord, TradeRun};

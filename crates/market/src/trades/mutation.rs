@@ -21,4 +21,6 @@ tickwire_faults::mutations! {
     CorrectionSentToOlderNode,
     /// A symbol with trades moves to a node of version 0.3.0 without need.
     TradesLeftToOlderNode,
+    /// After a split, the bars of both sides are added up with their common trades.
+    OverlapKept,
 }

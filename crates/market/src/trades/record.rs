@@ -1,7 +1,7 @@
 //! An accepted trade, its JSON, and runs of such trades.
 
 use smol_str::SmolStr;
-use tickwire_pubsub::Stamp;
+use tickwire_pubsub::{Epoch, Stamp};
 use tickwire_quotes::internal::write_integer;
 
 use super::Horizon;
@@ -91,6 +91,11 @@ pub(crate) struct TradeRun {
 }
 
 impl TradeRun {
+    /// Stands for trades of which only the latest time is known.
+    pub(crate) fn forgotten_until(epoch: Epoch, ts: i64) -> Self {
+        Self { last: Stamp { epoch, seq: 0 }, horizon: Horizon { until: Some(ts), ahead: None }, ..Self::default() }
+    }
+
     /// The number before the first record.
     pub(super) fn before(&self) -> u64 {
         self.last.seq - self.records.len() as u64

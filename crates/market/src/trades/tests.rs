@@ -20,6 +20,7 @@ struct Totals {
     /// The prices of the remembered trades after the last batch.
     remembered: Mutex<Vec<String>>,
     updates: Mutex<usize>,
+    gaps: Mutex<usize>,
 }
 
 impl UpdateTap for Totals {
@@ -30,7 +31,12 @@ impl UpdateTap for Totals {
     fn offer_trades(&self, trades: &TapTrades<'_>) {
         let size = |trade: Option<crate::TapTrade>| trade.map_or(0.0, |trade| trade.size.to_f64());
         *self.volume.lock() += trades.changes.iter().map(|it| size(it.added) - size(it.removed)).sum::<f64>();
-        *self.remembered.lock() = (trades.remembered)().iter().map(|trade| trade.price.to_string()).collect();
+        *self.remembered.lock() =
+            (trades.remembered)(i64::MIN..i64::MAX).iter().map(|trade| trade.price.to_string()).collect();
+    }
+
+    fn revise_trades(&self, _: &crate::Symbol, _: i64, _: &[crate::TradeChange]) {
+        *self.gaps.lock() += 1;
     }
 
     fn skips_updates_by_trades(&self) -> bool {
@@ -72,6 +78,10 @@ impl Bench {
 
     async fn page(&self, since: Option<Since>, limit: usize) -> Value {
         serde_json::from_slice(&self.market.trades(symbol("A"), since, limit).await.unwrap().to_json()).unwrap()
+    }
+
+    fn saved(&self) -> Vec<bytes::Bytes> {
+        self.market.all_values().encode().into_iter().filter_map(|saved| saved.value).collect()
     }
 
     fn volume(&self) -> f64 {
@@ -212,11 +222,124 @@ async fn repeated_trades_do_not_count_after_a_restart() {
     let all: Vec<_> = (1..40).map(trade).chain([40, 41].map(with_newest_time)).collect();
     before.send(all.clone()).await;
     let after = Bench::new(100, 100);
-    after.market.restore(before.market.all_values().encode().into_iter().filter_map(|saved| saved.value), false);
+    after.market.restore(before.saved(), false);
     assert_eq!(after.send(all).await, (2, vec!["too_late".to_owned(); 39]));
     assert_eq!(after.ticker().await["last_ts"], 40);
     assert_eq!((after.send([with_newest_time(42)]).await, after.volume()), ((0, vec![]), 1.0));
     assert_ne!(after.page(None, 1).await["epoch"], before.page(None, 1).await["epoch"]);
+}
+
+#[tokio::test]
+async fn saved_bars_guard_against_repetitions_if_the_value_has_lost_its_trades() {
+    let older_version = Bench::new(100, 100);
+    older_version.send([quote_with("A", 7, |_| {})]).await;
+    let after = Bench::new(100, 100);
+    after.market.restore_traded(older_version.saved(), false, |_| Some(40));
+    assert_eq!((after.send([trade(40), trade(41)]).await, after.volume()), ((0, vec!["too_late".to_owned()]), 1.0));
+    let next = Bench::new(100, 100);
+    next.market.restore(after.saved(), false);
+    assert_eq!(next.send([trade(40), trade(41)]).await, (1, vec!["too_late".to_owned()]));
+}
+
+#[tokio::test]
+async fn trades_from_before_the_start_wait_for_the_store() {
+    let before = Bench::new(100, 100);
+    before.send((1..=2).map(trade)).await;
+    let after = Bench::new(100, 100);
+    after.market.expect_saved();
+    let live = record("A", 9, Some(after.clock.now().unix_us), (9, 1), |_| {});
+    let report = after.market.ingest(vec![trade(1), cancel(2), live].into()).await;
+    let refused = &report.rejected[0].rejection;
+    assert_eq!((report.accepted, refused.code(), refused.retryable()), (1, "store_not_loaded", true));
+    assert_eq!(report.rejected[1].rejection, *refused);
+    after.market.restore(before.saved(), false);
+    after.market.saved_loaded();
+    assert_eq!(after.send((1..=3).map(trade)).await, (0, vec!["too_late".to_owned(); 2]));
+    assert_eq!((after.volume(), *after.totals.gaps.lock()), (2.0, 0));
+}
+
+#[tokio::test]
+async fn saved_trades_that_arrive_after_their_repetitions_cause_a_gap() {
+    let before = Bench::new(100, 100);
+    before.send((1..=3).map(trade)).await;
+    for (id, gaps) in [(1, 1), (3, 1), (4, 0)] {
+        let after = Bench::new(100, 100);
+        after.clock.advance(Duration::from_secs(5));
+        after.send([trade(id)]).await;
+        after.market.restore(before.saved(), false);
+        after.market.sweep();
+        assert_eq!(*after.totals.gaps.lock(), gaps, "trade {id}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_new_trade_after_missed_ones_causes_a_gap() {
+    let bench = Bench::new(100, 100);
+    let after_gap = |id: u32| record("A", id, Some(id.into()), (id, 1), |terms| terms.follows_gap = true);
+    bench.send([trade(1), after_gap(1)]).await;
+    assert_eq!(*bench.totals.gaps.lock(), 0, "another publisher had this trade");
+    bench.send([after_gap(5)]).await;
+    assert_eq!(*bench.totals.gaps.lock(), 1);
+}
+
+#[tokio::test]
+async fn last_price_goes_back_through_mass_cancellations() {
+    let bench = Bench::new(30_000, 30_000);
+    bench.send((1..=10_000).map(trade)).await;
+    assert_eq!(bench.send((3..=10_000).rev().map(cancel)).await, (0, vec![]));
+    assert_eq!(
+        (bench.ticker().await["last"].take(), bench.totals.remembered.lock().join(" ")),
+        (json!("2"), "1 2".into())
+    );
+}
+
+#[tokio::test]
+async fn forgotten_trades_leave_the_prices() {
+    let bench = Bench::new(3, 3);
+    for record in [trade(1), trade(2), correct(1, None, (7, 1)), trade(3), trade(4), cancel(4)] {
+        bench.send([record]).await;
+    }
+    assert_eq!(bench.totals.remembered.lock().join(" "), "7 3");
+}
+
+#[tokio::test]
+async fn overlap_of_a_split_has_the_trades_and_changes_of_both_sides() {
+    let former = Bench::new(100, 100);
+    let same_time = |id| record("A", id, Some(1), (id, id), |_| {});
+    former.send((1..=3).map(same_time)).await;
+    let current = Bench::new(100, 100);
+    current.clock.advance(Duration::from_secs(5));
+    current.market.restore(former.saved(), false);
+    former.send([cancel(1), cancel(2), trade(10), trade(11)]).await;
+    current.send([cancel(1), cancel(3), trade(12), trade(10)]).await;
+    let newest = async |bench: &Bench, limit| bench.market.trades(symbol("A"), None, limit).await.unwrap().run;
+    let overlap = super::Overlap::of(&newest(&former, 99).await, &newest(&current, 99).await);
+    let price = |trade: Option<crate::TapTrade>| trade.map(|trade| trade.price.to_f64());
+    let changes: Vec<_> = overlap.changes.iter().map(|change| (price(change.removed), price(change.added))).collect();
+    assert_eq!((changes, overlap.is_exact), (vec![(Some(10.0), None), (None, Some(1.0))], true));
+    assert!(!super::Overlap::of(&newest(&former, 99).await, &newest(&current, 3).await).is_exact);
+}
+
+#[tokio::test]
+async fn trades_for_readers_share_the_limit_of_the_memory() {
+    const BYTES_MAX: usize = 100_000;
+    let bench = Bench::new(1, 1);
+    bench.market.remember_trades(TradesConfig { bytes_max: BYTES_MAX, ..TradesConfig::default() });
+    let reading = async {
+        let join = TradeJoin { symbol: symbol("A"), topic: Topic::new("trades:A").unwrap(), since: None, limit: 0 };
+        let _joined = bench.market.join_trades(join).await.unwrap();
+        bench.send((1..=900).map(trade)).await;
+        tokio::task::yield_now().await;
+        let alone = ids(&bench.page(None, 900).await).len();
+        bench.market.sweep();
+        assert!((BYTES_MAX / 3..=BYTES_MAX / 2).contains(&bench.market.limit_trade_readers()));
+        assert!(ids(&bench.page(None, 900).await).len() < alone * 2 / 3);
+    };
+    tokio::select! {
+        biased;
+        () = bench.market.clone().run(CancellationToken::new()) => {}
+        () = reading => {}
+    }
 }
 
 #[tokio::test]

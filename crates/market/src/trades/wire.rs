@@ -26,15 +26,22 @@ pub(crate) fn add_terms(quote: &mut pb::Quote, terms: TradeTerms) {
     quote.has_pseq = false;
     quote.action = action_to_wire(terms.action);
     quote.side = side_to_wire(terms.side);
+    quote.follows_gap = terms.follows_gap;
     quote.effect = terms.effect.map_or(0, effect_to_wire);
 }
 
 /// Validates a forwarded trade. `names` are the fields `action`, `side` and `effect`.
-pub(crate) fn trade_from_wire(fields: QuoteFields, id: &str, names: [i32; 3]) -> Result<Quote, Rejection> {
+pub(crate) fn trade_from_wire(
+    fields: QuoteFields,
+    id: &str,
+    names: [i32; 3],
+    follows_gap: bool,
+) -> Result<Quote, Rejection> {
     let [action, side, effect] = names;
     let unknown = || Rejection::invalid_trade("the owner does not know the action or the effect; upgrade all nodes");
     let mut terms = TradeTerms::default();
     terms.action = action_from_wire(action).ok_or_else(unknown)?;
+    terms.follows_gap = follows_gap;
     terms.side = side_from_wire(side);
     terms.effect = (effect != 0).then(|| effect_from_wire(effect).ok_or_else(unknown)).transpose()?;
     Quote::new_trade(fields, id.strip_prefix(ID_PREFIX).map(SmolStr::new), terms)

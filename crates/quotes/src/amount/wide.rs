@@ -59,6 +59,15 @@ impl Wide {
         if carry == 0 { self } else { Self::MAX }
     }
 
+    /// Adds to the lower 128 bits. Returns `false` and changes nothing if they would overflow.
+    #[inline]
+    pub(super) fn add_to_lower(&mut self, other: u128) -> bool {
+        let [low, high, ..] = &mut self.0;
+        let Some(sum) = (u128::from(*high) << 64 | u128::from(*low)).checked_add(other) else { return false };
+        [*low, *high] = halves(sum);
+        true
+    }
+
     pub(super) fn checked_sub(mut self, other: Self) -> Option<Self> {
         let mut borrow = false;
         for (limb, other) in self.0.iter_mut().zip(other.0) {

@@ -233,7 +233,19 @@ fn is_trade(record: &Record<'_>) -> bool {
 }
 
 /// Validates a record that has the key `trade`.
+#[inline]
 fn trade(record: &Record<'_>, id: &str, fields: QuoteFields) -> Result<Quote, Rejection> {
+    let texts = TradeTexts {
+        trade: &[],
+        side: text_of(record.side),
+        effect: text_of(record.effect),
+        action: text_of(record.action),
+    };
+    // Most ids are plain digits, which need none of the rules for other spellings.
+    let digits = unquoted(id);
+    if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Quote::new_trade(fields, Some(digits.into()), texts.terms()?);
+    }
     let id = match id.as_bytes() {
         [b'"', ..] => string("trade", id)?,
         [b'{' | b'[', ..] => {
@@ -242,13 +254,7 @@ fn trade(record: &Record<'_>, id: &str, fields: QuoteFields) -> Result<Quote, Re
         }
         _ => Cow::Borrowed(id),
     };
-    let texts = TradeTexts {
-        trade: id.as_bytes(),
-        side: text_of(record.side),
-        effect: text_of(record.effect),
-        action: text_of(record.action),
-    };
-    texts.record(fields)
+    TradeTexts { trade: id.as_bytes(), ..texts }.record(fields)
 }
 
 fn text_of(value: Option<&str>) -> &[u8] {
@@ -262,7 +268,10 @@ fn pseq(text: &str) -> Result<u64, Rejection> {
 
 /// The text of a number, or of a string with a number. An escape sequence is not a digit, so it is rejected later.
 fn unquoted(text: &str) -> &str {
-    text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or(text)
+    match text.as_bytes() {
+        [b'"', .., b'"'] => &text[1..text.len() - 1],
+        _ => text,
+    }
 }
 
 fn string<'a>(key: &str, text: &'a str) -> Result<Cow<'a, str>, Rejection> {

@@ -30,12 +30,18 @@ impl TradeTexts<'_> {
             return Ok(None);
         }
         let id = if self.trade.eq_ignore_ascii_case(b"true") { None } else { Some(id(self.trade)?) };
-        let terms = TradeTerms {
+        Ok(Some(TradeFields { id, terms: self.terms()? }))
+    }
+
+    /// Side, effect and action.
+    #[inline]
+    pub(crate) fn terms(&self) -> Result<TradeTerms, Rejection> {
+        Ok(TradeTerms {
             side: side(self.side)?,
             effect: present(self.effect).map(TradeEffect::parse).transpose()?,
             action: present(self.action).map(TradeAction::parse).transpose()?.unwrap_or_default(),
-        };
-        Ok(Some(TradeFields { id, terms }))
+            follows_gap: false,
+        })
     }
 
     /// Validates a record, which is a trade or a quote.
@@ -72,6 +78,8 @@ pub(crate) fn side(text: &[u8]) -> Result<Option<TradeSide>, Rejection> {
     let is = |words: &[&[u8]]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
     match text {
         [] => Ok(None),
+        b"buy" => Ok(Some(TradeSide::Buy)),
+        b"sell" => Ok(Some(TradeSide::Sell)),
         _ if is(&[b"buy", b"b", b"buyer", b"bought"]) => Ok(Some(TradeSide::Buy)),
         _ if is(&[b"sell", b"s", b"seller", b"sold"]) => Ok(Some(TradeSide::Sell)),
         _ if is_absent(text) || is(&[b"unknown", b"none", b"n"]) => Ok(None),

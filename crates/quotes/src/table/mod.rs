@@ -20,7 +20,7 @@ mod header;
 mod keep;
 mod numbers;
 mod row;
-mod row_ids;
+pub(crate) mod row_ids;
 mod scale;
 mod shape;
 mod small_times;

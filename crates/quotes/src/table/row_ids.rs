@@ -15,7 +15,7 @@ pub(super) struct RowIds {
 
 impl RowIds {
     pub(super) fn new(file_name: Option<&str>) -> Self {
-        let unpacked = file_name.map(|name| name.strip_suffix(".gz").unwrap_or(name));
+        let unpacked = file_name.map(|name| without_copy_marks(name.strip_suffix(".gz").unwrap_or(name)));
         Self { file: unpacked.map(|name| hash(HASH_START, name.as_bytes())), rows: 0 }
     }
 
@@ -29,6 +29,24 @@ impl RowIds {
         let values = numbers.fold(time, |state, number| hash(state, &number.mantissa().to_le_bytes()));
         Some(format_smolstr!("{values:08x}-{}", self.rows))
     }
+}
+
+/// Removes the marks that file managers and browsers add to the name of a second copy: `eurusd (1).csv`, `eurusd - Copy.csv`, `Copy of eurusd.csv`.
+#[must_use]
+pub fn without_copy_marks(name: &str) -> String {
+    let (stem, extension) = name.split_at(name.find('.').unwrap_or(name.len()));
+    let lower = stem.to_ascii_lowercase();
+    let mut kept = lower.strip_prefix("copy of ").unwrap_or(&lower);
+    let start = lower.len() - kept.len();
+    kept = kept.trim_end();
+    if let Some((rest, number)) = kept.strip_suffix(')').and_then(|rest| rest.rsplit_once('('))
+        && !number.is_empty()
+        && number.bytes().all(|byte| byte.is_ascii_digit())
+    {
+        kept = rest.trim_end();
+    }
+    kept = kept.strip_suffix(" - copy").or_else(|| kept.strip_suffix(" copy")).unwrap_or(kept);
+    format!("{}{extension}", &stem[start..start + kept.len()])
 }
 
 const HASH_START: u32 = 0x811c_9dc5;
@@ -55,8 +73,20 @@ mod tests {
         let first = ids(text, Some("a.csv"));
         assert_ne!(first[0], first[1], "equal rows are two trades");
         assert_eq!(ids(&format!("Trades\n\n{text}"), Some("a.csv.gz")), first);
+        for copy in ["a (1).csv", "a - Copy.csv", "Copy of a.csv"] {
+            assert_eq!(ids(text, Some(copy)), first, "{copy}");
+        }
         assert_ne!(ids(text, Some("b.csv"))[0], first[0]);
         assert_ne!(ids(&text.replace("09:30", "09:31"), Some("a.csv"))[0], first[0]);
+    }
+
+    #[test]
+    fn trade_id_beside_effect_and_action_marks_trades() {
+        let lines = [&b"time,trade_id,price,size,effect,action"[..], b"1704187800,7,1.5,2,none,correct"];
+        let mut table = Table::detect(&lines, Some("a.csv"), None).unwrap();
+        let trade = lines.iter().find_map(|line| table.parse_record(line).unwrap()).unwrap().trade.unwrap();
+        let expected = (Some("7".into()), Some(crate::TradeEffect::None), crate::TradeAction::Correct);
+        assert_eq!((trade.id, trade.terms.effect, trade.terms.action), expected);
     }
 
     #[test]

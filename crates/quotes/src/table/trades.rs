@@ -72,9 +72,13 @@ impl Names<'_> {
     }
 }
 
-/// Whether a header has the column `trade`.
+/// Whether a header has the column `trade`. `trade_id` replaces it in a table with `effect` or `action`, unless the table has quotes or orders.
 pub(super) fn is_marked(names: &[&[u8]]) -> bool {
-    names.iter().any(|name| name.eq_ignore_ascii_case(b"trade"))
+    let has = |wanted: &[u8]| names.iter().any(|name| name.eq_ignore_ascii_case(wanted));
+    let is_of_book =
+        |name: &&[u8]| ["bid", "ask", "orderid"].iter().any(|word| normalized(name).starts_with(word.as_bytes()));
+    let has_terms = has(b"effect") || has(b"action");
+    has(b"trade") || (has_terms && Names(names).find(&["tradeid"]).is_some() && !names.iter().any(is_of_book))
 }
 
 /// Whether a header has the columns of cancellations, which need no price.
@@ -134,8 +138,13 @@ impl TradeLayout {
 
     fn marked(names: &Names<'_>) -> Self {
         use TradeColumn::{Action, Effect, Id, IsSale, Side};
-        let wanted =
-            [(&["trade"][..], Id), (&["side"], Side), (SALES, IsSale), (&["effect"], Effect), (&["action"], Action)];
+        let wanted = [
+            (&["trade", "tradeid"][..], Id),
+            (&["side"], Side),
+            (SALES, IsSale),
+            (&["effect"], Effect),
+            (&["action"], Action),
+        ];
         let columns = wanted.into_iter().filter_map(|(wanted, column)| Some((names.find(wanted)?, column)));
         Self { rows: TradeRows::Marked, columns: columns.collect() }
     }

@@ -50,7 +50,7 @@ use crate::{
     telemetry,
     tls::Tls,
     topics::{
-        derived::{DerivedSource, DerivedTopics},
+        derived::{AbsentNodes, DerivedSource, DerivedTopics},
         doc::Documents,
         room::Rooms,
         state::States,
@@ -287,6 +287,8 @@ impl Node {
         let persistence = Persistence::new(store, market.clone(), saved_rows, peers.clone())
             .map_err(|cause| BuildError::Threads { what: "the store", cause })?;
         let persistence = Arc::new(persistence);
+        let absent_nodes = Arc::clone(&persistence);
+        let absent_nodes = AbsentNodes(Box::new(move || absent_nodes.lately_absent_nodes()));
         let cancel = lifecycle.backend.cancelled().clone();
         let saved_bars = Arc::clone(&bar_rows);
         lifecycle.backend.supervise("bars", &lifecycle.stop, move || Arc::clone(&saved_bars).run(cancel.clone()));
@@ -349,7 +351,7 @@ impl Node {
         });
         Ok(Self {
             streams,
-            derived_source: Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone())),
+            derived_source: Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone(), absent_nodes)),
             idempotency: Arc::new(IdempotencyKeys::new(peers.clone())),
             disconnects: Arc::new(disconnects),
             remote_polls: Arc::default(),

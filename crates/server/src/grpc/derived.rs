@@ -94,21 +94,17 @@ struct Statistics {
     updates: u64,
     gap: bool,
     traded: Option<Traded>,
+    rate: String,
+    spread_bp: String,
+    volatility: String,
 }
 
 impl From<Statistics> for pb::Statistics {
-    fn from(Statistics { open, high, low, change, change_percent, updates, gap, traded }: Statistics) -> Self {
-        Self {
-            open,
-            high,
-            low,
-            change,
-            change_percent,
-            updates,
-            gap,
-            traded: traded.map(Into::into),
-            ..Self::default()
-        }
+    fn from(statistics: Statistics) -> Self {
+        let Statistics { open, high, low, change, change_percent, updates, gap, traded, rate, spread_bp, volatility } =
+            statistics;
+        let traded = traded.map(Into::into);
+        Self { open, high, low, change, change_percent, updates, gap, traded, rate, spread_bp, volatility }
     }
 }
 

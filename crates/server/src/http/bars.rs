@@ -72,9 +72,6 @@ pub(super) async fn read(
         headers.get_all(header::ACCEPT).iter().any(|accept| accept.as_bytes().starts_with(RECORDS.as_bytes()));
     let query = query(&params, if is_binary { RECORDS_MAX } else { LIMIT_MAX })?;
     let price = params.price.as_deref().map(str::parse).transpose().map_err(|error| invalid(format!("{error}.")))?;
-    if is_binary && price == Some(BarPrice::Trade) {
-        return Err(invalid("The binary format has no volumes; ask for application/json.".to_owned()));
-    }
     let price = price.or(is_binary.then_some(BarPrice::Mid));
     let permit = (query.limit > LIMIT_MAX).then(|| LARGE_RESPONSES.try_acquire()).transpose().map_err(|_| {
         let detail = "Too many large responses with bars are under way.";

@@ -11,6 +11,7 @@ use std::{
 };
 
 use ::metrics::counter;
+use bytes::Bytes;
 use futures_util::{
     FutureExt as _, StreamExt as _, TryStreamExt as _,
     future::{BoxFuture, try_join_all},
@@ -19,7 +20,7 @@ use futures_util::{
 use parking_lot::Mutex;
 use tickwire_market::{
     Market, Moment, Symbol,
-    bars::{Bar, BarAges, BarPrice, Bars, SavedBars, SeriesBar, UnsavedBars, key_prefixes},
+    bars::{Bar, BarAges, BarPrice, Bars, SavedBars, SeriesBar, TradeBar, UnsavedBars, key_prefixes, traded_until},
 };
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
@@ -49,6 +50,24 @@ pub(super) const fn newest_prefix(price: BarPrice) -> &'static [u8] {
 /// Whether a row has the newest bars of a symbol.
 pub(super) fn is_newest_row(key: &[u8]) -> bool {
     [BarPrice::Mid, BarPrice::Trade].into_iter().any(|price| key.starts_with(newest_prefix(price)))
+}
+
+/// The row with the newest bars of trades of each symbol, by its key.
+pub(super) struct NewestTradeRows(BTreeMap<Bytes, Bytes>);
+
+impl NewestTradeRows {
+    pub(super) async fn read(store: &dyn Store) -> Result<Self, StoreError> {
+        let rows = store.scan(newest_prefix(BarPrice::Trade)).try_concat().await?;
+        Ok(Self(rows.into_iter().map(|row| (row.key, row.value)).collect()))
+    }
+
+    /// The time up to which the saved bars have the trades of a symbol.
+    pub(super) fn until(&self, symbol: &Symbol) -> Option<i64> {
+        // Most stores have no trades, and their start must not pay for a key of each symbol.
+        self.0.first_key_value()?;
+        let [key, _] = prefixes_of::<TradeBar>(symbol);
+        traded_until(self.0.get(&key[..])?.clone())
+    }
 }
 
 /// How often this node looks for symbols whose saved bars it should send or read.

@@ -35,6 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{
     background::Background,
+    bars::NewestTradeRows,
     cache::QuoteCache,
     nodes::SeenNodes,
     pending::{PendingChanges, quote_change},
@@ -142,6 +143,9 @@ impl Persistence {
         peers: PeerClient,
     ) -> std::io::Result<Self> {
         let background = settings.place.is_some().then(Background::new).transpose()?;
+        if settings.place.is_some() {
+            market.expect_saved();
+        }
         let pending = rows.iter().map(|_| PendingChanges::default()).collect();
         let state = State { rows: pending, ..State::default() }.into();
         let cache = settings.cache.clone().map(QuoteCache::new).map(Arc::new);
@@ -221,6 +225,7 @@ impl Persistence {
         *self.store.lock() = Some(Arc::clone(&store));
         self.load_nodes(&*store).await?;
         let symbols = self.restore(&*store).await?;
+        self.market.saved_loaded();
         for rows in &self.rows {
             counter!(metrics::STORE_UNREADABLE).increment(rows.load(&store).await? as u64);
         }
@@ -237,6 +242,7 @@ impl Persistence {
     /// Passes all saved values to the market. Returns their number.
     async fn restore(&self, store: &dyn Store) -> Result<usize, StoreError> {
         let is_shared = self.settings.place.as_ref().is_some_and(StoreConfig::is_shared);
+        let traded = Arc::new(NewestTradeRows::read(store).await?);
         let mut entries = store.scan(QUOTES);
         let (mut next, mut symbols) = (entries.try_next().await?, 0);
         while let Some(chunk) = next {
@@ -245,7 +251,9 @@ impl Persistence {
                 cache.add_saved(&chunk);
             }
             let market = self.market.clone();
-            let restore = move || market.restore(chunk.into_iter().map(|entry| entry.value), is_shared);
+            let traded = Arc::clone(&traded);
+            let values = chunk.into_iter().map(|entry| entry.value);
+            let restore = move || market.restore_traded(values, is_shared, |symbol| traded.until(symbol));
             // The store reads the next values in the meantime.
             let (restored, following) = tokio::join!(tokio::task::spawn_blocking(restore), entries.try_next());
             // A panic counts as one unreadable value.

@@ -59,6 +59,13 @@ impl Persistence {
         Ok(())
     }
 
+    /// The absent nodes that may have bars of the last 24 hours.
+    pub(crate) fn lately_absent_nodes(&self) -> Vec<String> {
+        let absent = self.absent_nodes(&self.peers.view()).into_iter();
+        let lately = Duration::from_hours(24) + SEEN_INTERVAL;
+        absent.filter(|(_, age)| *age < lately.as_secs()).map(|(name, _)| name).collect()
+    }
+
     /// The nodes that were in the cluster during the last `store.keep` and are not there now, with the seconds since they were seen.
     pub(crate) fn absent_nodes(&self, view: &View) -> SeenNodes {
         let (now, state) = (unix_seconds(), self.state.lock());

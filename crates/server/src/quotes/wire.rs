@@ -178,7 +178,7 @@ fn latest_to_wire(LatestWithStatistics { latest, statistics }: &LatestWithStatis
 
 fn latest_from_wire(latest: pb::server_quotes::Latest) -> Option<LatestWithStatistics> {
     let traded = decode_traded(latest.traded).ok()?.map(Box::new);
-    let statistics = LastDay { mid: decode_statistics(latest.statistics).ok()?, traded };
+    let statistics = LastDay { mid: decode_statistics(latest.statistics).ok()?, traded, activity: None };
     let state = if latest.stale { State::Stale } else { State::Ok };
     let latest = Latest {
         symbol: Symbol::new(&latest.symbol).ok()?,

@@ -20,7 +20,7 @@ pub(crate) const SNAPSHOT_TRADES: usize = 50;
 #[derive(Debug)]
 pub(crate) struct TradesKind {
     pub(crate) market: Market,
-    /// Who may read the tickers.
+    /// The rights to read the tickers.
     pub(crate) gates: Gates,
 }
 

@@ -150,16 +150,46 @@ async fn statistics_are_in_the_quotes_and_in_their_topic() {
     }
     let expected =
         json!({"open": "2", "high": "4", "low": "1.5", "change": "1", "change_percent": "50.00", "updates": 4});
-    assert_eq!(event(&mut socket, "stats", |stats| stats["updates"] == 4).await, expected);
+    let mut stats = event(&mut socket, "stats", |stats| stats["rate"] == "0.07").await;
+    let figures = stats.as_object_mut().unwrap();
+    // The quotes can lie in two minutes.
+    figures.remove("volatility");
+    assert_eq!([figures.remove("rate"), figures.remove("spread_bp")], [Some(json!("0.07")), Some(json!("0.0000"))]);
+    assert_eq!(stats, expected);
     let (_, quote) = node.get("/v1/quotes/A").await;
     let (_, list) = node.get("/v1/quotes").await;
     assert_eq!((&quote["stats"], &list["quotes"][0]["stats"]), (&expected, &expected));
     let (_, reply) = Socket::open(&node, "").await.join("stats:A", json!({})).await;
-    assert_eq!(reply, expected);
+    assert_eq!([&reply["change"], &reply["rate"]], ["1", "0.07"]);
     // A quote without both sides has no mid price.
     node.publish(json!({"symbol": "B", "bid": "1"})).await;
     assert_eq!(node.get("/v1/quotes/B").await.1["stats"], Value::Null);
     node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rate_spread_and_volatility_are_on_all_protocols_of_every_node() {
+    let nodes = nodes(3).await;
+    let now = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs();
+    let quote = |age: u64, bid: u32, ask: u32| json!({"symbol": "A", "bid": bid, "ask": ask, "ts": now - age});
+    nodes[0].publish(json!([quote(600, 99, 101), quote(300, 198, 202)])).await;
+    let expected = ["0.00", "200.0000", "69.3147"];
+    let figures = |stats: &Value| ["rate", "spread_bp", "volatility"].map(|name| stats[name].clone());
+    eventually("the quotes are in the bars", async || nodes[0].get("/v1/quotes/A").await.1["stats"]["updates"] == 2)
+        .await;
+    for node in &nodes {
+        assert_eq!(figures(&Socket::open(node, "").await.join("stats:A", json!({})).await.1), expected);
+        assert_eq!(figures(&Events::open(node, "topics=stats:A", None).await.next().await.unwrap().data), expected);
+        let subscribe = pb::SubscribeRequest { topics: vec!["stats:A".to_owned()], max_rate_ms: 0 };
+        let mut messages = grpc::client(node).await.subscribe(subscribe).await.unwrap().into_inner();
+        let Some(Message::Statistics(stats)) = messages.message().await.unwrap().unwrap().message else {
+            panic!("expected statistics")
+        };
+        assert_eq!([stats.rate, stats.spread_bp, stats.volatility], expected);
+    }
+    for node in nodes {
+        node.end().await;
+    }
 }
 
 #[tokio::test]

@@ -115,6 +115,38 @@ async fn slow_client_learns_how_many_trades_it_has_missed_and_fetches_them() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn socket_that_reads_nothing_of_many_busy_symbols_stays_open_and_counts_every_trade() {
+    const ROUNDS: u64 = 4;
+    const COUNT: u64 = 1_000;
+    let symbols = Vec::from_iter((0..12).map(|number| format!("S{number}")));
+    let node = TestNode::start(&[]).await;
+    let tcp = tokio::net::TcpSocket::new_v4().unwrap();
+    tcp.set_recv_buffer_size(4_096).unwrap();
+    let tcp = tokio_tungstenite::MaybeTlsStream::Plain(tcp.connect(node.addresses.http).await.unwrap());
+    let url = format!("ws://{}/socket/websocket?vsn=2.0.0", node.addresses.http);
+    let mut socket = Socket::on(tokio_tungstenite::client_async(url, tcp).await.unwrap().0);
+    for symbol in &symbols {
+        assert_eq!(socket.join(&format!("trades:{symbol}"), json!({})).await.0, "ok");
+    }
+    // Long ids fill the buffers of the kernel with few trades.
+    let trade = |symbol: &str, id: u64| json!({"symbol": symbol, "trade": format!("{id:0120}"), "last": "1"});
+    for (round, symbol) in (0..ROUNDS).flat_map(|round| symbols.iter().map(move |symbol| (round, symbol))) {
+        publish(&node, (1..=COUNT).map(|id| trade(symbol, round * COUNT + id)).collect()).await;
+    }
+    let mut counted = vec![0; symbols.len()];
+    let mut listed = 0;
+    while counted.iter().any(|count| *count < ROUNDS * COUNT) {
+        let message = socket.next().await;
+        let place = symbols.iter().position(|symbol| message[2] == format!("trades:{symbol}")).unwrap();
+        counted[place] += message[4]["n"].as_u64().unwrap();
+        assert_eq!([json!(ids(&message[4]).last()), message[4]["seq"].clone()], [counted[place]; 2]);
+        listed += ids(&message[4]).len() as u64;
+    }
+    assert!(listed < counted.iter().sum(), "the socket was never blocked");
+    node.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_protocols_have_the_same_trades_on_every_node() {
     let nodes = nodes_with(3, |_| "mqtt.websocket=true".to_owned()).await;
     publish(&nodes[0], trades(&["A"], 1..=1)).await;

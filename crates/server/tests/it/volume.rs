@@ -56,6 +56,10 @@ async fn clients_get_trades_until_the_symbol_has_quotes_unless_they_choose() {
     assert_eq!(node.get("/v1/bars/A").await.1["price"], "mid");
     let (_, reply) = socket.join("bars:A:1m:trade", json!({})).await;
     assert_eq!((&reply["price"], &reply["bars"]), (&json!("trade"), &json!([bar])));
+    let request =
+        node.client.get(node.http("/v1/bars/A?price=trade")).header("accept", "application/vnd.tickwire.bars");
+    let records = request.send().await.unwrap().bytes().await.unwrap();
+    assert_eq!((records[12], &records[64..72]), (72, &0.5_f64.to_le_bytes()[..]));
     let (_, info) = node.get("/udf/symbols?symbol=A").await;
     assert_eq!((&info["ticker"], &info["prices"]), (&json!("A"), &json!(["mid", "trade"])));
     let (_, history) = node.get("/udf/history?symbol=A@trade&resolution=1&countback=9").await;

@@ -1,10 +1,6 @@
 //! A recorded day gives the same bars at every speed.
 
-use std::{
-    collections::BTreeMap,
-    io::Read as _,
-    path::{Path, PathBuf},
-};
+use std::{collections::BTreeMap, io::Read as _, path::Path};
 
 use flate2::read::MultiGzDecoder;
 use tokio::time::{Duration, advance};
@@ -15,6 +11,7 @@ use crate::feed::{
     Offered, QuoteSink, SinkError, Speed,
     replay::{Replay, ReplayConfig},
 };
+use crate::fixtures::recorded_data;
 
 /// The day of both recordings, 2014-05-08, in microseconds since the Unix epoch.
 const MIDNIGHT: i64 = 1_399_507_200 * SECOND;
@@ -46,19 +43,6 @@ impl QuoteSink for Sink {
         assert_eq!(report.rejected.len(), 0);
         Ok(Offered { accepted: report.accepted, ..Offered::default() })
     }
-}
-
-/// The folder with recorded data. If it is not configured, prints a note and returns `None`.
-fn recorded_data() -> Option<PathBuf> {
-    if let Some(path) = std::env::var_os("TICKWIRE_DATA").filter(|path| !path.is_empty()) {
-        return Some(path.into());
-    }
-    assert!(
-        std::env::var_os("TICKWIRE_REQUIRE_DATA").is_none_or(|value| value != "1"),
-        "TICKWIRE_DATA is required and not set"
-    );
-    println!("skipped: TICKWIRE_DATA not set");
-    None
 }
 
 /// Plays a recording in virtual time on a server whose clock starts at `now`. Returns the bars of each interval.

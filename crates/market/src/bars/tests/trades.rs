@@ -66,9 +66,15 @@ impl Owner {
             resumes: std::mem::take(&mut self.resumes),
             changes: &[TradeChange { removed, added }],
             newest_ts: self.newest_ts,
-            remembered: &|| self.trades.iter().flatten().copied().collect(),
+            remembered: &|time| {
+                let is_priced = |trade: &TapTrade| trade.effect == TradeEffect::All && time.contains(&trade.ts);
+                let mut priced: Vec<_> = self.trades.iter().flatten().copied().filter(is_priced).collect();
+                priced.sort_by_key(|trade| trade.ts);
+                priced
+            },
         };
-        let inputs: Vec<_> = TradeWork::all(&trades).map(|work| TradeInput { symbol: symbol.clone(), work }).collect();
+        let mut inputs = Vec::new();
+        TradeWork::for_each(&trades, |work| inputs.push(TradeInput { symbol: symbol.clone(), work }));
         apply_trades(&mut self.builder, &inputs);
         self.newest_ts = self.newest_ts.max(added.map(|trade| trade.ts));
     }
@@ -391,4 +397,43 @@ fn trade_bars_need_less_than_400_kib_and_30_bytes_in_a_row() {
     let mut row = RowBars::default();
     row[0] = owner.bars(Interval::Second)[..60].to_vec();
     assert!(encode_row(&row).len() < 60 * 30, "{} bytes", encode_row(&row).len());
+}
+
+#[test]
+fn bars_of_a_split_add_up_without_the_common_trades_of_the_former_owner() {
+    for seed in 0..20 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut former = Owner::new(BOUNDS);
+        let mut current = Owner::new(BOUNDS);
+        current.resumes = true;
+        current.now += 1;
+        let mut only_former = Vec::new();
+        let mut inputs = Vec::new();
+        for step in 0..60 {
+            let trade = random_trade(&mut random, BEGIN + step * 7 * SECOND);
+            let sides = if step < 20 { 0 } else { random.u8(..3) };
+            if sides != 1 {
+                former.add(trade);
+            }
+            if sides == 0 {
+                only_former.push(Some(trade));
+            } else {
+                current.add(trade);
+            }
+            let removal = TradeChange { removed: (sides == 2).then_some(trade), added: None };
+            let mut take = |work| inputs.push(TradeInput { symbol: symbol("X"), work });
+            TradeWork::for_each_of_change(&removal, former.now, &mut take);
+        }
+        apply_trades(&mut former.builder, &inputs);
+        current.receive(former.hand_over());
+        current.trades.extend(only_former);
+        let sums = |all: Vec<Figures>| Vec::from_iter(all.into_iter().map(|it| Figures { prices: None, ..it }));
+        for interval in Interval::ALL {
+            assert_eq!(
+                sums(figures(&current.bars(interval))),
+                sums(current.expected(interval)),
+                "seed {seed}, {interval}"
+            );
+        }
+    }
 }

@@ -4,9 +4,10 @@ use tickwire_faults::{Unit, point};
 
 use super::Bars;
 use crate::{
-    Moment, Symbol, TapTrades, TapUpdate,
+    Moment, Symbol, TapTrades, TapUpdate, TradeChange,
     bars::{
         BarPrice, SeriesBar, TradeBar,
+        activity::QuotePrices,
         builder::{Applied, BarBuilder},
         metrics as names,
         queue::BarInput,
@@ -35,13 +36,27 @@ impl Bars {
 
 impl Bars<TradeBar> {
     pub(in crate::bars) fn queue_trades(&self, trades: &TapTrades<'_>) {
-        let lane = &self.lanes[self.lane_of(trades.symbol)];
-        if !lane.prices.includes(trades.symbol, BarPrice::Trade) {
-            return;
+        let symbol = trades.symbol;
+        self.queue_work(symbol, |queue| {
+            TradeWork::for_each(trades, |work| queue.push(TradeInput { symbol: symbol.clone(), work }));
+        });
+    }
+
+    pub(in crate::bars) fn queue_revision(&self, symbol: &Symbol, accepted_us: i64, changes: &[TradeChange]) {
+        self.queue_work(symbol, |queue| {
+            let mut take = |work| queue.push(TradeInput { symbol: symbol.clone(), work });
+            changes.iter().for_each(|change| TradeWork::for_each_of_change(change, accepted_us, &mut take));
+            take(TradeWork::Gap);
+        });
+    }
+
+    #[inline]
+    fn queue_work(&self, symbol: &Symbol, add: impl FnOnce(&mut Vec<TradeInput>)) {
+        let lane = &self.lanes[self.lane_of(symbol)];
+        if lane.prices.includes(symbol, BarPrice::Trade) {
+            // Half of a correction would count its trade twice.
+            count_refused(lane.queue.offer_whole(add));
         }
-        let inputs = TradeWork::all(trades).map(|work| TradeInput { symbol: trades.symbol.clone(), work });
-        // Half of a correction would count its trade twice.
-        count_refused(lane.queue.offer_whole(inputs));
     }
 }
 
@@ -59,8 +74,10 @@ pub(super) fn apply_updates(builder: &mut BarBuilder, updates: &[BarInput]) -> C
         if update.resumes {
             builder.resume(&update.symbol);
         }
-        if let Some(mid) = update.mid {
-            counts.apply(builder, &update.symbol, |builder| builder.apply(&update.symbol, update.event_us, mid));
+        if let Some((bid, ask)) = update.bid.zip(update.ask) {
+            let prices = QuotePrices::new(bid, ask);
+            counts
+                .apply(builder, &update.symbol, |builder| builder.apply_quote(&update.symbol, update.event_us, prices));
         }
     }
     counts
@@ -73,7 +90,8 @@ pub(in crate::bars) fn apply_trades(builder: &mut BarBuilder<TradeBar>, inputs: 
         match work {
             TradeWork::Resume => builder.resume(symbol),
             TradeWork::Trade(trade) => counts.apply(builder, symbol, |builder| builder.apply_trade(symbol, trade)),
-            TradeWork::Prices(remembered) => builder.rebuild_prices(symbol, remembered.clone()),
+            TradeWork::Prices(remembered) => builder.rebuild_prices(symbol, (**remembered).clone()),
+            TradeWork::Gap => _ = builder.mark_gap_of(symbol),
         }
     }
     counts

@@ -96,6 +96,8 @@ pub(super) struct Board {
     topics: HashMap<Topic, Subscribed>,
     /// Topics with new joins.
     wanted: Vec<Topic>,
+    /// The nodes that are away with the bars in their folders.
+    missing: Vec<String>,
 }
 
 #[derive(Debug)]
@@ -107,6 +109,8 @@ struct Subscribed {
     /// What subscribers know. `None` until the first answer.
     content: Option<Content>,
     is_being_read: bool,
+    /// Whether the absent nodes have changed since its last event.
+    is_outdated: bool,
     joins: Vec<PendingJoin>,
     _counted: Counted,
 }
@@ -121,7 +125,15 @@ enum Content {
 
 impl Board {
     pub(super) fn new(epoch: Epoch) -> Self {
-        Self { epoch, seq: 0, ticks: 0, topics: HashMap::new(), wanted: Vec::new() }
+        Self { epoch, seq: 0, ticks: 0, topics: HashMap::new(), wanted: Vec::new(), missing: Vec::new() }
+    }
+
+    /// Names these nodes in all later snapshots, statistics and lists. Clients could not tell their bars from a market without trades otherwise.
+    pub(super) fn set_missing(&mut self, nodes: Vec<String>) {
+        if self.missing != nodes {
+            self.topics.values_mut().for_each(|subscribed| subscribed.is_outdated = true);
+            self.missing = nodes;
+        }
     }
 
     /// Adds a subscriber. It gets at most `limit` bars, and the result before `until` if possible. Call [`leave`](Self::leave) when it leaves.
@@ -146,7 +158,7 @@ impl Board {
         let floor = Stamp { epoch: self.epoch, seq: self.seq + 1 };
         if let Some(content) = subscribed.content.as_ref().filter(|content| !content.needs_read()) {
             // The receiver is returned below, so it exists.
-            let _ = reply.send(Ok(snapshot(content.value(None, limit), floor)));
+            let _ = reply.send(Ok(snapshot(content.value(None, limit), &self.missing, floor)));
         } else {
             subscribed.joins.push(PendingJoin { limit, until, reply });
             self.wanted.push(topic.clone());
@@ -200,7 +212,7 @@ impl Board {
         };
         let Some(joins) = joins else {
             subscribed.is_being_read = false;
-            let changes = answer.map(|answer| subscribed.changes(answer)).unwrap_or_default();
+            let changes = answer.map(|answer| subscribed.changes(answer, &self.missing)).unwrap_or_default();
             if changes.is_empty() {
                 return Vec::new();
             }
@@ -209,7 +221,7 @@ impl Board {
             return changes.into_iter().map(|change| Arc::new(change.into_broadcast(&topic, stamp, now))).collect();
         };
         let floor = Stamp { epoch: self.epoch, seq: self.seq + 1 };
-        subscribed.answer_joins(joins, answer, floor, now);
+        subscribed.answer_joins(joins, answer, &self.missing, floor, now);
         Vec::new()
     }
 }
@@ -247,7 +259,16 @@ impl Subscribed {
     fn new(source: DerivedTopic, id: u64) -> Self {
         let counted = Counted::new(metrics::DERIVED_TOPICS, "kind", source.kind());
         let joins = Vec::new();
-        Self { source, id, subscribers: 0, content: None, is_being_read: false, joins, _counted: counted }
+        Self {
+            source,
+            id,
+            subscribers: 0,
+            content: None,
+            is_being_read: false,
+            is_outdated: false,
+            joins,
+            _counted: counted,
+        }
     }
 
     fn read_for_joins(&mut self, topic: &Topic) -> Option<Read> {
@@ -284,7 +305,14 @@ impl Subscribed {
         }
     }
 
-    fn answer_joins(&mut self, joins: Vec<PendingJoin>, answer: Option<DerivedAnswer>, floor: Stamp, now: Instant) {
+    fn answer_joins(
+        &mut self,
+        joins: Vec<PendingJoin>,
+        answer: Option<DerivedAnswer>,
+        missing: &[String],
+        floor: Stamp,
+        now: Instant,
+    ) {
         let first = answer.as_ref().and_then(|answer| Content::new(&self.source, answer));
         let Some(first) = first else {
             let (waiting, late): (Vec<_>, Vec<_>) = joins.into_iter().partition(|join| join.until > now);
@@ -301,7 +329,7 @@ impl Subscribed {
         for PendingJoin { limit, reply, .. } in joins {
             let known = replies.iter().position(|(known, _)| *known == limit);
             let known = known.unwrap_or_else(|| {
-                replies.push((limit, snapshot(content.value(read, limit), floor)));
+                replies.push((limit, snapshot(content.value(read, limit), missing, floor)));
                 replies.len() - 1
             });
             let _ = reply.send(Ok(replies[known].1.clone()));
@@ -309,8 +337,11 @@ impl Subscribed {
     }
 
     /// Takes over new values, and returns what is different.
-    fn changes(&mut self, answer: DerivedAnswer) -> Vec<Change> {
-        let replaceable = |event, payload| vec![Change { event, payload, is_replaceable: true }];
+    fn changes(&mut self, answer: DerivedAnswer, missing: &[String]) -> Vec<Change> {
+        let replaceable = |event, payload| {
+            vec![Change { event, payload: payload::with_missing(payload, missing), is_replaceable: true }]
+        };
+        let is_outdated = std::mem::take(&mut self.is_outdated);
         match (&mut self.content, answer) {
             (Some(Content::Bars(_, sent)), DerivedAnswer::Bars(read)) => {
                 if read.price() != sent.price() {
@@ -322,13 +353,13 @@ impl Subscribed {
                 }
                 sent.update(&read.bars().collect::<Vec<_>>()).into_iter().map(Change::from).collect()
             }
-            (Some(Content::Statistics(known)), DerivedAnswer::Statistics(read)) if *known != read => {
+            (Some(Content::Statistics(known)), DerivedAnswer::Statistics(read)) if *known != read || is_outdated => {
                 *known = read;
                 replaceable("stats", payload::statistics(known))
             }
             (Some(Content::Active(known)), DerivedAnswer::Active(read)) => {
                 let read = most_active(read, ACTIVE);
-                if *known == read {
+                if *known == read && !is_outdated {
                     return Vec::new();
                 }
                 *known = read;
@@ -336,7 +367,7 @@ impl Subscribed {
             }
             (Some(Content::Movers(known)), DerivedAnswer::Movers(read)) => {
                 let read = Movers::of(read, MOVERS);
-                if *known == read {
+                if *known == read && !is_outdated {
                     return Vec::new();
                 }
                 let payload = payload::movers(&read);
@@ -382,8 +413,8 @@ impl Content {
     }
 }
 
-fn snapshot(value: String, floor: Stamp) -> DerivedSnapshot {
-    DerivedSnapshot { reply: value.into(), floor }
+fn snapshot(value: String, missing: &[String], floor: Stamp) -> DerivedSnapshot {
+    DerivedSnapshot { reply: payload::with_missing(value, missing).into(), floor }
 }
 
 #[cfg(test)]

@@ -41,7 +41,7 @@ pub(crate) use self::{
     board::{DerivedError, DerivedSnapshot},
     kind::DerivedKind,
     reader::DerivedReader,
-    source::DerivedSource,
+    source::{AbsentNodes, DerivedSource},
 };
 use crate::{telemetry, topic_names::DerivedTopic};
 
@@ -136,6 +136,8 @@ impl DerivedTopics {
                     self.board.lock().reads_for_tick()
                 }
             };
+            let missing = (source.absent_nodes.0)();
+            self.board.lock().set_missing(missing);
             answers.extend(source.read_derived(reads, |read: &Read| &read.query));
         }
     }

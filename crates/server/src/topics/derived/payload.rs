@@ -56,9 +56,19 @@ pub(super) fn bars(symbol: &Symbol, interval: Interval, price: BarPrice, bars: &
 }
 
 /// The statistics of a symbol. Without quotes in the last 24 hours there are no mid prices.
-pub(crate) fn statistics(LastDay { mid, traded }: &LastDay) -> String {
+pub(crate) fn statistics(LastDay { mid, traded, activity }: &LastDay) -> String {
     let mut json = mid.as_ref().map_or_else(|| json!({}), prices);
     json["updates"] = json!(mid.map_or(0, |mid| mid.updates));
+    if let Some(activity) = activity {
+        let figures = [
+            ("rate", Some(activity.rate())),
+            ("spread_bp", activity.spread_bp()),
+            ("volatility", activity.volatility()),
+        ];
+        for (name, figure) in figures.into_iter().filter(|(_, figure)| figure.is_some()) {
+            json[name] = json!(figure);
+        }
+    }
     if let Some(traded) = traded {
         json["traded"] = trades(traded);
     }
@@ -89,6 +99,15 @@ fn trades(TradeBar { bar, totals }: &TradeBar) -> Value {
         json["vwap"] = json!(vwap.to_string());
     }
     json
+}
+
+/// Adds the names of absent nodes to an object that has members, if there are such nodes.
+pub(super) fn with_missing(mut object: String, nodes: &[String]) -> String {
+    if !nodes.is_empty() {
+        object.pop();
+        let _ = write!(object, r#","missing":{}}}"#, json!(nodes));
+    }
+    object
 }
 
 /// The symbols with the most trades.

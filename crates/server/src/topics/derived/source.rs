@@ -77,10 +77,20 @@ pub(crate) enum DerivedAnswer {
 pub(crate) struct DerivedSource {
     quotes: Arc<Quotes>,
     live: LiveSettings,
+    pub(super) absent_nodes: AbsentNodes,
     /// The movers of this node. Every node with subscribers asks for them once per second.
     movers: Mutex<Option<KnownList<Statistics>>>,
     /// The same for the symbols with the most trades.
     active: Mutex<Option<KnownList<TradeBar>>>,
+}
+
+/// Returns the nodes that have left in the last 24 hours, and whose bars are in their own folders.
+pub(crate) struct AbsentNodes(pub(crate) Box<dyn Fn() -> Vec<String> + Send + Sync>);
+
+impl std::fmt::Debug for AbsentNodes {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("AbsentNodes")
+    }
 }
 
 #[derive(Debug)]
@@ -94,8 +104,8 @@ struct KnownList<T> {
 pub(super) type Answered<R> = Vec<(R, Option<DerivedAnswer>)>;
 
 impl DerivedSource {
-    pub(crate) fn new(quotes: Arc<Quotes>, live: LiveSettings) -> Self {
-        Self { quotes, live, movers: Mutex::default(), active: Mutex::default() }
+    pub(crate) fn new(quotes: Arc<Quotes>, live: LiveSettings, absent_nodes: AbsentNodes) -> Self {
+        Self { quotes, live, absent_nodes, movers: Mutex::default(), active: Mutex::default() }
     }
 
     /// Answers the requests of other nodes.
@@ -157,7 +167,7 @@ impl DerivedSource {
             return self.quotes.own_last_day(symbol, Moment::now().unix_us);
         };
         match self.ask_derived(&owner, vec![DerivedQuery::Statistics(symbol.clone())]).await.pop() {
-            Some(Some(DerivedAnswer::Statistics(statistics))) => statistics,
+            Some(Some(DerivedAnswer::Statistics(statistics))) => LastDay { activity: None, ..statistics },
             _ => LastDay::default(),
         }
     }
@@ -171,7 +181,7 @@ impl DerivedSource {
                 DerivedAnswer::Bars(self.quotes.own_bars(&bars, Some(now - REVISED_US)))
             }
             DerivedQuery::Statistics(symbol) if is_owner(&symbol) => {
-                DerivedAnswer::Statistics(self.quotes.own_last_day(&symbol, now))
+                DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))
             }
             DerivedQuery::Active { limit } => {
                 let mut active = self.own_active(limit, now);

@@ -5,7 +5,10 @@ use prost::Message as _;
 use tickwire_market::{
     Symbol,
     bars::{TradeBar, decode_series_answer as decode_bars, encode_series_answer as encode_bars},
-    statistics::{Statistics, decode_statistics, decode_traded, encode_statistics, encode_traded},
+    statistics::{
+        Statistics, decode_active_statistics, decode_statistics, decode_traded, encode_active_statistics,
+        encode_statistics, encode_traded,
+    },
 };
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
@@ -96,7 +99,7 @@ fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
             DerivedAnswer::Bars(bars) => Body::Bars(encode_bars(bars)),
             DerivedAnswer::Statistics(statistics) => {
                 traded = encode_traded(statistics.traded.as_deref());
-                Body::Statistics(encode_statistics(statistics.mid.as_ref()))
+                Body::Statistics(encode_active_statistics(statistics.mid.as_ref(), statistics.activity))
             }
             DerivedAnswer::Movers(movers) => Body::Movers(Movers { movers: movers.iter().map(mover).collect() }),
             DerivedAnswer::Active(symbols) => Body::Movers(Movers { movers: symbols.iter().map(active).collect() }),
@@ -117,7 +120,8 @@ fn from_response(response: pb::ServerDerived) -> Option<Vec<DerivedAnswer>> {
             Body::Bars(bars) => DerivedAnswer::Bars(decode_bars(bars).ok()?),
             Body::Statistics(mid) => {
                 let traded = decode_traded(traded).ok()?.map(Box::new);
-                DerivedAnswer::Statistics(LastDay { mid: decode_statistics(mid).ok()?, traded })
+                let (mid, activity) = decode_active_statistics(mid).ok()?;
+                DerivedAnswer::Statistics(LastDay { mid, traded, activity })
             }
             Body::Movers(Movers { movers }) if movers.iter().any(|mover| !mover.traded.is_empty()) => {
                 DerivedAnswer::Active(movers.into_iter().map(active).collect::<Option<_>>()?)

@@ -109,7 +109,7 @@ fn statistics_are_read_once_per_second_and_sent_after_changes() {
     for _ in 0..3 * SLOW {
         for read in board.reads_for_tick() {
             events += board
-                .answer(read, Some(DerivedAnswer::Statistics(LastDay { mid: Some(known), traded: None })), now)
+                .answer(read, Some(DerivedAnswer::Statistics(LastDay { mid: Some(known), ..LastDay::default() })), now)
                 .len();
             events += 10;
         }
