@@ -303,6 +303,10 @@ bench-mqtt: build ## Compare the memory of devices and the CPU time of their mes
 	@$(MOSQUITTO)
 	ulimit -n "$$(ulimit -Hn)"; python3 deploy/peers/mqtt.py "$(TARGET)/release/tickwire"
 
+.PHONY: bench-trades
+bench-trades: build ## Measure the latency of trades on 100 sockets, and check a reader that stalls (1 minute)
+	python3 deploy/bench_trades.py "$(TARGET)/release/tickwire"
+
 .PHONY: bench-own
 bench-own: ## Measure own code: an endless loop beside tickers, calls, idle sockets, and the start of a test (3 minutes after the builds)
 	$(CARGO) build --release --bin tickwire --bin example
