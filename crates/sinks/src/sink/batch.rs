@@ -20,7 +20,7 @@ pub(super) trait RowSource: Send {
 }
 
 /// What a receiver must know about a row.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct RowKey {
     pub(super) symbol: Symbol,
     /// Rises with each row of an [origin](Batch::origin).
@@ -82,6 +82,13 @@ impl Batch {
     pub(super) fn body(&self, rows: Range<usize>) -> Bytes {
         let start = rows.start.checked_sub(1).map_or(0, |before| self.rows[before].1);
         self.bytes.slice(start..self.rows[rows.end - 1].1)
+    }
+
+    /// A builder that begins with the rows from this one on.
+    pub(super) fn rest(&self, first: usize) -> BatchBuilder {
+        let bytes = self.body(first..self.rows()).to_vec();
+        let skipped = self.bytes.len() - bytes.len();
+        BatchBuilder { bytes, rows: self.rows[first..].iter().map(|(key, end)| (key.clone(), end - skipped)).collect() }
     }
 
     /// One row as a message to a broker.

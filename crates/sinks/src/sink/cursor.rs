@@ -36,12 +36,13 @@ impl Cursor {
         Self { log, next, batch_end: next }
     }
 
-    pub(super) fn load(path: &Path) -> SavedCursor {
-        let mut text = String::new();
-        match File::open(path).and_then(|file| file.take(256).read_to_string(&mut text)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => SavedCursor::Missing,
-            Err(_) => SavedCursor::Damaged,
-            Ok(_) => Self::parse(&text).map_or(SavedCursor::Damaged, SavedCursor::Valid),
+    /// An error says nothing about the content, and may pass.
+    pub(super) fn load(path: &Path) -> io::Result<SavedCursor> {
+        let mut bytes = Vec::new();
+        match File::open(path).and_then(|file| file.take(256).read_to_end(&mut bytes)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(SavedCursor::Missing),
+            Err(error) => Err(error),
+            Ok(_) => Ok(Self::parse(&String::from_utf8_lossy(&bytes)).map_or(SavedCursor::Damaged, SavedCursor::Valid)),
         }
     }
 
@@ -99,10 +100,10 @@ mod tests {
     fn longer_damaged_file_is_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.cursor");
-        assert_eq!(Cursor::load(&path), SavedCursor::Missing);
+        assert_eq!(Cursor::load(&path).unwrap(), SavedCursor::Missing);
         std::fs::write(&path, [0xff; 1_000]).unwrap();
-        assert_eq!(Cursor::load(&path), SavedCursor::Damaged);
+        assert_eq!(Cursor::load(&path).unwrap(), SavedCursor::Damaged);
         CURSOR.save(&path).unwrap();
-        assert_eq!(Cursor::load(&path), SavedCursor::Valid(CURSOR));
+        assert_eq!(Cursor::load(&path).unwrap(), SavedCursor::Valid(CURSOR));
     }
 }

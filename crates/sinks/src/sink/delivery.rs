@@ -7,7 +7,7 @@ use std::ops::Range;
 use super::AllRefused;
 
 /// After this many refused rows in a row, the schema counts as wrong. Each of them costs two requests.
-const SUSPECTS_MAX: usize = 100;
+pub(super) const SUSPECTS_MAX: usize = 100;
 
 /// A row that the receiver has refused when it was alone.
 #[derive(Debug, Clone, PartialEq, Eq)]

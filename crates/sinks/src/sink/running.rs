@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    MarketValues, SinkConfig, SinkStatus,
+    MarketValues, SinkConfig, SinkState, SinkStatus,
     status::Progress,
     task::{Phase, SinkTask},
 };
@@ -133,15 +133,15 @@ impl Sinks {
             let _ = tokio::time::timeout(STOP_TIMEOUT.min(timeout), log.flush()).await;
         }
         join_all(running.iter().map(|sink| sink.end(Phase::Draining, timeout))).await;
-        for SinkStatus { name, lag_ticks, lag_seconds, .. } in self.status() {
+        for SinkStatus { name, state, lag_ticks, lag_seconds, .. } in self.status() {
             match lag_ticks {
                 Some(unsent_ticks @ 1..) => tracing::warn!(
                     sink = name,
                     unsent_ticks,
                     "sink has not sent everything; a node that starts with this tick log sends the rest"
                 ),
-                None if lag_seconds > 0.0 => {
-                    tracing::warn!(sink = name, "sink has not sent its newest rows");
+                None if lag_seconds > 0.0 || state != SinkState::Ok => {
+                    tracing::warn!(sink = name, "sink may not have sent its newest rows");
                 }
                 _ => tracing::info!(sink = name, "sink has sent everything"),
             }

@@ -77,15 +77,11 @@ impl SinkTask {
                 tokio::time::sleep(GAUGES_EVERY).await;
             }
         };
-        let abort = self.abort.clone();
         let send = async {
-            while AssertUnwindSafe(self.send_until_end()).catch_unwind().await.is_err() {
-                progress.fail(&Failure::new(FailureCode::Crashed, "internal error; see the server log"));
-                self.pause_until(Instant::now() + PAUSES.cap).await;
-                if *self.phase.borrow() != Phase::Running || abort.is_cancelled() {
-                    break;
-                }
-            }
+            let crashed = Failure::new(FailureCode::Crashed, "internal error; see the server log");
+            while AssertUnwindSafe(self.send_until_end()).catch_unwind().await.is_err()
+                && self.pause_after(&crashed).await
+            {}
         };
         tokio::select! {
             () = send => {}
@@ -95,12 +91,15 @@ impl SinkTask {
     }
 
     async fn send_until_end(&mut self) {
-        let Some(source) = self.open_source().await else {
-            let message = "the node was started without a tick log; restart it";
-            self.progress.fail(&Failure::new(FailureCode::Misconfigured, message));
-            let ending = self.phase.wait_for(|phase| *phase != Phase::Running);
-            self.abort.run_until_cancelled(ending).await;
-            return;
+        let source = loop {
+            match self.open_source().await {
+                Ok(source) => break source,
+                Err(failure) => {
+                    if !self.pause_after(&failure).await {
+                        return;
+                    }
+                }
+            }
         };
         let mut sender = Sender { source, receiver: None, held: None };
         let mut failures = 0;
@@ -136,6 +135,15 @@ impl SinkTask {
         }
     }
 
+    /// Reports a failure outside of a batch, and waits. Returns whether the sink is to try again.
+    async fn pause_after(&mut self, failure: &Failure) -> bool {
+        self.progress.fail(failure);
+        if *self.phase.borrow_and_update() == Phase::Running {
+            self.pause_until(Instant::now() + PAUSES.cap).await;
+        }
+        *self.phase.borrow() == Phase::Running && !self.abort.is_cancelled()
+    }
+
     /// A reload or a drain ends the pause.
     async fn pause_until(&mut self, end: Instant) {
         tokio::select! {
@@ -145,15 +153,16 @@ impl SinkTask {
         }
     }
 
-    async fn open_source(&self) -> Option<Arc<Mutex<dyn RowSource>>> {
+    async fn open_source(&self) -> Result<Arc<Mutex<dyn RowSource>>, Failure> {
         let config = Arc::clone(&self.config);
         let progress = Arc::clone(&self.progress);
         let SinkParts { log, market, clock, .. } = self.parts.clone();
         let newest = self.newest;
-        Some(match config.what {
+        Ok(match config.what {
             What::Quotes | What::Trades => {
-                let log = log?;
-                Arc::new(Mutex::new(blocking(move || TickRows::open(config, progress, log, newest)).await))
+                let message = "the node was started without a tick log; restart it";
+                let log = log.ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
+                Arc::new(Mutex::new(blocking(move || TickRows::open(config, progress, log, newest)).await?))
             }
             What::Latest => Arc::new(Mutex::new(SampledRows::new(LatestSampler, config, progress, market, clock))),
             What::Bars(interval) => {

@@ -8,6 +8,7 @@ use super::{
     SinkConfig, SinkStart, What,
     batch::{BATCH_BYTES, Batch, BatchBuilder, RowKey, RowSource},
     cursor::{Cursor, SavedCursor},
+    delivery::SUSPECTS_MAX,
     failure::{Failure, FailureCode},
     rows::TickRow,
     status::Progress,
@@ -29,15 +30,23 @@ pub(super) struct TickRows {
     cursor: Cursor,
     path: PathBuf,
     origin: Arc<str>,
+    /// The few refused rows between the cursor and the reader. The next batch begins with them, however far away the next good row is.
+    unconfirmed: BatchBuilder,
     /// The gaps before this position are counted.
     gaps_counted: Position,
 }
 
 impl TickRows {
     /// Continues at the saved cursor. `newest` is the end of the log at the time when the sink was started.
-    pub(super) fn open(config: Arc<SinkConfig>, progress: Arc<Progress>, log: TickLog, newest: Position) -> Self {
+    pub(super) fn open(
+        config: Arc<SinkConfig>,
+        progress: Arc<Progress>,
+        log: TickLog,
+        newest: Position,
+    ) -> Result<Self, Failure> {
         let path = log.cursors_folder().join(format!("{}.cursor", config.name));
-        let cursor = match Cursor::load(&path) {
+        let unreadable = |error| Failure::new(FailureCode::Disk, format!("cannot read {}: {error}", path.display()));
+        let cursor = match Cursor::load(&path).map_err(unreadable)? {
             SavedCursor::Missing if config.start == SinkStart::Newest => Ok(Cursor::at(log.id(), newest)),
             SavedCursor::Missing => Ok(Cursor::at(log.id(), log.first())),
             SavedCursor::Damaged => Err("is damaged"),
@@ -51,10 +60,19 @@ impl TickRows {
             Cursor::at(log.id(), log.first())
         });
         let origin = format!("{}-{}", log.id(), config.name).into();
-        let rows =
-            Self { reader: log.reader(cursor.next), gaps_counted: 0, config, progress, log, cursor, path, origin };
+        let rows = Self {
+            reader: log.reader(cursor.next),
+            unconfirmed: BatchBuilder::default(),
+            gaps_counted: 0,
+            config,
+            progress,
+            log,
+            cursor,
+            path,
+            origin,
+        };
         rows.save();
-        rows
+        Ok(rows)
     }
 
     /// Sending continues without the file. A restart then repeats more rows.
@@ -87,26 +105,32 @@ impl TickRows {
 impl RowSource for TickRows {
     fn read(&mut self) -> Result<Batch, Failure> {
         let Cursor { next, batch_end, .. } = self.cursor;
-        if self.reader.position() != next {
+        let mut builder = std::mem::take(&mut self.unconfirmed);
+        let is_continued = builder.rows() > 0;
+        if !is_continued && self.reader.position() != next {
             self.reader = self.log.reader(next);
         }
         let log_end = self.log.end();
         // A batch that was on its way must get the same rows again. Its size only counts if a reload has added symbols.
         let (until, bytes_max) = if batch_end > next { (batch_end, 2 * BATCH_BYTES) } else { (log_end, BATCH_BYTES) };
-        let mut builder = BatchBuilder::default();
+        let rows_max = builder.rows() + self.config.batch_rows;
         let mut ticks_read = 0;
-        while builder.rows() < self.config.batch_rows && builder.bytes() < bytes_max && ticks_read < BATCH_TICKS {
-            let read = self.reader.read(STEP_TICKS.min(self.config.batch_rows - builder.rows()), until);
-            match read.map_err(|error| Failure::new(FailureCode::Disk, format!("cannot read the tick log: {error}")))? {
-                LogRead::Ticks { first, ticks } => {
-                    if let Some(oldest) = ticks.first().filter(|_| ticks_read == 0) {
+        while builder.rows() < rows_max && builder.bytes() < bytes_max && ticks_read < BATCH_TICKS {
+            match self.reader.read(STEP_TICKS.min(rows_max - builder.rows()), until) {
+                Ok(LogRead::Ticks { first, ticks }) => {
+                    if let Some(oldest) = ticks.first().filter(|_| ticks_read == 0 && !is_continued) {
                         self.progress.set_oldest(Some(oldest.accepted_us));
                     }
                     ticks_read += ticks.len() as u64;
                     self.append(&mut builder, first, &ticks);
                 }
-                LogRead::Gap(gap) => self.count_gap(gap),
-                LogRead::End => break,
+                Ok(LogRead::Gap(gap)) => self.count_gap(gap),
+                Ok(LogRead::End) => break,
+                // The intact rows are sent, and the next batch meets the error.
+                Err(_) if builder.rows() > 0 && batch_end == next => break,
+                Err(error) => {
+                    return Err(Failure::new(FailureCode::Disk, format!("cannot read the tick log: {error}")));
+                }
             }
         }
         self.cursor.batch_end = self.reader.position();
@@ -118,6 +142,9 @@ impl RowSource for TickRows {
 
     fn confirm(&mut self, batch: &Batch, rows: usize) {
         let next = if rows < batch.rows() { batch.key(rows).position } else { self.cursor.batch_end };
+        if (1..SUSPECTS_MAX).contains(&(batch.rows() - rows)) {
+            self.unconfirmed = batch.rest(rows);
+        }
         let cursor = Cursor::at(self.cursor.log, next);
         if cursor != self.cursor {
             self.cursor = cursor;

@@ -14,7 +14,7 @@ use crate::{
 
 fn open(log: &TickLog, config: &SinkConfig) -> (TickRows, Arc<Progress>) {
     let progress = progress(config, Some(log));
-    (TickRows::open(Arc::new(config.clone()), Arc::clone(&progress), log.clone(), log.end()), progress)
+    (TickRows::open(Arc::new(config.clone()), Arc::clone(&progress), log.clone(), log.end()).unwrap(), progress)
 }
 
 fn send(source: &mut TickRows) -> Vec<u64> {
@@ -58,12 +58,17 @@ async fn sink_gets_its_kind_and_its_symbols_and_its_cursor_passes_the_rest() {
 #[tokio::test]
 async fn unconfirmed_rows_come_again_with_newer_ones() {
     let log = TestLog::new();
-    log.append(quotes(0..4)).await;
-    let (mut source, _) = open(&log.log, &SinkConfig { batch_rows: 3, ..config(What::Quotes) });
-    let batch = source.read().unwrap();
-    assert_eq!((batch.rows(), batch.has_more), (3, true));
-    source.confirm(&batch, 1);
-    assert_eq!(send(&mut source), [1, 2, 3]);
+    log.append(quotes(0..500)).await;
+    // A few rows are kept, so that a batch of one row also reaches the next. Many are read again.
+    for (batch_rows, done, expected) in [(1, 0, 0..2), (3, 1, 1..6), (200, 10, 10..210)] {
+        let config = SinkConfig { name: batch_rows.to_string(), batch_rows, ..config(What::Quotes) };
+        let (mut source, _) = open(&log.log, &config);
+        let batch = source.read().unwrap();
+        assert_eq!((batch.rows(), batch.has_more), (batch_rows, true));
+        source.confirm(&batch, done);
+        assert_eq!(send(&mut source), Vec::from_iter(expected.clone()));
+        assert_eq!(send(&mut source)[0], expected.end);
+    }
 }
 
 #[tokio::test]
@@ -109,11 +114,16 @@ async fn unusable_cursor_is_reported_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn sink_works_although_its_cursor_cannot_be_written() {
+async fn sink_continues_if_it_cannot_write_its_cursor_but_does_not_guess_an_unreadable_one() {
     let log = TestLog::new();
-    std::fs::create_dir(log.log.cursors_folder().join("a.cursor")).unwrap();
+    let config = config(What::Quotes);
+    let (mut source, progress) = open(&log.log, &config);
+    let path = log.log.cursors_folder().join("a.cursor");
+    std::fs::remove_file(&path).unwrap();
+    std::fs::create_dir(&path).unwrap();
     log.append(quotes(0..2)).await;
-    let (mut source, progress) = open(&log.log, &config(What::Quotes));
     assert_eq!([send(&mut source), send(&mut source)], [vec![0, 1], vec![]]);
     assert!(progress.status().last_error.unwrap().message.starts_with("cannot write"));
+    let opened = TickRows::open(Arc::new(config), progress, log.log.clone(), 0);
+    assert!(opened.err().unwrap().message.starts_with("cannot read"));
 }
