@@ -95,9 +95,14 @@ async fn starts_are_found(connection: &dyn Connection, partition: &Partition, de
     let in_the_year_2100 = 4_102_444_800_000_000;
     let late = open(Start::Time(in_the_year_2100)).await;
     assert_eq!(late.first, newest.first);
+    let mut beyond_the_end = open(Start::Offset(1_000_000)).await;
     connection.send(destination, &[numbered(2_500)]).await.unwrap();
     let next = expect(&mut newest, 2_500..2_501).await;
     assert!(newest.first.is_none_or(|first| first + 1 == next), "{newest:?}");
+    // RabbitMQ waits for the offset.
+    if newest.first.is_some() {
+        expect(&mut beyond_the_end, 2_500..2_501).await;
+    }
 }
 
 async fn errors_have_their_kinds(connection: &dyn Connection, destination: &str) {

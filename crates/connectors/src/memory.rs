@@ -146,8 +146,8 @@ impl PartitionLog {
 
     fn offset_of(&self, start: Start) -> u64 {
         match start {
-            Start::Offset(offset) if offset <= self.end() => offset,
-            Start::Offset(_) | Start::Oldest => 0,
+            Start::Offset(offset) => offset.min(self.end()),
+            Start::Oldest => 0,
             Start::Newest => self.end(),
             Start::Time(time) => {
                 let first = self.records.iter().find(|record| record.timestamp_us >= Some(time));

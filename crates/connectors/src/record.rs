@@ -18,7 +18,7 @@ pub struct Partition {
 /// The first record that a reader gets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// The record with this offset. If it has been removed, the oldest record.
+    /// The record with this offset. If it has been removed, the oldest record. If the broker has lost its end, the next record that arrives.
     Offset(u64),
     /// The first record at or after this time, in microseconds since 1970.
     Time(i64),
@@ -39,7 +39,7 @@ pub struct Record {
     pub value: Bytes,
     /// The headers that have text or bytes as their value.
     pub headers: Vec<(String, Bytes)>,
-    /// Microseconds since 1970. RabbitMQ has whole seconds, and only if the producer sets them.
+    /// Microseconds since 1970. With RabbitMQ, only if the producer sets it.
     pub timestamp_us: Option<i64>,
     /// `message_id` of RabbitMQ, or `Nats-Msg-Id`.
     pub id: Option<String>,

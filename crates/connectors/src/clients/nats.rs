@@ -105,7 +105,7 @@ impl Connection for NatsConnection {
         Ok(value.and_then(|value| {
             let (next, topic_id) = str::from_utf8(&value).ok()?.split_once(' ')?;
             // All messages of a stream that was created again are new.
-            if topic_id == partition.topic_id { next.parse().ok() } else { Some(0) }
+            if topic_id == partition.topic_id { next.parse().ok() } else { Some(1) }
         }))
     }
 
@@ -114,10 +114,8 @@ impl Connection for NatsConnection {
         let bucket = self.bucket(&stream).await?;
         let end = stream.cached_info().state.last_sequence + 1;
         let deliver_policy = match start {
-            Start::Offset(offset) if (1..=end).contains(&offset) => {
-                DeliverPolicy::ByStartSequence { start_sequence: offset }
-            }
-            Start::Offset(_) | Start::Oldest => DeliverPolicy::All,
+            Start::Offset(offset) => DeliverPolicy::ByStartSequence { start_sequence: offset.clamp(1, end) },
+            Start::Oldest => DeliverPolicy::All,
             Start::Newest => DeliverPolicy::ByStartSequence { start_sequence: end },
             Start::Time(time_us) => {
                 let time = async_nats::datetime::from_nanos(i128::from(time_us) * 1_000);

@@ -8,6 +8,7 @@ mod publish;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::UNIX_EPOCH;
 
 use async_trait::async_trait;
 use lapin::options::{BasicAckOptions, ExchangeDeclareOptions, QueueDeclareOptions};
@@ -17,7 +18,7 @@ use lapin::{Channel, ExchangeKind, Queue};
 use parking_lot::Mutex;
 
 use self::consume::QueueConsumer;
-use self::offsets::OffsetLog;
+use self::offsets::{OffsetLog, Position};
 use self::publish::Publisher;
 use super::routing::PLACEHOLDER;
 use super::stream_reader::reader;
@@ -48,6 +49,23 @@ impl RabbitConnection {
     async fn channel(&self) -> Result<Channel, BrokerError> {
         self.connection.create_channel().await.map_err(classify)
     }
+
+    async fn offset_log(&self, partition: &Partition, group: &str) -> Result<OffsetLog, BrokerError> {
+        OffsetLog::open(self.channel().await?, partition, group).await
+    }
+
+    /// A group that has not had its first message continues at the time of its first start. So it misses no message during an outage.
+    async fn newest(&self, partition: &Partition, group: &str) -> Result<Start, BrokerError> {
+        match self.offset_log(partition, group).await?.last().await? {
+            Some(Position::Time(time_us)) => return Ok(Start::Time(time_us)),
+            Some(Position::Offset(_)) => {}
+            None => {
+                let now_us = i64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_micros()).unwrap_or(i64::MAX);
+                self.offset_log(partition, group).await?.append(Position::Time(now_us)).await?;
+            }
+        }
+        Ok(Start::Newest)
+    }
 }
 
 #[async_trait]
@@ -73,7 +91,8 @@ impl Connection for RabbitConnection {
         if !partition.has_offsets {
             return Ok(None);
         }
-        OffsetLog::open(self.channel().await?, partition, group).await?.last().await
+        let last = self.offset_log(partition, group).await?.last().await?;
+        Ok(if let Some(Position::Offset(next)) = last { Some(next) } else { None })
     }
 
     async fn open(&self, partition: &Partition, group: &str, start: Start) -> Result<OpenPartition, BrokerError> {
@@ -85,7 +104,8 @@ impl Connection for RabbitConnection {
             let progress = QueueProgress { consumer, queue, acknowledged: AtomicU64::new(0) };
             return Ok(OpenPartition { first: None, reader, progress: Arc::new(progress) });
         }
-        let offsets = OffsetLog::open(self.channel().await?, partition, group).await?;
+        let start = if start == Start::Newest { self.newest(partition, group).await? } else { start };
+        let offsets = self.offset_log(partition, group).await?;
         let reader = reader(consume::stream(&channel, &queue, start).await?);
         let first = if let Start::Offset(offset) = start { Some(offset) } else { None };
         Ok(OpenPartition { first, reader, progress: Arc::new(StreamProgress { channel, queue, offsets }) })
@@ -165,7 +185,7 @@ struct StreamProgress {
 #[async_trait]
 impl Progress for StreamProgress {
     async fn commit(&self, next: u64) -> Result<(), BrokerError> {
-        self.offsets.append(next).await
+        self.offsets.append(Position::Offset(next)).await
     }
 
     /// The broker reports the length of a stream, but not its last offset.

@@ -44,8 +44,8 @@ impl Fetcher {
         // With a limit on the number of records, the library would drop the rest of a fetch and fetch it again.
         let builder = kafka.consumer_without_group().max_poll_records(-1).max_buffered_records(0);
         let builder = builder.max_partition_fetch_bytes(FETCH_BYTES_MAX).fetch_max_wait(FETCH_WAIT);
-        let builder =
-            builder.isolation_level(IsolationLevel::ReadCommitted).auto_offset_reset(AutoOffsetReset::Earliest);
+        // If the offset is removed during reading, the reader fails. The caller opens the partition again, and sees the gap.
+        let builder = builder.isolation_level(IsolationLevel::ReadCommitted).auto_offset_reset(AutoOffsetReset::None);
         let consumer = builder.enable_auto_commit(false).metrics_push(false).build().await.map_err(classify)?;
         let mut fetcher = Self { consumer, place, next: 0, skipped: watch::Sender::default() };
         let TopicPartition { topic, partition, .. } = &fetcher.place;
@@ -59,9 +59,10 @@ impl Fetcher {
         let admin = kafka.admin().default_api_timeout(REQUEST_TIMEOUT);
         let listed = |spec| list_offset(&admin, &self.place, spec);
         match start {
-            // An offset that has been removed makes the first fetch continue with the oldest record.
-            Start::Offset(offset) if offset <= listed(OffsetSpec::Latest).await? => Ok(offset),
-            Start::Offset(_) | Start::Oldest => listed(OffsetSpec::Earliest).await,
+            Start::Offset(offset) => {
+                Ok(offset.min(listed(OffsetSpec::Latest).await?).max(listed(OffsetSpec::Earliest).await?))
+            }
+            Start::Oldest => listed(OffsetSpec::Earliest).await,
             Start::Newest => listed(OffsetSpec::Latest).await,
             Start::Time(time_us) => {
                 // The end is read first, so that a record that arrives in between is not missed.

@@ -133,7 +133,23 @@ fn incoming(offset: u64, delivery: Delivery) -> Record {
         key: key_of(routing_key.as_str()),
         value: data.into(),
         headers: properties.headers().iter().flat_map(FieldTable::inner).filter_map(header).collect(),
-        timestamp_us: properties.timestamp().and_then(|seconds| i64::try_from(seconds).ok()?.checked_mul(1_000_000)),
+        timestamp_us: properties.timestamp().and_then(microseconds),
         id: properties.message_id().as_ref().map(ToString::to_string),
     }
+}
+
+/// AMQP's timestamp has seconds, but many producers write milliseconds. Larger numbers are ignored.
+fn microseconds(timestamp: u64) -> Option<i64> {
+    const SECONDS_MAX: i64 = 100_000_000_000;
+    match i64::try_from(timestamp).ok()? {
+        seconds @ ..SECONDS_MAX => Some(seconds * 1_000_000),
+        millis => (millis < SECONDS_MAX * 1_000).then(|| millis * 1_000),
+    }
+}
+
+#[test]
+fn timestamp_has_seconds_or_milliseconds() {
+    assert_eq!(microseconds(1_797_926_180), Some(1_797_926_180_000_000));
+    assert_eq!(microseconds(1_797_926_180_845), Some(1_797_926_180_845_000));
+    assert_eq!(microseconds(u64::MAX >> 1), None);
 }

@@ -15,6 +15,25 @@ use crate::{BrokerError, ErrorKind, OutgoingRecord, Partition, Start};
 /// The broker removes whole segments. Two of this size hold some hundred commits, which are read in a moment.
 const SEGMENT_BYTES: i64 = 50_000;
 
+/// Where a group continues.
+#[derive(Clone, Copy)]
+pub(super) enum Position {
+    /// A commit.
+    Offset(u64),
+    /// When the group began to wait for its first message, in microseconds since 1970. A consumer learns offsets only from messages.
+    Time(i64),
+}
+
+impl Position {
+    fn parse(message: &[u8]) -> Option<Self> {
+        match str::from_utf8(message).ok()?.split_once(' ')? {
+            ("offset", next) => next.parse().ok().map(Self::Offset),
+            ("time", time_us) => time_us.parse().ok().map(Self::Time),
+            _ => None,
+        }
+    }
+}
+
 /// The commits of one group for one stream.
 pub(super) struct OffsetLog {
     channel: Channel,
@@ -35,21 +54,30 @@ impl OffsetLog {
         Ok(Self { publisher: Publisher::new(channel.clone()).await?, channel, queue })
     }
 
-    pub(super) async fn append(&self, next: u64) -> Result<(), BrokerError> {
-        self.write(next.to_string()).await
+    pub(super) async fn append(&self, position: Position) -> Result<(), BrokerError> {
+        self.write(match position {
+            Position::Offset(next) => format!("offset {next}"),
+            Position::Time(time_us) => format!("time {time_us}"),
+        })
+        .await
     }
 
-    /// The last commit. A consumer cannot see the end of a stream, so this appends a marker and reads up to it.
-    pub(super) async fn last(self) -> Result<Option<u64>, BrokerError> {
+    /// The last position. A consumer cannot see the end of a stream, so this appends a marker and reads up to it.
+    pub(super) async fn last(self) -> Result<Option<Position>, BrokerError> {
         let marker = format!("marker {:x}", RandomState::new().hash_one(&self.queue));
         self.write(marker.clone()).await?;
         let mut records = pin!(consume::stream(&self.channel, &self.queue, Start::Oldest).await?);
         let mut last = None;
         while let Some(record) = records.try_next().await? {
-            if record.value == marker {
-                return Ok(last);
+            if record.value != marker {
+                last = Position::parse(&record.value).or(last);
+                continue;
             }
-            last = str::from_utf8(&record.value).ok().and_then(|text| text.parse().ok()).or(last);
+            // Otherwise the markers of a reader that fails for hours would push it out of the stream.
+            if let Some(position) = last {
+                self.append(position).await?;
+            }
+            return Ok(last);
         }
         Err(BrokerError::new(ErrorKind::Unavailable, format!("the broker has ended the delivery of {:?}", self.queue)))
     }
