@@ -342,8 +342,8 @@ impl Aggregator {
             return Ok(Applied::Duplicate);
         }
         match quote.mark() {
-            Some(mark) if state.marks.covers(mark) => Ok(Applied::Duplicate),
             Some(mark) if is_of_partition(mark) => self.apply_from_partition(slot, quote, mark, now, out),
+            Some(mark) if state.marks.covers(mark) => Ok(Applied::Duplicate),
             _ => self.apply_new(slot, quote, now, out),
         }
     }

@@ -54,6 +54,14 @@ pub(crate) fn log_dropped(quote: &Quote, now: Moment, ticks: &mut Vec<Tick>) {
     }
 }
 
+/// The same for the bid and ask of a trade that was accepted without them.
+#[cold]
+pub(crate) fn log_late_sides(trade: &Quote, now: Moment, ticks: &mut Vec<Tick>) {
+    if trade.mark().is_some_and(is_of_partition) {
+        ticks.extend(unstamped_ticks(trade, now.unix_us).skip(1));
+    }
+}
+
 /// The ticks of a record that gets no stamp here. A trade with bid and ask has two.
 pub(crate) fn unstamped_ticks(quote: &Quote, accepted_us: i64) -> impl Iterator<Item = Tick> {
     let last = quote.last().copied();

@@ -25,7 +25,7 @@ use crate::{
     metrics,
     ownership::{ClaimMessage, Entrance, Hint, wire::encode_claims},
     panic_message::panic_message,
-    partitions::{is_overtaken, log_dropped},
+    partitions::{is_overtaken, log_dropped, log_late_sides},
     publication::{Publication, Publications},
 };
 
@@ -322,6 +322,9 @@ impl Shard {
                     let is_tapped = has_only_taps
                         || ticks.as_mut().is_some_and(|ticks| {
                             aggregator.add_ticks(quote, applied, now, ticks);
+                            if matches!(applied, Applied::Traded(_)) && quote.sides().is_some() {
+                                log_late_sides(quote, now, ticks);
+                            }
                             !publisher.taps.is_empty()
                         });
                     if is_tapped && matches!(applied, Applied::Stamped(_)) {

@@ -98,7 +98,7 @@ impl DeadLetter {
         ]
     }
 
-    /// The original record with further headers, so that it can be sent again as it is.
+    /// The original record with further headers.
     fn to_record(&self, partition: &Partition) -> OutgoingRecord {
         let Record { key, value, headers, timestamp_us, .. } = &self.record;
         let symbol = headers.iter().filter(|(name, _)| name == "symbol");
@@ -126,6 +126,11 @@ fn text_or_hex(name: &str, bytes: &Bytes) -> (String, Value) {
         Ok(text) => (name.to_owned(), text.into()),
         Err(_) => (format!("{name}_hex"), bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into()),
     }
+}
+
+/// Whether a record is a dead letter. The subjects of a stream or the bindings of a queue can bring the letters of a feed back to it.
+pub(crate) fn is_dead_letter(record: &Record) -> bool {
+    record.headers.iter().any(|(name, _)| name == "tickwire-code")
 }
 
 /// A record that is too large for the topic must not stop its partition, so it is shortened.

@@ -1,6 +1,6 @@
 //! Turns the records of a partition into quotes. Pure: a record gives the same quotes with the same marks on every node.
 
-use std::collections::VecDeque;
+use std::{borrow::Cow, collections::VecDeque};
 
 use smol_str::SmolStr;
 use tickwire_connectors::Record;
@@ -51,6 +51,7 @@ fn short(message: &impl ToString) -> String {
 #[derive(Debug)]
 pub(crate) struct Decoder {
     pub(crate) format: Format,
+    pub(crate) topic: String,
     pub(crate) publisher: SmolStr,
     /// Without offsets, only the id of a message shows that it is delivered again.
     pub(crate) uses_message_ids: bool,
@@ -98,6 +99,13 @@ impl Decoder {
         quotes
     }
 
+    /// The symbol for JSON that has none. Without a subject or a routing key of their own, all records have the topic as their key.
+    fn symbol_of<'a>(&self, record: &'a Record) -> Option<Cow<'a, str>> {
+        let header = record.headers.iter().find(|(name, _)| name == "symbol").map(|(_, value)| value);
+        let key = record.key.as_ref().filter(|key| !key.eq_ignore_ascii_case(self.topic.as_bytes()));
+        header.or(key).map(|symbol| String::from_utf8_lossy(symbol))
+    }
+
     fn batch(&self, record: &Record) -> Result<Batch, BodyError> {
         let limit = self.quotes_max.min(1 << PLACE_BITS);
         let framed = without_schema_id(&record.value);
@@ -105,7 +113,7 @@ impl Decoder {
         match &self.format {
             Format::Json(fields) => with_names(
                 fields,
-                record,
+                || self.symbol_of(record),
                 || decode_json(body, limit),
                 |symbol| {
                     let renamed = fields.rename(&text_of(body)?, symbol);
@@ -116,7 +124,7 @@ impl Decoder {
             ),
             Format::Ndjson(fields) => with_names(
                 fields,
-                record,
+                || self.symbol_of(record),
                 || decode_ndjson(body, limit),
                 |symbol| decode_ndjson(&rename_lines(fields, &to_utf8(body), symbol), limit),
             ),
@@ -130,9 +138,9 @@ impl Decoder {
 }
 
 /// Decodes JSON `directly` if it has the usual names and its own symbols.
-fn with_names(
+fn with_names<'a>(
     fields: &Fields,
-    record: &Record,
+    symbol: impl FnOnce() -> Option<Cow<'a, str>>,
     directly: impl FnOnce() -> Result<Batch, BodyError>,
     renamed: impl FnOnce(Option<&str>) -> Result<Batch, BodyError>,
 ) -> Result<Batch, BodyError> {
@@ -143,8 +151,8 @@ fn with_names(
             return Ok(batch);
         }
     }
-    let header = record.headers.iter().find(|(name, _)| name == "symbol").map(|(_, value)| value);
-    renamed(header.or(record.key.as_ref()).map(|symbol| String::from_utf8_lossy(symbol)).as_deref())
+    // A record that lacks the configured symbol has another layout than expected.
+    renamed(symbol().filter(|_| !fields.has_path("symbol")).as_deref())
 }
 
 fn text_of(body: &[u8]) -> Result<String, BodyError> {

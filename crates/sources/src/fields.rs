@@ -52,6 +52,11 @@ impl Fields {
         self.0.is_empty()
     }
 
+    /// Whether a path is configured for a field.
+    pub(crate) fn has_path(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|path| !path.is_empty())
+    }
+
     /// An object, or an array of objects, with the usual names. Objects without a symbol get `symbol`.
     pub(crate) fn rename(&self, text: &str, symbol: Option<&str>) -> Result<String, serde_json::Error> {
         let strictly = |text: &str| self.rename_strictly(text, symbol);

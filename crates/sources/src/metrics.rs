@@ -80,6 +80,10 @@ impl FeedMetrics {
         counter!(DEAD_LETTERS, "feed" => self.name.clone(), "code" => code).increment(1);
     }
 
+    pub(crate) fn skipped_letter(&self) {
+        counter!(all_feeds::BAD_INPUT, "feed" => self.name.clone(), "reason" => "dead_letter").increment(1);
+    }
+
     pub(crate) fn reconnected(&self) {
         counter!(all_feeds::RECONNECTS, "feed" => self.name.clone(), "reason" => "error").increment(1);
     }

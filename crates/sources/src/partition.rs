@@ -151,6 +151,7 @@ impl<'a> Reading<'a> {
         let this_reading = format!("{} {}", node.peers.local(), node.clock.now().unix_us);
         let decoder = Decoder {
             format: reader.feed.config.format.clone(),
+            topic: reader.partition.topic.clone(),
             publisher: names::publisher(&reader.partition, &this_reading),
             uses_message_ids: !reader.partition.has_offsets,
             quotes_max: node.market.config().batch_max,

@@ -265,6 +265,28 @@ async fn full_file_of_dead_letters_stops_the_partition_until_it_is_moved_away() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn dead_letter_that_returns_to_its_feed_is_skipped() {
+    let mut bench = Bench::new();
+    bench.config.dead_letters = DeadLetterPlace::Topic(TOPIC.to_owned());
+    bench.push(r#"[{"symbol":"A","bid":1},7]"#);
+    bench.apply().await;
+    bench.until_committed(2).await;
+    assert_eq!((bench.broker.records(TOPIC, 0).len(), bench.log.recorded()), (2, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn late_bid_of_an_accepted_trade_is_logged() {
+    let bench = Bench::new();
+    bench.push_bids(1..=1);
+    bench.push(format!(r#"{{"symbol":"A","last":3,"trade":7,"bid":2,"ts":{}}}"#, START_US - 1));
+    bench.apply().await;
+    bench.until_committed(2).await;
+    let is_quote = |tick: &Tick| matches!(tick.kind, TickKind::Quote { .. });
+    let ticks: Vec<_> = bench.log.ticks.lock().iter().map(|tick| (is_quote(tick), tick.stamp.seq)).collect();
+    assert_eq!(ticks, [(true, 1), (false, 1), (true, 0)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn unlisted_symbols_and_tombstones_are_not_dead_letters() {
     let symbols = Symbols::Listed([Symbol::new("A").unwrap()].into_iter().collect());
     let mut bench = Bench::with(MarketConfig { symbols, ..MarketConfig::default() }, Log::default());

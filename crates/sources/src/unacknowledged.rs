@@ -52,6 +52,8 @@ pub(crate) struct Round {
 #[derive(Debug, Default)]
 pub(crate) struct Unacknowledged {
     waiting: VecDeque<Waiting>,
+    /// The receivers of all spans. Each batch asks whether they are alive, and very many spans can wait for a slow log.
+    receivers: BTreeSet<NodeId>,
     pushed: u64,
     bytes: usize,
 }
@@ -66,7 +68,8 @@ struct Waiting {
 impl Unacknowledged {
     /// Adds a span whose quotes are all accepted or rejected for good.
     pub(crate) fn push(&mut self, span: Span) {
-        let bytes = span.records.iter().map(|record| size_of::<Record>() + record.value.len()).sum();
+        let bytes = span.records.iter().map(size_of_record).sum();
+        self.receivers.extend(span.receivers.keys().cloned());
         self.pushed += 1;
         self.bytes += bytes;
         self.waiting.push_back(Waiting { number: self.pushed, bytes, span });
@@ -87,8 +90,7 @@ impl Unacknowledged {
 
     /// `None` if nothing waits.
     pub(crate) fn round(&self) -> Option<Round> {
-        let nodes = self.waiting.iter().flat_map(|waiting| waiting.span.receivers.keys().cloned());
-        Some(Round { last: self.waiting.back()?.number, nodes: nodes.collect() })
+        Some(Round { last: self.waiting.back()?.number, nodes: self.receivers.clone() })
     }
 
     /// The records of a round, with the `pseq` of the quotes that a node has not confirmed.
@@ -102,6 +104,9 @@ impl Unacknowledged {
         for waiting in self.waiting.iter_mut().take_while(|waiting| waiting.number <= last) {
             waiting.span.receivers.remove(node);
         }
+        if !self.waiting.iter().any(|waiting| waiting.span.receivers.contains_key(node)) {
+            self.receivers.remove(node);
+        }
     }
 
     /// Removes the oldest spans that are done. Returns the offset after them.
@@ -113,17 +118,22 @@ impl Unacknowledged {
 
     /// Removes all spans if a receiver has died. Returns them as one, with the `pseq` of the quotes to offer before it is pushed again.
     pub(crate) fn take_back(&mut self, view: &View) -> Option<(Span, Vec<u64>)> {
-        let mut receivers = self.waiting.iter().flat_map(|waiting| waiting.span.receivers.keys());
-        if receivers.all(|node| view.is_alive(node)) {
+        if self.receivers.iter().all(|node| view.is_alive(node)) {
             return None;
         }
         let mut all = Span::default();
         self.waiting.drain(..).for_each(|waiting| all.append(waiting.span));
+        self.receivers.clear();
         self.bytes = 0;
         let dead: Vec<_> = all.receivers.keys().filter(|node| !view.is_alive(node)).cloned().collect();
         let lost: Vec<_> = dead.iter().filter_map(|node| all.receivers.remove(node)).flatten().collect();
         Some((all, if mutated(SourceMutation::LostQuotesNotRepeated) { Vec::new() } else { lost }))
     }
+}
+
+fn size_of_record(record: &Record) -> usize {
+    let headers: usize = record.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    size_of::<Record>() + record.key.as_ref().map_or(0, |key| key.len()) + record.value.len() + headers
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::{
     publication::Publications,
 };
 
-/// How long after the acceptance of a value an older quote counts as a repetition. Later, `market.out_of_order` decides, so that one wrong time
+/// How long after the acceptance of a value a quote that is not later counts as a repetition. Later, `market.out_of_order` decides, so that one wrong time
 /// does not keep a partition out for ever.
 const REPEATED_WITHIN: Duration = Duration::from_secs(60);
 
@@ -26,8 +26,14 @@ impl SymbolState {
     /// Whether clients may have seen a quote before the value. Without a mark, only the times can tell.
     fn may_precede_value(&self, quote: &Quote, now: Moment) -> bool {
         let Some((seen, current)) = quote.ts().zip(self.value.ts) else { return false };
-        let is_recent = now.since(self.accepted) < REPEATED_WITHIN;
-        (seen == current && !mutated(PartitionMutation::EqualTimeShown)) || (seen < current && is_recent)
+        // With the mark of another partition, the value is not from this one.
+        let may_be_its_own = !self.marks.iter().any(is_of_partition) && !mutated(PartitionMutation::EqualTimeShown);
+        now.since(self.accepted) < REPEATED_WITHIN && (seen < current || (seen == current && may_be_its_own))
+    }
+
+    /// Whether a quote was made after the value had arrived. Then it is new whatever its offset is: a broker can lose records and use their offsets again.
+    fn is_older_than(&self, quote: &Quote) -> bool {
+        quote.ts() > self.value.ts.max(Some(self.accepted.unix_us))
     }
 
     /// The reader offers the quote again when the other nodes have reported their values. Only then can it be compared with the newest one.
@@ -38,7 +44,7 @@ impl SymbolState {
 }
 
 impl Aggregator {
-    /// Applies a quote that no mark covers.
+    /// Applies a quote whose id is not known.
     #[inline(never)]
     pub(super) fn apply_from_partition(
         &mut self,
@@ -49,6 +55,9 @@ impl Aggregator {
         out: &mut Publications<'_>,
     ) -> Result<Applied, Rejection> {
         let state = &mut self.symbols[slot as usize];
+        if state.marks.covers(mark) && !state.is_older_than(quote) {
+            return Ok(Applied::Duplicate);
+        }
         state.check_revealed()?;
         let is_known = state.marks.iter().any(|known| known.publisher == mark.publisher);
         if !is_known && state.may_precede_value(quote, now) {

@@ -16,7 +16,7 @@ fn json(pairs: &[(&str, &str)]) -> Decoder {
 }
 
 fn decoder(format: Format) -> Decoder {
-    Decoder { format, publisher: "p".into(), uses_message_ids: false, quotes_max: 3 }
+    Decoder { format, topic: "QUOTES".into(), publisher: "p".into(), uses_message_ids: false, quotes_max: 3 }
 }
 
 fn record(value: impl AsRef<[u8]>) -> Record {
@@ -90,6 +90,14 @@ fn symbol_comes_from_the_fields_or_else_the_header_or_else_the_key() {
         let injected = Record { key: Some(r#"A","ask":"2"#.into()), ..record(r#"{"bid":1}"#) };
         assert_eq!(summary(&decoder, &injected), "invalid_symbol [0]");
     }
+}
+
+#[test]
+fn key_is_no_symbol_if_it_names_the_topic_or_the_symbol_has_a_path() {
+    let with_key = |key: &'static str| Record { key: Some(key.into()), ..record(r#"{"ticker":"A","bid":1}"#) };
+    assert_eq!(summary(&json(&[]), &with_key("quotes")), "missing_field [0]");
+    assert_eq!(summary(&json(&[("symbol", "s")]), &with_key("KEY")), "missing_field [0]");
+    assert_eq!(summary(&json(&[("symbol", "")]), &with_key("KEY")), "KEY 1");
 }
 
 #[test]

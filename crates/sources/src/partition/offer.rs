@@ -13,7 +13,7 @@ use tickwire_timing::Backoff;
 use super::Reading;
 use crate::{
     Ack, SourceMutation,
-    dead_letters::DeadLetter,
+    dead_letters::{DeadLetter, is_dead_letter},
     decode::{Fault, pseq_of, record_of},
     unacknowledged::Span,
 };
@@ -60,7 +60,9 @@ impl Reading<'_> {
         let mut quotes = VecDeque::with_capacity(records.len());
         let mut letters = BTreeMap::new();
         for record in &records {
-            if let Some(fault) = self.decoder.decode(record, &mut quotes) {
+            if is_dead_letter(record) {
+                self.reader.feed.metrics.skipped_letter();
+            } else if let Some(fault) = self.decoder.decode(record, &mut quotes) {
                 self.reader.feed.metrics.rejected.increment(fault.places.len() as u64);
                 add_letter(&mut letters, record, fault);
             }

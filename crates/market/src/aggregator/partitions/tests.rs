@@ -98,6 +98,21 @@ fn older_partition_is_accepted_after_a_minute_if_the_settings_permit_it() {
 }
 
 #[test]
+fn quote_with_a_used_offset_is_shown_if_it_is_later_than_the_arrival_of_the_value() {
+    let mut bench = Bench::new(OutOfOrder::Reject);
+    assert!(bench.stamps(Some(1), 900, 2));
+    assert!(!bench.stamps(Some(1), 5, 1));
+    bench.now = bench.now.after(Duration::from_secs(5));
+    assert!(bench.stamps(Some(1), 6, 1) && bench.stamps(Some(1), 7, 1));
+}
+
+#[test]
+fn next_reader_of_a_queue_continues_within_the_same_second() {
+    let mut bench = Bench::new(OutOfOrder::Reject);
+    assert!(bench.stamps(Some(1), 8, 1) && bench.stamps(Some(2), 1, 1));
+}
+
+#[test]
 fn symbol_in_two_partitions_is_reported_once() {
     let mut bench = Bench::new(OutOfOrder::Reject);
     assert!(bench.stamps(Some(1), 1, 9) && bench.stamps(Some(2), 2, 8) && bench.stamps(Some(2), 3, 7));
