@@ -12,7 +12,7 @@ const SETTLE_US: i64 = 1_000_000;
 
 pub(super) struct BarSampler(pub(super) Interval);
 
-/// What the receiver has of one series.
+/// The bars of one series that the receiver has.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct SentSeries {
     /// The start of the oldest bar in memory.

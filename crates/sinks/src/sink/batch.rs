@@ -10,6 +10,10 @@ use super::{Format, failure::Failure, format::Row};
 /// A batch ends when it has this size. With its index and one block of the log, a sink then holds less than 16 MiB.
 pub(super) const BATCH_BYTES: usize = 7 << 20;
 
+/// A batch that is no longer small gets its whole buffer at once. Doubling would leave as much behind in the allocator, and unused pages cost nothing.
+const SMALL_BYTES: usize = 256 << 10;
+const BUFFER_BYTES: usize = 8 << 20;
+
 /// Produces the rows of a sink. Both methods may block.
 pub(super) trait RowSource: Send {
     /// Returns the next rows.
@@ -19,7 +23,7 @@ pub(super) trait RowSource: Send {
     fn confirm(&mut self, batch: &Batch, rows: usize);
 }
 
-/// What a receiver must know about a row.
+/// The identity of a row.
 #[derive(Debug, Clone)]
 pub(super) struct RowKey {
     pub(super) symbol: Symbol,
@@ -37,9 +41,8 @@ pub(super) struct BatchBuilder {
 
 impl BatchBuilder {
     pub(super) fn push(&mut self, format: &Format, key: RowKey, row: &impl Row) {
-        if self.rows.is_empty() {
-            // The buffer doubles when it is full. From a power of two, it ends at 8 MiB.
-            self.bytes.reserve_exact(4 << 10);
+        if self.bytes.len() >= SMALL_BYTES {
+            self.bytes.reserve(BUFFER_BYTES.saturating_sub(self.bytes.len()));
         }
         format.append(row, &mut self.bytes);
         self.rows.push((key, self.bytes.len()));

@@ -23,7 +23,7 @@ pub struct SinkConfig {
     pub batch_rows: usize,
     /// Where a sink without a cursor begins.
     pub start: SinkStart,
-    /// What happens if the receiver refuses all rows.
+    /// The reaction to a receiver that refuses all rows.
     pub all_refused: AllRefused,
     /// The receiver.
     pub destination: Destination,
@@ -90,7 +90,7 @@ pub enum SinkStart {
     Newest,
 }
 
-/// What happens if the receiver refuses all rows.
+/// The reaction to a receiver that refuses all rows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AllRefused {
     /// The sink waits, because the schema is probably wrong.

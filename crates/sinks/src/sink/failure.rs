@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// What a sink and its operator do about a failure.
+/// The kind of a failure. It decides how the sink and its operator react.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum FailureCode {
     /// The receiver is down, slow or busy.

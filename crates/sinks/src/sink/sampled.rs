@@ -58,10 +58,10 @@ impl MarketValues for NodeValues {
 
 /// Decides which rows a symbol gets in a round.
 pub(super) trait Sampler: Send {
-    /// What the receiver has of a symbol. The default is nothing.
+    /// Describes the sent rows of a symbol. The default means none.
     type Sent: Default + Send;
 
-    /// Adds the rows that the receiver lacks. Returns what it has after them, if that has changed.
+    /// Adds the rows that the receiver lacks. Returns the new description, if it has changed.
     fn sample(&self, sample: &mut Sample<'_>, sent: &Self::Sent) -> Option<Self::Sent>;
 }
 

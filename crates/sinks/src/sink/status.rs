@@ -54,7 +54,7 @@ pub enum SinkState {
     Ok,
     /// It has failed, and waiting may help.
     Retrying,
-    /// It has failed, and an operator must act. The sink tries again all the same.
+    /// It has failed, and an operator must act. The sink still tries again.
     Blocked,
 }
 

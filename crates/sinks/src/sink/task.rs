@@ -31,7 +31,7 @@ const DRAIN_ATTEMPTS: u32 = 3;
 
 const GAUGES_EVERY: Duration = Duration::from_secs(1);
 
-/// What the owner of a sink wants.
+/// The order that a sink has from its owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
     /// Each reload sets this again.
@@ -54,7 +54,7 @@ pub(super) struct SinkTask {
     pub(super) newest: Position,
 }
 
-/// What a sink keeps between two rounds. A panic drops it.
+/// The state of a sink between two rounds. A panic drops it.
 struct Sender {
     source: Arc<Mutex<dyn RowSource>>,
     /// `None` after a failure.

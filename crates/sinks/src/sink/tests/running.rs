@@ -11,7 +11,7 @@ use crate::sink::{Connect, SinkParts, SinkState, SinkStatus, Sinks, What, fixtur
 
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// Ordinary rows are shorter, and those of [`too_long`] are longer.
+/// Ordinary rows are shorter, and [`too_long`] makes longer ones.
 const VALUE_BYTES_MAX: usize = 200;
 
 struct Node {
