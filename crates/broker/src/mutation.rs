@@ -75,4 +75,6 @@ tickwire_faults::mutations! {
     BranchEndsSubscriptions,
     /// A former holder that has forgotten a session drops a forwarded message when the new holder is lost.
     UnconfirmedForwardDropped,
+    /// A node that stops begins and saves a session for a client that it then refuses.
+    StoppingNodeBeginsSession,
 }

@@ -79,6 +79,7 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         LostSubscriptionRefuses => (|_| scenarios::faults(LOST_SUBSCRIPTION_SEED), "no member has got"),
         BranchEndsSubscriptions => (|_| scenarios::faults(EMPTY_BRANCH_SEEDS[0]), "has not got"),
         UnconfirmedForwardDropped => (|_| scenarios::faults(UNCONFIRMED_FORWARD_SEED), "has not got"),
+        StoppingNodeBeginsSession => (|_| scenarios::moves_and_restarts(STOPPING_NODE_SEED), "times with QoS 2"),
         other => panic!("no scenario finds {other:?}"),
     }
 }
@@ -160,6 +161,14 @@ const UNCONFIRMED_FORWARD_SEED: u64 = 14_002_946;
 #[test]
 fn forwarded_message_outlasts_the_crash_of_its_receiver() {
     scenarios::faults(UNCONFIRMED_FORWARD_SEED);
+}
+
+/// A client still waited for its session when its node stopped. The node saved an empty one, and continued it after its restart.
+const STOPPING_NODE_SEED: u64 = 14_101_996;
+
+#[test]
+fn node_that_stops_begins_no_session() {
+    scenarios::moves_and_restarts(STOPPING_NODE_SEED);
 }
 
 /// A failure can only be analysed if its seed reproduces it.

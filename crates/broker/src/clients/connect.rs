@@ -81,6 +81,10 @@ impl Broker {
             Some(_) => Box::pin(self.gather(&session, opening.since_us, client.is_clean)).await?,
             None => Gathered::default(),
         };
+        // A node that stops would save an empty session, which outranks the real one when the node starts again.
+        if self.is_leaving.load(Ordering::Relaxed) && !mutated(BrokerMutation::StoppingNodeBeginsSession) {
+            return Err(ConnectRefusal::Unavailable);
+        }
         let is_lasting = client.expiry > 0 || client.will.is_some();
         let (number, is_present) = loop {
             match self.attach(&session, &mut client, gathered) {
