@@ -828,3 +828,178 @@ tests:
               summary: Tickwire node a has caught a panic
               description: Every panic is a bug in the server. The node keeps running; its log shows what was lost.
               runbook: A panic
+
+  - name: SourceDown fires, but not for a short outage or for other feeds
+    interval: 1m
+    input_series:
+      - series: tickwire_feed_up{job="t", instance="a", feed="fx"}
+        values: 0x20
+      - series: tickwire_feed_partitions{job="t", instance="a", feed="fx"}
+        values: 0x20
+      - series: tickwire_feed_up{job="fine", instance="b", feed="fx"}
+        values: 0x3 1x17
+      - series: tickwire_feed_partitions{job="fine", instance="b", feed="fx"}
+        values: 2x20
+      - series: tickwire_feed_up{job="fine", instance="b", feed="ended-replay"}
+        values: 0x20
+    alert_rule_test:
+      - alertname: TickwireSourceDown
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: t, instance: a, feed: fx}
+            exp_annotations:
+              summary: Tickwire node a cannot read the feed fx
+              description: The broker is down, refuses the node, or lacks the topic. `tickwire observe streams` shows the error.
+              runbook: A source does not read
+
+  - name: SourceBlocked fires, but not for one failed attempt
+    interval: 1m
+    input_series:
+      - series: tickwire_feed_partitions_blocked{job="t", instance="a", feed="fx"}
+        values: 1x20
+      - series: tickwire_feed_partitions_blocked{job="fine", instance="b", feed="fx"}
+        values: 0x8 1 0x10
+    alert_rule_test:
+      - alertname: TickwireSourceBlocked
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: t, instance: a, feed: fx}
+            exp_annotations:
+              summary: The feed fx of Tickwire node a cannot store a dead letter
+              description: The partition with the bad record waits until it is stored.
+              runbook: A source does not read
+
+  - name: SourceBehind fires above a minute
+    interval: 1m
+    input_series:
+      - series: tickwire_feed_lag_seconds{job="t", instance="a", feed="fx"}
+        values: 120x20
+      - series: tickwire_feed_lag_seconds{job="fine", instance="b", feed="fx"}
+        values: 59x20
+    alert_rule_test:
+      - alertname: TickwireSourceBehind
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, instance: a, feed: fx}
+            exp_annotations:
+              summary: The feed fx of Tickwire node a is behind
+              description: It reads records that are 2m 0s old. Clients get old prices, marked as stale.
+              runbook: A source is behind
+
+  - name: DeadLetters fires for the first one, but not for a restart
+    interval: 1m
+    input_series:
+      - series: tickwire_feed_dead_letters_total{job="t", instance="a", feed="fx", code="malformed"}
+        values: 0x5 1x15
+      - series: tickwire_feed_dead_letters_total{job="fine", instance="b", feed="fx", code="malformed"}
+        values: 3x5 0x15
+    alert_rule_test:
+      - alertname: TickwireDeadLetters
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, feed: fx}
+            exp_annotations:
+              summary: The feed fx has bad records
+              description: They are in its dead letters, each with a code and its offset.
+              runbook: Records or rows are refused
+
+  - name: SinkBlocked fires, but not for one failed attempt
+    interval: 1m
+    input_series:
+      - series: tickwire_sink_blocked{job="t", instance="a", sink="db"}
+        values: 1x20
+      - series: tickwire_sink_blocked{job="fine", instance="b", sink="db"}
+        values: 0x8 1 0x10
+    alert_rule_test:
+      - alertname: TickwireSinkBlocked
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: t, instance: a, sink: db}
+            exp_annotations:
+              summary: The sink db of Tickwire node a needs an operator
+              description: Its receiver refuses the login, the address or all rows. `tickwire observe streams` shows the error.
+              runbook: A sink does not send
+
+  - name: SinkBehind fires above five minutes
+    interval: 1m
+    input_series:
+      - series: tickwire_sink_lag_seconds{job="t", instance="a", sink="db"}
+        values: 600x20
+      - series: tickwire_sink_lag_seconds{job="fine", instance="b", sink="db"}
+        values: 299x20
+    alert_rule_test:
+      - alertname: TickwireSinkBehind
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, instance: a, sink: db}
+            exp_annotations:
+              summary: The sink db of Tickwire node a is behind
+              description: Its oldest row has been waiting for 10m 0s. Rows are lost when they expire in the tick log.
+              runbook: A sink does not send
+
+  - name: RowsRefused fires for the first row, but not for a restart
+    interval: 1m
+    input_series:
+      - series: tickwire_sink_refused_rows_total{job="t", instance="a", sink="db"}
+        values: 0x5 1x15
+      - series: tickwire_sink_refused_rows_total{job="fine", instance="b", sink="db"}
+        values: 3x5 0x15
+    alert_rule_test:
+      - alertname: TickwireRowsRefused
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, instance: a, sink: db}
+            exp_annotations:
+              summary: The receiver of the sink db has refused rows
+              description: They are in the folder of the tick log on a.
+              runbook: Records or rows are refused
+
+  - name: TickLogFailing fires, but not for one failed write
+    interval: 1m
+    input_series:
+      - series: tickwire_tick_log_failing{job="t", instance="a"}
+        values: 1x20
+      - series: tickwire_tick_log_failing{job="fine", instance="b"}
+        values: 0x9 1 0x10
+    alert_rule_test:
+      - alertname: TickwireTickLogFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: t, instance: a}
+            exp_annotations:
+              summary: Tickwire node a cannot write its tick log
+              description: The disk is full or has failed. The node drops ticks or refuses quotes, as tick_log.when_full says.
+              runbook: Ticks are lost
+
+  - name: TicksLost fires once for each node, but not for a restart
+    interval: 1m
+    input_series:
+      - series: tickwire_tick_log_lost_total{job="t", instance="a", reason="disk"}
+        values: 0x5 9x15
+      - series: tickwire_sink_lost_total{job="t", instance="a", sink="db", cause="dropped"}
+        values: 0x5 9x15
+      - series: tickwire_sink_lost_total{job="t", instance="c", sink="db", cause="expired"}
+        values: 0x5 9x15
+      - series: tickwire_feed_expired_total{job="t", instance="d", feed="fx"}
+        values: 0x5 9x15
+      - series: tickwire_sink_lost_total{job="fine", instance="b", sink="db", cause="expired"}
+        values: 9x5 0x15
+    alert_rule_test:
+      - alertname: TickwireTicksLost
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, instance: a}
+            exp_annotations:
+              summary: Tickwire node a has lost ticks
+              description: Its tick log or a sink has a gap, or a broker has removed records before they were read. The log of the node has the cause.
+              runbook: Ticks are lost
+          - exp_labels: {severity: warning, job: t, instance: c}
+            exp_annotations:
+              summary: Tickwire node c has lost ticks
+              description: Its tick log or a sink has a gap, or a broker has removed records before they were read. The log of the node has the cause.
+              runbook: Ticks are lost
+          - exp_labels: {severity: warning, job: t, instance: d}
+            exp_annotations:
+              summary: Tickwire node d has lost ticks
+              description: Its tick log or a sink has a gap, or a broker has removed records before they were read. The log of the node has the cause.
+              runbook: Ticks are lost

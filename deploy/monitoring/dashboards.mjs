@@ -395,6 +395,36 @@ export const dashboards = [
         "docs/codes.md explains the codes."),
     ],
   ]),
+  dashboard("streams", "Streams", "Feeds from message brokers, the tick log, and sinks.", [
+    [
+      graph("Lag of sources", [[`max by (feed) (${of("tickwire_feed_lag_seconds")})`, "{{feed}}"]], { unit: "s", thresholds: limits(10, 60) },
+        "The age of the records that the slowest partition reads. Near 0 is normal. See \"A source is behind\"."),
+      graph("Lag of sinks", [[`max by (sink) (${of("tickwire_sink_lag_seconds")})`, "{{sink}}"]], { unit: "s", thresholds: limits(60, 300) },
+        "The age of the oldest row that waits. A second or two are normal. See \"A sink does not send\"."),
+    ],
+    [
+      graph("Partitions", [[sum(of("tickwire_feed_partitions"))]], { stack: true },
+        "Each partition has one reader, so the sum stays the same when nodes come and go. See \"A source does not read\"."),
+      graph("Ticks and rows", [
+        [total(rate(of("tickwire_tick_log_ticks_total"))), "logged"],
+        [sum(rate(of("tickwire_sink_rows_total")), "sink"), "sent by {{sink}}"],
+      ], { unit: "ops" }, "A sink that catches up sends more rows than the nodes log."),
+      graph("Size of the tick log", [[sum(of("tickwire_tick_log_bytes"))]], { unit: "bytes" }, "It grows until tick_log.keep or tick_log.bytes is reached."),
+    ],
+    [
+      graph("Failed attempts of sinks", [[`${sum(rate(of("tickwire_sink_errors_total")), "sink, code")} > 0`, "{{sink}}: {{code}}"]], { unit: "ops", noValue: "None has failed" },
+        "A sink repeats each batch until it arrives. See \"A sink does not send\"."),
+      graph("Refused records and rows", [
+        [`${sum(rate(of("tickwire_feed_dead_letters_total")), "feed, code")} > 0`, "feed {{feed}}: {{code}}"],
+        [`${sum(rate(of("tickwire_sink_refused_rows_total")), "sink")} > 0`, "sink {{sink}}"],
+      ], { unit: "ops", noValue: "None was refused" }, "See \"Records or rows are refused\"."),
+      graph("Lost ticks", [
+        [`${sum(rate(of("tickwire_tick_log_lost_total")), "reason")} > 0`, "tick log: {{reason}}"],
+        [`${sum(rate(of("tickwire_sink_lost_total")), "sink, cause")} > 0`, "sink {{sink}}: {{cause}}"],
+        [`${sum(rate(of("tickwire_feed_expired_total")), "feed")} > 0`, "feed {{feed}}: expired"],
+      ], { unit: "ops", noValue: "None was lost" }, "See \"Ticks are lost\"."),
+    ],
+  ]),
   dashboard("process", "Process", "CPU, memory and files of each node, and whether it is on time.", [
     [
       graph("Memory use", [[`max by (instance) (${memoryShare})`]], { unit: "percentunit", max: 1, thresholds: limits(0.7, 0.8) },

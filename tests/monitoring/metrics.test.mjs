@@ -15,7 +15,7 @@ import { read } from "./promql.mjs";
 /** Labels that Prometheus adds to each series. Without Kubernetes there are only the first two. The last one only exists with several clusters. */
 const TARGET = ["job", "instance", "namespace", "pod", "cluster"];
 /** Series that Prometheus creates itself. */
-const OWN = new Map([["up", []], ["ALERTS", ["alertname", "alertstate", "severity", "certificate", "feed", "peer", "queue", "reason"]]]);
+const OWN = new Map([["up", []], ["ALERTS", ["alertname", "alertstate", "severity", "certificate", "feed", "peer", "queue", "reason", "sink"]]]);
 for (const { record } of rules) if (record) OWN.set(record, []);
 
 const folder = mkdtempSync(join(tmpdir(), "tickwire-monitoring-"));
@@ -31,10 +31,10 @@ function run(program, args) {
   return child;
 }
 
-/** Starts two nodes with a market, stores, a feed whose venue is down, and several kinds of clients. */
+/** Starts two nodes with a market, stores, a feed whose venue is down, a sink whose receiver is down, and several kinds of clients. */
 async function cluster() {
   for (const [name, text] of Object.entries(certificate("127.0.0.1"))) writeFileSync(join(folder, name), text);
-  const mesh = await freePorts(2);
+  const [closed, ...mesh] = await freePorts(3);
   const [cert, key, ca] = ["tls.crt", "tls.key", "ca.crt"].map((name) => join(folder, name));
   const config = `
 [cluster]
@@ -52,10 +52,14 @@ kind = "binance"
 name = "venue"
 url = "ws://127.0.0.1:9"
 symbols = ["BTCUSDT"]
+[[sink]]
+kind = "http"
+url = "http://127.0.0.1:${closed}/"
 `;
   const start = (port, tls) => {
     const own = [`listen.mesh=127.0.0.1:${port}`, `node.id=node-${port}`, "store.kind=embedded", `store.path=${join(folder, `state-${port}`)}`];
-    return Server.start(config, [...own, ...tls].flatMap((one) => ["--set", one]));
+    const log = `tick_log.path=${join(folder, `ticks-${port}`)}`;
+    return Server.start(config, [...own, log, ...tls].flatMap((one) => ["--set", one]));
   };
   nodes = await Promise.all([start(mesh[0], []), start(mesh[1], [`listen.tls.cert=${cert}`, `listen.tls.key=${key}`])]);
   const tickwire = process.env.TICKWIRE_BIN;

@@ -308,6 +308,99 @@ groups:
           description: It drops {{ $value | humanize }} messages per second.
           runbook: MQTT messages are dropped
 
+      # Only feeds from brokers have partitions.
+      - alert: TickwireSourceDown
+        expr: tickwire_feed_up == 0 and tickwire_feed_partitions
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Tickwire node {{ $labels.instance }} cannot read the feed {{ $labels.feed }}
+          description: The broker is down, refuses the node, or lacks the topic. `tickwire observe streams` shows the error.
+          runbook: A source does not read
+
+      - alert: TickwireSourceBlocked
+        expr: tickwire_feed_partitions_blocked > 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: The feed {{ $labels.feed }} of Tickwire node {{ $labels.instance }} cannot store a dead letter
+          description: The partition with the bad record waits until it is stored.
+          runbook: A source does not read
+
+      - alert: TickwireSourceBehind
+        expr: tickwire_feed_lag_seconds > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The feed {{ $labels.feed }} of Tickwire node {{ $labels.instance }} is behind
+          description: It reads records that are {{ $value | humanizeDuration }} old. Clients get old prices, marked as stale.
+          runbook: A source is behind
+
+      - alert: TickwireDeadLetters
+        expr: sum by (cluster, namespace, job, feed) (increase(tickwire_feed_dead_letters_total[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The feed {{ $labels.feed }} has bad records
+          description: They are in its dead letters, each with a code and its offset.
+          runbook: Records or rows are refused
+
+      - alert: TickwireSinkBlocked
+        expr: tickwire_sink_blocked == 1
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: The sink {{ $labels.sink }} of Tickwire node {{ $labels.instance }} needs an operator
+          description: Its receiver refuses the login, the address or all rows. `tickwire observe streams` shows the error.
+          runbook: A sink does not send
+
+      - alert: TickwireSinkBehind
+        expr: tickwire_sink_lag_seconds > 300
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The sink {{ $labels.sink }} of Tickwire node {{ $labels.instance }} is behind
+          description: Its oldest row has been waiting for {{ $value | humanizeDuration }}. Rows are lost when they expire in the tick log.
+          runbook: A sink does not send
+
+      - alert: TickwireRowsRefused
+        expr: increase(tickwire_sink_refused_rows_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The receiver of the sink {{ $labels.sink }} has refused rows
+          description: They are in the folder of the tick log on {{ $labels.instance }}.
+          runbook: Records or rows are refused
+
+      - alert: TickwireTickLogFailing
+        expr: tickwire_tick_log_failing == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Tickwire node {{ $labels.instance }} cannot write its tick log
+          description: The disk is full or has failed. The node drops ticks or refuses quotes, as tick_log.when_full says.
+          runbook: Ticks are lost
+
+      - alert: TickwireTicksLost
+        expr: |
+          sum by (cluster, namespace, job, instance) (increase(tickwire_tick_log_lost_total[15m])) > 0
+          or
+          sum by (cluster, namespace, job, instance) (increase(tickwire_sink_lost_total[15m])) > 0
+          or
+          sum by (cluster, namespace, job, instance) (increase(tickwire_feed_expired_total[15m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Tickwire node {{ $labels.instance }} has lost ticks
+          description: Its tick log or a sink has a gap, or a broker has removed records before they were read. The log of the node has the cause.
+          runbook: Ticks are lost
+
       # Certificates are usually renewed when a third of their lifetime is left, or earlier.
       - alert: TickwireCertificateExpiry
         expr: |
