@@ -26,11 +26,11 @@ nameOverride: ""
 fullnameOverride: ""
 # -- Labels of all objects except pods, which have `podLabels`.
 commonLabels: {}
-# -- Annotations of the Deployments, or of the StatefulSets with `store.kind: embedded`.
+# -- Annotations of the Deployments, or of the StatefulSets if the nodes have volumes.
 deploymentAnnotations: {}
 
 # -- Configuration of the server: all keys that `tickwire config default` lists, in the same tables. Helm refuses unknown keys and wrong types.
-# For the settings that the values `cluster`, `auth`, `tls`, `store` and `drain` cover, use those values.
+# For the settings that the values `cluster`, `auth`, `tls`, `store`, `tickLog` and `drain` cover, use those values.
 config: {}
 
 # -- Restart the nodes one by one when the configuration changes. If `false`, the file in the running pods is updated after about a minute,
@@ -89,6 +89,20 @@ store:
     # -- Storage class of the volumes, for `embedded`. If empty, the default class of the Kubernetes cluster.
     storageClass: ""
 
+# The log of all quotes and trades, which sinks read. Its other settings are in `config.tick_log`.
+tickLog:
+  # -- Give each node a volume for its tick log. The nodes are then a StatefulSet instead of a Deployment.
+  enabled: false
+  volume:
+    # -- Size of the volume of each node, in `Mi`, `Gi` or `Ti`. The log uses up to four fifths of it. It cannot be changed in an upgrade: see docs/kubernetes.md.
+    size: 25Gi
+    # -- Storage class of the volumes. If empty, the default class of the Kubernetes cluster.
+    storageClass: ""
+
+# -- Passwords, tokens and certificates for feeds and sinks: `{name: kafka, existingSecret: kafka-user, secretKey: password}`.
+# Nodes read each one from `/run/secrets/tickwire/files/NAME`.
+secretFiles: []
+
 # How a node shuts down. The grace period of its pod is `preStopSeconds` plus `deadlineSeconds` plus 10 s.
 drain:
   # -- How long a terminating node still accepts new clients. Services and load balancers need this time to notice.
@@ -109,7 +123,7 @@ livenessProbe: {}
 # @default -- `/readyz` every 5 s with a timeout of 2 s; 2 failures keep new clients away
 readinessProbe: {}
 
-# -- How a rollout replaces the nodes: the `strategy` of a Deployment, or the `updateStrategy` of a StatefulSet with `store.kind: embedded`.
+# -- How a rollout replaces the nodes: the `strategy` of a Deployment, or the `updateStrategy` of a StatefulSet if the nodes have volumes.
 # @default -- one node at a time; a Deployment starts the new node first (`maxSurge: 1`, `maxUnavailable: 0`)
 updateStrategy: {}
 # -- How long a new node must be ready before the next old one stops, so that clients reconnect only once in a rollout.
@@ -261,7 +275,7 @@ networkPolicy:
   # -- Clients that may reach the admin port, such as Prometheus. By default, every pod of the Kubernetes cluster. If empty: only `helm test`.
   monitoring:
     - namespaceSelector: {}
-  # -- Additional destinations that the nodes may reach, such as feeds and `auth.jwt.jwks_url`. DNS and the other nodes are always allowed. With
+  # -- Additional destinations that the nodes may reach, such as feeds, sinks and `auth.jwt.jwks_url`. DNS and the other nodes are always allowed. With
   # `cluster.discovery: kubernetes`, add the port of the Kubernetes API if it is not 443 or 6443.
   extraEgress: []
 

@@ -46,11 +46,11 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- fail (printf "store.existingSecret is not used with store.kind=%s. Set store.kind to postgres or redis, or remove store.existingSecret." $store) }}
 {{- end }}
 {{- end }}
-{{- if eq $store "embedded" }}
+{{- if eq "StatefulSet" (include "tickwire.workloadKind" .) }}
 {{- /* Kubernetes adds a hash of 11 characters to the name of a StatefulSet, and uses the result as a label. */}}
 {{- $longest := ternary (printf "%s-canary" $name) $name (gt (int $values.canary.replicas) 0) }}
 {{- if gt (len $longest) 52 }}
-{{- fail (printf "%q is too long for the name of a StatefulSet, which store.kind=embedded creates. Set fullnameOverride to a name of at most 45 characters." $longest) }}
+{{- fail (printf "%q is too long for the name of a StatefulSet, which store.kind=embedded and tickLog.enabled create. Set fullnameOverride to a name of at most 45 characters." $longest) }}
 {{- end }}
 {{- end }}
 {{- if gt (int $values.drain.spreadSeconds) (int $values.drain.deadlineSeconds) }}
@@ -118,7 +118,24 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- if and $values.ingress.enabled (not $values.ingress.hosts) }}
 {{- fail "ingress.enabled needs ingress.hosts, for example [quotes.example.com]." }}
 {{- end }}
+{{- $files := list }}
+{{- range $values.secretFiles }}
+{{- if has .name $files }}
+{{- fail (printf "secretFiles repeats the name %q. Each file needs its own name." .name) }}
+{{- end }}
+{{- $files = append $files .name }}
+{{- end }}
 {{- range $config := list ($values.config | default dict) ($values.canary.config | default dict) }}
+{{- if and (or $config.sink $config.tick_log) (not ($values.tickLog).enabled) }}
+{{- fail "config.sink and config.tick_log need a volume for the tick log. Set tickLog.enabled=true." }}
+{{- end }}
+{{- range $table := list "feed" "sink" }}
+{{- range get $config $table | default list }}
+{{- if hasKey . "password" }}
+{{- fail (printf "config.%s: secrets do not belong in a ConfigMap; add the password to secretFiles, and set password_file to /run/secrets/tickwire/files/NAME" $table) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- range $key, $advice := fromYaml (include "tickwire.elsewhere" $) }}
 {{- $parts := splitList "." $key }}
 {{- $table := $config }}
@@ -140,7 +157,7 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- end }}
 {{- if eq "StatefulSet" (include "tickwire.workloadKind" .) }}
 {{- if or (eq $type "Recreate") (hasKey $rolling "maxSurge") }}
-{{- fail "With store.kind=embedded, the nodes are a StatefulSet, whose updateStrategy has neither Recreate nor maxSurge. Use OnDelete or rollingUpdate.partition." }}
+{{- fail "With store.kind=embedded or tickLog.enabled, the nodes are a StatefulSet, whose updateStrategy has neither Recreate nor maxSurge. Use OnDelete or rollingUpdate.partition." }}
 {{- end }}
 {{- else if or (eq $type "OnDelete") (hasKey $rolling "partition") }}
 {{- fail "The nodes are a Deployment, whose updateStrategy has neither OnDelete nor partition. Use Recreate, rollingUpdate.maxSurge or rollingUpdate.maxUnavailable." }}
@@ -170,6 +187,7 @@ store.kind: set the chart value store.kind
 store.path: the chart sets it to the volume of the node
 store.url: secrets do not belong in a ConfigMap; set store.existingSecret
 store.url_file: set store.existingSecret
+tick_log.path: the chart sets it to the volume of the node; set tickLog.enabled
 drain.delay: set drain.preStopSeconds
 drain.spread: set drain.spreadSeconds
 drain.deadline: set drain.deadlineSeconds, from which the chart also computes the grace period of the pods

@@ -34,6 +34,14 @@ drain:
   deadline: {{ $values.drain.deadlineSeconds }}s
 log:
   format: json
+{{- if ($values.tickLog).enabled }}
+{{- $size := $values.tickLog.volume.size }}
+{{- $mebibytes := mul (regexFind "^[0-9]+" $size | atoi) (get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (regexFind "[MGT]i$" $size)) }}
+tick_log:
+  path: /var/lib/ticks/log
+  # The rest is for the file system, the open segment, dead letters and refused rows.
+  bytes: {{ div (mul $mebibytes 4) 5 }}MiB
+{{- end }}
 {{- if $values.autoscaling.enabled }}
 limits:
   # For event streams, gRPC subscriptions and documents, which the balance does not move. `tickwire.nodeEnv` exempts sockets.

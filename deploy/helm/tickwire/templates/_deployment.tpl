@@ -5,6 +5,7 @@ A Deployment of nodes, or a StatefulSet if each node has a volume. Parameters: .
 {{- define "tickwire.workload" -}}
 {{- $values := .root.Values -}}
 {{- $kind := include "tickwire.workloadKind" .root -}}
+{{- $volumes := include "tickwire.volumes" .root | fromYamlArray -}}
 {{- $hasVolumes := eq $kind "StatefulSet" -}}
 apiVersion: apps/v1
 kind: {{ $kind }}
@@ -32,14 +33,16 @@ spec:
   persistentVolumeClaimRetentionPolicy: {whenScaled: Retain, whenDeleted: Retain}
   # These fields cannot be changed later, so they contain no labels with a version.
   volumeClaimTemplates:
-    - metadata: {name: state}
+    {{- range $volumes }}
+    - metadata: {name: {{ .name }}}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with $values.store.volume.storageClass }}
+        {{- with .claim.storageClass }}
         storageClassName: {{ . | quote }}
         {{- end }}
         resources:
-          requests: {storage: {{ $values.store.volume.size | quote }}}
+          requests: {storage: {{ .claim.size | quote }}}
+    {{- end }}
   {{- with $values.updateStrategy }}
   updateStrategy:
     {{- toYaml . | nindent 4 }}
@@ -158,8 +161,8 @@ spec:
             {{- if include "tickwire.secretSources" .root }}
             - {name: secrets, mountPath: /run/secrets/tickwire, readOnly: true}
             {{- end }}
-            {{- if $hasVolumes }}
-            - {name: state, mountPath: /var/lib/tickwire}
+            {{- range $volumes }}
+            - {name: {{ .name }}, mountPath: {{ .path }}}
             {{- end }}
             {{- with $values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
@@ -281,8 +284,18 @@ readinessProbe:
 {{ (.Values.store).kind | default "none" }}
 {{- end }}
 
+{{/* The volumes that each node has for itself. The tick log has its own, so that it cannot fill that of the store. */}}
+{{- define "tickwire.volumes" -}}
+{{- if eq "embedded" (include "tickwire.storeKind" .) }}
+- {name: state, path: /var/lib/tickwire, claim: {{ toJson .Values.store.volume }}}
+{{- end }}
+{{- if (.Values.tickLog).enabled }}
+- {name: ticks, path: /var/lib/ticks, claim: {{ toJson .Values.tickLog.volume }}}
+{{- end }}
+{{- end }}
+
 {{- define "tickwire.workloadKind" -}}
-{{ ternary "StatefulSet" "Deployment" (eq "embedded" (include "tickwire.storeKind" .)) }}
+{{ ternary "Deployment" "StatefulSet" (empty (include "tickwire.volumes" .)) }}
 {{- end }}
 
 {{/* Environment variables of a container. Variables of the user (.extra) replace variables of the chart (.own), because server-side apply rejects duplicate names. */}}
@@ -330,6 +343,9 @@ readinessProbe:
 {{- end }}
 {{- range $values.auth.keys }}
 {{- $sources = append $sources (dict "name" .existingSecret "items" (list (dict "key" .secretKey "path" (printf "keys/%s" .name)))) }}
+{{- end }}
+{{- range $values.secretFiles }}
+{{- $sources = append $sources (dict "name" .existingSecret "items" (list (dict "key" .secretKey "path" (printf "files/%s" .name)))) }}
 {{- end }}
 {{- range $sources }}
 - secret:

@@ -171,6 +171,38 @@ tests:
     asserts:
       - failedTemplate: {errorPattern: "is too long for the name of a StatefulSet"}
 
+  - it: gives the tick log a volume beside that of the store
+    template: nodes.yaml
+    documentSelector: {path: kind, value: StatefulSet}
+    set: {store.kind: embedded, tickLog: {enabled: true, volume: {size: 50Gi, storageClass: fast}}}
+    asserts:
+      - equal: {path: "spec.volumeClaimTemplates[0].metadata.name", value: state}
+      - equal:
+          path: spec.volumeClaimTemplates[1]
+          value: {metadata: {name: ticks}, spec: {accessModes: [ReadWriteOnce], storageClassName: fast, resources: {requests: {storage: 50Gi}}}}
+      - contains: {path: "spec.template.spec.containers[0].volumeMounts", content: {name: ticks, mountPath: /var/lib/ticks}}
+  - it: keeps the tick log smaller than its volume
+    template: nodes.yaml
+    documentSelector: {path: kind, value: ConfigMap}
+    set: {tickLog: {enabled: true, volume: {size: 10Gi}}}
+    asserts:
+      - matchRegex: {path: "data['tickwire.toml']", pattern: "\\[tick_log\\]\\nbytes = \"8192MiB\"\\npath = \"/var/lib/ticks/log\""}
+  - it: refuses a sink without a volume for the tick log
+    template: nodes.yaml
+    set: {config.sink: [{kind: http, url: "http://clickhouse:8123/"}]}
+    asserts:
+      - failedTemplate: {errorPattern: Set tickLog.enabled=true}
+  - it: refuses the password of a broker in the configuration
+    template: nodes.yaml
+    set: {config.feed: [{kind: kafka, password: secret}]}
+    asserts:
+      - failedTemplate: {errorPattern: add the password to secretFiles}
+  - it: refuses two secret files with one name
+    template: nodes.yaml
+    set: {secretFiles: [{name: kafka, existingSecret: a, secretKey: b}, {name: kafka, existingSecret: c, secretKey: d}]}
+    asserts:
+      - failedTemplate: {errorPattern: secretFiles repeats the name "kafka"}
+
   - it: reads the address of a database from a Secret, and keeps the Deployment
     template: nodes.yaml
     documentSelector: {path: kind, value: Deployment}
