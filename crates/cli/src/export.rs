@@ -37,13 +37,13 @@ pub(crate) use self::parquet::run;
 
 #[cfg(feature = "parquet")]
 mod parquet {
-    use std::path::Path;
+    use std::path::{Path, PathBuf};
 
     use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
     use serde_json::json;
     use tickwire_sinks::{
         export::{Export, Exported},
-        log::LogFolder,
+        log::{Gap, LogFolder},
     };
 
     use super::{Args, Failure, Outcome};
@@ -55,8 +55,11 @@ mod parquet {
         let bar = ProgressBar::with_draw_target(Some(total), ProgressDrawTarget::stderr_with_hz(8));
         let style = ProgressStyle::with_template("{bar:30} {percent:>3} %  {human_pos} ticks  {eta} left");
         bar.set_style(style.expect("the template is a constant that every run uses"));
-        let exported: Result<Vec<_>, _> =
-            exports.into_iter().map(|export| export.run(|ticks| bar.inc(ticks))).collect();
+        let run = |(export, log): (Export, &PathBuf)| {
+            let warn = |gap: &Gap| bar.suspend(|| output::print_warning(format_args!("{}: {gap}", log.display())));
+            export.run(|ticks| bar.inc(ticks), warn)
+        };
+        let exported: Result<Vec<_>, _> = exports.into_iter().zip(&args.logs).map(run).collect();
         bar.finish_and_clear();
         report(&args, &exported.map_err(Failure::failed)?)
     }
@@ -76,7 +79,6 @@ mod parquet {
         let mut gaps = Vec::new();
         for (log, exported) in args.logs.iter().zip(exported) {
             for gap in &exported.gaps {
-                output::print_warning(format_args!("{}: {gap}", log.display()));
                 gaps.push(json!({"log": log.to_string_lossy(), "position": gap.start, "ticks": gap.ticks(), "cause": gap.cause.as_str()}));
             }
         }

@@ -36,6 +36,9 @@ pub enum ExportError {
     /// The file with the position of the last export was changed.
     #[error("{} does not contain a position; remove it and the files of its log to export them again", .0.display())]
     InvalidPosition(PathBuf),
+    /// The last export has read more ticks than the log has. New ticks would be taken for those.
+    #[error("the log ends before the position in {}, perhaps because it was restored from a backup; export it to another folder", .0.display())]
+    LogIsShorter(PathBuf),
 }
 
 /// The result of an export.
@@ -81,6 +84,9 @@ impl Export {
             Err(error) if error.kind() == io::ErrorKind::NotFound => log.positions().start,
             Err(error) => return Err(LogError::at(&position_file)(error).into()),
         };
+        if start > log.positions().end {
+            return Err(ExportError::LogIsShorter(position_file));
+        }
         Ok(Self { log, target: target.to_owned(), position_file, start, _lock: lock })
     }
 
@@ -90,30 +96,34 @@ impl Export {
         self.log.positions().end.saturating_sub(self.start)
     }
 
-    /// Writes the files. `advance` gets the number of positions that were read since its last call.
+    /// Writes the files. `advance` gets the number of positions that were read since its last call. `warn` gets each gap before the position
+    /// after it is saved, because no later export finds it again.
     ///
     /// # Errors
     /// If the log cannot be read or a file cannot be written. Finished files stay.
-    pub fn run(self, mut advance: impl FnMut(u64)) -> Result<Exported, ExportError> {
+    pub fn run(self, mut advance: impl FnMut(u64), mut warn: impl FnMut(&Gap)) -> Result<Exported, ExportError> {
         let mut exported = Exported::default();
         let mut reader = self.log.reader(self.start);
         let mut part: Option<Part> = None;
+        let mut gaps = Vec::new();
         loop {
             let before = reader.position();
             match reader.read(usize::MAX, Position::MAX)? {
                 LogRead::Ticks { first, ticks } => {
                     for (tick, position) in ticks.into_iter().zip(first..) {
                         if let Some(full) = part.take_if(|part| !part.takes(&tick)) {
+                            exported.gaps.extend(gaps.drain(..).inspect(&mut warn));
                             self.finish(Some(full), position, &mut exported)?;
                         }
                         part.get_or_insert_with(|| Part::new(position, &tick)).push(tick);
                     }
                 }
-                LogRead::Gap(gap) => add_gap(&mut exported.gaps, gap),
+                LogRead::Gap(gap) => add_gap(&mut gaps, gap),
                 LogRead::End => break,
             }
             advance(reader.position() - before);
         }
+        exported.gaps.extend(gaps.into_iter().inspect(warn));
         self.finish(part, reader.position(), &mut exported)?;
         Ok(exported)
     }

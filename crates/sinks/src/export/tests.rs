@@ -29,7 +29,7 @@ fn export(folder: &Path) -> Vec<String> {
         let first: u64 = path.file_stem().unwrap().to_str().unwrap()[17..].parse().unwrap();
         format!("{} {first}:{rows}", path.parent().unwrap().file_name().unwrap().display())
     };
-    open(folder).unwrap().run(drop).unwrap().files.into_iter().map(show).collect()
+    open(folder).unwrap().run(drop, |gap| panic!("{gap}")).unwrap().files.into_iter().map(show).collect()
 }
 
 #[test]
@@ -49,6 +49,15 @@ fn second_export_of_a_log_to_a_folder_is_refused() {
     record(folder.path(), Vec::new());
     let _first = open(folder.path()).unwrap();
     assert!(matches!(open(folder.path()), Err(ExportError::Running(_))));
+}
+
+#[test]
+fn log_that_is_shorter_than_its_export_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    record(folder.path(), vec![quote_tick("A", 1)]);
+    let position_file = open(folder.path()).unwrap().position_file;
+    fs::write(position_file, "2\n").unwrap();
+    assert!(matches!(open(folder.path()), Err(ExportError::LogIsShorter(_))));
 }
 
 proptest::proptest! {

@@ -1,6 +1,6 @@
 //! Reads the ticks of a log in order.
 
-use std::{fmt, path::Path};
+use std::{collections::VecDeque, fmt, path::Path};
 
 use tickwire_market::Tick;
 use tickwire_store::segments::{BlockRead, BlockReader};
@@ -56,13 +56,13 @@ pub struct LogReader {
     status: watch::Receiver<LogStatus>,
     position: Position,
     /// The rest of the last block, from `position` on.
-    decoded: Vec<Tick>,
+    decoded: VecDeque<Tick>,
 }
 
 impl LogReader {
     pub(super) fn new(folder: &Path, status: watch::Receiver<LogStatus>, position: Position) -> Self {
         let blocks = BlockReader::new(folder, status.borrow().id.0);
-        Self { blocks, status, position, decoded: Vec::new() }
+        Self { blocks, status, position, decoded: VecDeque::new() }
     }
 
     /// The position of the next tick.
@@ -89,7 +89,7 @@ impl LogReader {
         }
         let count = self.decoded.len().min(ticks_max.max(1)).min(usize::try_from(until - start).unwrap_or(usize::MAX));
         let ticks = if count == self.decoded.len() {
-            std::mem::take(&mut self.decoded)
+            std::mem::take(&mut self.decoded).into()
         } else {
             self.decoded.drain(..count).collect()
         };
@@ -109,7 +109,7 @@ impl LogReader {
             return Ok(Some(Gap { start, end, cause: GapCause::Damaged }));
         };
         ticks.drain(..usize::try_from(start - first).expect("the block has the position"));
-        self.decoded = ticks;
+        self.decoded = ticks.into();
         Ok(None)
     }
 }
