@@ -31,6 +31,8 @@ pub(crate) enum View {
     Events,
     /// The channels, tasks and calls of your own program, with their failures
     Tasks,
+    /// Feeds from brokers, the tick log and sinks, with lag, cursor and last error
+    Streams,
 }
 
 /// How a value is shown.

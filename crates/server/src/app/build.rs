@@ -336,6 +336,8 @@ impl Node {
             admin,
             own: own.clone(),
             feeds: Arc::clone(&feeds),
+            tick_log: tick_log.clone(),
+            sinks: Arc::clone(&sinks),
             persistence: Arc::clone(&persistence),
             lifecycle: lifecycle.clone(),
         });

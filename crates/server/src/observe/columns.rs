@@ -46,6 +46,7 @@ impl View {
             Self::Feeds => &FEEDS,
             Self::Events => &EVENTS,
             Self::Tasks => &TASKS,
+            Self::Streams => &STREAMS,
         }
     }
 }
@@ -170,4 +171,17 @@ const TASKS: [Column; 8] = [
     column("restarts", "Restarts", Unit::Count),
     column("failures", "Failures", Unit::Count),
     column("last_error", "Last error", Unit::Text),
+];
+
+const STREAMS: [Column; 10] = [
+    column("stream", "Stream", Unit::Text),
+    column("node", "Node", Unit::Text),
+    column("state", "State", Unit::Text),
+    column("lag_s", "Lag", Unit::Seconds),
+    column("waiting", "Waiting", Unit::Count),
+    column("cursor", "Cursor", Unit::Count),
+    column("last_error", "Last error", Unit::Text),
+    column("kind", "Kind", Unit::Text),
+    column("lost", "Lost", Unit::Count),
+    column("bytes", "Size", Unit::Bytes),
 ];

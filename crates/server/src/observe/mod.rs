@@ -11,6 +11,7 @@ mod metrics;
 mod rates;
 mod rows;
 mod slow;
+mod streams;
 mod table;
 mod threads;
 mod view;
@@ -24,6 +25,7 @@ use tickwire_market::{
     bars::{Bars, TradeBar},
 };
 use tickwire_pubsub::requests::PeerClient;
+use tickwire_sinks::{log::TickLog, sink::Sinks};
 
 pub(crate) use self::{
     cluster::Observed,
@@ -63,6 +65,8 @@ pub(crate) struct Observer {
     pub(crate) admin: SocketAddr,
     pub(crate) own: Option<Arc<Own>>,
     pub(crate) feeds: Arc<RunningFeeds>,
+    pub(crate) tick_log: Option<TickLog>,
+    pub(crate) sinks: Arc<Sinks>,
     pub(crate) persistence: Arc<Persistence>,
     pub(crate) lifecycle: Lifecycle,
 }

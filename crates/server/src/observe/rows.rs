@@ -42,6 +42,7 @@ impl Observer {
             View::Queues => self.queue_rows(),
             View::Feeds => self.feeds.status().iter().map(feed_row).collect(),
             View::Tasks => self.own.iter().flat_map(|own| own.rows()).map(row).collect(),
+            View::Streams => self.stream_rows(),
         };
         let mut rows: Vec<_> = rows.into_iter().filter(|row| matches(row, &query.filter)).collect();
         sort(&mut rows, &query.sort, query.reverse);
@@ -165,7 +166,7 @@ pub(super) fn row(columns: Value) -> Row {
     }
 }
 
-fn seconds(duration: Duration) -> Value {
+pub(super) fn seconds(duration: Duration) -> Value {
     number((duration.as_secs_f64() * 1000.0).round() / 1000.0)
 }
 

@@ -14,6 +14,7 @@ pub(crate) enum View {
     Feeds,
     Events,
     Tasks,
+    Streams,
 }
 
 /// Selects the rows of a view.
@@ -41,7 +42,7 @@ pub(crate) struct BadColumn {
 }
 
 impl View {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::Nodes,
         Self::Sockets,
         Self::Users,
@@ -53,6 +54,7 @@ impl View {
         Self::Feeds,
         Self::Events,
         Self::Tasks,
+        Self::Streams,
     ];
 
     /// The name in paths and in messages between nodes.
@@ -69,6 +71,7 @@ impl View {
             Self::Feeds => "feeds",
             Self::Events => "events",
             Self::Tasks => "tasks",
+            Self::Streams => "streams",
         }
     }
 
@@ -121,6 +124,7 @@ impl View {
             Self::Feeds => &["feed", "restarts", "reconnects"],
             Self::Events => &["at", "event", "count"],
             Self::Tasks => &["task", "failures", "restarts", "running", "state"],
+            Self::Streams => &["stream", "lag_s", "waiting", "state", "node"],
         }
     }
 }

@@ -1,0 +1,65 @@
+//! The rows of this node for its feeds from brokers, its tick log and its sinks.
+
+use serde_json::json;
+use tickwire_sinks::{log::LogStatus, sink::SinkStatus};
+use tickwire_sources::{PartitionStatus, SourceStatus};
+
+use super::{
+    Observer, Row,
+    rows::{row, seconds},
+};
+
+impl Observer {
+    pub(super) fn stream_rows(&self) -> Vec<Row> {
+        let mut rows: Vec<_> = self.feeds.sources.status().iter().flat_map(source_rows).collect();
+        rows.extend(self.tick_log.as_ref().map(|log| log_row(&log.status())));
+        rows.extend(self.sinks.status().iter().map(sink_row));
+        rows
+    }
+}
+
+/// One row for each partition that the node reads. A feed without partitions gets one row, which shows why.
+fn source_rows(feed: &SourceStatus) -> Vec<Row> {
+    let feed_row = row(json!({
+        "stream": format!("feed {}", feed.name),
+        "kind": feed.kind.name(),
+        "state": feed.state.name(),
+        "last_error": feed.last_error,
+    }));
+    let partition_row = |partition: &PartitionStatus| {
+        let mut columns = feed_row.clone();
+        columns.extend(row(json!({
+            "stream": format!("feed {} {}/{}", feed.name, partition.topic, partition.index),
+            "lag_s": seconds(partition.lag),
+            "waiting": partition.lag_records,
+            "cursor": partition.position,
+            "committed": partition.committed,
+        })));
+        columns
+    };
+    if feed.partitions.is_empty() { vec![feed_row] } else { feed.partitions.iter().map(partition_row).collect() }
+}
+
+fn log_row(log: &LogStatus) -> Row {
+    row(json!({
+        "stream": "log",
+        "state": if log.error.is_some() { "failing" } else { "ok" },
+        "cursor": log.end,
+        "last_error": log.error,
+        "lost": log.dropped,
+        "bytes": log.bytes,
+    }))
+}
+
+fn sink_row(sink: &SinkStatus) -> Row {
+    row(json!({
+        "stream": format!("sink {}", sink.name),
+        "kind": sink.kind,
+        "state": sink.state.as_str(),
+        "lag_s": sink.lag_seconds,
+        "waiting": sink.lag_ticks,
+        "cursor": sink.cursor,
+        "last_error": sink.last_error.as_ref().map(|error| format!("{}: {}", error.code, error.message)),
+        "lost": sink.lost,
+    }))
+}
