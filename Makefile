@@ -141,7 +141,7 @@ test: test-programs ## Run the Rust tests that need no other program, no root an
 	@$(RUNNER) $(or $(SUITES),without-tools)
 
 .PHONY: test-all
-test-all: test-tools test-programs guard-binary ## Run all suites, also browser, clients, databases, proxies, older versions, chart, image and budget; installs their tools (SUITES=chart for some)
+test-all: test-tools test-programs ## Run all suites, also browser, clients, databases, proxies, older versions, chart, image and budget; installs their tools (SUITES=chart for some)
 	@$(RUNNER) $(or $(SUITES),without-tools with-tools)
 
 .PHONY: test-programs

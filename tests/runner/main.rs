@@ -14,7 +14,7 @@ use std::{
     time::Instant,
 };
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 
 use self::{
     count::Count,
@@ -56,6 +56,10 @@ fn choose<'a>(table: &'a Table, words: &[String]) -> Result<(Vec<&'a Suite>, Vec
 
 /// Runs a suite and prints its result. Its output is printed only if it fails.
 fn run(suite: &Suite) -> Result<Count> {
+    if let Some(target) = &suite.build {
+        let status = Command::new("make").args(["--silent", target]).status().context("cannot run make")?;
+        ensure!(status.success(), "make {target} has failed");
+    }
     println!("running {}: {} (up to {} min)", suite.name, suite.about, suite.minutes);
     let start = Instant::now();
     let (succeeded, output) = execute(&suite.command).with_context(|| format!("cannot run {}", suite.name))?;

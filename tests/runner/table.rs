@@ -23,6 +23,7 @@ pub(crate) struct Suite {
     pub(crate) crates: Vec<String>,
     #[serde(default)]
     pub(crate) tools: Vec<String>,
+    pub(crate) build: Option<String>,
     pub(crate) minutes: u64,
 }
 
@@ -77,6 +78,9 @@ mod tests {
             assert!(root.join("crates").join(name).is_dir(), "{name}");
         }
         let makefile = std::fs::read_to_string(root.join("Makefile")).unwrap();
+        for target in table.suites.iter().filter_map(|suite| suite.build.as_ref()) {
+            assert!(makefile.contains(&format!(".PHONY: {target}\n")), "{target}");
+        }
         for run in &table.long_runs {
             assert!(makefile.contains(&run.command.replace("make ", ".PHONY: ")), "{}", run.command);
         }
