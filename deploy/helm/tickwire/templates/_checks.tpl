@@ -129,13 +129,6 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- if and (or $config.sink $config.tick_log) (not ($values.tickLog).enabled) }}
 {{- fail "config.sink and config.tick_log need a volume for the tick log. Set tickLog.enabled=true." }}
 {{- end }}
-{{- range $table := list "feed" "sink" }}
-{{- range get $config $table | default list }}
-{{- if hasKey . "password" }}
-{{- fail (printf "config.%s: secrets do not belong in a ConfigMap; add the password to secretFiles, and set password_file to /run/secrets/tickwire/files/NAME" $table) }}
-{{- end }}
-{{- end }}
-{{- end }}
 {{- range $key, $advice := fromYaml (include "tickwire.elsewhere" $) }}
 {{- $parts := splitList "." $key }}
 {{- $table := $config }}

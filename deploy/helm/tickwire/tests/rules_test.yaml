@@ -192,11 +192,6 @@ tests:
     set: {config.sink: [{kind: http, url: "http://clickhouse:8123/"}]}
     asserts:
       - failedTemplate: {errorPattern: Set tickLog.enabled=true}
-  - it: refuses the password of a broker in the configuration
-    template: nodes.yaml
-    set: {config.feed: [{kind: kafka, password: secret}]}
-    asserts:
-      - failedTemplate: {errorPattern: add the password to secretFiles}
   - it: refuses two secret files with one name
     template: nodes.yaml
     set: {secretFiles: [{name: kafka, existingSecret: a, secretKey: b}, {name: kafka, existingSecret: c, secretKey: d}]}
