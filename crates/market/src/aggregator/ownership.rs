@@ -266,8 +266,8 @@ impl Aggregator {
             let trades = self.trades.get(&message.symbol).map(|ledger| Box::new(ledger.tail()));
             let newest = SymbolReplica { trades, ..state.replica() };
             directory.keep_replica(newest.clone());
+            self.give_up_trades(&newest);
             gave_up = Some(newest);
-            self.give_up_trades(&message.symbol);
             self.remove(slot);
         }
         let Some(directory) = &mut self.directory else { return none };
@@ -463,8 +463,8 @@ impl Aggregator {
         if replaced.is_none() && self.budget.take().is_err() {
             return false;
         }
-        if replaced.is_some() {
-            self.give_up_trades(&symbol);
+        if let Some(replaced) = &replaced {
+            self.give_up_trades(replaced);
         }
         let kept = self.directory.as_mut().and_then(|directory| directory.take_replica(&symbol));
         let slot = self.restore(handover, now, out);

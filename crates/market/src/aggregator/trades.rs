@@ -200,7 +200,7 @@ impl Aggregator {
     }
 
     /// Takes the trades that have come with a replica or a saved value.
-    pub(super) fn merge_trades(&mut self, symbol: &Symbol, run: Option<Box<TradeRun>>, now: Moment) {
+    pub(crate) fn merge_trades(&mut self, symbol: &Symbol, run: Option<Box<TradeRun>>, now: Moment) {
         let Some(run) = run else { return };
         let tenure = self.state(symbol).map(SymbolState::tenure);
         let key = self.trades.open(symbol);
@@ -211,9 +211,10 @@ impl Aggregator {
     }
 
     /// Keeps the trades of a symbol whose epoch another owner replaces. That owner may have counted some of them too.
-    pub(super) fn give_up_trades(&mut self, symbol: &Symbol) {
-        let all = self.trades.get(symbol).map(|ledger| (symbol.clone(), ledger.all()));
-        self.trades.given_up.extend(all);
+    pub(super) fn give_up_trades(&mut self, newest: &SymbolReplica) {
+        let Some(ledger) = self.trades.get(&newest.symbol) else { return };
+        let given_up = (SymbolReplica { trades: Some(Box::new(ledger.tail())), ..newest.clone() }, ledger.all());
+        self.trades.given_up.push(given_up);
     }
 
     pub(crate) fn has_given_up_trades(&self) -> bool {
@@ -221,7 +222,7 @@ impl Aggregator {
     }
 
     /// The result of [`give_up_trades`](Self::give_up_trades) since the last call.
-    pub(crate) fn take_given_up_trades(&mut self) -> Vec<(Symbol, TradeRun)> {
+    pub(crate) fn take_given_up_trades(&mut self) -> Vec<(SymbolReplica, TradeRun)> {
         std::mem::take(&mut self.trades.given_up)
     }
 

@@ -10,11 +10,12 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::Market;
 use crate::{
-    Symbol, TradeMutation, metrics,
+    TradeMutation, TradePage, metrics,
+    ownership::SymbolReplica,
     trades::{Overlap, ReadOrder, TradeQuery, TradeRun},
 };
 
-/// The time that the current owner gets to learn the trades of this node. Until then, it can accept their repetitions.
+/// The pause before each attempt. After a split, the winner often hands the symbol over at once.
 const SETTLE_TIME: Duration = Duration::from_millis(200);
 
 /// How long the owners may take for all answers. The bars of all symbols that have moved wait in the meantime, also in a drain.
@@ -32,15 +33,34 @@ impl Market {
         }
         sleep(SETTLE_TIME).await;
         let deadline = Instant::now() + ANSWER_TIMEOUT;
-        let remove = |(symbol, former)| self.remove_trade_overlap(symbol, former, deadline);
+        let remove = |(newest, former)| self.remove_trade_overlap(newest, former, deadline);
         stream::iter(given_up).for_each_concurrent(READS_MAX, remove).await;
     }
 
-    async fn remove_trade_overlap(&self, symbol: Symbol, former: TradeRun, deadline: Instant) {
-        let limit = usize::MAX;
-        let query =
-            TradeQuery { symbol: symbol.clone(), since: None, limit, resume_limit: 0, order: ReadOrder::Newest };
-        let current = timeout_at(deadline, self.read_until_answered(query)).await;
+    /// Reads all trades of the current owner, which refuses the repetitions of this node's trades from then on.
+    async fn guard_and_read(&self, newest: &SymbolReplica) -> TradePage {
+        let symbol = &newest.symbol;
+        let order = ReadOrder::Newest;
+        let query = [TradeQuery { symbol: symbol.clone(), since: None, limit: usize::MAX, resume_limit: 0, order }];
+        loop {
+            // The winner may have handed the symbol over before it got these trades. Both messages take the same lane.
+            let owner = self.owner_elsewhere(symbol);
+            match &owner {
+                Some(owner) => self.send_replicas([(owner.clone(), vec![newest.clone()])].into()),
+                None => {
+                    self.shard(symbol).lock().merge_trades(symbol, newest.trades.clone(), self.0.publisher.clock.now())
+                }
+            }
+            if let Some(Some(page)) = self.read_from(owner.as_ref(), &query).await.pop() {
+                return page;
+            }
+            sleep(SETTLE_TIME).await;
+        }
+    }
+
+    async fn remove_trade_overlap(&self, newest: SymbolReplica, former: TradeRun, deadline: Instant) {
+        let current = timeout_at(deadline, self.guard_and_read(&newest)).await;
+        let symbol = newest.symbol;
         let overlap = match current {
             Ok(page) if page.run.last.epoch == former.last.epoch || page.run.last.seq == 0 => return,
             Ok(page) => Overlap::of(&former, &page.run),

@@ -5,7 +5,7 @@ use slab::Slab;
 use tickwire_pubsub::Topic;
 
 use super::{Ledger, TradeRun, TradesConfig, internal_topic};
-use crate::Symbol;
+use crate::{Symbol, ownership::SymbolReplica};
 
 /// A ledger with the shard's notes about it.
 #[derive(Debug)]
@@ -35,8 +35,8 @@ pub(crate) struct Ledgers {
     pub(crate) unloaded_before: Option<i64>,
     /// The symbols whose bars need a gap.
     pub(crate) gaps: Vec<Symbol>,
-    /// The trades of epochs that another owner has replaced, until they are compared with its trades.
-    pub(crate) given_up: Vec<(Symbol, TradeRun)>,
+    /// The last values and all trades of epochs that another owner has replaced, until they are compared with its trades.
+    pub(crate) given_up: Vec<(SymbolReplica, TradeRun)>,
     index: HashMap<Symbol, usize>,
     /// The key that each slot of the shard had last, which saves a look-up in the index.
     keys_of_slots: Vec<usize>,

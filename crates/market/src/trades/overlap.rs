@@ -25,8 +25,10 @@ struct Versions<'a> {
 impl Overlap {
     /// Compares all remembered trades of both. The version of the current owner counts.
     pub(crate) fn of(former: &TradeRun, current: &TradeRun) -> Self {
-        // One side has begun an epoch when they parted. After that, both can get the same correction under the same number.
-        let parted = former.epoch_start.max(current.epoch_start);
+        // They have parted at their first difference, or at the latest with a new epoch. After that, both can get the same correction under the same number.
+        let epoch_start = former.epoch_start.max(current.epoch_start);
+        let differs = |(seq, record): &(u64, &TradeRecord)| record_at(current, *seq).is_some_and(|it| it != *record);
+        let parted = numbered(former).find(differs).map_or(epoch_start, |(seq, _)| epoch_start.min(seq - 1));
         let mut is_exact = former.before() == 0 && current.before() == 0;
         let mut trades = HashMap::<&str, Versions<'_>>::new();
         for (seq, record) in numbered(former) {
