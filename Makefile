@@ -13,6 +13,8 @@ STREAMS := tests/streams
 LINT := tests/lint
 CLIENT_TOOLS := $(TARGET)/client-tools
 PEERS := $(TARGET)/peers
+# The optional parts of the program. Released binaries have all of them.
+FEATURES := kafka,nats,rabbitmq,parquet
 # Times in messages are usual ones on two cores, from nothing.
 DEBIAN := tests/install-debian
 NETWORK_TOOLS := $(DEBIAN) "nft ip" "nftables iproute2" "10 s" optional
@@ -71,7 +73,7 @@ heap-profile: ## Build a program whose admin port has a heap profile at /debug/h
 
 .PHONY: dist
 dist: ## Build the binary that ships: stripped and fully optimised
-	$(CARGO) build --profile dist --bin tickwire
+	$(CARGO) build --profile dist --bin tickwire --features $(FEATURES)
 	@if grep -q "a fault on purpose" "$(TARGET)/dist/tickwire"; then echo "the binary contains the fault injection of the tests" >&2; exit 1; fi
 	@ls -l "$(TARGET)/dist/tickwire"
 
@@ -228,6 +230,12 @@ test-clients: test-tools ## Test client libraries and the browser against a debu
 	$(CARGO) build --bin tickwire
 	TICKWIRE_BIN="$$(realpath "$(TARGET)/debug/tickwire")" TICKWIRE_CLIENT_TOOLS="$$(realpath "$(CLIENT_TOOLS)")" \
 	  node --test --test-concurrency=1 --test-force-exit $(if $(ONLY),--test-name-pattern='$(ONLY)') $(CLIENTS)/*.test.mjs
+
+.PHONY: test-streams
+test-streams: dist $(STREAMS)/node_modules/.package-lock.json ## Test the binary that ships with real brokers at 10,000 quotes/s, and with QuestDB and Flink (DATA=path; ONLY=pattern)
+	@tests/install-streams "$(TARGET)/tools" all
+	TICKWIRE_STREAMS=all TICKWIRE_DATA="$(DATA)" TICKWIRE_TOOLS="$$(realpath "$(TARGET)/tools")" TICKWIRE_BIN="$$(realpath "$(TARGET)/dist/tickwire")" \
+	  node --test --test-concurrency=1 --test-force-exit $(if $(ONLY),--test-name-pattern='$(ONLY)') $(STREAMS)/*.test.mjs $(STREAMS)/engines/*.test.mjs
 
 .PHONY: test-openapi
 test-openapi: ## Test the HTTP API of a debug build against its OpenAPI document (EXAMPLES=500 for a long random run)

@@ -1,5 +1,5 @@
 // Starts nodes and clusters for a test, and reads their metrics.
-import { Server, freePorts } from "../clients/server.mjs";
+import { PUBLISH_KEY, Server, freePorts } from "../clients/server.mjs";
 import { eventually } from "../clients/eventually.mjs";
 import { killAtExit, temporaryFolder } from "./programs.mjs";
 
@@ -38,4 +38,13 @@ export async function metric(node, name, labels = {}) {
   const hasLabels = (line) => Object.entries(labels).every(([label, value]) => line.includes(`${label}="${value}"`));
   const lines = text.split("\n").filter((line) => (line.startsWith(`${name} `) || line.startsWith(`${name}{`)) && hasLabels(line));
   return lines.reduce((sum, line) => sum + Number(line.split(" ").at(-1)), 0);
+}
+
+/** The node's description of itself, with `feeds` and `sinks`. */
+export async function describe(node) {
+  return (await fetch(`http://127.0.0.1:${node.admin}/cluster`, { headers: { authorization: `Bearer ${PUBLISH_KEY}` } })).json();
+}
+
+export async function feedsOf(node) {
+  return (await describe(node)).feeds;
 }

@@ -11,6 +11,8 @@ export const TOOLS = process.env.TICKWIRE_TOOLS ?? new URL("../../target/tools",
 export const TICKWIRE = process.env.TICKWIRE_BIN ?? new URL("../../target/debug/tickwire", import.meta.url).pathname;
 /** Python with chdb, duckdb, pandas and pyarrow. */
 export const PYTHON = join(TOOLS, "analytics/bin/python");
+/** A Java server of a test lives for a minute, so a quick start counts more than its final speed. */
+export const JAVA_OPTIONS = ["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xshare:auto", "-XX:-UsePerfData", "-Djava.net.preferIPv4Stack=true"];
 /** Whether this is the long run of `make test-streams`. */
 export const IS_FULL = process.env.TICKWIRE_STREAMS === "all";
 

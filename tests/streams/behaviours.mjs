@@ -1,0 +1,117 @@
+// The behaviour of feeds and sinks with every broker. Each function is one test, and creates its own topics.
+import assert from "node:assert/strict";
+import { eventually } from "../clients/eventually.mjs";
+import { PUBLISH_KEY } from "../clients/server.mjs";
+import { feedsOf, metric, startNode, startNodes } from "./nodes.mjs";
+import { TICKWIRE, run } from "./programs.mjs";
+
+const SYMBOLS = ["EURUSD", "GBPUSD", "USDJPY", "BTCUSDT", "ETHUSDT", "AAPL"];
+
+export const openConnection = (broker) => `kind = "${broker.kind}"\nservers = ["${broker.server}"]`;
+export const tickLog = (data) => `[tick_log]\npath = "${data}/ticks"\nwhen_full = "wait"\n`;
+
+/** Quotes whose bids count from `first` to `last`. */
+export function quotes(first, last) {
+  return Array.from({ length: last - first + 1 }, (_, index) => {
+    const symbol = SYMBOLS[(first + index) % SYMBOLS.length];
+    return { key: symbol, id: `quote-${first + index}`, value: JSON.stringify({ symbol, bid: String(first + index), ask: "1000000" }) };
+  });
+}
+
+/** Waits until the node has the newest of these quotes for each symbol. */
+export async function expectNewest(node, messages) {
+  const expected = Object.fromEntries(messages.map(({ key, value }) => [key, JSON.parse(value).bid]));
+  await eventually(async () => {
+    const { quotes } = await (await fetch(node.url("/v1/quotes"))).json();
+    assert.deepEqual(Object.fromEntries(quotes.map(({ symbol, bid }) => [symbol, bid])), expected);
+    return true;
+  }, { what: "the newest quotes", within: 60_000, detail: () => node.log });
+}
+
+const bidsOf = (values) => values.map((value) => Number(JSON.parse(value).bid));
+const ascending = (a, b) => a - b;
+
+/** Runs the Rust test that all clients of brokers share. */
+export async function keepsContract(t, broker, topic, ...options) {
+  if (!process.env.RUST_TESTS) return t.skip("only `make test-all` runs the Rust tests of this suite");
+  const TICKWIRE_CONTRACT = `${broker.kind} ${broker.server} ${topic} ${await broker.create(topic, ...options)}`;
+  const { stdout } = await run("bash", ["-c", "$RUST_TESTS --lib broker_keeps_the_contract"], { env: { ...process.env, TICKWIRE_CONTRACT } });
+  assert.match(stdout, /ok\. 1 passed/);
+}
+
+export async function passesQuotesOn(t, broker) {
+  await broker.create("in");
+  const out = await broker.create("out");
+  const dead = await broker.create("dead");
+  const node = await startNode(t, (data) => `${tickLog(data)}
+[[feed]]
+${openConnection(broker)}
+topics = ["in"]
+start = "oldest"
+ack = "logged"
+dead_letters = "${dead}"
+
+[[sink]]
+${openConnection(broker)}
+topic = "${out}"`);
+  const bad = [{ key: "EURUSD", value: "no JSON" }, { key: "EURUSD", value: '{"bid":"x"}' }];
+  await broker.send("in", [...quotes(1, 50), ...bad, ...quotes(51, 99), { key: "AAPL", value: '{"bid":"100"}' }]);
+  assert.deepEqual(await broker.read("dead", 2), bad.map(({ value }) => value));
+  assert.equal((await broker.read("out", 100)).map((row) => JSON.parse(row)).find(({ bid }) => bid === "100").symbol, "AAPL", "the key replaces a missing symbol");
+  await run(TICKWIRE, ["check", "--url", node.url(), "--admin", `http://127.0.0.1:${node.admin}`, "--key", PUBLISH_KEY]);
+
+  assert.equal(await node.down(), 0);
+  await broker.send("in", quotes(101, 200));
+  await node.up();
+  const rows = await eventually(async () => {
+    const all = (await broker.read("out", 200)).filter((row) => SYMBOLS.includes(JSON.parse(row).symbol));
+    return all.length >= 200 && all;
+  });
+  for (const symbol of SYMBOLS) {
+    const bids = bidsOf(rows.filter((row) => JSON.parse(row).symbol === symbol));
+    assert.deepEqual(bids, bids.toSorted(ascending), `the order of ${symbol}`);
+  }
+  assert.deepEqual(bidsOf(rows).sort(ascending), bidsOf(quotes(1, 200).map(({ value }) => value)), "a drain repeats nothing");
+  assert.equal((await broker.read("dead", 2)).length, 2);
+}
+
+/** @param {[string, ...unknown[]][]} topics the arguments of `create` for each topic that the feed reads */
+export async function survivesOutageAndCrash(t, broker, topics) {
+  for (const topic of topics) await broker.create(...topic);
+  const names = topics.map(([name]) => name);
+  const send = (messages) => Promise.all(names.map((name, index) => {
+    return broker.send(name, messages.filter(({ key }) => SYMBOLS.indexOf(key) % names.length === index));
+  }));
+  await send(quotes(1, 60));
+  await broker.kill();
+  const nodes = await startNodes(t, 3, () => `[[feed]]\n${openConnection(broker)}\ntopics = ${JSON.stringify(names)}\nstart = "oldest"`);
+  await eventually(async () => {
+    const [{ state, last_error }] = await feedsOf(nodes[0]);
+    return state === "connecting" && last_error.includes(broker.server);
+  }, { what: "the status names the broker" });
+
+  await broker.up();
+  await expectNewest(nodes[0], quotes(1, 60));
+  const reader = await busiestReader(nodes);
+  await reader.down("SIGKILL");
+  await send(quotes(61, 120));
+  const others = nodes.filter((node) => node !== reader);
+  await expectNewest(others[0], quotes(61, 120));
+  const partitions = topics.reduce((sum, [, count]) => sum + (Number(count) || 1), 0);
+  await eventually(async () => (await partitionsRead(others)) === partitions, { what: "each partition has one reader" });
+}
+
+export async function partitionsRead(nodes) {
+  const counts = await Promise.all(nodes.map((node) => metric(node, "tickwire_feed_partitions")));
+  return counts.reduce((sum, count) => sum + count);
+}
+
+/** The node with the most partitions, once all nodes have reached the broker. */
+export function busiestReader(nodes) {
+  return eventually(async () => {
+    const feeds = await Promise.all(nodes.map(async (node) => (await feedsOf(node))[0]));
+    const counts = feeds.map(({ partitions }) => partitions.length);
+    const isSettled = feeds.every(({ state }) => state === "reading" || state === "standby") && Math.max(...counts) > 0;
+    return isSettled && nodes[counts.indexOf(Math.max(...counts))];
+  }, { what: "all nodes have reached the broker", within: 40_000, detail: () => nodes[0].log });
+}
