@@ -4,6 +4,7 @@
 
 use std::error::Error;
 use std::future::ready;
+use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -74,10 +75,13 @@ pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Con
         }
     }
     let client = Box::pin(options.connect(&settings.servers)).await.map_err(|error| {
-        let is_denied = matches!(
-            error.kind(),
-            ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Tls
-        );
+        // The library reports a failed TLS handshake as invalid data on the socket.
+        let cause = error.source().and_then(|cause| cause.downcast_ref()).map(io::Error::kind);
+        let is_denied = cause == Some(io::ErrorKind::InvalidData)
+            || matches!(
+                error.kind(),
+                ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Tls
+            );
         BrokerError::new(if is_denied { ErrorKind::Denied } else { ErrorKind::Unavailable }, error)
     })?;
     was_connected.store(true, Ordering::Relaxed);
