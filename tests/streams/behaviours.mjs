@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { eventually } from "../clients/eventually.mjs";
 import { PUBLISH_KEY } from "../clients/server.mjs";
-import { feedsOf, metric, startNode, startNodes } from "./nodes.mjs";
+import { describe, feedsOf, metric, startNode, startNodes } from "./nodes.mjs";
 import { TICKWIRE, run } from "./programs.mjs";
+import { FILES, PASSWORD, protectedConnection } from "./secrets.mjs";
 
 const SYMBOLS = ["EURUSD", "GBPUSD", "USDJPY", "BTCUSDT", "ETHUSDT", "AAPL"];
 
@@ -73,6 +74,38 @@ topic = "${out}"`);
   }
   assert.deepEqual(bidsOf(rows).sort(ascending), bidsOf(quotes(1, 200).map(({ value }) => value)), "a drain repeats nothing");
   assert.equal((await broker.read("dead", 2)).length, 2);
+}
+
+/** @param {string[]} variants each is added to the settings of one more feed that must work */
+export async function usesTlsAndPasswords(t, broker, variants = []) {
+  const out = await broker.create("private-out");
+  const refused = { password: { password: FILES.wrongPassword }, authority: { ca: FILES.otherCa }, rights: { username: "visitor" } };
+  for (const name of ["good", ...Object.keys(refused), ...variants.map((_, index) => `variant-${index}`)]) await broker.create(name);
+  const feed = (name, connection, more = "") => `[[feed]]\nname = "${name}"\ntopics = ["${name}"]\nstart = "oldest"\n${more}\n${connection}\n`;
+  const sink = (name, connection) => `[[sink]]\nname = "${name}"\ntopic = "${out}"\n${connection}\n`;
+  const node = await startNode(t, (data) => [
+    tickLog(data),
+    feed("good", protectedConnection(broker)),
+    sink("good", protectedConnection(broker)),
+    ...variants.map((variant, index) => feed(`variant-${index}`, protectedConnection(broker), variant)),
+    ...Object.entries(refused).flatMap(([name, wrong]) => [feed, sink].map((entry) => entry(name, protectedConnection(broker, wrong)))),
+  ].join("\n"));
+  const isRefused = ({ name }) => name in refused;
+  const waitFor = (what, check) => eventually(async () => check(await describe(node)), { what, within: 40_000, detail: () => node.log });
+  await waitFor("the feeds with the right secrets read", ({ feeds }) => feeds.every((feed) => isRefused(feed) || feed.state === "reading"));
+  await broker.send("good", quotes(1, 20));
+  assert.equal((await broker.read("private-out", 20)).length, 20);
+  const { feeds, sinks } = await waitFor("the others are refused", (status) => {
+    const hasReasons = status.feeds.filter(isRefused).every(({ last_error }) => last_error);
+    return hasReasons && status.sinks.filter(isRefused).every(({ last_error }) => last_error?.code === "sink_denied") && status;
+  });
+  const reasons = Object.fromEntries(feeds.map(({ name, last_error }) => [name, last_error]));
+  assert.match(reasons.password, /authentication|authorization violation|ACCESS.REFUSED/i);
+  assert.match(reasons.authority, /UnknownIssuer/);
+  assert.match(reasons.rights, /authorization|permissions violation|ACCESS.REFUSED/i);
+  assert.deepEqual(sinks.filter(isRefused).map(({ rows }) => rows), [0, 0, 0]);
+  const { stdout: settings } = await run(TICKWIRE, ["config", "print", "-c", node.config]);
+  assert.ok(![node.log, settings, JSON.stringify([feeds, sinks])].some((text) => text.includes(PASSWORD)));
 }
 
 /** @param {[string, ...unknown[]][]} topics the arguments of `create` for each topic that the feed reads */

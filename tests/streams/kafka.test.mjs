@@ -2,14 +2,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../clients/eventually.mjs";
-import { expectNewest, keepsContract, openConnection, quotes, survivesOutageAndCrash } from "./behaviours.mjs";
+import { expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, survivesOutageAndCrash, usesTlsAndPasswords } from "./behaviours.mjs";
 import { losesNothingInCrashes } from "./crashes.mjs";
 import { Kafka } from "./kafka.mjs";
 import { metric, startNode } from "./nodes.mjs";
 
 const kafka = await Kafka.start();
+const MECHANISMS = ['mechanism = "scram-sha-256"', 'mechanism = "scram-sha-512"'];
 
 test("the client of Kafka keeps the contract", (t) => keepsContract(t, kafka, "contract"));
+test("quotes pass from Kafka to Kafka, and bad records go to the dead letters", (t) => passesQuotesOn(t, kafka));
+test("Kafka is reached with TLS and a password, and wrong ones are reported", (t) => usesTlsAndPasswords(t, kafka, MECHANISMS));
 
 test("aborted transactions are not read, and leave no lag", async (t) => {
   await kafka.create("transactions");

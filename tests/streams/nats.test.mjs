@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../clients/eventually.mjs";
-import { expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, survivesOutageAndCrash } from "./behaviours.mjs";
+import { expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, survivesOutageAndCrash, usesTlsAndPasswords } from "./behaviours.mjs";
 import { Nats } from "./nats.mjs";
 import { feedsOf, metric, startNode } from "./nodes.mjs";
 
@@ -10,6 +10,7 @@ const nats = await Nats.start();
 
 test("the client of NATS keeps the contract", (t) => keepsContract(t, nats, "contract"));
 test("quotes pass from NATS to NATS, and bad records go to the dead letters", (t) => passesQuotesOn(t, nats));
+test("NATS is reached with TLS and a password, and wrong ones are reported", async (t) => usesTlsAndPasswords(t, await Nats.start(true)));
 test("nodes wait for NATS, and the stream of a killed node moves", (t) => survivesOutageAndCrash(t, nats, [["moving"]]));
 
 test("a feed continues after a restart of NATS, and reads a stream that was created again from its start", async (t) => {

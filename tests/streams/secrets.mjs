@@ -31,3 +31,12 @@ export const FILES = {
 writeFileSync(FILES.serverBundle, readFileSync(FILES.server.key, "utf8") + readFileSync(FILES.server.cert, "utf8"));
 writeFileSync(FILES.password, `${PASSWORD}\n`);
 writeFileSync(FILES.wrongPassword, "another-password\n");
+
+/** The settings of a feed or a sink for the protected port of a broker. */
+export function protectedConnection(broker, { username = "tickwire", password = FILES.password, ca = FILES.ca } = {}) {
+  return `kind = "${broker.kind}"
+servers = ["${broker.protectedServer}"]
+username = "${username}"
+password_file = "${password}"
+tls = { ca = "${ca}", cert = "${FILES.client.cert}", key = "${FILES.client.key}" }`;
+}
