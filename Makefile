@@ -315,6 +315,12 @@ bench-mqtt: build ## Compare the memory of devices and the CPU time of their mes
 bench-trades: build ## Measure the latency of trades on 100 sockets, and check a reader that stalls (1 minute)
 	python3 deploy/bench_trades.py "$(TARGET)/release/tickwire"
 
+.PHONY: bench-kafka
+bench-kafka: dist $(STREAMS)/node_modules/.package-lock.json ## Compare the CPU time of a feed from Kafka with kcat, which only reads the same topic (2 minutes)
+	@$(DEBIAN) kcat kcat "10 s"
+	@tests/install-maven "$(TARGET)/tools/kafka" $(STREAMS)/java/kafka.xml
+	TICKWIRE_TOOLS="$$(realpath "$(TARGET)/tools")" TICKWIRE_BIN="$$(realpath "$(TARGET)/dist/tickwire")" node $(STREAMS)/bench-kafka.mjs
+
 .PHONY: bench-own
 bench-own: ## Measure own code: an endless loop beside tickers, calls, idle sockets, and the start of a test (3 minutes after the builds)
 	$(CARGO) build --release --bin tickwire --bin example
