@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
+import { createServer as createTlsServer } from "node:https";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
@@ -11,11 +12,12 @@ import { eventually } from "../clients/eventually.mjs";
 import { PUBLISH_KEY, freePorts } from "../clients/server.mjs";
 import { metric, startNode } from "./nodes.mjs";
 import { TICKWIRE, run, temporaryFolder } from "./programs.mjs";
+import { FILES } from "./secrets.mjs";
 
 /** `answer(request)` returns `[status, body, headers]`, or nothing to leave the request open. `accepted` has the lines that got 2xx. */
-async function receiver(t) {
+async function receiver(t, tls) {
   const [port] = await freePorts(1);
-  const server = createServer(async (request, response) => {
+  const server = (tls ? createTlsServer : createServer)(tls ?? {}, async (request, response) => {
     const seen = { url: request.url, headers: request.headers, at: Date.now(), lines: (await text(request).catch(() => "")).split("\n").slice(0, -1) };
     self.requests.push(seen);
     const [status, body, headers] = self.answer(seen) ?? [];
@@ -23,7 +25,7 @@ async function receiver(t) {
     if (status) response.writeHead(status, headers).end(body);
   });
   const self = {
-    url: `http://127.0.0.1:${port}`,
+    url: `${tls ? "https" : "http"}://127.0.0.1:${port}`,
     requests: [],
     accepted: [],
     answer: () => [204],
@@ -214,6 +216,19 @@ test("latest values need no tick log, and skip the values of an outage", async (
   const { symbol, bid, last } = JSON.parse(db.accepted[0]);
   assert.deepEqual([symbol, bid, last], ["EURUSD", "3", "1.50"]);
   assert.doesNotMatch(db.requests.flatMap(({ lines }) => lines).join(), /GBPUSD/);
+});
+
+test("with TLS, rows only go to a trusted receiver, which sees the node's certificate", async (t) => {
+  const [ca, cert, key] = [FILES.ca, FILES.server.cert, FILES.server.key].map((file) => readFileSync(file));
+  const db = await (await receiver(t, { ca, cert, key, requestCert: true })).up();
+  const tls = `tls = { ca = "${FILES.otherCa}", cert = "${FILES.client.cert}", key = "${FILES.client.key}" }`;
+  const node = await startNode(t, withLog(sink(`url = "${db.url}"\n${tls}`)));
+  await publish(node, [1]);
+  await until(node, (status) => /certificate/.test(status.last_error?.message));
+  assert.deepEqual(db.requests, []);
+  await reload(node, (toml) => toml.replace(FILES.otherCa, FILES.ca));
+  await until(node, (status) => status.cursor === 1);
+  assert.deepEqual(db.bids(), [1]);
 });
 
 test("wrong settings are explained without their secrets", async () => {
