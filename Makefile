@@ -321,6 +321,15 @@ bench-kafka: dist $(STREAMS)/node_modules/.package-lock.json ## Compare the CPU 
 	@tests/install-maven "$(TARGET)/tools/kafka" $(STREAMS)/java/kafka.xml
 	TICKWIRE_TOOLS="$$(realpath "$(TARGET)/tools")" TICKWIRE_BIN="$$(realpath "$(TARGET)/dist/tickwire")" node $(STREAMS)/bench-kafka.mjs
 
+.PHONY: bench-tick-log
+bench-tick-log: build ## Measure the CPU time and the size of a tick in the log, the latency beside it, and the start with a large log (needs TICKWIRE_DATA)
+	python3 deploy/bench_tick_log.py "$(TARGET)/release/tickwire" "$(TICKWIRE_DATA)"
+
+.PHONY: bench-sinks
+bench-sinks: build ## Measure the memory of a sink that is down, its time to catch up, and its CPU time beside ClickHouse's (ROWS=36000000 for an hour)
+	@tests/install-streams "$(TARGET)/tools"
+	"$(TARGET)/tools/analytics/bin/python" deploy/bench_sinks.py "$(TARGET)/release/tickwire"
+
 .PHONY: bench-own
 bench-own: ## Measure own code: an endless loop beside tickers, calls, idle sockets, and the start of a test (3 minutes after the builds)
 	$(CARGO) build --release --bin tickwire --bin example

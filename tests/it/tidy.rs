@@ -73,7 +73,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("state", &["pubsub", "faults", "yjs"]),
     ("yjs", &[]),
     ("cluster", &["proto", "pubsub", "faults", "timing"]),
-    ("connectors", &["timing"]),
+    ("connectors", &[]),
     ("sources", &["connectors", "market", "proto", "pubsub", "quotes", "faults", "timing"]),
     ("sinks", &["connectors", "market", "store", "proto", "pubsub", "faults", "timing"]),
     ("demo", &["channels", "presence", "pubsub"]),
