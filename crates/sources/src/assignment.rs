@@ -10,6 +10,9 @@ use tickwire_pubsub::{Member, NodeId, View, requests::CallError};
 
 use crate::{SourceMutation, names::PartitionKey};
 
+/// After so many empty answers, a node counts as one of an older version. One is not enough: a node that is never told again would wait for ever.
+const EMPTY_ANSWERS_MAX: u8 = 3;
+
 /// The topics that a node can read, and the partitions that it reads.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Announcement {
@@ -34,6 +37,8 @@ struct Peer {
     /// The newest version of this node that it has answered.
     confirmed: u64,
     is_asked: bool,
+    /// The number of empty answers since its last announcement.
+    empty_answers: u8,
 }
 
 impl Assignment {
@@ -97,6 +102,9 @@ impl Assignment {
     /// Takes the announcement of another node.
     pub(crate) fn heard(&mut self, node: &NodeId, announcement: Announcement) {
         let peer = self.peers.entry(node.clone()).or_default();
+        if std::mem::take(&mut peer.empty_answers) >= EMPTY_ANSWERS_MAX {
+            peer.confirmed = 0;
+        }
         if announcement.version > peer.heard.version {
             peer.heard = announcement;
         }
@@ -111,8 +119,13 @@ impl Assignment {
                 peer.confirmed = peer.confirmed.max(version);
                 self.heard(node, announcement);
             }
-            // A node of an older version never reads a partition.
-            Err(CallError::NotUnderstood) => peer.confirmed = u64::MAX,
+            Err(CallError::NotUnderstood) => {
+                peer.empty_answers = peer.empty_answers.saturating_add(1);
+                // A node of an older version never reads a partition.
+                if peer.empty_answers >= EMPTY_ANSWERS_MAX {
+                    peer.confirmed = u64::MAX;
+                }
+            }
             Err(CallError::Request(_)) => {}
         }
     }
@@ -167,11 +180,13 @@ mod tests {
     }
 
     #[test]
-    fn older_node_is_asked_once_and_gets_no_partition() {
+    fn older_node_is_asked_a_few_times_and_gets_no_partition() {
         let mut assignment = Assignment::default();
         assignment.offer(TOPIC);
-        assignment.due(&view(true));
-        assignment.answered(&node("b"), 1, Err(CallError::NotUnderstood));
+        for _ in 0..EMPTY_ANSWERS_MAX {
+            assert_eq!(assignment.due(&view(true)), [node("b")]);
+            assignment.answered(&node("b"), 1, Err(CallError::NotUnderstood));
+        }
         assert!(assignment.claim(&view(true), &partition()));
         assert_eq!(assignment.due(&view(true)), []);
         assert_eq!(assignment.readers(&view(true), TOPIC), View::alone(node("a")));

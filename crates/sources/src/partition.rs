@@ -19,8 +19,9 @@ const RECORDS_MAX: usize = 1_000;
 /// After a crash, the records of this time are read again.
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Kafka removes the offsets of a group without members some days after their last commit.
-const COMMIT_REFRESH: Duration = Duration::from_secs(3_600);
+/// The offset of a quiet partition is committed again after this time. A second reader may have committed a lower one, and Kafka removes the
+/// offsets of a group without members some days after their last commit.
+const COMMIT_REFRESH: Duration = Duration::from_secs(10);
 
 const LAG_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -387,7 +387,7 @@ async fn stop_does_not_commit_what_a_full_market_has_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn offset_of_a_quiet_partition_is_committed_again_each_hour() {
+async fn offset_of_a_quiet_partition_is_committed_again() {
     use tickwire_connectors::Connection as _;
     let bench = Bench::new();
     bench.push_bids(1..=2);
@@ -396,7 +396,7 @@ async fn offset_of_a_quiet_partition_is_committed_again_each_hour() {
     let partition = bench.broker.partitions(TOPIC).await.unwrap().remove(0);
     let other = bench.broker.open(&partition, SourceConfig::GROUP, Start::Oldest).await.unwrap();
     other.progress.commit(0).await.unwrap();
-    pass(3_605 * SECOND).await;
+    pass(12 * SECOND).await;
     assert_eq!(bench.committed(), Some(2));
 }
 
