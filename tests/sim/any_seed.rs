@@ -3,7 +3,8 @@
 use std::{env, fmt::Debug, ops::Range};
 
 use tickwire_faults::{ActiveMutation, AttractionMutation, Mutation, MutationKind, mutate};
-use tickwire_market::{TakeoverMutation, TradeMutation};
+use tickwire_market::{PartitionMutation, TakeoverMutation, TradeMutation};
+use tickwire_sources::SourceMutation;
 
 use crate::scenarios::{
     Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values, goodbye_with_a_quote_in_flight,
@@ -45,6 +46,8 @@ pub(crate) fn try_all(scenario: Scenario) {
     let name = mutation_name();
     let active = mutate_named(Mutation::ALL)
         .or_else(|| mutate_named(AttractionMutation::ALL))
+        .or_else(|| mutate_named(PartitionMutation::ALL))
+        .or_else(|| mutate_named(SourceMutation::ALL))
         .or_else(|| mutate_named(TakeoverMutation::ALL))
         .or_else(|| mutate_named(TradeMutation::ALL));
     assert!(name.is_empty() || active.is_some(), "TICKWIRE_SIM_MUTATION={name} is not a known mutation");

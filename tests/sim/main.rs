@@ -27,6 +27,7 @@ mod rooms;
 mod scenarios;
 mod shared_state;
 mod singletons;
+mod sources;
 mod takeover;
 mod trades;
 mod watcher;

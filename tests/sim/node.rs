@@ -13,8 +13,9 @@ use tickwire_market::Market;
 use tickwire_presence::Presence;
 use tickwire_pubsub::{
     Inbound, Lane, Member, MemberState, Members, NodeId, Part, Peers as _, ProtocolViolation, PubSub, RequestError,
-    View, testing::Endpoint,
+    View, requests::Handlers, testing::Endpoint,
 };
+use tickwire_sources::Sources;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -30,6 +31,9 @@ pub(crate) struct Node {
     pub(crate) pubsub: PubSub,
     pub(crate) market: Market,
     pub(crate) presence: Presence,
+    /// Its feeds from a message broker, in scenarios that have one.
+    pub(crate) sources: Option<Arc<Sources>>,
+    pub(crate) handlers: Handlers,
     pub(crate) ledger: Arc<Ledger>,
     /// Whether the answers of this node wait for its earlier messages in the lane for claims.
     pub(crate) orders_answers: bool,
@@ -184,7 +188,7 @@ impl Inbound for Node {
             return Box::pin(std::future::pending());
         }
         if part == Part::Server {
-            return Box::pin(std::future::ready(Bytes::new()));
+            return self.handlers.request(from, bytes);
         }
         let answer = self.market.handle_request(from, bytes);
         if !self.orders_answers || lane != Lane::Control {

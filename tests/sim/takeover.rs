@@ -56,7 +56,7 @@ fn maybe_stop_publishing(world: &mut World) {
 }
 
 /// Lets some nodes take a running one for gone, before the remaining nodes do.
-fn give_up(world: &mut World, victim: &str, others: [&str; 2]) {
+pub(crate) fn give_up(world: &mut World, victim: &str, others: [&str; 2]) {
     let lost = world.node(victim).unwrap();
     let mut goodbyes = Vec::new();
     lost.observe(|observer, _| goodbyes = observer.goodbye());

@@ -14,6 +14,7 @@ use tickwire_market::{AttractionConfig, Clock, Market, MarketConfig, MarketSeams
 use tickwire_presence::{Presence, PresenceConfig};
 use tickwire_pubsub::{
     Member, MemberState, Members as _, NodeId, Peers as _, PubSub,
+    requests::{Handlers, PeerClient},
     testing::{Conditions, Network},
 };
 use tokio::time::Instant;
@@ -25,6 +26,7 @@ use crate::{
     ledger::{Ledger, Tap},
     node::{Node, NodeInfos, SimMembers},
     publisher::{publish, quote},
+    sources::Topic,
     watcher::{Seen, watch},
 };
 
@@ -139,6 +141,8 @@ pub(crate) struct World {
     storage: Option<Storage>,
     /// When symbols move to the node where their quotes arrive, if they do.
     attraction: Option<AttractionConfig>,
+    /// The topic of a message broker that the nodes read, if there is one.
+    pub(crate) topic: Option<Arc<Topic>>,
     /// The zone of each node name.
     zones: BTreeMap<String, Arc<str>>,
     tasks: tokio::task::JoinSet<()>,
@@ -192,6 +196,7 @@ impl World {
                 has_relays: false,
                 storage: None,
                 attraction: None,
+                topic: None,
                 zones: BTreeMap::new(),
                 node_infos: Arc::default(),
                 tasks: tokio::task::JoinSet::new(),
@@ -260,23 +265,33 @@ impl World {
         // Clocks differ by up to two seconds, and some by up to two minutes.
         let skew = self.random.i64(-2_000_000..2_000_000) * if self.random.u8(..4) == 0 { 60 } else { 1 };
         let elapsed = i64::try_from(self.shared.started.elapsed().as_micros()).unwrap();
+        let clock = Clock::of_runtime(START_US + elapsed + skew);
         let seams = MarketSeams {
             members: members.clone(),
             peers: endpoint.clone(),
             pubsub: pubsub.clone(),
-            clock: Clock::of_runtime(START_US + elapsed + skew),
+            clock: clock.clone(),
             taps: vec![Arc::new(Tap { node: id.clone(), ledger: Arc::clone(&self.shared.ledger) })],
         };
         let config = MarketConfig { shards: 1, ..MarketConfig::default() };
         let presence = Presence::new(members.clone(), endpoint.clone(), pubsub.clone(), PresenceConfig::default());
         let ended = CancellationToken::new();
+        let log = self.topic.as_ref().and_then(|topic| topic.open_log(name, &ended, &mut self.tasks));
+        let market = Market::with_recorder(config, seams, log);
+        let mut handlers = Handlers::default();
+        let peers = PeerClient::new(members.clone(), endpoint.clone());
+        let sources =
+            self.topic.as_ref().and_then(|topic| topic.start_feed(&market, peers, clock, &ended, &mut self.tasks));
+        sources.iter().for_each(|sources| sources.register(&mut handlers));
         let node = Arc::new(Node {
             id: id.clone(),
             endpoint,
             members,
             pubsub,
-            market: Market::new(config, seams),
+            market,
             presence,
+            sources,
+            handlers,
             ledger: Arc::clone(&self.shared.ledger),
             orders_answers: self.shared.expects_rising_values.load(Ordering::Relaxed),
             disconnected: ended.child_token(),
@@ -336,6 +351,9 @@ impl World {
         self.shared.log(&format!("{name} drains"));
         node.announce(MemberState::Draining);
         let _ = tokio::time::timeout(Duration::from_secs(5), node.market.hand_over()).await;
+        if let Some(sources) = &node.sources {
+            sources.stop().await;
+        }
         // Its clients reconnect to other nodes.
         self.shared.nodes.lock().unwrap().remove(name);
         tokio::time::sleep(Duration::from_millis(20)).await;
