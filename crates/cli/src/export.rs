@@ -65,7 +65,7 @@ mod parquet {
     }
 
     fn open(log: &Path, target: &Path) -> Result<Export, Failure> {
-        // The position of an export is that of the whole log, so a single segment would hide the earlier ones from later calls.
+        // An export keeps one position for the whole log, so a single segment would hide the earlier ones from later calls.
         if log.is_file() {
             return Err(Failure::usage(format!("{} is a file; name the folder of the tick log", log.display())));
         }

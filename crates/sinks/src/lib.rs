@@ -1,4 +1,4 @@
-//! The tick log, and what reads it: sinks and Parquet files.
+//! The tick log, and its readers: sinks and Parquet files.
 
 #[cfg(feature = "parquet")]
 pub mod export;

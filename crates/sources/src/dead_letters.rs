@@ -86,7 +86,7 @@ impl DeadLetters {
 }
 
 impl DeadLetter {
-    /// Where the record comes from, and what is wrong with it.
+    /// The origin of the record, and its fault.
     fn facts(&self, partition: &Partition) -> [(&'static str, Value); 6] {
         [
             ("code", self.fault.code.as_str().into()),

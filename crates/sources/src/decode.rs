@@ -179,7 +179,7 @@ fn without_schema_id(value: &[u8]) -> Option<&[u8]> {
     }
 }
 
-/// For protobuf, the prefix goes on with the position of the message in its schema: a count, and that many numbers, all as zigzag varints.
+/// For protobuf, the prefix continues with the position of the message in its schema: a count, and that many numbers, all as zigzag varints.
 fn without_message_indexes(mut payload: &[u8]) -> Option<&[u8]> {
     let count = prost::encoding::decode_varint(&mut payload).ok()? / 2;
     for _ in 0..count {

@@ -29,7 +29,7 @@ const LOG_PAUSE: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Feed {
-    /// Its `rate` is that of the start.
+    /// A reload changes the rate in `pace`, not here.
     pub(crate) config: SourceConfig,
     pub(crate) node: Arc<Node>,
     pub(crate) metrics: FeedMetrics,

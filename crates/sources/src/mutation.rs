@@ -1,7 +1,7 @@
 //! Deliberate bugs in the reading of partitions.
 
 tickwire_faults::mutations! {
-    /// A deliberate bug in who reads a partition, or in what is acknowledged. The simulator must find each of them.
+    /// A deliberate bug in the assignment of partitions, or in the acknowledgement of records. The simulator must find each of them.
     #[non_exhaustive]
     SourceMutation:
 

@@ -1,4 +1,4 @@
-//! What all feeds of a node share, and their exchange with other nodes.
+//! The parts that all feeds of a node share, and their exchange with other nodes.
 
 use std::{future::ready, sync::Arc, time::Duration};
 

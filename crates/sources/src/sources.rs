@@ -58,7 +58,7 @@ impl Sources {
         self.node.register(handlers);
     }
 
-    /// Tells the other nodes what this one reads, until the node ends.
+    /// Announces the partitions of this node to the others, until the node ends.
     pub async fn run(self: Arc<Self>) {
         self.cancel.run_until_cancelled(self.node.announce()).await;
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tickwire_connectors::BrokerKind;
 
-/// What a feed does on this node.
+/// The state of a feed on this node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SourceState {
     /// It waits for the broker.

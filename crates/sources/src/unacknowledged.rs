@@ -21,7 +21,7 @@ pub(crate) struct Span {
     pub(crate) records: Vec<Record>,
     /// The offset to commit when they are done.
     pub(crate) next: u64,
-    /// The nodes that have not confirmed yet. The entry of the reading node lists no quotes, because that node cannot lose them and go on.
+    /// The nodes that have not confirmed yet. The entry of the reading node lists no quotes, because that node loses them only when it ends.
     pub(crate) receivers: Receivers,
 }
 

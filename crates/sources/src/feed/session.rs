@@ -88,7 +88,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Announces the topics of these partitions, and reads exactly those that belong to this node.
+    /// Announces the topics of these partitions, and reads the partitions of this node.
     fn assign(&mut self, listed: &[Listed]) {
         let node = &self.feed.node;
         let view = node.peers.view();

@@ -14,7 +14,7 @@ use crate::config::values::Setting;
 /// The topics of the earlier feeds, each with the settings that name its broker.
 pub(super) type ReadTopics = HashSet<(String, [Option<String>; 2])>;
 
-/// Checks and records the settings, after those of the tick log. [`Config::sources`](crate::config::Config::sources) returns them.
+/// Checks and records the settings, after `[tick_log]`. [`Config::sources`](crate::config::Config::sources) returns them.
 pub(super) fn source(s: &Section<'_>, kind: BrokerKind, read_topics: &mut ReadTopics) {
     let topics = s.option_by("topics", read_names, Vec::to_toml).unwrap_or_default();
     if !s.has("topics") {
