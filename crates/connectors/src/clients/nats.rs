@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// The bucket with the offsets of all groups and streams.
-const OFFSETS_BUCKET: &str = "tickwire_offsets";
+const OFFSETS_BUCKET: &str = "tickwire-offsets";
 /// The number of sent messages that wait for their confirmation. The library blocks at 5,000.
 const UNCONFIRMED_MAX: usize = 2_000;
 /// The server closes a connection whose line with the subject has more than 4 KiB.
