@@ -54,9 +54,10 @@ fn documented_metrics_match_code() {
 /// The Rust sources of the crates that refuse requests, without their tests.
 fn sources() -> Vec<String> {
     let mut files = Vec::new();
-    for krate in
-        ["pubsub", "auth", "quotes", "feeds", "market", "broker", "state", "yjs", "workers", "channels", "server"]
-    {
+    for krate in [
+        "pubsub", "auth", "quotes", "feeds", "market", "broker", "state", "yjs", "workers", "channels", "sources",
+        "sinks", "server",
+    ] {
         sources_below(&root().join("crates").join(krate).join("src"), &mut files);
     }
     let untested = |text: String| text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned();
