@@ -66,8 +66,8 @@ export class Daemon {
     return this;
   }
 
-  async kill() {
-    this.process?.kill("SIGKILL");
+  async kill(signal = "SIGKILL") {
+    this.process?.kill(signal);
     await this.exited;
   }
 }

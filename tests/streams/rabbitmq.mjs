@@ -73,9 +73,10 @@ export class RabbitMq {
     this.channel = await this.client.createConfirmChannel();
   }
 
+  /** After SIGKILL, RabbitMQ can lack the messages and streams of queues that were created moments before. */
   async kill() {
     await this.client.close();
-    await this.daemon.kill();
+    await this.daemon.kill("SIGTERM");
   }
 
   /** Creates a queue, and returns the `topic` of a sink that writes to it. */
