@@ -78,7 +78,7 @@ pub fn init(config: &LogConfig, color: bool) -> Result<(), TelemetryError> {
         // Discovery already logs when Kubernetes does not answer. The lines of its client would repeat that as errors.
         let is_duplicate = *line.level() == tracing::Level::ERROR && line.target().starts_with("kube_client");
         let may_leak = *line.level() > tracing::Level::INFO && logs_client_data(line.target());
-        !may_leak && !is_duplicate
+        !may_leak && !is_duplicate && !is_broker_client(line.target())
     });
     let registry = tracing_subscriber::registry().with(filter).with(safe_lines);
     let started = if text {
@@ -132,6 +132,12 @@ fn logs_client_data(target: &str) -> bool {
         ["h2", "hyper", "hyper_util", "tonic", "tower", "axum", "reqwest", "rustls", "tokio_tungstenite"];
     let library = target.split("::").next().unwrap_or(target);
     LIBRARIES.contains(&library)
+}
+
+/// Whether a library is a client of a message broker. Feeds and sinks log its errors with their names and at a limited rate, and its other lines can
+/// contain the login.
+fn is_broker_client(target: &str) -> bool {
+    ["amq_protocol", "async_nats", "krafka", "lapin", "tcp_stream"].iter().any(|library| target.starts_with(library))
 }
 
 /// The filter of the log, set by [`init`].
