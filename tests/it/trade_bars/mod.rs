@@ -202,7 +202,7 @@ async fn last_release_takes_no_bars_of_trades_for_those_of_the_mid_price() {
 #[ignore = "needs version 0.3.0"]
 async fn last_release_in_the_cluster_shows_no_wrong_last_price() {
     let folder = tempfile::tempdir().unwrap();
-    let mut cluster = Cluster::start(plan_with_stores(2, folder.path()).with(&["market.attract_max=0"])).await;
+    let mut cluster = Cluster::start(plan_with_stores(2, folder.path())).await;
     cluster.nodes[1].drain().await;
     cluster.nodes[1].program = named("0.3.0").program;
     cluster.start_again(1).await;
