@@ -5,6 +5,7 @@ use std::{env, fmt::Debug, ops::Range};
 use tickwire_faults::{ActiveMutation, AttractionMutation, Mutation, MutationKind, mutate};
 use tickwire_market::{PartitionMutation, TakeoverMutation, TradeMutation};
 use tickwire_sources::SourceMutation;
+use tickwire_state::StateMutation;
 
 use crate::scenarios::{
     Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values, goodbye_with_a_quote_in_flight,
@@ -41,13 +42,14 @@ pub(crate) fn try_seeds(options: &str, failure: impl Fn(u64) -> Option<String>) 
     panic!("{} seeds fail; `make sim SEED={first}{options}` runs the first one again with its log", failed.len());
 }
 
-/// Runs a scenario with each seed, and with the named mutation of the market or the cluster.
+/// Runs a scenario with each seed, and with the named mutation of the market, the cluster or shared states.
 pub(crate) fn try_all(scenario: Scenario) {
     let name = mutation_name();
     let active = mutate_named(Mutation::ALL)
         .or_else(|| mutate_named(AttractionMutation::ALL))
         .or_else(|| mutate_named(PartitionMutation::ALL))
         .or_else(|| mutate_named(SourceMutation::ALL))
+        .or_else(|| mutate_named(StateMutation::ALL))
         .or_else(|| mutate_named(TakeoverMutation::ALL))
         .or_else(|| mutate_named(TradeMutation::ALL));
     assert!(name.is_empty() || active.is_some(), "TICKWIRE_SIM_MUTATION={name} is not a known mutation");

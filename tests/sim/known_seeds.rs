@@ -1,7 +1,10 @@
 //! Seeds that once found a bug, named after what must hold. With later code, the same seed may lead to other events. The [mutations](crate::mutations)
 //! prove that each bug would still be found.
 
-use crate::scenarios::{Scenario, failure, faults_before_the_close, lost_handover, random_faults, successive_losses};
+use crate::{
+    scenarios::{Scenario, failure, faults_before_the_close, lost_handover, random_faults, successive_losses},
+    shared_state::conditions,
+};
 
 fn pass(scenario: Scenario, seeds: &[u64]) {
     let failed: Vec<_> = seeds.iter().filter_map(|seed| Some((seed, failure(scenario, *seed)?))).collect();
@@ -105,4 +108,10 @@ fn various_seeds_that_once_failed() {
 #[test]
 fn two_nodes_do_not_take_each_other_for_the_owner_after_a_lost_handover() {
     pass(lost_handover, &[19]);
+}
+
+/// A node starts from its store and asks to follow. The request for its first client arrives before that one.
+#[test]
+fn restarted_node_gets_the_changes_of_a_shared_state() {
+    pass(conditions::single_failures, &[191_480_037]);
 }

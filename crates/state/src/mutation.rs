@@ -1,7 +1,7 @@
-//! Deliberate bugs in the rules for conditions. They compile to nothing in a release.
+//! Deliberate bugs in the rules for conditions and followers. They compile to nothing in a release.
 
 tickwire_faults::mutations! {
-    /// A deliberate bug in the replies to conditional changes. The simulator must find each of them.
+    /// A deliberate bug in the replies to conditional changes, or in the updates for followers. The simulator must find each of them.
     #[non_exhaustive]
     StateMutation:
 
@@ -23,4 +23,8 @@ tickwire_faults::mutations! {
     UnconfirmedSaved,
     /// A new home prefers the rows of the shared store to the copy of a node with the same position.
     StoreBeforeNodes,
+    /// A late request to follow, from the time before the first client of its node, ends the updates for that node.
+    LateRequestEndsUpdates,
+    /// A follower ignores the changes in the answer to a request that it has replaced.
+    LateAnswerIgnored,
 }

@@ -10,11 +10,11 @@ use tickwire_state::{Clock, Placement, Records, StateMutation};
 use super::{
     Event, NAMES, World, change,
     editors::Editors,
-    store_node,
+    overtaken_request, store_node,
     stores::{Saver, Store},
 };
 use crate::{
-    any_seed::{mutate_named, try_seeds},
+    any_seed::try_all,
     scenarios::{Scenario, failure},
 };
 
@@ -126,7 +126,7 @@ impl Scene {
 }
 
 /// One node after the other crashes or freezes, most often the home. Each repeated change is recognised.
-fn single_failures(seed: u64) -> u64 {
+pub(crate) fn single_failures(seed: u64) -> u64 {
     let mut scene = Scene::new(seed, [Stores::Own, Stores::Shared, Stores::None][(seed % 3) as usize]);
     scene.run(2_000);
     for _ in 0..4 {
@@ -273,12 +273,6 @@ fn late_row(seed: u64) -> u64 {
     scene.check()
 }
 
-/// Runs a scenario with each seed. With `TICKWIRE_SIM_MUTATION`, it lists the seeds that find the mutation.
-fn try_all(scenario: Scenario) {
-    let Some(_active) = mutate_named(StateMutation::ALL) else { return crate::any_seed::try_all(scenario) };
-    try_seeds("", |seed| failure(scenario, seed));
-}
-
 #[test]
 fn conditions_hold_through_each_failure_of_one_node_with_any_seed() {
     try_all(single_failures);
@@ -324,6 +318,8 @@ const FOUND: &[(StateMutation, Scenario, u64, &str)] = &[
     (StateMutation::LostPositionIsConflict, freeze_before_the_confirmation, 2, "refused, but applied"),
     (StateMutation::UnconfirmedSaved, crash_before_the_confirmation, 0, "refused, but applied"),
     (StateMutation::StoreBeforeNodes, late_row, 0, "differs from"),
+    (StateMutation::LateRequestEndsUpdates, overtaken_request, 0, "differs from"),
+    (StateMutation::LateAnswerIgnored, overtaken_request, 0, "differs from"),
 ];
 
 #[test]

@@ -1,7 +1,7 @@
 //! Records and documents that clients of several nodes change while nodes and links fail. The logs are real; network, clients and the detection of
 //! failures are simulated here, because a log needs nothing else.
 
-mod conditions;
+pub(crate) mod conditions;
 mod editors;
 mod stores;
 
@@ -739,6 +739,30 @@ pub(crate) fn long_absence(seed: u64) -> u64 {
     world.check().1
 }
 
+/// A node without clients asks to follow. The request for its first client overtakes this one, which arrives while a change gathers at the home.
+fn overtaken_request(seed: u64) -> u64 {
+    let mut world = World::<Records>::gathering(seed);
+    world.load(100..500);
+    world.run(500);
+    let Placement { home, backups, .. } = world.nodes[NAMES[0]].log.placement().clone();
+    let name = NAMES.into_iter().find(|name| backups.iter().chain([&home]).all(|it| *it.name != **name)).unwrap();
+    let node = world.nodes.get_mut(name).unwrap();
+    node.seen = None;
+    node.log.set_clients(false, world.start);
+    node.log.resumed(Clock { now_us: world.now_us as i64, now: world.start, epochs: &node.epochs });
+    world.lagging = NAMES.into_iter().find(|name| *home.name == **name);
+    world.handle_outputs(name);
+    world.lagging = None;
+    world.join(name);
+    world.run(TIMEOUT_US / 2 / 1_000 - 1);
+    world.create(&home.name);
+    if world.random.bool() {
+        world.run(100);
+        world.create(&home.name);
+    }
+    world.check().1
+}
+
 #[test]
 fn confirmed_changes_survive_each_failure_of_one_node() {
     try_all(single_failures);
@@ -772,6 +796,11 @@ fn sides_of_a_split_end_equal_while_changes_gather() {
 #[test]
 fn node_that_missed_much_ends_equal() {
     try_all(long_absence);
+}
+
+#[test]
+fn node_whose_requests_overtake_each_other_ends_equal_with_any_seed() {
+    try_all(overtaken_request);
 }
 
 #[test]

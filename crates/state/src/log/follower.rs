@@ -142,7 +142,7 @@ impl<F: Fold> Log<F> {
         }
     }
 
-    pub(super) fn answered_follower(&mut self, number: u64, answer: Answer<F>, clock: Clock<'_>) {
+    pub(super) fn answered_follower(&mut self, node: &NodeId, number: u64, answer: Answer<F>, clock: Clock<'_>) {
         let Role::Follower(following) = &mut self.role else { return };
         match answer {
             Answer::Missed(update) if following.follow_request == Some(number) => {
@@ -153,6 +153,12 @@ impl<F: Fold> Log<F> {
                 let Role::Follower(following) = &mut self.role else { return };
                 following.is_up = true;
                 self.outputs.extend(following.joins.drain(..).map(Output::Ready));
+            }
+            // This node has replaced the request. The home may have handled it last, and then counts these changes as sent.
+            Answer::Missed(update) if *node == self.placement.home && !mutated(StateMutation::LateAnswerIgnored) => {
+                if !self.receive(*update, clock) {
+                    self.follow();
+                }
             }
             Answer::Applied(results) if following.apply_request == Some(number) => {
                 following.apply_request = None;

@@ -335,7 +335,7 @@ impl<F: Fold> Log<F> {
     pub fn answered(&mut self, node: &NodeId, number: u64, answer: Answer<F>, clock: Clock<'_>) {
         match self.role {
             Role::Home(_) => self.answered_home(node, number, answer, clock),
-            Role::Follower(_) => self.answered_follower(number, answer, clock),
+            Role::Follower(_) => self.answered_follower(node, number, answer, clock),
         }
     }
 

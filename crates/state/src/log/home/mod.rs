@@ -12,7 +12,10 @@ use super::{
     Clock, Log, Outcome, Role,
     message::{Answer, Output, Placement, Request, Submission, Ticket, Update},
 };
-use crate::fold::{Accepted, Fold};
+use crate::{
+    fold::{Accepted, Fold},
+    mutation::StateMutation,
+};
 
 mod succession;
 
@@ -315,6 +318,9 @@ impl<F: Fold> Log<F> {
         if !home.is_settled() {
             return self.park_request(Parked::Follow { node: node.clone(), have, has_clients, ticket });
         }
+        // A later request may have overtaken this one. If the clients have really left, the answer to the next update says so.
+        let had_clients = home.followers.get(node).is_some_and(|follower| follower.has_clients);
+        let has_clients = has_clients || (had_clients && !mutated(StateMutation::LateRequestEndsUpdates));
         let (heard_at, follow) = (Some(clock.now), Some(ticket));
         let follower = Follower { confirmed: have, sent: have, has_clients, heard_at, follow, ..Follower::default() };
         let before = home.followers.insert(node.clone(), follower);
