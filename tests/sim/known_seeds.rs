@@ -4,6 +4,7 @@
 use crate::{
     scenarios::{Scenario, failure, faults_before_the_close, lost_handover, random_faults, successive_losses},
     shared_state::conditions,
+    takeover::unreachable_witness,
 };
 
 fn pass(scenario: Scenario, seeds: &[u64]) {
@@ -114,4 +115,10 @@ fn two_nodes_do_not_take_each_other_for_the_owner_after_a_lost_handover() {
 #[test]
 fn restarted_node_gets_the_changes_of_a_shared_state() {
     pass(conditions::single_failures, &[191_480_037]);
+}
+
+/// All symbols become stale five milliseconds before the usual time of the final checks, and their statuses fill a lane.
+#[test]
+fn final_checks_wait_for_the_status_of_stale_symbols() {
+    pass(unreachable_witness, &[191_480_043]);
 }

@@ -130,7 +130,7 @@ fn repeated_quotes(seed: u64) -> u64 {
 }
 
 /// The next owner has no link to the witness, and gives up waiting for it.
-fn unreachable_witness(seed: u64) -> u64 {
+pub(crate) fn unreachable_witness(seed: u64) -> u64 {
     World::run(seed, async |world| {
         let Roles { victim, witness, others } = start(world).await;
         world.stop_publishing();

@@ -10,7 +10,7 @@ use std::{
 };
 
 use serde_json::Value;
-use tickwire_market::{AttractionConfig, Clock, Market, MarketConfig, MarketSeams, Symbol};
+use tickwire_market::{AttractionConfig, Clock, Market, MarketConfig, MarketSeams, State, Symbol};
 use tickwire_presence::{Presence, PresenceConfig};
 use tickwire_pubsub::{
     Member, MemberState, Members as _, NodeId, Peers as _, PubSub,
@@ -611,8 +611,23 @@ impl World {
             assert!(last.elapsed() < Duration::from_secs(1), "{symbol}: no quote is accepted although all links work");
         }
         self.stop_publishing();
-        tokio::time::sleep(Duration::from_secs(5)).await;
+        tokio::time::sleep(Duration::from_millis(4_500)).await;
+        // A symbol becomes stale by itself, which can happen just now. Its status then gets half a second to reach the clients.
+        loop {
+            let before = self.live_count();
+            tokio::time::sleep(Duration::from_millis(500)).await;
+            if self.live_count() >= before {
+                break;
+            }
+        }
         self.check_invariants();
+    }
+
+    /// The number of symbols that are not stale at their owners.
+    fn live_count(&self) -> usize {
+        let nodes = self.shared.nodes.lock().unwrap();
+        let owned = nodes.values().flat_map(|node| node.market.list(None, 1_000));
+        owned.filter(|latest| latest.status.state == State::Ok).count()
     }
 
     /// Whether no node considers a stopped one alive.
