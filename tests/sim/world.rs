@@ -612,7 +612,7 @@ impl World {
         }
         self.stop_publishing();
         tokio::time::sleep(Duration::from_millis(4_500)).await;
-        // A symbol becomes stale by itself, which can happen just now. Its status then gets half a second to reach the clients.
+        // A symbol can become stale shortly before the checks. Its status then gets half a second to reach the clients.
         loop {
             let before = self.live_count();
             tokio::time::sleep(Duration::from_millis(500)).await;
