@@ -20,6 +20,7 @@ use std::{
 };
 
 pub use files::segment_start;
+pub use frame::Unreadable;
 pub use reader::{BlockRead, BlockReader, LogExtent};
 pub use recovery::Repairs;
 pub use writer::{Retained, Retention, SegmentWriter};
@@ -43,7 +44,7 @@ pub enum GapCause {
     Expired,
     /// They were never written, because the disk was full or too slow.
     Dropped,
-    /// Their bytes have changed or are missing.
+    /// Their bytes have changed, are missing, or cannot be read.
     Damaged,
 }
 

@@ -3,7 +3,7 @@
 use std::{
     fs::File,
     io,
-    os::unix::fs::FileExt as _,
+    os::unix::fs::FileExt,
     path::{Path, PathBuf},
 };
 
@@ -26,6 +26,10 @@ const OLDEST_READER: u16 = 1;
 /// The search for a frame after damage reads this much at a time.
 const SEARCH_BYTES: usize = 64 << 10;
 
+/// The kernel reads whole pages, or fails with this error.
+const PAGE_BYTES: usize = 4 << 10;
+const EIO: i32 = 5;
+
 fn checksum(salt: u64, bytes: &[u8]) -> u32 {
     let mut crc = flate2::Crc::new();
     crc.update(&salt.to_le_bytes());
@@ -44,14 +48,35 @@ pub(super) fn unseal<'a>(bytes: &'a [u8], magic: &[u8], salt: u64) -> Option<&'a
     sealed.strip_prefix(magic).filter(|_| checksum(salt, sealed) == u32::from_le_bytes(*sum))
 }
 
-/// Reads until the buffer is full or the file ends.
-pub(super) fn read_at<'a>(file: &File, buffer: &'a mut [u8], offset: u64) -> io::Result<&'a [u8]> {
+/// The reaction to a part of a file that the disk cannot read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unreadable {
+    /// The call fails, and can be repeated.
+    Fail,
+    /// Its blocks count as damaged.
+    Skip,
+}
+
+/// Reads until the buffer is full or the file ends. Skipped pages are zeros, which no checksum accepts.
+pub(super) fn read_at<'a>(
+    file: &impl FileExt,
+    buffer: &'a mut [u8],
+    offset: u64,
+    unreadable: Unreadable,
+) -> io::Result<&'a [u8]> {
     let mut filled = 0;
     while filled < buffer.len() {
-        match file.read_at(&mut buffer[filled..], offset + filled as u64) {
+        let place = offset + filled as u64;
+        match file.read_at(&mut buffer[filled..], place) {
             Ok(0) => break,
             Ok(read) => filled += read,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) if error.raw_os_error() == Some(EIO) && unreadable == Unreadable::Skip => {
+                let in_page = usize::try_from(place % PAGE_BYTES as u64).expect("it is less than a page");
+                let end = buffer.len().min(filled + PAGE_BYTES - in_page);
+                buffer[filled..end].fill(0);
+                filled = end;
+            }
             Err(error) => return Err(error),
         }
     }
@@ -130,6 +155,7 @@ pub(super) struct FramePositions {
 #[derive(Debug)]
 pub(super) struct SegmentFile {
     file: File,
+    unreadable: Unreadable,
     pub(super) path: PathBuf,
     pub(super) bytes: u64,
     /// The id of its log. `None` if the header is damaged, which does not affect the blocks.
@@ -138,11 +164,11 @@ pub(super) struct SegmentFile {
 
 impl SegmentFile {
     /// `None` if the segment was removed.
-    pub(super) fn open(path: &Path) -> Result<Option<Self>, LogError> {
+    pub(super) fn open(path: &Path, unreadable: Unreadable) -> Result<Option<Self>, LogError> {
         let failed = LogError::at(path);
         let Some(file) = unless_missing(File::open(path)).map_err(failed)? else { return Ok(None) };
         let mut buffer = [0; SEGMENT_HEADER_BYTES];
-        let header = read_at(&file, &mut buffer, 0).map_err(failed)?;
+        let header = read_at(&file, &mut buffer, 0, unreadable).map_err(failed)?;
         let mut id = None;
         if let Some(mut fields) = header.get(..SEGMENT_HEADER_BYTES).and_then(|it| unseal(it, SEGMENT_MAGIC, 0)) {
             let _written_format = fields.get_u16_le();
@@ -153,19 +179,20 @@ impl SegmentFile {
             id = Some(fields.get_u64_le());
         }
         let bytes = file.metadata().map_err(failed)?.len();
-        Ok(Some(Self { file, path: path.to_owned(), bytes, id }))
+        Ok(Some(Self { file, unreadable, path: path.to_owned(), bytes, id }))
     }
 
     /// The first intact header at or after the offset.
     pub(super) fn frame_from(&self, id: u64, mut offset: u64) -> Result<Option<Frame>, LogError> {
         let failed = LogError::at(&self.path);
         let mut header = [0; FRAME_HEADER_BYTES];
-        if let Some(frame) = Frame::parse(read_at(&self.file, &mut header, offset).map_err(failed)?, id, offset) {
+        let header = read_at(&self.file, &mut header, offset, self.unreadable).map_err(failed)?;
+        if let Some(frame) = Frame::parse(header, id, offset) {
             return Ok(Some(frame));
         }
         while offset < self.bytes {
             let mut buffer = vec![0; SEARCH_BYTES + FRAME_HEADER_BYTES];
-            let bytes = read_at(&self.file, &mut buffer, offset).map_err(failed)?;
+            let bytes = read_at(&self.file, &mut buffer, offset, self.unreadable).map_err(failed)?;
             let mut places = bytes.windows(FRAME_HEADER_BYTES).zip(offset..);
             if let Some(frame) = places.find_map(|(header, offset)| Frame::parse(header, id, offset)) {
                 return Ok(Some(frame));
@@ -182,8 +209,40 @@ impl SegmentFile {
         }
         let mut payload = vec![0; frame.payload_bytes as usize];
         let offset = frame.offset + FRAME_HEADER_BYTES as u64;
-        let read = read_at(&self.file, &mut payload, offset).map_err(LogError::at(&self.path))?;
+        let read = read_at(&self.file, &mut payload, offset, self.unreadable).map_err(LogError::at(&self.path))?;
         let is_intact = checksum(id, read) == frame.payload_checksum;
         Ok(is_intact.then_some(Block { records: frame.records, payload }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A file of ones whose second page is bad.
+    struct BadPage;
+
+    impl FileExt for BadPage {
+        fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+            let length = match usize::try_from(offset).unwrap() {
+                before @ ..PAGE_BYTES => buffer.len().min(PAGE_BYTES - before),
+                within if within < 2 * PAGE_BYTES => return Err(io::Error::from_raw_os_error(EIO)),
+                _ => buffer.len(),
+            };
+            buffer[..length].fill(1);
+            Ok(length)
+        }
+
+        fn write_at(&self, _: &[u8], _: u64) -> io::Result<usize> {
+            Err(io::ErrorKind::ReadOnlyFilesystem.into())
+        }
+    }
+
+    #[test]
+    fn only_the_unreadable_page_is_skipped() {
+        let mut buffer = [7; PAGE_BYTES + 20];
+        assert!(read_at(&BadPage, &mut buffer, 4_086, Unreadable::Fail).is_err());
+        let read = read_at(&BadPage, &mut buffer, 4_086, Unreadable::Skip).unwrap();
+        assert_eq!(read, [&[1; 10][..], &[0; PAGE_BYTES], &[1; 10]].concat());
     }
 }

@@ -10,7 +10,7 @@ use bytes::{Buf as _, BufMut as _};
 use super::{
     LogError,
     files::unless_missing,
-    frame::{read_at, seal, unseal},
+    frame::{Unreadable, read_at, seal, unseal},
 };
 
 pub(super) const HEAD_NAME: &str = "head";
@@ -39,7 +39,9 @@ impl Head {
         let path = folder.join(HEAD_NAME);
         let Some(file) = unless_missing(File::open(&path)).map_err(LogError::at(&path))? else { return Ok(None) };
         for _ in 0..ATTEMPTS {
-            if let Some(head) = Self::parse(read_at(&file, &mut [0; BYTES], 0).map_err(LogError::at(&path))?) {
+            if let Some(head) =
+                Self::parse(read_at(&file, &mut [0; BYTES], 0, Unreadable::Fail).map_err(LogError::at(&path))?)
+            {
                 return Ok(Some(head));
             }
         }

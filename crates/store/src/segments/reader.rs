@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{
     Block, GapCause, LogError,
     files::{segment_path, segment_starts},
-    frame::{FIRST_OFFSET, Frame, SegmentFile},
+    frame::{FIRST_OFFSET, Frame, SegmentFile, Unreadable},
     head::Head,
     recovery::recover,
 };
@@ -65,13 +65,19 @@ pub struct BlockReader {
     segment: Option<u64>,
     /// The place of its next frame.
     offset: u64,
+    unreadable: Unreadable,
 }
 
 impl BlockReader {
     /// Creates a reader for the log with this id.
     #[must_use]
     pub fn new(folder: &Path, id: u64) -> Self {
-        Self { folder: folder.to_owned(), id, segment: None, offset: FIRST_OFFSET }
+        Self { folder: folder.to_owned(), id, segment: None, offset: FIRST_OFFSET, unreadable: Unreadable::Fail }
+    }
+
+    /// Sets the reaction to a read error of the disk. At first, it is [`Unreadable::Fail`].
+    pub fn set_unreadable(&mut self, unreadable: Unreadable) {
+        self.unreadable = unreadable;
     }
 
     /// Reads at the start of a range of synced positions, which must not be empty. It must not start before the end of the last result.
@@ -81,7 +87,7 @@ impl BlockReader {
     pub fn read(&mut self, wanted: std::ops::Range<u64>) -> Result<BlockRead, LogError> {
         let gap = |end: Option<u64>, cause| BlockRead::Gap { end: end.unwrap_or(u64::MAX).min(wanted.end), cause };
         loop {
-            let file = self.segment.map(|start| SegmentFile::open(&segment_path(&self.folder, start)));
+            let file = self.segment.map(|start| SegmentFile::open(&segment_path(&self.folder, start), self.unreadable));
             if let Some(file) = file.transpose()?.flatten()
                 && let Some(frame) = self.find_frame(&file, wanted.start)?
             {

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{
     LogError,
     files::segment_path,
-    frame::{FIRST_OFFSET, SegmentFile},
+    frame::{FIRST_OFFSET, SegmentFile, Unreadable},
     head::Head,
 };
 
@@ -30,7 +30,7 @@ pub(super) fn recover(folder: &Path, saved: Option<Head>, starts: &[u64]) -> Res
         },
     };
     let Some(&segment) = starts.last() else { return Ok(Some((saved, Repairs::default()))) };
-    let Some(file) = SegmentFile::open(&segment_path(folder, segment))? else {
+    let Some(file) = SegmentFile::open(&segment_path(folder, segment), Unreadable::Fail)? else {
         return Ok(Some((saved, Repairs::default())));
     };
     let is_known = saved.segment == segment && (FIRST_OFFSET..=file.bytes).contains(&saved.offset);
@@ -52,7 +52,7 @@ pub(super) fn recover(folder: &Path, saved: Option<Head>, starts: &[u64]) -> Res
 
 fn id_in_segments(folder: &Path, starts: &[u64]) -> Result<Option<u64>, LogError> {
     for &start in starts.iter().rev() {
-        if let Some(id) = SegmentFile::open(&segment_path(folder, start))?.and_then(|file| file.id) {
+        if let Some(id) = SegmentFile::open(&segment_path(folder, start), Unreadable::Fail)?.and_then(|file| file.id) {
             return Ok(Some(id));
         }
     }
