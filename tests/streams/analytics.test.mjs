@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { eventually } from "../clients/eventually.mjs";
 import { startClickHouse } from "./clickhouse.mjs";
-import { metric, startNodes } from "./nodes.mjs";
+import { metric, startNode, startNodes } from "./nodes.mjs";
 import { PYTHON, TICKWIRE, run, temporaryFolder } from "./programs.mjs";
 
 const PAGE = readFileSync(new URL("../../docs/analytics.md", import.meta.url), "utf8");
@@ -113,4 +113,14 @@ print(json.dumps([result for result in results if isinstance(result, list)], def
     const { stdout } = await run(PYTHON, ["-c", script, ...statements("DuckDB")], { cwd });
     assert.deepEqual(withoutMinutes(JSON.parse(stdout)), EXPECTED);
   });
+});
+
+test("a row that breaks a constraint of ClickHouse is set aside, and the others arrive", async (t) => {
+  const clickhouse = await startClickHouse(t);
+  await clickhouse.query("CREATE TABLE small (bid Float64, CONSTRAINT is_small CHECK bid < 10) ENGINE = Memory");
+  const sink = `[[sink]]\nkind = "http"\nurl = "${clickhouse.url}/?query=INSERT INTO small FORMAT JSONEachRow"`;
+  const node = await startNode(t, (data) => `[tick_log]\npath = "${data}/ticks"\n${sink}`);
+  await node.publish(...[1, 50, 2].map((bid) => ({ symbol: "A", bid })));
+  await eventually(async () => (await metric(node, "tickwire_sink_refused_rows_total")) === 1, { what: "the refused row", detail: () => node.log });
+  assert.deepEqual(await clickhouse.query("SELECT bid FROM small ORDER BY bid"), [{ bid: 1 }, { bid: 2 }]);
 });

@@ -80,6 +80,11 @@ for (const protocol of ["http", "grpc"]) {
   });
 }
 
+test("a URL as the target is wrong usage", async () => {
+  const cwd = temporaryFolder();
+  await assert.rejects(run(TICKWIRE, ["export", cwd, "--to", "s3://bucket/history"], { cwd }), { code: 2, stderr: /is a URL.*rclone/ });
+});
+
 test("a folder without a log is wrong usage", async () => {
   await assert.rejects(run(TICKWIRE, ["export", temporaryFolder(), "--to", temporaryFolder()]), { code: 2, stderr: /is not the folder of a tick log/ });
 });

@@ -240,3 +240,31 @@ test("wrong settings are explained without their secrets", async () => {
   for (const problem of [...problems, /sink\[2\].name.*not a valid name/, /sink\[2\].url.*not valid/]) assert.match(stderr, problem);
   assert.doesNotMatch(stderr, /s3cret/);
 });
+
+test("settings that cannot work are refused with their cause", async () => {
+  const file = join(temporaryFolder(), "tickwire.toml");
+  const broker = (entry, kind, keys) => `[[${entry}]]\nkind = "${kind}"\nservers = ["127.0.0.1:1"]\n${keys}\n`;
+  const cases = [
+    [sink(`name = "a"\nwhat = "latest"\nurl = "http://127.0.0.1/hook/q7ZkP2mXw9LbT4nVc8RyH3sD"`), /sink\[0\].url.*random token/],
+    [sink(`name = "b"\nwhat = "latest"\ninterval = "5m"`), /sink\[1\].interval.*only applies with what = "bars"/],
+    [sink(`name = "c"\nwhat = "bars"\ninterval = "1M"`), /sink\[2\].interval.*is not one of/],
+    [broker("sink", "nats", `name = "d"\nwhat = "latest"\ntopic = "out.*"`), /sink\[3\].topic.*wildcard/],
+    [broker("sink", "kafka", `name = "e"\nwhat = "latest"\ntopic = "q.{symbol}"`), /sink\[4\].topic.*not a topic of Kafka/],
+    [broker("sink", "kafka", `what = "latest"\ntopic = "q"`) + broker("feed", "kafka", `topics = ["q"]`), /feed\[0\].topics.*topic of a \[\[sink/],
+    [broker("feed", "nats", `topics = ["quotes.>"]`), /feed\[1\].topics.*is a subject/],
+    [`[[feed]]\nkind = "rabbitmq"\nservers = ["amqp://127.0.0.1:1"]\ntopics = ["q"]\n`, /feed\[2\].servers.*leave out the scheme/],
+  ];
+  writeFileSync(file, cases.map(([toml]) => toml).join(""));
+  const { stderr } = await run(TICKWIRE, ["config", "check", "-c", file]).catch((error) => error);
+  for (const [, problem] of cases) assert.match(stderr, problem);
+  assert.doesNotMatch(stderr, /q7ZkP2/);
+});
+
+test("a client that publishes under the name of a partition gets another name, and its repeats are dropped", async (t) => {
+  const db = await (await receiver(t)).up();
+  const node = await startNode(t, withLog(sink(`url = "${db.url}"`)));
+  const publisher = "stream/0123456789abcdef";
+  await node.publish(...[1, 1, 2].map((pseq) => ({ symbol: "EURUSD", bid: pseq, publisher, pseq })));
+  await until(node, (status) => status.cursor >= 2);
+  assert.deepEqual(db.accepted.map((line) => JSON.parse(line).publisher), [`client/${publisher}`, `client/${publisher}`]);
+});

@@ -1,5 +1,6 @@
 // Feeds and sinks with a real NATS server.
 import assert from "node:assert/strict";
+import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { eventually } from "../clients/eventually.mjs";
 import { expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, survivesOutageAndCrash, usesTlsAndPasswords } from "./behaviours.mjs";
@@ -33,4 +34,17 @@ test("a work queue of NATS is refused", async (t) => {
   await nats.create("work", { retention: "workqueue" });
   const node = await startNode(t, () => `[[feed]]\n${openConnection(nats)}\ntopics = ["work"]`);
   assert.match(await eventually(async () => (await feedsOf(node))[0].last_error), /retention `limits`/);
+});
+
+test("messages that NATS removes while a slow feed reads are counted", async (t) => {
+  await nats.create("short");
+  await nats.send("short", quotes(1, 3_000));
+  const node = await startNode(t, () => `[[feed]]\n${openConnection(nats)}\ntopics = ["short"]\nstart = "oldest"\nrate = 1`);
+  await eventually(async () => (await metric(node, "tickwire_feed_quotes_total")) > 0, { what: "the first quote", detail: () => node.log });
+  await nats.streams.purge("short", { keep: 6 });
+  writeFileSync(node.config, readFileSync(node.config, "utf8").replace("rate = 1", ""));
+  node.process.kill("SIGHUP");
+  await expectNewest(node, quotes(2_995, 3_000));
+  const counts = () => Promise.all(["quotes", "expired"].map((name) => metric(node, `tickwire_feed_${name}_total`)));
+  await eventually(() => counts().then(([read, expired]) => expired > 0 && read + expired === 3_000), { what: "each message is read or counted" });
 });

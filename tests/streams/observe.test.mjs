@@ -32,5 +32,7 @@ url = "http://127.0.0.1:${closed}/"
     assert.deepEqual(of(name).map((row) => `${row.node} ${row.state}`).sort(), ["n1", "n2", "n3"].map((node) => `${node} ${state}`));
   }
   assert.deepEqual([sum("log", "cursor"), sum("sink quotes", "cursor")], [20, 0]);
+  const { stdout: feeds } = await run(TICKWIRE, ["observe", "feeds", "--once", "--admin", `http://127.0.0.1:${nodes[1].admin}`]);
+  assert.match(feeds, /nats +nats +connecting/);
   assert.match(await observe(), /STREAM +NODE +STATE +LAG +WAITING +CURSOR +LAST ERROR.*sink quotes +n3 +retrying .*sink_unavailable/s);
 });

@@ -27,6 +27,7 @@ ssl_options.verify = verify_peer
 ssl_options.fail_if_no_peer_cert = true
 definitions.import_backend = local_filesystem
 definitions.local.path = ${folder}/definitions.json
+message_interceptors.incoming.set_header_timestamp.overwrite = false
 max_message_size = 1048576
 log.console = true
 log.file = false

@@ -1,6 +1,9 @@
 // Feeds and sinks with a real RabbitMQ.
+import assert from "node:assert/strict";
 import { test } from "node:test";
-import { keepsContract, passesQuotesOn, survivesOutageAndCrash, usesTlsAndPasswords } from "./behaviours.mjs";
+import { eventually } from "../clients/eventually.mjs";
+import { expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, survivesOutageAndCrash, usesTlsAndPasswords } from "./behaviours.mjs";
+import { feedsOf, metric, startNode } from "./nodes.mjs";
 import { RabbitMq } from "./rabbitmq.mjs";
 
 const rabbit = await RabbitMq.start();
@@ -12,4 +15,27 @@ test("quotes pass from RabbitMQ to RabbitMQ, and bad records go to the dead lett
 test("RabbitMQ is reached with TLS and a password, and wrong ones are reported", (t) => usesTlsAndPasswords(t, rabbit));
 test("nodes wait for RabbitMQ, and the queues of a killed node move", (t) => {
   return survivesOutageAndCrash(t, rabbit, [["moving-stream", "stream"], ["moving-queue", "quorum"]]);
+});
+
+test("a stream of RabbitMQ reports its lag and its removed messages, and gives them a time", async (t) => {
+  const limits = { "x-queue-type": "stream", "x-stream-max-segment-size-bytes": 20_000, "x-max-length-bytes": 60_000 };
+  await rabbit.channel.assertQueue("short", { durable: true, arguments: limits });
+  await rabbit.channel.bindQueue("short", "amq.topic", "short.*");
+  const feed = `[[feed]]\n${openConnection(rabbit)}\ntopics = ["short"]\nstart = "oldest"\n`;
+  const node = await startNode(t, () => feed);
+  await rabbit.send("short", quotes(1, 6));
+  await eventually(async () => (await feedsOf(node))[0].partitions[0].committed === 6, { what: "the commit", detail: () => node.log });
+  assert.doesNotMatch(node.log, /without a time/);
+  await node.down();
+  for (let first = 7; first < 2_000; first += 100) await rabbit.send("short", quotes(first, first + 99));
+  await node.up();
+  await expectNewest(node, quotes(2_001, 2_006));
+  const counts = () => Promise.all(["quotes", "expired"].map((name) => metric(node, `tickwire_feed_${name}_total`)));
+  await eventually(() => counts().then(([read, expired]) => expired > 0 && read + expired === 2_000), { what: "each message is read or counted" });
+  await eventually(async () => (await feedsOf(node))[0].partitions[0].lag_records === 0, { what: "no lag" });
+
+  await rabbit.create("slow");
+  for (const first of [1, 101]) await rabbit.send("slow", quotes(first, first + 99));
+  const slow = await startNode(t, () => `${feed.replace("short", "slow")}rate = 1`);
+  await eventually(async () => (await metric(slow, "tickwire_feed_lag_records")) > 0, { what: "a lag", detail: () => slow.log });
 });

@@ -50,6 +50,10 @@ mod parquet {
     use crate::output;
 
     pub(crate) fn run(args: Args) -> Outcome {
+        if args.to.to_string_lossy().contains("://") {
+            let cure = "export to a folder, and copy it to object storage with a tool such as rclone";
+            return Err(Failure::usage(format!("--to is a URL; {cure}")));
+        }
         let exports: Vec<_> = args.logs.iter().map(|log| open(log, &args.to)).collect::<Result<_, _>>()?;
         let total = exports.iter().map(Export::remaining).sum();
         let bar = ProgressBar::with_draw_target(Some(total), ProgressDrawTarget::stderr_with_hz(8));
@@ -68,6 +72,12 @@ mod parquet {
         // An export keeps one position for the whole log, so a single segment would hide the earlier ones from later calls.
         if log.is_file() {
             return Err(Failure::usage(format!("{} is a file; name the folder of the tick log", log.display())));
+        }
+        let has_logs =
+            |mut entries: std::fs::ReadDir| entries.any(|it| it.is_ok_and(|it| LogFolder::is_at(&it.path())));
+        if !LogFolder::is_at(log) && log.read_dir().is_ok_and(has_logs) {
+            let log = log.display();
+            return Err(Failure::usage(format!("{log} is not the folder of a tick log, but has some; try {log}/*")));
         }
         Export::open(LogFolder::open(log).map_err(Failure::usage)?, target).map_err(Failure::failed)
     }

@@ -121,6 +121,17 @@ pub async fn run(args: Args) -> Outcome {
     Ok(())
 }
 
+/// The lines of several feeds or sinks, or one failure that names all broken ones.
+fn all_passed(results: impl Iterator<Item = Result<String, String>>) -> Result<Vec<String>, Failure> {
+    let (passed, failed): (Vec<_>, Vec<_>) = results.partition(Result::is_ok);
+    let problems: Vec<_> = failed.into_iter().filter_map(Result::err).collect();
+    if problems.is_empty() {
+        Ok(passed.into_iter().flatten().collect())
+    } else {
+        Err(Failure::failed(problems.join("\n")))
+    }
+}
+
 impl Args {
     /// Limits the time of a step, because a server can accept a connection and never answer.
     async fn with_timeout<T>(

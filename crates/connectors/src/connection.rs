@@ -68,7 +68,7 @@ pub trait Progress: Send + Sync {
     /// Stores that all records before the offset `next` are done. In a partition without offsets, it acknowledges them.
     async fn commit(&self, next: u64) -> Result<(), BrokerError>;
 
-    /// The number of offsets from `next` to the end. It is unknown for a stream of RabbitMQ. Fails if the broker does not answer.
+    /// The number of offsets from `next` to the end. A stream of RabbitMQ counts its newest chunk as one. Fails if the broker does not answer.
     async fn lag(&self, next: u64) -> Result<Option<u64>, BrokerError>;
 }
 

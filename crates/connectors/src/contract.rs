@@ -74,7 +74,9 @@ async fn broker_keeps_the_contract() {
     }
     let next = expect(&mut open, 1_800..1_900).await;
     let lag = open.progress.lag(next).await.unwrap();
-    assert!(!partition.has_offsets || lag.is_none_or(|lag| lag == 600), "{lag:?}");
+    // RabbitMQ, which does not know its first offset, counts its newest chunk as one record.
+    let expected = if open.first.is_some() { 600..=600 } else { 0..=600 };
+    assert!(!partition.has_offsets || lag.is_some_and(|lag| expected.contains(&lag)), "{lag:?}");
     drop((open, connection));
 
     let connection = connector.connect().await.unwrap();

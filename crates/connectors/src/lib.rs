@@ -15,5 +15,5 @@ mod settings;
 
 pub use connection::{CALL_TIMEOUT, Connection, Connector, OpenPartition, Progress, Reader, check, connector};
 pub use error::{BrokerError, ErrorKind};
-pub use record::{Batch, OutgoingRecord, Partition, Record, Start};
+pub use record::{Batch, OutgoingRecord, Partition, Record, Start, to_hex};
 pub use settings::{BrokerKind, ClientCertificate, ConnectionSettings, Credentials, Mechanism, TlsSettings};

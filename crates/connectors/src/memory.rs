@@ -19,6 +19,8 @@ pub struct MemoryBroker {
     content: Arc<Mutex<Content>>,
     /// Wakes in the order of waiting, so that a seed of the simulator repeats.
     changed: Arc<Notify>,
+    /// The partition that this client cannot open.
+    unreachable: Arc<Mutex<Option<u32>>>,
 }
 
 #[derive(Debug, Default)]
@@ -84,6 +86,17 @@ impl MemoryBroker {
     /// Makes all calls fail with this kind of error, also reads that wait. `None` ends the failure.
     pub fn fail(&self, failure: Option<ErrorKind>) {
         self.change(|content| content.failure = failure);
+    }
+
+    /// A further client of this broker. [`cut_off`](Self::cut_off) only affects one client and its clones.
+    #[must_use]
+    pub fn client(&self) -> Self {
+        Self { unreachable: Arc::default(), ..self.clone() }
+    }
+
+    /// Prevents this client from opening the partitions with this number. `None` ends the failure.
+    pub fn cut_off(&self, partition: Option<u32>) {
+        *self.unreachable.lock() = partition;
     }
 
     /// Refuses each batch that has a longer value.
@@ -184,6 +197,9 @@ impl Connection for MemoryBroker {
     }
 
     async fn open(&self, partition: &Partition, group: &str, start: Start) -> Result<OpenPartition, BrokerError> {
+        if *self.unreachable.lock() == Some(partition.index) {
+            return Err(BrokerError::new(ErrorKind::Unavailable, "the partition is cut off on purpose"));
+        }
         let content = self.content.lock();
         let log = content.log(partition)?;
         let acknowledged = log.committed.get(group).copied().unwrap_or_default();
@@ -204,7 +220,7 @@ impl Connection for MemoryBroker {
             for OutgoingRecord { key, value, headers, timestamp_us, id } in records.iter().cloned() {
                 let index = key.iter().flatten().map(|byte| usize::from(*byte)).sum::<usize>() % partitions.len();
                 let headers = headers.into_iter().map(|(name, value)| (name, Bytes::from(value))).collect();
-                partitions[index].push(Record { offset: 0, key, value, headers, timestamp_us, id });
+                partitions[index].push(Record { key, value, headers, timestamp_us, id, ..Record::default() });
             }
             Ok(())
         })

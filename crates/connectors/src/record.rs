@@ -1,5 +1,7 @@
 //! Partitions and their records.
 
+use std::fmt::Write as _;
+
 use bytes::Bytes;
 
 /// A part of a topic whose records have an order. A stream of NATS and a queue of RabbitMQ have one partition.
@@ -39,10 +41,12 @@ pub struct Record {
     pub value: Bytes,
     /// The headers that have text or bytes as their value.
     pub headers: Vec<(String, Bytes)>,
-    /// Microseconds since 1970. With RabbitMQ, only if the producer sets it.
+    /// Microseconds since 1970. With RabbitMQ, only if the producer or an interceptor of the broker sets it.
     pub timestamp_us: Option<i64>,
     /// `message_id` of RabbitMQ, or `Nats-Msg-Id`.
     pub id: Option<String>,
+    /// The number of records directly before it that the broker has removed while the partition was open. A reader of Kafka fails instead.
+    pub removed_before: u64,
 }
 
 /// The result of one read.
@@ -67,4 +71,13 @@ pub struct OutgoingRecord {
     pub timestamp_us: Option<i64>,
     /// `message_id` of RabbitMQ, or `Nats-Msg-Id`, by which NATS drops repeats. Kafka does not get it.
     pub id: Option<String>,
+}
+
+/// Binary content of a record in hexadecimal digits, for files of text.
+#[must_use]
+pub fn to_hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::with_capacity(2 * bytes.len()), |mut digits, byte| {
+        let _ = write!(digits, "{byte:02x}");
+        digits
+    })
 }

@@ -5,3 +5,6 @@ pub mod export;
 pub mod log;
 pub mod playback;
 pub mod sink;
+
+/// The symbol that `tickwire check` publishes. Its price is a time, which many tables cannot store, so sinks and exports leave it out.
+const CHECK_SYMBOL: &str = "TICKWIRE.CHECK";

@@ -27,7 +27,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tickwire_market::{Tick, TickRecorder};
 use tickwire_pubsub::Pressure;
-pub use tickwire_store::segments::{GapCause, LogError};
+pub use tickwire_store::segments::{GapCause, LogError, Unreadable};
 use tickwire_store::segments::{Retention, SegmentWriter};
 use tokio::sync::watch;
 

@@ -1,6 +1,7 @@
 //! Tick logs as the source of `tickwire replay`.
 
 use std::{
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -215,7 +216,14 @@ fn quote_of(tick: Tick, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
 
 /// The market would drop the trades of further passes as repetitions.
 fn id_in_pass(id: SmolStr, pass: u64) -> SmolStr {
-    if pass == 0 { id } else { format_smolstr!("{id}/{pass}") }
+    if pass == 0 {
+        return id;
+    }
+    let longer = format_smolstr!("{id}/{pass}");
+    if longer.len() <= TradeTerms::ID_BYTES_MAX {
+        return longer;
+    }
+    format_smolstr!("{:016x}/{pass}", BuildHasherDefault::<DefaultHasher>::default().hash_one(&id))
 }
 
 #[cfg(test)]
@@ -261,5 +269,14 @@ mod tests {
             .collect();
         assert_eq!(played[..5], ["0 A -", "4 RENAMED -", "8 A -", "60000008 RENAMED t", "61000008 A -"]);
         assert_eq!(played[7], "121000016 RENAMED t/1");
+    }
+
+    #[test]
+    fn longest_ids_stay_valid_and_distinct_in_further_passes() {
+        let id = |last: char, pass| id_in_pass(format_smolstr!("{}{last}", "x".repeat(119)), pass);
+        let ids = [id('a', 0), id('a', 1), id('b', 1), id('a', 2)];
+        assert!(ids.iter().all(|id| id.len() <= TradeTerms::ID_BYTES_MAX));
+        assert_eq!(std::collections::HashSet::from(ids.clone()).len(), 4);
+        assert_eq!(id('a', 1), ids[1], "a correction must find its trade");
     }
 }

@@ -1,7 +1,8 @@
 //! Decides which node reads a partition. Pure.
 //!
 //! Each node announces the topics that it can read, and the partitions that it reads. A partition belongs to the first node in its rendezvous order
-//! that has the topic. That node starts when the former reader has stopped. Nodes without a link can both read it, which only repeats records.
+//! that has the topic and has not declined the partition. That node starts when the former reader has stopped. Nodes without a link can both read it,
+//! which only repeats records.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +19,7 @@ const EMPTY_ANSWERS_MAX: u8 = 3;
 pub(crate) struct Announcement {
     /// Rises with each change. A request and an answer can overtake each other.
     pub(crate) version: u64,
+    /// The hash of a partition in this set is an exception: the node cannot open that partition.
     pub(crate) topics: BTreeSet<u64>,
     pub(crate) partitions: BTreeSet<u64>,
 }
@@ -26,7 +28,7 @@ pub(crate) struct Announcement {
 #[derive(Debug, Default)]
 pub(crate) struct Assignment {
     own: Announcement,
-    /// The version in which the last topic was added.
+    /// The version in which the last topic was added, or the last declined partition was accepted again.
     topics_version: u64,
     peers: BTreeMap<NodeId, Peer>,
 }
@@ -59,14 +61,42 @@ impl Assignment {
         self.own.version += u64::from(self.own.topics.remove(&topic));
     }
 
-    /// The nodes that can read a topic. Their [preferred owner](View::preferred_owner) of a partition should read it.
-    pub(crate) fn readers(&self, view: &View, topic: u64) -> View {
-        let has_topic = |member: &&Member| {
+    /// Announces that this node cannot open a partition, so that the next node reads it.
+    pub(crate) fn decline(&mut self, partition: u64) {
+        if !mutated(SourceMutation::UnreadablePartitionKept) {
+            self.own.version += u64::from(self.own.topics.insert(partition));
+        }
+    }
+
+    /// Announces that this node can open a declined partition again.
+    pub(crate) fn accept(&mut self, partition: u64) {
+        if self.own.topics.remove(&partition) {
+            self.own.version += 1;
+            self.topics_version = self.own.version;
+        }
+    }
+
+    /// Returns a function that says whether this node should read a partition of this topic.
+    pub(crate) fn share_of(&self, view: &View, topic: u64) -> impl Fn(&PartitionKey) -> bool {
+        let readers = self.readers(view, move |announced| announced.topics.contains(&topic));
+        let all = self.peers.values().map(|peer| &peer.heard).chain([&self.own]);
+        let maybe_declined: BTreeSet<_> = all.flat_map(|announced| &announced.topics).collect();
+        move |partition| {
+            let is_first = |readers: &View| readers.preferred_owner(&partition.name) == Some(readers.local());
+            if maybe_declined.contains(&partition.hash) {
+                return is_first(&self.readers(&readers, |announced| !announced.topics.contains(&partition.hash)));
+            }
+            is_first(&readers)
+        }
+    }
+
+    fn readers(&self, view: &View, can_read: impl Fn(&Announcement) -> bool) -> View {
+        let is_reader = |member: &&Member| {
             let heard = self.peers.get(&member.node).map(|peer| &peer.heard);
             let announced = if member.node == *view.local() { Some(&self.own) } else { heard };
-            announced.is_some_and(|it| it.topics.contains(&topic)) || mutated(SourceMutation::AllNodesAreReaders)
+            announced.is_some_and(&can_read) || mutated(SourceMutation::AllNodesAreReaders)
         };
-        View::new(view.local().clone(), view.members().iter().filter(has_topic).cloned().collect())
+        View::new(view.local().clone(), view.members().iter().filter(is_reader).cloned().collect())
     }
 
     /// Takes a partition that this node should read. Returns `false` while it or a linked node may read it.
@@ -176,7 +206,20 @@ mod tests {
         assignment.heard(&node("b"), announcement(4, &[7]));
         assert!(assignment.claim(&view(true), &partition()));
         assert!(!assignment.claim(&view(true), &partition()), "this node reads it already");
-        assert_eq!(assignment.readers(&view(true), TOPIC).members().len(), 2);
+    }
+
+    #[test]
+    fn declined_partition_goes_to_the_other_node_until_it_is_accepted() {
+        let mut assignment = Assignment::default();
+        assignment.offer(TOPIC);
+        assignment.heard(&node("b"), Announcement { topics: [TOPIC, 7].into(), ..announcement(1, &[]) });
+        assert!(assignment.share_of(&view(true), TOPIC)(&partition()));
+        assignment.decline(7);
+        assert!(!assignment.share_of(&view(true), TOPIC)(&partition()));
+        assignment.answered(&node("b"), 2, Ok(announcement(1, &[])));
+        assignment.accept(7);
+        assert!(assignment.share_of(&view(true), TOPIC)(&partition()));
+        assert!(!assignment.claim(&view(true), &partition()), "the other node may have started meanwhile");
     }
 
     #[test]
@@ -189,7 +232,7 @@ mod tests {
         }
         assert!(assignment.claim(&view(true), &partition()));
         assert_eq!(assignment.due(&view(true)), []);
-        assert_eq!(assignment.readers(&view(true), TOPIC), View::alone(node("a")));
+        assert!(assignment.share_of(&view(true), TOPIC)(&partition()));
     }
 
     #[test]

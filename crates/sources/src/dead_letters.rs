@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
-use tickwire_connectors::{BrokerError, Connection, ErrorKind, OutgoingRecord, Partition, Record};
+use tickwire_connectors::{BrokerError, Connection, ErrorKind, OutgoingRecord, Partition, Record, to_hex};
 
 use crate::{DeadLetterPlace, decode::Fault};
 
@@ -101,7 +101,7 @@ impl DeadLetter {
     /// The original record with further headers.
     fn to_record(&self, partition: &Partition) -> OutgoingRecord {
         let Record { key, value, headers, timestamp_us, .. } = &self.record;
-        let symbol = headers.iter().filter(|(name, _)| name == "symbol");
+        let symbol = headers.iter().filter(|(name, _)| name.eq_ignore_ascii_case("symbol"));
         let symbol = symbol.map(|(name, value)| (name.clone(), String::from_utf8_lossy(value).into_owned()));
         let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         let facts = self.facts(partition).map(|(name, value)| (format!("tickwire-{name}"), text(value)));
@@ -124,7 +124,7 @@ impl DeadLetter {
 fn text_or_hex(name: &str, bytes: &Bytes) -> (String, Value) {
     match std::str::from_utf8(bytes) {
         Ok(text) => (name.to_owned(), text.into()),
-        Err(_) => (format!("{name}_hex"), bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>().into()),
+        Err(_) => (format!("{name}_hex"), to_hex(bytes).into()),
     }
 }
 

@@ -1,5 +1,7 @@
 //! Turns the records of a partition into quotes. Pure: a record gives the same quotes with the same marks on every node.
 
+mod advice;
+
 use std::{borrow::Cow, collections::VecDeque};
 
 use smol_str::SmolStr;
@@ -68,8 +70,12 @@ impl Decoder {
         }
         let BatchParts { quotes: valid, rejected, .. } = match self.batch(record) {
             Ok(batch) => batch.into(),
-            Err(error) => return Some(Fault::of_record(&error)),
+            Err(error) => return Some(self.with_advice(Fault::of_record(&error), record)),
         };
+        if valid.iter().any(|it| it.quote.mark().is_some_and(|mark| mark.publisher == self.publisher)) {
+            let cure = "the record is a row that a sink has made from this partition; give the sink another topic";
+            return Some(Fault { places: Vec::new(), ..Fault::of_quote(0, &Rejection::InvalidMark(cure)) });
+        }
         let id = record.id.as_deref().filter(|_| self.uses_message_ids);
         for Indexed { index, mut quote } in valid {
             let mark = PublisherMark { publisher: self.publisher.clone(), pseq: first_pseq(record) | u64::from(index) };
@@ -82,7 +88,7 @@ impl Decoder {
         }
         let Rejected { index, rejection } = rejected.first()?;
         let places = rejected.iter().map(|rejected| rejected.index.into()).collect();
-        Some(Fault { places, ..Fault::of_quote((*index).into(), rejection) })
+        Some(self.with_advice(Fault { places, ..Fault::of_quote((*index).into(), rejection) }, record))
     }
 
     /// Decodes the quotes with these `pseq` again, in their order. So no copy of a quote is kept for the rare case that it is needed twice.
@@ -101,7 +107,8 @@ impl Decoder {
 
     /// The symbol for JSON that has none. Without a subject or a routing key of their own, all records have the topic as their key.
     fn symbol_of<'a>(&self, record: &'a Record) -> Option<Cow<'a, str>> {
-        let header = record.headers.iter().find(|(name, _)| name == "symbol").map(|(_, value)| value);
+        let header =
+            record.headers.iter().find(|(name, _)| name.eq_ignore_ascii_case("symbol")).map(|(_, value)| value);
         let key = record.key.as_ref().filter(|key| !key.eq_ignore_ascii_case(self.topic.as_bytes()));
         header.or(key).map(|symbol| String::from_utf8_lossy(symbol))
     }
@@ -129,9 +136,7 @@ impl Decoder {
                 |symbol| decode_ndjson(&rename_lines(fields, &to_utf8(body), symbol), limit),
             ),
             Format::Csv { columns: None } => decode_csv(body, limit),
-            Format::Csv { columns: Some(columns) } => {
-                decode_csv(&[columns.as_bytes(), b"\n", without_padding(&to_utf8(body))].concat(), limit)
-            }
+            Format::Csv { columns: Some(columns) } => decode_rows(columns, without_padding(&to_utf8(body)), limit),
             Format::Protobuf => decode_publish(framed.and_then(without_message_indexes).unwrap_or(body), limit),
         }
     }
@@ -153,6 +158,23 @@ fn with_names<'a>(
     }
     // A record that lacks the configured symbol has another layout than expected.
     renamed(symbol().filter(|_| !fields.has_path("symbol")).as_deref())
+}
+
+/// Decodes CSV with the configured header, unless the record has its own.
+fn decode_rows(columns: &str, rows: &[u8], limit: usize) -> Result<Batch, BodyError> {
+    let first = split_lines(rows).next().unwrap_or_default();
+    if !first.iter().any(u8::is_ascii_digit)
+        && let Ok(batch) = decode_csv(rows, limit)
+    {
+        return Ok(batch);
+    }
+    let commas = columns.matches(',').count();
+    let fits = |separator: &u8| commas > 0 && first.split(|byte| byte == separator).count() == commas + 1;
+    let separator = b"\t;|".iter().copied().find(fits).unwrap_or(b',');
+    let mut table: Vec<u8> = columns.bytes().map(|byte| if byte == b',' { separator } else { byte }).collect();
+    table.push(b'\n');
+    table.extend_from_slice(rows);
+    decode_csv(&table, limit)
 }
 
 fn text_of(body: &[u8]) -> Result<String, BodyError> {

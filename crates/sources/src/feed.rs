@@ -2,7 +2,12 @@
 
 mod session;
 
-use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroU32,
+    sync::Arc,
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use tickwire_connectors::{BrokerError, Connector, ErrorKind, Partition};
@@ -24,8 +29,8 @@ const RETRIES: Backoff = Backoff { first: Duration::from_millis(100), cap: Durat
 /// The most quotes in one offer. They hold a shard for less than a millisecond.
 const OFFER_QUOTES_MAX: u32 = 1_000;
 
-/// An error that lasts, or a series of bad records, gets one line in the log in this time.
-const LOG_PAUSE: Duration = Duration::from_secs(10);
+/// Limits the log lines about an error that lasts, about bad records, and about expired records.
+const LOG_LINES: RateLimit = RateLimit::every(Duration::from_secs(10), 1);
 
 #[derive(Debug)]
 pub(crate) struct Feed {
@@ -36,6 +41,7 @@ pub(crate) struct Feed {
     pub(crate) dead_letters: DeadLetters,
     /// A partition has failed, so the connection may be dead.
     pub(crate) suspects_connection: Notify,
+    began: Instant,
     pace: Mutex<Pace>,
     facts: Mutex<Facts>,
 }
@@ -54,8 +60,14 @@ struct Facts {
     lacks_topic: bool,
     reconnects: u64,
     last_error: Option<String>,
-    error_logged: Option<Instant>,
-    letter_logged: Option<Instant>,
+    bad_records: u64,
+    expired: u64,
+    /// The states of [`LOG_LINES`], since the start of the feed.
+    error_logged: Duration,
+    letter_logged: Duration,
+    expiry_logged: Duration,
+    /// The hashes of the partitions that this node cannot open.
+    declined: BTreeSet<u64>,
     /// By the hashes of the partitions.
     partitions: BTreeMap<u64, PartitionStatus>,
 }
@@ -66,6 +78,7 @@ impl Feed {
             metrics: FeedMetrics::new(&config.name),
             dead_letters: DeadLetters::new(&config.dead_letters, &config.name),
             suspects_connection: Notify::new(),
+            began: Instant::now(),
             pace: Mutex::new(Pace { rate: config.rate, used_until: Instant::now() }),
             facts: Mutex::default(),
             config,
@@ -149,7 +162,7 @@ impl Feed {
     pub(crate) fn report(&self, error: &dyn std::fmt::Display) {
         let error = error.to_string();
         let mut facts = self.facts.lock();
-        if is_due(&mut facts.error_logged) {
+        if self.may_log(&mut facts.error_logged) {
             tracing::warn!(feed = self.config.name, error, "feed cannot read from its broker");
         }
         facts.last_error = Some(error);
@@ -159,8 +172,12 @@ impl Feed {
     pub(crate) fn report_letters(&self, partition: &Partition, letters: &[DeadLetter]) {
         letters.iter().for_each(|letter| self.metrics.dead_letter(letter.fault.label));
         let Some(DeadLetter { record, fault }) = letters.first() else { return };
-        if is_due(&mut self.facts.lock().letter_logged) {
-            let Partition { topic, index, .. } = partition;
+        let Partition { topic, index, .. } = partition;
+        let mut facts = self.facts.lock();
+        facts.bad_records += letters.len() as u64;
+        facts.last_error =
+            Some(format!("{}: {} ({topic}/{index}, offset {})", fault.code, fault.message, record.offset));
+        if self.may_log(&mut facts.letter_logged) {
             let feed = &self.config.name;
             tracing::warn!(
                 feed,
@@ -172,6 +189,30 @@ impl Feed {
                 "feed has skipped a bad record"
             );
         }
+    }
+
+    /// Reports records that the broker has removed before they were read.
+    pub(crate) fn report_expired(&self, Partition { topic, index, .. }: &Partition, records: u64) {
+        if records == 0 {
+            return;
+        }
+        self.metrics.expired.increment(records);
+        let mut facts = self.facts.lock();
+        facts.expired += records;
+        if self.may_log(&mut facts.expiry_logged) {
+            let feed = &self.config.name;
+            tracing::error!(
+                feed,
+                topic,
+                partition = index,
+                records,
+                "the broker has removed records before they were read"
+            );
+        }
+    }
+
+    fn may_log(&self, logged_until: &mut Duration) -> bool {
+        LOG_LINES.take(*logged_until, self.began.elapsed(), 1).map(|until| *logged_until = until).is_ok()
     }
 
     /// Changes the status of a partition that this node reads.
@@ -187,7 +228,10 @@ impl Feed {
             SourceState::Connecting
         } else if partitions.iter().any(|partition| partition.is_blocked) {
             SourceState::Blocked
-        } else if facts.lacks_topic || partitions.iter().any(|partition| partition.is_failing) {
+        } else if facts.lacks_topic
+            || !facts.declined.is_empty()
+            || partitions.iter().any(|partition| partition.is_failing)
+        {
             SourceState::Failing
         } else if partitions.is_empty() {
             SourceState::Standby
@@ -199,17 +243,10 @@ impl Feed {
             kind: self.config.connection.kind,
             state,
             reconnects: facts.reconnects,
+            bad_records: facts.bad_records,
+            expired: facts.expired,
             last_error: facts.last_error.clone(),
             partitions,
         }
     }
-}
-
-/// Whether a line may be logged now. If so, the time is stored.
-fn is_due(logged: &mut Option<Instant>) -> bool {
-    let is_due = logged.is_none_or(|logged| logged.elapsed() >= LOG_PAUSE);
-    if is_due {
-        *logged = Some(Instant::now());
-    }
-    is_due
 }

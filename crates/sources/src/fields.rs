@@ -30,22 +30,41 @@ const NAMES: [&str; 13] = [
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fields(BTreeMap<String, String>);
 
-/// A name that is not a field.
+/// Keys that usually have the symbol, in any case.
+const SYMBOL_KEYS: [&str; 4] = ["symbol", "sym", "ticker", "instrument"];
+
+/// An invalid pair of a field and a path.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a field of a quote; write the field first, as in {{ bid = \"b\" }}; the fields are {names}", names = NAMES.join(", "))]
-pub struct FieldError(String);
+pub enum FieldError {
+    /// The name is not a field.
+    #[error("{0:?} is not a field of a quote; write the field first, as in {{ bid = \"b\" }}; the fields are {names}", names = NAMES.join(", "))]
+    Name(String),
+    /// The path has a syntax of other tools, such as `$.b`, `b[0]` or `/b`.
+    #[error("{0:?} is not a path of keys and positions with dots between them, such as \"data.bids.0.0\"")]
+    Path(String),
+}
 
 impl Fields {
     /// Takes pairs of a field and a path. In a path, dots separate the keys of objects and the positions in arrays. An empty path ignores the field.
     ///
     /// # Errors
-    /// If a name is not a field.
+    /// If a name is not a field, or a path has another syntax.
     pub fn new(paths: impl IntoIterator<Item = (String, String)>) -> Result<Self, FieldError> {
         let paths: BTreeMap<_, _> = paths.into_iter().collect();
-        match paths.keys().find(|name| !NAMES.contains(&name.as_str())) {
-            Some(unknown) => Err(FieldError(unknown.clone())),
+        if let Some(unknown) = paths.keys().find(|name| !NAMES.contains(&name.as_str())) {
+            return Err(FieldError::Name(unknown.clone()));
+        }
+        let has_index =
+            |path: &str| path.split('[').skip(1).any(|rest| rest.starts_with(|it: char| it.is_ascii_digit()));
+        match paths.values().find(|path| path.starts_with("$.") || path.starts_with('/') || has_index(path)) {
+            Some(path) => Err(FieldError::Path(path.clone())),
             None => Ok(Self(paths)),
         }
+    }
+
+    /// The fields that have a path, each with that path.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.0.iter().filter(|(_, path)| !path.is_empty())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -58,7 +77,10 @@ impl Fields {
     }
 
     /// An object, or an array of objects, with the usual names. Objects without a symbol get `symbol`.
-    pub(crate) fn rename(&self, text: &str, symbol: Option<&str>) -> Result<String, serde_json::Error> {
+    ///
+    /// # Errors
+    /// If the text is neither an object nor an array.
+    pub fn rename(&self, text: &str, symbol: Option<&str>) -> Result<String, serde_json::Error> {
         let strictly = |text: &str| self.rename_strictly(text, symbol);
         strictly(text).or_else(|error| quote_numbers(text).and_then(|text| strictly(&text).ok()).ok_or(error))
     }
@@ -90,6 +112,7 @@ impl Fields {
             let path = self.0.get(name).map_or(name, String::as_str);
             let value = match nested.find(object, path).filter(|_| !path.is_empty()) {
                 None | Some("null") if name == "symbol" => {
+                    let symbol = symbol.filter(|symbol| path.is_empty() || !object.names_other_symbol(symbol));
                     symbol.map(|it| serde_json::Value::from(it).to_string().into())
                 }
                 value => value.map(Cow::Borrowed),
@@ -113,6 +136,13 @@ struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
 impl<'a> Object<'a> {
     fn get(&self, key: &str) -> Option<&'a str> {
         self.0.iter().find(|(Key(known), _)| known == key).map(|(_, value)| value.get())
+    }
+
+    /// Whether the symbol is probably under another key. The key of the record could then merge all instruments into one.
+    fn names_other_symbol(&self, symbol: &str) -> bool {
+        let members = self.0.iter().filter(|(Key(key), _)| SYMBOL_KEYS.iter().any(|it| it.eq_ignore_ascii_case(key)));
+        let mut texts = members.filter_map(|(_, value)| serde_json::from_str::<Cow<'_, str>>(value.get()).ok());
+        texts.any(|text| !text.eq_ignore_ascii_case(symbol))
     }
 }
 

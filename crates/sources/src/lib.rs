@@ -25,5 +25,6 @@ mod wire;
 pub use config::{Ack, DeadLetterPlace, Format, SourceConfig};
 pub use fields::{FieldError, Fields};
 pub use mutation::SourceMutation;
+pub use names::rename_reserved_publishers;
 pub use sources::{SourceSeams, Sources};
 pub use status::{PartitionStatus, SourceState, SourceStatus};

@@ -23,4 +23,6 @@ tickwire_faults::mutations! {
     LostQuotesNotRepeated,
     /// The reader does not log the quotes of an owner that has no log.
     OwnerWithoutLogTrusted,
+    /// A node that cannot open a partition does not leave it to the others.
+    UnreadablePartitionKept,
 }

@@ -1,8 +1,14 @@
-//! The numbers that stand for topics and partitions. They are the same on all nodes and in all versions.
+//! The numbers and names that stand for topics and partitions. They are the same on all nodes and in all versions.
 
-use smol_str::SmolStr;
+use std::collections::BTreeMap;
+
+use smol_str::{SmolStr, format_smolstr};
 use tickwire_connectors::Partition;
 use tickwire_market::partition_publisher;
+use tickwire_quotes::{
+    Batch, PublisherMark, Quote,
+    internal::{BatchParts, identify},
+};
 
 /// A partition as a group reads it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +35,36 @@ pub(crate) fn publisher(partition: &Partition, reading: &str) -> SmolStr {
     partition_publisher(hash(&[&partition.topic_id, &partition.index.to_string(), reading]))
 }
 
+/// Puts `client/` before each `publisher` that looks like that of a partition. Otherwise a client could make the quotes of a broker look like repeats.
+///
+/// The quotes are not rejected, because version 0.3.0 accepts every name.
+#[must_use]
+pub fn rename_reserved_publishers(batch: Batch) -> Batch {
+    if batch.quotes().any(|quote| reserved_mark(quote).is_some()) { renamed(batch) } else { batch }
+}
+
+fn reserved_mark(quote: &Quote) -> Option<&PublisherMark> {
+    quote.mark().filter(|mark| mark.publisher.strip_prefix("stream/").is_some_and(|hash| hash.len() == 16))
+}
+
+#[cold]
+fn renamed(batch: Batch) -> Batch {
+    let BatchParts { quotes, rejected, publisher, .. } = batch.into();
+    let quotes = quotes.into_iter().map(|indexed| {
+        let mut quote = indexed.quote;
+        if let Some(PublisherMark { publisher, pseq }) = reserved_mark(&quote).cloned() {
+            identify(&mut quote, PublisherMark { publisher: format_smolstr!("client/{publisher}"), pseq }, None);
+        }
+        (indexed.index, Ok(quote))
+    });
+    let records: BTreeMap<_, _> = quotes.chain(rejected.into_iter().map(|it| (it.index, Err(it.rejection)))).collect();
+    let batch: Batch = records.into_values().collect();
+    match publisher {
+        Some(name) => batch.published_by(&name),
+        None => batch,
+    }
+}
+
 /// FNV-1a. A zero byte ends each part.
 fn hash(parts: &[&str]) -> u64 {
     let bytes = parts.iter().flat_map(|part| part.bytes().chain([0]));
@@ -46,5 +82,15 @@ mod tests {
         assert_eq!([publisher(&partition, "a"), publisher(&partition, "b")], ["stream/a6b06fa851e94bf4"; 2]);
         let queue = Partition { has_offsets: false, ..partition };
         assert_ne!(publisher(&queue, "a"), publisher(&queue, "b"));
+    }
+
+    #[test]
+    fn client_cannot_publish_as_a_partition() {
+        let quote = |name: &str| format!(r#"{{"symbol":"A","bid":1,"publisher":"{name}","pseq":7}}"#);
+        let body = format!("[{},0,{}]", quote("stream/a"), quote(&partition_publisher(0xab)));
+        let batch = rename_reserved_publishers(tickwire_quotes::decode::decode_json(body.as_bytes(), 3).unwrap());
+        let marks: Vec<_> = batch.quotes().filter_map(Quote::mark).map(|it| (&*it.publisher, it.pseq)).collect();
+        assert_eq!(marks, [("stream/a", 7), ("client/stream/00000000000000ab", 7)]);
+        assert_eq!((batch.len(), batch.rejected()[0].index), (3, 1));
     }
 }

@@ -6,9 +6,12 @@ mod offer;
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use tickwire_connectors::{BrokerError, Connection, OpenPartition, Partition, Progress, Reader, Start};
+use tickwire_connectors::{BrokerError, Connection, OpenPartition, Partition, Progress, Reader, Record, Start};
 use tickwire_faults::mutated;
-use tokio::sync::{Notify, watch};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::{PartitionStatus, SourceMutation, decode::Decoder, feed::Feed, names, unacknowledged::Unacknowledged};
@@ -27,6 +30,17 @@ const LAG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// How long a reader that must stop may take for its last batch, and then for its last commit. The next reader waits in this time.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A partition that cannot be opened for this long is left to other nodes. A broker needs some seconds to elect a leader.
+const DECLINE_AFTER: Duration = Duration::from_secs(5);
+
+/// Why a reader has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum End {
+    Stopped,
+    /// This node cannot open the partition.
+    Unreadable,
+}
 
 /// The reader of a partition that this node has claimed.
 pub(crate) struct PartitionReader {
@@ -65,40 +79,56 @@ struct Head {
 }
 
 impl PartitionReader {
-    /// Reads until it is stopped. After an error it starts again from the committed offset.
-    pub(crate) async fn run(self) {
+    /// After an error, it starts again from the committed offset.
+    pub(crate) async fn run(&self) -> End {
         let mut failures = 0;
+        let mut closed_since = Instant::now();
         while let Some(opened) = self.stop.run_until_cancelled(self.open()).await {
             let ended = match opened {
-                Ok(open) => self.read(open).await,
+                Ok(open) => self.read(open).await.inspect_err(|_| closed_since = Instant::now()),
                 Err(error) => Err(error),
             };
-            let Err(error) = ended else { return };
+            let Err(error) = ended else { break };
             if !self.fail(&error) {
                 failures = 0;
             }
             self.feed.suspects_connection.notify_one();
+            // A queue has only one consumer, so this node could not find out when it can read again.
+            if self.partition.has_offsets && closed_since.elapsed() >= DECLINE_AFTER {
+                return End::Unreadable;
+            }
             self.stop.run_until_cancelled(self.feed.pause(&mut failures)).await;
         }
+        End::Stopped
     }
 
-    async fn open(&self) -> Result<OpenPartition, BrokerError> {
+    /// Opens the partition again and again without reading it, until that succeeds or the reader is stopped.
+    pub(crate) async fn wait_until_readable(&self) {
+        let attempts = async {
+            let mut failures = 0;
+            while let Err(error) = self.open_at_commit().await {
+                self.fail(&error);
+                self.feed.pause(&mut failures).await;
+            }
+        };
+        self.stop.run_until_cancelled(attempts).await;
+    }
+
+    /// Also returns the committed offset.
+    async fn open_at_commit(&self) -> Result<(OpenPartition, Option<u64>), BrokerError> {
         let group = &self.feed.config.group;
         let committed = self.connection.committed(&self.partition, group).await?;
         let open = self.connection.open(&self.partition, group, committed.map_or(self.start, Start::Offset)).await?;
+        Ok((open, committed))
+    }
+
+    async fn open(&self) -> Result<OpenPartition, BrokerError> {
+        let (open, committed) = self.open_at_commit().await?;
         let Partition { topic, index, .. } = &self.partition;
         let feed = &self.feed.config.name;
         tracing::info!(feed, topic, partition = index, offset = open.first, "feed reads a partition");
-        if let Some((committed, first)) = committed.zip(open.first).filter(|(committed, first)| first > committed) {
-            self.feed.metrics.expired.increment(first - committed);
-            tracing::error!(
-                feed,
-                topic,
-                partition = index,
-                committed,
-                first,
-                "the broker has removed records before they were read"
-            );
+        if let Some((committed, first)) = committed.zip(open.first) {
+            self.feed.report_expired(&self.partition, first.saturating_sub(committed));
         }
         self.update(|status| (status.position, status.committed) = (open.first, committed));
         Ok(open)
@@ -173,6 +203,7 @@ impl<'a> Reading<'a> {
     /// Returns after a stop, when all records that were read are done.
     async fn read_all(&self, reader: &mut dyn Reader) -> Result<(), BrokerError> {
         let stop = &self.reader.stop;
+        let mut is_first = true;
         loop {
             let is_stopping = stop.is_cancelled();
             if is_stopping && self.unacknowledged.lock().is_empty() {
@@ -186,12 +217,25 @@ impl<'a> Reading<'a> {
                 () = self.confirmed.notified() => None,
                 batch = reader.read(RECORDS_MAX), if may_read => Some(batch?),
             };
-            if let Some(first) = batch.as_ref().and_then(|batch| batch.records.first()) {
+            if let Some(records @ [first, ..]) = batch.as_ref().map(|batch| &batch.records[..]) {
+                let removed = records.iter().map(|record| record.removed_before).sum();
+                self.reader.feed.report_expired(&self.reader.partition, removed);
+                if std::mem::take(&mut is_first) {
+                    self.report_doubts(records);
+                }
                 let unix_us = first.timestamp_us.unwrap_or_else(|| self.reader.feed.node.clock.now().unix_us);
                 self.advance_head(unix_us, false);
                 self.commit_start(first.offset).await?;
             }
             self.offer(batch).await;
+        }
+    }
+
+    fn report_doubts(&self, records: &[Record]) {
+        let Partition { topic, index, .. } = &self.reader.partition;
+        let feed = &self.reader.feed.config.name;
+        for doubt in self.decoder.doubts(records) {
+            tracing::warn!(feed, topic, partition = index, "{doubt}");
         }
     }
 

@@ -45,7 +45,11 @@ pub struct SourceStatus {
     pub state: SourceState,
     /// How often it has lost its connection.
     pub reconnects: u64,
-    /// The newest error, also if it is over.
+    /// The records that became dead letters since the start of the feed.
+    pub bad_records: u64,
+    /// The records that the broker has removed before this node read them.
+    pub expired: u64,
+    /// The newest error or bad record, also if it is over.
     pub last_error: Option<String>,
     /// The partitions that this node reads, in the order of topics and numbers.
     pub partitions: Vec<PartitionStatus>,

@@ -345,6 +345,32 @@ async fn offsets_of_a_topic_that_is_created_again_are_not_duplicates() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn partition_that_cannot_be_opened_is_given_up_and_taken_again() {
+    let bench = Bench::new();
+    bench.broker.cut_off(Some(0));
+    bench.push_bids(1..=2);
+    bench.apply().await;
+    pass(60 * SECOND).await;
+    let status = bench.status();
+    assert_eq!((status.state, status.partitions.len()), (SourceState::Failing, 0));
+    assert!(status.last_error.unwrap().starts_with("quotes, partition 0"));
+    bench.broker.cut_off(None);
+    bench.until_committed(2).await;
+    assert_eq!((bench.stamped(), bench.status().state), (vec![1, 2], SourceState::Reading));
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_counts_bad_records_and_those_that_expire_during_reading() {
+    let bench = Bench::new();
+    bench.apply().await;
+    bench.broker.push(TOPIC, 0, Record { value: "{}".into(), removed_before: 7, ..Record::default() });
+    bench.until_committed(1).await;
+    let status = bench.status();
+    assert_eq!((status.bad_records, status.expired), (1, 7));
+    assert!(status.last_error.unwrap().starts_with("missing_field"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn rate_changes_without_a_new_connection() {
     let mut bench = Bench::new();
     bench.config.rate = NonZeroU32::new(100);

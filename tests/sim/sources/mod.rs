@@ -11,7 +11,7 @@ use tickwire_market::{PartitionMutation, PublisherMark, Quote, QuoteFields, Symb
 use tickwire_sources::SourceMutation;
 
 pub(crate) use self::topic::Topic;
-use self::topic::{OLDER, PLAIN};
+use self::topic::{OLDER, PARTITIONS, PLAIN};
 use crate::{
     any_seed::try_all,
     scenarios::{Scenario, failure},
@@ -23,7 +23,7 @@ use crate::{
 /// The scenario that finds a mutation, the first seed to try, and a part of the message.
 type Found<M> = (M, Scenario, u64, &'static str);
 
-const FOUND_IN_READERS: [Found<SourceMutation>; 9] = [
+const FOUND_IN_READERS: [Found<SourceMutation>; 10] = [
     (SourceMutation::AllNodesAreReaders, rollout, 0, "are not acknowledged"),
     (SourceMutation::FormerReaderNotAwaited, new_node, 0, "read twice"),
     (SourceMutation::StartsUnannounced, new_node, 0, "read twice"),
@@ -33,6 +33,7 @@ const FOUND_IN_READERS: [Found<SourceMutation>; 9] = [
     (SourceMutation::OwnersNotAwaited, crash, 0, "in no log"),
     (SourceMutation::LostQuotesNotRepeated, crash, 0, "in no log"),
     (SourceMutation::OwnerWithoutLogTrusted, rollout, 0, "in no log"),
+    (SourceMutation::UnreadablePartitionKept, unreadable_partition, 0, "are not acknowledged"),
 ];
 
 const FOUND_IN_OWNERS: [Found<PartitionMutation>; 4] = [
@@ -44,7 +45,7 @@ const FOUND_IN_OWNERS: [Found<PartitionMutation>; 4] = [
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
-/// Runs a scenario, and checks each commit meanwhile.
+/// Runs a scenario, and checks each commit during it.
 fn with_topic(seed: u64, start: Start, scenario: impl AsyncFnOnce(&mut World, &Topic)) -> u64 {
     World::run(seed, async |world| {
         let topic = Topic::new(start);
@@ -178,6 +179,21 @@ fn new_node(seed: u64) -> u64 {
     })
 }
 
+/// One node cannot open a partition. When it can again, the node that has read it instead is killed.
+fn unreadable_partition(seed: u64) -> u64 {
+    with_topic(seed, Start::Oldest, async |world, topic| {
+        topic.client_of_a.cut_off(Some(world.random.u32(..PARTITIONS)));
+        start(world, &NAMES[..2]).await;
+        produce(world, topic, 10..20).await;
+        wait_until_acknowledged(world, topic).await;
+        topic.client_of_a.cut_off(None);
+        produce(world, topic, 10..20).await;
+        world.crash(NAMES[1]);
+        produce(world, topic, 10..20).await;
+        wait_until_acknowledged(world, topic).await;
+    })
+}
+
 /// Some owners have no feed and no log, and one of them is replaced.
 fn rollout(seed: u64) -> u64 {
     with_topic(seed, Start::Oldest, async |world, topic| {
@@ -239,6 +255,11 @@ fn any_seed_crash_before_the_first_acknowledgement_loses_no_record() {
 #[test]
 fn any_seed_new_node_reads_no_record_twice() {
     try_all(new_node);
+}
+
+#[test]
+fn any_seed_other_node_reads_a_partition_that_one_cannot_open() {
+    try_all(unreadable_partition);
 }
 
 #[test]

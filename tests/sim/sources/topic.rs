@@ -20,7 +20,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::world::SYMBOLS;
 
 const NAME: &str = "quotes";
-const PARTITIONS: u32 = 4;
+pub(super) const PARTITIONS: u32 = 4;
 
 /// The name of a node of version 0.3.0.
 pub(crate) const OLDER: &str = "old";
@@ -32,6 +32,8 @@ pub(crate) const PLAIN: &str = "plain";
 #[derive(Debug)]
 pub(crate) struct Topic {
     pub(crate) broker: MemoryBroker,
+    /// The client of the node `a`.
+    pub(crate) client_of_a: MemoryBroker,
     /// Cancelled when the nodes get the feed.
     pub(crate) is_configured: CancellationToken,
     start: Start,
@@ -46,6 +48,7 @@ impl Topic {
         let broker = MemoryBroker::default();
         broker.create_topic(NAME, PARTITIONS);
         Arc::new(Self {
+            client_of_a: broker.client(),
             broker,
             is_configured: CancellationToken::new(),
             start,
@@ -102,7 +105,7 @@ impl Topic {
         config.ack = Ack::Logged;
         config.start = self.start;
         let configs = if &*name == PLAIN { Vec::new() } else { vec![config] };
-        let broker = self.broker.clone();
+        let broker = if &*name == "a" { &self.client_of_a } else { &self.broker }.clone();
         let running = Arc::clone(&sources);
         let is_configured = self.is_configured.clone();
         tasks.spawn(async move {
@@ -154,7 +157,7 @@ impl Topic {
     }
 }
 
-/// A tick log. A crash loses what is not synced.
+/// A tick log. A crash loses the ticks that are not synced.
 #[derive(Debug, Default)]
 struct Log {
     ticks: Mutex<Vec<Tick>>,

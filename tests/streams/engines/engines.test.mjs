@@ -47,8 +47,8 @@ test("QuestDB has each quote once, also if two sinks send it", async (t) => {
 test("Flink computes windows from the topic of a sink", async (t) => {
   const kafka = await Kafka.start();
   t.after(() => kafka.kill());
-  await kafka.create("quotes");
-  const node = await startNode(t, (data) => `${tickLog(data)}[[sink]]\n${openConnection(kafka)}\ntopic = "quotes"`);
+  await kafka.create("accepted-quotes");
+  const node = await startNode(t, (data) => `${tickLog(data)}[[sink]]\n${openConnection(kafka)}\ntopic = "accepted-quotes"`);
   await node.publish({ symbol: "EURUSD", bid: "1.25", ask: "1.5" }, { symbol: "EURUSD", bid: "1.5", ask: "2" });
   const classes = temporaryFolder();
   const libraries = join(TOOLS, "flink/*");

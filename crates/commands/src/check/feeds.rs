@@ -5,7 +5,7 @@ use std::time::Instant;
 use reqwest::Method;
 use serde_json::Value;
 
-use super::RETRY_PAUSE;
+use super::{RETRY_PAUSE, all_passed};
 use crate::{
     failure::Failure,
     remote::{self, CaArg, Url},
@@ -24,20 +24,26 @@ pub(super) async fn probe(admin: &Url, ca: &CaArg, deadline: Instant) -> Result<
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
-    feeds.iter().map(describe).collect()
+    all_passed(feeds.iter().map(describe))
 }
 
 fn works(feed: &Value) -> bool {
     matches!(feed["state"].as_str(), Some("reading" | "standby"))
 }
 
-fn describe(feed: &Value) -> Result<String, Failure> {
+fn describe(feed: &Value) -> Result<String, String> {
     let [name, kind, state] = ["name", "kind", "state"].map(|key| feed[key].as_str().unwrap_or_default());
     if !works(feed) {
         let error = feed["last_error"].as_str().unwrap_or("the broker has not answered yet");
-        return Err(Failure::failed(format!("the feed {name} does not work ({state}): {error}")));
+        return Err(format!("the feed {name} does not work ({state}): {error}"));
     }
     let lag = feed["lag_seconds"].as_f64().unwrap_or_default();
     let partitions = feed["partitions"].as_array().map_or(0, Vec::len);
-    Ok(format!("{name} reaches its broker ({kind}); this node reads {partitions} of the partitions, {lag:.1} s behind"))
+    let bad = match feed["bad_records"].as_u64().unwrap_or_default() {
+        0 => String::new(),
+        count => format!("; bad records: {count}, last error: {}", feed["last_error"].as_str().unwrap_or_default()),
+    };
+    Ok(format!(
+        "{name} reaches its broker ({kind}); this node reads {partitions} of the partitions, {lag:.1} s behind{bad}"
+    ))
 }

@@ -5,7 +5,7 @@ use std::time::Instant;
 use reqwest::Method;
 use serde_json::Value;
 
-use super::RETRY_PAUSE;
+use super::{RETRY_PAUSE, all_passed};
 use crate::{
     failure::Failure,
     remote::{self, CaArg, Url},
@@ -23,10 +23,10 @@ pub(super) async fn probe(admin: &Url, ca: &CaArg, deadline: Instant) -> Result<
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
-    sinks.iter().map(describe).collect()
+    all_passed(sinks.iter().map(describe))
 }
 
-fn describe(sink: &Value) -> Result<String, Failure> {
+fn describe(sink: &Value) -> Result<String, String> {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let name = text(&sink["name"]);
     let error = &sink["last_error"];
@@ -35,11 +35,7 @@ fn describe(sink: &Value) -> Result<String, Failure> {
             let lag = sink["lag_seconds"].as_f64().unwrap_or_default();
             Ok(format!("{name} reaches its receiver ({}), and is {lag:.1} s behind", text(&sink["kind"])))
         }
-        Some("connecting") => Err(Failure::failed(format!("the receiver of the sink {name} has not answered yet"))),
-        _ => Err(Failure::failed(format!(
-            "the sink {name} does not work: {} ({})",
-            text(&error["message"]),
-            text(&error["code"])
-        ))),
+        Some("connecting") => Err(format!("the receiver of the sink {name} has not answered yet")),
+        _ => Err(format!("the sink {name} does not work: {} ({})", text(&error["message"]), text(&error["code"]))),
     }
 }

@@ -25,7 +25,7 @@ pub(super) async fn read(file: &Path) -> Result<Vec<u8>, BrokerError> {
 pub(super) async fn password(credentials: &Credentials) -> Result<String, BrokerError> {
     let file = &credentials.password_file;
     let text = String::from_utf8(read(file).await?).map_err(|_| unusable(file, "it is not UTF-8"))?;
-    Ok(text.trim_end_matches(['\n', '\r']).to_owned())
+    Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']).to_owned())
 }
 
 pub(super) fn unusable(file: &Path, reason: impl std::fmt::Display) -> BrokerError {

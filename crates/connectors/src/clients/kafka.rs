@@ -209,6 +209,9 @@ fn only_answer<K, T>(answers: krafka::Result<HashMap<K, krafka::Result<T>>>) -> 
 }
 
 fn about(topic: &str, error: BrokerError) -> BrokerError {
+    if error.kind == ErrorKind::NotFound {
+        return BrokerError::new(error.kind, format!("the topic {topic:?} does not exist; create it ({error})"));
+    }
     BrokerError::new(error.kind, format!("topic {topic:?}: {error}"))
 }
 

@@ -14,7 +14,9 @@ use async_nats::jetstream::consumer::pull::OrderedConfig;
 use async_nats::jetstream::context::{GetStreamByNameErrorKind, GetStreamErrorKind, PublishError, PublishErrorKind};
 use async_nats::jetstream::stream::{self, DiscardPolicy, RetentionPolicy, Stream};
 use async_nats::jetstream::{self, ErrorCode, kv};
-use async_nats::{Auth, AuthError, ConnectErrorKind, ConnectOptions, Event, HeaderMap, HeaderValue, ServerError};
+use async_nats::{
+    Auth, AuthError, ConnectError, ConnectErrorKind, ConnectOptions, Event, HeaderMap, HeaderValue, ServerError,
+};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
@@ -82,10 +84,22 @@ pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Con
                 error.kind(),
                 ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Tls
             );
-        BrokerError::new(if is_denied { ErrorKind::Denied } else { ErrorKind::Unavailable }, error)
+        BrokerError::new(if is_denied { ErrorKind::Denied } else { ErrorKind::Unavailable }, explain(&error, settings))
     })?;
     was_connected.store(true, Ordering::Relaxed);
     Ok(Arc::new(NatsConnection { context: jetstream::new(client), violation }))
+}
+
+/// The messages of the library name its own functions instead of the settings.
+fn explain(error: &ConnectError, settings: &ConnectionSettings) -> String {
+    let message = error.to_string();
+    if message.contains("require_tls") {
+        "the server does not use TLS; remove the settings of `tls`".to_owned()
+    } else if error.kind() == ConnectErrorKind::AuthorizationViolation && settings.credentials.is_none() {
+        "authorization violation; set `username` and `password_file`".to_owned()
+    } else {
+        message
+    }
 }
 
 #[async_trait]
@@ -136,6 +150,12 @@ impl Connection for NatsConnection {
         let records = messages.map(move |message| incoming(message.map_err(|error| connection.failure(error))?));
         // If the library replaces a consumer that has delivered nothing yet, the new one starts with the oldest message.
         let records = records.try_filter(move |record| ready(record.offset >= first));
+        // Sequences have no gaps, so each missing one was removed.
+        let mut next = first;
+        let records = records.map_ok(move |record| {
+            let expected = std::mem::replace(&mut next, record.offset + 1);
+            Record { removed_before: record.offset.saturating_sub(expected), ..record }
+        });
         let progress = NatsProgress {
             connection: self.clone(),
             bucket,
@@ -182,7 +202,7 @@ impl NatsConnection {
             }
             _ => BrokerError::new(
                 ErrorKind::NotFound,
-                format!("the stream {name:?} does not exist; name a stream, not a subject"),
+                format!("the stream {name:?} does not exist; name a stream in its exact case, not a subject"),
             ),
         })
     }
@@ -277,5 +297,5 @@ fn incoming(message: jetstream::Message) -> Result<Record, BrokerError> {
     let headers = headers
         .filter_map(|(name, values)| Some((name.to_string(), Bytes::from(values.first()?.to_string()))))
         .collect();
-    Ok(Record { offset, key: key_of(&subject), value: payload, headers, timestamp_us, id })
+    Ok(Record { offset, key: key_of(&subject), value: payload, headers, timestamp_us, id, removed_before: 0 })
 }

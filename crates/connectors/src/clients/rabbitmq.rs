@@ -2,6 +2,7 @@
 
 mod consume;
 mod dial;
+mod ends;
 mod offsets;
 mod publish;
 
@@ -18,6 +19,7 @@ use lapin::{Channel, ExchangeKind, Queue};
 use parking_lot::Mutex;
 
 use self::consume::QueueConsumer;
+use self::ends::StreamEnds;
 use self::offsets::{OffsetLog, Position};
 use self::publish::Publisher;
 use super::routing::PLACEHOLDER;
@@ -27,7 +29,7 @@ use crate::{
 };
 
 struct RabbitConnection {
-    connection: lapin::Connection,
+    connection: Arc<lapin::Connection>,
     /// AMQP has no id for a cluster or a queue, so the addresses and the virtual host replace it.
     cluster_id: String,
     /// Whether a queue is a stream. Asking leaves an error in the broker's log, so it is done once.
@@ -37,7 +39,7 @@ struct RabbitConnection {
 }
 
 pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Connection>, BrokerError> {
-    let connection = dial::dial(settings).await?;
+    let connection = Arc::new(dial::dial(settings).await?);
     let mut servers = settings.servers.clone();
     servers.sort();
     let cluster_id = format!("rabbitmq/{}/{}", servers.join(","), settings.virtual_host);
@@ -106,9 +108,11 @@ impl Connection for RabbitConnection {
         }
         let start = if start == Start::Newest { self.newest(partition, group).await? } else { start };
         let offsets = self.offset_log(partition, group).await?;
-        let reader = reader(consume::stream(&channel, &queue, start).await?);
+        let records = consume::stream(&channel, &queue, start).await?;
         let first = if let Start::Offset(offset) = start { Some(offset) } else { None };
-        Ok(OpenPartition { first, reader, progress: Arc::new(StreamProgress { channel, queue, offsets }) })
+        let ends = StreamEnds { connection: Arc::clone(&self.connection), queue };
+        let reader = reader(ends.clone().count_removed(records, first));
+        Ok(OpenPartition { first, reader, progress: Arc::new(StreamProgress { _channel: channel, ends, offsets }) })
     }
 
     async fn send(&self, topic: &str, records: &[OutgoingRecord]) -> Result<(), BrokerError> {
@@ -177,8 +181,9 @@ impl Progress for QueueProgress {
 }
 
 struct StreamProgress {
-    channel: Channel,
-    queue: String,
+    /// Keeps the channel of the reader open.
+    _channel: Channel,
+    ends: StreamEnds,
     offsets: OffsetLog,
 }
 
@@ -188,9 +193,8 @@ impl Progress for StreamProgress {
         self.offsets.append(Position::Offset(next)).await
     }
 
-    /// The broker reports the length of a stream, but not its last offset.
-    async fn lag(&self, _next: u64) -> Result<Option<u64>, BrokerError> {
-        describe(&self.channel, &self.queue).await.map(|_| None)
+    async fn lag(&self, next: u64) -> Result<Option<u64>, BrokerError> {
+        Ok(self.ends.last_chunk().await?.map(|offset| (offset + 1).saturating_sub(next)))
     }
 }
 

@@ -278,6 +278,7 @@ fn source_json(feed: &tickwire_sources::SourceStatus) -> serde_json::Value {
         "restarts": 0,
         "reconnects": feed.reconnects,
         "last_error": feed.last_error,
+        "bad_records": feed.bad_records,
         "lag_seconds": feed.lag().as_secs_f64(),
         "partitions": partitions.collect::<Vec<_>>(),
     })

@@ -76,16 +76,11 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
         root.until_restart(|root| root.section("market", |s| (market::market(s), market::delivery(s))));
     root.until_restart(|root| root.section("trades", market::trades));
     let store = root.until_restart(|root| root.section("store", store::store));
-    let has_tick_log = root.until_restart(|root| {
-        root.section("tick_log", |s| {
-            tick_log::tick_log(s);
-            s.has("path")
-        })
-    });
-    sink::sinks(root, has_tick_log);
+    let tick_log = root.until_restart(|root| root.section("tick_log", tick_log::tick_log));
+    let written_topics = sink::sinks(root, tick_log.is_some());
     let bars = root.until_restart(|root| root.section("bars", bars::bars));
     let runtime = root.until_restart(|root| root.section("runtime", runtime));
-    let feeds = feed::feeds(root);
+    let feeds = feed::feeds(root, source::Surroundings::new(tick_log, written_topics));
     let log = root.section("log", log);
     let otel = root.until_restart(|root| root.section("otel", otel));
     warnings.extend(security_warnings(&auth, &listen));

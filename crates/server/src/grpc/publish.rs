@@ -15,6 +15,7 @@ use futures_util::{
 use http::HeaderMap;
 use tickwire_market::{Batch, IngestReport, Rejected};
 use tickwire_proto::v1 as pb;
+use tickwire_sources::rename_reserved_publishers;
 use tickwire_timing::Backoff;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request};
@@ -169,7 +170,7 @@ impl Batches {
             error = &mut self.ended => return Err(error),
             next = self.incoming.message() => next?,
         };
-        Ok(next.transpose()?.map(|batch| match self.publisher.name() {
+        Ok(next.transpose()?.map(rename_reserved_publishers).map(|batch| match self.publisher.name() {
             Some(publisher) => batch.published_by(publisher),
             None => batch,
         }))

@@ -17,6 +17,7 @@ use tickwire_market::{
     decode::{BodyError, decode_csv, decode_json, decode_ndjson},
 };
 use tickwire_pubsub::{NodeId, json::append_members};
+use tickwire_sources::rename_reserved_publishers;
 
 use super::{Client, HttpState, PathText, Writer, body, limit, may_read, symbol};
 use crate::{
@@ -54,6 +55,7 @@ pub(super) async fn publish(
     };
     let body = body::read(&headers, body, state.live.load().config.limits.body_bytes).await?;
     let mut batch = decode(&body, state.market.config().batch_max).map_err(refused_body)?;
+    batch = rename_reserved_publishers(batch);
     if let Some(name) = writer.principal.name() {
         batch = batch.published_by(name);
     }

@@ -173,7 +173,7 @@ const TASKS: [Column; 8] = [
     column("last_error", "Last error", Unit::Text),
 ];
 
-const STREAMS: [Column; 10] = [
+const STREAMS: [Column; 12] = [
     column("stream", "Stream", Unit::Text),
     column("node", "Node", Unit::Text),
     column("state", "State", Unit::Text),
@@ -182,6 +182,8 @@ const STREAMS: [Column; 10] = [
     column("cursor", "Cursor", Unit::Count),
     column("last_error", "Last error", Unit::Text),
     column("kind", "Kind", Unit::Text),
+    column("refused", "Refused", Unit::Count),
     column("lost", "Lost", Unit::Count),
+    column("error_at", "Error at (UTC)", Unit::Time),
     column("bytes", "Size", Unit::Bytes),
 ];

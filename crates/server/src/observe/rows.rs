@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tickwire_market::feed::FeedStatus;
 use tickwire_pubsub::{MemberState, Topic};
+use tickwire_sources::SourceStatus;
 use tickwire_workers::survey::{
     ClientReport, ClosedSocket, SocketNumber, SocketOrder, SocketQuery, SocketReport, TopicOrder, TopicQuery,
     TopicReport, UserOrder, UserQuery, UserReport,
@@ -40,7 +41,11 @@ impl Observer {
             View::Closed => self.workers.pool().closed_sockets().iter().map(closed_row).collect(),
             View::Threads => self.rates().await.threads().into_iter().map(thread_row).collect(),
             View::Queues => self.queue_rows(),
-            View::Feeds => self.feeds.status().iter().map(feed_row).collect(),
+            View::Feeds => {
+                let mut rows: Vec<_> = self.feeds.status().iter().map(feed_row).collect();
+                rows.extend(self.feeds.sources.status().iter().map(source_row));
+                rows
+            }
             View::Tasks => self.own.iter().flat_map(|own| own.rows()).map(row).collect(),
             View::Streams => self.stream_rows(),
         };
@@ -260,6 +265,17 @@ fn memory_row(part: MemoryPart) -> Row {
 
 fn thread_row((number, thread, percent): (u32, String, f64)) -> Row {
     row(json!({"thread": thread, "number": number, "cpu_percent": percent}))
+}
+
+fn source_row(feed: &SourceStatus) -> Row {
+    row(json!({
+        "feed": feed.name,
+        "kind": feed.kind.name(),
+        "state": feed.state.name(),
+        "restarts": 0,
+        "reconnects": feed.reconnects,
+        "last_error": feed.last_error,
+    }))
 }
 
 fn feed_row(feed: &FeedStatus) -> Row {

@@ -25,6 +25,8 @@ fn source_rows(feed: &SourceStatus) -> Vec<Row> {
         "kind": feed.kind.name(),
         "state": feed.state.name(),
         "last_error": feed.last_error,
+        "refused": feed.bad_records,
+        "lost": feed.expired,
     }));
     let partition_row = |partition: &PartitionStatus| {
         let mut columns = feed_row.clone();
@@ -60,6 +62,8 @@ fn sink_row(sink: &SinkStatus) -> Row {
         "waiting": sink.lag_ticks,
         "cursor": sink.cursor,
         "last_error": sink.last_error.as_ref().map(|error| format!("{}: {}", error.code, error.message)),
+        "error_at": sink.last_error.as_ref().map(|error| error.at_us),
+        "refused": sink.refused,
         "lost": sink.lost,
     }))
 }

@@ -8,7 +8,7 @@ use std::{
 use tickwire_store::segments::{LogExtent, segment_start};
 use tokio::sync::watch;
 
-use super::{LogError, LogId, LogReader, LogStatus, Position};
+use super::{LogError, LogId, LogReader, LogStatus, Position, Unreadable};
 
 /// The ticks that a log had synced at one moment. Reading them neither changes nor locks the log.
 #[derive(Debug, Clone)]
@@ -58,10 +58,12 @@ impl LogFolder {
         self.positions.clone()
     }
 
-    /// Creates a reader from a position to the end of [`positions`](Self::positions).
+    /// Creates a reader from a position to the end of [`positions`](Self::positions). Blocks that the disk cannot read are a gap.
     #[must_use]
     pub fn reader(&self, from: Position) -> LogReader {
         let (_, status) = watch::channel(LogStatus { id: self.id, end: self.positions.end, ..LogStatus::default() });
-        LogReader::new(&self.path, status, from)
+        let mut reader = LogReader::new(&self.path, status, from);
+        reader.set_unreadable(Unreadable::Skip);
+        reader
     }
 }

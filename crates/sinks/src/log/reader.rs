@@ -6,7 +6,7 @@ use tickwire_market::Tick;
 use tickwire_store::segments::{BlockRead, BlockReader};
 use tokio::sync::watch;
 
-use super::{GapCause, LogError, LogStatus, Position, block};
+use super::{GapCause, LogError, LogStatus, Position, Unreadable, block};
 
 /// Positions whose ticks the log does not have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,6 +63,11 @@ impl LogReader {
     pub(super) fn new(folder: &Path, status: watch::Receiver<LogStatus>, position: Position) -> Self {
         let blocks = BlockReader::new(folder, status.borrow().id.0);
         Self { blocks, status, position, decoded: VecDeque::new() }
+    }
+
+    /// Sets the reaction to a read error of the disk.
+    pub fn set_unreadable(&mut self, unreadable: Unreadable) {
+        self.blocks.set_unreadable(unreadable);
     }
 
     /// The position of the next tick.

@@ -8,6 +8,7 @@ use std::{
 
 use tickwire_market::Tick;
 use tickwire_store::segments::{Block, Repairs, SegmentWriter};
+use tickwire_timing::RateLimit;
 use tokio::sync::watch;
 
 use super::{
@@ -22,8 +23,8 @@ const TURN: Duration = Duration::from_millis(100);
 
 const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The shortest time between two log lines about the same problem.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+/// Limits the log lines about one problem. A nearly full disk takes every small block and refuses every large one.
+const LOG_LINES: RateLimit = RateLimit::every(Duration::from_secs(60), 1);
 
 pub(super) struct Writer {
     segments: SegmentWriter,
@@ -32,9 +33,12 @@ pub(super) struct Writer {
     encoder: BlockEncoder,
     status: watch::Sender<LogStatus>,
     next_retention: Instant,
-    write_warning: Warning,
-    queue_warning: Warning,
-    retention_warning: Warning,
+    /// The states of [`LOG_LINES`].
+    write_logged: Instant,
+    queue_logged: Instant,
+    retention_logged: Instant,
+    /// Whether the log has reported a failed write, and not yet its end.
+    is_failure_logged: bool,
 }
 
 impl Writer {
@@ -57,9 +61,10 @@ impl Writer {
             encoder: BlockEncoder::default(),
             status,
             next_retention: Instant::now(),
-            write_warning: Warning::default(),
-            queue_warning: Warning::default(),
-            retention_warning: Warning::default(),
+            write_logged: Instant::now(),
+            queue_logged: Instant::now(),
+            retention_logged: Instant::now(),
+            is_failure_logged: false,
         };
         (writer, receiver)
     }
@@ -82,7 +87,7 @@ impl Writer {
             }
             if overflow > 0 {
                 self.drop_ticks(Loss::Queue, overflow);
-                if self.queue_warning.is_due() {
+                if may_log(&mut self.queue_logged) {
                     tracing::warn!(overflow, "the disk of the tick log is too slow, so ticks were dropped");
                 }
             }
@@ -119,14 +124,17 @@ impl Writer {
         match &written {
             Ok(bytes) => {
                 metrics::written(ticks, *bytes);
-                if self.write_warning.take_unanswered() {
+                if std::mem::take(&mut self.is_failure_logged) {
                     tracing::info!(dropped = self.status.borrow().dropped, "the tick log can be written again");
                 }
             }
-            Err(error) if self.write_warning.is_due() => match self.when_full {
-                WhenFull::Drop => tracing::error!(%error, "cannot write the tick log; ticks are dropped"),
-                WhenFull::Wait => tracing::error!(%error, "cannot write the tick log; quotes are refused as busy"),
-            },
+            Err(error) if may_log(&mut self.write_logged) => {
+                self.is_failure_logged = true;
+                match self.when_full {
+                    WhenFull::Drop => tracing::error!(%error, "cannot write the tick log; ticks are dropped"),
+                    WhenFull::Wait => tracing::error!(%error, "cannot write the tick log; quotes are refused as busy"),
+                }
+            }
             Err(_) => {}
         }
         self.status.send_modify(|status| {
@@ -162,7 +170,7 @@ impl Writer {
                     false
                 });
             }
-            Err(error) if self.retention_warning.is_due() => {
+            Err(error) if may_log(&mut self.retention_logged) => {
                 tracing::warn!(%error, "cannot remove old segments of the tick log");
             }
             Err(_) => {}
@@ -170,26 +178,8 @@ impl Writer {
     }
 }
 
-/// Limits the log lines about one problem. A nearly full disk takes every small block and refuses every large one.
-#[derive(Default)]
-struct Warning {
-    logged: Option<Instant>,
-    is_unanswered: bool,
-}
-
-impl Warning {
-    fn is_due(&mut self) -> bool {
-        let is_due = self.logged.is_none_or(|logged| logged.elapsed() >= WARNING_INTERVAL);
-        if is_due {
-            *self = Self { logged: Some(Instant::now()), is_unanswered: true };
-        }
-        is_due
-    }
-
-    /// Whether the problem was logged since the last call, so that its end deserves a line too.
-    fn take_unanswered(&mut self) -> bool {
-        std::mem::take(&mut self.is_unanswered)
-    }
+fn may_log(logged_until: &mut Instant) -> bool {
+    LOG_LINES.take(*logged_until, Instant::now(), 1).map(|until| *logged_until = until).is_ok()
 }
 
 pub(super) fn report_repairs(folder: &Path, Repairs { cut_bytes, lost_records }: Repairs) {

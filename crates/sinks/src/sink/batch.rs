@@ -21,6 +21,9 @@ pub(super) trait RowSource: Send {
 
     /// The first rows of the last batch are done. A later batch has the others again.
     fn confirm(&mut self, batch: &Batch, rows: usize);
+
+    /// Takes a confirmed batch. The allocator returns memory late, so new buffers for each batch of a backlog would take several times their size.
+    fn recycle(&mut self, _batch: Batch) {}
 }
 
 /// The identity of a row.
@@ -92,6 +95,14 @@ impl Batch {
         let bytes = self.body(first..self.rows()).to_vec();
         let skipped = self.bytes.len() - bytes.len();
         BatchBuilder { bytes, rows: self.rows[first..].iter().map(|(key, end)| (key.clone(), end - skipped)).collect() }
+    }
+
+    /// A builder with the buffers of this batch. A request that still has the bytes keeps them.
+    pub(super) fn into_empty_builder(mut self) -> BatchBuilder {
+        let mut bytes = self.bytes.try_into_mut().map(Vec::from).unwrap_or_default();
+        bytes.clear();
+        self.rows.clear();
+        BatchBuilder { bytes, rows: self.rows }
     }
 
     /// One row as a message to a broker.

@@ -31,7 +31,10 @@ pub struct SinkConfig {
 
 impl SinkConfig {
     pub(super) fn includes(&self, symbol: &Symbol) -> bool {
-        self.symbols.is_empty() || self.symbols.iter().any(|pattern| pattern.matches(symbol.as_str()))
+        if self.symbols.is_empty() {
+            return symbol.as_str() != crate::CHECK_SYMBOL;
+        }
+        self.symbols.iter().any(|pattern| pattern.matches(symbol.as_str()))
     }
 }
 

@@ -36,6 +36,11 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The values of these parameters are not secret, and explain an error.
 const PUBLIC_PARAMETERS: [&str; 5] = ["db", "database", "bucket", "org", "query"];
 
+/// The errors of ClickHouse that the values of a row cause: text that cannot be parsed, a wrong type, a value out of range, a division by zero, a
+/// missing value, `throwIf`, a constraint, and an unknown element of an enum. It answers most of them with the status 500.
+const CLICKHOUSE_ROW_ERRORS: [u16; 19] =
+    [6, 25, 26, 27, 38, 41, 53, 69, 70, 72, 117, 131, 153, 321, 349, 395, 407, 469, 691];
+
 /// A client with the content of the settings' files.
 pub(super) struct HttpReceiver {
     client: Client,
@@ -98,7 +103,7 @@ impl HttpReceiver {
         let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
         // Also after a success, so that the connection can be used again.
         let answer = read_answer(response).await;
-        let Some(code) = failure_code(status) else { return Ok(()) };
+        let Some(code) = failure_code(status, &answer) else { return Ok(()) };
         let excerpt = self.secrets.excerpt(&answer);
         let colon = if excerpt.is_empty() { "" } else { ": " };
         Err(Failure {
@@ -121,7 +126,9 @@ impl HttpReceiver {
     fn explain(&self, error: &reqwest::Error) -> Failure {
         let cause = std::iter::successors(std::error::Error::source(error), |error| error.source()).last();
         let cause = self.secrets.excerpt(&cause.map(ToString::to_string).unwrap_or_default());
-        let message = if error.is_connect() {
+        let message = if cause.contains("InvalidContentType") {
+            format!("cannot connect to {}: it does not answer with TLS; try http://", self.address)
+        } else if error.is_connect() {
             format!("cannot connect to {}: {cause}", self.address)
         } else if error.is_timeout() {
             format!("{} did not answer in time", self.address)
@@ -163,7 +170,9 @@ fn client(settings: &HttpSettings, is_encrypted: bool) -> Result<Client, String>
 fn read_file(path: &Path) -> Result<String, String> {
     let mut text = String::new();
     let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_string(&mut text));
-    read.map(|_| text).map_err(|error| format!("cannot read {}: {error}", path.display()))
+    // Editors on Windows begin a file with this mark.
+    read.map(|_| text.trim_start_matches('\u{feff}').to_owned())
+        .map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
 async fn read_answer(mut response: Response) -> String {
@@ -176,14 +185,22 @@ async fn read_answer(mut response: Response) -> String {
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-fn failure_code(status: StatusCode) -> Option<FailureCode> {
+fn failure_code(status: StatusCode, answer: &str) -> Option<FailureCode> {
     match status.as_u16() {
         200..300 => None,
+        500 if clickhouse_error(answer).is_some_and(|code| CLICKHOUSE_ROW_ERRORS.contains(&code)) => {
+            Some(FailureCode::RowRefused)
+        }
         400 | 413 | 422 => Some(FailureCode::RowRefused),
         401 | 403 | 407 => Some(FailureCode::Denied),
         408 | 409 | 423 | 425 | 429 | 500.. => Some(FailureCode::Unavailable),
         _ => Some(FailureCode::Misconfigured),
     }
+}
+
+/// The number in `Code: 469. DB::Exception: …`. With a JSON format, ClickHouse can put this text into an object.
+fn clickhouse_error(answer: &str) -> Option<u16> {
+    answer.split_once(". DB::")?.0.rsplit_once("Code: ")?.1.parse().ok()
 }
 
 fn parse_url(text: &str) -> Result<Url, String> {
@@ -215,6 +232,9 @@ fn parse_headers(lines: &str) -> Result<HeaderMap, String> {
 /// # Errors
 /// A text that follows the name of the setting. It does not repeat the URL.
 pub fn check_url(text: &str) -> Result<(), String> {
+    if ["{symbol}", "{token}"].iter().any(|unknown| text.contains(unknown)) {
+        return Err(format!("has an unknown placeholder; only {TOKEN} is replaced"));
+    }
     parse_url(text).map(drop)
 }
 
@@ -226,7 +246,7 @@ pub fn check_headers(lines: &str) -> Result<(), String> {
     parse_headers(lines).map(drop)
 }
 
-/// Whether a URL has a user, or a parameter whose name suggests a secret.
+/// Whether a URL has a user, a parameter whose name suggests a secret, or a random part in its path.
 #[must_use]
 pub fn has_secret(text: &str) -> bool {
     const WORDS: [&str; 7] = ["pass", "pwd", "secret", "token", "key", "auth", "credential"];
@@ -235,7 +255,26 @@ pub fn has_secret(text: &str) -> bool {
     let is_secret = |name: String| NAMES.contains(&&*name) || WORDS.iter().any(|word| name.contains(word));
     !url.username().is_empty()
         || url.password().is_some()
+        || url.path().split('/').any(|segment| looks_random(&percent_free(segment)))
         || url.query_pairs().any(|(name, value)| !value.contains(TOKEN) && is_secret(name.to_ascii_lowercase()))
+}
+
+/// Whether a part of a path looks like the token of a webhook. Names and dates change less often between small letters, capitals and digits.
+fn looks_random(segment: &str) -> bool {
+    const BYTES_MIN: usize = 16;
+    const CHANGES_MIN: usize = 6;
+    let is_change = |pair: &&[u8]| {
+        pair.iter().all(u8::is_ascii_alphanumeric)
+            && (pair[0].is_ascii_digit() != pair[1].is_ascii_digit()
+                || (pair[0].is_ascii_lowercase() && pair[1].is_ascii_uppercase()))
+    };
+    segment.len() >= BYTES_MIN && segment.as_bytes().windows(2).filter(is_change).count() >= CHANGES_MIN
+}
+
+/// A part of a path without its escapes, which would look random.
+fn percent_free(segment: &str) -> String {
+    let mut parts = segment.split('%');
+    parts.next().into_iter().chain(parts.filter_map(|escaped| escaped.get(2..))).collect()
 }
 
 /// The texts that an answer must not show.
@@ -287,12 +326,21 @@ mod tests {
 
     #[test]
     fn statuses_have_their_codes() {
-        let code = |status| failure_code(StatusCode::from_u16(status).unwrap());
+        let code = |status| failure_code(StatusCode::from_u16(status).unwrap(), "");
         assert_eq!([200, 204].map(code), [None; 2]);
         assert_eq!([400, 413, 422].map(code), [Some(FailureCode::RowRefused); 3]);
         assert_eq!([401, 403].map(code), [Some(FailureCode::Denied); 2]);
         assert_eq!([301, 404, 405, 415].map(code), [Some(FailureCode::Misconfigured); 4]);
         assert_eq!([408, 429, 500, 503].map(code), [Some(FailureCode::Unavailable); 4]);
+    }
+
+    #[test]
+    fn status_500_of_clickhouse_refuses_a_row_only_for_errors_of_values() {
+        let code =
+            |number| failure_code(StatusCode::INTERNAL_SERVER_ERROR, &format!("Code: {number}. DB::Exception: x"));
+        assert_eq!([469, 407].map(code), [Some(FailureCode::RowRefused); 2]);
+        // Too little memory, and too many parts.
+        assert_eq!([241, 252].map(code), [Some(FailureCode::Unavailable); 2]);
     }
 
     #[test]
@@ -312,12 +360,17 @@ mod tests {
         for url in ["http://ann:b@db/", "http://t0ken@db/", "http://db/?Password=b", "http://db/write?u=a&p=b"] {
             assert!(has_secret(url), "{url}");
         }
+        for token in ["q7ZkP2mXw9LbT4nVc8RyH3sD", "3f2b8c1e-9a4d-4e7b-b6c5-0d1e2f3a4b5c"] {
+            assert!(has_secret(&format!("https://db/hooks/{token}/in")), "{token}");
+        }
+        assert!(!has_secret("http://db/api/v2/MarketDataQuotesEuWest1/quotes_2026-12-26_eu1/котировки/{batch}"));
         assert!(!has_secret("http://db/?query=INSERT INTO keys&insert_deduplication_token={batch}&precision=ns"));
     }
 
     #[test]
     fn problems_repeat_neither_url_nor_headers() {
         let problems = [check_url("ftp://a:s3cret@db"), check_url("http://a:s3cret@"), check_headers("A: b\ns3cret")];
+        assert!(check_url("http://db/{symbol}").unwrap_err().contains("{batch}"));
         for problem in problems {
             assert!(!problem.unwrap_err().contains("s3cret"));
         }

@@ -1,13 +1,13 @@
 //! The file with the rows that a receiver has refused: one JSON object on each line.
 
 use std::{
-    fmt::Write as _,
     fs::{self, File},
     io::{self, Write as _},
     path::{Path, PathBuf},
 };
 
 use serde_json::json;
+use tickwire_connectors::to_hex;
 
 use super::{Format, batch::Batch, delivery::RefusedRow};
 
@@ -42,10 +42,7 @@ pub(super) fn line(batch: &Batch, format: &Format, refused: &RefusedRow, now_us:
     let message = batch.message(format, refused.row);
     let row = match format {
         Format::Json | Format::Line { .. } => String::from_utf8_lossy(&message).into_owned(),
-        Format::Protobuf => message.iter().fold(String::new(), |mut digits, byte| {
-            let _ = write!(digits, "{byte:02x}");
-            digits
-        }),
+        Format::Protobuf => to_hex(&message),
     };
     format!("{}\n", json!({"at_us": now_us, "id": batch.row_id(refused.row), "error": refused.reason, "row": row}))
 }

@@ -1,11 +1,15 @@
 //! Tells operators how a sink is doing: in its status, its metrics and the log.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
 
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tickwire_market::Clock;
+use tickwire_timing::RateLimit;
 
 use super::{
     SinkConfig,
@@ -15,7 +19,7 @@ use super::{
 use crate::log::{Position, TickLog};
 
 /// How often a failure that continues is logged.
-const LOG_EVERY: Duration = Duration::from_mins(1);
+const LOG_LINES: RateLimit = RateLimit::every(Duration::from_mins(1), 1);
 
 /// A snapshot of a sink.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -100,16 +104,14 @@ struct Known {
     status: SinkStatus,
     /// When the oldest row that waits was accepted.
     oldest_us: Option<i64>,
-    /// When each code and each cause of a loss was last logged.
-    logged: Vec<(&'static str, Instant)>,
+    /// The state of [`LOG_LINES`] for each code and each cause of a loss.
+    logged: HashMap<&'static str, Instant>,
 }
 
 impl Known {
     fn may_log(&mut self, subject: &'static str, now: Instant) -> bool {
-        self.logged.retain(|(_, at)| now.saturating_duration_since(*at) < LOG_EVERY);
-        let is_new = self.logged.iter().all(|(logged, _)| *logged != subject);
-        self.logged.extend(is_new.then_some((subject, now)));
-        is_new
+        let logged_until = self.logged.entry(subject).or_insert(now);
+        LOG_LINES.take(*logged_until, now, 1).map(|until| *logged_until = until).is_ok()
     }
 }
 
@@ -136,7 +138,7 @@ impl Progress {
             lost: 0,
             last_error: None,
         };
-        Self { name, log, clock, known: Mutex::new(Known { status, oldest_us: None, logged: Vec::new() }) }
+        Self { name, log, clock, known: Mutex::new(Known { status, oldest_us: None, logged: HashMap::new() }) }
     }
 
     pub(super) fn status(&self) -> SinkStatus {

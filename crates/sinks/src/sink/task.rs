@@ -60,7 +60,7 @@ struct Sender {
     /// `None` after a failure.
     receiver: Option<Receiver>,
     /// A batch of the log that is sent again as it is.
-    held: Option<(Arc<Batch>, Delivery)>,
+    held: Option<(Batch, Delivery)>,
 }
 
 enum Receiver {
@@ -180,7 +180,7 @@ impl SinkTask {
                 let source = Arc::clone(&sender.source);
                 let batch = blocking(move || source.lock().read()).await?;
                 let delivery = Delivery::new(batch.rows(), self.config.batch_rows, self.config.all_refused);
-                (Arc::new(batch), delivery)
+                (batch, delivery)
             }
         };
         let delivered = self.deliver(&mut sender.receiver, &batch, &mut delivery).await;
@@ -193,7 +193,12 @@ impl SinkTask {
         let has_more = batch.has_more || was_held;
         let is_done = delivery.done() == batch.rows();
         let source = Arc::clone(&sender.source);
-        blocking(move || source.lock().confirm(&batch, delivery.done())).await;
+        blocking(move || {
+            let mut source = source.lock();
+            source.confirm(&batch, delivery.done());
+            source.recycle(batch);
+        })
+        .await;
         if is_done && !has_more {
             self.progress.set_oldest(None);
         }

@@ -13,13 +13,16 @@ use super::{
     rows::TickRow,
     status::Progress,
 };
-use crate::log::{Gap, LogRead, LogReader, Position, TickLog};
+use crate::log::{Gap, LogRead, LogReader, Position, TickLog, Unreadable};
 
 /// The size of a batch is checked after this many ticks.
 const STEP_TICKS: usize = 1_024;
 
 /// A batch covers at most this many ticks, so that a sink for a few symbols also saves its cursor and can stop.
 const BATCH_TICKS: u64 = 1_000_000;
+
+/// After so many failed reads, blocks that the disk cannot read count as damaged. The pauses between them add up to about half a minute.
+pub(super) const READ_ATTEMPTS: u32 = 10;
 
 /// The part of the log that a sink has not sent yet.
 pub(super) struct TickRows {
@@ -31,9 +34,12 @@ pub(super) struct TickRows {
     path: PathBuf,
     origin: Arc<str>,
     /// The few refused rows between the cursor and the reader. The next batch begins with them, however far away the next good row is.
+    /// While the sink catches up, it also has the buffers of the last batch.
     unconfirmed: BatchBuilder,
     /// The gaps before this position are counted.
     gaps_counted: Position,
+    /// The number of failed reads in a row.
+    read_failures: u32,
 }
 
 impl TickRows {
@@ -64,6 +70,7 @@ impl TickRows {
             reader: log.reader(cursor.next),
             unconfirmed: BatchBuilder::default(),
             gaps_counted: 0,
+            read_failures: 0,
             config,
             progress,
             log,
@@ -110,6 +117,11 @@ impl RowSource for TickRows {
         if !is_continued && self.reader.position() != next {
             self.reader = self.log.reader(next);
         }
+        self.reader.set_unreadable(if self.read_failures < READ_ATTEMPTS {
+            Unreadable::Fail
+        } else {
+            Unreadable::Skip
+        });
         let log_end = self.log.end();
         // A batch that was on its way must get the same rows again. Its size only counts if a reload has added symbols.
         let (until, bytes_max) = if batch_end > next { (batch_end, 2 * BATCH_BYTES) } else { (log_end, BATCH_BYTES) };
@@ -129,10 +141,12 @@ impl RowSource for TickRows {
                 // The intact rows are sent, and the next batch meets the error.
                 Err(_) if builder.rows() > 0 && batch_end == next => break,
                 Err(error) => {
+                    self.read_failures = self.read_failures.saturating_add(1);
                     return Err(Failure::new(FailureCode::Disk, format!("cannot read the tick log: {error}")));
                 }
             }
         }
+        self.read_failures = 0;
         self.cursor.batch_end = self.reader.position();
         if builder.rows() > 0 {
             self.save();
@@ -149,6 +163,12 @@ impl RowSource for TickRows {
         if cursor != self.cursor {
             self.cursor = cursor;
             self.save();
+        }
+    }
+
+    fn recycle(&mut self, batch: Batch) {
+        if batch.has_more && self.unconfirmed.rows() == 0 {
+            self.unconfirmed = batch.into_empty_builder();
         }
     }
 }

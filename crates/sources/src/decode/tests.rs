@@ -4,6 +4,7 @@ use prost::Message as _;
 use tickwire_proto::v1 as pb;
 
 use super::*;
+use crate::FieldError;
 
 const TS: i64 = 1_797_926_180_845_468;
 
@@ -146,6 +147,63 @@ fn chosen_quotes_are_decoded_again_in_their_order() {
 fn unknown_field_is_refused_with_the_known_ones() {
     let message = Fields::new([("b".to_owned(), "bid".to_owned())]).unwrap_err().to_string();
     assert!(message.starts_with("\"b\" is not a field") && message.contains("symbol, bid, ask"), "{message}");
+}
+
+#[test]
+fn key_does_not_replace_a_symbol_under_another_name() {
+    let with_key = |value| Record { key: Some("us".into()), ..record(value) };
+    assert_eq!(summary(&json(&[]), &with_key(r#"{"Symbol":"A","bid":1}"#)), "missing_field [0]");
+    assert_eq!(summary(&json(&[]), &with_key(r#"{"ticker":"us","bid":1}"#)), "us 1");
+    let with_header = Record { headers: vec![("Symbol".into(), "B".into())], ..with_key(r#"{"bid":1}"#) };
+    assert_eq!(summary(&json(&[]), &with_header), "B 1");
+}
+
+#[test]
+fn columns_yield_to_the_header_and_the_separator_of_a_record() {
+    let decoder = decoder(Format::Csv { columns: Some("symbol,bid,ask".into()) });
+    for text in ["symbol,ask,bid\nA,1.2,1.1", "A\t1.1\t1.2", "A|1.1|1.2", "A;1,1;1,2", "A,1.1,1.2"] {
+        assert_eq!(summary(&decoder, &record(text)), "A 1.1", "{text}");
+    }
+}
+
+#[test]
+fn row_of_a_sink_does_not_return_to_its_partition() {
+    let row = |publisher| record(format!(r#"{{"symbol":"A","bid":1,"publisher":"{publisher}","pseq":1}}"#));
+    assert_eq!([row("p"), row("q")].map(|row| summary(&json(&[]), &row)), ["invalid_mark []", "A 1"]);
+}
+
+#[test]
+fn fault_names_the_setting_that_may_be_wrong() {
+    let csv = decoder(Format::Csv { columns: None });
+    let cases: [(&Decoder, &[u8], &str); 6] = [
+        (&json(&[]), b"{\"bid\":1}\n{\"bid\":2}", "format = \"ndjson\""),
+        (&json(&[]), b"symbol,bid\nA,1", "format = \"csv\""),
+        (&json(&[]), b"\x1f\x8b\x08", "gzip"),
+        (&json(&[]), b"\0\0\0\0\x01\x02A\xf0\xf0", "Avro"),
+        (&json(&[]), br#"{"Symbol":"A","Bid":1}"#, r#"`fields` for the keys of the record: ["Bid", "Symbol"]"#),
+        (&csv, b"A,1,2", "`columns`"),
+    ];
+    for (decoder, value, advice) in cases {
+        let message = decoder.decode(&record(value), &mut VecDeque::new()).unwrap().message;
+        assert!(message.contains(advice), "{message}");
+    }
+}
+
+#[test]
+fn paths_that_match_nothing_and_quotes_without_a_time_are_reported() {
+    let decoder = json(&[("bid", "data.b"), ("ask", "data.a"), ("id", "")]);
+    let untimed = record(r#"{"symbol":"A","data":{"bp":1,"a":2}}"#);
+    let doubts = decoder.doubts(&[untimed]);
+    assert!(matches!(&doubts[..], [path, time] if path.contains("fields.bid") && time.contains("without a time")));
+    let timed = Record { timestamp_us: Some(TS), ..record(r#"{"symbol":"A","data":{"b":1,"a":2}}"#) };
+    assert_eq!(decoder.doubts(&[timed]), [""; 0]);
+}
+
+#[test]
+fn paths_of_other_tools_are_refused() {
+    for path in ["$.data.b", "bids[0][0]", "/data/b"] {
+        assert_eq!(Fields::new([("bid".to_owned(), path.to_owned())]), Err(FieldError::Path(path.to_owned())));
+    }
 }
 
 proptest! {

@@ -11,7 +11,12 @@ use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
 
 use super::Feed;
-use crate::{PartitionStatus, names::PartitionKey, node::TICK, partition::PartitionReader};
+use crate::{
+    PartitionStatus,
+    names::PartitionKey,
+    node::TICK,
+    partition::{End, PartitionReader},
+};
 
 /// How often the broker is asked for new partitions.
 const LIST_INTERVAL: Duration = Duration::from_secs(10);
@@ -36,13 +41,19 @@ pub(super) struct Session<'a> {
     connection: Arc<dyn Connection>,
     /// The topics that this node announces.
     topics: BTreeSet<u64>,
-    /// The tokens that stop the readers, by the hashes of their partitions.
+    /// The tokens that stop the readers, also those that wait for a declined partition, by the hashes of their partitions.
     reading: BTreeMap<u64, CancellationToken>,
     readers: JoinSet<()>,
 }
 
 /// This node reads a partition until this is dropped.
 struct Claim {
+    feed: Arc<Feed>,
+    partition: u64,
+}
+
+/// This node leaves a partition to the others until this is dropped.
+struct Refusal {
     feed: Arc<Feed>,
     partition: u64,
 }
@@ -100,16 +111,19 @@ impl<'a> Session<'a> {
         self.topics = topics;
         let mut own = BTreeMap::new();
         for of_topic in listed.chunk_by(|left, right| left.key.topic == right.key.topic) {
-            let readers = assignment.readers(&view, of_topic[0].key.topic);
-            let is_own = |listed: &&Listed| readers.preferred_owner(&listed.key.name) == Some(view.local());
-            own.extend(of_topic.iter().filter(is_own).map(|listed| (listed.key.hash, listed)));
+            let is_own = assignment.share_of(&view, of_topic[0].key.topic);
+            own.extend(of_topic.iter().filter(|listed| is_own(&listed.key)).map(|listed| (listed.key.hash, listed)));
         }
         let claimed: Vec<_> = own.values().filter(|listed| assignment.claim(&view, &listed.key)).collect();
         if assignment.own().version != version {
             node.announcement_changed.notify_one();
         }
         drop(assignment);
-        self.reading.iter().filter(|(hash, _)| !own.contains_key(*hash)).for_each(|(_, stop)| stop.cancel());
+        let facts = self.feed.facts.lock();
+        let is_probed = |hash: &u64| facts.declined.contains(hash) && listed.iter().any(|it| it.key.hash == *hash);
+        let ending = self.reading.iter().filter(|(hash, _)| !own.contains_key(*hash) && !is_probed(hash));
+        ending.for_each(|(_, stop)| stop.cancel());
+        drop(facts);
         self.reading.retain(|_, stop| !stop.is_cancelled());
         claimed.into_iter().for_each(|listed| self.start(listed));
     }
@@ -128,8 +142,10 @@ impl<'a> Session<'a> {
         };
         self.reading.insert(key.hash, reader.stop.clone());
         self.readers.spawn(async move {
-            reader.run().await;
-            drop(claim);
+            if reader.run().await == End::Unreadable {
+                let _refusal = Refusal::instead_of(claim);
+                reader.wait_until_readable().await;
+            }
         });
     }
 }
@@ -138,6 +154,25 @@ impl Drop for Claim {
     fn drop(&mut self) {
         self.feed.facts.lock().partitions.remove(&self.partition);
         self.feed.node.assignment.lock().release(self.partition);
+        self.feed.node.announcement_changed.notify_one();
+    }
+}
+
+impl Refusal {
+    /// The claim ends last, so that this node does not take the partition again.
+    fn instead_of(claim: Claim) -> Self {
+        let refusal = Self { feed: Arc::clone(&claim.feed), partition: claim.partition };
+        refusal.feed.facts.lock().declined.insert(refusal.partition);
+        refusal.feed.node.assignment.lock().decline(refusal.partition);
+        drop(claim);
+        refusal
+    }
+}
+
+impl Drop for Refusal {
+    fn drop(&mut self) {
+        self.feed.facts.lock().declined.remove(&self.partition);
+        self.feed.node.assignment.lock().accept(self.partition);
         self.feed.node.announcement_changed.notify_one();
     }
 }

@@ -126,6 +126,6 @@ fn incoming(record: ConsumerRecord) -> Record {
         value: record.value.unwrap_or_default(),
         headers: record.headers.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
         timestamp_us: record.timestamp.checked_mul(1_000).filter(|time| *time >= 0),
-        id: None,
+        ..Record::default()
     }
 }

@@ -9,7 +9,7 @@ use lapin::message::Delivery;
 use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions};
 use lapin::protocol::constants::REPLY_SUCCESS;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
-use lapin::{Channel, Consumer};
+use lapin::{BasicProperties, Channel, Consumer};
 
 use super::{classify, describe, is_failed_precondition, name};
 use crate::clients::routing::key_of;
@@ -90,15 +90,35 @@ pub(super) async fn stream(
         if delivery.delivery_tag.is_multiple_of(STREAM_ACK_EVERY) {
             delivery.acker.ack(BasicAckOptions { multiple: true }).await.map_err(classify)?;
         }
-        let offset = delivery
-            .properties
-            .headers()
-            .as_ref()
-            .and_then(|headers| headers.inner().get(STREAM_OFFSET)?.as_long_long_int());
-        let offset =
-            offset.ok_or_else(|| BrokerError::new(ErrorKind::Unsupported, "a message of the stream has no offset"))?;
-        Ok(incoming(offset.cast_unsigned(), delivery))
+        Ok(incoming(offset_of(&delivery)?, delivery))
     }))
+}
+
+/// The offset of the message at a named place of a stream. `None` if none arrives in time. It closes the channel.
+pub(super) async fn peek(
+    channel: &Channel,
+    queue: &str,
+    place: &str,
+    timeout: Duration,
+) -> Result<Option<u64>, BrokerError> {
+    let mut arguments = FieldTable::default();
+    arguments.insert(STREAM_OFFSET.into(), AMQPValue::LongString(place.into()));
+    channel.basic_qos(1, BasicQosOptions::default()).await.map_err(classify)?;
+    let consumer =
+        channel.basic_consume(name(queue)?, ShortString::default(), BasicConsumeOptions::default(), arguments);
+    let mut consumer = consumer.await.map_err(classify)?;
+    let delivery = tokio::time::timeout(timeout, consumer.next()).await.ok().flatten();
+    channel.close(REPLY_SUCCESS, "OK".into()).await.map_err(classify)?;
+    delivery.map(|delivery| offset_of(&delivery.map_err(classify)?)).transpose()
+}
+
+fn offset_of(delivery: &Delivery) -> Result<u64, BrokerError> {
+    let offset = number_in(&delivery.properties, STREAM_OFFSET).map(i64::cast_unsigned);
+    offset.ok_or_else(|| BrokerError::new(ErrorKind::Unsupported, "a message of the stream has no offset"))
+}
+
+fn number_in(properties: &BasicProperties, header: &str) -> Option<i64> {
+    properties.headers().as_ref()?.inner().get(header)?.as_long_long_int()
 }
 
 async fn subscribe(channel: &Channel, queue: ShortString, arguments: FieldTable) -> lapin::Result<Consumer> {
@@ -133,9 +153,17 @@ fn incoming(offset: u64, delivery: Delivery) -> Record {
         key: key_of(routing_key.as_str()),
         value: data.into(),
         headers: properties.headers().iter().flat_map(FieldTable::inner).filter_map(header).collect(),
-        timestamp_us: properties.timestamp().and_then(microseconds),
+        timestamp_us: time_of(&properties),
         id: properties.message_id().as_ref().map(ToString::to_string),
+        removed_before: 0,
     }
+}
+
+/// The broker's interceptor writes the seconds to the timestamp, unless the producer has set one, and the milliseconds to a header.
+fn time_of(properties: &BasicProperties) -> Option<i64> {
+    let coarse = properties.timestamp().and_then(microseconds);
+    let fine = number_in(properties, "timestamp_in_ms").and_then(|millis| microseconds(millis.try_into().ok()?));
+    fine.filter(|fine| coarse.is_none_or(|coarse| fine - fine % 1_000_000 == coarse)).or(coarse)
 }
 
 /// AMQP's timestamp has seconds, but many producers write milliseconds. Larger numbers are ignored.

@@ -1,5 +1,6 @@
 //! Connects to the first server that answers.
 
+use std::path::Path;
 use std::sync::Arc;
 
 use lapin::tcp::{AMQPUriTcpExt as _, RustlsConnector};
@@ -67,13 +68,7 @@ async fn dial_server(uri: AMQPUri, tls: Option<RustlsConnector>) -> lapin::Resul
 /// The library's own setup would trust the authorities of the system in addition to `ca`.
 async fn tls_connector(tls: &TlsSettings) -> Result<RustlsConnector, BrokerError> {
     let invalid = |error: rustls::Error| BrokerError::new(ErrorKind::Denied, error);
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(match &tls.ca {
-        Some(file) => certificates(file).await?,
-        None => {
-            tokio::task::spawn_blocking(|| rustls_native_certs::load_native_certs().certs).await.unwrap_or_default()
-        }
-    });
+    let roots = authorities(tls.ca.as_deref()).await?;
     let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
     let builder = builder.with_safe_default_protocol_versions().map_err(invalid)?.with_root_certificates(roots);
     let Some(client) = &tls.client else { return Ok(builder.with_no_client_auth().into()) };
@@ -82,7 +77,32 @@ async fn tls_connector(tls: &TlsSettings) -> Result<RustlsConnector, BrokerError
     Ok(builder.with_client_auth_cert(certificates(&client.cert).await?, key).map_err(invalid)?.into())
 }
 
-async fn certificates(file: &std::path::Path) -> Result<Vec<CertificateDer<'static>>, BrokerError> {
+async fn authorities(file: Option<&Path>) -> Result<RootCertStore, BrokerError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(match file {
+        Some(file) => certificates(file).await?,
+        None => {
+            tokio::task::spawn_blocking(|| rustls_native_certs::load_native_certs().certs).await.unwrap_or_default()
+        }
+    });
+    // Otherwise the error would blame the broker's certificate.
+    match file {
+        _ if !roots.is_empty() => Ok(roots),
+        Some(file) => Err(files::unusable(file, "it contains no certificate")),
+        None => {
+            let cure = "the system has no certificate authorities; install ca-certificates, or set tls.ca";
+            Err(BrokerError::new(ErrorKind::Denied, cure))
+        }
+    }
+}
+
+async fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, BrokerError> {
     let certificates: Result<_, _> = CertificateDer::pem_slice_iter(&files::read(file).await?).collect();
     certificates.map_err(|_| files::unusable(file, "it is not PEM"))
+}
+
+#[tokio::test]
+async fn file_without_authorities_is_named() {
+    let error = authorities(Some(Path::new("/dev/null"))).await.unwrap_err();
+    assert_eq!(error.message, "cannot use /dev/null: it contains no certificate");
 }

@@ -11,6 +11,40 @@ use crate::config::layers::{TreeNode, read_secret};
 use crate::config::settings::TlsFiles;
 use crate::config::values::Setting;
 
+/// A topic with the settings that name its broker.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) struct BrokerTopic(String, [Option<String>; 2]);
+
+impl BrokerTopic {
+    /// Call it after [`connection`].
+    pub(super) fn new(s: &Section<'_>, topic: &str) -> Self {
+        Self(topic.to_owned(), ["servers", "virtual_host"].map(|key| s.recorded(&s.key(key))))
+    }
+}
+
+/// Reads the topic, subject or queue that gets records.
+pub(super) fn read_destination(node: &TreeNode, kind: BrokerKind) -> Result<String, String> {
+    let topic = String::read(node)?;
+    let problem = match kind {
+        _ if topic.is_empty() => "is empty; set a name",
+        BrokerKind::Kafka if !topic.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) => {
+            "is not a topic of Kafka, which has only letters, digits, ., _ and -"
+        }
+        BrokerKind::Nats if topic.split('.').any(|token| matches!(token, "*" | ">")) => {
+            "has a wildcard; name one subject, for example \"quotes.{symbol}\""
+        }
+        _ => return Ok(topic),
+    };
+    Err(problem.to_owned())
+}
+
+/// Refuses a key that needs another setting.
+pub(super) fn only_with(s: &Section<'_>, key: &str, setting: &str) {
+    if s.has(key) {
+        s.option_by(key, |_| Err(format!("only applies with {setting}; set that, or remove it")), String::to_toml);
+    }
+}
+
 /// Checks and records the settings. It reads the table `tls`, so the other keys of the entry come before it.
 pub(super) fn connection(s: &Section<'_>, kind: BrokerKind) {
     if let Err(error) = kind.check_built() {
@@ -42,7 +76,14 @@ fn read_servers(node: &TreeNode, kind: BrokerKind) -> Result<Vec<String>, String
     };
     let servers = Vec::<String>::read(node)?;
     if servers.is_empty() || !servers.iter().all(is_address) {
-        return Err(format!("is not a list of hosts with ports, for example [\"{}\"]", example(kind)));
+        // No message repeats an entry, because a URL can contain a password.
+        let cure = match servers.iter().find(|server| !is_address(server)) {
+            Some(server) if server.contains("://") => "has a URL; leave out the scheme, and write a host with a port",
+            Some(server) if server.contains(',') => "has a comma in an entry; write each host as its own entry",
+            Some(server) if !server.contains(':') => "has a host without a port; add it",
+            _ => "is not a list of hosts with ports",
+        };
+        return Err(format!("{cure}, for example [\"{}\"]", example(kind)));
     }
     Ok(servers)
 }
@@ -51,8 +92,13 @@ fn read_servers(node: &TreeNode, kind: BrokerKind) -> Result<Vec<String>, String
 pub(super) fn login(s: &Section<'_>) {
     s.option::<String>("username");
     let file = s.option::<PathBuf>("password_file");
-    if let Some(Err(message)) = file.map(|file| read_secret(&file.to_string_lossy())) {
-        s.problem("password_file", message);
+    match file.map(|file| read_secret(&file.to_string_lossy())) {
+        Some(Err(message)) => s.problem("password_file", message),
+        Some(Ok(password)) if password.is_empty() => s.warn("password_file", "is empty, so the password is empty"),
+        Some(Ok(password)) if password.trim() != password => {
+            s.warn("password_file", "begins or ends with a blank, which is a part of the password");
+        }
+        _ => {}
     }
     both_or_neither(s, ["username", "password_file"]);
 }

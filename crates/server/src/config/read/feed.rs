@@ -12,7 +12,7 @@ use tickwire_market::feed::simulated::SimulatedConfig;
 use tickwire_market::feed::{FeedConfig, FeedKind, RestartPolicy, Speed};
 use tickwire_market::table::{Columns, TableError};
 
-use super::source::{ReadTopics, source};
+use super::source::{Surroundings, source};
 use super::{HOUR, secs};
 use crate::config::layers::{Item, TreeNode};
 use crate::config::reader::Section;
@@ -21,15 +21,14 @@ use crate::config::values::Setting;
 const KINDS: &str = "\"replay\", \"binance\", \"simulated\", \"kafka\", \"nats\", \"rabbitmq\"";
 
 /// Returns all feeds but those from message brokers, which are only recorded.
-pub(super) fn feeds(root: &Section<'_>) -> Vec<FeedConfig> {
+pub(super) fn feeds(root: &Section<'_>, mut surroundings: Surroundings) -> Vec<FeedConfig> {
     let mut names = HashSet::new();
-    let mut topics = ReadTopics::new();
     let entries = root.sections("feed", |s| {
         let kind = s.kind();
         let name = s.value("name", kind.clone().unwrap_or_default());
         let feed = match kind.as_deref().and_then(BrokerKind::named) {
             Some(broker) => {
-                source(s, broker, &mut topics);
+                source(s, broker, &mut surroundings);
                 None
             }
             None => Some(feed(s, kind, name.clone())?),

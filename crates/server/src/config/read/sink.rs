@@ -9,7 +9,7 @@ use tickwire_market::Symbol;
 use tickwire_market::bars::Interval;
 use tickwire_sinks::sink::{check_headers, check_url, has_secret};
 
-use super::connection::{connection, login, tls_files};
+use super::connection::{BrokerTopic, connection, login, only_with, read_destination, tls_files};
 use super::{HOUR, millis, secs};
 use crate::config::layers::{TreeNode, read_secret};
 use crate::config::reader::Section;
@@ -21,19 +21,21 @@ const KINDS: &str = "\"http\", \"kafka\", \"nats\" or \"rabbitmq\"";
 const HTTP_ROWS_MAX: usize = 50_000;
 const BROKER_ROWS_MAX: usize = 10_000;
 
-/// Checks and records the settings. [`Config::sinks`](crate::config::Config::sinks) returns them.
-pub(super) fn sinks(root: &Section<'_>, has_tick_log: bool) {
+/// Checks and records the settings. [`Config::sinks`](crate::config::Config::sinks) returns them. The result has the topics at brokers.
+pub(super) fn sinks(root: &Section<'_>, has_tick_log: bool) -> HashSet<BrokerTopic> {
     let mut names = HashSet::new();
+    let mut topics = HashSet::new();
     root.sections("sink", |s| {
         // On some systems, file names that differ only in case are the same.
-        if let Some(name) = sink(s, has_tick_log).filter(|name| !names.insert(name.to_ascii_lowercase())) {
+        if let Some(name) = sink(s, has_tick_log, &mut topics).filter(|name| !names.insert(name.to_ascii_lowercase())) {
             s.problem("name", format!("{} is also the name of an earlier [[sink]]; set a unique name", name.to_toml()));
         }
     });
+    topics
 }
 
 /// Returns the name.
-fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<String> {
+fn sink(s: &Section<'_>, has_tick_log: bool, topics: &mut HashSet<BrokerTopic>) -> Option<String> {
     let kind = s.kind();
     let broker = kind.as_deref().and_then(BrokerKind::named);
     if broker.is_none() && kind.as_deref() != Some("http") {
@@ -55,11 +57,12 @@ fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<String> {
     word(s, "all_refused", &["wait", "skip"]);
     match broker {
         Some(kind) => {
-            s.option::<String>("topic");
+            let topic = s.option_by("topic", |node| read_destination(node, kind), String::to_toml);
             if !s.has("topic") {
                 s.problem("topic", "is missing; name the topic, the subject or the queue that gets the rows");
             }
             connection(s, kind);
+            topics.extend(topic.map(|topic| BrokerTopic::new(s, &topic)));
         }
         None => http(s),
     }
@@ -74,22 +77,29 @@ fn word(s: &Section<'_>, key: &str, words: &[&'static str]) -> &'static str {
 /// The settings that choose the rows and their format.
 fn rows(s: &Section<'_>, what: &'static str, has_tick_log: bool) {
     s.value_by("symbols", Vec::new(), read_symbols, Vec::to_toml);
-    match what {
-        "bars" => {
-            let intervals = Interval::ALL.map(|interval| (interval.name(), interval));
-            s.choice("interval", Interval::Minute, &intervals);
-        }
-        "latest" => {}
-        _ => {
-            word(s, "start", &["oldest", "newest"]);
-            if !has_tick_log && s.is_valid("what") {
-                s.problem("what", format!("{what:?} are read from the tick log; set tick_log.path"));
-            }
+    if what == "bars" {
+        s.value_by("interval", Interval::Minute, read_interval, |interval| format!("{:?}", interval.name()));
+    } else {
+        only_with(s, "interval", "what = \"bars\"");
+    }
+    if matches!(what, "quotes" | "trades") {
+        word(s, "start", &["oldest", "newest"]);
+        if !has_tick_log && s.is_valid("what") {
+            s.problem("what", format!("{what:?} are read from the tick log; set tick_log.path"));
         }
     }
     if word(s, "format", &["json", "line", "protobuf"]) == "line" {
         s.value_by("table", what.to_owned(), read_name, String::to_toml);
+    } else {
+        only_with(s, "table", "format = \"line\"");
     }
+}
+
+/// Many programs write a month as `1M`, so that is not a minute.
+fn read_interval(node: &TreeNode) -> Result<Interval, String> {
+    let is_month = String::read(node)?.trim().ends_with('M');
+    let interval = Interval::ALL.into_iter().find(|interval| node.is_word(interval.name()) && !is_month);
+    interval.ok_or_else(|| format!("is not one of {}", Interval::ALL.map(|it| format!("{:?}", it.name())).join(", ")))
 }
 
 /// A name becomes a part of file names, URLs and rows, so it has no character that needs an escape.
@@ -118,7 +128,10 @@ fn http(s: &Section<'_>) {
             s.problem("url", problem);
         } else if has_secret(&url) {
             let cure = format!("write it into a file, and name that in {}", s.key("url_file"));
-            s.problem("url", format!("contains a user, a password or a key, and settings are not secret; {cure}"));
+            s.problem(
+                "url",
+                format!("contains a user, a password, a key or a random token, and settings are not secret; {cure}"),
+            );
         }
     }
     check_file(s, "url_file", |text| check_url(text.trim()));
@@ -135,7 +148,9 @@ fn http(s: &Section<'_>) {
 
 fn check_file(s: &Section<'_>, key: &str, check: impl FnOnce(&str) -> Result<(), String>) {
     let Some(path) = s.option::<PathBuf>(key) else { return };
-    if let Err(problem) = read_secret(&path.to_string_lossy()).and_then(|text| check(&text)) {
+    if let Err(problem) =
+        read_secret(&path.to_string_lossy()).and_then(|text| check(text.trim_start_matches('\u{feff}')))
+    {
         s.problem(key, problem);
     }
 }

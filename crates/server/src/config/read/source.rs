@@ -4,38 +4,64 @@ use std::collections::HashSet;
 
 use tickwire_connectors::BrokerKind;
 use tickwire_market::{decode::decode_csv, parse_ts};
+use tickwire_sinks::log::WhenFull;
 use tickwire_sources::{Fields, SourceConfig};
 
-use super::connection::connection;
+use super::connection::{BrokerTopic, connection, only_with, read_destination};
 use crate::config::layers::TreeNode;
 use crate::config::reader::Section;
 use crate::config::values::Setting;
 
-/// The topics of the earlier feeds, each with the settings that name its broker.
-pub(super) type ReadTopics = HashSet<(String, [Option<String>; 2])>;
+/// The parts of the configuration that a feed must fit.
+pub(super) struct Surroundings {
+    tick_log: Option<WhenFull>,
+    /// The topics of the sinks.
+    written: HashSet<BrokerTopic>,
+    /// The topics of the earlier feeds.
+    read: HashSet<BrokerTopic>,
+}
 
-/// Checks and records the settings, after `[tick_log]`. [`Config::sources`](crate::config::Config::sources) returns them.
-pub(super) fn source(s: &Section<'_>, kind: BrokerKind, read_topics: &mut ReadTopics) {
+impl Surroundings {
+    pub(super) fn new(tick_log: Option<WhenFull>, written: HashSet<BrokerTopic>) -> Self {
+        Self { tick_log, written, read: HashSet::new() }
+    }
+}
+
+/// Checks and records the settings. [`Config::sources`](crate::config::Config::sources) returns them.
+pub(super) fn source(s: &Section<'_>, kind: BrokerKind, surroundings: &mut Surroundings) {
     let topics = s.option_by("topics", read_names, Vec::to_toml).unwrap_or_default();
     if !s.has("topics") {
         s.problem("topics", "is missing; name at least one topic, stream or queue, for example [\"quotes\"]");
     }
     s.value_by("group", SourceConfig::GROUP.to_owned(), read_name, String::to_toml);
     format(s);
-    if s.choice("ack", false, &[("stamped", false), ("logged", true)]) && !has_lossless_log(s) {
+    if s.choice("ack", false, &[("stamped", false), ("logged", true)]) && surroundings.tick_log != Some(WhenFull::Wait)
+    {
         s.problem(
             "ack",
             "\"logged\" needs a log that drops nothing; set tick_log.path, and tick_log.when_full = \"wait\"",
         );
     }
     s.value_by("start", "newest".to_owned(), read_start, String::to_toml);
-    if s.option_by("dead_letters", read_name, String::to_toml).is_some_and(|topic| topics.contains(&topic)) {
+    let dead_letters = s.option_by("dead_letters", |node| read_destination(node, kind), String::to_toml);
+    if dead_letters.is_some_and(|topic| topics.contains(&topic)) {
         s.problem("dead_letters", "is also in topics, so the feed would read its own dead letters; name another topic");
     }
     s.optional_limit("rate", 1_u32, 100_000_000);
     connection(s, kind);
-    let broker = ["servers", "virtual_host"].map(|key| s.recorded(&s.key(key)));
-    if let Some(topic) = topics.iter().find(|topic| !read_topics.insert(((*topic).clone(), broker.clone()))) {
+    if let Some(subject) = topics.iter().find(|topic| kind == BrokerKind::Nats && topic.contains(['.', '*', '>'])) {
+        s.problem("topics", format!("{subject:?} is a subject; name the stream that stores it"));
+    }
+    // A sink of NATS names a subject, and a feed names a stream.
+    let is_written =
+        |topic: &&String| kind != BrokerKind::Nats && surroundings.written.contains(&BrokerTopic::new(s, topic));
+    if let Some(topic) = topics.iter().find(is_written) {
+        s.problem(
+            "topics",
+            format!("{topic:?} is also the topic of a [[sink]], so each quote would return for ever; use two topics"),
+        );
+    }
+    if let Some(topic) = topics.iter().find(|topic| !surroundings.read.insert(BrokerTopic::new(s, topic))) {
         s.problem("topics", format!("{topic:?} is read twice, so its quotes would count as duplicates; name it once"));
     }
 }
@@ -45,6 +71,8 @@ fn format(s: &Section<'_>) {
     let format = s.choice("format", "json", &formats);
     if format == "csv" {
         s.option_by("columns", read_columns, String::to_toml);
+    } else {
+        only_with(s, "columns", "format = \"csv\"");
     }
     if format.ends_with("json") || s.has("fields") {
         match Fields::new(s.string_map("fields")) {
@@ -53,10 +81,6 @@ fn format(s: &Section<'_>) {
             Ok(_) => {}
         }
     }
-}
-
-fn has_lossless_log(s: &Section<'_>) -> bool {
-    s.recorded("tick_log.path").is_some() && s.recorded("tick_log.when_full").as_deref() == Some("\"wait\"")
 }
 
 fn read_name(node: &TreeNode) -> Result<String, String> {
@@ -70,7 +94,7 @@ fn read_names(node: &TreeNode) -> Result<Vec<String>, String> {
 }
 
 fn read_columns(node: &TreeNode) -> Result<String, String> {
-    let columns = String::read(node)?;
+    let columns = String::read(node).map_err(|_| "is not a text such as \"symbol,bid,ask\"".to_owned())?;
     decode_csv(columns.as_bytes(), 1)
         .map_err(|error| format!("is not a header such as \"symbol,bid,ask\": {error}"))?;
     Ok(columns)

@@ -8,7 +8,7 @@ use crate::{
         batch::{BATCH_BYTES, RowSource as _},
         cursor::Cursor,
         fixtures::{config, trade},
-        ticks::TickRows,
+        ticks::{READ_ATTEMPTS, TickRows},
     },
 };
 
@@ -126,4 +126,45 @@ async fn sink_continues_if_it_cannot_write_its_cursor_but_does_not_guess_an_unre
     assert!(progress.status().last_error.unwrap().message.starts_with("cannot write"));
     let opened = TickRows::open(Arc::new(config), progress, log.log.clone(), 0);
     assert!(opened.err().unwrap().message.starts_with("cannot read"));
+}
+
+#[tokio::test]
+async fn batches_of_a_backlog_share_one_buffer() {
+    let log = TestLog::new();
+    log.append(quotes(0..5)).await;
+    let (mut source, _) = open(&log.log, &SinkConfig { batch_rows: 2, ..config(What::Quotes) });
+    let first = source.read().unwrap();
+    let buffer = first.body(0..1).as_ptr();
+    source.confirm(&first, 2);
+    source.recycle(first);
+    let second = source.read().unwrap();
+    assert_eq!((second.body(0..1).as_ptr(), column(&rows(&second), "seq")), (buffer, vec![2, 3]));
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn lasting_read_error_of_the_disk_becomes_a_counted_gap() {
+    let log = TestLog::new();
+    log.append(quotes(0..3)).await;
+    let segment = log.log.folder().join(format!("{:020}.ticks", 0));
+    std::fs::remove_file(&segment).unwrap();
+    // No process has memory at address 0, so reading the start of this file fails with EIO.
+    std::os::unix::fs::symlink("/proc/self/mem", &segment).unwrap();
+    let (mut source, progress) = open(&log.log, &config(What::Quotes));
+    for _ in 0..READ_ATTEMPTS {
+        assert!(source.read().unwrap_err().message.contains("os error 5"));
+    }
+    assert_eq!((send(&mut source), progress.status().lost), (vec![], 3));
+    std::fs::remove_file(&segment).unwrap();
+    log.append(quotes(3..5)).await;
+    assert_eq!(send(&mut source), [3, 4]);
+}
+
+#[tokio::test]
+async fn quote_of_the_check_is_sent_only_on_request() {
+    let log = TestLog::new();
+    log.append(vec![quote(crate::CHECK_SYMBOL, 1), quote("A", 2)]).await;
+    assert_eq!(send(&mut open(&log.log, &config(What::Quotes)).0), [2]);
+    let all = SinkConfig { name: "all".to_owned(), symbols: vec!["*".parse().unwrap()], ..config(What::Quotes) };
+    assert_eq!(send(&mut open(&log.log, &all).0), [1, 2]);
 }

@@ -1,0 +1,50 @@
+//! Finds the oldest and the newest offsets of a stream. AMQP has no request for them, so a short-lived consumer reads one message.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{Stream, TryStreamExt as _};
+use lapin::Connection;
+
+use super::{classify, consume};
+use crate::{BrokerError, Record};
+
+/// An empty stream sends nothing.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone)]
+pub(super) struct StreamEnds {
+    pub(super) connection: Arc<Connection>,
+    pub(super) queue: String,
+}
+
+impl StreamEnds {
+    /// The first offset of the newest chunk: the messages that the broker has written together. `None` if the stream seems empty.
+    pub(super) async fn last_chunk(&self) -> Result<Option<u64>, BrokerError> {
+        self.offset_at("last").await
+    }
+
+    async fn offset_at(&self, place: &str) -> Result<Option<u64>, BrokerError> {
+        let channel = self.connection.create_channel().await.map_err(classify)?;
+        consume::peek(&channel, &self.queue, place, MESSAGE_TIMEOUT).await
+    }
+
+    /// Sets [`Record::removed_before`]. Other programs can store their offsets in a stream, which also leaves gaps.
+    pub(super) fn count_removed(
+        self,
+        records: impl Stream<Item = Result<Record, BrokerError>>,
+        mut next: Option<u64>,
+    ) -> impl Stream<Item = Result<Record, BrokerError>> {
+        records.and_then(move |mut record| {
+            let skipped_from = next.replace(record.offset + 1).filter(|expected| *expected < record.offset);
+            let gap = skipped_from.map(|expected| (expected, self.clone()));
+            async move {
+                if let Some((expected, ends)) = gap {
+                    let oldest = Box::pin(ends.offset_at("first")).await?.unwrap_or(record.offset);
+                    record.removed_before = oldest.min(record.offset).saturating_sub(expected);
+                }
+                Ok(record)
+            }
+        })
+    }
+}
