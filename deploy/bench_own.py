@@ -10,13 +10,10 @@ import json
 import os
 import socket
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Iterator
-from dataclasses import dataclass
-from pathlib import Path
+
+from bench_node import Node, shown, started
 
 TICKWIRE, EXAMPLE = sys.argv[1:3]
 RUNS = int(os.environ.get("RUNS", "5"))
@@ -24,58 +21,19 @@ LOAD = os.environ.get("LOAD", "--for 7s").split()
 SOCKETS = 10_000
 TOPICS = 500
 CALLS = 300
-KEY = "key-of-the-benchmark"
 SECRET = "secret-of-the-benchmark-0123456789"
-SETTINGS = [
-    *(f"listen.{name}=127.0.0.1:0" for name in ("http", "grpc", "admin")),
-    f'auth.key=[{{name="bench",secret="{KEY}",scopes=["publish","admin"]}}]',
-    f"auth.jwt.hs256_secret={SECRET}",
-]
 
 
-@dataclass
-class Node:
-    pid: int
-    addresses: dict[str, str]
-
-    def memory_bytes(self) -> int:
-        return int(Path(f"/proc/{self.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE")
-
-    def ask(self, program: str, *arguments: str) -> dict:
-        """The JSON of a command that gets the admin port of this node."""
-        command = [program, *arguments, "--json", "--admin", f"http://{self.addresses['admin']}"]
-        environment = {**os.environ, "EXAMPLE": "benchmark", "TICKWIRE_KEY": KEY}
-        return json.loads(subprocess.run(command, env=environment, stdout=subprocess.PIPE, check=True).stdout)
-
-
-@contextlib.contextmanager
-def started(example: str, *more: str) -> Iterator[Node]:
-    """Runs a node of an example until the block ends."""
-    command = [EXAMPLE, "serve", *(f"--set={setting}" for setting in [*SETTINGS, *more])]
-    with tempfile.NamedTemporaryFile() as log:
-        process = subprocess.Popen(command, stderr=log, env={**os.environ, "EXAMPLE": example})
-        try:
-            while not (ready := [line for line in Path(log.name).read_text().split("\n")[:-1] if '"message":"ready"' in line]):
-                if process.poll() is not None:
-                    sys.exit(Path(log.name).read_text())
-                time.sleep(0.05)
-            yield Node(process.pid, json.loads(ready[0]))
-        finally:
-            process.kill()
-            process.wait()
-
-
-def shown(runs: list[float], unit: str) -> str:
-    return f"{statistics.median(runs):.2f} {unit} ({min(runs):.2f} to {max(runs):.2f})"
+def example_node(example: str, *settings: str) -> contextlib.AbstractContextManager[Node]:
+    return started(EXAMPLE, f"auth.jwt.hs256_secret={SECRET}", *settings, EXAMPLE=example)
 
 
 def ticker_p99_ms(example: str) -> float:
-    with started(example) as node:
-        urls = ["--url", f"ws://{node.addresses['http']}/socket", "--grpc", f"grpc://{node.addresses['grpc']}"]
-        report = node.ask(TICKWIRE, "bench", "ticker", *urls, *LOAD)
+    with example_node(example) as node:
+        p99_ms = node.ticker_p99_ms(TICKWIRE, LOAD)
         states = {row["task"]: row["state"] for row in node.ask(TICKWIRE, "observe", "tasks", "--once")["rows"]}
         assert (states.get("endless") == "blocked") == (example == "benchmark"), states
-        return report["delivered"]["coverage"]["p99_us"] / 1e3
+        return p99_ms
 
 
 def ticker() -> None:
@@ -94,10 +52,10 @@ def calls() -> None:
             seed = f"127.0.0.1:{free.getsockname()[1]}"
         meshes = [seed, "127.0.0.1:0", "127.0.0.1:0"]
         settings = [[f"node.id=n{index}", f"listen.mesh={mesh}", f"cluster.seeds={seed}", *cluster] for index, mesh in enumerate(meshes)]
-        nodes = [running.enter_context(started("benchmark", *own)) for own in settings]
+        nodes = [running.enter_context(example_node("benchmark", *own)) for own in settings]
         arguments = json.dumps({"calls": CALLS, "nodes": len(nodes)})
         command = ["call", "time_calls", arguments, "--node", "n2", "--deadline", "60s"]
-        runs = [statistics.quantiles(nodes[2].ask(EXAMPLE, *command)["nodes"][0]["answer"], n=100) for _ in range(RUNS)]
+        runs = [statistics.quantiles(nodes[2].ask(EXAMPLE, *command, EXAMPLE="benchmark")["nodes"][0]["answer"], n=100) for _ in range(RUNS)]
     p50, p99 = ([run[percent - 1] * 1e3 for run in runs] for percent in (50, 99))
     print(f"call_all on three nodes: p50 {shown(p50, 'ms')}, p99 {shown(p99, 'ms')}", flush=True)
 
@@ -129,7 +87,7 @@ def joined(node: Node, user: str, topic: str) -> socket.socket:
 
 def idle_kib(prefix: str) -> float:
     """The memory of a joined socket. The first sockets are not counted, because they also create the topics and fill pools."""
-    with started("chat") as node, contextlib.ExitStack() as sockets:
+    with example_node("chat") as node, contextlib.ExitStack() as sockets:
         before = 0
         for number in range(-SOCKETS // 10, SOCKETS):
             if number == 0:

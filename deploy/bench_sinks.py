@@ -15,10 +15,10 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
+
+from bench_node import Node, request, started
 
 ROOT = Path(__file__).resolve().parent.parent
 TICKWIRE = sys.argv[1]
@@ -26,12 +26,6 @@ ROWS = int(os.environ.get("ROWS", "2000000"))
 BATCH = 5_000
 SYMBOLS = 500
 LIVE_RATE = 10_000
-
-
-def request(url: str, body: bytes | None = None) -> bytes:
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    with opener.open(urllib.request.Request(url, body, {"content-type": "application/json"}), timeout=600) as answer:
-        return answer.read()
 
 
 def wait_until_ready(process: subprocess.Popen, url: str) -> None:
@@ -59,80 +53,73 @@ def running(command: list[str], ready_url: str) -> Iterator[subprocess.Popen]:
         process.wait()
 
 
-@dataclass
-class Node:
-    process: subprocess.Popen
-    http: str
-    admin: str
+def cpu_seconds(node: Node) -> float:
+    fields = Path(f"/proc/{node.pid}/stat").read_text().rsplit(")", 1)[1].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
-    def cpu_seconds(self) -> float:
-        fields = Path(f"/proc/{self.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
-    def memory_mib(self) -> float:
-        return int(Path(f"/proc/{self.process.pid}/statm").read_text().split()[1]) * os.sysconf("SC_PAGE_SIZE") / 2**20
+def memory_mib(node: Node) -> float:
+    return node.memory_bytes() / 2**20
 
-    def sink(self) -> dict:
-        return json.loads(request(f"{self.admin}/cluster"))["sinks"][0]
 
-    def publish(self) -> None:
-        """Sends ROWS quotes whose prices walk at random."""
-        chance = random.Random(1)
-        prices = [100_000] * SYMBOLS
-        lines = []
-        for number in range(BATCH * 20):
-            symbol = number % SYMBOLS
-            prices[symbol] += chance.randint(-3, 3)
-            bid, ask = (f"{(prices[symbol] + spread) / 1e5:.5f}" for spread in (0, 7))
-            lines.append({"symbol": f"SYM{symbol}", "bid": bid, "ask": ask, "bid_size": chance.randint(1, 999), "ask_size": chance.randint(1, 999)})
-        bodies = [json.dumps(lines[start : start + BATCH]).encode() for start in range(0, len(lines), BATCH)]
-        for number in range(ROWS // BATCH):
-            answer = json.loads(request(f"{self.http}/v1/quotes", bodies[number % len(bodies)]))
-            assert answer["accepted"] == BATCH, answer
+def sink(node: Node) -> dict:
+    return json.loads(request(node.url("admin", "/cluster")))["sinks"][0]
+
+
+def publish(node: Node) -> None:
+    """Sends ROWS quotes whose prices walk at random."""
+    chance = random.Random(1)
+    prices = [100_000] * SYMBOLS
+    lines = []
+    for number in range(BATCH * 20):
+        symbol = number % SYMBOLS
+        prices[symbol] += chance.randint(-3, 3)
+        bid, ask = (f"{(prices[symbol] + spread) / 1e5:.5f}" for spread in (0, 7))
+        lines.append({"symbol": f"SYM{symbol}", "bid": bid, "ask": ask, "bid_size": chance.randint(1, 999), "ask_size": chance.randint(1, 999)})
+    bodies = [json.dumps(lines[start : start + BATCH]).encode() for start in range(0, len(lines), BATCH)]
+    for number in range(ROWS // BATCH):
+        answer = json.loads(request(node.url("http", "/v1/quotes"), bodies[number % len(bodies)]))
+        assert answer["accepted"] == BATCH, answer
 
 
 @contextlib.contextmanager
-def started(*more: str) -> Iterator[Node]:
-    http, admin = (f"127.0.0.1:{free_port()}" for _ in range(2))
-    with tempfile.TemporaryDirectory() as folder:
-        ports = [f"listen.http={http}", f"listen.admin={admin}", "listen.grpc=127.0.0.1:0"]
-        settings = [*ports, "auth.publish=open", "log.level=error", f"tick_log.path={folder}", *more]
-        with running([TICKWIRE, "serve", *(f"--set={setting}" for setting in settings)], f"http://{admin}/readyz") as process:
-            yield Node(process, f"http://{http}", f"http://{admin}")
+def logging_node(*settings: str) -> Iterator[Node]:
+    with tempfile.TemporaryDirectory() as folder, started(TICKWIRE, "auth.publish=open", f"tick_log.path={folder}", *settings) as node:
+        yield node
 
 
 def settled_memory_mib(node: Node) -> float:
     """The allocator returns free memory after some time."""
     time.sleep(5)
-    return node.memory_mib()
+    return memory_mib(node)
 
 
 def main() -> None:
-    with started() as node:
-        node.publish()
+    with logging_node() as node:
+        publish(node)
         anchor_mib = settled_memory_mib(node)
     port = free_port()
     clickhouse = f"http://127.0.0.1:{port}/"
     url = f"{clickhouse}?query=INSERT INTO quotes FORMAT JSONEachRow&insert_deduplication_token={{batch}}"
-    with started(f'sink=[{{kind="http",url="{url}"}}]') as node, tempfile.TemporaryDirectory() as folder:
-        node.publish()
+    with logging_node(f'sink=[{{kind="http",url="{url}"}}]') as node, tempfile.TemporaryDirectory() as folder:
+        publish(node)
         more_mib = settled_memory_mib(node) - anchor_mib
-        waiting = node.sink()
+        waiting = sink(node)
         rows = ROWS // BATCH * BATCH
         assert waiting["state"] == "retrying" and waiting["lag_ticks"] == rows, waiting
         print(f"memory with {rows:,} waiting rows: {more_mib:+.1f} MiB beside a node without a sink ({anchor_mib:.0f} MiB); goal 16 MiB", flush=True)
         with running([sys.executable, str(ROOT / "tests/streams/clickhouse.py"), folder, str(port)], clickhouse):
             table = re.findall(r"CREATE TABLE quotes \(.*?;", (ROOT / "docs/analytics.md").read_text(), re.DOTALL)
             request(clickhouse, table[0].encode())
-            cpu_before, began = node.cpu_seconds(), time.monotonic()
+            cpu_before, began = cpu_seconds(node), time.monotonic()
             # A reload ends the pause of the sink.
-            node.process.send_signal(signal.SIGHUP)
-            most_mib = node.memory_mib()
-            while node.sink()["lag_ticks"] > 0:
-                most_mib = max(most_mib, node.memory_mib())
+            os.kill(node.pid, signal.SIGHUP)
+            most_mib = memory_mib(node)
+            while sink(node)["lag_ticks"] > 0:
+                most_mib = max(most_mib, memory_mib(node))
                 time.sleep(0.1)
             rate = rows / (time.monotonic() - began)
-            sink_us = (node.cpu_seconds() - cpu_before) / rows * 1e6
+            sink_us = (cpu_seconds(node) - cpu_before) / rows * 1e6
             engine_us = float(request(clickhouse)) / rows * 1e6
             counts = json.loads(request(clickhouse, b"SELECT count() AS rows, sum(seq) AS sum FROM quotes"))
     each = rows // SYMBOLS

@@ -13,21 +13,15 @@ import subprocess
 import sys
 import tempfile
 import time
-import urllib.request
 import zlib
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
+
+from bench_node import ENVIRONMENT, Node, shown, started
 
 TICKWIRE, DATA = sys.argv[1:3]
 RUNS = int(os.environ.get("RUNS", "3"))
 LOAD = os.environ.get("LOAD", "--for 7s").split()
-KEY = "key-of-the-benchmark"
-ENVIRONMENT = {**os.environ, "TICKWIRE_KEY": KEY}
-SETTINGS = [
-    *(f"listen.{name}=127.0.0.1:0" for name in ("http", "grpc", "admin")),
-    f'auth.key=[{{name="bench",secret="{KEY}",scopes=["publish","admin"]}}]',
-]
 # The size of a block depends on the rate, so each recording plays at two speeds.
 RECORDINGS = [("binance-raw", "10"), ("binance-raw", "100"), ("fx-ticks", "2000"), ("fx-ticks", "max")]
 REPLAY_SECONDS = 5
@@ -35,47 +29,21 @@ SEGMENT_BYTES = 256 << 20
 SEGMENTS = 40
 
 
-@dataclass
-class Node:
-    pid: int
-    addresses: dict[str, str]
-    start_ms: float
+def cpu_ns(node: Node, thread: str = "") -> int:
+    """The CPU time of the threads whose names begin with this text."""
+    tasks = [task for task in Path(f"/proc/{node.pid}/task").iterdir() if (task / "comm").read_text().startswith(thread)]
+    return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks)
 
-    def metric(self, name: str) -> float:
-        with urllib.request.urlopen(f"http://{self.addresses['admin']}/metrics") as response:
-            lines = response.read().decode().splitlines()
-        return sum(float(line.split()[-1]) for line in lines if line.split("{")[0].split(" ")[0] == name)
 
-    def cpu_ns(self, thread: str = "") -> int:
-        """The CPU time of the threads whose names begin with this text."""
-        tasks = [task for task in Path(f"/proc/{self.pid}/task").iterdir() if (task / "comm").read_text().startswith(thread)]
-        return sum(int((task / "schedstat").read_text().split()[0]) for task in tasks)
-
-    def bytes_per_tick(self) -> float:
-        assert self.metric("tickwire_tick_log_lost_total") == 0, "the disk is too slow"
-        return self.metric("tickwire_tick_log_written_bytes_total") / self.metric("tickwire_tick_log_ticks_total")
+def bytes_per_tick(node: Node) -> float:
+    assert node.metric("tickwire_tick_log_lost_total") == 0, "the disk is too slow"
+    return node.metric("tickwire_tick_log_written_bytes_total") / node.metric("tickwire_tick_log_ticks_total")
 
 
 @contextlib.contextmanager
-def started(has_log: bool, folder: str = "") -> Iterator[Node]:
-    """Runs a node until the block ends, and then kills it."""
-    with tempfile.TemporaryDirectory() as empty, tempfile.NamedTemporaryFile() as log:
-        settings = [*SETTINGS, *([f"tick_log.path={folder or empty}"] if has_log else [])]
-        began = time.monotonic()
-        process = subprocess.Popen([TICKWIRE, "serve", *(f"--set={setting}" for setting in settings)], stderr=log)
-        try:
-            while not (ready := [line for line in Path(log.name).read_text().split("\n")[:-1] if '"message":"ready"' in line]):
-                if process.poll() is not None:
-                    sys.exit(Path(log.name).read_text())
-                time.sleep(0.001)
-            yield Node(process.pid, json.loads(ready[0]), (time.monotonic() - began) * 1e3)
-        finally:
-            process.kill()
-            process.wait()
-
-
-def shown(runs: list[float], unit: str) -> str:
-    return f"{statistics.median(runs):.1f} {unit} ({min(runs):.1f} to {max(runs):.1f})"
+def logging_node(has_log: bool, folder: str = "") -> Iterator[Node]:
+    with tempfile.TemporaryDirectory() as empty, started(TICKWIRE, *([f"tick_log.path={folder or empty}"] if has_log else [])) as node:
+        yield node
 
 
 def replay(node: Node, recording: str, speed: str) -> dict:
@@ -94,30 +62,27 @@ def recorded() -> None:
     for recording, speed in RECORDINGS:
         runs: dict[str, list[float]] = {"without": [], "with": [], "thread": [], "bytes": [], "rate": []}
         for has_log in [False, True] * RUNS:
-            with started(has_log) as node:
-                before = node.cpu_ns()
+            with logging_node(has_log) as node:
+                before = cpu_ns(node)
                 report = replay(node, recording, speed)
-                runs["with" if has_log else "without"].append((node.cpu_ns() - before) / report["accepted"])
+                runs["with" if has_log else "without"].append((cpu_ns(node) - before) / report["accepted"])
                 if has_log:
-                    runs["thread"].append(node.cpu_ns("tick-log") / report["accepted"])
-                    runs["bytes"].append(node.bytes_per_tick())
+                    runs["thread"].append(cpu_ns(node, "tick-log") / report["accepted"])
+                    runs["bytes"].append(bytes_per_tick(node))
                     runs["rate"].append(report["accepted"] / report["seconds"])
         print(f"{recording} at {statistics.median(runs['rate']):,.0f} ticks/s: {shown(runs['bytes'], 'bytes')} a tick")
-        print(f"  CPU a tick: thread of the log {shown(runs['thread'], 'ns')}")
-        print(f"  whole node {shown(runs['with'], 'ns')}, without a log {shown(runs['without'], 'ns')}", flush=True)
+        print(f"  CPU a tick: thread of the log {shown(runs['thread'], 'ns', 0)}")
+        print(f"  whole node {shown(runs['with'], 'ns', 0)}, without a log {shown(runs['without'], 'ns', 0)}", flush=True)
 
 
 def ticker() -> None:
     p99: dict[bool, list[float]] = {False: [], True: []}
     sizes = []
     for has_log in [False, True] * RUNS:
-        with started(has_log) as node:
-            urls = ["--url", f"ws://{node.addresses['http']}/socket", "--grpc", f"grpc://{node.addresses['grpc']}"]
-            command = [TICKWIRE, "bench", "ticker", *urls, *LOAD, "--json", "--admin", f"http://{node.addresses['admin']}"]
-            report = json.loads(subprocess.run(command, env=ENVIRONMENT, stdout=subprocess.PIPE, check=True).stdout)
-            p99[has_log].append(report["delivered"]["coverage"]["p99_us"] / 1e3)
+        with logging_node(has_log) as node:
+            p99[has_log].append(node.ticker_p99_ms(TICKWIRE, LOAD))
             if has_log:
-                sizes.append(node.bytes_per_tick())
+                sizes.append(bytes_per_tick(node))
     print(f"p99 of delivery: {shown(p99[True], 'ms')}, without a log {shown(p99[False], 'ms')}; {shown(sizes, 'bytes')} a tick", flush=True)
 
 
@@ -142,7 +107,7 @@ def start() -> None:
     with tempfile.TemporaryDirectory() as folder:
         write_large_log(Path(folder))
         for has_log in [False, True] * RUNS:
-            with started(has_log, folder) as node:
+            with logging_node(has_log, folder) as node:
                 runs[has_log].append(node.start_ms)
                 assert not has_log or node.metric("tickwire_tick_log_bytes") == SEGMENTS * SEGMENT_BYTES
     print(f"start after a kill: {shown(runs[True], 'ms')} with a log of 10 GiB, {shown(runs[False], 'ms')} without", flush=True)

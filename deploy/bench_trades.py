@@ -10,12 +10,11 @@ import os
 import selectors
 import socket
 import statistics
-import subprocess
 import sys
-import tempfile
 import time
 from collections.abc import Iterator
-from pathlib import Path
+
+from bench_node import started
 
 TICKWIRE = sys.argv[1]
 RUNS = int(os.environ.get("RUNS", "5"))
@@ -26,25 +25,15 @@ SECONDS = 7
 BATCH_MAX = 800
 STALL_SECONDS = 25
 STALLED_SYMBOLS = 12
-SETTINGS = [*(f"listen.{name}=127.0.0.1:0" for name in ("http", "grpc", "admin")), "auth.publish=open"]
 PROCESSES = multiprocessing.get_context("fork")
 
 
 @contextlib.contextmanager
-def started() -> Iterator[tuple[str, int]]:
-    """Runs a node until the block ends, and yields its HTTP address."""
-    with tempfile.NamedTemporaryFile() as log:
-        process = subprocess.Popen([TICKWIRE, "serve", *(f"--set={setting}" for setting in SETTINGS)], stderr=log)
-        try:
-            while not (ready := [line for line in Path(log.name).read_text().split("\n")[:-1] if '"message":"ready"' in line]):
-                if process.poll() is not None:
-                    sys.exit(Path(log.name).read_text())
-                time.sleep(0.05)
-            host, port = json.loads(ready[0])["http"].split(":")
-            yield host, int(port)
-        finally:
-            process.kill()
-            process.wait()
+def open_node() -> Iterator[tuple[str, int]]:
+    """Runs a node that needs no key until the block ends, and yields its HTTP address."""
+    with started(TICKWIRE, "auth.publish=open") as node:
+        host, port = node.addresses["http"].split(":")
+        yield host, int(port)
 
 
 class Reader:
@@ -120,7 +109,7 @@ def discard(readers: list[Reader], last_seq: int) -> None:
 
 def latency_ms() -> list[float]:
     """The percentiles of one run. Only the first and the last socket are timed, because Python cannot read all messages of the others in time."""
-    with started() as address:
+    with open_node() as address:
         readers = [Reader(address, ["A"]) for _ in range(SOCKETS)]
         timed = selectors.DefaultSelector()
         for reader in (readers[0], readers[-1]):
@@ -153,7 +142,7 @@ def latency() -> None:
 
 
 def stall() -> None:
-    with started() as address:
+    with open_node() as address:
         symbols = [f"S{number}" for number in range(STALLED_SYMBOLS)]
         reader = Reader(address, symbols)
         publish(address, symbols, STALL_SECONDS, BATCH_MAX)
