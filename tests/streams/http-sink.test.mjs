@@ -114,7 +114,12 @@ test("a wrong schema stops the sink, and single refused rows go to a file", asyn
   const blocked = await until(node, (status) => status.state === "blocked");
   assert.deepEqual([blocked.last_error.code, blocked.refused, blocked.cursor], ["all_rows_refused", 0, 0]);
 
-  db.answer = ({ lines }) => (lines.some((line) => /bid=(1|17),/.test(line)) ? [422, "bad price"] : [lines.length > 10 ? 413 : 204]);
+  const repaired = ({ lines }) => (lines.some((line) => /bid=(1|17),/.test(line)) ? [422, "bad price"] : [lines.length > 10 ? 413 : 204]);
+  // A repair in the middle of a batch would change the order of its rows.
+  db.answer = ({ lines }) => {
+    if (lines.length === 40) db.answer = repaired;
+    return [400, "no such column"];
+  };
   await until(node, (status) => status.lag_ticks === 0);
   const bid = (line) => Number(line.match(/^fx,symbol=EURUSD bid=(\d+),/)[1]);
   assert.deepEqual(db.accepted.map(bid), [...range(2, 16), ...range(18, 40)]);

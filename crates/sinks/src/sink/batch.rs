@@ -7,12 +7,12 @@ use tickwire_market::Symbol;
 
 use super::{Format, failure::Failure, format::Row};
 
-/// A batch ends when it has this size. With its index and one block of the log, a sink then holds less than 16 MiB.
-pub(super) const BATCH_BYTES: usize = 7 << 20;
+/// A batch ends when it has this size, 3.5 MiB. With its index, the blocks of the log and the allocator's reserve, a sink then takes less than 16 MiB.
+pub(super) const BATCH_BYTES: usize = 7 << 19;
 
 /// A batch that is no longer small gets its whole buffer at once. Doubling would leave as much behind in the allocator, and unused pages cost nothing.
 const SMALL_BYTES: usize = 256 << 10;
-const BUFFER_BYTES: usize = 8 << 20;
+const BUFFER_BYTES: usize = 4 << 20;
 
 /// Produces the rows of a sink. Both methods may block.
 pub(super) trait RowSource: Send {

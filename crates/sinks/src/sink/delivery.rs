@@ -29,13 +29,14 @@ pub(super) struct Delivery {
     requests: Vec<Range<usize>>,
     /// The refused rows since the last accepted one.
     suspects: Vec<RefusedRow>,
-    has_accepted: bool,
+    /// The first row that the receiver has accepted.
+    first_accepted: Option<usize>,
 }
 
 impl Delivery {
     pub(super) fn new(rows: usize, request_rows: usize, all_refused: AllRefused) -> Self {
         let requests = (0..rows).step_by(request_rows).map(|start| start..rows.min(start + request_rows));
-        Self { rows, all_refused, requests: requests.rev().collect(), suspects: Vec::new(), has_accepted: false }
+        Self { rows, all_refused, requests: requests.rev().collect(), suspects: Vec::new(), first_accepted: None }
     }
 
     pub(super) fn next_request(&self) -> Option<Range<usize>> {
@@ -50,9 +51,14 @@ impl Delivery {
 
     /// The receiver has accepted the request. Returns the rows to give up.
     pub(super) fn accept(&mut self) -> Vec<RefusedRow> {
-        self.requests.pop();
-        self.has_accepted = true;
-        std::mem::take(&mut self.suspects)
+        let accepted = self.requests.pop();
+        if self.first_accepted.is_some() {
+            return std::mem::take(&mut self.suspects);
+        }
+        self.first_accepted = accepted.map(|rows| rows.start);
+        // The schema may have been repaired just now, so the rows before this one are tried once more.
+        self.requests.extend(self.suspects.drain(..).rev().map(|suspect| suspect.row..suspect.row + 1));
+        Vec::new()
     }
 
     /// The receiver has refused the request. Returns the rows to give up. After an error, the batch ends.
@@ -65,10 +71,10 @@ impl Delivery {
         }
         self.suspects.push(RefusedRow { row: rows.start, reason });
         let is_last = self.requests.is_empty();
-        if self.all_refused == AllRefused::Skip {
+        if self.all_refused == AllRefused::Skip || self.first_accepted > Some(rows.start) {
             return Ok(std::mem::take(&mut self.suspects));
         }
-        if self.suspects.len() >= SUSPECTS_MAX || (is_last && !self.has_accepted) {
+        if self.suspects.len() >= SUSPECTS_MAX || (is_last && self.first_accepted.is_none()) {
             return Err(NoRowAccepted(self.suspects[0].reason.clone()));
         }
         Ok(if is_last { std::mem::take(&mut self.suspects) } else { Vec::new() })
@@ -134,6 +140,20 @@ mod tests {
             let outcome = deliver(&vec![true; rows], 50_000, AllRefused::Wait);
             assert!(outcome.given_up.is_empty() && outcome.done == 0 && outcome.requests < 250, "{outcome:?}");
         }
+    }
+
+    #[test]
+    fn schema_that_is_repaired_during_a_batch_costs_no_row() {
+        let mut delivery = Delivery::new(4, 1, AllRefused::Wait);
+        for _ in 0..2 {
+            assert_eq!(delivery.refuse("no such column".to_owned()), Ok(Vec::new()));
+        }
+        let mut accepted = Vec::new();
+        while let Some(rows) = delivery.next_request() {
+            accepted.extend(rows);
+            assert_eq!(delivery.accept(), []);
+        }
+        assert_eq!(accepted, [2, 0, 1, 3]);
     }
 
     #[test]

@@ -78,7 +78,7 @@ async fn long_rows_end_a_batch_at_its_size() {
     log.append((0..9_000).map(long).collect()).await;
     let config = SinkConfig { batch_rows: 50_000, ..config(What::Trades) };
     let batch = open(&log.log, &config).0.read().unwrap();
-    assert!(batch.has_more && (BATCH_BYTES..8 << 20).contains(&batch.body(0..batch.rows()).len()));
+    assert!(batch.has_more && (BATCH_BYTES..5 << 20).contains(&batch.body(0..batch.rows()).len()));
     assert_eq!(open(&log.log, &config).0.read().unwrap().rows(), batch.rows());
 }
 
