@@ -35,7 +35,7 @@ pub(crate) fn publisher(partition: &Partition, reading: &str) -> SmolStr {
     partition_publisher(hash(&[&partition.topic_id, &partition.index.to_string(), reading]))
 }
 
-/// Puts `client/` before each `publisher` that looks like that of a partition. Otherwise a client could make the quotes of a broker look like repeats.
+/// Puts `client/` before each `publisher` that looks like a partition's name. Otherwise a client could make the quotes of a broker look like repeats.
 ///
 /// The quotes are not rejected, because version 0.3.0 accepts every name.
 #[must_use]

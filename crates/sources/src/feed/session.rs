@@ -41,7 +41,7 @@ pub(super) struct Session<'a> {
     connection: Arc<dyn Connection>,
     /// The topics that this node announces.
     topics: BTreeSet<u64>,
-    /// The tokens that stop the readers, also those that wait for a declined partition, by the hashes of their partitions.
+    /// The tokens that stop the readers, by the hashes of their partitions. A reader that waits for a declined partition keeps its token.
     reading: BTreeMap<u64, CancellationToken>,
     readers: JoinSet<()>,
 }
