@@ -38,7 +38,8 @@ async function kcatSeconds(kafka) {
 async function feedSeconds(kafka, group, ack) {
   const feed = `[[feed]]\n${openConnection(kafka)}\ntopics = ["quotes"]\nstart = "oldest"\ngroup = "${group}"\nack = "${ack}"`;
   const node = await startNode({ after: () => {} }, (data) => (ack === "logged" ? tickLog(data) : "") + feed);
-  while ((await kafka.committed("quotes", group)) < QUOTES) {
+  // A new broker refuses this question until it has loaded its groups.
+  while ((await kafka.committed("quotes", group).catch((error) => (error.retriable ? 0 : Promise.reject(error)))) < QUOTES) {
     if (node.process.exitCode !== null) throw new Error(node.log);
     await sleep(250);
   }
