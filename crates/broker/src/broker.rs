@@ -112,6 +112,8 @@ pub struct Broker {
     pub(crate) sessions: Mutex<HashMap<SessionId, Arc<ClientSession>>>,
     pub(crate) subscribers: RwLock<FilterTree<Subscriber>>,
     pub(crate) retained: RwLock<Retained>,
+    /// Each task that reads the retained messages of another node holds a clone.
+    pub(crate) retained_readers: Arc<()>,
     pub(crate) devices: Devices,
     pub(crate) timers: Timers,
     /// Sessions need messages from other nodes or from the store soon.
@@ -148,6 +150,7 @@ impl Broker {
             sessions: Mutex::default(),
             subscribers: RwLock::default(),
             retained: RwLock::default(),
+            retained_readers: Arc::default(),
             devices: Devices::default(),
             upkeep: Wakeup::default(),
             is_leaving: AtomicBool::new(false),

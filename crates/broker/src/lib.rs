@@ -32,7 +32,7 @@ pub use filter::{Filter, FilterError, LEVELS_MAX, has_too_many_levels, is_valid_
 pub use frame::Version;
 pub use host::{Credential, DeviceEvent, DropReason, Event, Host, Route, SavedRights};
 pub use message::{Message, MessageId, Qos, Will, fingerprint};
-pub use mutation::BrokerMutation;
+pub use mutation::{BrokerMutation, GatewayMutation};
 pub use retained::{Found, Retained};
 pub use routing::{CommandOutcome, Published, Refusal, UserDelivery, is_device_name};
 pub use session::{Delivery, Queued, SavedSession, Session, SessionLimits};

@@ -78,3 +78,14 @@ tickwire_faults::mutations! {
     /// A node that stops begins and saves a session for a client that it then refuses.
     StoppingNodeBeginsSession,
 }
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in the rules that only clients without one connection need, as with CoAP. The simulator must find each of them.
+    #[non_exhaustive]
+    GatewayMutation:
+
+    /// A session gives its gateway a message that the client cannot take now.
+    UnwantedDelivered,
+    /// The reply to a command counts only if the device sends it to the node of its session.
+    ReplyOnlyAtHolder,
+}

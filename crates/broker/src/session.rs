@@ -255,6 +255,21 @@ impl Session {
 
     /// The next packet for the client. `None`: there is none, or it must acknowledge something first. `now` is in milliseconds.
     pub fn next(&mut self, receive_maximum: u16, now: u64) -> Option<Delivery> {
+        self.next_taken(receive_maximum, now, |_| true)
+    }
+
+    /// The same among the messages that the client `takes` now. The others keep their order.
+    pub(crate) fn next_taken(
+        &mut self,
+        receive_maximum: u16,
+        now: u64,
+        takes: impl Fn(&Queued) -> bool,
+    ) -> Option<Delivery> {
+        while let Some(Sent { packet_id, queued: Some(queued) }) = self.sent.get(self.sent.len() - self.to_repeat)
+            && !takes(queued)
+        {
+            self.put_back(*packet_id);
+        }
         // The new connection may allow fewer unacknowledged messages than the one before (MQTT-3.3.4-9).
         let repeated = self.sent.len() - self.to_repeat;
         let may_repeat = repeated < usize::from(receive_maximum) || mutated(BrokerMutation::RepeatsUnlimited);
@@ -268,7 +283,7 @@ impl Session {
                 None => Delivery::Release(sent.packet_id),
             });
         }
-        while let Some(queued) = self.fleeting.pop_front() {
+        while let Some(queued) = take_first(&mut self.fleeting, &takes) {
             self.bytes -= queued.message.len();
             if !queued.message.is_expired(now) {
                 return Some(Delivery::Publish { queued, packet_id: None, dup: false });
@@ -277,7 +292,7 @@ impl Session {
         if self.sent.len() >= UNACKNOWLEDGED_MAX.min(receive_maximum.into()) {
             return None;
         }
-        let queued = self.waiting.pop_front()?;
+        let queued = take_first(&mut self.waiting, &takes)?;
         self.bytes -= queued.message.len();
         if queued.message.is_expired(now) {
             return Some(Delivery::Expired(queued));
@@ -310,6 +325,16 @@ impl Session {
         Some(finished.queued)
     }
 
+    /// Lets a message that was sent wait again, in front of later ones. Returns whether there was such a delivery.
+    pub(crate) fn put_back(&mut self, packet_id: u16) -> bool {
+        let Some(Some(queued)) = self.finish(packet_id) else { return false };
+        let published_us = queued.message.published_us;
+        let later = self.waiting.iter().position(|waiting| waiting.message.published_us > published_us);
+        self.bytes += queued.message.len();
+        self.waiting.insert(later.unwrap_or(self.waiting.len()), queued);
+        true
+    }
+
     /// The client has received a message with QoS 2. Returns the delivery, if there was one, with its message if that is still known.
     pub fn release(&mut self, packet_id: u16) -> Option<Option<Queued>> {
         Some(self.sent.iter_mut().find(|sent| sent.packet_id == packet_id)?.queued.take())
@@ -323,6 +348,13 @@ impl Session {
     /// The client will not send this message with QoS 2 again. Returns whether it was known.
     pub fn released(&mut self, packet_id: u16) -> bool {
         self.received.remove(&packet_id).is_some()
+    }
+}
+
+fn take_first(queue: &mut VecDeque<Queued>, takes: impl Fn(&Queued) -> bool) -> Option<Queued> {
+    match takes(queue.front()?) {
+        true => queue.pop_front(),
+        false => queue.remove(queue.iter().position(takes)?),
     }
 }
 

@@ -7,7 +7,8 @@ use tickwire_faults::mutated;
 
 use super::{ClientSession, Connection, Phase, SessionState};
 use crate::{
-    Broker, BrokerMutation, Delivery, DropReason, Found, Message, MessageId, Qos, Queued, SessionLimits, wait::Pending,
+    Broker, BrokerMutation, Delivery, DropReason, Found, GatewayMutation, Message, MessageId, Qos, Queued,
+    SessionLimits, wait::Pending,
 };
 
 /// How many searches without a result for retained messages run before other clients have their turn.
@@ -20,6 +21,12 @@ const KNOWN_BYTES_MAX: usize = 64 << 20;
 pub trait Outlet {
     /// Whether it takes another packet. The rest stays in the session, where it can be kept for the next connection.
     fn has_room(&mut self) -> bool;
+
+    /// Whether it takes this message now. Otherwise the message waits, and later ones pass it. It must say the same for all messages of a topic.
+    fn takes(&self, queued: &Queued) -> bool {
+        let _ = queued;
+        true
+    }
 
     /// Writes a message. `now` is the time to which its expiry refers. `false`: the client cannot get it, and it counts as delivered.
     fn send(&mut self, queued: &Queued, packet_id: Option<u16>, is_repeat: bool, now: u64) -> bool;
@@ -48,7 +55,8 @@ impl Connection {
         state.is_flush_due = false;
         let mut searches = 0;
         while outlet.has_room() {
-            match broker.counted(&mut state, |state| state.messages.next(window, now)) {
+            let takes = |queued: &Queued| outlet.takes(queued) || mutated(GatewayMutation::UnwantedDelivered);
+            match broker.counted(&mut state, |state| state.messages.next_taken(window, now, takes)) {
                 Some(Delivery::Release(packet_id)) => outlet.release(packet_id),
                 Some(Delivery::Expired(queued)) => {
                     broker.forget_message(&self.session, &state, &queued);
@@ -96,6 +104,12 @@ impl Connection {
             None => self.broker.save_session(&self.session, &mut state, &mut Pending::default()),
         }
         true
+    }
+
+    /// The client could not get a message that was sent. It waits again, in front of later ones. Returns whether there was such a delivery.
+    pub fn put_back(&self, packet_id: u16) -> bool {
+        let Some(mut state) = self.state() else { return false };
+        self.broker.counted(&mut state, |state| state.messages.put_back(packet_id))
     }
 
     /// The client has a message with QoS 2, and waits for its release. Returns whether there is such a delivery. `None` if the connection has ended:

@@ -106,6 +106,12 @@ impl Devices {
         }
     }
 
+    /// Ends the command that a message replies to, if it waits at this node. Returns whether the message is a reply.
+    pub(crate) fn replied(&self, message: &Message) -> bool {
+        let reply = number_in(&message.topic, "replies");
+        reply.map(|(device, number)| self.answer(device, number, Some(&message.payload))).is_some()
+    }
+
     fn answer(&self, device: &str, number: u64, reply: Option<&Bytes>) {
         let mut pending = self.pending.lock();
         let is_enough =
@@ -150,12 +156,11 @@ impl Broker {
         self.host.report(Event::Device { event, device, client_id });
     }
 
-    /// Publishes a message of a client with a session. A reply to a command has a receiver even without subscribers.
+    /// Publishes a message of a client. A reply to a command has a receiver even without subscribers.
     pub(crate) fn publish_of_client(self: &Arc<Self>, message: Message, origin: Origin<'_>) -> Published {
-        let Some((device, number)) = number_in(&message.topic, "replies") else {
+        if !self.devices.replied(&message) {
             return self.publish_everywhere(Arc::new(message), origin);
-        };
-        self.devices.answer(device, number, Some(&message.payload));
+        }
         match self.publish_everywhere(Arc::new(message), origin) {
             Published::Now(result) => Published::Now(result.map(|receivers| receivers + 1)),
             Published::Later(sending) => Published::Later(Box::pin(async move { Ok(sending.await? + 1) })),

@@ -13,7 +13,7 @@ use tickwire_pubsub::{NodeId, Topic};
 
 use super::{GroupChoice, GroupKeys, Routed, users::is_user_topic};
 use crate::{
-    Broker, BrokerMutation, DropReason, Message, Qos,
+    Broker, BrokerMutation, DropReason, GatewayMutation, Message, Qos,
     broker::millis,
     clients::ClientSession,
     cluster::{ANSWER_TIMEOUT, Answer, Cluster, DirectoryKey, Request, WireMessage},
@@ -38,6 +38,18 @@ pub enum Refusal {
     /// The node stops.
     #[error("the node stops")]
     Leaving,
+}
+
+impl Refusal {
+    /// The cause for the log, with the settings that can end it.
+    #[must_use]
+    pub fn with_settings(self) -> String {
+        match self {
+            Self::NodeFull => format!("{self}; see mqtt.queued_messages and mqtt.queued_bytes"),
+            Self::NoRoom => format!("{self}; see mqtt.retained, mqtt.retained_bytes and offline_messages"),
+            Self::Unreachable | Self::Leaving => self.to_string(),
+        }
+    }
 }
 
 /// The number of subscribers that have a message.
@@ -146,7 +158,7 @@ impl Broker {
     /// Publishes a message of a client without a session.
     pub fn publish(self: &Arc<Self>, message: Message) -> Published {
         let published_us = self.publication_time(&message);
-        self.publish_everywhere(Arc::new(message.published_at(published_us)), Origin::default())
+        self.publish_of_client(message.published_at(published_us), Origin::default())
     }
 
     /// The time of a message that is published now, in microseconds since the Unix epoch. No other message of this node has the same, and the newest
@@ -324,6 +336,10 @@ impl Broker {
     pub(crate) fn receive(self: &Arc<Self>, from: &NodeId, message: WireMessage) -> (Answer, Option<Released>) {
         let now = self.now();
         let WireMessage { message, only_group, .. } = message.arrived(now);
+        if !mutated(GatewayMutation::ReplyOnlyAtHolder) {
+            // The node of a device gets all messages on its topics, because the device has subscribed to its commands.
+            self.devices.replied(&message);
+        }
         let choice = only_group.map_or(GroupChoice::Agreed, GroupChoice::Only);
         let mut pending = Pending::new(message.qos > Qos::AtMostOnce);
         let routed = self.publish_here(&message, None, choice, &mut pending);

@@ -119,8 +119,15 @@ impl Broker {
         page.into_iter().map(|message| leaving(message, now)).collect()
     }
 
+    /// Whether the node may lack retained messages, because it still reads those of a node that was just linked.
+    #[must_use]
+    pub fn is_reading_retained(&self) -> bool {
+        Arc::strong_count(&self.retained_readers) > 1
+    }
+
     /// Reads the retained messages of a node.
     pub(crate) async fn read_retained(&self, node: &NodeId) {
+        let _reading = Arc::clone(&self.retained_readers);
         let mut after = String::new();
         loop {
             let Ok(Answer::Retained(messages)) = self.ask_patiently(node, &Request::Retained { after }).await else {
