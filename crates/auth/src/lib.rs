@@ -15,6 +15,7 @@ mod jws;
 mod key;
 mod key_sources;
 mod keyring;
+mod login;
 pub mod metrics;
 mod pem;
 mod principal;
@@ -54,6 +55,8 @@ const API_KEY_HEADER: &str = "x-api-key";
 pub struct Auth {
     /// The API keys by the digests of their secrets.
     keys: HashMap<[u8; 32], Key>,
+    /// The secrets of the API keys by their names.
+    secrets: HashMap<Arc<str>, Vec<Secret>>,
     token_keys: TokenKeys,
     claims: ClaimRules,
     anonymous: AnonymousRights,
@@ -94,8 +97,13 @@ impl Auth {
         };
         let keys =
             config.keys.iter().flat_map(|config| config.secret.accepted().map(move |secret| key(config, secret)));
+        let mut secrets: HashMap<_, Vec<_>> = HashMap::new();
+        for key in &config.keys {
+            secrets.entry(key.name.as_str().into()).or_default().push(key.secret.clone());
+        }
         Self {
             keys: keys.collect(),
+            secrets,
             token_keys: TokenKeys::new(&config.jwt, before.map(|before| &before.token_keys)),
             claims: ClaimRules::new(&config.jwt),
             anonymous: config.anonymous,
@@ -195,11 +203,15 @@ impl Auth {
     /// The key is unknown, or has expired at the time `now`.
     pub fn api_key(&self, presented: &str, now: u64) -> Result<Principal, AuthError> {
         // The duration of the search depends on the digest only, and a part of a digest reveals nothing about a key.
-        let key = self.keys.get(&digest_of(presented.as_bytes())).ok_or(AuthError::KeyUnknown)?;
+        self.key_of_digest(&digest_of(presented.as_bytes()), now)
+    }
+
+    fn key_of_digest(&self, digest: &[u8; 32], now: u64) -> Result<Principal, AuthError> {
+        let key = self.keys.get(digest).ok_or(AuthError::KeyUnknown)?;
         if key.expires.is_some_and(|expires| now >= expires) {
             return Err(AuthError::KeyExpired);
         }
-        Ok(Principal::of_key(key.name.clone(), self.scopes(&key.scopes), key.expires))
+        Ok(Principal::of_key(key.name.clone(), self.scopes(&key.scopes), key.expires, login::key_print(digest)))
     }
 
     /// Identifies the owner of a client token.

@@ -6,6 +6,7 @@ use tickwire_pubsub::Pattern;
 
 use super::claims::TokenRights;
 use super::error::{AuthError, MissingPermission};
+use super::login::SavedLogin;
 use crate::{Access, AnonymousRights, Scope};
 
 /// The sender of a request or the owner of a socket, with or without credentials.
@@ -18,6 +19,8 @@ pub struct Principal {
     anonymous: AnonymousRights,
     expires_at: Option<u64>,
     claims: Option<Arc<[u8]>>,
+    /// The beginning of the digest of an API key. Several keys can have one name.
+    key_print: u32,
 }
 
 /// How a principal was authenticated.
@@ -64,15 +67,31 @@ const TOKEN: &str = "a client token";
 
 impl Principal {
     pub(super) fn anonymous(anonymous: AnonymousRights, scopes: Vec<Scope>) -> Self {
-        Self { identity: Identity::Anonymous, scopes, rights: None, anonymous, expires_at: None, claims: None }
+        Self {
+            identity: Identity::Anonymous,
+            scopes,
+            rights: None,
+            anonymous,
+            expires_at: None,
+            claims: None,
+            key_print: 0,
+        }
     }
 
     /// An API key can read everything. Its scopes grant further permissions.
-    pub(super) fn of_key(name: Arc<str>, scopes: Vec<Scope>, expires_at: Option<u64>) -> Self {
+    pub(super) fn of_key(name: Arc<str>, scopes: Vec<Scope>, expires_at: Option<u64>, key_print: u32) -> Self {
         let all: Arc<[Pattern]> = [Pattern::all()].into();
         let publish = if scopes.contains(&Scope::Publish) { all.clone() } else { [].into() };
         let rights = Some(Rights { allow: all, publish });
-        Self { identity: Identity::ApiKey(name), scopes, rights, anonymous: NO_RIGHTS, expires_at, claims: None }
+        Self {
+            identity: Identity::ApiKey(name),
+            scopes,
+            rights,
+            anonymous: NO_RIGHTS,
+            expires_at,
+            claims: None,
+            key_print,
+        }
     }
 
     pub(super) fn of_token(token: TokenRights, scopes: Vec<Scope>, claims: Option<Arc<[u8]>>) -> Self {
@@ -84,6 +103,7 @@ impl Principal {
             anonymous: NO_RIGHTS,
             expires_at: Some(token.expires_at),
             claims,
+            key_print: 0,
         }
     }
 
@@ -91,7 +111,15 @@ impl Principal {
     pub fn of_certificate(name: Arc<str>) -> Self {
         let rights = Some(Rights { allow: [].into(), publish: [].into() });
         let identity = Identity::Certificate(name);
-        Self { identity, scopes: Vec::new(), rights, anonymous: NO_RIGHTS, expires_at: None, claims: None }
+        Self {
+            identity,
+            scopes: Vec::new(),
+            rights,
+            anonymous: NO_RIGHTS,
+            expires_at: None,
+            claims: None,
+            key_print: 0,
+        }
     }
 
     /// The rights to read, for another node.
@@ -103,12 +131,25 @@ impl Principal {
         }
     }
 
+    /// Everything from which another node can [restore](crate::Auth::restore_login) it.
+    pub(super) fn to_saved(&self) -> SavedLogin {
+        let texts = |patterns: &[Pattern]| patterns.iter().map(ToString::to_string).collect();
+        match (&self.identity, &self.rights) {
+            (Identity::ApiKey(name), _) => SavedLogin::Key(name.clone(), self.key_print),
+            (Identity::Certificate(name), _) => SavedLogin::Certificate(name.clone()),
+            (Identity::User(user), Some(Rights { allow, publish })) => {
+                SavedLogin::Token(user.clone(), self.expires_at.unwrap_or(0), texts(allow), texts(publish))
+            }
+            (Identity::User(_) | Identity::Anonymous, _) => SavedLogin::Anonymous,
+        }
+    }
+
     /// A client that is offline. It has no right to send.
     pub fn restore(identity: Identity, saved: SavedRights) -> Self {
         let scopes = if saved.may_use_devices { vec![Scope::Devices] } else { Vec::new() };
         let allow = saved.allow.iter().filter_map(|pattern| pattern.parse().ok()).collect();
         let rights = (identity != Identity::Anonymous).then(|| Rights { allow, publish: [].into() });
-        Self { identity, scopes, rights, anonymous: NO_RIGHTS, expires_at: None, claims: None }
+        Self { identity, scopes, rights, anonymous: NO_RIGHTS, expires_at: None, claims: None, key_print: 0 }
     }
 
     /// How the principal was authenticated.

@@ -18,7 +18,7 @@ const NOW: u64 = 1_800_000_000;
 const SECRET: &str = "0123456789abcdef0123456789abcdef";
 
 /// The settings of a server without keys.
-fn defaults() -> AuthConfig {
+pub(super) fn defaults() -> AuthConfig {
     let jwt = JwtConfig {
         hs256_secret: None,
         pem: Vec::new(),

@@ -1,0 +1,88 @@
+//! Logins that outlive a connection, and API keys as pre-shared keys.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use super::claims::TokenRights;
+use crate::{Auth, Principal, Secret, digest_of};
+
+/// A principal without its secret. Stores have it as JSON, so later versions must read these forms.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum SavedLogin {
+    /// The name of an API key, and the beginning of its digest. Its rights are in the settings.
+    Key(Arc<str>, u32),
+    /// The user, the expiry, and the patterns to read and to send.
+    Token(Option<Arc<str>>, u64, Vec<String>, Vec<String>),
+    Certificate(Arc<str>),
+    Anonymous,
+}
+
+/// Tells the keys with one name apart, but says too little to test a guess of the secret.
+pub(super) fn key_print(digest: &[u8; 32]) -> u32 {
+    u32::from_be_bytes([0, digest[0], digest[1], digest[2]])
+}
+
+impl Auth {
+    /// A principal as bytes for other nodes and the store. Nobody can log in with them.
+    pub fn save_login(principal: &Principal) -> Vec<u8> {
+        serde_json::to_vec(&principal.to_saved()).expect("texts and numbers are valid JSON")
+    }
+
+    /// Reads a saved principal. `None` if it has expired at the time `now`, or if its API key was removed or changed.
+    pub fn restore_login(&self, saved: &[u8], now: u64) -> Option<Principal> {
+        match serde_json::from_slice(saved).ok()? {
+            SavedLogin::Key(name, print) => {
+                let mut digests = self.secrets.get(&name)?.iter().flat_map(Secret::accepted).map(digest_of);
+                self.key_of_digest(&digests.find(|digest| key_print(digest) == print)?, now).ok()
+            }
+            SavedLogin::Token(user, expires_at, allow, publish) => {
+                let patterns = |texts: Vec<String>| texts.iter().filter_map(|text| text.parse().ok()).collect();
+                let rights = TokenRights { user, expires_at, allow: patterns(allow), publish: patterns(publish) };
+                (now < expires_at).then(|| Principal::of_token(rights, self.scopes(&[]), None))
+            }
+            SavedLogin::Certificate(name) => Some(Principal::of_certificate(name)),
+            SavedLogin::Anonymous => None,
+        }
+    }
+
+    /// The secret and the owner of the first valid API key with this name.
+    pub fn pre_shared_key(&self, name: &str, now: u64) -> Option<(&[u8], Principal)> {
+        let mut secrets = self.secrets.get(name)?.iter().map(Secret::expose);
+        secrets.find_map(|secret| Some((secret, self.key_of_digest(&digest_of(secret), now).ok()?)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Access, ApiKeyConfig, AuthConfig};
+
+    fn auth(secret: &str) -> Auth {
+        let key =
+            ApiKeyConfig { name: "meter".into(), secret: Secret::new(secret), scopes: Vec::new(), expires: Some(100) };
+        Auth::new(&AuthConfig { keys: vec![key], ..crate::tests::defaults() })
+    }
+
+    #[test]
+    fn saved_key_is_valid_until_it_expires_or_changes() {
+        let first = auth("the first secret");
+        let (secret, principal) = first.pre_shared_key("meter", 1).unwrap();
+        assert_eq!(secret, b"the first secret");
+        let saved = Auth::save_login(&principal);
+        assert_eq!(first.restore_login(&saved, 99).unwrap().identity(), principal.identity());
+        assert!(first.restore_login(&saved, 100).is_none() && first.pre_shared_key("meter", 100).is_none());
+        assert!(auth("the second secret").restore_login(&saved, 1).is_none());
+    }
+
+    #[test]
+    fn saved_token_keeps_its_rights_until_it_expires() {
+        let saved = br#"{"token":["ann",100,["hall:*"],["user:*"]]}"#;
+        let principal = auth("a secret").restore_login(saved, 99).unwrap();
+        assert!(principal.may_join("hall:1", Access::Token).is_ok() && principal.may_send_to_user("user:bob"));
+        assert!(principal.may_send("hall:1", Access::Token).is_err());
+        assert_eq!(Auth::save_login(&principal), saved);
+        assert!(auth("a secret").restore_login(saved, 100).is_none());
+    }
+}
