@@ -26,7 +26,7 @@ pub struct TlsFiles {
     pub cert: PathBuf,
     /// The private key of the certificate.
     pub key: PathBuf,
-    /// The authority that signs the certificates of MQTT clients. `None`: clients need no certificate, and cannot use one.
+    /// The authority that signs the certificates of MQTT and CoAP clients. `None`: clients need no certificate, and cannot use one.
     pub client_ca: Option<PathBuf>,
 }
 

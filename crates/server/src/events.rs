@@ -54,7 +54,7 @@ const CRASH_NOTICED: Duration = Duration::from_secs(15);
 const REPEAT: Duration = Duration::from_mins(1);
 
 /// The counters whose increase is an event, with its name. Their labels are its detail.
-const COUNTED: [(&str, &str); 13] = [
+const COUNTED: [(&str, &str); 14] = [
     (channels::JOINS_REFUSED, "join_refused"),
     (channels::MESSAGES_REFUSED, "message_refused"),
     (metrics::REFUSED, "refused"),
@@ -66,6 +66,7 @@ const COUNTED: [(&str, &str); 13] = [
     (metrics::TLS_RELOADS, "certificate_reloaded"),
     (metrics::STORE_ERRORS, "store_failed"),
     (feeds::RECONNECTS, "feed_reconnected"),
+    (tickwire_coap::metrics::GONE, "device_gone"),
     (sinks::ERRORS, "sink_failed"),
     (sinks::LOST, "sink_gap"),
 ];

@@ -389,6 +389,11 @@ impl StreamSubscription {
         })
     }
 
+    /// For a client that could not connect to another node: `limits.max_connection_age` does not end the stream.
+    pub(crate) fn without_max_age(self) -> Self {
+        Self { retires_at: None, ..self }
+    }
+
     /// Reports [`ReaderEvent::KeepAlive`] after this much silence.
     pub(crate) fn with_keep_alive(self, keep_alive: Duration) -> Self {
         Self { keep_alive: Some(keep_alive), ..self }

@@ -222,8 +222,13 @@ fn log_panic(info: &PanicHookInfo<'_>) {
 
 /// Counts and logs a refusal. Each code is logged at most once a second, so that frequent refusals neither fill the log nor hide others.
 pub(crate) fn refused(code: &'static str, what: &'static str, reason: &dyn fmt::Display) {
-    static LOGGED: Mutex<BTreeMap<&'static str, Throttle>> = Mutex::new(BTreeMap::new());
     metrics::refused(code);
+    warn(code, what, reason);
+}
+
+/// Logs something that clients can cause, at most once a second for each code. The caller counts it.
+pub(crate) fn warn(code: &'static str, what: &'static str, reason: &dyn fmt::Display) {
+    static LOGGED: Mutex<BTreeMap<&'static str, Throttle>> = Mutex::new(BTreeMap::new());
     let passed =
         LOGGED.lock().entry(code).or_insert_with(|| Throttle::new(Duration::from_secs(1))).pass(Instant::now());
     if let Some(held_back) = passed {

@@ -32,7 +32,10 @@ use crate::{
     config::{Config, DevKey},
     disconnect::Disconnects,
     feeds::{RunningFeeds, SavedMarket},
-    gateways::mqtt::{AllTickers, Gateway, MqttWorker},
+    gateways::{
+        coap::{CoapGateway, CoapParts, CoapTask},
+        mqtt::{AllTickers, Gateway, MqttWorker},
+    },
     http::{SocketGateway, longpoll::SessionTokens},
     idempotency::IdempotencyKeys,
     layout::Layout,
@@ -122,6 +125,16 @@ impl App {
         let admin = bind(PortKind::Admin, config.listen.admin)?;
         let mqtt = config.listen.mqtt.map(|address| bind(PortKind::Mqtt, address)).transpose()?;
         let mqtts = config.listen.mqtts.map(|address| bind(PortKind::Mqtts, address)).transpose()?;
+        let coap = config.coap();
+        let bind_coap = |kind: PortKind, address: Option<_>, has_tcp| {
+            address
+                .map(|address| listener::bind_datagrams(kind.setting(), address, has_tcp))
+                .transpose()
+                .map(Option::unzip)
+        };
+        let (udp, coap_tcp) = bind_coap(PortKind::Coap, coap.as_ref().and_then(|coap| coap.plain), true)?;
+        let has_certificate = config.listen.tls.is_some();
+        let (dtls, coap_tls) = bind_coap(PortKind::Coaps, coap.as_ref().and_then(|coap| coap.secure), has_certificate)?;
         let mut own_ports = Vec::new();
         for set in config.own_ports().into_iter().filter(|set| program.ports.iter().any(|port| port.name == set.name)) {
             own_ports.push((listener::bind(&set.key(), set.address)?, set));
@@ -153,6 +166,16 @@ impl App {
         for (kind, bound) in [(PortKind::Mqtt, mqtt), (PortKind::Mqtts, mqtts)] {
             ports.extend(bound.map(|bound| port(kind, bound, Router::new()).with_mqtt(Arc::clone(&node.mqtt))));
         }
+        for (kind, bound) in [(PortKind::Coap, coap_tcp.flatten()), (PortKind::Coaps, coap_tls.flatten())] {
+            ports.extend(
+                bound.zip(node.coap.clone()).map(|(bound, coap)| port(kind, bound, Router::new()).with_coap(coap)),
+            );
+        }
+        let coap = node.coap.as_ref().map(|gateway| {
+            let parts = CoapParts { streams: Arc::clone(&node.streams), limiter: Arc::clone(&node.limiter) };
+            CoapTask::new(gateway, parts, udp, dtls).map(Box::new)
+        });
+        let coap = coap.transpose().map_err(|cause| BuildError::Threads { what: "CoAP", cause })?;
         let own_addresses = own_ports.iter().map(|(bound, set)| (set.key(), bound.address)).collect();
         for (bound, set) in own_ports {
             let kind = if set.has_tls { PortKind::AppTls } else { PortKind::App };
@@ -160,7 +183,7 @@ impl App {
             let own = node.own.as_ref().and_then(|own| OwnPort::find(own, &set.name));
             ports.extend(own.map(|own| port(kind, bound, Router::new()).with_own(Arc::new(own))));
         }
-        Ok(Self { node, addresses, own_addresses, ports, development_key, root, sources: None })
+        Ok(Self { node, addresses, own_addresses, ports, coap, development_key, root, sources: None })
     }
 }
 
@@ -221,7 +244,9 @@ impl Node {
             peers: peers.clone(),
             tasks: lifecycle.backend.clone(),
         };
-        let hub = Arc::new(Hub::new(parts, live.load().config.has_mqtt() || program.has_own_code()));
+        let coap = live.load().config.coap();
+        let hub = Arc::new(Hub::new(parts, live.load().config.has_mqtt() || coap.is_some() || program.has_own_code()));
+        let coap = coap.map(|config| CoapGateway::new(Arc::clone(&hub), config));
         let streams = StreamParts {
             live: live.clone(),
             market: market.clone(),
@@ -325,6 +350,7 @@ impl Node {
             peers: peers.clone(),
             workers: workers.clone(),
             hub: Arc::clone(&mqtt.hub),
+            coap: coap.clone(),
             market: market.clone(),
             bars,
             trade_bars,
@@ -376,6 +402,7 @@ impl Node {
             observer,
             sockets,
             mqtt,
+            coap,
             limiter,
             tls,
             persistence,
@@ -403,7 +430,10 @@ impl Node {
 fn describe_metrics() {
     static DESCRIBED: Once = Once::new();
     telemetry::recorder();
-    DESCRIBED.call_once(crate::messages::metrics::describe);
+    DESCRIBED.call_once(|| {
+        crate::messages::metrics::describe();
+        tickwire_coap::metrics::describe();
+    });
 }
 
 /// The nodes of a cluster share the key of their session tokens. A single node uses a random key.

@@ -77,12 +77,12 @@ impl Node {
         }
     }
 
-    /// Gives the sessions of MQTT clients that are offline to other nodes.
+    /// Gives the sessions of MQTT and CoAP clients that are offline to other nodes.
     async fn hand_over_sessions(&self, timeout: Duration) {
         match tokio::time::timeout(timeout, self.mqtt.hub.broker.hand_over_sessions()).await {
             Ok(0) => {}
-            Ok(lost) => tracing::warn!(lost, "no other node could take these sessions of MQTT clients"),
-            Err(_) => tracing::warn!(?timeout, "not all sessions of MQTT clients were handed over in time"),
+            Ok(lost) => tracing::warn!(lost, "no other node could take these sessions of MQTT and CoAP clients"),
+            Err(_) => tracing::warn!(?timeout, "not all sessions of MQTT and CoAP clients were handed over in time"),
         }
     }
 

@@ -21,6 +21,7 @@ pub(crate) use self::node::Node;
 use self::{development_key::DevelopmentKey, reload::Reloader};
 use crate::{
     config::Sources,
+    gateways::coap::CoapTask,
     lifecycle::{Failed, Stop, Tasks},
     listener::{self, Port},
     own,
@@ -50,6 +51,7 @@ pub struct App {
     addresses: Addresses,
     own_addresses: Vec<(String, SocketAddr)>,
     ports: Vec<Port>,
+    coap: Option<Box<CoapTask>>,
     development_key: DevelopmentKey,
     root: Tasks,
     sources: Option<Sources>,
@@ -117,7 +119,7 @@ impl App {
     /// # Errors
     /// If the node stopped because one of its essential tasks failed again and again.
     pub async fn run(self) -> Result<(), Failed> {
-        let Self { node, addresses, own_addresses: _, ports, development_key, root, sources } = self;
+        let Self { node, addresses, own_addresses: _, ports, coap, development_key, root, sources } = self;
         let stop = node.lifecycle.stop.clone();
         let admin_tasks = root.branch();
         let (public, internal) = ports.into_iter().partition(|port: &Port| port.kind().is_public());
@@ -137,6 +139,12 @@ impl App {
         };
         // Also before a drain: connecting devices wait for it, and it takes at most one round of answers.
         node.mqtt.hub.broker.join().await;
+        let [coap_address, coaps_address] = coap.as_ref().map_or([None; 2], |coap| coap.addresses());
+        if let Some(coap) = coap {
+            // Only now the node knows the logins of the other nodes.
+            let tasks = &node.lifecycle.frontend;
+            tasks.spawn("coap", coap.run(tasks.cancelled().clone()));
+        }
         let broker_feeds = Arc::clone(&node.feeds.sources);
         node.supervise("feeds from brokers", move |_| Arc::clone(&broker_feeds).run());
         node.feeds.replace(&node.live.load().config).await;
@@ -149,7 +157,7 @@ impl App {
         }
         node.lifecycle.health.set_started();
         let took = node.lifecycle.started_at.elapsed();
-        tracing::info!(node = %node.peers.local(), http = %addresses.http, grpc = %addresses.grpc, admin = %addresses.admin, mesh = addresses.mesh.map(tracing::field::display), mqtt = addresses.mqtt.map(tracing::field::display), mqtts = addresses.mqtts.map(tracing::field::display), ?took, "ready");
+        tracing::info!(node = %node.peers.local(), http = %addresses.http, grpc = %addresses.grpc, admin = %addresses.admin, mesh = addresses.mesh.map(tracing::field::display), mqtt = addresses.mqtt.map(tracing::field::display), mqtts = addresses.mqtts.map(tracing::field::display), coap = coap_address.map(tracing::field::display), coaps = coaps_address.map(tracing::field::display), ?took, "ready");
         stop.drain_requested().await;
         node.drain(&admin_tasks, &root).await;
         development_key.clean_up();

@@ -19,7 +19,7 @@ use crate::{
     cluster::ClusterMode,
     disconnect::Disconnects,
     feeds::RunningFeeds,
-    gateways::mqtt::Gateway,
+    gateways::{coap::CoapGateway, mqtt::Gateway},
     grpc::{self, GrpcState},
     http::{self, HttpState, SocketGateway, longpoll::RemotePolls},
     idempotency::IdempotencyKeys,
@@ -64,6 +64,8 @@ pub(crate) struct Node {
     pub(crate) streams: Arc<StreamRegistry>,
     pub(crate) sockets: Arc<SocketGateway>,
     pub(crate) mqtt: Arc<Gateway>,
+    /// `None` without `listen.coap` and `listen.coaps`.
+    pub(crate) coap: Option<CoapGateway>,
     pub(crate) limiter: Arc<ConnectionLimiter>,
     pub(crate) feeds: Arc<RunningFeeds>,
     /// The certificate of the public ports, if `listen.tls` is set.

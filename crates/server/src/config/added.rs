@@ -120,7 +120,7 @@ impl Config {
     }
 
     /// The same for a size, which is recorded with its unit.
-    fn added_size(&self, key: &str) -> Option<usize> {
+    pub(super) fn added_size(&self, key: &str) -> Option<usize> {
         parse_size(&self.added::<String>(key)?)?.try_into().ok()
     }
 }

@@ -7,6 +7,7 @@
 mod added;
 mod app;
 mod calendar;
+mod coap;
 mod connection;
 mod dev_key;
 mod file;
@@ -35,6 +36,7 @@ use tickwire_auth::files::{read_file_of, unreadable};
 
 pub(crate) use self::added::BalanceConfig;
 pub(crate) use self::app::AppTable;
+pub(crate) use self::coap::CoapConfig;
 pub use self::dev_key::{DevKey, DevPort};
 pub(crate) use self::otlp::OtlpVariables;
 pub use self::overrides::inside_quotes;

@@ -5,6 +5,7 @@ mod balance;
 mod bars;
 mod channel;
 mod cluster;
+mod coap;
 mod connection;
 mod feed;
 mod limits;
@@ -33,10 +34,10 @@ use super::settings::*;
 use super::values::Setting;
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 24] = [
+pub(super) const SECTIONS: [&str; 25] = [
     "node", "listen", "cluster", "auth", "limits", "drain", "balance", "demo", "examples", "socket", "channel",
-    "presence", "feed", "market", "trades", "mqtt", "store", "tick_log", "sink", "bars", "runtime", "log", "otel",
-    "app",
+    "presence", "feed", "market", "trades", "mqtt", "coap", "store", "tick_log", "sink", "bars", "runtime", "log",
+    "otel", "app",
 ];
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -52,7 +53,7 @@ fn millis(millis: u64) -> Duration {
 
 /// Reads all settings, in the order in which they depend on each other.
 pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
-    let (listen, has_own_ports) = root.until_restart(|root| root.section("listen", listen));
+    let (listen, has_other_gateways) = root.until_restart(|root| root.section("listen", listen));
     let cluster = root.until_restart(|root| root.section("cluster", |s| cluster::cluster(s, listen.mesh)));
     let node = root.until_restart(|root| root.section("node", |s| node(s, listen.mesh, cluster.discovery.is_some())));
     let auth = root.section("auth", auth::auth);
@@ -67,9 +68,10 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
         first.y_websocket.get_or_insert_with(|| "/yjs".to_owned());
     }
     let mqtt = root.until_restart(|root| root.section("mqtt", mqtt::mqtt));
+    root.until_restart(|root| root.section("coap", coap::coap));
     let has_mqtt = listen.mqtt.or(listen.mqtts).is_some() || mqtt.websocket;
     let example_channels = if examples.enabled { channel::example_channels() } else { Vec::new() };
-    let channels = channel::channels(root, auth.anonymous, channel::Gateways { has_mqtt, has_own_ports });
+    let channels = channel::channels(root, auth.anonymous, channel::Gateways { has_mqtt, has_other_gateways });
     let channels = example_channels.into_iter().chain(channels).collect();
     let presence = root.until_restart(|root| root.section("presence", presence));
     let (market, delivery) =
@@ -140,7 +142,7 @@ fn security_warnings(auth: &AuthConfig, listen: &ListenConfig) -> Vec<String> {
     warnings
 }
 
-/// Also returns whether own code has a port.
+/// Also returns whether CoAP or own code has a port.
 fn listen(s: &Section<'_>) -> (ListenConfig, bool) {
     let local = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port);
     let listen = ListenConfig {
@@ -155,6 +157,8 @@ fn listen(s: &Section<'_>) -> (ListenConfig, bool) {
     let mut named = vec![("http", listen.http), ("grpc", listen.grpc), ("admin", listen.admin), ("mesh", listen.mesh)];
     named.extend(listen.mqtt.map(|address| ("mqtt", address)));
     named.extend(listen.mqtts.map(|address| ("mqtts", address)));
+    let coap: Vec<_> = ["coap", "coaps"].into_iter().filter_map(|key| Some((key, s.option(key)?))).collect();
+    named.extend(&coap);
     for (i, (name, address)) in named.iter().enumerate() {
         if let Some((other, _)) = named[..i].iter().find(|(_, earlier)| conflicts(*earlier, *address)) {
             // Report the address that the user has set. The other one is a default.
@@ -177,7 +181,7 @@ fn listen(s: &Section<'_>) -> (ListenConfig, bool) {
             "needs a certificate; set listen.tls.cert and listen.tls.key, or use listen.mqtt without TLS",
         );
     }
-    (ListenConfig { tls, ..listen }, own_ports.has_any)
+    (ListenConfig { tls, ..listen }, own_ports.has_any || !coap.is_empty())
 }
 
 /// Whether two listeners need the same port. An unspecified address such as `0.0.0.0` uses the port on all addresses.

@@ -261,7 +261,7 @@ impl AcceptQueue {
                     self.read_connect(mqtt, adopting, pending)
                 }
                 // In some protocols the server speaks first.
-                _ if port.own.is_some() => {
+                _ if port.own.is_some() || port.coap.is_some() => {
                     self.serve_from_start(pending, Vec::new());
                     None
                 }

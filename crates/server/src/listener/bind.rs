@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::{SocketAddr, TcpListener},
+    net::{SocketAddr, TcpListener, UdpSocket},
     time::Duration,
 };
 
@@ -41,6 +41,33 @@ pub(crate) fn bind(key: &str, address: SocketAddr) -> Result<Bound, BindError> {
         Ok(Bound { listener, address })
     };
     open().map_err(|cause| BindError { key: key.to_owned(), address, advice: advice(&cause), cause })
+}
+
+/// Binds the address of a setting for datagrams, and with `has_tcp` the same port for connections.
+pub(crate) fn bind_datagrams(
+    key: &str,
+    address: SocketAddr,
+    has_tcp: bool,
+) -> Result<(UdpSocket, Option<Bound>), BindError> {
+    /// Datagrams wait here while the gateway is busy. The system may allow less.
+    const BUFFER_BYTES: usize = 8 << 20;
+    /// The port that the system chooses for TCP may be in use for UDP.
+    const ATTEMPTS: usize = 10;
+    let open = |address: SocketAddr| {
+        let socket = Socket::new(Domain::for_address(address), Type::DGRAM.nonblocking(), None)?;
+        socket.set_recv_buffer_size(BUFFER_BYTES)?;
+        socket.set_send_buffer_size(BUFFER_BYTES)?;
+        socket.bind(&address.into())?;
+        Ok(UdpSocket::from(socket))
+    };
+    let both = || {
+        let bound = has_tcp.then(|| bind(key, address)).transpose()?;
+        let opened = open(bound.as_ref().map_or(address, |bound| bound.address));
+        let failed = |cause| BindError { key: key.to_owned(), address, advice: advice(&cause), cause };
+        Ok((opened.map_err(failed)?, bound))
+    };
+    let attempts = if address.port() == 0 { ATTEMPTS } else { 1 };
+    (1..attempts).fold(both(), |result, _| result.or_else(|_| both()))
 }
 
 /// Sets the options of all connections on the listener. They inherit them, which saves three system calls for each connection.

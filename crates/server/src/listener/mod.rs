@@ -29,14 +29,14 @@ use tonic::Status;
 use self::accept_queue::AcceptQueue;
 pub use self::bind::BindError;
 pub(crate) use self::{
-    bind::{Bound, bind},
+    bind::{Bound, bind, bind_datagrams},
     endless::EndlessBody,
     serve::into_transport,
     upgrade::{PendingUpgrade, SocketUpgrades, UpgradeDecision, adopt},
 };
 use crate::{
     admission::{ConnectionLimiter, LimitExceeded},
-    gateways::mqtt::Gateway,
+    gateways::{coap::CoapGateway, mqtt::Gateway},
     lifecycle::Tasks,
     own::OwnPort,
     problem::HttpProblem,
@@ -56,6 +56,10 @@ pub(crate) enum PortKind {
     Mqtt,
     /// MQTT with TLS.
     Mqtts,
+    /// CoAP over TCP.
+    Coap,
+    /// CoAP over TLS.
+    Coaps,
     /// A protocol of own code.
     App,
     /// A protocol of own code with TLS.
@@ -71,6 +75,8 @@ impl PortKind {
             Self::Admin => "admin",
             Self::Mqtt => "mqtt",
             Self::Mqtts => "mqtts",
+            Self::Coap => "coap",
+            Self::Coaps => "coaps",
             Self::App => "app",
             Self::AppTls => "app_tls",
         }
@@ -84,6 +90,8 @@ impl PortKind {
             Self::Admin => "listen.admin",
             Self::Mqtt => "listen.mqtt",
             Self::Mqtts => "listen.mqtts",
+            Self::Coap => "listen.coap",
+            Self::Coaps => "listen.coaps",
             Self::App => "listen.app",
             Self::AppTls => "listen.app_tls",
         }
@@ -92,7 +100,14 @@ impl PortKind {
     /// Whether clients use the port. Public ports have connection limits. The admin port has none, so that operators can always reach a full node.
     pub(crate) fn is_public(self) -> bool {
         match self {
-            Self::Http | Self::Grpc | Self::Mqtt | Self::Mqtts | Self::App | Self::AppTls => true,
+            Self::Http
+            | Self::Grpc
+            | Self::Mqtt
+            | Self::Mqtts
+            | Self::Coap
+            | Self::Coaps
+            | Self::App
+            | Self::AppTls => true,
             Self::Admin => false,
         }
     }
@@ -100,8 +115,8 @@ impl PortKind {
     /// Whether the port speaks TLS if `listen.tls` is set.
     fn has_tls(self) -> bool {
         match self {
-            Self::Http | Self::Grpc | Self::Mqtts | Self::AppTls => true,
-            Self::Admin | Self::Mqtt | Self::App => false,
+            Self::Http | Self::Grpc | Self::Mqtts | Self::Coaps | Self::AppTls => true,
+            Self::Admin | Self::Mqtt | Self::Coap | Self::App => false,
         }
     }
 
@@ -110,7 +125,8 @@ impl PortKind {
         match self {
             Self::Grpc => Alpn::Grpc,
             Self::Http | Self::Admin => Alpn::Http,
-            Self::Mqtt | Self::Mqtts | Self::App | Self::AppTls => Alpn::None,
+            Self::Coaps => Alpn::Coap,
+            Self::Mqtt | Self::Mqtts | Self::Coap | Self::App | Self::AppTls => Alpn::None,
         }
     }
 
@@ -118,7 +134,14 @@ impl PortKind {
     fn refusal(self, exceeded: LimitExceeded) -> Response {
         match self {
             Self::Grpc => Status::from(exceeded).into_http(),
-            Self::Http | Self::Admin | Self::Mqtt | Self::Mqtts | Self::App | Self::AppTls => {
+            Self::Http
+            | Self::Admin
+            | Self::Mqtt
+            | Self::Mqtts
+            | Self::Coap
+            | Self::Coaps
+            | Self::App
+            | Self::AppTls => {
                 let mut response = HttpProblem::from(exceeded).into_response();
                 response.headers_mut().insert("x-tickwire-reason", HeaderValue::from_static(exceeded.code()));
                 response
@@ -141,6 +164,8 @@ pub(crate) struct Port {
     sockets: Option<SocketUpgrades>,
     /// Serves the connections of a port that does not speak HTTP.
     mqtt: Option<Arc<Gateway>>,
+    /// Serves the connections of a CoAP port.
+    coap: Option<CoapGateway>,
     /// Serves the connections of a port of own code.
     own: Option<Arc<OwnPort>>,
     /// Connections without a request yet, while the port is served.
@@ -176,6 +201,7 @@ impl Port {
             timeouts: parts.timeouts,
             sockets: None,
             mqtt: None,
+            coap: None,
             own: None,
             accept_queue: tokio::sync::Mutex::default(),
         }
@@ -190,6 +216,11 @@ impl Port {
     /// Serves MQTT instead of HTTP.
     pub(crate) fn with_mqtt(self, gateway: Arc<Gateway>) -> Self {
         Self { mqtt: Some(gateway), ..self }
+    }
+
+    /// Serves CoAP instead of HTTP.
+    pub(crate) fn with_coap(self, gateway: CoapGateway) -> Self {
+        Self { coap: Some(gateway), ..self }
     }
 
     /// Gives the connections to own code instead of the HTTP server.

@@ -51,7 +51,10 @@ use super::{
 };
 use crate::{
     admission::{Connection, ConnectionLimiter, LimitExceeded, Via},
-    gateways::mqtt::{Gateway, IntoTransport as _},
+    gateways::{
+        coap::CoapGateway,
+        mqtt::{Gateway, IntoTransport as _},
+    },
     lifecycle::Tasks,
     metrics::{self, Counted},
     own::OwnPort,
@@ -69,6 +72,7 @@ pub(super) struct Server {
     http2: http2::Builder<Tasks>,
     connections: Arc<HttpConnections>,
     mqtt: Option<Arc<Gateway>>,
+    coap: Option<CoapGateway>,
     own: Option<Arc<OwnPort>>,
     tasks: Tasks,
 }
@@ -112,6 +116,7 @@ impl Server {
             http2: http2_builder(tasks),
             connections: Arc::default(),
             mqtt: port.mqtt.clone(),
+            coap: port.coap.clone(),
             own: port.own.clone(),
             tasks: tasks.clone(),
         }
@@ -119,12 +124,18 @@ impl Server {
 
     /// Whether the port has another protocol than HTTP.
     fn is_for_devices(&self) -> bool {
-        self.mqtt.is_some() || self.own.is_some()
+        self.mqtt.is_some() || self.speaks_first()
+    }
+
+    /// Whether a client may wait for the server before it sends anything.
+    fn speaks_first(&self) -> bool {
+        self.coap.is_some() || self.own.is_some()
     }
 
     /// Whether the port is for devices, and `mqtt.proxy_protocol` is set.
     fn has_proxy_protocol(&self) -> bool {
         self.mqtt.as_ref().is_some_and(|mqtt| mqtt.has_proxy_protocol())
+            || self.coap.as_ref().is_some_and(CoapGateway::has_proxy_protocol)
             || self.own.as_ref().is_some_and(|own| own.has_proxy_protocol())
     }
 
@@ -174,6 +185,9 @@ impl Server {
         if let Some(mqtt) = &self.mqtt {
             return Box::pin(self.serve_mqtt(mqtt, stream, read, connection, started)).await;
         }
+        if let Some(coap) = &self.coap {
+            return Box::pin(self.serve_coap(coap, stream, read, connection, started)).await;
+        }
         if let Some(own) = &self.own {
             return Box::pin(self.serve_own(own, stream, read, connection, started)).await;
         }
@@ -210,8 +224,8 @@ impl Server {
         exceeded: LimitExceeded,
     ) {
         const TIMEOUT: Duration = Duration::from_secs(1);
-        if self.own.is_some() {
-            // The server does not know how this protocol refuses a client.
+        if self.speaks_first() {
+            // CoAP clients take the end of the connection for a refusal, and the server does not know how an own protocol refuses.
             return exceeded.report(peer);
         }
         let Some(mqtt) = self.mqtt.clone() else {
@@ -250,7 +264,7 @@ impl Server {
         connection: Connection,
         started: Instant,
     ) -> Option<(TcpStream, Vec<u8>, Connection)> {
-        if self.own.is_some() && !self.has_proxy_protocol() {
+        if self.speaks_first() && !self.has_proxy_protocol() {
             // Any bytes may belong to the protocol, and its client may wait for the server.
             return Some((stream, read, connection));
         }
@@ -317,6 +331,28 @@ impl Server {
         };
         match handshake(stream, tls.config(self.kind.alpn()), started, self.limits.header).await {
             Ok(stream) => mqtt.serve(stream, Vec::new(), connection, Instant::now() + self.limits.header).await,
+            Err(reason) => refuse::log("tls_handshake", self.kind.label(), connection.peer, &reason),
+        }
+    }
+
+    async fn serve_coap(
+        &self,
+        coap: &CoapGateway,
+        stream: TcpStream,
+        read: Vec<u8>,
+        connection: Connection,
+        started: Instant,
+    ) {
+        let Some(tls) = &self.tls else {
+            let stream = PrefixedStream::new(read.into(), stream);
+            return coap.serve_tcp(stream, connection.peer, started + self.limits.header).await;
+        };
+        match Box::pin(handshake(stream, tls.config(self.kind.alpn()), started, self.limits.header)).await {
+            Ok(stream) => {
+                let certificate = stream.certificate();
+                let until = Instant::now() + self.limits.header;
+                coap.serve_tls(Box::new(stream), connection.peer, certificate, until).await;
+            }
             Err(reason) => refuse::log("tls_handshake", self.kind.label(), connection.peer, &reason),
         }
     }

@@ -57,7 +57,7 @@ fn identity_of(owner: &str) -> Identity {
     }
 }
 
-pub(super) fn principal_of(credential: &Credential) -> &Principal {
+pub(crate) fn principal_of(credential: &Credential) -> &Principal {
     credential.downcast_ref().expect("the server gives the broker only principals")
 }
 

@@ -47,7 +47,7 @@ pub(crate) struct Hub {
     pub(crate) broker: Arc<Broker>,
     pub(crate) parts: HubParts,
     pub(crate) limits: MqttConfig,
-    /// Whether the node can have sessions, for MQTT clients or for own code.
+    /// Whether the node can have sessions, for MQTT, CoAP or own code.
     pub(crate) has_gateways: bool,
     /// Tells the nodes of version 0.3.0 that this one has gateways.
     _subscription: Option<Subscription>,

@@ -9,15 +9,17 @@ mod hub;
 pub(crate) mod metrics;
 mod payload;
 mod rights;
+mod rooms;
 mod rows;
 mod users;
 
 pub(crate) use self::{
     channel::MessagesKind,
-    host::{fingerprint_of_symbols, session_id},
+    host::{fingerprint_of_symbols, principal_of, session_id},
     hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Hub, HubParts},
     payload::{content, with_n},
     rights::{Place, ShownTopic, Topics, name_of, route_of, topic_of},
+    rooms::room_event,
     rows::BrokerRows,
     users::{is_to_user, with_sender},
 };

@@ -37,6 +37,7 @@ pub(crate) use self::{
 use crate::{
     cluster::ClusterMode,
     feeds::RunningFeeds,
+    gateways::coap::CoapGateway,
     lifecycle::{Check, Lifecycle},
     live::LiveSettings,
     messages::Hub,
@@ -64,6 +65,7 @@ pub(crate) struct Observer {
     /// The address that the admin port is bound to.
     pub(crate) admin: SocketAddr,
     pub(crate) own: Option<Arc<Own>>,
+    pub(crate) coap: Option<CoapGateway>,
     pub(crate) feeds: Arc<RunningFeeds>,
     pub(crate) tick_log: Option<TickLog>,
     pub(crate) sinks: Arc<Sinks>,

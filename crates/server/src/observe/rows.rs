@@ -18,6 +18,7 @@ use super::{
     table::{matches, number},
 };
 use crate::{
+    gateways::coap::{CoapGateway, CoapReport},
     memory,
     metrics::REFUSED,
     own::ConnectionReport,
@@ -70,7 +71,12 @@ impl Observer {
         let filter = filter.clone();
         let query = SocketQuery { order, reverse, filter, only: None, limit, topics: TOPICS_SHOWN };
         let own: Vec<_> = self.own.iter().flat_map(|own| own.connection_reports(&query)).map(connection_row).collect();
-        self.workers.pool().sockets(query).await.iter().map(socket_row).chain(own).collect()
+        let coap = match &self.coap {
+            Some(coap) => coap.reports(query.clone()).await,
+            None => Vec::new(),
+        };
+        let sockets = self.workers.pool().sockets(query).await;
+        sockets.iter().map(socket_row).chain(own).chain(coap.into_iter().map(coap_row)).collect()
     }
 
     async fn topic_rows(&self, query: &ViewQuery) -> Vec<Row> {
@@ -123,7 +129,7 @@ impl Observer {
             "cpu_percent": cpu.round(),
             "memory_bytes": telemetry::resident_bytes(),
             "memory_limit_bytes": memory.map(|memory| memory.limit),
-            "sockets": self.workers.connections() + self.own.as_ref().map_or(0, |own| own.connection_count()),
+            "sockets": self.workers.connections() + self.own.as_ref().map_or(0, |own| own.connection_count()) + self.coap.as_ref().map_or(0, CoapGateway::client_count),
             "joins": self.workers.joins(),
             "symbols": self.market.symbols(),
             "quotes_per_second": rates.per_second("tickwire_quotes_ingested_total"),
@@ -221,6 +227,19 @@ fn socket_row(socket: &SocketReport) -> Row {
 fn connection_row(ConnectionReport { port, peer, user, idle, age }: ConnectionReport) -> Row {
     let client = format!("app.{port}");
     row(json!({"address": peer, "user": user, "client": client, "idle_s": seconds(idle), "age_s": seconds(age)}))
+}
+
+/// A CoAP client. It has no socket of its own, so it is disconnected by its user or its id.
+fn coap_row(report: CoapReport) -> Row {
+    let mut columns = client(&report.client);
+    let topics: Vec<_> = report.topics.iter().map(|topic| topic.as_str()).collect();
+    columns.extend(row(json!({
+        "joins": report.observations,
+        "topics": topics,
+        "idle_s": seconds(report.idle),
+        "age_s": seconds(report.age),
+    })));
+    columns
 }
 
 fn closed_row(socket: &ClosedSocket) -> Row {

@@ -33,6 +33,8 @@ pub(crate) enum Alpn {
     Http,
     /// HTTP/2 for gRPC.
     Grpc,
+    /// CoAP. A client may also offer nothing (RFC 8323, section 8.2).
+    Coap,
     /// None, because the port has only one protocol.
     None,
 }
@@ -50,6 +52,7 @@ pub(crate) struct Tls {
 struct Served {
     http: Arc<ServerConfig>,
     grpc: Arc<ServerConfig>,
+    coap: Arc<ServerConfig>,
     other: Arc<ServerConfig>,
     validity: Validity,
     digest: Vec<u8>,
@@ -81,6 +84,7 @@ impl Tls {
         match alpn {
             Alpn::Http => Arc::clone(&served.http),
             Alpn::Grpc => Arc::clone(&served.grpc),
+            Alpn::Coap => Arc::clone(&served.coap),
             Alpn::None => Arc::clone(&served.other),
         }
     }
@@ -152,10 +156,19 @@ impl Served {
         let http = config(certified.clone(), None);
         let mut grpc = http.clone();
         let other = config(certified, authority.map(|authority| authority.verifier));
+        let mut coap = other.clone();
+        coap.alpn_protocols = vec![b"coap".to_vec()];
         let mut http = http;
         http.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         grpc.alpn_protocols = vec![b"h2".to_vec()];
-        Ok(Self { http: Arc::new(http), grpc: Arc::new(grpc), other: Arc::new(other), validity, digest })
+        Ok(Self {
+            http: Arc::new(http),
+            grpc: Arc::new(grpc),
+            coap: Arc::new(coap),
+            other: Arc::new(other),
+            validity,
+            digest,
+        })
     }
 
     fn update_metrics(&self) {

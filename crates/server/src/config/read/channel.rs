@@ -29,7 +29,8 @@ impl Setting for Pattern {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Gateways {
     pub(super) has_mqtt: bool,
-    pub(super) has_own_ports: bool,
+    /// CoAP, or ports of own code.
+    pub(super) has_other_gateways: bool,
 }
 
 /// A ticker for every symbol, and rooms with the events that the generators of Phoenix use: `shout` and `new_msg` are sent to everyone else, `ping`
@@ -62,7 +63,7 @@ fn built_in_channels(rights: AnonymousRights, gateways: Gateways) -> Vec<Channel
             presence: false,
         }));
     }
-    if gateways.has_mqtt || gateways.has_own_ports {
+    if gateways.has_mqtt || gateways.has_other_gateways {
         rules.extend(["device:*", "user:*", "*"].map(|text| ChannelRule {
             pattern: pattern(text),
             kind: ChannelKind::Topic { offline_messages: 0 },

@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tickwire_broker::{Destination, Published, Receiving, Refusal};
-use tickwire_channels::json::canonical;
-use tickwire_market::{Answer, Moment};
+use tickwire_broker::{Destination, Receiving, Refusal};
 use tickwire_mqtt::{Ack, Message, Publish, Qos, Reason, Version, write};
-use tickwire_pubsub::{Payload, Topic};
+use tickwire_pubsub::Topic;
 
 use super::{client::MqttClient, live_topics::origin_of, protocol::Turn};
 use crate::{
@@ -15,10 +13,9 @@ use crate::{
     messages::{
         Topics, is_to_user,
         metrics::{COUNTERS, dropped, refused},
-        name_of, with_sender,
+        name_of, room_event, with_sender,
     },
     telemetry,
-    topics::room::{PublishError, RoomMessage},
 };
 
 /// How many messages with QoS 1 and 2 a client may send before they are acknowledged.
@@ -77,15 +74,6 @@ impl From<Result<usize, Refusal>> for Verdict {
     }
 }
 
-/// The cause of a refusal for the log, with the settings that can end it.
-fn cause_of(refusal: Refusal) -> String {
-    match refusal {
-        Refusal::NodeFull => format!("{refusal}; see mqtt.queued_messages and mqtt.queued_bytes"),
-        Refusal::NoRoom => format!("{refusal}; see mqtt.retained, mqtt.retained_bytes and offline_messages"),
-        Refusal::Unreachable | Refusal::Leaving => refusal.to_string(),
-    }
-}
-
 impl Turn<'_> {
     pub(super) fn publish(&mut self, key: usize, client: &MqttClient, publish: Publish<'_>) {
         let Some(socket) = self.mqtt.socket(key) else { return };
@@ -123,7 +111,7 @@ impl Turn<'_> {
         let message = Message::new(Arc::clone(&topic), payload, properties, publish.qos, publish.retain);
         let Some(verdict) = self.publish_to(key, client, message.expiring(expires_at), &publish) else { return };
         if verdict.reason.is_error() {
-            let cause = verdict.refusal.map(|refusal| format!("{topic} ({})", cause_of(refusal)));
+            let cause = verdict.refusal.map(|refusal| format!("{topic} ({})", refusal.with_settings()));
             self.refused(
                 key,
                 verdict.reason,
@@ -201,32 +189,14 @@ impl Turn<'_> {
         publish: &Publish<'_>,
     ) -> Option<Verdict> {
         let named = publish.properties.user().find(|(property, _)| *property == "event").map(|(_, event)| event);
-        let event = named.or(rule.broadcast.first().map(String::as_str));
-        let Some(event) = event.filter(|event| rule.broadcast.iter().any(|allowed| allowed == event)) else {
-            return Some(Reason::NotAuthorized.into());
-        };
+        let Some(event) = room_event(rule, named) else { return Some(Reason::NotAuthorized.into()) };
         let Ok(topic) = Topic::new(name) else { return Some(Reason::InvalidTopic.into()) };
         // Rooms retain nothing. Clients that cannot be told so still reach the room.
         if publish.retain && publish.packet_id.is_some() && client.version == Version::V5 {
             return Some(Reason::ImplementationSpecific.into());
         }
-        let to_room = |message: &Message| {
-            let payload =
-                canonical(&message.payload).map_or_else(|_| Payload::Binary(message.payload.clone()), Payload::Json);
-            let message = RoomMessage { event: event.into(), payload };
-            // The room may accept it later.
-            let sent = |sent: Result<(), PublishError>| sent.map(|()| 1).map_err(|_| Refusal::NodeFull);
-            match self.mqtt.hub.parts.rooms.publish(
-                rule.history,
-                &topic,
-                message,
-                Some(origin_of(client)),
-                Moment::now(),
-            ) {
-                Answer::Ready(answer) => Published::Now(sent(answer)),
-                Answer::Waiting(answer) => Published::Later(Box::pin(async move { sent(answer.await) })),
-            }
-        };
+        let from = Some(origin_of(client));
+        let to_room = |message: &Message| self.mqtt.hub.send_in_room(rule, &topic, event, &message.payload, from);
         self.pass_on(client, message, publish, Destination::Gateway(&to_room))
     }
 
@@ -235,7 +205,7 @@ impl Turn<'_> {
         let verdict = Verdict::from(result);
         if let (Err(refusal), Some(socket)) = (result, self.mqtt.socket(key)) {
             let client = &socket.client;
-            let cause = cause_of(refusal);
+            let cause = refusal.with_settings();
             let from = format_args!("from {:?} at {}: {cause}", client.connection.id().client_id, client.peer);
             telemetry::refused(refused(verdict.reason), "a message of an MQTT client is refused", &from);
             if client.version == Version::V3 {

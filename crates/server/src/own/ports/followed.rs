@@ -1,4 +1,4 @@
-//! The tickers and rooms of a session. Their messages do not go through the broker, and the updates of tickers are merged for slow clients.
+//! The tickers and rooms of a session.
 
 use std::{
     collections::VecDeque,
@@ -8,14 +8,13 @@ use std::{
 
 use bytes::Bytes;
 use tickwire_broker::Filter;
-use tickwire_pubsub::Delivery;
 use tickwire_workers::CloseReason;
 
 use crate::{
     auth::Principal,
-    messages::{content, name_of, with_n},
+    gateways::followed::FollowedTopic,
     own::Error,
-    streams::{StreamEnd, StreamRegistry, StreamSubscription, SubscribeError, TopicSnapshot},
+    streams::{StreamEnd, StreamRegistry, StreamSubscription, SubscribeError},
 };
 
 /// Each topic is polled whenever the session wakes, so their number is small.
@@ -23,76 +22,47 @@ const TOPICS_MAX: usize = 256;
 
 /// The topics of a session, which take turns.
 #[derive(Debug, Default)]
-pub(super) struct FollowedTopics(VecDeque<FollowedTopic>);
+pub(super) struct FollowedTopics(VecDeque<(Filter, FollowedTopic)>);
 
-/// One ticker or room. It has its own stream, because a stream cannot end one of several topics.
-#[derive(Debug)]
-pub(super) struct FollowedTopic {
+/// Subscribes to a ticker or a room.
+pub(super) async fn follow(
+    streams: Arc<StreamRegistry>,
+    principal: Arc<Principal>,
     filter: Filter,
-    stream: Box<StreamSubscription>,
-    payloads: VecDeque<Bytes>,
-}
-
-impl FollowedTopic {
-    /// Subscribes. A ticker begins with its newest value.
-    pub(super) async fn open(
-        streams: Arc<StreamRegistry>,
-        principal: Arc<Principal>,
-        filter: Filter,
-    ) -> Result<Self, Error> {
-        let refused = |error: SubscribeError| Error::reported(error.code(), error.to_string());
-        let name = name_of(filter.levels()).unwrap_or_default();
-        let topics = streams.readable_topics(&principal, std::iter::once(&*name)).map_err(refused)?;
-        let stream = StreamSubscription::new(&streams, &principal, "app", None);
-        let mut stream = Box::new(stream.map_err(|error| Error::new(error.code(), error.to_string()))?);
-        let mut payloads = VecDeque::new();
-        for topic in &topics {
-            if let Some(TopicSnapshot::Ticker(snapshot)) = stream.add(topic, None).await.map_err(refused)? {
-                payloads.extend(snapshot.quote);
-            }
-        }
-        Ok(Self { filter, stream, payloads })
-    }
-
-    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, CloseReason>> {
-        loop {
-            if let Some(payload) = self.payloads.pop_front() {
-                return Poll::Ready(Ok(payload));
-            }
-            let mut deliveries = Vec::new();
-            std::task::ready!(self.stream.poll_next(context, &mut deliveries)).map_err(close_reason)?;
-            let payload = |Delivery { message, n }| Some(with_n(content(&message)?, n));
-            self.payloads.extend(deliveries.into_iter().filter_map(payload));
-        }
-    }
+) -> Result<FollowedTopic, Error> {
+    let refused = |error: SubscribeError| Error::reported(error.code(), error.to_string());
+    let topic = FollowedTopic::find(&streams, &principal, &filter).map_err(refused)?;
+    let stream = StreamSubscription::new(&streams, &principal, "app", None);
+    let stream = stream.map_err(|error| Error::new(error.code(), error.to_string()))?;
+    FollowedTopic::open(stream, topic).await.map_err(refused)
 }
 
 impl FollowedTopics {
     /// Checks that there is room for a topic.
     pub(super) fn check_room(&self, filter: &Filter) -> Result<(), Error> {
-        if self.0.iter().filter(|known| known.filter != *filter).count() >= TOPICS_MAX {
+        if self.0.iter().filter(|(known, _)| known != filter).count() >= TOPICS_MAX {
             let detail = format!("a session can follow {TOPICS_MAX} tickers and rooms");
             return Err(Error::reported("too_many_topics", detail));
         }
         Ok(())
     }
 
-    pub(super) fn insert(&mut self, topic: FollowedTopic) {
-        self.remove(&topic.filter);
-        self.0.push_back(topic);
+    pub(super) fn insert(&mut self, filter: Filter, topic: FollowedTopic) {
+        self.remove(&filter);
+        self.0.push_back((filter, topic));
     }
 
     pub(super) fn remove(&mut self, filter: &Filter) {
-        self.0.retain(|known| known.filter != *filter);
+        self.0.retain(|(known, _)| known != filter);
     }
 
     /// The next message with its topic.
     pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<(String, Bytes), CloseReason>> {
         for _ in 0..self.0.len() {
             self.0.rotate_right(1);
-            let topic = &mut self.0[0];
+            let (filter, topic) = &mut self.0[0];
             if let Poll::Ready(payload) = topic.poll_next(context) {
-                return Poll::Ready(payload.map(|payload| (topic.filter.levels().to_owned(), payload)));
+                return Poll::Ready(payload.map(|payload| (filter.levels().to_owned(), payload)).map_err(close_reason));
             }
         }
         Poll::Pending

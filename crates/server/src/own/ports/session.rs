@@ -26,7 +26,7 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use super::{
     Message, OwnGateway, closed,
-    followed::{FollowedTopic, FollowedTopics},
+    followed::{FollowedTopics, follow},
     message, not_sent, over_limit, within,
 };
 use crate::{
@@ -204,8 +204,8 @@ impl Session {
             return gateway.on_node(async move { client.subscribe(filter).await }).await?;
         }
         self.followed.check_room(&filter)?;
-        let opening = FollowedTopic::open(Arc::clone(&gateway.streams), Arc::clone(&client.principal), filter);
-        self.followed.insert(gateway.on_node(opening).await??);
+        let opening = follow(Arc::clone(&gateway.streams), Arc::clone(&client.principal), filter.clone());
+        self.followed.insert(filter, gateway.on_node(opening).await??);
         Ok(())
     }
 

@@ -1,0 +1,26 @@
+//! Deliberate bugs in the rules of the gateway.
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in the rules of the CoAP gateway. The simulator must find each of them.
+    #[non_exhaustive]
+    CoapMutation:
+
+    /// A repeated request is published again.
+    RepeatPublished,
+    /// The message that an observer has not acknowledged leaves the session when the observation ends.
+    UnacknowledgedDropped,
+    /// A message in blocks leaves the session when its first block is acknowledged.
+    FirstBlockFinishes,
+    /// Each address counts as verified.
+    AddressTrusted,
+    /// A notification is not repeated to the address at which the client was heard last.
+    NewAddressIgnored,
+    /// Each request moves the session to the node that gets it.
+    RequestMovesSession,
+    /// A node leaves a client to its holder although that node is gone.
+    LostHolderTrusted,
+    /// A holder does not ask whether other nodes have heard a client that seems silent.
+    HeardElsewhereIgnored,
+    /// A logout ends the session, but the token stays valid.
+    LoginOutlivesLogout,
+}

@@ -1,0 +1,147 @@
+//! What the node knows of the endpoints that exchange datagrams with it: their next message id, and whether they are real.
+//!
+//! Anybody can send a datagram with the address of a victim. So an address gets at most three times the bytes that it has sent, until it has returned
+//! something that only it could know: the id of a confirmable message, or the value of an Echo option. An id has only 16 bits, so it takes two of
+//! them before the address gets messages that it need not confirm, and wrong guesses spoil both.
+
+use std::{
+    hash::{DefaultHasher, Hash, Hasher as _},
+    sync::Arc,
+};
+
+use tickwire_faults::mutated;
+
+use super::recent::Recent;
+use crate::{CoapMutation, Host, Peer, Transport};
+
+/// How many endpoints are remembered at least. So many fill a table of 2^18 entries.
+const REMEMBERED: usize = 225_000;
+
+/// After so many acknowledgements of unknown messages, an address that is not verified is guessing.
+const STRAYS_MAX: u8 = 8;
+
+/// How sure the node is that an address belongs to its client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Trust {
+    /// It gets only what its credit allows.
+    None,
+    /// It has returned one id, and gets confirmable messages.
+    Likely,
+    /// It gets everything.
+    Verified,
+}
+
+/// One endpoint.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Endpoint {
+    pub(super) trust: Trust,
+    /// How many bytes it may get without trust.
+    pub(super) credit: u16,
+    /// It has rejected a message that was not confirmable, and may no longer observe.
+    pub(super) has_reset: bool,
+    next_id: u16,
+    strays: u8,
+}
+
+/// The endpoints of the last minutes. An idle client takes no memory here.
+pub(super) struct Addresses {
+    host: Arc<dyn Host>,
+    endpoints: Recent<Endpoint>,
+    /// Keeps others from making digests collide.
+    seed: [u8; 16],
+}
+
+impl Trust {
+    /// The trust of an endpoint that has proved nothing. A handshake proves the address.
+    pub(super) fn of(peer: Peer) -> Self {
+        if peer.transport == Transport::Udp && !mutated(CoapMutation::AddressTrusted) {
+            Self::None
+        } else {
+            Self::Verified
+        }
+    }
+}
+
+impl Endpoint {
+    /// A message id that the endpoint has not had for 65,535 messages.
+    pub(super) fn take_id(&mut self) -> u16 {
+        self.next_id = self.next_id.wrapping_add(1);
+        self.next_id
+    }
+
+    /// Whether it may get so many bytes now, and still `reserve` bytes later.
+    pub(super) fn spend(&mut self, bytes: usize, reserve: usize) -> bool {
+        if self.trust > Trust::None {
+            return true;
+        }
+        let left = u16::try_from(bytes).ok().and_then(|bytes| self.credit.checked_sub(bytes));
+        left.filter(|left| usize::from(*left) >= reserve).map(|left| self.credit = left).is_some()
+    }
+}
+
+impl Addresses {
+    pub(super) fn new(host: Arc<dyn Host>) -> Self {
+        let mut seed = [0; 16];
+        host.fill_random(&mut seed);
+        Self { host, endpoints: Recent::new(REMEMBERED), seed }
+    }
+
+    /// A digest that only this node can compute.
+    pub(super) fn digest(&self, key: impl Hash) -> u64 {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&self.seed);
+        key.hash(&mut hasher);
+        hasher.finish()
+    }
+
+    /// An endpoint that the node knows already.
+    pub(super) fn known(&mut self, peer: Peer, now: u64) -> Option<&mut Endpoint> {
+        self.endpoints.renew(self.digest(peer), now)
+    }
+
+    /// An endpoint, which the node knows from now on. `trust` is what the caller remembers of it.
+    pub(super) fn endpoint(&mut self, peer: Peer, trust: Trust, now: u64) -> &mut Endpoint {
+        let digest = self.digest(peer);
+        if self.endpoints.get(digest, now).is_none() {
+            let endpoint = Endpoint { trust, credit: 0, has_reset: false, next_id: self.random(), strays: 0 };
+            self.endpoints.insert(digest, endpoint, now);
+        }
+        let endpoint = self.endpoints.renew(digest, now).expect("the endpoint is in the table");
+        endpoint.trust = endpoint.trust.max(trust);
+        endpoint
+    }
+
+    /// An endpoint has returned the id of a confirmable message.
+    pub(super) fn prove(&mut self, peer: Peer, trust: Trust, now: u64) -> Trust {
+        // The next id must not follow from a lucky guess. A quarter of all ids is skipped at most, so that none returns soon.
+        let jump = if trust == Trust::None { self.random() >> 2 } else { 0 };
+        let endpoint = self.endpoint(peer, trust, now);
+        match endpoint.trust {
+            _ if endpoint.strays > STRAYS_MAX => {}
+            Trust::None => {
+                endpoint.trust = Trust::Likely;
+                endpoint.next_id = endpoint.next_id.wrapping_add(jump);
+            }
+            Trust::Likely | Trust::Verified => endpoint.trust = Trust::Verified,
+        }
+        endpoint.trust
+    }
+
+    /// An endpoint has acknowledged or rejected a message for which nobody waits.
+    pub(super) fn note_stray(&mut self, peer: Peer, is_reset: bool, now: u64) {
+        if let Some(endpoint) = self.known(peer, now) {
+            endpoint.strays = endpoint.strays.saturating_add(1);
+            endpoint.has_reset |= is_reset;
+        }
+    }
+
+    pub(super) fn random(&self) -> u16 {
+        let mut bytes = [0; 2];
+        self.host.fill_random(&mut bytes);
+        u16::from_le_bytes(bytes)
+    }
+
+    pub(super) fn sweep(&mut self, now: u64) {
+        self.endpoints.sweep(now);
+    }
+}

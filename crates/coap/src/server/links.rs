@@ -1,0 +1,153 @@
+//! Connections: DTLS, and TCP and TLS with their signals (RFC 8323, section 5).
+
+use smallvec::SmallVec;
+use tickwire_broker::Credential;
+
+use super::{Server, Settings, clients::ClientRef, record::SessionToken};
+use crate::{
+    Peer, Refusal, RefusalKind,
+    packet::{Code, Outgoing, Packet, Token, option},
+};
+
+/// The longest frame that each client accepts before it has sent its settings.
+const FRAME_BYTES_DEFAULT: usize = 1_152;
+/// A client must accept frames of this length, or it cannot get a block.
+const FRAME_BYTES_MIN: usize = 128;
+/// The bytes of a frame beside its payload.
+const FRAME_HEAD_BYTES: usize = 4_096;
+
+/// So many of the longest frames may wait for a connection.
+const UNREAD_FRAMES_MAX: usize = 8;
+
+/// One connection.
+#[derive(Debug)]
+pub(super) struct Link {
+    /// The owner of its certificate or pre-shared key.
+    pub(super) identity: Option<Credential>,
+    /// The token of its last login. Its requests need none.
+    pub(super) login: Option<SessionToken>,
+    /// The clients that have sent requests on it. The newest is the last one.
+    pub(super) clients: SmallVec<[ClientRef; 1]>,
+    /// The longest frame that the other side accepts.
+    pub(super) frame_max: usize,
+    /// The bytes that wait for the connection.
+    pub(super) unwritten: usize,
+}
+
+impl Settings {
+    /// The longest frame that a client may send.
+    #[must_use]
+    pub fn frame_max(&self) -> usize {
+        self.payload_bytes + FRAME_HEAD_BYTES
+    }
+}
+
+impl Server {
+    /// A client has connected, with the credential of its certificate or pre-shared key.
+    pub fn link_opened(&mut self, peer: Peer, identity: Option<Credential>) {
+        let link =
+            Link { identity, login: None, clients: SmallVec::new(), frame_max: FRAME_BYTES_DEFAULT, unwritten: 0 };
+        self.sender.links.insert(peer, link);
+        if peer.transport.is_reliable() {
+            let mut settings = Outgoing::new(None, Code::SETTINGS, Token::default());
+            settings.number(option::MAX_MESSAGE_SIZE, self.settings.frame_max().try_into().unwrap_or(u32::MAX));
+            settings.bytes(option::BLOCK_WISE_TRANSFER, &[]).write(&[], &mut self.sender.buffer);
+            self.sender.send(peer);
+        }
+    }
+
+    /// A TCP or TLS connection has taken so many bytes of its frames.
+    pub fn link_written(&mut self, peer: Peer, bytes: usize) {
+        self.begin_turn();
+        let Some(link) = self.sender.links.get_mut(&peer) else { return };
+        link.unwritten = link.unwritten.saturating_sub(bytes);
+        for index in self.clients_of(peer) {
+            self.pump(index);
+        }
+    }
+
+    /// A connection has ended. Its observations end with it.
+    pub fn link_closed(&mut self, peer: Peer) {
+        self.begin_turn();
+        let indexes = self.clients_of(peer);
+        self.sender.links.remove(&peer);
+        for index in indexes {
+            self.endpoint_closed(index, peer);
+        }
+    }
+
+    /// Tells the client of a TCP or TLS connection why it is closed.
+    pub fn abort_link(&mut self, peer: Peer, refusal: &Refusal) {
+        self.host.refused(peer.address, refusal);
+        Outgoing::new(None, Code::ABORT, Token::default())
+            .write(refusal.to_string().as_bytes(), &mut self.sender.buffer);
+        self.sender.send(peer);
+        self.close_link(peer);
+    }
+
+    fn close_link(&mut self, peer: Peer) {
+        self.sender.close(peer);
+        self.link_closed(peer);
+    }
+
+    fn clients_of(&self, peer: Peer) -> SmallVec<[usize; 1]> {
+        let clients = self.sender.links.get(&peer).into_iter().flat_map(|link| &link.clients);
+        clients.filter_map(|client| self.index_of(*client)).collect()
+    }
+
+    /// Notes that a client uses a connection, if its peer is one.
+    pub(super) fn note_link(&mut self, peer: Peer, index: usize) {
+        let client = self.client_ref(index);
+        let clients = &self.clients;
+        if let Some(link) = self.sender.links.get_mut(&peer).filter(|link| link.clients.last() != Some(&client)) {
+            link.clients.retain(|known| *known != client && known.is_in(clients));
+            link.clients.push(client);
+        }
+    }
+
+    pub(super) fn receive_frame(&mut self, peer: Peer, frame: &[u8]) {
+        let Some(&Link { unwritten, .. }) = self.sender.links.get(&peer) else { return };
+        let problem = match Packet::read_frame(frame) {
+            // Responses wait in memory, and a short request can have a long one.
+            Ok(_) if unwritten > UNREAD_FRAMES_MAX * self.settings.frame_max() => {
+                let refusal = RefusalKind::TooManyRequests.because("the client does not read its responses");
+                return self.abort_link(peer, &refusal);
+            }
+            Ok(packet) if packet.code.is_request() => return self.serve(peer, &packet, frame),
+            Ok(packet) if packet.code.class() == 7 => match self.receive_signal(peer, &packet) {
+                Ok(()) => return,
+                Err(problem) => problem,
+            },
+            // Empty messages keep a connection alive, and the server sends no request that could have a response.
+            Ok(_) => return,
+            Err(error) => error.0,
+        };
+        self.abort_link(peer, &RefusalKind::Malformed.because(problem));
+    }
+
+    fn receive_signal(&mut self, peer: Peer, signal: &Packet<'_>) -> Result<(), &'static str> {
+        if signal.options.into_iter().any(|(number, _)| option::is_critical(number)) {
+            return Err("a signal has a critical option that the server does not know");
+        }
+        match signal.code {
+            Code::SETTINGS => {
+                let size = signal.options.get(option::MAX_MESSAGE_SIZE).and_then(option::number);
+                if let (Some(link), Some(size)) = (self.sender.links.get_mut(&peer), size) {
+                    link.frame_max = FRAME_BYTES_MIN.max(size as usize);
+                }
+            }
+            Code::PING | Code::PONG => {
+                if signal.code == Code::PING {
+                    Outgoing::new(None, Code::PONG, signal.token).write(&[], &mut self.sender.buffer);
+                    self.sender.send(peer);
+                }
+                for index in self.clients_of(peer) {
+                    self.hear(index, peer);
+                }
+            }
+            Code::RELEASE | Code::ABORT => self.close_link(peer),
+            _ => {}
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,359 @@
+//! Sends the messages of sessions, tickers and rooms to observers, and follows each confirmable one to its end.
+
+use std::sync::Arc;
+
+use smallvec::SmallVec;
+use tickwire_broker::{Connection, Filter, Outlet, Qos, Queued};
+use tickwire_faults::mutated;
+
+use super::{
+    Server,
+    addresses::Trust,
+    login::Caller,
+    observer::{FIRST_BLOCK_WAIT_MS, Notification, Observer, SentId, Stage},
+    record::SavedObservation,
+    request::{Request, TOPIC_BYTES_MAX},
+    resources::format_of,
+    respond::{Content, Reply, Sender, Written},
+};
+use crate::{
+    CoapMutation, Peer, Refusal, Transport, metrics,
+    packet::{Code, Outgoing, Token},
+};
+
+/// `MAX_RETRANSMIT` of RFC 7252.
+const RETRANSMISSIONS_MAX: u8 = 4;
+
+/// How long a client may take for the next block of a notification. It repeats its request for 45 s.
+const NEXT_BLOCK_WAIT_MS: u64 = 50_000;
+
+/// Gives the messages of a session to its observers.
+struct ObserverOutlet<'a> {
+    sender: &'a mut Sender,
+    index: usize,
+    observers: &'a mut [Observer],
+    /// The packet identifiers of the messages that need no acknowledgement.
+    finished: SmallVec<[u16; 4]>,
+}
+
+impl ObserverOutlet<'_> {
+    /// The newest observation that selects a topic, with the position of its observer.
+    fn observation_of(&self, topic: &str) -> Option<(usize, &SavedObservation)> {
+        self.observers.iter().enumerate().rev().find_map(|(position, observer)| {
+            let mut of_session = observer.observations.iter().rev().filter(|it| it.live.is_none());
+            Some((position, &of_session.find(|it| it.saved.filter.matches(topic))?.saved))
+        })
+    }
+}
+
+impl Outlet for ObserverOutlet<'_> {
+    fn has_room(&mut self) -> bool {
+        self.observers.iter().any(|observer| observer.is_idle(self.sender))
+    }
+
+    /// Messages that nobody observes wait, except those with QoS 0.
+    fn takes(&self, queued: &Queued) -> bool {
+        match self.observation_of(&queued.message.topic) {
+            Some((position, _)) => self.observers[position].is_idle(self.sender),
+            None => queued.qos == Qos::AtMostOnce,
+        }
+    }
+
+    fn send(&mut self, queued: &Queued, packet_id: Option<u16>, _is_repeat: bool, _now: u64) -> bool {
+        let topic = &queued.message.topic;
+        let Some((position, observation)) = self.observation_of(topic) else {
+            metrics::dropped("not_observed", 1);
+            return false;
+        };
+        let is_named = observation.filter.has_wildcard();
+        if is_named && topic.len() > TOPIC_BYTES_MAX {
+            metrics::dropped("topic_too_long", 1);
+            let what = "a message is dropped, because its topic is too long for CoAP";
+            self.sender.host.warn(self.observers[position].peer.address, "topic_too_long", what);
+            return false;
+        }
+        let notification = Notification {
+            observation: observation.clone(),
+            topic: is_named.then(|| Arc::clone(topic)),
+            content: Content::new(queued.message.payload.clone(), format_of(topic, false)),
+            packet_id,
+            is_confirmable: packet_id.is_some(),
+        };
+        let observer = &mut self.observers[position];
+        observer.is_lives_turn = true;
+        self.finished.extend(self.sender.notify(self.index, observer, notification).and(packet_id));
+        true
+    }
+
+    /// An MQTT client has begun this delivery with QoS 2, and has the message.
+    fn release(&mut self, packet_id: u16) {
+        self.finished.push(packet_id);
+    }
+}
+
+impl Server {
+    /// Sends each idle observer of a client what waits for it.
+    pub(super) fn pump(&mut self, index: usize) {
+        self.send_live(index, |observer| observer.is_lives_turn);
+        self.send_messages(index);
+        self.send_live(index, |_| true);
+        self.arm(index);
+    }
+
+    fn send_messages(&mut self, index: usize) {
+        let (Some(connection), observers) = self.clients[index].parts_mut() else { return };
+        let mut outlet = ObserverOutlet { sender: &mut self.sender, index, observers, finished: SmallVec::new() };
+        loop {
+            // If the outlet is full, the end of a delivery or a write comes next.
+            let _ = connection.flush(&mut outlet);
+            if outlet.finished.is_empty() {
+                return;
+            }
+            for packet_id in outlet.finished.drain(..) {
+                connection.finish(packet_id, true);
+            }
+        }
+    }
+
+    fn send_live(&mut self, index: usize, has_turn: impl Fn(&Observer) -> bool) {
+        let mut position = 0;
+        while let Some(observer) = self.clients[index].observers.get_mut(position) {
+            let next = (has_turn(observer) && observer.is_idle(&self.sender)).then(|| observer.poll_live(&self.sender));
+            match next.flatten() {
+                None => position += 1,
+                Some((number, Ok(body))) => {
+                    let observation = &observer.observations[number];
+                    let is_ticker = observation.live.as_ref().is_some_and(|live| live.is_ticker);
+                    let content = Content::new(body, format_of("", is_ticker));
+                    let observation = observation.saved.clone();
+                    let notification =
+                        Notification { observation, topic: None, content, packet_id: None, is_confirmable: !is_ticker };
+                    observer.is_lives_turn = false;
+                    self.sender.notify(index, observer, notification);
+                }
+                Some((number, Err(refusal))) => {
+                    self.host.refused(observer.peer.address, &refusal);
+                    self.remove_observation(index, position, number, Some(&refusal));
+                    self.drop_empty_observers(index);
+                    self.observations_changed(index);
+                }
+            }
+        }
+    }
+
+    /// Asks an observer whether it is still there.
+    pub(super) fn ping(&mut self, index: usize, position: usize) {
+        let observer = &mut self.clients[index].observers[position];
+        if !observer.peer.transport.is_reliable() {
+            return self.sender.begin_delivery(index, observer, None);
+        }
+        // Without an answer, the connection is closed for its silence.
+        observer.heard_at = self.sender.now;
+        Outgoing::new(None, Code::PING, Token::default()).write(&[], &mut self.sender.buffer);
+        self.sender.send(observer.peer);
+    }
+
+    /// An endpoint has acknowledged or rejected a message.
+    pub(super) fn acknowledged(&mut self, peer: Peer, message_id: u16, is_reset: bool) {
+        let now = self.now();
+        let Some((index, position, sent)) = self.take_awaited(peer, message_id) else {
+            return self.sender.addresses.note_stray(peer, is_reset, now);
+        };
+        let client = &mut self.clients[index];
+        let observer = &mut client.observers[position];
+        let is_own = peer == observer.peer;
+        let trust = self.sender.addresses.prove(peer, if is_own { observer.trust } else { Trust::of(peer) }, now);
+        if is_own && trust > Trust::None {
+            observer.trust = trust;
+            observer.confirmed_at = now;
+            client.unverified = None;
+        }
+        match observer.delivery.as_deref_mut().filter(|delivery| delivery.notification.is_some()) {
+            // The address is guessing, and gets no more than its credit.
+            _ if sent.is_ping && trust == Trust::None => return,
+            None => self.abandon_delivery(index, position),
+            Some(_) if sent.is_ping => self.sender.transmit(index, observer, peer),
+            Some(delivery) if is_reset && !is_own => delivery.is_rejected_elsewhere = true,
+            Some(_) if is_reset => self.notification_rejected(index, position),
+            Some(_) => self.notification_arrived(index, position, peer, trust),
+        }
+        if self.hear(index, peer) {
+            self.pump(index);
+        }
+    }
+
+    /// The client and the observer that have sent a message id.
+    fn take_awaited(&mut self, peer: Peer, message_id: u16) -> Option<(usize, usize, SentId)> {
+        let index = self.sender.awaited.remove(&(peer, message_id))?;
+        self.clients.get_mut(index)?.observers.iter_mut().enumerate().find_map(|(position, observer)| {
+            let ids = &mut observer.delivery.as_mut()?.sent;
+            let sent = ids.iter().position(|sent| sent.peer == peer && sent.message_id == message_id)?;
+            Some((index, position, ids.remove(sent)))
+        })
+    }
+
+    /// The client does not know the token. It may have restarted, so the session keeps its messages.
+    fn notification_rejected(&mut self, index: usize, position: usize) {
+        let observer = &self.clients[index].observers[position];
+        let peer = observer.peer;
+        let Some(rejected) = observer.delivery.as_ref().and_then(|delivery| delivery.notification.as_ref()) else {
+            return;
+        };
+        let filter = rejected.observation.filter.clone();
+        if let Some(number) = observer.observations.iter().position(|it| it.saved.filter == filter) {
+            self.remove_observation(index, position, number, None);
+        }
+        self.unobserved(index, &filter, peer);
+        self.drop_empty_observers(index);
+        self.observations_changed(index);
+    }
+
+    /// The client has a notification or its first block, at this address.
+    fn notification_arrived(&mut self, index: usize, position: usize, peer: Peer, trust: Trust) {
+        let now = self.now();
+        let observer = &mut self.clients[index].observers[position];
+        let Some(delivery) = observer.delivery.as_deref_mut() else { return };
+        if let Stage::Unacknowledged { sent_at, retransmissions: 0, .. } = delivery.stage {
+            observer.round_trip = u32::try_from(now - sent_at).ok();
+        }
+        observer.peer = peer;
+        observer.trust = trust;
+        observer.confirmed_at = now;
+        observer.unconfirmed = 0;
+        observer.must_confirm = false;
+        observer.is_resumed = false;
+        if !delivery.has_more || mutated(CoapMutation::FirstBlockFinishes) {
+            return self.finish_delivery(index, position);
+        }
+        self.sender.forget_ids(Some(delivery));
+        delivery.stage = Stage::Reading { has_begun: false };
+        delivery.due_at = now + FIRST_BLOCK_WAIT_MS;
+    }
+
+    /// Serves a GET for a further block of a notification. Returns whether there is such a notification.
+    pub(super) fn continue_delivery(
+        &mut self,
+        caller: &Caller,
+        request: &Request<'_>,
+        reply: &mut Reply,
+        filter: &Filter,
+    ) -> Result<bool, Refusal> {
+        let Some(index) = caller.client.or_else(|| self.anonymous.get(&reply.peer).copied()) else { return Ok(false) };
+        let observers = &mut self.clients[index].observers;
+        let found = observers.iter_mut().enumerate().find_map(|(position, observer)| {
+            let notification = observer.delivery.as_mut()?.notification.as_mut()?;
+            // The address of a client with a token may change between two blocks.
+            let is_reader = observer.peer == reply.peer || notification.packet_id.is_some();
+            let is_verified = observer.peer == reply.peer && observer.trust > Trust::None;
+            (is_reader && notification.observation.filter == *filter)
+                .then(|| (position, is_verified, notification.content.clone()))
+        });
+        let Some((position, is_verified, mut content)) = found else { return Ok(false) };
+        reply.is_verified = is_verified;
+        if reply.block2.is_some_and(|block| block.offset() + block.size() >= content.body.len()) {
+            // When the response is lost, the next notification has replaced this one.
+            self.remember_response(request, reply);
+        }
+        if self.send_content(reply, Code::CONTENT, &mut content, None)? == Written::End {
+            self.finish_delivery(index, position);
+            self.pump(index);
+        } else if let Some(delivery) = self.clients[index].observers[position].delivery.as_deref_mut() {
+            self.sender.forget_ids(Some(delivery));
+            delivery.stage = Stage::Reading { has_begun: true };
+            delivery.due_at = self.sender.now + NEXT_BLOCK_WAIT_MS;
+        }
+        Ok(true)
+    }
+
+    pub(super) fn delivery_timed_out(&mut self, index: usize, position: usize) {
+        let now = self.now();
+        let other = self.other_address(index, position);
+        let observer = &mut self.clients[index].observers[position];
+        let Some(delivery) = observer.delivery.as_deref_mut() else { return };
+        match &mut delivery.stage {
+            Stage::Unacknowledged { retransmissions: RETRANSMISSIONS_MAX.., .. } => self.observer_lost(index, position),
+            Stage::Unacknowledged { retransmissions, timeout, .. } => {
+                *retransmissions += 1;
+                *timeout *= 2;
+                delivery.due_at = now + *timeout;
+                self.sender.counters.retransmitted.increment(1);
+                for peer in [Some(observer.peer), other].into_iter().flatten() {
+                    self.sender.transmit(index, observer, peer);
+                }
+            }
+            // The message is sent again from its first block.
+            Stage::Reading { has_begun: true } => self.abandon_delivery(index, position),
+            Stage::Reading { has_begun: false } => {
+                let peer = observer.peer;
+                let Some(unread) = &delivery.notification else { return };
+                let filter = unread.observation.filter.clone();
+                let content = unread.content.clone();
+                if unread.packet_id.is_some() {
+                    metrics::dropped("blocks_unread", 1);
+                    self.host.warn(
+                        peer.address,
+                        "blocks_unread",
+                        "a CoAP client has not fetched the blocks of a message",
+                    );
+                }
+                self.keep_download(peer, &filter, content);
+                self.end_delivery(index, position, |connection, packet_id| connection.finish(packet_id, false));
+            }
+        }
+    }
+
+    /// The address at which a client was heard after its observer, if the observer may have moved there.
+    fn other_address(&self, index: usize, position: usize) -> Option<Peer> {
+        let client = &self.clients[index];
+        let observer = &client.observers[position];
+        let delivery = observer.delivery.as_ref()?;
+        let other = client.heard_from;
+        let is_over_udp = other.transport == Transport::Udp && observer.peer.transport == Transport::Udp;
+        let is_free = client.observers.iter().all(|observer| observer.peer != other);
+        let is_wanted = delivery.notification.is_some() && !delivery.is_rejected_elsewhere;
+        (is_over_udp && is_free && is_wanted && !mutated(CoapMutation::NewAddressIgnored)).then_some(other)
+    }
+
+    /// An observer has not answered. If it was the only one, its client counts as gone until any node hears it.
+    fn observer_lost(&mut self, index: usize, position: usize) {
+        let client = &self.clients[index];
+        let observer = &client.observers[position];
+        if client.unverified.is_none() {
+            metrics::gone("no_ack");
+            self.host.warn(
+                observer.peer.address,
+                "no_ack",
+                "a CoAP observer does not answer, and its observations end",
+            );
+        }
+        // Observations that could not be continued are not tried again.
+        if client.observers.len() == 1 && !observer.is_resumed {
+            return self.release(index, true);
+        }
+        self.end_observer(index, position, None);
+    }
+
+    /// The client has the whole message, so it leaves the session.
+    fn finish_delivery(&mut self, index: usize, position: usize) {
+        self.end_delivery(index, position, |connection, packet_id| connection.finish(packet_id, true));
+    }
+
+    /// Ends the delivery of an observer, if it has one. Its message waits in the session again.
+    pub(super) fn abandon_delivery(&mut self, index: usize, position: usize) {
+        self.end_delivery(index, position, |connection, packet_id| {
+            match mutated(CoapMutation::UnacknowledgedDropped) {
+                true => connection.finish(packet_id, false),
+                false => connection.put_back(packet_id),
+            }
+        });
+    }
+
+    fn end_delivery(&mut self, index: usize, position: usize, end: impl FnOnce(&Connection, u16) -> bool) {
+        let (connection, observers) = self.clients[index].parts_mut();
+        let mut delivery = observers[position].delivery.take();
+        self.sender.forget_ids(delivery.as_deref_mut());
+        if let (Some(connection), Some(packet_id)) = (connection, delivery.and_then(|it| it.notification?.packet_id)) {
+            end(connection, packet_id);
+        }
+    }
+}

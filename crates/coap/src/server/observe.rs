@@ -1,0 +1,392 @@
+//! Begins and ends observations (RFC 7641).
+//!
+//! An observation of the kind `topic` is a subscription of the session. It outlives a lost observer, so the messages wait until the client observes
+//! again. A client has one observation for each such filter.
+
+use std::sync::{Arc, atomic::AtomicBool};
+
+use bytes::Bytes;
+use tickwire_broker::{Filter, Qos, RetainHandling, Route, SubscribeRefusal, Subscribed};
+
+use super::{
+    Server,
+    addresses::Trust,
+    clients::ClientRef,
+    inbox::LiveWaker,
+    login::Caller,
+    observer::{Delivery, Live, Notification, Observation, Observer},
+    record::SavedObservation,
+    request::Request,
+    resources::format_of,
+    respond::{Content, Reply, Written, unverified},
+};
+use crate::{
+    Followed, Peer, Refusal, RefusalKind, Transport,
+    packet::{Block, Code},
+};
+
+/// The observations of one client. They are searched one by one.
+const OBSERVATIONS_MAX: usize = 1_000;
+
+/// How long notifications wait for a client to ask for the second block of the first response.
+const FIRST_RESPONSE_WAIT_MS: u64 = 2_000;
+
+/// An observation that has not begun.
+struct Wish {
+    saved: SavedObservation,
+    peer: Peer,
+    route: Route,
+    /// `None` if it continues one of another node or time.
+    reply: Option<Reply>,
+}
+
+impl Wish {
+    fn refuse(&self, server: &mut Server, refusal: &Refusal) {
+        match &self.reply {
+            Some(reply) => server.refuse(reply, refusal),
+            None => server.host.refused(self.peer.address, refusal),
+        }
+    }
+}
+
+fn session_moved() -> Refusal {
+    RefusalKind::Busy.because("the session has moved; observe again")
+}
+
+impl Server {
+    /// Serves a GET with Observe 0.
+    pub(super) fn observe(
+        &mut self,
+        caller: &Caller,
+        request: &Request<'_>,
+        reply: &mut Reply,
+        filter: Filter,
+        route: Route,
+    ) -> Result<(), Refusal> {
+        let index = caller.client.map_or_else(|| self.anonymous_client(caller, reply.peer), Ok)?;
+        reply.has_client = true;
+        self.remember_response(request, reply);
+        let block_exponent = reply.block2.map_or(Block::EXPONENT_MAX, |it| it.exponent.min(Block::EXPONENT_MAX));
+        let saved = SavedObservation { token: reply.token, filter, block_exponent };
+        let wish = Wish { saved, peer: reply.peer, route, reply: Some(*reply) };
+        if caller.client.is_none() && route == Route::Gateway {
+            self.begin(index, wish);
+            return Ok(());
+        }
+        self.when_attached(
+            index,
+            Box::new(|server, attached| match attached {
+                Ok(index) => server.begin(index, wish),
+                Err(refusal) => wish.refuse(server, &refusal),
+            }),
+        );
+        Ok(())
+    }
+
+    fn anonymous_client(&mut self, caller: &Caller, peer: Peer) -> Result<usize, Refusal> {
+        if let Some(&index) = self.anonymous.get(&peer) {
+            self.hear(index, peer);
+            return Ok(index);
+        }
+        self.check_room()?;
+        let is_unverified = self.trust_of(peer) == Trust::None;
+        if is_unverified && self.counts.unverified_clients.count() >= self.settings.unverified_clients {
+            return Err(unverified());
+        }
+        let index = self.insert_client(None, Arc::clone(&caller.credential), peer);
+        self.clients[index].unverified = is_unverified.then(|| self.counts.unverified_clients.clone());
+        Ok(index)
+    }
+
+    /// Continues the observations of a record at the address where the client was heard.
+    pub(super) fn resume(&mut self, index: usize, observations: Vec<SavedObservation>) {
+        let client = self.client_ref(index);
+        let peer = self.clients[index].heard_from;
+        for saved in observations.into_iter().filter(|_| peer.transport == Transport::Udp) {
+            if let Some(index) = self.index_of(client)
+                && let Ok(route) = self.host.route(&self.clients[index].credential, &saved.filter)
+            {
+                self.begin(index, Wish { saved, peer, route, reply: None });
+            }
+        }
+    }
+
+    fn begin(&mut self, index: usize, wish: Wish) {
+        let observers = &self.clients[index].observers;
+        let mut own = observers.iter().filter(|it| it.peer == wish.peer).flat_map(|it| &it.observations);
+        let same = own.find(|it| it.saved.token == wish.saved.token && it.saved.filter == wish.saved.filter);
+        match same.map(|observation| observation.live.as_ref().is_some_and(|live| live.is_ticker)) {
+            // The client renews its observation. Nothing that waits for it may be lost.
+            Some(false) => return self.confirm_observation(index, &wish, self.retained_for(&wish), false),
+            None if observers.iter().map(|it| it.observations.len()).sum::<usize>() >= OBSERVATIONS_MAX => {
+                let detail = format!("a client can observe {OBSERVATIONS_MAX} topics and filters");
+                return wish.refuse(self, &RefusalKind::TooManyRequests.because(detail));
+            }
+            Some(true) | None => {}
+        }
+        if wish.route != Route::Gateway {
+            return self.subscribe(index, wish);
+        }
+        let client = self.client_ref(index);
+        self.later(self.host.follow(&self.clients[index].credential, &wish.saved.filter), move |server, followed| {
+            match followed.and_then(|followed| Ok((server.holder_of(client)?, followed))) {
+                Ok((index, Followed { first, is_ticker, topic })) => {
+                    let waker =
+                        LiveWaker { inbox: Arc::clone(&server.inbox), client: index, is_ready: AtomicBool::new(true) };
+                    server.add(index, &wish, Some(Box::new(Live { topic, waker: Arc::new(waker), is_ticker })), first);
+                }
+                Err(refusal) => wish.refuse(server, &refusal),
+            }
+        });
+    }
+
+    /// The index of a client that may still get an observation.
+    fn holder_of(&self, client: ClientRef) -> Result<usize, Refusal> {
+        let index = self.index_of(client).ok_or_else(session_moved)?;
+        let client = &self.clients[index];
+        if client.login.is_some() && client.connection().is_none() { Err(session_moved()) } else { Ok(index) }
+    }
+
+    fn subscribe(&mut self, index: usize, wish: Wish) {
+        let filter = &wish.saved.filter;
+        let subscribed = Subscribed {
+            filter: filter.clone(),
+            // A connection has no acknowledgements.
+            qos: if wish.peer.transport.is_reliable() { Qos::AtMostOnce } else { Qos::AtLeastOnce },
+            no_local: false,
+            retain_as_published: false,
+            // The retained message of one topic is the first response.
+            retain_handling: if filter.has_wildcard() && wish.reply.is_some() {
+                RetainHandling::Always
+            } else {
+                RetainHandling::Never
+            },
+            number: None,
+        };
+        let Some(connection) = self.clients[index].connection() else { return wish.refuse(self, &session_moved()) };
+        let added = match connection.subscribe(subscribed.clone(), wish.route) {
+            Ok(added) => added,
+            Err(SubscribeRefusal::Closed) => return wish.refuse(self, &session_moved()),
+            Err(refusal @ SubscribeRefusal::TooMany) => {
+                return wish
+                    .refuse(self, &RefusalKind::TooManyRequests.because(format!("{refusal}; see mqtt.filters")));
+            }
+        };
+        let confirmed = connection.subscriptions_confirmed(added.is_unknown);
+        let number = connection.number();
+        let client = self.client_ref(index);
+        let confirmed = async move {
+            if let Some(confirmed) = confirmed {
+                confirmed.await;
+            }
+        };
+        self.later(Box::pin(confirmed), move |server, ()| {
+            let index = server.index_of(client);
+            let connection = index.and_then(|index| server.clients[index].connection());
+            let (Some(index), Some(connection)) = (index, connection.filter(|it| it.number() == number)) else {
+                return wish.refuse(server, &session_moved());
+            };
+            // An observation that has ended meanwhile may have taken the subscription along.
+            let is_subscribed = connection.subscribe(subscribed.clone(), wish.route).is_ok();
+            if !is_subscribed {
+                return wish.refuse(server, &session_moved());
+            }
+            connection.start(subscribed, added.is_new);
+            server.add(index, &wish, None, server.retained_for(&wish));
+        });
+    }
+
+    fn retained_for(&self, wish: &Wish) -> Option<Bytes> {
+        self.retained(&wish.saved.filter).filter(|_| wish.route != Route::Gateway)
+    }
+
+    /// Adds an observation whose messages are ready. It replaces those with the same token or the same subscription.
+    fn add(&mut self, index: usize, wish: &Wish, live: Option<Box<Live>>, first: Option<Bytes>) {
+        if wish.peer.transport != Transport::Udp && !self.sender.links.contains_key(&wish.peer) {
+            return self.unobserved(index, &wish.saved.filter, wish.peer);
+        }
+        let is_ticker = live.as_ref().is_some_and(|live| live.is_ticker);
+        let replaces = |peer: Peer, saved: &SavedObservation| {
+            let is_same_filter = saved.filter == wish.saved.filter;
+            if peer == wish.peer {
+                is_same_filter || saved.token == wish.saved.token
+            } else {
+                is_same_filter && live.is_none()
+            }
+        };
+        while let Some((position, number)) = self.find_observation(index, replaces) {
+            if wish.reply.is_none() {
+                // The client has registered again, which is newer than the record.
+                return;
+            }
+            let observer = &self.clients[index].observers[position];
+            let replaced = &observer.observations[number].saved;
+            let peer = observer.peer;
+            let filter = replaced.filter.clone();
+            let is_other_program = peer != wish.peer && replaced.token != wish.saved.token;
+            let refusal = RefusalKind::Replaced.because("the client observes this at another address");
+            self.remove_observation(index, position, number, Some(&refusal).filter(|_| is_other_program));
+            if filter != wish.saved.filter {
+                self.unobserved(index, &filter, peer);
+            }
+        }
+        let trust = self.trust_of(wish.peer);
+        let observers = &mut self.clients[index].observers;
+        let position = observers.iter().position(|observer| observer.peer == wish.peer).unwrap_or_else(|| {
+            observers.reserve_exact(1);
+            observers.push(Observer::new(wish.peer, trust, self.sender.now));
+            observers.len() - 1
+        });
+        let observation = Observation { saved: wish.saved.clone(), live, _counted: self.counts.observations.clone() };
+        observers[position].observations.push(observation);
+        observers[position].is_resumed &= wish.reply.is_none();
+        self.confirm_observation(index, wish, first, is_ticker);
+        self.drop_empty_observers(index);
+        self.observations_changed(index);
+        self.pump(index);
+    }
+
+    /// Sends the first response of an observation. If that is not possible, the observation ends.
+    fn confirm_observation(&mut self, index: usize, wish: &Wish, first: Option<Bytes>, is_ticker: bool) {
+        let is_own = |peer: Peer, saved: &SavedObservation| peer == wish.peer && saved.token == wish.saved.token;
+        let Some((position, number)) = self.find_observation(index, is_own) else { return };
+        let observer = &mut self.clients[index].observers[position];
+        let mut content = Content::new(first.unwrap_or_default(), format_of(wish.saved.filter.levels(), is_ticker));
+        let notification = |content| Notification {
+            observation: wish.saved.clone(),
+            topic: None,
+            content,
+            packet_id: None,
+            is_confirmable: true,
+        };
+        let is_busy = observer.delivery.as_ref().is_some_and(|delivery| delivery.notification.is_some());
+        let Some(reply) = wish.reply else {
+            // The price may have changed since the client got its last quote.
+            if is_ticker && !is_busy && !content.body.is_empty() {
+                self.sender.notify(index, observer, notification(content));
+            }
+            return;
+        };
+        let order = if is_busy { observer.earlier_number() } else { observer.next_number(self.sender.unix_us) };
+        let reply = Reply { is_verified: observer.trust == Trust::Verified, ..reply };
+        match self.send_content(&reply, Code::CONTENT, &mut content, Some(order)) {
+            Ok(Written::End) => {}
+            Ok(Written::Part) if self.clients[index].observers[position].delivery.is_none() => {
+                let delivery = Delivery::reading(notification(content), self.now() + FIRST_RESPONSE_WAIT_MS);
+                self.clients[index].observers[position].delivery = Some(delivery);
+                self.arm(index);
+            }
+            Ok(Written::Part) => self.keep_download(wish.peer, &wish.saved.filter, content),
+            Err(refusal) => {
+                self.remove_observation(index, position, number, None);
+                self.unobserved(index, &wish.saved.filter, wish.peer);
+                self.drop_empty_observers(index);
+                self.refuse(&reply, &refusal);
+            }
+        }
+    }
+
+    /// Serves a GET with Observe 1. It also ends the subscription, so that no messages are kept.
+    pub(super) fn cancel(
+        &mut self,
+        caller: &Caller,
+        reply: &Reply,
+        filter: Filter,
+        route: Route,
+    ) -> Result<(), Refusal> {
+        let reply = *reply;
+        let cancel = move |server: &mut Self, index: Result<usize, Refusal>| {
+            let index = match index {
+                Ok(index) => index,
+                Err(refusal) => return server.refuse(&reply, &refusal),
+            };
+            // The token names the observation also after a change of the address.
+            let is_meant = |peer: Peer, saved: &SavedObservation| {
+                saved.filter == filter && (peer == reply.peer || saved.token == reply.token)
+            };
+            while let Some((position, number)) = server.find_observation(index, is_meant) {
+                server.remove_observation(index, position, number, None);
+            }
+            let is_observed = server.find_observation(index, |_, saved| saved.filter == filter).is_some();
+            if let Some(connection) = server.clients[index].connection().filter(|_| !is_observed) {
+                // It does not matter whether there was one.
+                let _ = connection.unsubscribe(&filter);
+            }
+            server.drop_empty_observers(index);
+            server.observations_changed(index);
+            server.answer(&reply, Code::CONTENT);
+            server.pump(index);
+        };
+        match caller.client {
+            Some(index) if route != Route::Gateway => self.when_attached(index, Box::new(cancel)),
+            client => match client.or_else(|| self.anonymous.get(&reply.peer).copied()) {
+                Some(index) if self.clients[index].observers.is_empty() => self.answer(&reply, Code::CONTENT),
+                Some(index) => cancel(self, Ok(index)),
+                None => self.answer(&reply, Code::CONTENT),
+            },
+        }
+        Ok(())
+    }
+
+    /// The positions of an observer and of its observation.
+    pub(super) fn find_observation(
+        &self,
+        index: usize,
+        is_meant: impl Fn(Peer, &SavedObservation) -> bool,
+    ) -> Option<(usize, usize)> {
+        self.clients[index].observers.iter().enumerate().find_map(|(position, observer)| {
+            Some((position, observer.observations.iter().position(|it| is_meant(observer.peer, &it.saved))?))
+        })
+    }
+
+    /// Removes an observation. Its message that is on its way returns to the session. The observer stays, even without observations.
+    pub(super) fn remove_observation(&mut self, index: usize, position: usize, number: usize, tell: Option<&Refusal>) {
+        let observer = &mut self.clients[index].observers[position];
+        let Observation { saved, .. } = observer.observations.remove(number);
+        if let Some(refusal) = tell {
+            self.sender.send_end(observer, saved.token, refusal);
+        }
+        let on_its_way = observer.delivery.as_ref().and_then(|delivery| delivery.notification.as_ref());
+        if on_its_way.is_some_and(|notification| notification.observation.filter == saved.filter) {
+            self.abandon_delivery(index, position);
+        }
+    }
+
+    /// An endpoint no longer observes a filter, although the client has not cancelled it.
+    pub(super) fn unobserved(&self, index: usize, filter: &Filter, peer: Peer) {
+        match self.clients[index].connection() {
+            _ if self.find_observation(index, |_, saved| saved.filter == *filter).is_some() => {}
+            // The session would drop these messages, and their senders would take them for delivered.
+            Some(connection) if peer.transport.is_reliable() => drop(connection.unsubscribe(filter)),
+            _ => self.stop_commands(index, filter),
+        }
+    }
+
+    pub(super) fn drop_empty_observers(&mut self, index: usize) {
+        while let Some(position) = self.clients[index].observers.iter().position(|it| it.observations.is_empty()) {
+            self.end_observer(index, position, None);
+        }
+    }
+
+    /// Removes an observer with all its observations.
+    pub(super) fn end_observer(&mut self, index: usize, position: usize, tell: Option<&Refusal>) {
+        self.abandon_delivery(index, position);
+        let observer = self.clients[index].observers.remove(position);
+        for Observation { saved, .. } in &observer.observations {
+            // The same program may use the token again at its new address or node, and would take this for the end of that request.
+            let is_ambiguous =
+                |refusal: &Refusal| refusal.kind == RefusalKind::Replaced && observer.peer.transport == Transport::Udp;
+            if let Some(refusal) = tell.filter(|refusal| !is_ambiguous(refusal)) {
+                self.sender.send_end(&observer, saved.token, refusal);
+            }
+            self.unobserved(index, &saved.filter, observer.peer);
+        }
+        self.observations_changed(index);
+    }
+
+    pub(super) fn end_observers(&mut self, index: usize, tell: Option<&Refusal>) {
+        while let Some(last) = self.clients[index].observers.len().checked_sub(1) {
+            self.end_observer(index, last, tell);
+        }
+    }
+}

@@ -1,0 +1,350 @@
+//! An endpoint that observes: its observations, and the one message that it has on its way.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    task::{Context, Poll, Waker},
+};
+
+use bytes::Bytes;
+use smallvec::SmallVec;
+
+use super::{
+    Counted,
+    addresses::Trust,
+    inbox::LiveWaker,
+    record::SavedObservation,
+    respond::{Content, PING_RESERVE, Room, Sender, Written},
+};
+use crate::{
+    LiveTopic, Peer, Refusal,
+    packet::{Block, Code, Header, Kind, Outgoing, Token, option},
+};
+
+/// After so many messages without a confirmation, the next one is confirmable. So a slow client or path slows the sender down.
+const UNCONFIRMED_MAX: u8 = 128;
+/// The same after this time.
+const CONFIRM_AFTER_MS: u64 = 60_000;
+
+/// The shortest pause between two quotes. With more than 265 messages a second, ids would return within their lifetime.
+const PACE_MIN_MS: u64 = 5;
+
+/// How many bytes may wait for a connection before its messages wait in their session, and before its quotes are merged.
+const UNWRITTEN_MAX: usize = 64 * 1024;
+const UNWRITTEN_QUOTES_MAX: usize = 2 * 1024;
+
+/// How long the next message waits for a client to ask for the second block of a notification.
+pub(super) const FIRST_BLOCK_WAIT_MS: u64 = 10_000;
+
+/// The number of a notification rises by one in 32 µs, so it also rises when another node continues (RFC 7641, section 4.4).
+const NUMBER_STEP_US: i64 = 32;
+const NUMBER_MASK: i64 = (1 << 24) - 1;
+
+/// One endpoint of a client.
+pub(super) struct Observer {
+    pub(super) peer: Peer,
+    pub(super) trust: Trust,
+    /// The oldest first.
+    pub(super) observations: Vec<Observation>,
+    pub(super) delivery: Option<Box<Delivery>>,
+    pub(super) heard_at: u64,
+    /// When it last acknowledged something, or began.
+    pub(super) confirmed_at: u64,
+    /// No quote is sent before this time.
+    pub(super) paced_until: u64,
+    pub(super) round_trip: Option<u32>,
+    pub(super) unconfirmed: u8,
+    /// The next notification is confirmable.
+    pub(super) must_confirm: bool,
+    /// All its observations come from the record, and the client has acknowledged none of their notifications yet.
+    pub(super) is_resumed: bool,
+    /// Tickers and rooms take turns with the session.
+    pub(super) is_lives_turn: bool,
+    /// The position of the observation that is asked first for a message of a ticker or a room.
+    pub(super) next_live: u16,
+    last_number: i64,
+}
+
+pub(super) struct Observation {
+    pub(super) saved: SavedObservation,
+    /// `None` if its messages come from the session.
+    pub(super) live: Option<Box<Live>>,
+    pub(super) _counted: Counted,
+}
+
+/// An observed ticker or room.
+pub(super) struct Live {
+    pub(super) topic: Box<dyn LiveTopic>,
+    pub(super) waker: Arc<LiveWaker>,
+    pub(super) is_ticker: bool,
+}
+
+/// A message for an observation.
+#[derive(Debug)]
+pub(super) struct Notification {
+    pub(super) observation: SavedObservation,
+    /// The topic, if the filter does not say it.
+    pub(super) topic: Option<Arc<str>>,
+    pub(super) content: Content,
+    /// Its identifier in the session, if it must stay there until the client has it.
+    pub(super) packet_id: Option<u16>,
+    pub(super) is_confirmable: bool,
+}
+
+/// A notification or a ping that has not ended.
+#[derive(Debug)]
+pub(super) struct Delivery {
+    /// `None` for a ping.
+    pub(super) notification: Option<Notification>,
+    pub(super) stage: Stage,
+    pub(super) due_at: u64,
+    /// Whether the last transmission had only the first block.
+    pub(super) has_more: bool,
+    /// The ids under which it was sent.
+    pub(super) sent: SmallVec<[SentId; 1]>,
+    /// The other address of the client has rejected it, so that address belongs to another program.
+    pub(super) is_rejected_elsewhere: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stage {
+    /// It waits for an acknowledgement.
+    Unacknowledged { sent_at: u64, retransmissions: u8, timeout: u64 },
+    /// The client has the first block, and fetches the others.
+    Reading { has_begun: bool },
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SentId {
+    pub(super) peer: Peer,
+    pub(super) message_id: u16,
+    pub(super) is_ping: bool,
+}
+
+impl Delivery {
+    /// A notification whose first block the client has.
+    pub(super) fn reading(notification: Notification, due_at: u64) -> Box<Self> {
+        Self::new(Some(notification), Stage::Reading { has_begun: false }, due_at)
+    }
+
+    fn new(notification: Option<Notification>, stage: Stage, due_at: u64) -> Box<Self> {
+        Box::new(Self {
+            notification,
+            stage,
+            due_at,
+            has_more: false,
+            sent: SmallVec::new(),
+            is_rejected_elsewhere: false,
+        })
+    }
+}
+
+impl Observer {
+    pub(super) fn new(peer: Peer, trust: Trust, now: u64) -> Self {
+        Self {
+            peer,
+            trust,
+            observations: Vec::with_capacity(1),
+            delivery: None,
+            heard_at: now,
+            confirmed_at: now,
+            paced_until: 0,
+            round_trip: None,
+            unconfirmed: 0,
+            must_confirm: false,
+            is_resumed: true,
+            is_lives_turn: false,
+            next_live: 0,
+            last_number: 0,
+        }
+    }
+
+    /// Whether it takes another message. A notification replaces a ping.
+    pub(super) fn is_idle(&self, sender: &Sender) -> bool {
+        self.delivery.as_ref().is_none_or(|delivery| delivery.notification.is_none())
+            && self.unwritten(sender) < UNWRITTEN_MAX
+    }
+
+    fn unwritten(&self, sender: &Sender) -> usize {
+        if self.peer.transport.is_reliable() {
+            sender.links.get(&self.peer).map_or(0, |link| link.unwritten)
+        } else {
+            0
+        }
+    }
+
+    fn takes_quotes(&self, sender: &Sender) -> bool {
+        self.is_idle(sender) && self.unwritten(sender) < UNWRITTEN_QUOTES_MAX
+    }
+
+    /// When a quote can be sent that only waits for its time.
+    pub(super) fn ticker_due_at(&self, sender: &Sender) -> u64 {
+        let mut lives = self.observations.iter().filter_map(|observation| observation.live.as_deref());
+        let has_quote = self.takes_quotes(sender) && lives.any(|live| live.waker.is_ready.load(Ordering::Acquire));
+        if has_quote { self.paced_until.max(sender.now + 1) } else { u64::MAX }
+    }
+
+    /// The next message of a ticker or a room that may be sent now, with the position of its observation.
+    pub(super) fn poll_live(&mut self, sender: &Sender) -> Option<(usize, Result<Bytes, Refusal>)> {
+        let takes_quotes = self.takes_quotes(sender) && sender.now >= self.paced_until;
+        let count = self.observations.len();
+        let first = usize::from(self.next_live);
+        (0..count).map(|step| (first + step) % count).find_map(|position| {
+            let live = self.observations[position].live.as_mut().filter(|live| takes_quotes || !live.is_ticker)?;
+            if !live.waker.is_ready.swap(false, Ordering::AcqRel) {
+                return None;
+            }
+            let waker = Waker::from(Arc::clone(&live.waker));
+            let Poll::Ready(next) = live.topic.poll_next(&mut Context::from_waker(&waker)) else { return None };
+            live.waker.is_ready.store(true, Ordering::Release);
+            if live.is_ticker && !self.peer.transport.is_reliable() {
+                // One in a round trip (RFC 7641, section 4.5.1). While that time is unknown, each is confirmable.
+                self.paced_until = sender.now + PACE_MIN_MS.max(self.round_trip.map_or(0, u64::from));
+            }
+            self.next_live = u16::try_from(position + 1).unwrap_or(0);
+            Some((position, next))
+        })
+    }
+
+    /// The number for the next notification. Each leaves a gap before it, for [`earlier_number`](Self::earlier_number).
+    pub(super) fn next_number(&mut self, unix_us: i64) -> u32 {
+        self.last_number = (self.last_number + 2).max(unix_us / NUMBER_STEP_US);
+        u32::try_from(self.last_number & NUMBER_MASK).unwrap_or_default()
+    }
+
+    /// A number for a response that must not make the notification on its way look old.
+    pub(super) fn earlier_number(&self) -> u32 {
+        u32::try_from((self.last_number - 1) & NUMBER_MASK).unwrap_or_default()
+    }
+}
+
+impl Sender {
+    /// Sends a notification to an idle observer of the client with this index. Returns it if nothing more is to be done for it.
+    pub(super) fn notify(
+        &mut self,
+        index: usize,
+        observer: &mut Observer,
+        mut new: Notification,
+    ) -> Option<Notification> {
+        self.counters.notifications.increment(1);
+        self.forget_ids(observer.delivery.take().as_deref_mut());
+        let peer = observer.peer;
+        let header = match peer.transport.is_reliable() {
+            true => None,
+            false => {
+                let endpoint = self.addresses.endpoint(peer, observer.trust, self.now);
+                observer.trust = endpoint.trust;
+                let is_confirmable = new.is_confirmable
+                    || std::mem::take(&mut endpoint.has_reset)
+                    || observer.must_confirm
+                    || observer.trust < Trust::Verified
+                    || observer.round_trip.is_none()
+                    || observer.unconfirmed >= UNCONFIRMED_MAX
+                    || self.now >= observer.confirmed_at + CONFIRM_AFTER_MS
+                    || new.content.body.len() > first_block(&new).size();
+                if is_confirmable {
+                    self.begin_delivery(index, observer, Some(new));
+                    return None;
+                }
+                observer.unconfirmed += 1;
+                Some(Header { kind: Kind::NonConfirmable, message_id: endpoint.take_id() })
+            }
+        };
+        let written = self.write_notification(peer, header, observer.next_number(self.unix_us), &mut new);
+        self.send(peer);
+        if written == Written::End {
+            return Some(new);
+        }
+        observer.delivery = Some(Delivery::reading(new, self.now + FIRST_BLOCK_WAIT_MS));
+        None
+    }
+
+    /// Sends a confirmable notification, or without one a ping.
+    pub(super) fn begin_delivery(&mut self, index: usize, observer: &mut Observer, notification: Option<Notification>) {
+        // RFC 7252, section 4.2.
+        let timeout = self.ack_timeout + self.random.u64(..=self.ack_timeout / 2);
+        let stage = Stage::Unacknowledged { sent_at: self.now, retransmissions: 0, timeout };
+        observer.delivery = Some(Delivery::new(notification, stage, self.now + timeout));
+        self.transmit(index, observer, observer.peer);
+    }
+
+    /// Sends the delivery of an observer to one address of its client. If that may not get so many bytes yet, it gets a ping.
+    pub(super) fn transmit(&mut self, index: usize, observer: &mut Observer, peer: Peer) {
+        let trust = if peer == observer.peer { observer.trust } else { Trust::of(peer) };
+        let number = observer.next_number(self.unix_us);
+        let Some(delivery) = observer.delivery.as_deref_mut() else { return };
+        if delivery.notification.is_some() {
+            let message_id = self.id_for(index, delivery, peer, trust, false);
+            let header = Some(Header { kind: Kind::Confirmable, message_id });
+            let written = delivery.notification.as_mut().map(|it| self.write_notification(peer, header, number, it));
+            delivery.has_more = written == Some(Written::Part);
+            if self.addresses.endpoint(peer, trust, self.now).spend(self.buffer.len(), PING_RESERVE) {
+                return self.send(peer);
+            }
+        }
+        let message_id = self.id_for(index, delivery, peer, trust, true);
+        if self.addresses.endpoint(peer, trust, self.now).spend(4, 0) {
+            self.send_empty(peer, Header { kind: Kind::Confirmable, message_id });
+        }
+    }
+
+    /// Each address has its own ids, so that an acknowledgement proves that its sender can read at that address.
+    fn id_for(&mut self, index: usize, delivery: &mut Delivery, peer: Peer, trust: Trust, is_ping: bool) -> u16 {
+        if let Some(sent) = delivery.sent.iter().find(|sent| sent.peer == peer && sent.is_ping == is_ping) {
+            return sent.message_id;
+        }
+        let message_id = self.addresses.endpoint(peer, trust, self.now).take_id();
+        delivery.sent.push(SentId { peer, message_id, is_ping });
+        self.awaited.insert((peer, message_id), index);
+        message_id
+    }
+
+    /// Nobody waits for the acknowledgements of a delivery any more.
+    pub(super) fn forget_ids(&mut self, delivery: Option<&mut Delivery>) {
+        for sent in delivery.into_iter().flat_map(|delivery| delivery.sent.drain(..)) {
+            self.awaited.remove(&(sent.peer, sent.message_id));
+        }
+    }
+
+    fn write_notification(
+        &mut self,
+        peer: Peer,
+        header: Option<Header>,
+        number: u32,
+        it: &mut Notification,
+    ) -> Written {
+        let block = Some(first_block(it)).filter(|block| block.exponent < Block::EXPONENT_MAX);
+        let room = self.room(peer, block);
+        let mut head = Outgoing::new(header, Code::CONTENT, it.observation.token);
+        head.number(option::OBSERVE, number);
+        for level in it.topic.iter().flat_map(|topic| topic.split('/')) {
+            head.bytes(option::LOCATION_PATH, level.as_bytes());
+        }
+        let written = it.content.write(&head, room, &mut self.buffer);
+        // A topic can be longer than the frames of a client. The smallest block is all that the server can do then.
+        let smallest =
+            Room { block: Some(Block { number: 0, has_more: false, exponent: 0 }), message: usize::MAX, ..room };
+        written.or_else(|| it.content.write(&head, smallest, &mut self.buffer)).unwrap_or(Written::End)
+    }
+
+    /// Tells a client that an observation has ended, if its address may get that. It is not repeated.
+    pub(super) fn send_end(&mut self, observer: &Observer, token: Token, refusal: &Refusal) {
+        let peer = observer.peer;
+        let endpoint = self.addresses.endpoint(peer, observer.trust, self.now);
+        let header = Header { kind: Kind::NonConfirmable, message_id: endpoint.take_id() };
+        let mut end =
+            Outgoing::new(Some(header).filter(|_| !peer.transport.is_reliable()), refusal.kind.status(), token);
+        if refusal.kind.status() == Code::UNAVAILABLE {
+            // The clients of a node that stops must not all return at once.
+            end.number(option::MAX_AGE, self.random.u32(1..=5));
+        }
+        let text = if endpoint.trust == Trust::None { String::new() } else { refusal.to_string() };
+        end.write(text.as_bytes(), &mut self.buffer);
+        if endpoint.spend(self.buffer.len(), 0) {
+            self.send(peer);
+        }
+    }
+}
+
+fn first_block(notification: &Notification) -> Block {
+    Block { number: 0, has_more: false, exponent: notification.observation.block_exponent }
+}

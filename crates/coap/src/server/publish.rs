@@ -1,0 +1,205 @@
+//! Publishes the messages of clients, once for all repeats of a request, and puts their blocks together.
+
+use bytes::Bytes;
+use tickwire_broker::{Message, Qos, is_valid_topic};
+use tickwire_faults::mutated;
+
+use super::{
+    Server,
+    login::Caller,
+    request::{Request, check_length, shown},
+    respond::Reply,
+    transfers::Transfers,
+};
+use crate::{
+    CoapMutation, Refusal, RefusalKind, Transport,
+    packet::{Block, Code, Kind},
+};
+
+/// A client that sends fast uses its message ids again within their lifetime. So a message is only a repeat within two rounds of so many requests.
+const ROUND_REQUESTS: u32 = 16_384;
+
+/// What has become of a request.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Outcome {
+    /// The code of the response. It is empty while the request runs.
+    code: Code,
+    /// The round of its client.
+    round: u16,
+}
+
+/// One block of an upload.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Upload<'a> {
+    /// Stands for the client, the path and the Request-Tag.
+    pub(super) digest: u64,
+    pub(super) block: Block,
+    pub(super) payload: &'a [u8],
+}
+
+/// Checks the size of a payload, or of the upload that it belongs to.
+pub(super) fn check_size(request: &Request<'_>, block: Option<Block>, max: usize, limit: &str) -> Result<(), Refusal> {
+    let end = block.map_or(0, Block::offset) + request.payload.len();
+    if end.max(request.size.unwrap_or(0) as usize) > max {
+        return Err(RefusalKind::TooLarge.because(format!("the payload has more than {max} bytes{limit}")));
+    }
+    Ok(())
+}
+
+impl Transfers<Vec<u8>> {
+    /// Adds a block. Returns the whole payload after the last one.
+    pub(super) fn add_block(&mut self, upload: Upload<'_>, now: u64) -> Result<Option<Bytes>, Refusal> {
+        let Upload { digest, block, payload } = upload;
+        let is_full = payload.len() == block.size() || block.exponent == 7 && payload.len() % block.size() == 0;
+        if block.has_more && !is_full {
+            return Err(RefusalKind::BadRequest.because("only the last block may differ from the block size"));
+        }
+        let mut body = self.take(digest).filter(|_| block.number > 0).unwrap_or_default();
+        let is_next = block.offset() == body.len();
+        // The answer to this block was lost, and the client has used a new message id.
+        let is_known = block.has_more && body.get(block.offset()..block.offset() + payload.len()) == Some(payload);
+        if is_next {
+            body.extend_from_slice(payload);
+            if !block.has_more {
+                body.shrink_to_fit();
+                return Ok(Some(body.into()));
+            }
+        }
+        if !body.is_empty() {
+            let bytes = body.capacity();
+            self.insert(digest, body, bytes, now);
+        }
+        if is_next || is_known {
+            return Ok(None);
+        }
+        Err(RefusalKind::Incomplete
+            .because("earlier blocks are missing; begin with block 0, and see coap.transfer_bytes"))
+    }
+}
+
+impl Server {
+    /// Serves POST, PUT and DELETE on a topic.
+    pub(super) fn publish(
+        &mut self,
+        caller: &Caller,
+        request: &Request<'_>,
+        reply: &Reply,
+        topic: &str,
+    ) -> Result<(), Refusal> {
+        let now = self.now();
+        // The token names the client, so a repeat may come from another address.
+        let is_by_token = reply.peer.transport == Transport::Udp && caller.client.is_some();
+        let endpoint = (!is_by_token).then_some(reply.peer);
+        let digest = reply.header.map(|_| self.sender.addresses.digest((endpoint, request.bytes)));
+        let requests = caller.client.map_or(0, |index| self.clients[index].publications);
+        let round = u16::try_from(requests / ROUND_REQUESTS % (1 << 16)).unwrap_or_default();
+        if let Some(&earlier) = digest.and_then(|digest| self.publications.get(digest, now))
+            && (round.wrapping_sub(earlier.round) <= 1 || round == 0)
+            && !mutated(CoapMutation::RepeatPublished)
+        {
+            self.sender.counters.repeated.increment(1);
+            if earlier.code != Code::EMPTY {
+                self.answer(reply, earlier.code);
+            }
+            return Ok(());
+        }
+        self.check_capacity()?;
+        if let Some(index) = caller.client {
+            self.clients[index].publications = requests.wrapping_add(1);
+        }
+        let remember = move |server: &mut Self, code| {
+            if let Some(digest) = digest {
+                server.publications.insert(digest, Outcome { code, round }, server.now());
+            }
+        };
+        let Some(payload) = self.payload_of(caller, request, reply, topic)? else {
+            remember(self, Code::CONTINUE);
+            self.answer(reply, Code::CONTINUE);
+            return Ok(());
+        };
+        let is_removal = request.method == Code::DELETE;
+        let is_confirmable = reply.header.is_none_or(|header| header.kind == Kind::Confirmable);
+        let qos = if is_confirmable { Qos::AtLeastOnce } else { Qos::AtMostOnce };
+        let message = Message::new(topic.into(), payload, Bytes::new(), qos, is_removal || request.query.retain);
+        self.sender.counters.published.increment(1);
+        let published = self.host.publish(&caller.credential, message, request.query.event);
+        let reply = *reply;
+        let is_anonymous = caller.client.is_none();
+        remember(self, Code::EMPTY);
+        self.later(published, move |server, published| match published {
+            Ok(()) => {
+                let code = if is_removal { Code::DELETED } else { Code::CHANGED };
+                remember(server, code);
+                server.answer(&reply, code);
+            }
+            // The broker has counted and logged it.
+            Err(refusal) if refusal.kind == RefusalKind::Offline => {
+                remember(server, refusal.kind.status());
+                server.explain(&reply, &refusal);
+            }
+            Err(refusal) => {
+                let refusal = Caller::explain_to(is_anonymous, refusal);
+                remember(server, refusal.kind.status());
+                server.refuse(&reply, &refusal);
+            }
+        });
+        Ok(())
+    }
+
+    /// The whole payload of a message. `None` if more blocks must follow.
+    fn payload_of(
+        &mut self,
+        caller: &Caller,
+        request: &Request<'_>,
+        reply: &Reply,
+        topic: &str,
+    ) -> Result<Option<Bytes>, Refusal> {
+        check_length(topic)?;
+        if !is_valid_topic(topic) {
+            return Err(RefusalKind::BadRequest.because(format!("{:?} is empty or has a wildcard", shown(topic))));
+        }
+        check_size(request, reply.block1, self.settings.payload_bytes, "; see mqtt.packet_bytes")?;
+        if reply.block1.is_none_or(|block| block.number == 0) {
+            self.take_turn(caller)?;
+        }
+        let Some(block) = reply.block1.filter(|_| request.method != Code::DELETE) else {
+            let payload = if request.method == Code::DELETE { &[] } else { request.payload };
+            return Ok(Some(Bytes::copy_from_slice(payload)));
+        };
+        self.host.may_publish(&caller.credential, topic).map_err(|refusal| caller.explain(refusal))?;
+        // An upload with a token survives a change of the address.
+        let login = caller.client.and_then(|index| self.clients[index].login.as_ref()).map(|login| login.key);
+        let endpoint = (login.is_none() || reply.peer.transport != Transport::Udp).then_some(reply.peer);
+        let digest = self.sender.addresses.digest((login, endpoint, topic, request.tag));
+        self.uploads.add_block(Upload { digest, block, payload: request.payload }, self.sender.now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn add(
+        uploads: &mut Transfers<Vec<u8>>,
+        number: u32,
+        has_more: bool,
+        payload: &[u8],
+    ) -> Result<Option<Bytes>, RefusalKind> {
+        let upload = Upload { digest: 1, block: Block { number, has_more, exponent: 0 }, payload };
+        uploads.add_block(upload, 0).map_err(|refusal| refusal.kind)
+    }
+
+    #[test]
+    fn blocks_are_joined_in_their_order_only() {
+        let uploads = &mut Transfers::new(1 << 20);
+        assert_eq!(add(uploads, 1, false, b"late"), Err(RefusalKind::Incomplete));
+        assert_eq!(add(uploads, 0, true, b"short"), Err(RefusalKind::BadRequest));
+        assert_eq!(uploads.bytes(), 0);
+        assert_eq!(add(uploads, 0, true, &[0; 16]), Ok(None));
+        assert_eq!(add(uploads, 2, true, &[2; 16]), Err(RefusalKind::Incomplete));
+        assert_eq!(add(uploads, 1, true, &[1; 16]), Ok(None));
+        assert_eq!(add(uploads, 1, true, &[1; 16]), Ok(None));
+        assert_eq!(add(uploads, 2, false, b"end"), Ok(Some([&[0; 16][..], &[1; 16], b"end"].concat().into())));
+        assert_eq!(uploads.bytes(), 0);
+    }
+}

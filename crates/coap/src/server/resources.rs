@@ -1,0 +1,214 @@
+//! Finds the resource of a request, and serves those that are read.
+
+use bytes::Bytes;
+use tickwire_broker::{Filter, Route};
+
+use super::{
+    PENDING_MAX, Server,
+    login::Caller,
+    request::{Request, Resource, filter_of, shown},
+    respond::{Content, JSON, LINK_FORMAT, Reply, Written},
+};
+use crate::{
+    Peer, Refusal, RefusalKind,
+    packet::{Code, Kind, Packet},
+};
+
+/// The longest datagram of a client. A token for a login fits, and larger payloads need blocks.
+const DATAGRAM_BYTES_MAX: usize = 16 * 1024;
+
+/// The resources, in the format of RFC 6690.
+const LINKS: &str = "</login>;rt=\"tickwire.login\",</ps>;rt=\"core.ps\";obs";
+
+/// The format of the messages of a topic, if it is known.
+pub(super) fn format_of(topic: &str, is_ticker: bool) -> Option<u32> {
+    (is_ticker || topic.starts_with("user/")).then_some(JSON)
+}
+
+impl Server {
+    pub(super) fn serve(&mut self, peer: Peer, packet: &Packet<'_>, bytes: &[u8]) {
+        self.sender.counters.requests.increment(1);
+        let mut reply = Reply {
+            peer,
+            header: packet.header,
+            token: packet.token,
+            request_len: bytes.len(),
+            block1: None,
+            block2: None,
+            accept: None,
+            unwanted: 0,
+            remembered_as: None,
+            has_client: false,
+            is_verified: false,
+        };
+        let Err(refusal) = Request::read(packet, bytes, &mut reply).and_then(|it| self.dispatch(&it, &mut reply))
+        else {
+            return;
+        };
+        // RFC 7252, section 5.4.1.
+        if refusal.kind == RefusalKind::BadOption && reply.header.is_some_and(|it| it.kind == Kind::NonConfirmable) {
+            return self.host.refused(peer.address, &refusal);
+        }
+        self.refuse(&reply, &refusal);
+    }
+
+    fn dispatch(&mut self, request: &Request<'_>, reply: &mut Reply) -> Result<(), Refusal> {
+        if reply.header.is_some() && request.bytes.len() > DATAGRAM_BYTES_MAX {
+            return Err(RefusalKind::TooLarge.because("a datagram has at most 16 KiB; send the payload in blocks"));
+        }
+        if let Some(echo) = request.echo {
+            self.check_echo(reply.peer, echo);
+        }
+        let resource = request.resource();
+        if let Some(name) = request.query.unknown.filter(|_| resource != Resource::Links) {
+            let known = "t, retain and event, and for a login id and expiry";
+            return Err(
+                RefusalKind::BadRequest.because(format!("{:?} is not a parameter; there are {known}", shown(name)))
+            );
+        }
+        let is_publication = matches!(resource, Resource::Topic(_)) && request.method != Code::GET;
+        if !is_publication && self.repeat_response(request, reply) {
+            return Ok(());
+        }
+        match (resource, request.method) {
+            (Resource::Topic(topic), Code::GET | Code::POST | Code::PUT | Code::DELETE) => {
+                self.serve_topic(request, reply, topic)
+            }
+            (Resource::Login, Code::POST | Code::PUT) => self.login(request, reply),
+            (Resource::Login, Code::DELETE) => self.logout(request, reply),
+            (Resource::Links, Code::GET) => {
+                let mut links = Content::new(Bytes::from_static(LINKS.as_bytes()), Some(LINK_FORMAT));
+                self.send_content(reply, Code::CONTENT, &mut links, None).map(drop)
+            }
+            (Resource::Unknown, _) => {
+                let path = shown(request.path());
+                Err(RefusalKind::NotFound.because(format!("{path:?} is not /login or /ps/TOPIC")))
+            }
+            _ => Err(RefusalKind::Method.because("/login has POST and DELETE, and topics also GET and PUT")),
+        }
+    }
+
+    fn serve_topic(&mut self, request: &Request<'_>, reply: &mut Reply, topic: &str) -> Result<(), Refusal> {
+        if self.is_draining && request.method == Code::GET {
+            self.check_capacity()?;
+        }
+        let caller = self.authenticate(request, reply)?;
+        let is_registration = request.method == Code::GET && request.observe == Some(0);
+        let served = match request.method {
+            Code::GET => self.get(&caller, request, reply, topic),
+            _ => self.publish(&caller, request, reply, topic),
+        };
+        // A registration takes the session itself, and shows that the client knows its observations.
+        if let Some(client) = caller.unheld.filter(|_| !is_registration || served.is_err()) {
+            self.attach_and_resume(client);
+        }
+        served
+    }
+
+    /// Checks that the node takes new work.
+    pub(super) fn check_capacity(&self) -> Result<(), Refusal> {
+        match self.pending.len() {
+            _ if self.is_draining => Err(RefusalKind::Busy.because("the node stops; try again")),
+            PENDING_MAX.. => Err(RefusalKind::Busy.because("too many requests wait for other nodes or the store")),
+            _ => Ok(()),
+        }
+    }
+
+    /// Sends the remembered response to a repeated request. Returns whether it is one.
+    fn repeat_response(&mut self, request: &Request<'_>, reply: &Reply) -> bool {
+        let digest = self.sender.addresses.digest((reply.peer, request.bytes));
+        let Some(response) = self.responses.get(digest, self.now()).filter(|_| reply.header.is_some()) else {
+            return false;
+        };
+        self.sender.counters.repeated.increment(1);
+        if !response.is_empty() {
+            self.sender.buffer.clear();
+            self.sender.buffer.extend_from_slice(response);
+            self.sender.send(reply.peer);
+        }
+        true
+    }
+
+    /// Has the response to a datagram kept for its repeats. Until it is there, they are ignored.
+    pub(super) fn remember_response(&mut self, request: &Request<'_>, reply: &mut Reply) {
+        if reply.header.is_some() {
+            let digest = self.sender.addresses.digest((reply.peer, request.bytes));
+            self.responses.insert(digest, Bytes::new(), self.now());
+            reply.remembered_as = Some(digest);
+        }
+    }
+
+    fn get(&mut self, caller: &Caller, request: &Request<'_>, reply: &mut Reply, topic: &str) -> Result<(), Refusal> {
+        let filter = filter_of(topic)?;
+        let route = self.host.route(&caller.credential, &filter).map_err(|refusal| caller.explain(refusal))?;
+        if reply.block2.is_some_and(|block| block.number > 0) {
+            if self.continue_delivery(caller, request, reply, &filter)? {
+                return Ok(());
+            }
+            if let Some(content) = self.downloads.take(self.download_digest(reply.peer, &filter)) {
+                return self.send_download(reply, &filter, content);
+            }
+            if filter.has_wildcard() {
+                return Err(RefusalKind::Incomplete.because("the notification is no longer there"));
+            }
+            return self.read(caller, reply, filter, route);
+        }
+        self.check_capacity()?;
+        self.take_turn(caller)?;
+        match request.observe {
+            Some(0) => self.observe(caller, request, reply, filter, route),
+            Some(1) => self.cancel(caller, reply, filter, route),
+            _ if filter.has_wildcard() || filter.group().is_some() => {
+                Err(RefusalKind::BadRequest.because("a filter can only be observed"))
+            }
+            _ => self.read(caller, reply, filter, route),
+        }
+    }
+
+    /// Answers with the retained message, the newest quote, or the last message of a room.
+    fn read(&mut self, caller: &Caller, reply: &Reply, filter: Filter, route: Route) -> Result<(), Refusal> {
+        let newest = match route {
+            Route::Gateway => self.host.newest(&caller.credential, &filter),
+            Route::Session | Route::Checked => Box::pin(std::future::ready(Ok(self.retained(&filter)))),
+        };
+        let reply = *reply;
+        self.later(newest, move |server, newest| {
+            let sent = newest.and_then(|body| {
+                let Some(body) = body else {
+                    // This is a result, so it is not logged.
+                    server.explain(&reply, &RefusalKind::NotFound.because("the topic has no value"));
+                    return Ok(());
+                };
+                let format =
+                    format_of(filter.levels(), route == Route::Gateway && filter.levels().starts_with("ticker/"));
+                server.send_download(&reply, &filter, Content::new(body, format))
+            });
+            sent.unwrap_or_else(|refusal| server.refuse(&reply, &refusal));
+        });
+        Ok(())
+    }
+
+    /// The retained message of a topic that the client may read.
+    pub(super) fn retained(&self, filter: &Filter) -> Option<Bytes> {
+        let message = self.broker.retained_on(filter.as_str()).filter(|_| !filter.has_wildcard())?;
+        (!message.is_expired(self.now())).then(|| message.payload.clone())
+    }
+
+    /// Sends a content or one of its blocks. The topic may change before the client has all blocks, so the content is kept.
+    fn send_download(&mut self, reply: &Reply, filter: &Filter, mut content: Content) -> Result<(), Refusal> {
+        let written = self.send_content(reply, Code::CONTENT, &mut content, None);
+        if written == Ok(Written::Part) || reply.block2.is_some_and(|block| block.number > 0) {
+            self.keep_download(reply.peer, filter, content);
+        }
+        written.map(drop)
+    }
+
+    pub(super) fn keep_download(&mut self, peer: Peer, filter: &Filter, content: Content) {
+        let bytes = content.body.len();
+        self.downloads.insert(self.download_digest(peer, filter), content, bytes, self.now());
+    }
+
+    fn download_digest(&self, peer: Peer, filter: &Filter) -> u64 {
+        self.sender.addresses.digest((peer, filter))
+    }
+}

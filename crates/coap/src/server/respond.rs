@@ -1,0 +1,373 @@
+//! Writes responses, whole or in blocks, within the size that their address may get.
+
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use hashbrown::HashMap;
+use ring::hmac;
+use tickwire_broker::fingerprint;
+
+use super::{
+    Output, Server,
+    addresses::{Addresses, Trust},
+    links::Link,
+    millis,
+};
+use crate::{
+    AMPLIFICATION_MAX, Host, Peer, Refusal, RefusalKind, Transport,
+    metrics::Counters,
+    packet::{Block, Code, Header, Kind, Outgoing, Token, option},
+};
+
+/// The bytes that an observer must be able to get after any other message: a ping and its four repeats.
+pub(super) const PING_RESERVE: usize = 5 * 4;
+
+/// An Echo value is valid in its own period and in the next one.
+const ECHO_PERIOD_MS: u64 = 60_000;
+
+/// The formats of payloads (RFC 7252, section 12.3).
+pub(super) const LINK_FORMAT: u32 = 40;
+pub(super) const JSON: u32 = 50;
+
+/// Everything that the response to a request needs.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Reply {
+    pub(super) peer: Peer,
+    pub(super) header: Option<Header>,
+    pub(super) token: Token,
+    pub(super) request_len: usize,
+    pub(super) block1: Option<Block>,
+    pub(super) block2: Option<Block>,
+    pub(super) accept: Option<u32>,
+    /// The value of the option No-Response.
+    pub(super) unwanted: u32,
+    /// The digest under which the response is kept for repeats.
+    pub(super) remembered_as: Option<u64>,
+    /// Whether the request is of a client that may get notifications. Its unused credit is kept then.
+    pub(super) has_client: bool,
+    /// Whether the address may get a response of any size.
+    pub(super) is_verified: bool,
+}
+
+/// A payload that may need blocks.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Content {
+    pub(super) body: Bytes,
+    pub(super) format: Option<u32>,
+    /// It is computed for the first block.
+    etag: Option<[u8; 4]>,
+}
+
+/// How much of a content a message has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Written {
+    /// All of it, or its last block.
+    End,
+    /// A block, and more follow.
+    Part,
+}
+
+/// The limits of one message.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Room {
+    /// The block that the client has asked for.
+    pub(super) block: Option<Block>,
+    /// A larger payload needs blocks.
+    pub(super) payload: usize,
+    /// The bytes of the whole message.
+    pub(super) message: usize,
+}
+
+/// The messages to send, and the state that sending needs.
+pub(super) struct Sender {
+    /// The time of the broker in milliseconds, when this turn began.
+    pub(super) now: u64,
+    /// The same in microseconds since the Unix epoch.
+    pub(super) unix_us: i64,
+    pub(super) ack_timeout: u64,
+    pub(super) host: Arc<dyn Host>,
+    pub(super) addresses: Addresses,
+    pub(super) links: HashMap<Peer, Link>,
+    /// The index of the client that waits for the acknowledgement of a message id.
+    pub(super) awaited: HashMap<(Peer, u16), usize>,
+    pub(super) counters: Counters,
+    /// Spreads retransmissions.
+    pub(super) random: fastrand::Rng,
+    /// The message that is being written.
+    pub(super) buffer: Vec<u8>,
+    output_bytes: Vec<u8>,
+    /// The messages in `output_bytes`. `None` closes the connection.
+    outputs: Vec<(Peer, Option<Range<usize>>)>,
+}
+
+pub(super) fn unverified() -> Refusal {
+    RefusalKind::Unverified.because("repeat the request with this Echo option")
+}
+
+fn etag_of(body: &[u8]) -> [u8; 4] {
+    *fingerprint(&[body]).to_le_bytes().first_chunk().expect("a fingerprint has 8 bytes")
+}
+
+impl Content {
+    pub(super) fn new(body: Bytes, format: Option<u32>) -> Self {
+        Self { format: format.filter(|_| !body.is_empty()), body, etag: None }
+    }
+
+    /// Writes the content, or the largest block that fits. `None` if not even the smallest one does.
+    pub(super) fn write(&mut self, head: &Outgoing<'_>, room: Room, out: &mut Vec<u8>) -> Option<Written> {
+        let with_format = |format: Option<u32>| {
+            let mut message = head.clone();
+            if let Some(format) = format {
+                message.number(option::CONTENT_FORMAT, format);
+            }
+            message
+        };
+        let offset = room.block.map_or(0, Block::offset);
+        if offset == 0 && self.body.len() <= room.block.map_or(room.payload, Block::size) {
+            with_format(self.format).write(&self.body, out);
+            if out.len() <= room.message {
+                return Some(Written::End);
+            }
+        }
+        let etag = *self.etag.get_or_insert_with(|| etag_of(&self.body));
+        let largest = room.block.map_or(Block::EXPONENT_MAX, |block| block.exponent.min(Block::EXPONENT_MAX));
+        (0..=largest).rev().find_map(|exponent| {
+            let size = 16 << exponent;
+            let end = self.body.len().min(offset + size);
+            let block = Block { number: u32::try_from(offset / size).ok()?, has_more: end < self.body.len(), exponent };
+            let mut message: Outgoing<'_> = with_format(self.format);
+            message.bytes(option::ETAG, &etag).number(option::BLOCK2, block.bits());
+            if offset == 0 {
+                message.number(option::SIZE2, self.body.len().try_into().ok()?);
+            }
+            message.write(self.body.get(offset..end)?, out);
+            (out.len() <= room.message).then_some(if block.has_more { Written::Part } else { Written::End })
+        })
+    }
+}
+
+impl Sender {
+    pub(super) fn new(host: Arc<dyn Host>, ack_timeout: Duration) -> Self {
+        let addresses = Addresses::new(Arc::clone(&host));
+        Self {
+            now: 0,
+            unix_us: 0,
+            ack_timeout: millis(ack_timeout),
+            random: fastrand::Rng::with_seed(addresses.random().into()),
+            host,
+            addresses,
+            links: HashMap::new(),
+            awaited: HashMap::new(),
+            counters: Counters::new(),
+            buffer: Vec::new(),
+            output_bytes: Vec::new(),
+            outputs: Vec::new(),
+        }
+    }
+
+    /// Sends the message in the buffer.
+    pub(super) fn send(&mut self, peer: Peer) {
+        if peer.transport.is_reliable() {
+            let Some(link) = self.links.get_mut(&peer) else { return };
+            link.unwritten += self.buffer.len();
+        }
+        let start = self.output_bytes.len();
+        self.output_bytes.extend_from_slice(&self.buffer);
+        self.outputs.push((peer, Some(start..self.output_bytes.len())));
+    }
+
+    pub(super) fn send_empty(&mut self, peer: Peer, header: Header) {
+        Outgoing::new(Some(header), Code::EMPTY, Token::default()).write(&[], &mut self.buffer);
+        self.send(peer);
+    }
+
+    pub(super) fn close(&mut self, peer: Peer) {
+        self.outputs.push((peer, None));
+    }
+
+    pub(super) fn take_output(&mut self, mut each: impl FnMut(Output<'_>)) {
+        const KEPT_BYTES: usize = 256 * 1024;
+        for (peer, range) in self.outputs.drain(..) {
+            each(range.map_or(Output::Close(peer), |range| Output::Send(peer, &self.output_bytes[range])));
+        }
+        self.output_bytes.clear();
+        self.output_bytes.shrink_to(KEPT_BYTES);
+    }
+
+    /// The limits of a message to an endpoint that may get anything.
+    pub(super) fn room(&self, peer: Peer, block: Option<Block>) -> Room {
+        match self.links.get(&peer).filter(|_| peer.transport.is_reliable()) {
+            Some(link) => Room { block, payload: link.frame_max, message: link.frame_max },
+            // More would need fragments on usual paths (RFC 7252, section 4.6). Only a long topic makes a message longer.
+            None => Room { block, payload: 1_024, message: 1_152 },
+        }
+    }
+}
+
+impl Server {
+    /// Answers with a code alone.
+    pub(super) fn answer(&mut self, reply: &Reply, code: Code) {
+        self.answer_with(reply, code, &[]);
+    }
+
+    /// Answers with a short payload, for which the caller has [checked the room](Self::check_room_for).
+    pub(super) fn answer_with(&mut self, reply: &Reply, code: Code, payload: &[u8]) {
+        if let Some(head) = self.begin_response(reply, code) {
+            head.write(payload, &mut self.sender.buffer);
+            self.finish_response(reply);
+        }
+    }
+
+    /// Checks that an address may get a response of so many bytes beside its token.
+    pub(super) fn check_room_for(&mut self, reply: &Reply, bytes: usize) -> Result<(), Refusal> {
+        if self.room_of(reply, 0).message < bytes + reply.token.as_bytes().len() { Err(unverified()) } else { Ok(()) }
+    }
+
+    /// Counts and logs a refusal, and tells the client.
+    pub(super) fn refuse(&mut self, reply: &Reply, refusal: &Refusal) {
+        self.host.refused(reply.peer.address, refusal);
+        self.explain(reply, refusal);
+    }
+
+    /// Answers with the code of a refusal, and with as much of its text as the address may get.
+    pub(super) fn explain(&mut self, reply: &Reply, refusal: &Refusal) {
+        let echo = (refusal.kind == RefusalKind::Unverified).then(|| self.echo_value(reply.peer, self.now()));
+        let Some(head) = self.begin_response(reply, refusal.kind.status()) else { return };
+        let mut head: Outgoing<'_> = head;
+        if let Some(echo) = &echo {
+            head.bytes(option::ECHO, echo);
+        }
+        let room = self.room_of(reply, 0).message;
+        head.write(&[], &mut self.sender.buffer);
+        let Some(left) = room.checked_sub(self.sender.buffer.len()) else { return };
+        let text = refusal.to_string();
+        // A part of the code would mislead.
+        let text = if left > refusal.kind.code().len() { &text[..text.floor_char_boundary(left - 1)] } else { "" };
+        head.write(text.as_bytes(), &mut self.sender.buffer);
+        self.finish_response(reply);
+    }
+
+    /// Answers with a content, or with a block of it. `observe` is the number of a new observation.
+    ///
+    /// # Errors
+    /// If nothing was sent.
+    pub(super) fn send_content(
+        &mut self,
+        reply: &Reply,
+        code: Code,
+        content: &mut Content,
+        observe: Option<u32>,
+    ) -> Result<Written, Refusal> {
+        if let (Some(wanted), Some(format)) = (reply.accept, content.format)
+            && wanted != format
+        {
+            return Err(RefusalKind::NotAcceptable.because(format!("the content has the format {format}")));
+        }
+        if reply.block2.is_some_and(|block| block.number > 0 && block.offset() >= content.body.len()) {
+            return Err(RefusalKind::BadOption.because("the content has no such block"));
+        }
+        let Some(mut head) = self.begin_response(reply, code) else { return Ok(Written::End) };
+        match observe {
+            Some(number) => head.number(option::OBSERVE, number),
+            // A cache must not answer with an old quote.
+            None if code == Code::CONTENT => head.number(option::MAX_AGE, 0),
+            None => &mut head,
+        };
+        let room = self.room_of(reply, if observe.is_some() { PING_RESERVE } else { 0 });
+        let mut written = content.write(&head, room, &mut self.sender.buffer);
+        let is_limited = room.message < self.sender.room(reply.peer, None).message;
+        if written == Some(Written::Part) && is_limited && reply.block2.is_none_or(|block| block.number == 0) {
+            let echo = self.echo_value(reply.peer, self.now());
+            let mut offer: Outgoing<'_> = head.clone();
+            offer.bytes(option::ECHO, &echo);
+            written = content.write(&offer, room, &mut self.sender.buffer);
+            written = written.or_else(|| content.write(&head, room, &mut self.sender.buffer));
+        }
+        let written = written.ok_or_else(unverified)?;
+        self.finish_response(reply);
+        Ok(written)
+    }
+
+    /// The head of a response. `None` if the client does not want it (RFC 7967): it gets only the acknowledgement then.
+    fn begin_response(&mut self, reply: &Reply, code: Code) -> Option<Outgoing<'static>> {
+        let is_unwanted = reply.unwanted >> (code.class() - 1) & 1 == 1 && code != Code::CONTINUE;
+        let header = match reply.header {
+            Some(Header { kind: Kind::Confirmable, message_id }) => {
+                Some(Header { kind: Kind::Acknowledgement, message_id })
+            }
+            _ if is_unwanted => return None,
+            Some(Header { message_id, .. }) => {
+                // An endpoint that gets no notifications needs no state: its own ids do not return too soon.
+                let known = self.sender.addresses.known(reply.peer, self.sender.now);
+                Some(Header { kind: Kind::NonConfirmable, message_id: known.map_or(message_id, |it| it.take_id()) })
+            }
+            None => None,
+        };
+        if is_unwanted {
+            Outgoing::new(header, Code::EMPTY, Token::default()).write(&[], &mut self.sender.buffer);
+            self.finish_response(reply);
+            return None;
+        }
+        let mut head = Outgoing::new(header, code, reply.token);
+        match code {
+            Code::TOO_MANY_REQUESTS | Code::UNAVAILABLE => head.number(option::MAX_AGE, 1),
+            Code::TOO_LARGE => head.number(option::SIZE1, self.settings.payload_bytes.try_into().unwrap_or(u32::MAX)),
+            _ => &mut head,
+        };
+        if let Some(block) = reply.block1.filter(|_| code.class() == 2) {
+            head.number(option::BLOCK1, block.bits());
+        }
+        Some(head)
+    }
+
+    /// Sends the response in the buffer.
+    fn finish_response(&mut self, reply: &Reply) {
+        let now = self.now();
+        let allowed = AMPLIFICATION_MAX * reply.request_len;
+        let len = self.sender.buffer.len();
+        if len > allowed && self.room_of(reply, 0).message < len {
+            return;
+        }
+        self.sender.send(reply.peer);
+        if let Some(digest) = reply.remembered_as {
+            self.responses.insert(digest, Bytes::copy_from_slice(&self.sender.buffer), now);
+        }
+        if reply.has_client && reply.peer.transport == Transport::Udp {
+            let endpoint = self.sender.addresses.endpoint(reply.peer, Trust::of(reply.peer), now);
+            endpoint.credit =
+                endpoint.credit.saturating_add(allowed.saturating_sub(len).try_into().unwrap_or(u16::MAX));
+        }
+    }
+
+    fn room_of(&mut self, reply: &Reply, reserve: usize) -> Room {
+        let room = self.sender.room(reply.peer, reply.block2);
+        if reply.is_verified || self.trust_of(reply.peer) == Trust::Verified {
+            return room;
+        }
+        Room { message: room.message.min((AMPLIFICATION_MAX * reply.request_len).saturating_sub(reserve)), ..room }
+    }
+
+    pub(super) fn trust_of(&mut self, peer: Peer) -> Trust {
+        let known = self.sender.addresses.known(peer, self.sender.now);
+        known.map_or(Trust::of(peer), |endpoint| endpoint.trust)
+    }
+
+    /// Only the address that gets this value can know it.
+    fn echo_value(&self, peer: Peer, now: u64) -> [u8; 8] {
+        let tag = hmac::sign(&self.echo_key, format!("{} {}", peer.address, now / ECHO_PERIOD_MS).as_bytes());
+        *tag.as_ref().first_chunk().expect("a tag has 32 bytes")
+    }
+
+    /// Verifies an address that has returned its Echo value. Other values are ignored: they may be old, or of another node.
+    pub(super) fn check_echo(&mut self, peer: Peer, echo: &[u8]) {
+        let now = self.now();
+        // Digests are compared, so that the time of the comparison says nothing about the value.
+        let digest = |value: &[u8]| self.sender.addresses.digest(value);
+        if [now, now.saturating_sub(ECHO_PERIOD_MS)]
+            .iter()
+            .any(|at| digest(&self.echo_value(peer, *at)) == digest(echo))
+        {
+            self.sender.addresses.endpoint(peer, Trust::Verified, now);
+        }
+    }
+}
