@@ -53,7 +53,7 @@ fn millis(millis: u64) -> Duration {
 
 /// Reads all settings, in the order in which they depend on each other.
 pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
-    let (listen, has_other_gateways) = root.until_restart(|root| root.section("listen", listen));
+    let (listen, OtherPorts { has_coap, has_own }) = root.until_restart(|root| root.section("listen", listen));
     let cluster = root.until_restart(|root| root.section("cluster", |s| cluster::cluster(s, listen.mesh)));
     let node = root.until_restart(|root| root.section("node", |s| node(s, listen.mesh, cluster.discovery.is_some())));
     let auth = root.section("auth", auth::auth);
@@ -71,12 +71,15 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     root.until_restart(|root| root.section("coap", coap::coap));
     let has_mqtt = listen.mqtt.or(listen.mqtts).is_some() || mqtt.websocket;
     let example_channels = if examples.enabled { channel::example_channels() } else { Vec::new() };
+    let has_other_gateways = has_coap || has_own;
     let channels = channel::channels(root, auth.anonymous, channel::Gateways { has_mqtt, has_other_gateways });
     let channels = example_channels.into_iter().chain(channels).collect();
     let presence = root.until_restart(|root| root.section("presence", presence));
     let (market, delivery) =
         root.until_restart(|root| root.section("market", |s| (market::market(s), market::delivery(s))));
-    root.until_restart(|root| root.section("trades", market::trades));
+    // No CoAP client of an earlier version has used these names, so the built-in catch-all for CoAP leaves them to the trades.
+    let has_trade_topics = has_coap && !has_mqtt && !root.has("channel");
+    root.until_restart(|root| root.section("trades", |s| market::trades(s, has_trade_topics)));
     let store = root.until_restart(|root| root.section("store", store::store));
     let tick_log = root.until_restart(|root| root.section("tick_log", tick_log::tick_log));
     let written_topics = sink::sinks(root, tick_log.is_some());
@@ -142,8 +145,13 @@ fn security_warnings(auth: &AuthConfig, listen: &ListenConfig) -> Vec<String> {
     warnings
 }
 
-/// Also returns whether CoAP or own code has a port.
-fn listen(s: &Section<'_>) -> (ListenConfig, bool) {
+/// Which of the ports are set that [`ListenConfig`] does not have.
+struct OtherPorts {
+    has_coap: bool,
+    has_own: bool,
+}
+
+fn listen(s: &Section<'_>) -> (ListenConfig, OtherPorts) {
     let local = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port);
     let listen = ListenConfig {
         http: s.value("http", local(4000)),
@@ -181,7 +189,7 @@ fn listen(s: &Section<'_>) -> (ListenConfig, bool) {
             "needs a certificate; set listen.tls.cert and listen.tls.key, or use listen.mqtt without TLS",
         );
     }
-    (ListenConfig { tls, ..listen }, own_ports.has_any || !coap.is_empty())
+    (ListenConfig { tls, ..listen }, OtherPorts { has_coap: !coap.is_empty(), has_own: own_ports.has_any })
 }
 
 /// Whether two listeners need the same port. An unspecified address such as `0.0.0.0` uses the port on all addresses.

@@ -37,11 +37,12 @@ pub(super) fn market(s: &Section<'_>) -> MarketConfig {
     }
 }
 
-pub(super) fn trades(s: &Section<'_>) {
+/// `has_topics` is the default of `trades.topics`.
+pub(super) fn trades(s: &Section<'_>, has_topics: bool) {
     let default = TradesConfig::default();
     // All trades of a symbol move in one request.
     let most = 200_000;
-    s.value("topics", false);
+    s.value("topics", has_topics);
     let min = s.between("remembered_min", default.remembered_min, 1, most);
     let max = s.between("remembered_max", default.remembered_max, 1, most);
     if max < min && s.is_valid("remembered_min") && s.is_valid("remembered_max") {
