@@ -58,6 +58,12 @@ impl Retained {
         self.messages.get(topic)
     }
 
+    /// The messages whose topics begin with a text.
+    pub(crate) fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Arc<Message>> {
+        let later = self.messages.range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        later.take_while(move |(topic, _)| topic.starts_with(prefix)).map(|(_, message)| message)
+    }
+
     /// When the newest message of a topic was published or removed. `None` if the topic is unknown.
     #[must_use]
     pub fn changed_at(&self, topic: &str) -> Option<i64> {

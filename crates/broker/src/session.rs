@@ -120,6 +120,8 @@ pub struct Session {
     /// How many of the deliveries in `sent` must be repeated on a new connection, the last ones of the list.
     to_repeat: usize,
     last_id: u16,
+    /// How many messages at the front of `waiting` the client does not take. They are not offered with each further message.
+    passed: u32,
     /// The client's messages with QoS 2 that it has not released, by their packet identifiers.
     pub(crate) received: BTreeMap<u16, Receipt>,
 }
@@ -157,6 +159,7 @@ impl Session {
         let known: HashSet<_> = self.undelivered().map(|(queued, _)| queued.message.id()).collect();
         let sent = other.sent.into_iter().filter_map(|(_, queued)| queued);
         let before = self.waiting.len();
+        self.offer_again();
         for queued in sent.chain(other.waiting).filter(|queued| !known.contains(&queued.message.id())) {
             self.bytes += queued.message.len();
             self.waiting.push_back(queued);
@@ -183,6 +186,7 @@ impl Session {
     /// Removes waiting messages with QoS 1 and 2, the oldest first, and returns them. `is_meant` also gets the memory of all that are left.
     pub(crate) fn remove_waiting(&mut self, mut is_meant: impl FnMut(&Queued, usize) -> bool) -> Vec<Queued> {
         let mut removed = Vec::new();
+        self.offer_again();
         self.waiting.retain(|queued| {
             let is_removed = is_meant(queued, self.bytes);
             if is_removed {
@@ -216,6 +220,7 @@ impl Session {
         let mut dropped = SmallVec::new();
         let len = queued.message.len();
         while self.waiting_messages() >= limits.messages || self.bytes + len > limits.bytes {
+            self.passed = self.passed.saturating_sub(self.fleeting.is_empty().into());
             let Some(oldest) = self.fleeting.pop_front().or_else(|| self.waiting.pop_front()) else { break };
             self.bytes -= oldest.message.len();
             dropped.push(oldest);
@@ -243,6 +248,7 @@ impl Session {
 
     /// Begins to deliver on a new connection. Deliveries that have not ended are repeated.
     pub fn connected(&mut self) {
+        self.offer_again();
         self.to_repeat = self.sent.len();
     }
 
@@ -292,7 +298,10 @@ impl Session {
         if self.sent.len() >= UNACKNOWLEDGED_MAX.min(receive_maximum.into()) {
             return None;
         }
-        let queued = take_first(&mut self.waiting, &takes)?;
+        while self.waiting.get(self.passed as usize).is_some_and(|queued| !takes(queued)) {
+            self.passed += 1;
+        }
+        let queued = self.waiting.remove(self.passed as usize)?;
         self.bytes -= queued.message.len();
         if queued.message.is_expired(now) {
             return Some(Delivery::Expired(queued));
@@ -325,11 +334,17 @@ impl Session {
         Some(finished.queued)
     }
 
+    /// The client may take messages now that it has not taken before.
+    pub(crate) fn offer_again(&mut self) {
+        self.passed = 0;
+    }
+
     /// Lets a message that was sent wait again, in front of later ones. Returns whether there was such a delivery.
     pub(crate) fn put_back(&mut self, packet_id: u16) -> bool {
         let Some(Some(queued)) = self.finish(packet_id) else { return false };
         let published_us = queued.message.published_us;
         let later = self.waiting.iter().position(|waiting| waiting.message.published_us > published_us);
+        self.offer_again();
         self.bytes += queued.message.len();
         self.waiting.insert(later.unwrap_or(self.waiting.len()), queued);
         true

@@ -16,7 +16,7 @@ pub use host::{Followed, Host, LiveTopic, Permit};
 pub use mutation::CoapMutation;
 pub use peer::{Peer, Transport};
 pub use refusal::{Refusal, RefusalKind};
-pub use server::{ClientReport, Output, Server, Settings};
+pub use server::{ClientReport, Output, Server, Settings, end_logins};
 
 /// An address that is not verified gets at most this many times the bytes that it has sent (RFC 9175, section 2.4).
 const AMPLIFICATION_MAX: usize = 3;

@@ -22,7 +22,7 @@ pub trait Outlet {
     /// Whether it takes another packet. The rest stays in the session, where it can be kept for the next connection.
     fn has_room(&mut self) -> bool;
 
-    /// Whether it takes this message now. Otherwise the message waits, and later ones pass it. It must say the same for all messages of a topic.
+    /// Whether it takes this message now. Otherwise the message waits, and later ones pass it. It is not offered again before [`Connection::offer_again`].
     fn takes(&self, queued: &Queued) -> bool {
         let _ = queued;
         true
@@ -104,6 +104,13 @@ impl Connection {
             None => self.broker.save_session(&self.session, &mut state, &mut Pending::default()),
         }
         true
+    }
+
+    /// The outlet may [take](Outlet::takes) messages now that it has not taken before. The next flush offers them.
+    pub fn offer_again(&self) {
+        if let Some(mut state) = self.state() {
+            state.messages.offer_again();
+        }
     }
 
     /// The client could not get a message that was sent. It waits again, in front of later ones. Returns whether there was such a delivery.

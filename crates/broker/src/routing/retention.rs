@@ -81,6 +81,12 @@ impl Broker {
         self.retained.read().get(topic).cloned()
     }
 
+    /// The retained messages whose topics begin with a text.
+    #[must_use]
+    pub fn retained_below(&self, prefix: &str) -> Vec<Arc<Message>> {
+        self.retained.read().below(prefix).cloned().collect()
+    }
+
     /// Keeps a message that is published now. `is_origin` means that it comes from a client of this node.
     pub(super) fn retain(&self, message: &Arc<Message>, is_origin: bool, pending: &mut Pending) -> Result<(), Refusal> {
         let mut retained = self.retained.write();

@@ -14,6 +14,7 @@ use super::{
     login::login_ended,
     millis,
     observer::Observer,
+    publish::Publisher,
     record::{Login, LoginKey, Record},
 };
 use crate::{Peer, Permit, Refusal, RefusalKind, Transport};
@@ -46,8 +47,7 @@ pub(super) struct Client {
     /// The time of its entry in the timers.
     pub(super) timer_at: u64,
     pub(super) rate_used_until: Duration,
-    /// Counts its publications and their blocks.
-    pub(super) publications: u32,
+    pub(super) publisher: Publisher,
     /// Counts an anonymous client until its address is verified.
     pub(super) unverified: Option<Counted>,
     /// Counts a client that operators see at this node.
@@ -103,7 +103,7 @@ fn replaced() -> Refusal {
 }
 
 impl ClientRef {
-    pub(super) fn is_in(self, clients: &Slab<Client>) -> bool {
+    fn is_in(self, clients: &Slab<Client>) -> bool {
         clients.get(self.index).is_some_and(|client| client.number == self.number)
     }
 }
@@ -202,10 +202,10 @@ impl Server {
             heard_from: peer,
             heard_at: now,
             began_at: now,
-            expires_at: self.host.valid_for(&credential).map_or(u64::MAX, |time| now.saturating_add(millis(time))),
+            expires_at: self.expiry_of(&credential),
             timer_at: u64::MAX,
             rate_used_until: Duration::ZERO,
-            publications: 0,
+            publisher: Publisher::default(),
             unverified: None,
             listed: login.is_none().then(|| self.counts.clients.clone()),
             credential,
@@ -218,6 +218,10 @@ impl Server {
         self.note_link(peer, index);
         self.arm(index);
         index
+    }
+
+    fn expiry_of(&self, credential: &Credential) -> u64 {
+        self.host.valid_for(credential).map_or(u64::MAX, |time| self.now().saturating_add(millis(time)))
     }
 
     /// Forgets a client. Its observers get the refusal. Its session stays, and so does its record.
@@ -265,8 +269,11 @@ impl Server {
     pub(super) fn update_record(&mut self, index: usize, change: impl FnOnce(&mut Record)) -> bool {
         let client = &self.clients[index];
         let Some(own) = client.login else { return true };
-        let is_valid = |record: &Record| record.login == own.login && self.host.restore(&record.credential).is_some();
-        let Some(mut record) = self.read_record(own.key).filter(is_valid) else { return false };
+        let Some(mut record) = self.read_record(own.key).filter(|record| record.login == own.login) else {
+            return false;
+        };
+        // The settings may have changed the rights of its key.
+        let Some(credential) = self.host.restore(&record.credential) else { return false };
         record.heard_at = record.heard_at.max(client.heard_at);
         if client.connection().is_some() {
             let over_udp = client.observers.iter().filter(|observer| observer.peer.transport == Transport::Udp);
@@ -274,13 +281,16 @@ impl Server {
             record.holder = Some(self.host.node());
         }
         change(&mut record);
+        self.clients[index].expires_at = self.expiry_of(&credential);
+        self.clients[index].credential = credential;
         self.clients[index].login = Some(ClientLogin { recorded_at: record.heard_at, write_at: u64::MAX, ..own });
         self.spread(self.write_record(own.key, &record));
         true
     }
 
-    /// Has the record written soon.
+    /// Has the session offer its messages again, and the record written soon.
     pub(super) fn observations_changed(&mut self, index: usize) {
+        self.clients[index].connection().into_iter().for_each(Connection::offer_again);
         let due_at = self.now() + RECORD_DELAY_MS;
         if let Some(login) = &mut self.clients[index].login {
             login.write_at = login.write_at.min(due_at);
@@ -447,11 +457,9 @@ impl Server {
             (Signal::Close(CloseCause::TakenOver), Some(_)) => {
                 self.detach(index, Some(&replaced()), self.now() + TAKEN_PAUSE_MS);
             }
-            (Signal::Close(_), login) => {
+            // `end_logins` removes its record.
+            (Signal::Close(_), _) => {
                 self.remove_client(index, Some(&RefusalKind::Unauthorized.because("an operator has ended the login")));
-                if let Some(login) = login {
-                    self.spread(self.remove_record(login.key));
-                }
             }
             // Messages are published without the session, and tickers and rooms are not kept in it.
             (Signal::Published { .. } | Signal::Subscribed, _) => {}

@@ -1,9 +1,11 @@
 //! Connections: DTLS, and TCP and TLS with their signals (RFC 8323, section 5).
 
+use std::collections::BTreeMap;
+
 use smallvec::SmallVec;
 use tickwire_broker::Credential;
 
-use super::{Server, Settings, clients::ClientRef, record::SessionToken};
+use super::{Server, Settings, clients::ClientRef, observer::UNWRITTEN_QUOTES_MAX, record::SessionToken};
 use crate::{
     Peer, Refusal, RefusalKind,
     packet::{Code, Outgoing, Packet, Token, option},
@@ -26,8 +28,8 @@ pub(super) struct Link {
     pub(super) identity: Option<Credential>,
     /// The token of its last login. Its requests need none.
     pub(super) login: Option<SessionToken>,
-    /// The clients that have sent requests on it. The newest is the last one.
-    pub(super) clients: SmallVec<[ClientRef; 1]>,
+    /// The clients that have sent requests on it, by their indexes.
+    clients: BTreeMap<usize, ClientRef>,
     /// The longest frame that the other side accepts.
     pub(super) frame_max: usize,
     /// The bytes that wait for the connection.
@@ -46,7 +48,7 @@ impl Server {
     /// A client has connected, with the credential of its certificate or pre-shared key.
     pub fn link_opened(&mut self, peer: Peer, identity: Option<Credential>) {
         let link =
-            Link { identity, login: None, clients: SmallVec::new(), frame_max: FRAME_BYTES_DEFAULT, unwritten: 0 };
+            Link { identity, login: None, clients: BTreeMap::new(), frame_max: FRAME_BYTES_DEFAULT, unwritten: 0 };
         self.sender.links.insert(peer, link);
         if peer.transport.is_reliable() {
             let mut settings = Outgoing::new(None, Code::SETTINGS, Token::default());
@@ -60,9 +62,11 @@ impl Server {
     pub fn link_written(&mut self, peer: Peer, bytes: usize) {
         self.begin_turn();
         let Some(link) = self.sender.links.get_mut(&peer) else { return };
-        link.unwritten = link.unwritten.saturating_sub(bytes);
-        for index in self.clients_of(peer) {
-            self.pump(index);
+        let before = link.unwritten;
+        link.unwritten = before.saturating_sub(bytes);
+        // With fewer bytes, nothing has waited for the connection.
+        if before >= UNWRITTEN_QUOTES_MAX {
+            self.clients_of(peer).into_iter().for_each(|index| self.pump(index));
         }
     }
 
@@ -91,17 +95,15 @@ impl Server {
     }
 
     fn clients_of(&self, peer: Peer) -> SmallVec<[usize; 1]> {
-        let clients = self.sender.links.get(&peer).into_iter().flat_map(|link| &link.clients);
+        let clients = self.sender.links.get(&peer).into_iter().flat_map(|link| link.clients.values());
         clients.filter_map(|client| self.index_of(*client)).collect()
     }
 
     /// Notes that a client uses a connection, if its peer is one.
     pub(super) fn note_link(&mut self, peer: Peer, index: usize) {
         let client = self.client_ref(index);
-        let clients = &self.clients;
-        if let Some(link) = self.sender.links.get_mut(&peer).filter(|link| link.clients.last() != Some(&client)) {
-            link.clients.retain(|known| *known != client && known.is_in(clients));
-            link.clients.push(client);
+        if let Some(link) = self.sender.links.get_mut(&peer) {
+            link.clients.insert(index, client);
         }
     }
 

@@ -135,8 +135,7 @@ impl Server {
         if let Some((index, _)) = self.attached_client(key) {
             return Ok((index, None));
         }
-        // A connection can outlive its key.
-        self.host.restore(&self.host.save(&identity)).ok_or_else(login_ended)?;
+        self.with_present_rights(&identity)?;
         let record = match self.read_record(key).filter(|record| self.host.restore(&record.credential).is_some()) {
             Some(record) => record,
             None => {
@@ -150,6 +149,11 @@ impl Server {
             }
         };
         Ok((self.client_of_record(key, &record, peer)?, Some(record)))
+    }
+
+    /// A connection can outlive the key with which it has begun.
+    fn with_present_rights(&self, identity: &Credential) -> Result<Credential, Refusal> {
+        self.host.restore(&self.host.save(identity)).ok_or_else(login_ended)
     }
 
     fn check_encryption(&self, peer: Peer) -> Result<(), Refusal> {
@@ -191,10 +195,7 @@ impl Server {
         self.host.pace_login(peer.address)?;
         let identified = match (secret_of(&payload)?, self.sender.links.get(&peer).and_then(|it| it.identity.as_ref()))
         {
-            ("", Some(identity)) => {
-                let current = self.host.restore(&self.host.save(identity)).ok_or_else(login_ended);
-                Box::pin(std::future::ready(current))
-            }
+            ("", Some(identity)) => Box::pin(std::future::ready(self.with_present_rights(identity))),
             ("", None) => return Err(RefusalKind::Unauthorized.because("the payload must be an API key or a token")),
             (secret, _) => self.host.identify(secret),
         };

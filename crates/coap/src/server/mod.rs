@@ -5,6 +5,7 @@
 //! limits what an address gets before it is verified.
 
 mod addresses;
+mod blocks;
 mod clients;
 mod inbox;
 mod links;
@@ -38,7 +39,6 @@ use ring::hmac;
 use slab::Slab;
 use tickwire_broker::Broker;
 
-pub use self::clients::ClientReport;
 use self::{
     clients::Client,
     inbox::Inbox,
@@ -48,6 +48,7 @@ use self::{
     respond::{Content, Sender},
     transfers::Transfers,
 };
+pub use self::{clients::ClientReport, record::end_logins};
 use crate::{
     Host, Peer, RefusalKind, metrics,
     packet::{Header, Kind, Packet},
@@ -79,8 +80,8 @@ pub struct Settings {
     pub transfer_bytes: usize,
     /// The clients that the node knows.
     pub clients: usize,
-    /// Anonymous observers whose addresses are not verified yet.
-    pub unverified_clients: usize,
+    /// The anonymous observers whose addresses are not verified yet, and their tickers and rooms, together.
+    pub unverified_observations: usize,
     /// The longest silence for which a login can be kept, in seconds.
     pub expiry_max: u32,
 }
@@ -130,7 +131,7 @@ pub struct Server {
 #[derive(Debug, Default)]
 struct Counts {
     clients: Counted,
-    unverified_clients: Counted,
+    unverified: Counted,
     observations: Counted,
 }
 

@@ -3,29 +3,28 @@
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tickwire_broker::{Connection, Filter, Outlet, Qos, Queued};
+use tickwire_broker::{Connection, Outlet, Qos, Queued};
 use tickwire_faults::mutated;
 
 use super::{
     Server,
     addresses::Trust,
-    login::Caller,
     observer::{FIRST_BLOCK_WAIT_MS, Notification, Observer, SentId, Stage},
     record::SavedObservation,
-    request::{Request, TOPIC_BYTES_MAX},
+    request::TOPIC_BYTES_MAX,
     resources::format_of,
-    respond::{Content, Reply, Sender, Written},
+    respond::{Content, Sender},
 };
 use crate::{
-    CoapMutation, Peer, Refusal, Transport, metrics,
+    CoapMutation, Peer, Transport, metrics,
     packet::{Code, Outgoing, Token},
 };
 
 /// `MAX_RETRANSMIT` of RFC 7252.
 const RETRANSMISSIONS_MAX: u8 = 4;
 
-/// How long a client may take for the next block of a notification. It repeats its request for 45 s.
-const NEXT_BLOCK_WAIT_MS: u64 = 50_000;
+/// The longest value of the option Location-Path. Clients discard a message with a longer one.
+const LEVEL_BYTES_MAX: usize = 255;
 
 /// Gives the messages of a session to its observers.
 struct ObserverOutlet<'a> {
@@ -66,7 +65,7 @@ impl Outlet for ObserverOutlet<'_> {
             return false;
         };
         let is_named = observation.filter.has_wildcard();
-        if is_named && topic.len() > TOPIC_BYTES_MAX {
+        if is_named && (topic.len() > TOPIC_BYTES_MAX || topic.split('/').any(|level| level.len() > LEVEL_BYTES_MAX)) {
             metrics::dropped("topic_too_long", 1);
             let what = "a message is dropped, because its topic is too long for CoAP";
             self.sender.host.warn(self.observers[position].peer.address, "topic_too_long", what);
@@ -78,6 +77,7 @@ impl Outlet for ObserverOutlet<'_> {
             content: Content::new(queued.message.payload.clone(), format_of(topic, false)),
             packet_id,
             is_confirmable: packet_id.is_some(),
+            number: 0,
         };
         let observer = &mut self.observers[position];
         observer.is_lives_turn = true;
@@ -102,6 +102,10 @@ impl Server {
 
     fn send_messages(&mut self, index: usize) {
         let (Some(connection), observers) = self.clients[index].parts_mut() else { return };
+        if observers.len() > 1 {
+            // Messages may have waited only for an observer that was busy.
+            connection.offer_again();
+        }
         let mut outlet = ObserverOutlet { sender: &mut self.sender, index, observers, finished: SmallVec::new() };
         loop {
             // If the outlet is full, the end of a delivery or a write comes next.
@@ -126,8 +130,14 @@ impl Server {
                     let is_ticker = observation.live.as_ref().is_some_and(|live| live.is_ticker);
                     let content = Content::new(body, format_of("", is_ticker));
                     let observation = observation.saved.clone();
-                    let notification =
-                        Notification { observation, topic: None, content, packet_id: None, is_confirmable: !is_ticker };
+                    let notification = Notification {
+                        observation,
+                        topic: None,
+                        content,
+                        packet_id: None,
+                        is_confirmable: !is_ticker,
+                        number: 0,
+                    };
                     observer.is_lives_turn = false;
                     self.sender.notify(index, observer, notification);
                 }
@@ -166,12 +176,16 @@ impl Server {
         if is_own && trust > Trust::None {
             observer.trust = trust;
             observer.confirmed_at = now;
-            client.unverified = None;
+            if client.unverified.take().is_some() {
+                observer.observations.iter_mut().flat_map(|it| &mut it.live).for_each(|live| live.unverified = None);
+            }
         }
         match observer.delivery.as_deref_mut().filter(|delivery| delivery.notification.is_some()) {
             // The address is guessing, and gets no more than its credit.
             _ if sent.is_ping && trust == Trust::None => return,
+            // A ping has its answer.
             None => self.abandon_delivery(index, position),
+            // The address may get the notification now.
             Some(_) if sent.is_ping => self.sender.transmit(index, observer, peer),
             Some(delivery) if is_reset && !is_own => delivery.is_rejected_elsewhere = true,
             Some(_) if is_reset => self.notification_rejected(index, position),
@@ -230,41 +244,6 @@ impl Server {
         delivery.due_at = now + FIRST_BLOCK_WAIT_MS;
     }
 
-    /// Serves a GET for a further block of a notification. Returns whether there is such a notification.
-    pub(super) fn continue_delivery(
-        &mut self,
-        caller: &Caller,
-        request: &Request<'_>,
-        reply: &mut Reply,
-        filter: &Filter,
-    ) -> Result<bool, Refusal> {
-        let Some(index) = caller.client.or_else(|| self.anonymous.get(&reply.peer).copied()) else { return Ok(false) };
-        let observers = &mut self.clients[index].observers;
-        let found = observers.iter_mut().enumerate().find_map(|(position, observer)| {
-            let notification = observer.delivery.as_mut()?.notification.as_mut()?;
-            // The address of a client with a token may change between two blocks.
-            let is_reader = observer.peer == reply.peer || notification.packet_id.is_some();
-            let is_verified = observer.peer == reply.peer && observer.trust > Trust::None;
-            (is_reader && notification.observation.filter == *filter)
-                .then(|| (position, is_verified, notification.content.clone()))
-        });
-        let Some((position, is_verified, mut content)) = found else { return Ok(false) };
-        reply.is_verified = is_verified;
-        if reply.block2.is_some_and(|block| block.offset() + block.size() >= content.body.len()) {
-            // When the response is lost, the next notification has replaced this one.
-            self.remember_response(request, reply);
-        }
-        if self.send_content(reply, Code::CONTENT, &mut content, None)? == Written::End {
-            self.finish_delivery(index, position);
-            self.pump(index);
-        } else if let Some(delivery) = self.clients[index].observers[position].delivery.as_deref_mut() {
-            self.sender.forget_ids(Some(delivery));
-            delivery.stage = Stage::Reading { has_begun: true };
-            delivery.due_at = self.sender.now + NEXT_BLOCK_WAIT_MS;
-        }
-        Ok(true)
-    }
-
     pub(super) fn delivery_timed_out(&mut self, index: usize, position: usize) {
         let now = self.now();
         let other = self.other_address(index, position);
@@ -283,22 +262,7 @@ impl Server {
             }
             // The message is sent again from its first block.
             Stage::Reading { has_begun: true } => self.abandon_delivery(index, position),
-            Stage::Reading { has_begun: false } => {
-                let peer = observer.peer;
-                let Some(unread) = &delivery.notification else { return };
-                let filter = unread.observation.filter.clone();
-                let content = unread.content.clone();
-                if unread.packet_id.is_some() {
-                    metrics::dropped("blocks_unread", 1);
-                    self.host.warn(
-                        peer.address,
-                        "blocks_unread",
-                        "a CoAP client has not fetched the blocks of a message",
-                    );
-                }
-                self.keep_download(peer, &filter, content);
-                self.end_delivery(index, position, |connection, packet_id| connection.finish(packet_id, false));
-            }
+            Stage::Reading { has_begun: false } => self.blocks_unread(index, position),
         }
     }
 
@@ -334,7 +298,8 @@ impl Server {
     }
 
     /// The client has the whole message, so it leaves the session.
-    fn finish_delivery(&mut self, index: usize, position: usize) {
+    pub(super) fn finish_delivery(&mut self, index: usize, position: usize) {
+        self.clients[index].observers[position].unread = 0;
         self.end_delivery(index, position, |connection, packet_id| connection.finish(packet_id, true));
     }
 
@@ -348,7 +313,7 @@ impl Server {
         });
     }
 
-    fn end_delivery(&mut self, index: usize, position: usize, end: impl FnOnce(&Connection, u16) -> bool) {
+    pub(super) fn end_delivery(&mut self, index: usize, position: usize, end: impl FnOnce(&Connection, u16) -> bool) {
         let (connection, observers) = self.clients[index].parts_mut();
         let mut delivery = observers[position].delivery.take();
         self.sender.forget_ids(delivery.as_deref_mut());

@@ -28,6 +28,9 @@ use crate::{
 /// The observations of one client. They are searched one by one.
 const OBSERVATIONS_MAX: usize = 1_000;
 
+/// The record is written at once for so many observations of an endpoint. Further ones are gathered, because each write has all of them.
+const SAVED_AT_ONCE: usize = 8;
+
 /// How long notifications wait for a client to ask for the second block of the first response.
 const FIRST_RESPONSE_WAIT_MS: u64 = 2_000;
 
@@ -84,17 +87,19 @@ impl Server {
     }
 
     fn anonymous_client(&mut self, caller: &Caller, peer: Peer) -> Result<usize, Refusal> {
-        if let Some(&index) = self.anonymous.get(&peer) {
+        let known = self.anonymous.get(&peer).copied();
+        let is_unverified =
+            known.is_none_or(|index| self.clients[index].unverified.is_some()) && self.trust_of(peer) == Trust::None;
+        if is_unverified && self.counts.unverified.count() >= self.settings.unverified_observations {
+            return Err(unverified());
+        }
+        if let Some(index) = known {
             self.hear(index, peer);
             return Ok(index);
         }
         self.check_room()?;
-        let is_unverified = self.trust_of(peer) == Trust::None;
-        if is_unverified && self.counts.unverified_clients.count() >= self.settings.unverified_clients {
-            return Err(unverified());
-        }
         let index = self.insert_client(None, Arc::clone(&caller.credential), peer);
-        self.clients[index].unverified = is_unverified.then(|| self.counts.unverified_clients.clone());
+        self.clients[index].unverified = is_unverified.then(|| self.counts.unverified.clone());
         Ok(index)
     }
 
@@ -133,7 +138,9 @@ impl Server {
                 Ok((index, Followed { first, is_ticker, topic })) => {
                     let waker =
                         LiveWaker { inbox: Arc::clone(&server.inbox), client: index, is_ready: AtomicBool::new(true) };
-                    server.add(index, &wish, Some(Box::new(Live { topic, waker: Arc::new(waker), is_ticker })), first);
+                    let unverified = server.clients[index].unverified.clone();
+                    let live = Live { topic, waker: Arc::new(waker), is_ticker, unverified };
+                    server.add(index, &wish, Some(Box::new(live)), first);
                 }
                 Err(refusal) => wish.refuse(server, &refusal),
             }
@@ -239,10 +246,14 @@ impl Server {
         });
         let observation = Observation { saved: wish.saved.clone(), live, _counted: self.counts.observations.clone() };
         observers[position].observations.push(observation);
-        observers[position].is_resumed &= wish.reply.is_none();
+        let is_one_of_few = observers[position].observations.len() <= SAVED_AT_ONCE;
         self.confirm_observation(index, wish, first, is_ticker);
         self.drop_empty_observers(index);
         self.observations_changed(index);
+        if is_one_of_few && wish.reply.is_some() && wish.peer.transport == Transport::Udp {
+            // The client could not know that a crash has lost it. If the login has ended, the timer finds that.
+            self.update_record(index, |_| {});
+        }
         self.pump(index);
     }
 
@@ -252,27 +263,29 @@ impl Server {
         let Some((position, number)) = self.find_observation(index, is_own) else { return };
         let observer = &mut self.clients[index].observers[position];
         let mut content = Content::new(first.unwrap_or_default(), format_of(wish.saved.filter.levels(), is_ticker));
-        let notification = |content| Notification {
+        let notification = |content, number| Notification {
             observation: wish.saved.clone(),
             topic: None,
             content,
             packet_id: None,
             is_confirmable: true,
+            number,
         };
         let is_busy = observer.delivery.as_ref().is_some_and(|delivery| delivery.notification.is_some());
         let Some(reply) = wish.reply else {
             // The price may have changed since the client got its last quote.
             if is_ticker && !is_busy && !content.body.is_empty() {
-                self.sender.notify(index, observer, notification(content));
+                self.sender.notify(index, observer, notification(content, 0));
             }
             return;
         };
+        observer.is_resumed = false;
         let order = if is_busy { observer.earlier_number() } else { observer.next_number(self.sender.unix_us) };
         let reply = Reply { is_verified: observer.trust == Trust::Verified, ..reply };
         match self.send_content(&reply, Code::CONTENT, &mut content, Some(order)) {
             Ok(Written::End) => {}
             Ok(Written::Part) if self.clients[index].observers[position].delivery.is_none() => {
-                let delivery = Delivery::reading(notification(content), self.now() + FIRST_RESPONSE_WAIT_MS);
+                let delivery = Delivery::reading(notification(content, order), self.now() + FIRST_RESPONSE_WAIT_MS);
                 self.clients[index].observers[position].delivery = Some(delivery);
                 self.arm(index);
             }

@@ -30,10 +30,10 @@ const PACE_MIN_MS: u64 = 5;
 
 /// How many bytes may wait for a connection before its messages wait in their session, and before its quotes are merged.
 const UNWRITTEN_MAX: usize = 64 * 1024;
-const UNWRITTEN_QUOTES_MAX: usize = 2 * 1024;
+pub(super) const UNWRITTEN_QUOTES_MAX: usize = 2 * 1024;
 
 /// How long the next message waits for a client to ask for the second block of a notification.
-pub(super) const FIRST_BLOCK_WAIT_MS: u64 = 10_000;
+pub(super) const FIRST_BLOCK_WAIT_MS: u64 = 5_000;
 
 /// The number of a notification rises by one in 32 µs, so it also rises when another node continues (RFC 7641, section 4.4).
 const NUMBER_STEP_US: i64 = 32;
@@ -53,6 +53,8 @@ pub(super) struct Observer {
     pub(super) paced_until: u64,
     pub(super) round_trip: Option<u32>,
     pub(super) unconfirmed: u8,
+    /// How often it has not asked for the second block of its present message.
+    pub(super) unread: u8,
     /// The next notification is confirmable.
     pub(super) must_confirm: bool,
     /// All its observations come from the record, and the client has acknowledged none of their notifications yet.
@@ -76,6 +78,8 @@ pub(super) struct Live {
     pub(super) topic: Box<dyn LiveTopic>,
     pub(super) waker: Arc<LiveWaker>,
     pub(super) is_ticker: bool,
+    /// Counts it until the address of its anonymous client is verified.
+    pub(super) unverified: Option<Counted>,
 }
 
 /// A message for an observation.
@@ -88,6 +92,17 @@ pub(super) struct Notification {
     /// Its identifier in the session, if it must stay there until the client has it.
     pub(super) packet_id: Option<u16>,
     pub(super) is_confirmable: bool,
+    /// The value of the option Observe with which it was sent last.
+    pub(super) number: u32,
+}
+
+/// The request for the last block of a notification.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LastBlock {
+    pub(super) token: Token,
+    pub(super) block: Block,
+    /// Whether the response has the options of the notification.
+    pub(super) has_options: bool,
 }
 
 /// A notification or a ping that has not ended.
@@ -99,6 +114,8 @@ pub(super) struct Delivery {
     pub(super) due_at: u64,
     /// Whether the last transmission had only the first block.
     pub(super) has_more: bool,
+    /// It is sent instead of the first block, when the client has all others.
+    pub(super) last_block: Option<LastBlock>,
     /// The ids under which it was sent.
     pub(super) sent: SmallVec<[SentId; 1]>,
     /// The other address of the client has rejected it, so that address belongs to another program.
@@ -132,6 +149,7 @@ impl Delivery {
             stage,
             due_at,
             has_more: false,
+            last_block: None,
             sent: SmallVec::new(),
             is_rejected_elsewhere: false,
         })
@@ -150,6 +168,7 @@ impl Observer {
             paced_until: 0,
             round_trip: None,
             unconfirmed: 0,
+            unread: 0,
             must_confirm: false,
             is_resumed: true,
             is_lives_turn: false,
@@ -260,11 +279,24 @@ impl Sender {
 
     /// Sends a confirmable notification, or without one a ping.
     pub(super) fn begin_delivery(&mut self, index: usize, observer: &mut Observer, notification: Option<Notification>) {
-        // RFC 7252, section 4.2.
-        let timeout = self.ack_timeout + self.random.u64(..=self.ack_timeout / 2);
-        let stage = Stage::Unacknowledged { sent_at: self.now, retransmissions: 0, timeout };
-        observer.delivery = Some(Delivery::new(notification, stage, self.now + timeout));
+        let (stage, due_at) = self.first_transmission();
+        observer.delivery = Some(Delivery::new(notification, stage, due_at));
         self.transmit(index, observer, observer.peer);
+    }
+
+    /// Sends the last block of an observer's notification to the endpoint that has asked for it.
+    pub(super) fn send_last_block(&mut self, index: usize, observer: &mut Observer, peer: Peer, last: LastBlock) {
+        let Some(delivery) = observer.delivery.as_deref_mut() else { return };
+        self.forget_ids(Some(delivery));
+        (delivery.stage, delivery.due_at) = self.first_transmission();
+        delivery.last_block = Some(last);
+        self.transmit(index, observer, peer);
+    }
+
+    /// The stage of a confirmable message that is sent now, and when it is repeated (RFC 7252, section 4.2).
+    fn first_transmission(&mut self) -> (Stage, u64) {
+        let timeout = self.ack_timeout + self.random.u64(..=self.ack_timeout / 2);
+        (Stage::Unacknowledged { sent_at: self.now, retransmissions: 0, timeout }, self.now + timeout)
     }
 
     /// Sends the delivery of an observer to one address of its client. If that may not get so many bytes yet, it gets a ping.
@@ -275,7 +307,10 @@ impl Sender {
         if delivery.notification.is_some() {
             let message_id = self.id_for(index, delivery, peer, trust, false);
             let header = Some(Header { kind: Kind::Confirmable, message_id });
-            let written = delivery.notification.as_mut().map(|it| self.write_notification(peer, header, number, it));
+            let written = delivery.notification.as_mut().map(|notification| match delivery.last_block {
+                Some(last) => self.write_last_block(header, last, notification),
+                None => self.write_notification(peer, header, number, notification),
+            });
             delivery.has_more = written == Some(Written::Part);
             if self.addresses.endpoint(peer, trust, self.now).spend(self.buffer.len(), PING_RESERVE) {
                 return self.send(peer);
@@ -314,16 +349,21 @@ impl Sender {
     ) -> Written {
         let block = Some(first_block(it)).filter(|block| block.exponent < Block::EXPONENT_MAX);
         let room = self.room(peer, block);
-        let mut head = Outgoing::new(header, Code::CONTENT, it.observation.token);
-        head.number(option::OBSERVE, number);
-        for level in it.topic.iter().flat_map(|topic| topic.split('/')) {
-            head.bytes(option::LOCATION_PATH, level.as_bytes());
-        }
+        it.number = number;
+        let head =
+            with_options(Outgoing::new(header, Code::CONTENT, it.observation.token), number, it.topic.as_deref());
         let written = it.content.write(&head, room, &mut self.buffer);
         // A topic can be longer than the frames of a client. The smallest block is all that the server can do then.
         let smallest =
             Room { block: Some(Block { number: 0, has_more: false, exponent: 0 }), message: usize::MAX, ..room };
         written.or_else(|| it.content.write(&head, smallest, &mut self.buffer)).unwrap_or(Written::End)
+    }
+
+    fn write_last_block(&mut self, header: Option<Header>, last: LastBlock, it: &mut Notification) -> Written {
+        let head = Outgoing::new(header, Code::CONTENT, last.token);
+        let head = if last.has_options { with_options(head, it.number, it.topic.as_deref()) } else { head };
+        let room = Room { block: Some(last.block), payload: 0, message: usize::MAX };
+        it.content.write(&head, room, &mut self.buffer).unwrap_or(Written::End)
     }
 
     /// Tells a client that an observation has ended, if its address may get that. It is not repeated.
@@ -343,6 +383,15 @@ impl Sender {
             self.send(peer);
         }
     }
+}
+
+/// Adds the number and the topic of a notification.
+fn with_options<'a>(mut head: Outgoing<'a>, number: u32, topic: Option<&'a str>) -> Outgoing<'a> {
+    head.number(option::OBSERVE, number);
+    for level in topic.into_iter().flat_map(|topic| topic.split('/')) {
+        head.bytes(option::LOCATION_PATH, level.as_bytes());
+    }
+    head
 }
 
 fn first_block(notification: &Notification) -> Block {

@@ -16,16 +16,47 @@ use crate::{
     packet::{Block, Code, Kind},
 };
 
-/// A client that sends fast uses its message ids again within their lifetime. So a message is only a repeat within two rounds of so many requests.
-const ROUND_REQUESTS: u32 = 16_384;
+/// A client that sends fast uses its message ids again within their lifetime. So a message is only a repeat within so many requests.
+const REPEATS_WITHIN: u32 = 32_768;
+
+/// A token of so many bytes makes two equal datagrams the same request, from whichever addresses they come.
+const UNIQUE_TOKEN_BYTES: usize = 4;
 
 /// What has become of a request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Outcome {
     /// The code of the response. It is empty while the request runs.
     code: Code,
-    /// The round of its client.
-    round: u16,
+    publisher: Publisher,
+}
+
+/// How far the publications of a client have come.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Publisher {
+    /// Counts its requests that were not repeats.
+    requests: u32,
+    /// A digest of the endpoint of the last one.
+    endpoint: u16,
+    /// Counts the changes of that endpoint.
+    moves: u16,
+}
+
+impl Publisher {
+    /// The state after a new request from this endpoint.
+    fn next(self, endpoint: u16) -> Self {
+        let moves = self.moves.wrapping_add((endpoint != self.endpoint).into());
+        Self { requests: self.requests.wrapping_add(1), endpoint, moves }
+    }
+
+    /// Whether a datagram is a repeat of an equal one, which led to the state `earlier`.
+    fn repeats(self, earlier: Self, endpoint: u16, has_unique_token: bool) -> bool {
+        // The counters begin again if the node has forgotten the client.
+        let is_recent = self.requests.checked_sub(earlier.requests).is_none_or(|since| since < REPEATS_WITHIN);
+        // A program that is started for each message has a new port and the same token each time, so only its message id is random.
+        let is_same_program =
+            has_unique_token || endpoint == earlier.endpoint || self.moves.saturating_sub(earlier.moves) <= 1;
+        is_recent && is_same_program
+    }
 }
 
 /// One block of an upload.
@@ -91,10 +122,11 @@ impl Server {
         let is_by_token = reply.peer.transport == Transport::Udp && caller.client.is_some();
         let endpoint = (!is_by_token).then_some(reply.peer);
         let digest = reply.header.map(|_| self.sender.addresses.digest((endpoint, request.bytes)));
-        let requests = caller.client.map_or(0, |index| self.clients[index].publications);
-        let round = u16::try_from(requests / ROUND_REQUESTS % (1 << 16)).unwrap_or_default();
+        let before = caller.client.map(|index| self.clients[index].publisher).unwrap_or_default();
+        let [low, high, ..] = self.sender.addresses.digest(reply.peer).to_le_bytes();
+        let from = u16::from_le_bytes([low, high]);
         if let Some(&earlier) = digest.and_then(|digest| self.publications.get(digest, now))
-            && (round.wrapping_sub(earlier.round) <= 1 || round == 0)
+            && before.repeats(earlier.publisher, from, reply.token.as_bytes().len() >= UNIQUE_TOKEN_BYTES)
             && !mutated(CoapMutation::RepeatPublished)
         {
             self.sender.counters.repeated.increment(1);
@@ -104,12 +136,13 @@ impl Server {
             return Ok(());
         }
         self.check_capacity()?;
+        let publisher = before.next(from);
         if let Some(index) = caller.client {
-            self.clients[index].publications = requests.wrapping_add(1);
+            self.clients[index].publisher = publisher;
         }
         let remember = move |server: &mut Self, code| {
             if let Some(digest) = digest {
-                server.publications.insert(digest, Outcome { code, round }, server.now());
+                server.publications.insert(digest, Outcome { code, publisher }, server.now());
             }
         };
         let Some(payload) = self.payload_of(caller, request, reply, topic)? else {
@@ -187,6 +220,18 @@ mod tests {
     ) -> Result<Option<Bytes>, RefusalKind> {
         let upload = Upload { digest: 1, block: Block { number, has_more, exponent: 0 }, payload };
         uploads.add_block(upload, 0).map_err(|refusal| refusal.kind)
+    }
+
+    #[test]
+    fn equal_datagram_of_a_program_that_runs_once_is_a_new_message() {
+        let first = Publisher::default().next(1);
+        let moved = (0..100).fold(first, |publisher, _| publisher.next(2));
+        assert!(moved.repeats(first, 2, false), "the address has changed once");
+        let called_again = moved.next(3);
+        assert!(!called_again.repeats(first, 4, false));
+        assert!(called_again.repeats(first, 1, false) && called_again.repeats(first, 4, true));
+        let fast = (0..REPEATS_WITHIN).fold(first, |publisher, _| publisher.next(1));
+        assert!(!fast.repeats(first, 1, true));
     }
 
     #[test]

@@ -3,10 +3,12 @@
 //! A record is a retained message on a topic that no client can name. So the broker gives it to all nodes, saves it, and repairs it after a split. A
 //! forged token costs one look into memory. The record expires when no node has heard its client for too long.
 
+use std::sync::Arc;
+
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use ring::digest::{Context, SHA256};
-use tickwire_broker::{Filter, Message, Published, Qos, SessionId};
+use tickwire_broker::{Broker, Filter, Message, Published, Qos, SessionId};
 use tickwire_faults::mutated;
 
 use super::{Server, millis, wire};
@@ -98,6 +100,17 @@ impl SessionToken {
     }
 }
 
+fn removal(topic: Arc<str>) -> Message {
+    Message::new(topic, Bytes::new(), Bytes::new(), Qos::AtLeastOnce, true)
+}
+
+/// Ends the logins of the sessions that an operator has selected, also of those without a connection. All nodes know it with the results.
+pub fn end_logins(broker: &Arc<Broker>, is_selected: impl Fn(&SessionId) -> bool) -> Vec<Published> {
+    let records = broker.retained_below(TOPIC_PREFIX).into_iter();
+    let selected = records.filter(|message| wire::decode(&message.payload).is_some_and(|it| is_selected(&it.session)));
+    selected.map(|message| broker.publish(removal(Arc::clone(&message.topic)))).collect()
+}
+
 impl Server {
     /// After how much silence a client loses its place at a node.
     pub(super) fn silence_max(&self, login: Option<Login>) -> u64 {
@@ -133,7 +146,7 @@ impl Server {
         if mutated(CoapMutation::LoginOutlivesLogout) {
             return Published::Now(Ok(0));
         }
-        self.broker.publish(Message::new(key.topic().into(), Bytes::new(), Bytes::new(), Qos::AtLeastOnce, true))
+        self.broker.publish(removal(key.topic().into()))
     }
 
     /// Lets a change of a record reach the other nodes. If it fails, the next renewal repeats it.

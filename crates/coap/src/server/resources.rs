@@ -114,9 +114,13 @@ impl Server {
         }
     }
 
+    fn request_digest(&self, request: &Request<'_>, reply: &Reply) -> u64 {
+        self.sender.addresses.digest((reply.peer, request.bytes))
+    }
+
     /// Sends the remembered response to a repeated request. Returns whether it is one.
     fn repeat_response(&mut self, request: &Request<'_>, reply: &Reply) -> bool {
-        let digest = self.sender.addresses.digest((reply.peer, request.bytes));
+        let digest = self.request_digest(request, reply);
         let Some(response) = self.responses.get(digest, self.now()).filter(|_| reply.header.is_some()) else {
             return false;
         };
@@ -132,7 +136,7 @@ impl Server {
     /// Has the response to a datagram kept for its repeats. Until it is there, they are ignored.
     pub(super) fn remember_response(&mut self, request: &Request<'_>, reply: &mut Reply) {
         if reply.header.is_some() {
-            let digest = self.sender.addresses.digest((reply.peer, request.bytes));
+            let digest = self.request_digest(request, reply);
             self.responses.insert(digest, Bytes::new(), self.now());
             reply.remembered_as = Some(digest);
         }
@@ -141,7 +145,8 @@ impl Server {
     fn get(&mut self, caller: &Caller, request: &Request<'_>, reply: &mut Reply, topic: &str) -> Result<(), Refusal> {
         let filter = filter_of(topic)?;
         let route = self.host.route(&caller.credential, &filter).map_err(|refusal| caller.explain(refusal))?;
-        if reply.block2.is_some_and(|block| block.number > 0) {
+        let is_further_block = reply.block2.is_some_and(|block| block.number > 0);
+        if is_further_block {
             if self.continue_delivery(caller, request, reply, &filter)? {
                 return Ok(());
             }
@@ -151,11 +156,10 @@ impl Server {
             if filter.has_wildcard() {
                 return Err(RefusalKind::Incomplete.because("the notification is no longer there"));
             }
-            return self.read(caller, reply, filter, route);
         }
         self.check_capacity()?;
         self.take_turn(caller)?;
-        match request.observe {
+        match request.observe.filter(|_| !is_further_block) {
             Some(0) => self.observe(caller, request, reply, filter, route),
             Some(1) => self.cancel(caller, reply, filter, route),
             _ if filter.has_wildcard() || filter.group().is_some() => {
@@ -206,6 +210,10 @@ impl Server {
     pub(super) fn keep_download(&mut self, peer: Peer, filter: &Filter, content: Content) {
         let bytes = content.body.len();
         self.downloads.insert(self.download_digest(peer, filter), content, bytes, self.now());
+    }
+
+    pub(super) fn has_download(&self, peer: Peer, filter: &Filter) -> bool {
+        self.downloads.contains(self.download_digest(peer, filter))
     }
 
     fn download_digest(&self, peer: Peer, filter: &Filter) -> u64 {

@@ -288,6 +288,15 @@ impl Server {
         Ok(written)
     }
 
+    /// Acknowledges a confirmable request without a response.
+    pub(super) fn acknowledge(&mut self, reply: &Reply) {
+        if let Some(Header { kind: Kind::Confirmable, message_id }) = reply.header {
+            let header = Header { kind: Kind::Acknowledgement, message_id };
+            Outgoing::new(Some(header), Code::EMPTY, Token::default()).write(&[], &mut self.sender.buffer);
+            self.finish_response(reply);
+        }
+    }
+
     /// The head of a response. `None` if the client does not want it (RFC 7967): it gets only the acknowledgement then.
     fn begin_response(&mut self, reply: &Reply, code: Code) -> Option<Outgoing<'static>> {
         let is_unwanted = reply.unwanted >> (code.class() - 1) & 1 == 1 && code != Code::CONTINUE;
@@ -304,8 +313,7 @@ impl Server {
             None => None,
         };
         if is_unwanted {
-            Outgoing::new(header, Code::EMPTY, Token::default()).write(&[], &mut self.sender.buffer);
-            self.finish_response(reply);
+            self.acknowledge(reply);
             return None;
         }
         let mut head = Outgoing::new(header, code, reply.token);

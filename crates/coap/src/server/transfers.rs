@@ -38,6 +38,10 @@ impl<T> Transfers<T> {
         self.bytes
     }
 
+    pub(super) fn contains(&self, digest: u64) -> bool {
+        self.entries.contains_key(&digest)
+    }
+
     pub(super) fn take(&mut self, digest: u64) -> Option<T> {
         let transfer = self.entries.remove(&digest)?;
         self.order.remove(&(transfer.used_at, digest));

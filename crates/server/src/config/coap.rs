@@ -31,7 +31,7 @@ impl Config {
             payload_bytes: self.mqtt.packet_bytes,
             transfer_bytes: self.added_size("coap.transfer_bytes")?,
             clients: self.mqtt.sessions,
-            unverified_clients: handshakes,
+            unverified_observations: handshakes,
             expiry_max: u32::try_from(self.mqtt.session_expiry_max.as_secs()).unwrap_or(u32::MAX),
         };
         let dtls = DtlsLimits { handshakes, connections: self.added("coap.dtls_connections")?, silent_after };

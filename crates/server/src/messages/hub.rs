@@ -100,7 +100,7 @@ impl Hub {
         self.parts.live.load()
     }
 
-    /// Closes the connections of a user or device, or of a client identifier.
+    /// Closes the connections of a user or device, or of a client identifier, and ends their CoAP logins.
     pub(crate) fn disconnect(&self, selector: &SocketSelector) {
         let is_selected = |id: &SessionId, credential: &Credential| match selector {
             SocketSelector::User(name) => principal_of(credential).name().is_some_and(|known| **known == *name),
@@ -108,6 +108,15 @@ impl Hub {
             // Its worker closes it.
             SocketSelector::Number(_) => false,
         };
+        let has_login = |id: &SessionId| match selector {
+            SocketSelector::User(name) => id.owner.split_once(':').is_some_and(|(_, known)| known == name),
+            SocketSelector::Id(client_id) => *id.client_id == *client_id,
+            SocketSelector::Number(_) => false,
+        };
+        for removal in tickwire_coap::end_logins(&self.broker, has_login) {
+            // Each node removes the same logins, so a failure needs no repeat.
+            self.parts.tasks.spawn("disconnect", async move { drop(removal.result().await) });
+        }
         self.broker.close_connections(is_selected);
     }
 

@@ -71,6 +71,9 @@ impl CoapTask {
         secure: Option<UdpSocket>,
     ) -> io::Result<Self> {
         let shared = &gateway.0;
+        let mut settings = shared.config.settings.clone();
+        // Each ticker and room is a stream, and forged addresses must leave most streams to others.
+        settings.unverified_observations = settings.unverified_observations.min(parts.limiter.open_max() / 4);
         let host = Arc::new(CoapHost::new(Arc::clone(&shared.hub), parts));
         let secure = secure.map(DatagramSocket::new).transpose()?.map(|socket| {
             let host = Arc::clone(&host);
@@ -79,7 +82,7 @@ impl CoapTask {
             SecurePort { socket, dtls, tick_at: now }
         });
         Ok(Self {
-            server: Server::new(Arc::clone(&shared.hub.broker), Arc::clone(&host) as _, shared.config.settings.clone()),
+            server: Server::new(Arc::clone(&shared.hub.broker), Arc::clone(&host) as _, settings),
             plain: plain.map(DatagramSocket::new).transpose()?,
             commands: shared.receiver.lock().take().expect("a gateway has one task"),
             connections: HashMap::new(),
@@ -126,7 +129,9 @@ impl CoapTask {
                 return self.secure.as_ref().map_or(wait, |_| wait.min(DTLS_TICK));
             }
             wait = guarded(|| self.server.poll(context)).unwrap_or(DRAIN_PAUSE);
-            self.send_output();
+            if self.send_output() {
+                wait = Duration::ZERO;
+            }
             self.gateway.0.clients.store(self.server.client_count(), Ordering::Relaxed);
         }
         Duration::ZERO
@@ -199,7 +204,8 @@ impl CoapTask {
         }
     }
 
-    fn send_output(&mut self) {
+    /// Returns whether the gateway has got new input meanwhile.
+    fn send_output(&mut self) -> bool {
         self.server.take_output(|output| match output {
             Output::Send(peer, message) => match peer.transport {
                 Transport::Udp => self.plain.iter().for_each(|socket| socket.send(peer, message)),
@@ -213,7 +219,7 @@ impl CoapTask {
             },
             Output::Close(peer) => drop(self.connections.remove(&peer)),
         });
-        self.handle_dtls_events();
+        self.handle_dtls_events()
     }
 }
 

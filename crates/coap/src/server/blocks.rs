@@ -1,0 +1,85 @@
+//! Notifications in blocks (RFC 7959, section 2.6). The client gets the first block, and asks for the others.
+//!
+//! The answer to a request is not acknowledged. So the last block is a separate, confirmable response, and only its acknowledgement ends the message.
+
+use tickwire_broker::Filter;
+
+use super::{
+    Server,
+    addresses::Trust,
+    login::Caller,
+    observer::{LastBlock, Stage},
+    request::Request,
+    respond::{Reply, Written},
+};
+use crate::{Refusal, metrics, packet::Code};
+
+/// How long a client may take for the next block. It repeats its request for 45 s.
+const NEXT_BLOCK_WAIT_MS: u64 = 50_000;
+
+/// How often a client gets the first block of a message without asking for more, before the message is dropped.
+const UNREAD_MAX: u8 = 4;
+
+impl Server {
+    /// Serves a GET for a further block of a notification. Returns whether there is such a notification.
+    pub(super) fn continue_delivery(
+        &mut self,
+        caller: &Caller,
+        request: &Request<'_>,
+        reply: &mut Reply,
+        filter: &Filter,
+    ) -> Result<bool, Refusal> {
+        let Some(index) = caller.client.or_else(|| self.anonymous.get(&reply.peer).copied()) else { return Ok(false) };
+        // The address of a client may change between two blocks. But another program with its login may also read the topic.
+        let may_have_moved = !self.has_download(reply.peer, filter);
+        let found = self.clients[index].observers.iter().enumerate().find_map(|(position, observer)| {
+            let notification = observer.delivery.as_ref()?.notification.as_ref()?;
+            let is_reader = observer.peer == reply.peer || may_have_moved && notification.packet_id.is_some();
+            (is_reader && notification.observation.filter == *filter).then_some((position, observer, notification))
+        });
+        let (Some((position, observer, notification)), Some(block)) = (found, reply.block2) else { return Ok(false) };
+        reply.is_verified = observer.peer == reply.peer && observer.trust > Trust::None;
+        // Some clients ask by repeating their registration, and take the options of the last block for those of the message.
+        let number = (request.observe == Some(0)).then_some(notification.number);
+        let needs_ack = reply.header.is_some() && (notification.packet_id.is_some() || notification.topic.is_some());
+        let mut content = notification.content.clone();
+        // A repeat must not be taken for a request for the next notification.
+        self.remember_response(request, reply);
+        if needs_ack && (block.offset()..block.offset() + block.size()).contains(&content.body.len().wrapping_sub(1)) {
+            self.acknowledge(reply);
+            let last = LastBlock { token: reply.token, block, has_options: number.is_some() };
+            self.sender.send_last_block(index, &mut self.clients[index].observers[position], reply.peer, last);
+        } else if self.send_content(reply, Code::CONTENT, &mut content, number)? == Written::End {
+            self.finish_delivery(index, position);
+        } else if let Some(delivery) = self.clients[index].observers[position].delivery.as_deref_mut()
+            && delivery.last_block.is_none()
+        {
+            self.sender.forget_ids(Some(delivery));
+            delivery.stage = Stage::Reading { has_begun: true };
+            delivery.due_at = self.sender.now + NEXT_BLOCK_WAIT_MS;
+        }
+        self.pump(index);
+        Ok(true)
+    }
+
+    /// A client has not asked for the second block. Its request may be lost, so a message of the session is sent again a few times.
+    pub(super) fn blocks_unread(&mut self, index: usize, position: usize) {
+        let observer = &mut self.clients[index].observers[position];
+        let Some(unread) = observer.delivery.as_ref().and_then(|delivery| delivery.notification.as_ref()) else {
+            return;
+        };
+        let peer = observer.peer;
+        let filter = unread.observation.filter.clone();
+        let content = unread.content.clone();
+        if unread.packet_id.is_some() {
+            observer.unread = (observer.unread + 1) % UNREAD_MAX;
+            if observer.unread > 0 {
+                return self.abandon_delivery(index, position);
+            }
+            metrics::dropped("blocks_unread", 1);
+            self.host.warn(peer.address, "blocks_unread", "a CoAP client has not fetched the blocks of a message");
+        }
+        self.keep_download(peer, &filter, content);
+        self.end_delivery(index, position, |connection, packet_id| connection.finish(packet_id, false));
+    }
+}
