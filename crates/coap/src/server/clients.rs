@@ -28,6 +28,9 @@ const TAKEN_PAUSE_MS: u64 = 5_000;
 /// How long changes of the observations are gathered before the record is written.
 const RECORD_DELAY_MS: u64 = 100;
 
+/// How long after the release of a client its record is looked at again.
+const RELEASE_CHECK_MS: u64 = 1_000;
+
 /// Continues a request when its client has its session, with the index of the client.
 pub(super) type Waiter = Box<dyn FnOnce(&mut Server, Result<usize, Refusal>) + Send>;
 
@@ -411,6 +414,23 @@ impl Server {
             return self.remove_client(index, None);
         }
         self.detach(index, None, 0);
+        let check_at = self.now() + RELEASE_CHECK_MS;
+        self.clients[index].login.iter_mut().for_each(|login| login.write_at = check_at);
+        self.arm(index);
+    }
+
+    /// Writes a record whose time has come. `false`: the login has ended.
+    pub(super) fn write_due_record(&mut self, index: usize) -> bool {
+        let client = &mut self.clients[index];
+        if client.connection().is_some() {
+            return self.update_record(index, |_| {});
+        }
+        let Some(login) = &mut client.login else { return true };
+        login.write_at = u64::MAX;
+        let key = login.key;
+        // Another node may have renewed the record before it knew of the release.
+        let names_this_node = self.read_record(key).is_some_and(|record| record.holder == Some(self.host.node()));
+        !names_this_node || self.update_record(index, |record| record.holder = None)
     }
 
     /// Closes the connection of a client. The node still knows it for a while, to recognise its repeats.

@@ -66,7 +66,7 @@ impl Server {
         let now = self.now();
         let client = self.client_ref(index);
         let must_write = self.clients[index].login.is_some_and(|login| login.write_at <= now);
-        if self.clients[index].expires_at <= now || must_write && !self.update_record(index, |_| {}) {
+        if self.clients[index].expires_at <= now || must_write && !self.write_due_record(index) {
             return self.remove_client(index, Some(&login_ended()));
         }
         if self.end_at(&self.clients[index]) <= now {

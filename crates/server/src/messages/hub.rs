@@ -115,7 +115,9 @@ impl Hub {
         };
         for removal in tickwire_coap::end_logins(&self.broker, has_login) {
             // Each node removes the same logins, so a failure needs no repeat.
-            self.parts.tasks.spawn("disconnect", async move { drop(removal.result().await) });
+            self.parts.tasks.spawn("disconnect", async move {
+                let _ = removal.result().await;
+            });
         }
         self.broker.close_connections(is_selected);
     }
