@@ -14,6 +14,7 @@ const read = (...path) => readFileSync(join(CHART, ...path), "utf8");
 const secrets = {
   "tickwire-cluster": { secret: "a".repeat(64), previous: "b".repeat(64) },
   "tickwire-keys": { "pricing-engine": "c".repeat(64), operations: "d".repeat(64), publisher: "e".repeat(64) },
+  "device-keys": { "meter-7": "h".repeat(32) },
   "kafka-user": { password: "g".repeat(20) },
   "tickwire-tokens": { secret: "f".repeat(64) },
   "tickwire-store": { url: "postgres://quotes:secret@db.example/quotes", address: "postgres://quotes:secret@db.example/quotes" },
@@ -171,7 +172,7 @@ test("the values for production route sockets and gRPC through a Gateway", () =>
 });
 
 test("an upgrade with the values of 0.3.0 keeps the probes and the strategy", () => {
-  const added = ["startupProbe", "livenessProbe", "readinessProbe", "updateStrategy", "minReadySeconds", "grpcRoute", "tickLog", "secretFiles"];
+  const added = ["startupProbe", "livenessProbe", "readinessProbe", "updateStrategy", "minReadySeconds", "grpcRoute", "tickLog", "secretFiles", "udpService"];
   const values = join(CHART, "ci/default-values.yaml");
   assert.deepEqual(render(values, ...added.map((key) => `--set=${key}=null`)), render(values));
 });

@@ -61,7 +61,7 @@ cluster:
     issuerRef: {}
 
 auth:
-  # -- API keys of publishers and operators, each in a Secret:
+  # -- API keys of publishers, operators and devices (without `scopes`), each in a Secret:
   # `{name: pricing, scopes: [publish], existingSecret: tickwire-keys, secretKey: pricing}`. To set an expiry time, add `expires: "2030-01-01T00:00:00Z"`.
   keys: []
   tokens:
@@ -152,6 +152,10 @@ service:
   mqttPort: 0
   # -- Port for MQTT clients with TLS, usually 8883. It needs `tls.existingSecret`. 0 turns it off.
   mqttsPort: 0
+  # -- Port for CoAP clients without encryption, usually 5683: TCP on this Service, and UDP on that of `udpService`. 0 turns it off.
+  coapPort: 0
+  # -- Port for CoAP clients with encryption, usually 5684: DTLS on the Service of `udpService`, and with `tls.existingSecret` also TLS on this one. 0 turns it off.
+  coapsPort: 0
   # -- Protocol of `port`, for Gateways. If empty: `kubernetes.io/ws`, or `kubernetes.io/wss` if the nodes use TLS. GKE expects `HTTP` or `HTTPS`.
   appProtocol: ""
   # -- Protocol of `grpcPort`, for Gateways. If empty: `kubernetes.io/h2c`, or `https` if the nodes use TLS. GKE then expects `HTTP2`.
@@ -161,7 +165,7 @@ service:
   annotations: {}
   # -- Load balancer class, for type `LoadBalancer`.
   loadBalancerClass: ""
-  # -- Fixed node ports, for types `LoadBalancer` and `NodePort`: `{http: 30400, grpc: 30401, mqtt: 30402, mqtts: 30403}`
+  # -- Fixed node ports, for types `LoadBalancer` and `NodePort`: `{http: 30400, grpc: 30401, mqtt: 30402, mqtts: 30403, coap: 30404, coaps: 30405}`
   nodePorts: {}
   # -- `Local` preserves client addresses, for types `LoadBalancer` and `NodePort`.
   externalTrafficPolicy: ""
@@ -171,12 +175,27 @@ service:
   # -- Networks that may connect, for type `LoadBalancer`.
   loadBalancerSourceRanges: []
 
+# The Service NAME-udp, which exists with `service.coapPort` or `service.coapsPort`. Many load balancers cannot serve TCP and UDP together.
+udpService:
+  # -- Type of the Service for CoAP over UDP and DTLS. It takes only its ports from `service`.
+  type: ClusterIP
+  # -- Annotations, for example for the load balancer of a cloud provider. Do not switch on the PROXY protocol.
+  annotations: {}
+  # -- Load balancer class, for type `LoadBalancer`.
+  loadBalancerClass: ""
+  # -- Fixed node ports, for types `LoadBalancer` and `NodePort`: `{coap: 30683, coaps: 30684}`
+  nodePorts: {}
+  # -- `Local` preserves client addresses, for types `LoadBalancer` and `NodePort`.
+  externalTrafficPolicy: ""
+  # -- Networks that may send, for type `LoadBalancer`.
+  loadBalancerSourceRanges: []
+
 app:
   # -- TCP ports of an image with own code: `[{name: gateway, port: 7000}]`. `name` is the name in `App::port`. An entry can also have `tls: true`,
   # a `servicePort` (by default `port`) and a `nodePort`. The program's own settings belong in `config.app`.
   ports: []
 
-# -- `PreferDualStack` or `RequireDualStack`, for both Services.
+# -- `PreferDualStack` or `RequireDualStack`, for all Services.
 ipFamilyPolicy: ""
 # -- Address on which the nodes listen. Use `"[::]"` if pods have IPv6 addresses, with or without IPv4.
 bindAddress: 0.0.0.0

@@ -48,6 +48,8 @@ service:
   port: 443
   mqttPort: 1883
   mqttsPort: 8883
+  coapPort: 5683
+  coapsPort: 5684
   annotations:
     service.beta.kubernetes.io/aws-load-balancer-type: external
     service.beta.kubernetes.io/aws-load-balancer-proxy-protocol: "*"
@@ -55,9 +57,16 @@ service:
   trafficDistribution: PreferSameZone
   loadBalancerSourceRanges: [192.0.2.0/24]
   loadBalancerClass: example.com/public
-  nodePorts: {http: 30400, grpc: 30401, mqtt: 30402, mqtts: 30403}
+  nodePorts: {http: 30400, grpc: 30401, mqtt: 30402, mqtts: 30403, coap: 30404, coaps: 30405}
   appProtocol: HTTPS
   grpcAppProtocol: HTTP2
+udpService:
+  type: LoadBalancer
+  annotations: {service.beta.kubernetes.io/aws-load-balancer-type: external}
+  externalTrafficPolicy: Local
+  loadBalancerSourceRanges: [192.0.2.0/24]
+  loadBalancerClass: example.com/public
+  nodePorts: {coap: 30683, coaps: 30684}
 ipFamilyPolicy: PreferDualStack
 bindAddress: "[::]"
 ingress:

@@ -74,8 +74,25 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- $_ := set $ports $port $key }}
 {{- end }}
 {{- end }}
-{{- $hasCertificate := or $values.tls.existingSecret ((($values.config).listen).tls).cert }}
+{{- $hasCertificate := include "tickwire.hasCertificate" . }}
 {{- $podPorts := list 1883 4000 4001 4040 4100 8883 }}
+{{- if and $values.service.coapPort (eq (int $values.service.coapPort) (int $values.service.coapsPort)) }}
+{{- fail (printf "service.coapPort and service.coapsPort are both %v. Set different ports." $values.service.coapPort) }}
+{{- end }}
+{{- range include "tickwire.coapPorts" . | fromYamlArray }}
+{{- $podPorts = append $podPorts (int .podPort) }}
+{{- if .hasTcp }}
+{{- $key := printf "%sPort" .name }}
+{{- $port := int .port | toString }}
+{{- with get $ports $port }}
+{{- fail (printf "service.%s and service.%s are both %s. Set different ports." . $key $port) }}
+{{- end }}
+{{- $_ := set $ports $port $key }}
+{{- end }}
+{{- end }}
+{{- if include "tickwire.hasProxyProtocol" ($values.udpService | default dict) }}
+{{- fail "udpService.annotations switch on the PROXY protocol, but nodes read its header only over TCP. Remove that annotation." }}
+{{- end }}
 {{- $listeners := list }}
 {{- range $index, $own := ($values.app).ports }}
 {{- $key := printf "app.ports[%d]" $index }}
@@ -165,6 +182,8 @@ listen.http: the ports of a pod are fixed; set service.port, and bindAddress for
 listen.grpc: the ports of a pod are fixed; set service.grpcPort, and bindAddress for IPv6
 listen.mqtt: the ports of a pod are fixed; set service.mqttPort, and bindAddress for IPv6
 listen.mqtts: the ports of a pod are fixed; set service.mqttsPort, and bindAddress for IPv6
+listen.coap: the ports of a pod are fixed; set service.coapPort, and bindAddress for IPv6
+listen.coaps: the ports of a pod are fixed; set service.coapsPort, and bindAddress for IPv6
 listen.app: set app.ports, which also opens the ports of the Service
 listen.app_tls: set app.ports, which also opens the ports of the Service
 listen.admin: the ports of a pod are fixed

@@ -47,8 +47,8 @@ limits:
   # For event streams, gRPC subscriptions and documents, which the balance does not move. `tickwire.nodeEnv` exempts sockets.
   max_connection_age: 1h
 {{- end }}
-{{- if and (include "tickwire.hasProxyProtocol" .) (or $values.service.mqttPort $values.service.mqttsPort ($values.app).ports) }}
-# This also applies to the ports of own code. The other ports recognise the header without a setting.
+{{- if and (include "tickwire.hasProxyProtocol" $values.service) (or $values.service.mqttPort $values.service.mqttsPort (include "tickwire.coapPorts" .) ($values.app).ports) }}
+# This also applies to CoAP over TCP and to the ports of own code. The other ports recognise the header without a setting.
 mqtt:
   proxy_protocol: true
 {{- end }}
@@ -74,7 +74,9 @@ auth:
     {{- range . }}
     - name: {{ .name | quote }}
       secret_file: {{ $secrets }}/keys/{{ .name }}
-      scopes: {{ toJson .scopes }}
+      {{- with .scopes }}
+      scopes: {{ toJson . }}
+      {{- end }}
       {{- with .expires }}
       expires: {{ . | quote }}
       {{- end }}
@@ -83,9 +85,24 @@ auth:
 {{- end }}
 {{- end }}
 
-{{/* Not empty if the annotations of the Service make a load balancer of AWS send the PROXY header. */}}
+{{/* Not empty if the public ports have a certificate. */}}
+{{- define "tickwire.hasCertificate" -}}
+{{- if or .Values.tls.existingSecret (((.Values.config).listen).tls).cert }}true{{ end }}
+{{- end }}
+
+{{/* The open ports of CoAP. Each has UDP. Without a certificate, coaps has no TCP. */}}
+{{- define "tickwire.coapPorts" -}}
+{{- with .Values.service.coapPort }}
+- {name: coap, port: {{ . }}, podPort: 5683, hasTcp: true}
+{{- end }}
+{{- with .Values.service.coapsPort }}
+- {name: coaps, port: {{ . }}, podPort: 5684, hasTcp: {{ not (empty (include "tickwire.hasCertificate" $)) }}}
+{{- end }}
+{{- end }}
+
+{{/* Not empty if the annotations of a Service make a load balancer of AWS send the PROXY header. */}}
 {{- define "tickwire.hasProxyProtocol" -}}
-{{- $annotations := .Values.service.annotations | default dict }}
+{{- $annotations := .annotations | default dict }}
 {{- $prefix := "service.beta.kubernetes.io/aws-load-balancer" }}
 {{- $hasAnnotation := eq "*" (get $annotations (printf "%s-proxy-protocol" $prefix)) }}
 {{- $hasAttribute := contains "proxy_protocol_v2.enabled=true" (get $annotations (printf "%s-target-group-attributes" $prefix)) }}

@@ -132,6 +132,12 @@ spec:
             {{- if $values.service.mqttsPort }}
             - {name: mqtts, containerPort: 8883}
             {{- end }}
+            {{- /* Only TCP is listed, because Helm merges ports by number. */}}
+            {{- range include "tickwire.coapPorts" .root | fromYamlArray }}
+            {{- if .hasTcp }}
+            - {name: {{ .name }}, containerPort: {{ .podPort }}}
+            {{- end }}
+            {{- end }}
             {{- range ($values.app).ports }}
             - {name: app-{{ int .port }}, containerPort: {{ int .port }}}
             {{- end }}
@@ -243,6 +249,7 @@ readinessProbe:
 {{- $listeners := dict "HTTP" 4000 "GRPC" 4001 "ADMIN" 4040 "MESH" 4100 }}
 {{- if $values.service.mqttPort }}{{ $_ := set $listeners "MQTT" 1883 }}{{ end }}
 {{- if $values.service.mqttsPort }}{{ $_ := set $listeners "MQTTS" 8883 }}{{ end }}
+{{- range include "tickwire.coapPorts" .root | fromYamlArray }}{{ $_ := set $listeners (upper .name) .podPort }}{{ end }}
 {{- range $listener, $port := $listeners }}
 - name: TICKWIRE_LISTEN__{{ $listener }}
   value: "{{ $values.bindAddress }}:{{ $port }}"

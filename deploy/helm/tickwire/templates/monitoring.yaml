@@ -42,7 +42,7 @@ spec:
   selector:
     matchLabels:
       {{- include "tickwire.selector" $ | nindent 6 }}
-      # Select only the headless Service. With both Services, every node would be scraped twice.
+      # Select only the headless Service. With the other Services, every node would be scraped twice.
       app.kubernetes.io/component: mesh
   endpoints:
     - port: admin

@@ -24,6 +24,12 @@ spec:
         {{- if $.Values.service.mqttsPort }}
         - {port: mqtts}
         {{- end }}
+        {{- range include "tickwire.coapPorts" $ | fromYamlArray }}
+        - {port: {{ .podPort }}, protocol: UDP}
+        {{- if .hasTcp }}
+        - {port: {{ .name }}}
+        {{- end }}
+        {{- end }}
         {{- range ($.Values.app).ports }}
         - {port: app-{{ int .port }}}
         {{- end }}

@@ -1,4 +1,5 @@
 {{- $values := .Values }}
+{{- $coapPorts := include "tickwire.coapPorts" . | fromYamlArray }}
 {{- with $values.service }}
 apiVersion: v1
 kind: Service
@@ -63,6 +64,16 @@ spec:
       nodePort: {{ . }}
       {{- end }}
     {{- end }}
+    {{- range $coapPorts }}
+    {{- if .hasTcp }}
+    - name: {{ .name }}
+      port: {{ .port }}
+      targetPort: {{ .name }}
+      {{- with get ($values.service.nodePorts | default dict) .name }}
+      nodePort: {{ . }}
+      {{- end }}
+    {{- end }}
+    {{- end }}
     {{- range ($values.app).ports }}
     - name: app-{{ int .port }}
       port: {{ .servicePort | default .port }}
@@ -103,3 +114,48 @@ spec:
       targetPort: mesh
       appProtocol: {{ ternary "https" "kubernetes.io/h2c" .Values.cluster.tls.enabled }}
     {{- end }}
+{{- if $coapPorts }}
+{{- $udp := $values.udpService | default dict }}
+---
+# For CoAP over UDP and DTLS.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ include "tickwire.fullname" . }}-udp
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "tickwire.labels" . | nindent 4 }}
+  {{- with $udp.annotations }}
+  annotations:
+    {{- toYaml . | nindent 4 }}
+  {{- end }}
+spec:
+  type: {{ $udp.type | default "ClusterIP" }}
+  # A DTLS connection, an upload and the acknowledgements of notifications belong to one node.
+  sessionAffinity: ClientIP
+  {{- with $udp.loadBalancerClass }}
+  loadBalancerClass: {{ . | quote }}
+  {{- end }}
+  {{- with $udp.externalTrafficPolicy }}
+  externalTrafficPolicy: {{ . }}
+  {{- end }}
+  {{- with $udp.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  {{- with $values.ipFamilyPolicy }}
+  ipFamilyPolicy: {{ . }}
+  {{- end }}
+  selector:
+    {{- include "tickwire.selector" . | nindent 4 }}
+  ports:
+    {{- range $coapPorts }}
+    - name: {{ .name }}
+      protocol: UDP
+      port: {{ .port }}
+      # A number, because the pods have names only for their TCP ports.
+      targetPort: {{ .podPort }}
+      {{- with get ($udp.nodePorts | default dict) .name }}
+      nodePort: {{ . }}
+      {{- end }}
+    {{- end }}
+{{- end }}

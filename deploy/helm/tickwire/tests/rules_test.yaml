@@ -645,6 +645,120 @@ tests:
     asserts:
       - failedTemplate: {errorPattern: "config.listen.mqtt: the ports of a pod are fixed; set service.mqttPort"}
 
+  - it: has no UDP Service by default
+    template: services.yaml
+    asserts:
+      - hasDocuments: {count: 2}
+  - it: opens both CoAP ports for UDP and TCP, and lists each number once in the pod
+    templates: [nodes.yaml, services.yaml, networkpolicy.yaml]
+    set:
+      networkPolicy.enabled: true
+      service: {coapPort: 15683, coapsPort: 443, nodePorts: {coaps: 30405}}
+      udpService: {type: NodePort, nodePorts: {coaps: 30684}}
+      tls.existingSecret: public
+    asserts:
+      - template: nodes.yaml
+        documentIndex: 1
+        contains: {path: "spec.template.spec.containers[0].env", content: {name: TICKWIRE_LISTEN__COAP, value: "0.0.0.0:5683"}}
+      - template: nodes.yaml
+        documentIndex: 1
+        equal:
+          path: "spec.template.spec.containers[0].ports"
+          value:
+            - {name: http, containerPort: 4000}
+            - {name: grpc, containerPort: 4001}
+            - {name: coap, containerPort: 5683}
+            - {name: coaps, containerPort: 5684}
+            - {name: admin, containerPort: 4040}
+            - {name: mesh, containerPort: 4100}
+      - template: services.yaml
+        documentIndex: 0
+        contains: {path: spec.ports, content: {name: coap, port: 15683, targetPort: coap}}
+      - template: services.yaml
+        documentIndex: 0
+        contains: {path: spec.ports, content: {name: coaps, port: 443, targetPort: coaps, nodePort: 30405}}
+      - template: services.yaml
+        documentIndex: 2
+        isSubset:
+          path: spec
+          content:
+            type: NodePort
+            sessionAffinity: ClientIP
+            ports:
+              - {name: coap, protocol: UDP, port: 15683, targetPort: 5683}
+              - {name: coaps, protocol: UDP, port: 443, targetPort: 5684, nodePort: 30684}
+      - template: networkpolicy.yaml
+        equal:
+          path: "spec.ingress[0].ports"
+          value: [{port: http}, {port: grpc}, {port: 5683, protocol: UDP}, {port: coap}, {port: 5684, protocol: UDP}, {port: coaps}]
+  - it: opens only DTLS if there is no certificate
+    templates: [nodes.yaml, services.yaml, networkpolicy.yaml]
+    set: {networkPolicy.enabled: true, service: {port: 443, coapsPort: 443}}
+    asserts:
+      - template: nodes.yaml
+        documentIndex: 1
+        contains: {path: "spec.template.spec.containers[0].env", content: {name: TICKWIRE_LISTEN__COAPS, value: "0.0.0.0:5684"}}
+      - {template: services.yaml, documentIndex: 0, lengthEqual: {path: spec.ports, count: 2}}
+      - {template: services.yaml, documentIndex: 2, equal: {path: spec.ports, value: [{name: coaps, protocol: UDP, port: 443, targetPort: 5684}]}}
+      - {template: networkpolicy.yaml, equal: {path: "spec.ingress[0].ports", value: [{port: http}, {port: grpc}, {port: 5684, protocol: UDP}]}}
+  - it: does not publish UDP with the load balancer of the other ports, which may be internal
+    templates: [services.yaml, NOTES.txt]
+    set: {service: {type: LoadBalancer, coapsPort: 5684, annotations: {networking.gke.io/load-balancer-type: Internal}}}
+    asserts:
+      - {template: services.yaml, documentIndex: 2, equal: {path: spec.type, value: ClusterIP}}
+      - {template: NOTES.txt, matchRegexRaw: {pattern: set udpService.type}}
+  - it: accepts the keys of devices, and of programs that command them
+    template: nodes.yaml
+    documentSelector: {path: kind, value: ConfigMap}
+    set:
+      auth.keys:
+        - {name: meter-7, existingSecret: keys, secretKey: meter-7}
+        - {name: control, scopes: [devices], existingSecret: keys, secretKey: control}
+    asserts:
+      - matchRegex: {path: "data['tickwire.toml']", pattern: '(?s)name = "meter-7"\nsecret_file.*name = "control"\nscopes = \["devices"\]'}
+  - it: says that CoAP without encryption takes no logins
+    template: NOTES.txt
+    set: {service.coapPort: 5683}
+    asserts:
+      - matchRegexRaw: {pattern: service.coapPort serves only anonymous clients}
+  - it: refuses equal CoAP ports
+    template: nodes.yaml
+    set: {service: {coapPort: 5683, coapsPort: 5683}}
+    asserts:
+      - failedTemplate: {errorPattern: service.coapPort and service.coapsPort are both 5683}
+  - it: refuses a CoAP port that is also another TCP port
+    template: nodes.yaml
+    set: {service: {port: 443, coapsPort: 443}, tls.existingSecret: public}
+    asserts:
+      - failedTemplate: {errorPattern: service.port and service.coapsPort are both 443}
+  - it: refuses the PROXY protocol for UDP
+    template: nodes.yaml
+    set: {service.coapsPort: 5684, udpService: {annotations: {service.beta.kubernetes.io/aws-load-balancer-proxy-protocol: "*"}}}
+    asserts:
+      - failedTemplate: {errorPattern: nodes read its header only over TCP}
+  - it: lets CoAP over TCP read the PROXY header
+    template: nodes.yaml
+    documentSelector: {path: kind, value: ConfigMap}
+    set:
+      service: {coapPort: 5683, annotations: {service.beta.kubernetes.io/aws-load-balancer-proxy-protocol: "*"}}
+    asserts:
+      - matchRegex: {path: "data['tickwire.toml']", pattern: "proxy_protocol = true"}
+  - it: names the chart value for the CoAP address
+    template: nodes.yaml
+    set: {config: {listen: {coap: "0.0.0.0:5683"}}}
+    asserts:
+      - failedTemplate: {errorPattern: "config.listen.coap: the ports of a pod are fixed; set service.coapPort"}
+  - it: leaves port 5683 to own code while CoAP is off
+    template: nodes.yaml
+    set: {app.ports: [{name: gateway, port: 5683}]}
+    asserts:
+      - notFailedTemplate: {}
+  - it: refuses a port of own code that CoAP uses
+    template: nodes.yaml
+    set: {service.coapPort: 15683, app.ports: [{name: gateway, port: 5683}]}
+    asserts:
+      - failedTemplate: {errorPattern: "port is 5683, which the node or another entry uses"}
+
   - it: opens the ports of own code
     templates: [nodes.yaml, services.yaml, networkpolicy.yaml]
     set:
