@@ -255,6 +255,7 @@ test-kubernetes: ## Test the chart and k8s/ in a real Kubernetes: ten minutes (a
 	@$(NETWORK_TOOLS)
 	@tests/install-kube-tools "$(TARGET)/tools"
 	@tests/install-kubernetes "$(TARGET)/tools"
+	@$(DEBIAN) coap-client-gnutls libcoap3-bin "10 s"
 	@tests/install-databases "$(TARGET)/tools"
 	@tests/install-versions "$(TARGET)/versions"
 	$(CARGO) build --bin tickwire

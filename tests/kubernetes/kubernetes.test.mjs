@@ -2,8 +2,11 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
+import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync } from "node:fs";
+import { createServer } from "node:http";
 import { join } from "node:path";
+import { text } from "node:stream/consumers";
 import test, { after, afterEach, before, beforeEach, describe } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { CHART, ROOT, TOOLS } from "../chart/manifests.mjs";
@@ -11,6 +14,7 @@ import { definitions } from "../chart/modules.mjs";
 import { eventually } from "../clients/eventually.mjs";
 import { Crowd, Traffic } from "./clients.mjs";
 import { ADDRESS, ControlPlane } from "./control-plane.mjs";
+import { Observer, request } from "./device.mjs";
 import { Kubelet } from "./kubelet.mjs";
 import { gaugeOf, MetricsApi } from "./metrics-api.mjs";
 
@@ -115,7 +119,16 @@ const united = (count, discovery = "kubernetes") =>
     return pods;
   }, { what: `${count} nodes are one server`, within: 60_000 });
 
-const serviceAddress = async () => `${(await plane.api("GET", "/api/v1/namespaces/market/services/quotes-tickwire")).spec.clusterIP}:4000`;
+const clusterIp = async (service) => (await plane.api("GET", `/api/v1/namespaces/market/services/${service}`)).spec.clusterIP;
+const serviceAddress = async () => `${await clusterIp("quotes-tickwire")}:4000`;
+
+/** Creates volumes of 1 GiB in folders of this machine. */
+async function createVolumes(...names) {
+  for (const name of names) {
+    const spec = { capacity: { storage: "1Gi" }, accessModes: ["ReadWriteOnce"], hostPath: { path: join(plane.folder, `volume-${name}`) } };
+    await plane.api("POST", "/api/v1/persistentvolumes", { metadata: { name }, spec });
+  }
+}
 
 /** Runs `action` while numbers are published through the Service. Clients must not lose any of them. Returns their longest time without an update. */
 async function underLoad(action) {
@@ -266,10 +279,7 @@ describe("a release of the previous version", () => {
     mkdirSync(redis);
     server = spawn("redis-server", ["--bind", ADDRESS, "--protected-mode", "no", "--save", "", "--appendonly", "yes", "--dir", redis], { stdio: "ignore" });
     await market("create", "secret", "generic", "tickwire-store", `--from-literal=url=redis://${ADDRESS}:6379`);
-    for (const name of ["a", "b", "c"]) {
-      const spec = { capacity: { storage: "1Gi" }, accessModes: ["ReadWriteOnce"], hostPath: { path: join(plane.folder, `volume-${name}`) } };
-      await plane.api("POST", "/api/v1/persistentvolumes", { metadata: { name }, spec });
-    }
+    await createVolumes("a", "b", "c");
   });
   after(() => server.kill());
 
@@ -336,5 +346,116 @@ describe("a release of the previous version", () => {
       await market("delete", "statefulset", "quotes-tickwire");
       await united(3);
     });
+  });
+});
+
+describe("a release with CoAP", () => {
+  const secret = randomBytes(16).toString("hex");
+  let udp;
+
+  before(async () => {
+    await machines();
+    await market("create", "secret", "generic", "device-keys", `--from-literal=meter=${secret}`);
+    await quietly(release("install", CHART, `--values=${VALUES}`, `--values=${join(import.meta.dirname, "devices-values.yaml")}`, "--wait", "--timeout=2m"));
+    await united(3);
+    udp = await clusterIp("quotes-tickwire-udp");
+    await eventually(() => request(`coap://${udp}/.well-known/core`), { what: "the UDP Service answers" });
+  });
+  after(() => release("uninstall", "--wait"));
+
+  const holder = (what) =>
+    eventually(async () => {
+      // A new pod has no address at first.
+      for (const pod of await nodes()) if ((await gaugeOf(pod, "tickwire_coap_observations").catch(() => 0)) === 1) return pod;
+    }, { what, within: 60_000 });
+
+  /** Sends a command at another pod than that of the device. It is `delivered` when the acknowledgement has come back through the Service. */
+  async function command(observer, held, body) {
+    const { status } = (await nodes()).find(({ metadata }) => metadata.uid !== held.metadata.uid);
+    const response = await fetch(`http://${status.podIP}:4000/v1/devices/meter/commands`, { method: "POST", body, headers: { authorization: `Bearer ${key}` } });
+    assert.equal((await response.json()).status, "delivered", observer.log);
+    await eventually(() => observer.messages.includes(body), { what: `the device has ${body}` });
+  }
+
+  test("the datagrams of an address reach one pod, whatever their port is", async () => {
+    const pods = await nodes();
+    const counts = () => Promise.all(pods.map((pod) => gaugeOf(pod, "tickwire_coap_requests_total")));
+    const before = await counts();
+    for (let count = 0; count < 12; count++) await request(`coap://${udp}/.well-known/core`);
+    assert.equal((await counts()).filter((count, index) => count > before[index]).length, 1);
+  });
+
+  test("a device publishes over DTLS, and reads its message over TCP", async () => {
+    await request("-u", "meter", "-k", secret, "-m", "put", "-e", "21.5", `coaps://${udp}/ps/device/meter/temperature?retain=1`);
+    const tcp = `coap+tcp://${await clusterIp("quotes-tickwire")}`;
+    const token = await request("-m", "post", "-e", secret, `${tcp}/login`);
+    assert.equal(await request(`${tcp}/ps/device/meter/temperature?t=${token}`), "21.5");
+  });
+
+  test("a device gets commands through the UDP Service, and continues with its token after its pod is deleted", async () => {
+    const token = await request("-m", "post", "-e", secret, `coap://${udp}/login?id=valve`);
+    const observer = new Observer(`coap://${udp}/ps/device/meter/commands/%23?t=${token}`);
+    try {
+      const first = await holder("the device observes");
+      await command(observer, first, "open");
+      await market("delete", "pod", first.metadata.name);
+      const second = await holder("the device observes at another pod");
+      assert.match(observer.log, /^5\.03 coap_busy/);
+      await united(3);
+      await command(observer, second, "close");
+      assert.deepEqual(observer.messages, ["open", "close"]);
+    } finally {
+      await observer.stop();
+    }
+  });
+
+  // Only a network plugin enforces policies, and this cluster has none.
+  test("the NetworkPolicy admits clients to exactly the ports to which the Services lead", async () => {
+    const { items } = await plane.api("GET", "/apis/discovery.k8s.io/v1/namespaces/market/endpointslices?labelSelector=app.kubernetes.io/component!=mesh");
+    const served = new Set(items.flatMap(({ ports }) => ports).map(({ protocol, port }) => `${protocol} ${port}`));
+    assert.deepEqual([...served].sort(), ["TCP 4000", "TCP 4001", "TCP 5683", "UDP 5683", "UDP 5684"]);
+    const { spec } = await plane.api("GET", "/apis/networking.k8s.io/v1/namespaces/market/networkpolicies/quotes-tickwire");
+    const [{ ports }] = (await nodes())[0].spec.containers;
+    // A name in a rule counts only if the pod has it with the same protocol.
+    const numberOf = ({ protocol, port }) => (Number.isInteger(port) ? port : ports.find((own) => own.name === port && own.protocol === protocol)?.containerPort);
+    const admitted = spec.ingress.filter(({ from }) => !from).flatMap((rule) => rule.ports).map((rule) => `${rule.protocol} ${numberOf(rule)}`);
+    assert.deepEqual(new Set(admitted), served);
+  });
+});
+
+describe("a release with a tick log", () => {
+  const rows = [];
+  let isReceiving = false;
+  const receiver = createServer(async (batch, response) => {
+    const lines = (await text(batch)).trim().split("\n");
+    if (isReceiving) rows.push(...lines.map((line) => JSON.parse(line)));
+    response.writeHead(isReceiving ? 204 : 503).end();
+  });
+
+  before(async () => {
+    await machines();
+    await createVolumes("ticks-a", "ticks-b", "ticks-c");
+    await once(receiver.listen(0, ADDRESS), "listening");
+    const sink = JSON.stringify([{ kind: "http", url: `http://${ADDRESS}:${receiver.address().port}/` }]);
+    const values = ["--set=tickLog.enabled=true,tickLog.volume.size=1Gi", `--set-json=config.sink=${sink}`];
+    await quietly(release("install", CHART, `--values=${VALUES}`, ...values, "--wait", "--timeout=2m"));
+  });
+  after(async () => {
+    await release("uninstall", "--wait");
+    receiver.close();
+  });
+
+  test("the ticks that a sink could not send survive the deletion of all pods", async () => {
+    const pods = await united(3);
+    const quotes = Array.from({ length: 60 }, (_, index) => ({ symbol: `S${index}`, last: `${index + 1}` }));
+    const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
+    const response = await fetch(`http://${pods[0].status.podIP}:4000/v1/quotes`, { method: "POST", body: JSON.stringify(quotes), headers });
+    assert.ok(response.ok, await response.text());
+    await market("delete", "pods", ...pods.map(({ metadata }) => metadata.name));
+    await united(3);
+    isReceiving = true;
+    await eventually(() => rows.length >= quotes.length, { what: "the new pods send the ticks", within: 60_000, detail: () => `${rows.length} rows` });
+    const prices = (list) => list.map(({ symbol, last }) => `${symbol} ${last}`).sort();
+    assert.deepEqual(prices(rows), prices(quotes));
   });
 });
