@@ -749,6 +749,130 @@ tests:
               description: It drops 1 messages per second.
               runbook: MQTT messages are dropped
 
+  - name: CoapObserversLost fires for a large share of the clients, but not for sleeping devices
+    interval: 30s
+    input_series:
+      - series: tickwire_coap_gone_total{job="t", instance="a", reason="no_ack"}
+        values: 0+3x50
+      - series: tickwire_coap_clients{job="t", instance="a"}
+        values: 100x50
+      - series: tickwire_coap_gone_total{job="fine-large", instance="a", reason="no_ack"}
+        values: 0+3x50
+      - series: tickwire_coap_clients{job="fine-large", instance="a"}
+        values: 10000x50
+      - series: tickwire_coap_gone_total{job="fine-sleeping", instance="a", reason="silent"}
+        values: 0+30x50
+      - series: tickwire_coap_clients{job="fine-sleeping", instance="a"}
+        values: 100x50
+    alert_rule_test:
+      - alertname: TickwireCoapObserversLost
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: TickwireCoapObserversLost
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t}
+            exp_annotations:
+              summary: Many CoAP observers of t do not answer
+              description: 60 were lost in ten minutes. They get no messages or commands until they send a request.
+              runbook: CoAP observers vanish
+
+  - name: CoapDropped fires for messages that observers should have got
+    interval: 30s
+    input_series:
+      - series: tickwire_coap_dropped_total{job="t", instance="a", reason="blocks_unread"}
+        values: 0+30x50
+      - series: tickwire_coap_dropped_total{job="fine", instance="a", reason="not_observed"}
+        values: 0+30x50
+      - series: tickwire_coap_dropped_total{job="fine", instance="a", reason="send_failed"}
+        values: 0+1x50
+    alert_rule_test:
+      - alertname: TickwireCoapDropped
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: TickwireCoapDropped
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, instance: a, reason: blocks_unread}
+            exp_annotations:
+              summary: Tickwire node a drops CoAP messages (blocks_unread)
+              description: It drops 1 messages per second.
+              runbook: CoAP messages are dropped
+
+  - name: CoapRefused fires for failing handshakes and logins, but not for scanners or a few of many devices
+    interval: 30s
+    input_series:
+      - series: tickwire_refused_total{job="t", instance="a", reason="coap_handshake"}
+        values: 0+30x50
+      - series: tickwire_refused_total{job="t", instance="a", reason="coap_unauthorized"}
+        values: 0+60x50
+      - series: tickwire_coap_clients{job="t", instance="a"}
+        values: 0x50
+      - series: tickwire_refused_total{job="fine-scanned", instance="a", reason="coap_malformed"}
+        values: 0+300x50
+      - series: tickwire_coap_clients{job="fine-scanned", instance="a"}
+        values: 0x50
+      - series: tickwire_refused_total{job="fine-large", instance="a", reason="coap_handshake"}
+        values: 0+30x50
+      - series: tickwire_coap_clients{job="fine-large", instance="a"}
+        values: 100000x50
+    alert_rule_test:
+      - alertname: TickwireCoapRefused
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: TickwireCoapRefused
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, reason: coap_handshake}
+            exp_annotations:
+              summary: CoAP clients of t are refused (coap_handshake)
+              description: 1 handshakes, logins or requests per second are refused.
+              runbook: CoAP clients are refused
+          - exp_labels: {severity: warning, job: t, reason: coap_unauthorized}
+            exp_annotations:
+              summary: CoAP clients of t are refused (coap_unauthorized)
+              description: 2 handshakes, logins or requests per second are refused.
+              runbook: CoAP clients are refused
+
+  - name: CoapFull fires for a lasting limit, but not for a drain
+    interval: 30s
+    input_series:
+      - series: tickwire_refused_total{job="t", instance="a", reason="coap_busy"}
+        values: 0+30x50
+      - series: tickwire_coap_dropped_total{job="t", instance="b", reason="transfers_full"}
+        values: 0+30x50
+      - series: tickwire_refused_total{job="fine", instance="a", reason="coap_busy"}
+        values: 0x30 5000x20
+    alert_rule_test:
+      - alertname: TickwireCoapFull
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: TickwireCoapFull
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, instance: a, reason: coap_busy}
+            exp_annotations:
+              summary: Tickwire node a has reached a limit of CoAP (coap_busy)
+              description: It refuses or forgets 1 clients, requests or transfers per second.
+              runbook: A table of CoAP is full
+          - exp_labels: {severity: warning, job: t, instance: b, reason: transfers_full}
+            exp_annotations:
+              summary: Tickwire node b has reached a limit of CoAP (transfers_full)
+              description: It refuses or forgets 1 clients, requests or transfers per second.
+              runbook: A table of CoAP is full
+
+  - name: ClientsRefused leaves CoAP to its own alerts
+    interval: 30s
+    input_series:
+      - series: tickwire_refused_total{job="fine", instance="a", reason="coap_not_found"}
+        values: 0+300x50
+      - series: tickwire_connections{job="fine", instance="a"}
+        values: 0x50
+    alert_rule_test:
+      - alertname: TickwireClientsRefused
+        eval_time: 20m
+        exp_alerts: []
+
   - name: StoreWarning fires as long as the store reports a reason
     interval: 30s
     input_series:

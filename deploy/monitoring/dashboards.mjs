@@ -372,11 +372,11 @@ export const dashboards = [
       "Presence messages in the queue of the peer with the most of them. 0 is normal."),
   ]),
 
-  dashboard("mqtt", "MQTT", "Connections, sessions and messages of MQTT clients.", [
+  dashboard("mqtt", "MQTT and CoAP", "Connections, sessions and messages of MQTT and CoAP clients.", [
     [
       stat("Connections", total(of("tickwire_mqtt_connections")), {}, "Connected MQTT clients."),
       stat("Sessions", total(of("tickwire_mqtt_sessions")), {}, "Clients that the nodes remember, with and without a connection."),
-      stat("Retained messages", `max(${of("tickwire_mqtt_retained_messages")})`, {}, "Each node has all of them."),
+      stat("Retained messages", `max(${of("tickwire_mqtt_retained_messages")})`, {}, "Each node has all of them. Each CoAP login counts as one."),
       stat("Waiting messages", total(of("tickwire_mqtt_queued_messages")), {}, "Messages for clients that are offline or read slowly."),
     ],
     [
@@ -393,6 +393,35 @@ export const dashboards = [
       graph("Changes that are not saved yet", [[sum(of("tickwire_mqtt_unsaved_changes"))]], { stack: true }, "If this stays high, the store is too slow for the messages of devices."),
       graph("Refusals, by reason", [[`${sum(rate(of("tickwire_mqtt_refused_total")), "reason")} > 0`, "{{reason}}"]], { unit: "ops", stack: true, noValue: "None was refused" },
         "docs/codes.md explains the codes."),
+    ],
+    [
+      graph("CoAP: clients", [
+        [total(of("tickwire_coap_clients")), "clients"],
+        [total(of("tickwire_coap_observations")), "observations"],
+        [total(of("tickwire_coap_dtls_connections")), "DTLS connections"],
+      ], {}, "A client counts at the node that has its session, until it is lost or silent."),
+      graph("CoAP: messages", [
+        [total(rate(of("tickwire_coap_requests_total"))), "requests"],
+        [total(rate(of("tickwire_coap_repeated_total"))), "repeated requests"],
+        [total(rate(of("tickwire_coap_notifications_total"))), "notifications"],
+        [total(rate(of("tickwire_coap_retransmitted_total"))), "repeated notifications"],
+      ], { unit: "ops" }, "The share of repeats shows how many datagrams the network loses."),
+    ],
+    [
+      graph("CoAP: vanished clients", [[sum(rate(of("tickwire_coap_gone_total")), "reason"), "{{reason}}"]], { unit: "ops", stack: true },
+        "Sleeping devices are silent. For no_ack, see \"CoAP observers vanish\"."),
+      graph("CoAP: dropped, by reason", [[`${sum(rate(of("tickwire_coap_dropped_total")), "reason")} > 0`, "{{reason}}"]], { unit: "ops", stack: true, noValue: "None was dropped" },
+        "See \"CoAP messages are dropped\"."),
+      graph("CoAP: refusals, by reason", [[`${sum(rate(of("tickwire_refused_total", 'reason=~"coap_.*"')), "reason")} > 0`, "{{reason}}"]], { unit: "ops", stack: true, noValue: "None was refused" },
+        "An open port always gets some malformed datagrams. See \"CoAP clients are refused\"."),
+    ],
+    [
+      graph("CoAP: unfinished work", [
+        [sum(of("tickwire_coap_dtls_handshakes")), "handshakes at {{instance}}"],
+        [sum(of("tickwire_coap_pending_requests")), "requests at {{instance}}"],
+      ], {}, "Near 0 is normal. See \"A table of CoAP is full\"."),
+      graph("CoAP: memory of transfers in blocks", [[sum(of("tickwire_coap_transfer_bytes"))]], { unit: "bytes" },
+        "Uploads and downloads may each have coap.transfer_bytes. See \"A table of CoAP is full\"."),
     ],
   ]),
   dashboard("streams", "Streams", "Feeds from message brokers, the tick log, and sinks.", [

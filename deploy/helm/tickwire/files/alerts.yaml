@@ -205,10 +205,10 @@ groups:
           runbook: Clients are told `slow_consumer`, or updates are merged
 
       # Limits are too low, or count all clients of a load balancer as one. Refused clients retry every 5 s, so the alert fires if more than one percent
-      # of the clients, and more than five, are refused. Excludes connections that are closed because they are idle or slow.
+      # of the clients, and more than five, are refused. Excludes connections that are closed because they are idle or slow, and CoAP, which has its own alerts.
       - alert: TickwireClientsRefused
         expr: |
-          sum by (cluster, namespace, job, reason) (rate(tickwire_refused_total{reason!~"header_timeout|keep_alive_timeout|slow_reader"}[5m]))
+          sum by (cluster, namespace, job, reason) (rate(tickwire_refused_total{reason!~"header_timeout|keep_alive_timeout|slow_reader|coap_.*"}[5m]))
             > on (cluster, namespace, job) group_left
           clamp_min(0.01 / 5 * sum by (cluster, namespace, job) (tickwire_connections), 1)
         for: 10m
@@ -307,6 +307,59 @@ groups:
           summary: Tickwire node {{ $labels.instance }} drops MQTT messages ({{ $labels.reason }})
           description: It drops {{ $value | humanize }} messages per second.
           runbook: MQTT messages are dropped
+
+      # Some devices always vanish without a word, and those that only sleep count as `silent`. The limit is a tenth of the clients, and at least 20.
+      - alert: TickwireCoapObserversLost
+        expr: |
+          sum by (cluster, namespace, job) (increase(tickwire_coap_gone_total{reason="no_ack"}[10m]))
+            > clamp_min(0.1 * sum by (cluster, namespace, job) (tickwire_coap_clients), 20)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Many CoAP observers of {{ $labels.job }} do not answer
+          description: "{{ $value | humanize }} were lost in ten minutes. They get no messages or commands until they send a request."
+          runbook: CoAP observers vanish
+
+      # Messages with QoS 0 for a client that is not observing are normal.
+      - alert: TickwireCoapDropped
+        expr: |
+          sum by (cluster, namespace, job, instance, reason) (rate(tickwire_coap_dropped_total{reason=~"topic_too_long|blocks_unread|send_failed"}[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Tickwire node {{ $labels.instance }} drops CoAP messages ({{ $labels.reason }})
+          description: It drops {{ $value | humanize }} messages per second.
+          runbook: CoAP messages are dropped
+
+      # The limit is one percent of the clients in a minute, and at least six. Excludes what scanners send to every open port, and ordinary answers such as 4.04.
+      - alert: TickwireCoapRefused
+        expr: |
+          sum by (cluster, namespace, job, reason) (rate(tickwire_refused_total{reason=~"coap_(handshake|unauthorized|insecure|forbidden|too_many_requests)"}[5m]))
+            > on (cluster, namespace, job) group_left
+          clamp_min(0.01 / 60 * sum by (cluster, namespace, job) (tickwire_coap_clients), 0.1)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: CoAP clients of {{ $labels.job }} are refused ({{ $labels.reason }})
+          description: "{{ $value | humanize }} handshakes, logins or requests per second are refused."
+          runbook: CoAP clients are refused
+
+      # A draining node also answers `coap_busy`, but not for so long.
+      - alert: TickwireCoapFull
+        expr: |
+          sum by (cluster, namespace, job, instance, reason) (rate(tickwire_refused_total{reason="coap_busy"}[5m])) > 0.1
+          or
+          sum by (cluster, namespace, job, instance, reason) (rate(tickwire_coap_dropped_total{reason=~"transfers_full|repeats_full"}[5m])) > 0.1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Tickwire node {{ $labels.instance }} has reached a limit of CoAP ({{ $labels.reason }})
+          description: It refuses or forgets {{ $value | humanize }} clients, requests or transfers per second.
+          runbook: A table of CoAP is full
 
       # Only feeds from brokers have partitions.
       - alert: TickwireSourceDown
