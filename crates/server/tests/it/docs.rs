@@ -55,8 +55,8 @@ fn documented_metrics_match_code() {
 fn sources() -> Vec<String> {
     let mut files = Vec::new();
     for krate in [
-        "pubsub", "auth", "quotes", "feeds", "market", "broker", "state", "yjs", "workers", "channels", "sources",
-        "sinks", "server",
+        "pubsub", "auth", "quotes", "feeds", "market", "broker", "coap", "state", "yjs", "workers", "channels",
+        "sources", "sinks", "server",
     ] {
         sources_below(&root().join("crates").join(krate).join("src"), &mut files);
     }
