@@ -152,7 +152,7 @@ service:
   mqttPort: 0
   # -- Port for MQTT clients with TLS, usually 8883. It needs `tls.existingSecret`. 0 turns it off.
   mqttsPort: 0
-  # -- Port for CoAP clients without encryption, usually 5683: TCP on this Service, and UDP on that of `udpService`. 0 turns it off.
+  # -- Port for CoAP clients without encryption, usually 5683: TCP on this Service, and UDP on the Service of `udpService`. 0 turns it off.
   coapPort: 0
   # -- Port for CoAP clients with encryption, usually 5684: DTLS on the Service of `udpService`, and with `tls.existingSecret` also TLS on this one. 0 turns it off.
   coapsPort: 0
