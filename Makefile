@@ -10,6 +10,7 @@ PAGE := crates/server/page
 CLIENTS := tests/clients
 MONITORING := tests/monitoring
 STREAMS := tests/streams
+COAP := tests/coap
 LINT := tests/lint
 CLIENT_TOOLS := $(TARGET)/client-tools
 PEERS := $(TARGET)/peers
@@ -157,7 +158,7 @@ guard-binary:
 	$(CARGO) build --profile guard --bin tickwire --quiet
 
 .PHONY: test-tools
-test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.package-lock.json $(MONITORING)/node_modules/.package-lock.json $(STREAMS)/node_modules/.package-lock.json ## Install everything that `make test-all` needs
+test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.package-lock.json $(MONITORING)/node_modules/.package-lock.json $(STREAMS)/node_modules/.package-lock.json $(COAP)/node_modules/.package-lock.json ## Install everything that `make test-all` needs
 	@$(DEBIAN) chromium chromium "1 minute"
 	@$(MOSQUITTO)
 	@$(VALGRIND)
@@ -174,6 +175,7 @@ test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.pac
 	@tests/install-clients "$(CLIENT_TOOLS)"
 	@deploy/install-python "$(TARGET)/tools/duckdb" duckdb==2.0.1
 	@tests/install-streams "$(TARGET)/tools"
+	@tests/install-coap "$(TARGET)/tools"
 
 .PHONY: dashboards
 dashboards: ## Regenerate Grafana's dashboards in the chart from deploy/monitoring/dashboards.mjs
