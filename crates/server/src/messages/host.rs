@@ -196,7 +196,7 @@ fn report_dropped(reason: DropReason, messages: usize, subject: &str) {
     dropped(label, messages);
     match reason {
         DropReason::QueueFull => {
-            telemetry::refused(label, "the oldest messages of an MQTT client were dropped", &subject)
+            telemetry::refused(label, "the oldest messages of a client with a session were dropped", &subject)
         }
         DropReason::Offline => {
             telemetry::refused(label, "a message was not delivered", &format_args!("{subject:?} has no connection"));
@@ -204,10 +204,10 @@ fn report_dropped(reason: DropReason, messages: usize, subject: &str) {
         // Their publishers have asked for that.
         DropReason::Expired => {}
         DropReason::Refused | DropReason::TooManySessions => {
-            telemetry::refused("mqtt_quota", "MQTT messages were dropped", &format_args!("{label}: {subject:?}"));
+            telemetry::refused("mqtt_quota", "messages of MQTT or CoAP clients were dropped", &format_args!("{label}: {subject:?}"));
         }
         DropReason::NodeBusy | DropReason::NodeUnreachable => {
-            telemetry::refused("mqtt_unavailable", "MQTT messages were dropped", &format_args!("{label}: {subject:?}"));
+            telemetry::refused("mqtt_unavailable", "messages of MQTT or CoAP clients were dropped", &format_args!("{label}: {subject:?}"));
         }
     }
 }
