@@ -314,6 +314,10 @@ bench-mqtt: build ## Compare the memory of devices and the CPU time of their mes
 	@$(MOSQUITTO)
 	ulimit -n "$$(ulimit -Hn)"; python3 deploy/peers/mqtt.py "$(TARGET)/release/tickwire"
 
+.PHONY: bench-coap
+bench-coap: build ## Measure CoAP: forwarded messages and their CPU time beside a bare UDP loop, idle clients, and commands (1 minute)
+	python3 deploy/bench_coap.py "$(TARGET)/release/tickwire"
+
 .PHONY: bench-trades
 bench-trades: build ## Measure the latency of trades on 100 sockets, and check a reader that stalls (1 minute)
 	python3 deploy/bench_trades.py "$(TARGET)/release/tickwire"

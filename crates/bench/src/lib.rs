@@ -9,6 +9,7 @@
 mod adapter;
 mod admin;
 mod check;
+pub mod coap;
 mod compare;
 mod error;
 mod frames;

@@ -7,6 +7,7 @@ use std::{fmt, time::Duration};
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
+pub(crate) use self::rows::write_rows;
 use crate::{check::Checks, system::AcceptQueue};
 
 /// The longest latency that can be recorded, in microseconds.

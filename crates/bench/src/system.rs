@@ -10,8 +10,16 @@ use serde::Serialize;
 
 /// User and system time of all threads of a process (proc(5), `/proc/pid/stat`, fields 14 and 15).
 pub(crate) fn cpu_seconds(pid: u32) -> Option<f64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    let ticks = cpu_ticks(&stat)?;
+    cpu_seconds_in(&format!("/proc/{pid}/stat"))
+}
+
+/// The same for one thread of this process.
+pub(crate) fn thread_cpu_seconds(thread: rustix::thread::Pid) -> Option<f64> {
+    cpu_seconds_in(&format!("/proc/self/task/{}/stat", thread.as_raw_nonzero()))
+}
+
+fn cpu_seconds_in(path: &str) -> Option<f64> {
+    let ticks = cpu_ticks(&fs::read_to_string(path).ok()?)?;
     #[expect(clippy::cast_precision_loss, reason = "the ticks of many years can be represented")]
     Some(ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
 }

@@ -1,5 +1,6 @@
 //! `tickwire bench`
 
+mod coap;
 mod compare;
 mod mesh;
 mod suite;
@@ -58,6 +59,15 @@ enum Action {
 With --owned, each update takes a single link to each other node. Deliveries per CPU second then
 show the cost of both ends of a link, including publishing and writing to sockets.")]
     Mesh(Box<mesh::Args>),
+    /// Measure CoAP over UDP: forwarded messages, the memory of idle clients, and the time of commands
+    #[command(subcommand)]
+    #[command(after_help = "Examples:
+  tickwire bench coap messages --coap 127.0.0.1:5683
+  tickwire bench coap idle --clients 100000
+  tickwire bench coap commands --json
+
+The clients log in with tokens. The bench signs them like `tickwire token`.")]
+    Coap(Box<coap::Scenario>),
     /// Compare reports of several servers: medians, and how many times better the first server is
     #[command(after_help = "Examples:
   tickwire bench compare target/bench/peers.runs
@@ -394,6 +404,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
     match args.action {
         Action::Measure(scenario) => scenario.run().await,
         Action::Mesh(args) => mesh::run(*args).await,
+        Action::Coap(scenario) => scenario.run(),
         Action::Compare(args) => compare::run(&args),
         Action::LimitServer { sockets, per_call } => limit_server(LimitServer { sockets, per_call, cpu: None }),
         Action::Suite(args) => suite::run(args).await,

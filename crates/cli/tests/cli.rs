@@ -223,6 +223,7 @@ struct Server {
     http: String,
     grpc: String,
     admin: String,
+    coap: Option<String>,
     home: tempfile::TempDir,
 }
 
@@ -233,6 +234,11 @@ impl Server {
 
     /// Starts a node with this HTTP address. The other ports are chosen by the system.
     fn start_at(home: tempfile::TempDir, http: &str) -> Self {
+        Self::start_with(home, http, &[])
+    }
+
+    /// The same with further arguments.
+    fn start_with(home: tempfile::TempDir, http: &str, further: &[&str]) -> Self {
         let ports = [
             format!("listen.http={http}"),
             "listen.grpc=127.0.0.1:0".to_owned(),
@@ -240,6 +246,7 @@ impl Server {
         ];
         let mut args = vec!["serve", "--set", "log.format=text"];
         args.extend(ports.iter().flat_map(|set| ["--set", set.as_str()]));
+        args.extend(further);
         let mut child = tickwire(home.path(), &args).stderr(Stdio::piped()).spawn().unwrap();
         let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
         let ready =
@@ -250,9 +257,10 @@ impl Server {
         };
         let [http, grpc, admin] = [("http", "http"), ("grpc", "grpc"), ("http", "admin")]
             .map(|(scheme, name)| format!("{scheme}://{}", address(name)));
+        let coap = ready.contains("coap=").then(|| address("coap"));
         // Read the rest of the log. Otherwise the pipe fills up and blocks the node.
         std::thread::spawn(move || lines.for_each(drop));
-        Self { child, http, grpc, admin, home }
+        Self { child, http, grpc, admin, coap, home }
     }
 
     /// Kills the node and starts another one at the same address with the same development key.
@@ -668,6 +676,36 @@ fn all_bench_scenarios_run_without_lost_updates() {
             assert!(delivered["per_read"]["mean"].as_f64().unwrap() >= 1.0, "{report}");
         }
     }
+}
+
+#[test]
+fn bench_coap_counts_all_messages_clients_and_commands() {
+    let server = Server::start_with(tempfile::tempdir().unwrap(), "127.0.0.1:0", &["--set", "listen.coap=127.0.0.1:0"]);
+    let bench = |scenario: &[&str]| {
+        let common = ["--for", "300ms", "--json", "--coap", server.coap.as_deref().unwrap()];
+        server.run(&[&["bench", "coap"][..], scenario, &common].concat())
+    };
+    let report = |scenario: &[&str]| {
+        let output = bench(scenario);
+        assert_eq!(output.status.code(), Some(0), "{}{}", stdout(&output), stderr(&output));
+        serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap()
+    };
+
+    // Each user gets more messages than the node sends without an acknowledgement.
+    let messages = report(&["messages", "--sensors", "2", "--rate", "700", "--warm-up", "100ms"]);
+    for forwarder in ["node", "bare_loop"] {
+        let counts = ["sent", "received", "lost"].map(|count| messages[forwarder][count].as_u64().unwrap());
+        assert_eq!(counts, [280, 280, 0], "{messages}");
+    }
+    assert_eq!(report(&["idle", "--clients", "70"])["clients"], 70);
+    let commands = report(&["commands", "--devices", "3", "--rate", "50", "--warm-up", "100ms"]);
+    let measured = |time: &str| &commands[time]["count"];
+    let counts = [&commands["sent"], &commands["received"], measured("acknowledged"), measured("answered")];
+    assert_eq!(counts.map(|count| count.as_u64().unwrap()), [20, 20, 15, 15], "{commands}");
+
+    let refused = bench(&["idle", "--set", "auth.jwt.hs256_secret=this-is-not-the-secret-of-the-server"]);
+    assert_eq!(refused.status.code(), Some(1));
+    assert!(stderr(&refused).contains("4.01"), "{}", stderr(&refused));
 }
 
 #[test]

@@ -45,7 +45,7 @@ enum Command {
 
 /// The sources of the configuration, besides the environment.
 #[derive(Debug, Clone, Default, clap::Args)]
-pub(crate) struct ConfigArgs {
+pub struct ConfigArgs {
     /// The configuration file. `tickwire config default` prints one to start from
     #[arg(short = 'c', long = "config", value_name = "FILE", env = "TICKWIRE_CONFIG")]
     file: Option<PathBuf>,

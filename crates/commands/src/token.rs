@@ -1,6 +1,9 @@
 //! `tickwire token`
 
-use std::{path::PathBuf, time::Duration};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use serde_json::{Value, json};
 use tickwire_server::{
@@ -71,7 +74,7 @@ pub fn run(args: &Args) -> Outcome {
     let key = args.key.as_deref().map(|path| private_key(path, args.alg)).transpose()?;
     let (jwt, signer) = match &key {
         Some(key) => (args.layers.clone().load()?.auth.jwt, Signer::Key { key, kid: args.kid.as_deref() }),
-        None => (secret(args)?, Signer::Secret),
+        None => (secret(&args.layers, args.secret_file.as_deref(), &args.url)?, Signer::Secret),
     };
     let grant =
         Grant { user: args.sub.clone(), allow: args.allow.clone(), publish: args.publish.clone(), ttl: args.ttl };
@@ -97,7 +100,7 @@ fn algorithm(text: &str) -> Result<TokenAlgorithm, String> {
     known.ok_or_else(|| format!("{text:?} is not an algorithm for private keys; expected RS256, ES256 or EdDSA"))
 }
 
-fn private_key(path: &std::path::Path, algorithm: Option<TokenAlgorithm>) -> Result<SigningKey, Failure> {
+fn private_key(path: &Path, algorithm: Option<TokenAlgorithm>) -> Result<SigningKey, Failure> {
     let wrong = |why: String| Failure::usage(format!("--key: {why}"));
     let text = read_bounded(path, FILE_BYTES_MAX)
         .map_err(|error| wrong(format!("cannot read {}: {error}", path.display())))?;
@@ -113,20 +116,19 @@ fn private_key(path: &std::path::Path, algorithm: Option<TokenAlgorithm>) -> Res
 }
 
 /// The secret that signs the token: of `--secret-file`, of the configuration, or of the development server.
-fn secret(args: &Args) -> Result<JwtConfig, Failure> {
-    let mut jwt = args.layers.clone().load()?.auth.jwt;
-    if let Some(path) = &args.secret_file {
+pub fn secret(layers: &ConfigArgs, secret_file: Option<&Path>, url: &Url) -> Result<JwtConfig, Failure> {
+    let mut jwt = layers.clone().load()?.auth.jwt;
+    if let Some(path) = secret_file {
         let text = read_bounded(path, FILE_BYTES_MAX)
             .and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other))
             .map_err(|error| Failure::usage(format!("--secret-file: cannot read {}: {error}", path.display())))?;
         jwt.hs256_secret = Some(Secret::new(text.trim_end_matches(['\n', '\r'])));
     }
     if jwt.hs256_secret.is_none() {
-        let key = DevKey::find(args.url.as_str()).map_err(anyhow::Error::from)?.ok_or_else(|| {
+        let key = DevKey::find(url.as_str()).map_err(anyhow::Error::from)?.ok_or_else(|| {
             Failure::usage(format!(
-                "no secret to sign with: auth.jwt.hs256_secret is not set, and there is no development server at {}; \
-                 start `tickwire serve`, or add -c FILE or --secret-file FILE",
-                args.url
+                "no secret to sign with: auth.jwt.hs256_secret is not set, and there is no development server at {url}; \
+                 start `tickwire serve`, or add -c FILE or --secret-file FILE"
             ))
         })?;
         key.sign_with(&mut jwt);

@@ -197,11 +197,12 @@ impl Server {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let rows = self.rows();
-        let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or_default();
-        for (name, text) in rows {
-            writeln!(f, "{name:width$}  {text}")?;
-        }
-        Ok(())
+        write_rows(f, &self.rows())
     }
+}
+
+/// Writes names and their figures in two columns.
+pub(crate) fn write_rows(f: &mut fmt::Formatter<'_>, rows: &[(&str, String)]) -> fmt::Result {
+    let width = rows.iter().map(|(name, _)| name.len()).max().unwrap_or_default();
+    rows.iter().try_for_each(|(name, text)| writeln!(f, "{name:width$}  {text}"))
 }
