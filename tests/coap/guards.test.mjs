@@ -154,12 +154,15 @@ test("logins above the rate of their address get 4.29 with Max-Age", async (t) =
 });
 
 describe("a node with a cap on its memory", () => {
-  const ROOM_BYTES = 64 * MIB;
+  /** The allocator takes memory from the system in steps of 64 MiB. */
+  const ROOM_BYTES = 160 * MIB;
   const HANDSHAKES = 16;
   const SESSIONS = 100;
   let node;
   before(async () => {
     const limits = { "coap.transfer_bytes": "1MiB", "coap.handshakes": HANDSHAKES, "coap.dtls_connections": 2, "mqtt.sessions": SESSIONS };
+    // By default the allocator reserves 1 GiB at the start, which the cap would count as used.
+    process.env.MIMALLOC_ARENA_RESERVE = "32MiB";
     node = await startNode(limits, keysOf("meter", "second", "third"));
     const { pid } = node.process;
     const used = 1_024 * Number(readFileSync(`/proc/${pid}/status`, "utf8").match(/VmData:\s*(\d+)/)[1]);
@@ -169,14 +172,14 @@ describe("a node with a cap on its memory", () => {
 
   const dropped = () => metric(node, "tickwire_coap_dropped_total", { reason: "transfers_full" });
 
-  test("begins uploads of three times its room, drops the oldest, and finishes the newest", async (t) => {
+  test("begins uploads of twice its room, drops the oldest, and finishes the newest", async (t) => {
     const client = await Tcp.open(t, node.coap);
     assert.equal((await client.request("POST", "/login", secretOf("meter"))).code, "2.01");
     // Over TCP, the exponent 7 allows any multiple of 1,024 bytes in a block.
     const part = Buffer.alloc(MIB / 2, "x");
     const uri = "/ps/device/meter/out";
     const send = async (tag, payload, value) => (await client.request("POST", uri, payload, { Block1: value, [REQUEST_TAG]: tag })).code;
-    const count = 3 * ROOM_BYTES / part.length;
+    const count = 2 * ROOM_BYTES / part.length;
     for (let tag = 1; tag <= count; tag++) assert.equal(await send(tag, part, block(0, true, 7)), "2.31");
     assert.equal(await dropped(), count - 1);
     assert.equal(await send(1, "end", block(512, false, 7)), "4.08");

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { after, before, test } from "node:test";
 import { californium } from "./clients.mjs";
 import { eventually, keysOf, metric, openMqtt, secretOf, startNode, textOf, tokenOf } from "./nodes.mjs";
-import { block, REQUEST_TAG, Udp } from "./raw.mjs";
+import { block, HAS_MORE, REQUEST_TAG, Udp } from "./raw.mjs";
 import { Relay } from "./relay.mjs";
 
 const SEEDS = [1, 2, 3];
@@ -64,6 +64,24 @@ for (const seed of SEEDS) {
       assert.equal(code, number < 29 ? "2.31" : "2.04");
     }
     assert.deepEqual(await published(topic), [text]);
+    assertAllFaults(relay);
+  });
+
+  test(`an observer gets each message in blocks whole (seed ${seed})`, async (t) => {
+    const topic = `device/reader-${seed}/in`;
+    const { relay, device, token } = await behindRelay(t, `reader-${seed}`, seed);
+    const inbox = await device.observe(`/ps/${topic}?${token}`);
+    const sent = [...[3_000, 3_100, 2_000, 3_200, 1_500].map(textOf), "last"];
+    for (const payload of sent) await peer.publish({ topic, payload, qos: 1 });
+    const received = new Set();
+    for (let count = 1; !received.has("last"); count++) {
+      const blocks = [(await inbox.notifications(count))[count - 1]];
+      while (blocks.at(-1).number("Block2") & HAS_MORE) {
+        blocks.push(await device.request("GET", `/ps/${topic}?${token}`, "", { Block2: block(blocks.length, false) }));
+      }
+      received.add(blocks.map(({ payload }) => payload).join(""));
+    }
+    assert.deepEqual([...received], sent);
     assertAllFaults(relay);
   });
 

@@ -13,8 +13,11 @@ export const REQUEST_TAG = "292";
 
 export const OBSERVE = { Observe: 0 };
 
+/** The bit of Block1 and Block2 that announces a further block. */
+export const HAS_MORE = 8;
+
 /** The value of Block1 or Block2. The size is `16 << exponent`. */
-export const block = (number, hasMore, exponent = 6) => number * 16 + (hasMore ? 8 : 0) + exponent;
+export const block = (number, hasMore, exponent = 6) => number * 16 + (hasMore ? HAS_MORE : 0) + exponent;
 
 export const hex = (text) => Buffer.from(text.replaceAll(" ", ""), "hex");
 
