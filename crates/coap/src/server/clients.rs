@@ -148,6 +148,13 @@ impl Server {
         })
     }
 
+    /// The ticker or room of each observation that has one.
+    pub fn live_topics(&self) -> impl Iterator<Item = &Filter> {
+        let observations =
+            self.clients.iter().flat_map(|(_, client)| &client.observers).flat_map(|it| &it.observations);
+        observations.filter(|it| it.live.is_some()).map(|it| &it.saved.filter)
+    }
+
     pub(super) fn client_ref(&self, index: usize) -> ClientRef {
         ClientRef { index, number: self.clients[index].number }
     }

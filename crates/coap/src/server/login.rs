@@ -3,6 +3,7 @@
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use tickwire_broker::{Connecting, Connection, Credential, Published, SessionId};
 use tickwire_timing::RateLimit;
 
@@ -63,17 +64,21 @@ fn not_logged_in() -> Refusal {
     RefusalKind::Unauthorized.because("log in with POST /login, and add ?t=TOKEN")
 }
 
+fn not_a_token() -> Refusal {
+    RefusalKind::Unauthorized.because("t must be the 32 characters that POST /login has returned")
+}
+
 pub(super) fn login_ended() -> Refusal {
     RefusalKind::Unauthorized.because("the token is unknown or has expired; log in again")
 }
 
-/// The credential in the payload of a login. A file or a shell may have added to it.
-fn secret_of(payload: &[u8]) -> Result<&str, Refusal> {
-    let text = std::str::from_utf8(payload);
+/// The credential in the payload of a login: as it is, and without what a file, a shell or a C string may have added to it.
+fn secret_of(payload: &[u8]) -> Result<(&str, &str), Refusal> {
     let text =
-        text.map_err(|_| RefusalKind::Unauthorized.because("the payload is not an API key or a token in UTF-8"))?;
-    let text = text.trim_start_matches('\u{feff}').trim();
-    Ok(text.strip_prefix("Bearer ").unwrap_or(text))
+        std::str::from_utf8(payload).map_err(|_| RefusalKind::Unauthorized.because("the payload is not UTF-8"))?;
+    let line = text.trim_end_matches(['\r', '\n']);
+    let bare = text.trim_start_matches('\u{feff}').trim_end_matches('\0').trim().trim_matches(['"', '\'']);
+    Ok((line, bare.strip_prefix("Bearer ").unwrap_or(bare)))
 }
 
 impl Server {
@@ -82,7 +87,7 @@ impl Server {
         let peer = reply.peer;
         let link = (peer.transport != Transport::Udp).then(|| self.sender.links.get(&peer)).flatten();
         let token = match request.query.token {
-            Some(text) => Some(SessionToken::parse(text.as_bytes()).ok_or_else(login_ended)?),
+            Some(text) => Some(SessionToken::parse(text.as_bytes()).ok_or_else(not_a_token)?),
             None => link.and_then(|link| link.login),
         };
         let (index, record) = match (token, link.and_then(|link| link.identity.clone())) {
@@ -195,9 +200,14 @@ impl Server {
         self.host.pace_login(peer.address)?;
         let identified = match (secret_of(&payload)?, self.sender.links.get(&peer).and_then(|it| it.identity.as_ref()))
         {
-            ("", Some(identity)) => Box::pin(std::future::ready(self.with_present_rights(identity))),
-            ("", None) => return Err(RefusalKind::Unauthorized.because("the payload must be an API key or a token")),
-            (secret, _) => self.host.identify(secret),
+            ((_, ""), Some(identity)) => Box::pin(std::future::ready(self.with_present_rights(identity))),
+            ((_, ""), None) => return Err(RefusalKind::Unauthorized.because("send an API key or a token")),
+            ((line, bare), _) if line == bare => self.host.identify(line),
+            ((line, bare), _) => {
+                let exact = self.host.identify(line);
+                let cleaned = self.host.identify(bare);
+                Box::pin(exact.or_else(|_| cleaned))
+            }
         };
         self.check_room_for(reply, TOKEN_RESPONSE_BYTES)?;
         let login = NewLogin {
@@ -312,6 +322,16 @@ impl Server {
             heard_at: self.now(),
             observations: Vec::new(),
         }
+    }
+
+    /// Serves `GET /login`, with which a device keeps its login, its observations and its way through a NAT alive.
+    pub(super) fn check_login(&mut self, request: &Request<'_>, reply: &mut Reply) -> Result<(), Refusal> {
+        self.check_capacity()?;
+        let caller = self.authenticate(request, reply)?;
+        caller.client.ok_or_else(not_logged_in)?;
+        self.answer(reply, Code::CONTENT);
+        caller.unheld.into_iter().for_each(|client| self.attach_and_resume(client));
+        Ok(())
     }
 
     /// Serves `DELETE /login`: the token ends at all nodes, and then the session with its messages.

@@ -185,6 +185,10 @@ impl Server {
                 Ok(()) => return,
                 Err(problem) => problem,
             },
+            // The beginning of a DTLS handshake.
+            Err(_) if bytes.starts_with(&[22, 0xfe]) => {
+                "the client uses DTLS; it must send to the port of listen.coaps"
+            }
             Err(error) => error.0,
         };
         self.host.refused(peer.address, &RefusalKind::Malformed.because(problem));

@@ -75,6 +75,7 @@ impl Server {
                 self.serve_topic(request, reply, topic)
             }
             (Resource::Login, Code::POST | Code::PUT) => self.login(request, reply),
+            (Resource::Login, Code::GET) => self.check_login(request, reply),
             (Resource::Login, Code::DELETE) => self.logout(request, reply),
             (Resource::Links, Code::GET) => {
                 let mut links = Content::new(Bytes::from_static(LINKS.as_bytes()), Some(LINK_FORMAT));
@@ -84,7 +85,7 @@ impl Server {
                 let path = shown(request.path());
                 Err(RefusalKind::NotFound.because(format!("{path:?} is not /login or /ps/TOPIC")))
             }
-            _ => Err(RefusalKind::Method.because("/login has POST and DELETE, and topics also GET and PUT")),
+            _ => Err(RefusalKind::Method.because("use GET, POST, PUT or DELETE")),
         }
     }
 

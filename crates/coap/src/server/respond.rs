@@ -104,6 +104,16 @@ pub(super) fn unverified() -> Refusal {
     RefusalKind::Unverified.because("repeat the request with this Echo option")
 }
 
+/// A text within so many bytes. It ends after a word, and dots show that more is in the log.
+fn shortened(text: String, bytes: usize) -> String {
+    const DOTS: &str = "...";
+    if text.len() <= bytes {
+        return text;
+    }
+    let fitting = &text[..text.floor_char_boundary(bytes.saturating_sub(DOTS.len()))];
+    fitting.rfind(' ').map_or_else(String::new, |space| format!("{}{DOTS}", &fitting[..=space]))
+}
+
 fn etag_of(body: &[u8]) -> [u8; 4] {
     *fingerprint(&[body]).to_le_bytes().first_chunk().expect("a fingerprint has 8 bytes")
 }
@@ -240,9 +250,7 @@ impl Server {
         let room = self.room_of(reply, 0).message;
         head.write(&[], &mut self.sender.buffer);
         let Some(left) = room.checked_sub(self.sender.buffer.len()) else { return };
-        let text = refusal.to_string();
-        // A part of the code would mislead.
-        let text = if left > refusal.kind.code().len() { &text[..text.floor_char_boundary(left - 1)] } else { "" };
+        let text = shortened(refusal.to_string(), left.saturating_sub(1));
         head.write(text.as_bytes(), &mut self.sender.buffer);
         self.finish_response(reply);
     }

@@ -204,10 +204,18 @@ fn report_dropped(reason: DropReason, messages: usize, subject: &str) {
         // Their publishers have asked for that.
         DropReason::Expired => {}
         DropReason::Refused | DropReason::TooManySessions => {
-            telemetry::refused("mqtt_quota", "messages of MQTT or CoAP clients were dropped", &format_args!("{label}: {subject:?}"));
+            telemetry::refused(
+                "mqtt_quota",
+                "messages of MQTT or CoAP clients were dropped",
+                &format_args!("{label}: {subject:?}"),
+            );
         }
         DropReason::NodeBusy | DropReason::NodeUnreachable => {
-            telemetry::refused("mqtt_unavailable", "messages of MQTT or CoAP clients were dropped", &format_args!("{label}: {subject:?}"));
+            telemetry::refused(
+                "mqtt_unavailable",
+                "messages of MQTT or CoAP clients were dropped",
+                &format_args!("{label}: {subject:?}"),
+            );
         }
     }
 }

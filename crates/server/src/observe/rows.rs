@@ -88,10 +88,17 @@ impl Observer {
         };
         let ViewQuery { reverse, limit, ref filter, ref only, .. } = *query;
         let only = (!only.is_empty()).then(|| only.iter().filter_map(|topic| Topic::new(topic).ok()).collect());
-        let mqtt = self.hub.topics(&filter.to_lowercase(), only.as_ref(), limit).into_iter();
+        let mut of_devices = self.hub.topics(&filter.to_lowercase(), only.as_ref(), limit);
         let query = TopicQuery { order, reverse, filter: filter.clone(), only, limit };
+        if let Some(coap) = &self.coap {
+            of_devices.extend(coap.live_topics(query.clone()).await);
+        }
         let mut rows: Vec<_> = self.workers.topics(query).await.iter().map(topic_row).collect();
-        rows.extend(mqtt.map(|(topic, subscribers)| row(json!({"topic": topic.as_str(), "subscribers": subscribers}))));
+        rows.extend(
+            of_devices
+                .into_iter()
+                .map(|(topic, subscribers)| row(json!({"topic": topic.as_str(), "subscribers": subscribers}))),
+        );
         rows
     }
 
@@ -107,7 +114,11 @@ impl Observer {
         let ViewQuery { reverse, limit, ref filter, ref only, .. } = *query;
         let only = (!only.is_empty()).then(|| only.iter().cloned().collect());
         let query = UserQuery { order, reverse, filter: filter.clone(), only, limit };
-        self.workers.users(query).await.into_iter().map(user_row).collect()
+        let mut users = self.workers.users(query.clone()).await;
+        if let Some(coap) = &self.coap {
+            users.extend(coap.users(query).await);
+        }
+        users.into_iter().map(user_row).collect()
     }
 
     async fn node_row(&self) -> Row {

@@ -17,8 +17,7 @@ use std::sync::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tickwire_broker::Credential;
-use tickwire_coap::{Peer, Refusal};
-use tickwire_workers::survey::SocketQuery;
+use tickwire_coap::{Peer, Refusal, Server};
 use tokio::sync::{mpsc, oneshot};
 
 pub(crate) use self::{host::CoapParts, reports::CoapReport, task::CoapTask};
@@ -42,7 +41,6 @@ struct Shared {
     clients: AtomicUsize,
 }
 
-#[derive(Debug)]
 enum Command {
     /// A client has connected. The gateway limits the frames that wait in `frames`.
     Opened {
@@ -55,7 +53,8 @@ enum Command {
     Written(Peer, usize),
     Abort(Peer, Refusal),
     Closed(Peer),
-    Report(SocketQuery, oneshot::Sender<Vec<CoapReport>>),
+    /// Answers a question of an operator.
+    Inspect(Box<dyn FnOnce(&Server) + Send>),
 }
 
 impl CoapGateway {
@@ -81,13 +80,15 @@ impl CoapGateway {
         self.0.clients.load(Ordering::Relaxed)
     }
 
-    /// The clients that come first in the order of the query.
-    pub(crate) async fn reports(&self, query: SocketQuery) -> Vec<CoapReport> {
-        let (answer, reports) = oneshot::channel();
+    /// Reads something from the gateway, in its task.
+    async fn inspect<T: Default + Send + 'static>(&self, read: impl FnOnce(&Server) -> T + Send + 'static) -> T {
+        let (answer, answered) = oneshot::channel();
+        // The operator may have given up.
+        let command = Command::Inspect(Box::new(|server| drop(answer.send(read(server)))));
         // A node that starts has no task yet that could answer.
-        if self.client_count() == 0 || self.0.commands.send(Command::Report(query, answer)).await.is_err() {
-            return Vec::new();
+        if self.client_count() == 0 || self.0.commands.send(command).await.is_err() {
+            return T::default();
         }
-        reports.await.unwrap_or_default()
+        answered.await.unwrap_or_default()
     }
 }

@@ -24,7 +24,6 @@ use super::{
     COMMANDS_MAX, CoapGateway, Command,
     datagrams::DatagramSocket,
     host::{CoapHost, CoapParts},
-    reports::reports,
 };
 use crate::telemetry;
 
@@ -199,8 +198,7 @@ impl CoapTask {
                 self.connections.remove(&peer);
                 self.server.link_closed(peer);
             }
-            // The operator may have given up.
-            Command::Report(query, answer) => drop(answer.send(reports(&self.server, &query))),
+            Command::Inspect(read) => read(&self.server),
         }
     }
 
