@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 /// The shared part of a run.
 #[derive(Debug)]
-pub(super) struct Run {
+pub(crate) struct Run {
     started_at: Instant,
     /// Lets long times pass at once.
     skipped_ms: AtomicU64,
@@ -79,40 +79,40 @@ impl Run {
         self.ledger.lock()
     }
 
-    pub(super) fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.started_at.elapsed().as_millis()).unwrap() + self.skipped_ms.load(Ordering::Relaxed)
     }
 
-    pub(super) fn unix_us(&self) -> i64 {
+    pub(crate) fn unix_us(&self) -> i64 {
         const START_US: i64 = 1_800_000_000_000_000;
         START_US + 1_000 * self.now_ms().cast_signed() + self.readings.fetch_add(1, Ordering::Relaxed)
     }
 
-    pub(super) fn skip(&self, time: Duration) {
+    pub(crate) fn skip(&self, time: Duration) {
         self.skipped_ms.fetch_add(u64::try_from(time.as_millis()).unwrap(), Ordering::Relaxed);
     }
 
-    pub(super) fn number(&self, range: Range<u64>) -> u64 {
+    pub(crate) fn number(&self, range: Range<u64>) -> u64 {
         self.random.lock().u64(range)
     }
 
-    pub(super) fn index(&self, len: usize) -> usize {
+    pub(crate) fn index(&self, len: usize) -> usize {
         self.random.lock().usize(..len)
     }
 
-    pub(super) fn chance(&self, percent: u64) -> bool {
+    pub(crate) fn chance(&self, percent: u64) -> bool {
         self.number(0..100) < percent
     }
 
     /// Waits for a random number of milliseconds.
-    pub(super) async fn pause(&self, range: Range<u64>) {
+    pub(crate) async fn pause(&self, range: Range<u64>) {
         let time = Duration::from_millis(self.number(range));
         if !time.is_zero() {
             tokio::time::sleep(time).await;
         }
     }
 
-    pub(super) fn tell(&self, event: fmt::Arguments<'_>) {
+    pub(crate) fn tell(&self, event: fmt::Arguments<'_>) {
         if self.tells_story {
             println!("{:>7} {event}", self.now_ms());
         }

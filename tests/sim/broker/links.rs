@@ -27,7 +27,7 @@ const ANSWER: u8 = 2;
 
 /// Whether the tasks of a node run.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Activity {
+pub(crate) enum Activity {
     #[default]
     Running,
     Frozen,
@@ -36,10 +36,10 @@ pub(super) enum Activity {
 
 /// Runs the tasks of a node.
 #[derive(Debug, Default)]
-pub(super) struct Process(Mutex<(Activity, Vec<Waker>)>);
+pub(crate) struct Process(Mutex<(Activity, Vec<Waker>)>);
 
 impl Process {
-    pub(super) fn activity(&self) -> Activity {
+    pub(crate) fn activity(&self) -> Activity {
         self.0.lock().0
     }
 
@@ -48,7 +48,7 @@ impl Process {
         wakers.into_iter().for_each(Waker::wake);
     }
 
-    pub(super) fn spawn(self: &Arc<Self>, mut task: BoxFuture<'static, ()>) {
+    pub(crate) fn spawn(self: &Arc<Self>, mut task: BoxFuture<'static, ()>) {
         let process = Arc::clone(self);
         tokio::spawn(poll_fn(move |context| match process.activity() {
             Activity::Running => task.as_mut().poll(context),
@@ -69,7 +69,7 @@ enum LinkEvent {
 }
 
 /// The links of a node, as far as it has noticed them.
-pub(super) struct Links {
+pub(crate) struct Links {
     endpoint: Arc<Endpoint>,
     process: Arc<Process>,
     this: Weak<Self>,

@@ -8,12 +8,12 @@ mod cases;
 mod checks;
 mod client;
 mod gateway;
-mod ledger;
-mod links;
-mod node;
+pub(crate) mod ledger;
+pub(crate) mod links;
+pub(crate) mod node;
 mod rules;
-mod scenarios;
-mod world;
+pub(crate) mod scenarios;
+pub(crate) mod world;
 
 use tickwire_broker::BrokerMutation;
 use tickwire_faults::mutate;

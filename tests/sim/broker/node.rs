@@ -42,18 +42,18 @@ pub(super) const LIMITS: Limits = Limits {
 };
 
 /// One run of a node.
-pub(super) struct Node {
-    pub(super) id: NodeId,
-    pub(super) broker: Arc<Broker>,
-    pub(super) process: Arc<Process>,
-    pub(super) links: Arc<Links>,
+pub(crate) struct Node {
+    pub(crate) id: NodeId,
+    pub(crate) broker: Arc<Broker>,
+    pub(crate) process: Arc<Process>,
+    pub(crate) links: Arc<Links>,
     _handlers: Arc<Handlers>,
 }
 
 /// How the nodes of a cluster are set up.
 #[derive(Debug, Clone)]
-pub(super) struct Setup {
-    pub(super) store: Option<StoreKind>,
+pub(crate) struct Setup {
+    pub(crate) store: Option<StoreKind>,
     pub(super) limits: Limits,
     /// How far the clock of a node may be ahead.
     pub(super) skew_ms: u64,

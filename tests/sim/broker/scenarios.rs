@@ -12,7 +12,7 @@ use super::{
 };
 
 /// Each third seed has no store, a folder for each node, or a database for all.
-pub(super) fn setup(seed: u64) -> Setup {
+pub(crate) fn setup(seed: u64) -> Setup {
     let store = [None, Some(StoreKind::Own), Some(StoreKind::Shared)][usize::try_from(seed % 3).unwrap()];
     Setup { store, limits: LIMITS, skew_ms: 0 }
 }

@@ -18,7 +18,7 @@ use super::{
     node::{Disk, Node, Setup},
 };
 
-pub(super) const NODES: usize = 3;
+pub(crate) const NODES: usize = 3;
 
 /// Chooses the node for a client.
 pub(super) struct Balancer {
@@ -48,11 +48,11 @@ pub(super) enum Habit {
     Moves,
 }
 
-pub(super) struct World {
-    pub(super) run: Arc<Run>,
-    pub(super) network: Arc<Network>,
+pub(crate) struct World {
+    pub(crate) run: Arc<Run>,
+    pub(crate) network: Arc<Network>,
     pub(super) balancer: Arc<Balancer>,
-    pub(super) setup: Setup,
+    pub(crate) setup: Setup,
     pub(super) disks: Vec<Arc<Disk>>,
     pub(super) clients: Vec<Arc<Client>>,
     pub(super) habits: Vec<(Arc<Client>, Habit)>,
@@ -63,7 +63,7 @@ pub(super) struct World {
 
 impl World {
     /// Runs a scenario on a cluster of nodes of this version. Returns the number of steps, which differs between runs that differ.
-    pub(super) fn run(seed: u64, setup: Setup, scenario: impl AsyncFnOnce(&mut Self)) -> u64 {
+    pub(crate) fn run(seed: u64, setup: Setup, scenario: impl AsyncFnOnce(&mut Self)) -> u64 {
         let runtime = runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
         runtime.block_on(async {
             let run = Arc::new(Run::new(seed));
@@ -92,7 +92,7 @@ impl World {
         })
     }
 
-    pub(super) fn node(&self, index: usize) -> Arc<Node> {
+    pub(crate) fn node(&self, index: usize) -> Arc<Node> {
         self.balancer.node(index)
     }
 
@@ -101,7 +101,7 @@ impl World {
     }
 
     /// Starts a node of this version, or one that uses only the requests of version 0.3.0.
-    pub(super) async fn start(&mut self, index: usize, is_current: bool) {
+    pub(crate) async fn start(&mut self, index: usize, is_current: bool) {
         self.starts += 1;
         let id = NodeId::new(&format!("n{index}"), 2 * self.starts + u64::from(is_current));
         self.run.tell(format_args!("{id:?} starts"));
@@ -137,7 +137,7 @@ impl World {
     }
 
     /// Waits for something that must happen within some seconds.
-    pub(super) async fn until(&self, what: &str, has_happened: impl Fn() -> bool) {
+    pub(crate) async fn until(&self, what: &str, has_happened: impl Fn() -> bool) {
         let began = self.run.now_ms();
         while !has_happened() {
             let waited = self.run.now_ms() - began;
@@ -262,7 +262,7 @@ impl World {
     }
 
     /// Kills a node, and waits until the others take it for dead.
-    pub(super) async fn kill(&self, index: usize) {
+    pub(crate) async fn kill(&self, index: usize) {
         let node = self.node(index);
         self.run.tell(format_args!("{} crashes", node.id));
         node.process.set(Activity::Dead);
@@ -286,7 +286,7 @@ impl World {
     }
 
     /// Drains a node as the server does, and stops it.
-    pub(super) async fn stop(&mut self, index: usize) {
+    pub(crate) async fn stop(&mut self, index: usize) {
         let node = self.node(index);
         self.run.tell(format_args!("{} drains", node.id));
         self.network.set_state(&node.id, MemberState::Draining);
