@@ -187,6 +187,8 @@ impl Server {
             None => self.abandon_delivery(index, position),
             // The address may get the notification now.
             Some(_) if sent.is_ping => self.sender.transmit(index, observer, peer),
+            // A late request has asked for this block, and the client has forgotten its token.
+            Some(delivery) if is_reset && delivery.last_block.is_some() => self.abandon_delivery(index, position),
             Some(delivery) if is_reset && !is_own => delivery.is_rejected_elsewhere = true,
             Some(_) if is_reset => self.notification_rejected(index, position),
             Some(_) => self.notification_arrived(index, position, peer, trust),
