@@ -276,14 +276,13 @@ impl Server {
         let record = Record { holder: Some(self.host.node()), ..record };
         let index = self.insert_client(Some((key, &record)), credential, reply.peer);
         let client = self.client_ref(index);
-        let written = self.open(index, connection, permit).map(|()| self.write_record(key, &record));
+        self.open(index, connection, permit).inspect_err(|_| self.remove_client(index, None))?;
         let reply = Reply { has_client: true, ..*reply };
-        let written = async move { Ok::<_, Refusal>(written?.result().await?) };
-        self.later(Box::pin(written), move |server, written| {
+        self.replace_record(key, Some(record), move |server, written| {
             if let Some(link) = server.sender.links.get_mut(&reply.peer).filter(|_| written.is_ok()) {
                 link.login = Some(token);
             }
-            let sent = written.map(|_| server.answer_with(&reply, Code::CREATED, token.to_text().as_bytes()));
+            let sent = written.map(|()| server.answer_with(&reply, Code::CREATED, token.to_text().as_bytes()));
             if let Err(refusal) = sent {
                 if let Some(index) = server.index_of(client) {
                     server.remove_client(index, None);
@@ -347,10 +346,10 @@ impl Server {
             link.login = None;
         }
         let reply = *reply;
-        self.later(Box::pin(self.remove_record(key).result()), move |server, removed| {
+        self.replace_record(key, None, move |server, removed| {
             server.connect(session, &credential, 0, move |server, connected| {
                 // The session ends with this connection.
-                match removed.map_err(Refusal::from).and(connected.map(drop)) {
+                match removed.and(connected.map(drop)) {
                     Ok(()) => server.answer(&reply, Code::DELETED),
                     Err(refusal) => server.refuse(&reply, &refusal),
                 }

@@ -12,12 +12,15 @@ use tickwire_broker::{Broker, Filter, Message, Published, Qos, SessionId};
 use tickwire_faults::mutated;
 
 use super::{Server, millis, wire};
-use crate::{CoapMutation, packet::Token};
+use crate::{CoapMutation, Refusal, packet::Token};
 
 /// No filter selects these topics, because of `$` and `#`. No channel has their name, because of the colon.
 const TOPIC_PREFIX: &str = "$coap:#/";
 
 const PART_BYTES: usize = 12;
+
+/// How often a login or a logout is written again, because a renewal of the login before has crossed it.
+const REWRITES_MAX: u8 = 3;
 
 /// Stands for a session. A session has one login at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -147,6 +150,36 @@ impl Server {
             return Published::Now(Ok(0));
         }
         self.broker.publish(removal(key.topic().into()))
+    }
+
+    /// Ends a login by the record of the next one, or by none. Continues when all nodes have the change.
+    pub(super) fn replace_record(
+        &mut self,
+        key: LoginKey,
+        next: Option<Record>,
+        then: impl FnOnce(&mut Self, Result<(), Refusal>) + Send + 'static,
+    ) {
+        let ended = self.read_record(key).map(|record| record.login);
+        self.rewrite_record(key, ended, next, REWRITES_MAX, then);
+    }
+
+    /// A node may renew the ended login before the change reaches it. That renewal is newer, and arrives before the answer of its node.
+    fn rewrite_record(
+        &mut self,
+        key: LoginKey,
+        ended: Option<Login>,
+        next: Option<Record>,
+        rewrites: u8,
+        then: impl FnOnce(&mut Self, Result<(), Refusal>) + Send + 'static,
+    ) {
+        let published = next.as_ref().map_or_else(|| self.remove_record(key), |record| self.write_record(key, record));
+        self.later(Box::pin(published.result()), move |server, published| {
+            let has_returned = server.read_record(key).is_some_and(|record| Some(record.login) == ended);
+            match published {
+                Ok(_) if has_returned && rewrites > 0 => server.rewrite_record(key, ended, next, rewrites - 1, then),
+                published => then(server, published.map(drop).map_err(Refusal::from)),
+            }
+        });
     }
 
     /// Lets a change of a record reach the other nodes. If it fails, the next renewal repeats it.
