@@ -1,4 +1,4 @@
-//! Why a client does not get what it has asked for.
+//! The refusals of requests, with their codes.
 
 use std::borrow::Cow;
 
@@ -10,7 +10,7 @@ use crate::packet::Code;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {detail}", kind.code())]
 pub struct Refusal {
-    /// What the client can decide by.
+    /// The kind, by which the client decides.
     pub kind: RefusalKind,
     /// The cause, for people.
     pub detail: Cow<'static, str>,

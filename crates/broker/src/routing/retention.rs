@@ -125,7 +125,7 @@ impl Broker {
         page.into_iter().map(|message| leaving(message, now)).collect()
     }
 
-    /// Whether the node may lack retained messages, because it still reads those of a node that was just linked.
+    /// Whether the node may lack retained messages, because it still reads them from a node that was just linked.
     #[must_use]
     pub fn is_reading_retained(&self) -> bool {
         Arc::strong_count(&self.retained_readers) > 1

@@ -108,7 +108,7 @@ struct Outputs {
     buffer: Vec<u8>,
 }
 
-/// What an association has reached with its last input.
+/// The effect of the last input on an association.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Progress {
     None,
@@ -196,7 +196,7 @@ impl DtlsListener {
         }
     }
 
-    /// Repeats the flights of handshakes, and ends what is silent. Call it a few times in a second.
+    /// Repeats the flights of handshakes, and ends silent connections. Call it a few times in a second.
     pub fn tick(&mut self, now: Instant) {
         for address in self.handshake_order.values().copied().collect::<Vec<_>>() {
             self.continue_handshake(address, None, now);

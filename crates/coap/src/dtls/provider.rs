@@ -1,4 +1,4 @@
-//! Gives the DTLS library its algorithms: those of `ring`, and AES-CCM, which `ring` lacks. The library's own providers would add the elliptic
+//! Gives the DTLS library the algorithms of `ring`, and AES-CCM, which `ring` lacks. The library's own providers would add the elliptic
 //! curves of 30 further crates, which pre-shared keys do not need.
 
 use std::fmt;

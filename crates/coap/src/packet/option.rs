@@ -1,4 +1,4 @@
-//! The options of a message, and the numbers of those that the server knows.
+//! The options of a message, and the numbers of the known options.
 
 use super::{DecodeError, PAYLOAD_MARKER, TRUNCATED};
 

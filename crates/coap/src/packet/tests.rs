@@ -27,7 +27,7 @@ fn listed(packet: &Packet<'_>) -> Vec<(u16, Vec<u8>)> {
     packet.options.map(|(number, value)| (number, value.to_vec())).collect()
 }
 
-/// Compares a valid datagram with what another decoder reads.
+/// Compares a valid datagram with the result of another decoder.
 fn assert_same_as_coap_lite(datagram: &[u8], packet: &Packet<'_>) {
     let other = coap_lite::Packet::from_bytes(datagram).unwrap();
     let options = other.options().flat_map(|(number, values)| values.iter().map(|value| (*number, value.clone())));

@@ -1,4 +1,4 @@
-//! What the node knows of the endpoints that exchange datagrams with it: their next message id, and whether they are real.
+//! The endpoints that exchange datagrams with the node: their next message id, and whether they are real.
 //!
 //! Anybody can send a datagram with the address of a victim. So an address gets at most three times the bytes that it has sent, until it has returned
 //! something that only it could know: the id of a confirmable message, or the value of an Echo option. An id has only 16 bits, so it takes two of
@@ -23,7 +23,7 @@ const STRAYS_MAX: u8 = 8;
 /// How sure the node is that an address belongs to its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Trust {
-    /// It gets only what its credit allows.
+    /// It gets no more bytes than its credit.
     None,
     /// It has returned one id, and gets confirmable messages.
     Likely,
@@ -99,7 +99,7 @@ impl Addresses {
         self.endpoints.renew(self.digest(peer), now)
     }
 
-    /// An endpoint, which the node knows from now on. `trust` is what the caller remembers of it.
+    /// An endpoint, which the node knows from now on. The caller may remember more `trust` than the table.
     pub(super) fn endpoint(&mut self, peer: Peer, trust: Trust, now: u64) -> &mut Endpoint {
         let digest = self.digest(peer);
         if self.endpoints.get(digest, now).is_none() {

@@ -39,7 +39,7 @@ impl Server {
         });
         let (Some((position, observer, notification)), Some(block)) = (found, reply.block2) else { return Ok(false) };
         reply.is_verified = observer.peer == reply.peer && observer.trust > Trust::None;
-        // Some clients ask by repeating their registration, and take the options of the last block for those of the message.
+        // Some clients ask by repeating their registration, and read the options of the message from its last block.
         let number = (request.observe == Some(0)).then_some(notification.number);
         let needs_ack = reply.header.is_some() && (notification.packet_id.is_some() || notification.topic.is_some());
         let mut content = notification.content.clone();

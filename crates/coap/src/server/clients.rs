@@ -57,7 +57,7 @@ pub(super) struct Client {
     listed: Option<Counted>,
 }
 
-/// The login of a client, and what the node has told the others about it.
+/// The login of a client, and the state of its record.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ClientLogin {
     pub(super) key: LoginKey,
@@ -116,7 +116,7 @@ impl Client {
         if let Attachment::Open(connection, _) = &self.attachment { Some(connection) } else { None }
     }
 
-    /// The connection, and beside it the observers to change.
+    /// The connection, and the observers for changing them.
     pub(super) fn parts_mut(&mut self) -> (Option<&Connection>, &mut Vec<Observer>) {
         let connection = if let Attachment::Open(connection, _) = &self.attachment { Some(connection) } else { None };
         (connection, &mut self.observers)

@@ -15,7 +15,7 @@ use crate::{
 const FRAME_BYTES_DEFAULT: usize = 1_152;
 /// A client must accept frames of this length, or it cannot get a block.
 const FRAME_BYTES_MIN: usize = 128;
-/// The bytes of a frame beside its payload.
+/// The bytes of a frame without its payload.
 const FRAME_HEAD_BYTES: usize = 4_096;
 
 /// So many of the longest frames may wait for a connection.

@@ -72,7 +72,7 @@ pub(super) fn login_ended() -> Refusal {
     RefusalKind::Unauthorized.because("the token is unknown or has expired; log in again")
 }
 
-/// The credential in the payload of a login: as it is, and without what a file, a shell or a C string may have added to it.
+/// The credential in the payload of a login: as it is, and without the additions of a file, a shell or a C string.
 fn secret_of(payload: &[u8]) -> Result<(&str, &str), Refusal> {
     let text =
         std::str::from_utf8(payload).map_err(|_| RefusalKind::Unauthorized.because("the payload is not UTF-8"))?;

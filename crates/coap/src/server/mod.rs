@@ -2,7 +2,7 @@
 //!
 //! [`request`] reads a request, [`resources`] and [`publish`] serve it, and [`respond`] answers. [`login`] knows whose request it is, by the
 //! [`record`] that all nodes have. [`clients`] holds their sessions, [`observe`] their observations, and [`notify`] sends to them. [`addresses`]
-//! limits what an address gets before it is verified.
+//! limits the bytes to an address that is not verified.
 
 mod addresses;
 mod blocks;
@@ -219,7 +219,7 @@ impl Server {
         for wake in self.inbox.take() {
             self.wake(wake);
         }
-        // Steps that were added meanwhile have not seen the waker yet.
+        // The newest steps have not seen the waker yet.
         self.run_steps(context);
         self.inbox.register(context.waker());
         if self.now() >= self.sweep_at {

@@ -92,7 +92,7 @@ impl Outlet for ObserverOutlet<'_> {
 }
 
 impl Server {
-    /// Sends each idle observer of a client what waits for it.
+    /// Sends the waiting messages of a client to its idle observers.
     pub(super) fn pump(&mut self, index: usize) {
         self.send_live(index, |observer| observer.is_lives_turn);
         self.send_messages(index);

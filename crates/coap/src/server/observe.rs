@@ -193,7 +193,7 @@ impl Server {
             let (Some(index), Some(connection)) = (index, connection.filter(|it| it.number() == number)) else {
                 return wish.refuse(server, &session_moved());
             };
-            // An observation that has ended meanwhile may have taken the subscription along.
+            // An observation that has ended in the meantime may have removed the subscription.
             let is_subscribed = connection.subscribe(subscribed.clone(), wish.route).is_ok();
             if !is_subscribed {
                 return wish.refuse(server, &session_moved());

@@ -22,7 +22,7 @@ const REPEATS_WITHIN: u32 = 32_768;
 /// A token of so many bytes makes two equal datagrams the same request, from whichever addresses they come.
 const UNIQUE_TOKEN_BYTES: usize = 4;
 
-/// What has become of a request.
+/// The result of a request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Outcome {
     /// The code of the response. It is empty while the request runs.

@@ -26,7 +26,7 @@ const REWRITES_MAX: u8 = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct LoginKey([u8; PART_BYTES]);
 
-/// What a client sends as `t`.
+/// The value of the parameter `t`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct SessionToken {
     pub(super) key: LoginKey,

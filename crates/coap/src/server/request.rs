@@ -8,7 +8,7 @@ use crate::{
     packet::{Block, Code, Packet, option},
 };
 
-/// The longest topic. A notification has it in one datagram, beside a block.
+/// The longest topic. A notification has it in one datagram with a block.
 pub(super) const TOPIC_BYTES_MAX: usize = 1_024;
 
 /// A request whose options are valid.

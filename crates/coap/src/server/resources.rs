@@ -1,4 +1,4 @@
-//! Finds the resource of a request, and serves those that are read.
+//! Finds the resource of a request, and serves GET.
 
 use bytes::Bytes;
 use tickwire_broker::{Filter, Route};

@@ -228,7 +228,7 @@ impl Server {
         }
     }
 
-    /// Checks that an address may get a response of so many bytes beside its token.
+    /// Checks that an address may get a response of so many bytes and its token.
     pub(super) fn check_room_for(&mut self, reply: &Reply, bytes: usize) -> Result<(), Refusal> {
         if self.room_of(reply, 0).message < bytes + reply.token.as_bytes().len() { Err(unverified()) } else { Ok(()) }
     }

@@ -12,7 +12,7 @@ const LIFETIME_MS: u64 = 100_000;
 /// The memory of an entry without its payload.
 const ENTRY_BYTES: usize = 192;
 
-/// Transfers by the digests of their keys. If they need too much memory, the one that has waited longest is dropped.
+/// Transfers by the digests of their keys. If they need too much memory, the longest waiting one is dropped.
 #[derive(Debug)]
 pub(super) struct Transfers<T> {
     entries: HashMap<u64, Transfer<T>>,

@@ -1,4 +1,4 @@
-//! A TCP or TLS connection: cuts its data into frames for the gateway, and writes those of the gateway.
+//! A TCP or TLS connection: cuts its data into frames for the gateway, and writes the gateway's frames.
 
 use std::{
     net::SocketAddr,

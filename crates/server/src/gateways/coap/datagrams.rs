@@ -67,7 +67,7 @@ impl DatagramSocket {
         Poll::Ready(())
     }
 
-    /// Sends a datagram, or drops it if the kernel does not take it. The protocol repeats what must arrive.
+    /// Sends a datagram, or drops it if the kernel does not take it. Confirmable messages are repeated.
     pub(super) fn send(&self, peer: Peer, datagram: &[u8]) {
         let sent = match self.local_addresses.get(usize::from(peer.local)) {
             // Without the runtime, which would wait until it has seen that the socket is writable.

@@ -32,7 +32,7 @@ use crate::{
     topic_names::MQTT_TRADES_PREFIX,
 };
 
-/// The parts of the node that the gateway uses beside the hub.
+/// The parts of the node that the gateway uses in addition to the hub.
 #[derive(Debug)]
 pub(crate) struct CoapParts {
     pub(crate) streams: Arc<StreamRegistry>,

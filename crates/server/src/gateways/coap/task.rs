@@ -1,4 +1,4 @@
-//! The task that owns the gateway: it reads datagrams and commands, and sends what the gateway returns.
+//! The task that owns the gateway: it reads datagrams and commands, and sends the gateway's output.
 
 use std::{
     future::poll_fn,
@@ -202,7 +202,7 @@ impl CoapTask {
         }
     }
 
-    /// Returns whether the gateway has got new input meanwhile.
+    /// Returns whether the gateway has got new input.
     fn send_output(&mut self) -> bool {
         self.server.take_output(|output| match output {
             Output::Send(peer, message) => match peer.transport {
