@@ -34,7 +34,9 @@ impl Server {
         let may_have_moved = !self.has_download(reply.peer, filter);
         let found = self.clients[index].observers.iter().enumerate().find_map(|(position, observer)| {
             let notification = observer.delivery.as_ref()?.notification.as_ref()?;
-            let is_reader = observer.peer == reply.peer || may_have_moved && notification.packet_id.is_some();
+            // The last block is repeated to the observer, in the format of the request.
+            let may_be_same = may_have_moved && observer.peer.transport == reply.peer.transport;
+            let is_reader = observer.peer == reply.peer || may_be_same && notification.packet_id.is_some();
             (is_reader && notification.observation.filter == *filter).then_some((position, observer, notification))
         });
         let (Some((position, observer, notification)), Some(block)) = (found, reply.block2) else { return Ok(false) };
