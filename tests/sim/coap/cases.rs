@@ -5,13 +5,17 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::join;
 use tickwire_broker::CommandOutcome;
-use tickwire_coap::packet::Code;
+use tickwire_coap::{
+    Peer, Transport,
+    packet::{Block, Code, Packet, option},
+};
 
 use super::{
     client::{Client, UNAUTHORIZED},
     cluster::Cluster,
     gateway::SILENT_AFTER_MS,
     messages::{Request, payload_of},
+    paths::over_udp,
 };
 use crate::broker::world::NODES;
 
@@ -114,6 +118,28 @@ pub(super) fn late_block_request(seed: u64) -> u64 {
     })
 }
 
+/// A program on a connection gets the first block of a message. Another one with the same login asks for the last block over UDP.
+pub(super) fn block_request_over_another_transport(seed: u64) -> u64 {
+    Cluster::run(seed, async |cluster| {
+        let (reader, writer) = reader_and_writer(cluster).await;
+        reader.state().is_deaf = true;
+        writer.publish("hall/large").await;
+        let peer = Peer { transport: Transport::Tcp, link: 1, ..over_udp(cluster.paths.new_address()) };
+        let login = reader.state().login.clone().unwrap();
+        let request = Request::on_topic(Code::GET, "hall/#");
+        let registration = request.clone().with_number(option::OBSERVE, 0).with(option::URI_QUERY, login);
+        cluster.paths.gateway(0).call(|server| server.link_opened(peer, None));
+        cluster.paths.arrive(0, peer, &registration.write(None));
+        cluster.wait(500).await;
+        let last = Block { number: 2, has_more: false, exponent: Block::EXPONENT_MAX };
+        reader.send(0, &reader.datagram(request.with_number(option::BLOCK2, last.bits())));
+        cluster.wait(2_000).await;
+        let messages = std::mem::take(&mut cluster.paths.state().unclaimed);
+        let codes: Vec<_> = messages.iter().map(|(_, _, frame)| Packet::read_frame(frame).map(|it| it.code)).collect();
+        assert_eq!(codes, [Code::SETTINGS, Code::CONTENT, Code::CONTENT].map(Ok));
+    })
+}
+
 /// Somebody observes with the address of another host, which ignores all notifications.
 pub(super) fn address_without_answers(seed: u64) -> u64 {
     Cluster::run(seed, async |cluster| {
@@ -157,8 +183,9 @@ pub(super) fn publisher_at_other_nodes(seed: u64) -> u64 {
         let mut numbers = Vec::new();
         for node in [1, 2, 0, 1] {
             numbers.push(reader.at(node).publish("hall/a").await);
-            assert_received(cluster, &reader, &numbers).await;
+            cluster.wait(1_000).await;
             assert_eq!(cluster.holders(&reader), [0], "the session stays");
+            assert_received(cluster, &reader, &numbers).await;
         }
     })
 }
@@ -274,8 +301,12 @@ pub(super) fn login_during_a_renewal(seed: u64) -> u64 {
     Cluster::run(seed, async |cluster| {
         let meter = cluster.client("meter", 0).await;
         for _ in 0..12 {
-            let earlier = during_a_renewal(cluster, &meter, meter.at(0).log_in()).await;
-            meter.state().is_logged_in = false;
+            let login = async {
+                meter.at(0).log_in().await;
+                // The request with the token before may be refused.
+                meter.state().is_logged_in = false;
+            };
+            let earlier = during_a_renewal(cluster, &meter, login).await;
             for node in 0..NODES {
                 let code = meter.exchange(Some(node), &earlier).await.unwrap().code;
                 assert_eq!(code, UNAUTHORIZED, "the token before has ended at n{node}");

@@ -106,6 +106,11 @@ mod rules {
     }
 
     #[test]
+    fn connection_gets_no_datagram() {
+        try_all(cases::block_request_over_another_transport);
+    }
+
+    #[test]
     fn address_that_answers_nothing_gets_three_times_its_bytes_at_most() {
         try_all(cases::address_without_answers);
     }
