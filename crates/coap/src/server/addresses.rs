@@ -2,7 +2,7 @@
 //!
 //! Anybody can send a datagram with the address of a victim. So an address gets at most three times the bytes that it has sent, until it has returned
 //! something that only it could know: the id of a confirmable message, or the value of an Echo option. An id has only 16 bits, so it takes two of
-//! them before the address gets messages that it need not confirm, and wrong guesses spoil both.
+//! them before the address gets messages that it need not confirm, and an id does not count after wrong guesses.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher as _},
@@ -114,15 +114,16 @@ impl Addresses {
     /// An endpoint has returned the id of a confirmable message.
     pub(super) fn prove(&mut self, peer: Peer, trust: Trust, now: u64) -> Trust {
         // The next id must not follow from a lucky guess. A quarter of all ids is skipped at most, so that none returns soon.
-        let jump = if trust == Trust::None { self.random() >> 2 } else { 0 };
+        let jump = if trust < Trust::Verified { self.random() >> 2 } else { 0 };
         let endpoint = self.endpoint(peer, trust, now);
-        match endpoint.trust {
-            _ if endpoint.strays > STRAYS_MAX => {}
-            Trust::None => {
-                endpoint.trust = Trust::Likely;
-                endpoint.next_id = endpoint.next_id.wrapping_add(jump);
-            }
-            Trust::Likely | Trust::Verified => endpoint.trust = Trust::Verified,
+        let has_guessed = std::mem::take(&mut endpoint.strays) > STRAYS_MAX;
+        endpoint.trust = match endpoint.trust {
+            trust if has_guessed => trust,
+            Trust::None => Trust::Likely,
+            Trust::Likely | Trust::Verified => Trust::Verified,
+        };
+        if endpoint.trust < Trust::Verified {
+            endpoint.next_id = endpoint.next_id.wrapping_add(jump);
         }
         endpoint.trust
     }

@@ -7,8 +7,9 @@ use std::{
 };
 
 use ::metrics::gauge;
+use futures_util::future::join_all;
 use hashbrown::HashSet;
-use tickwire_broker::{Broker, BrokerParts, Credential, Limits, SessionId, StoreKind};
+use tickwire_broker::{Broker, BrokerParts, Credential, Limits, Published, SessionId, StoreKind};
 use tickwire_market::Market;
 use tickwire_pubsub::{Broadcast, PubSub, Sink, Subscription, Topic, requests::PeerClient};
 
@@ -108,18 +109,24 @@ impl Hub {
             // Its worker closes it.
             SocketSelector::Number(_) => false,
         };
-        let has_login = |id: &SessionId| match selector {
+        self.end_logins(selector);
+        self.broker.close_connections(is_selected);
+    }
+
+    fn end_logins(&self, selector: &SocketSelector) {
+        let selector = selector.clone();
+        let has_login = move |id: &SessionId| match &selector {
             SocketSelector::User(name) => id.owner.split_once(':').is_some_and(|(_, known)| known == name),
-            SocketSelector::Id(client_id) => *id.client_id == *client_id,
+            SocketSelector::Id(client_id) => *id.client_id == **client_id,
             SocketSelector::Number(_) => false,
         };
-        for removal in tickwire_coap::end_logins(&self.broker, has_login) {
-            // Each node removes the same logins, so a failure needs no repeat.
+        let removals = tickwire_coap::end_logins(&self.broker, has_login);
+        if !removals.is_empty() {
+            // Each node removes the same logins, also one that it has just renewed. So a failure needs no repeat.
             self.parts.tasks.spawn("disconnect", async move {
-                let _ = removal.result().await;
+                join_all(removals.into_iter().map(Published::result)).await;
             });
         }
-        self.broker.close_connections(is_selected);
     }
 
     /// The topics with subscribers by name, by their names elsewhere, and how many there are. Those with most subscribers come first.
