@@ -1,4 +1,4 @@
-//! Runs in which the seed decides the store, the faults, and what the clients do.
+//! Runs in which the seed decides the store, the faults, and the actions of the clients.
 
 use std::{collections::BTreeSet, pin::pin, sync::Arc};
 

@@ -11,7 +11,7 @@ use crate::{
     topics::room::{PublishError, RoomMessage},
 };
 
-/// The event of a device's message: the one that it names, or else the first one that the room sends to everyone. `None` if the room has no such event.
+/// The event that a device names in its message, or else the first event that the room broadcasts. `None` if the room has no such event.
 pub(crate) fn room_event<'a>(rule: &'a RoomRule, named: Option<&str>) -> Option<&'a str> {
     rule.broadcast.iter().map(String::as_str).find(|allowed| named.is_none_or(|named| named == *allowed))
 }
