@@ -72,7 +72,7 @@ pub struct Forwarded {
     pub received: u64,
     /// Messages that did not arrive.
     pub lost: u64,
-    /// Further copies of messages.
+    /// Further copies of messages, without retransmissions of the same datagram.
     pub repeated: u64,
     /// Messages that arrived after a newer one of their sensor.
     pub disordered: u64,
@@ -97,7 +97,8 @@ struct Clients {
 
 /// Checks what arrives.
 struct Arrivals {
-    has_arrived: Vec<bool>,
+    /// For each message, the id of the datagram in which it has arrived first.
+    first_ids: Vec<Option<u16>>,
     /// For each sensor, the highest number so far.
     newest: Vec<usize>,
     /// The first notification, made non-confirmable.
@@ -255,24 +256,24 @@ impl Clients {
 
 impl Arrivals {
     fn new(total: u64, sensors: usize) -> Self {
-        let has_arrived = vec![false; usize::try_from(total).unwrap_or_default()];
-        Self { has_arrived, newest: vec![0; sensors], example: None, counts: Forwarded::default() }
+        let first_ids = vec![None; usize::try_from(total).unwrap_or_default()];
+        Self { first_ids, newest: vec![0; sensors], example: None, counts: Forwarded::default() }
     }
 
     fn add(&mut self, packet: &Packet<'_>) {
-        if packet.code == Code::EMPTY {
-            return;
-        }
-        let is_sent = |number: &usize| packet.code == Code::CONTENT && *number < self.has_arrived.len();
+        let Some(Header { kind, message_id }) = packet.header.filter(|_| packet.code != Code::EMPTY) else { return };
+        let is_sent = |number: &usize| packet.code == Code::CONTENT && *number < self.first_ids.len();
         let Some(number) = number_in(packet.payload).filter(is_sent) else {
             self.counts.failed += 1;
             self.counts.failure.get_or_insert_with(|| described(packet));
             return;
         };
-        if std::mem::replace(&mut self.has_arrived[number], true) {
-            self.counts.repeated += 1;
+        if let Some(first_id) = self.first_ids[number] {
+            // If an acknowledgement is lost, the same id arrives again, and every client ignores it.
+            self.counts.repeated += u64::from(kind != Kind::Confirmable || message_id != first_id);
             return;
         }
+        self.first_ids[number] = Some(message_id);
         let sensor = number % self.newest.len();
         self.counts.received += 1;
         self.counts.disordered += u64::from(number < self.newest[sensor]);
@@ -352,8 +353,8 @@ mod tests {
         let mut arrivals = Arrivals::new(6, 2);
         let notifications = [2, 1, 0, 2, 6].map(|number| (Code::CONTENT, payload(number)));
         let others = [(Code::TOO_MANY_REQUESTS, "too fast".to_owned()), (Code::EMPTY, String::new())];
-        for (code, payload) in others.into_iter().chain(notifications) {
-            let header = Header { kind: Kind::Confirmable, message_id: 1 };
+        for (message_id, (code, payload)) in (0..).zip(others.into_iter().chain(notifications)) {
+            let header = Header { kind: Kind::Confirmable, message_id };
             let datagram = written(&Outgoing::new(Some(header), code, Token::default()), payload.as_bytes());
             arrivals.add(&Packet::read_datagram(&datagram).unwrap());
         }
@@ -361,5 +362,16 @@ mod tests {
         assert_eq!([counts.received, counts.repeated, counts.disordered, counts.failed], [3, 1, 1, 2]);
         assert_eq!(counts.failure.as_deref(), Some("4.29 too fast"));
         assert!(!counts.clean());
+    }
+
+    #[test]
+    fn retransmission_is_no_repeat() {
+        let mut arrivals = Arrivals::new(1, 1);
+        let header = Header { kind: Kind::Confirmable, message_id: 7 };
+        let datagram = written(&Outgoing::new(Some(header), Code::CONTENT, Token::default()), payload(0).as_bytes());
+        for _ in 0..2 {
+            arrivals.add(&Packet::read_datagram(&datagram).unwrap());
+        }
+        assert_eq!([arrivals.counts.received, arrivals.counts.repeated], [1, 0]);
     }
 }
