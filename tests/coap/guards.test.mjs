@@ -18,6 +18,20 @@ function overDtls(t, node, name) {
   return client;
 }
 
+test("counts the datagrams that the system drops while the node does not read", async (t) => {
+  const node = await nodeFor(t);
+  const client = await Udp.open(t, node.coap);
+  // Together they are larger than the largest buffer. Each one that is read counts as malformed.
+  const [count, datagram] = [3_000, Buffer.alloc(8_000)];
+  node.process.kill("SIGSTOP");
+  for (let sent = 0; sent < count; sent++) await new Promise((resolve) => client.socket.send(datagram, node.coap, "127.0.0.1", resolve));
+  node.process.kill("SIGCONT");
+  await logged(node, /receive_full/);
+  const dropped = await metric(node, "tickwire_coap_dropped_total", { reason: "receive_full" });
+  await reaches(node, "tickwire_refused_total", count - dropped, { reason: "coap_malformed" });
+  await client.ping();
+});
+
 describe("bad input", () => {
   let node;
   before(async () => { node = await startNode({ "mqtt.packet_bytes": "64KiB" }, keysOf("meter")); });

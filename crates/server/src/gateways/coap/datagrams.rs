@@ -10,6 +10,7 @@ use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use tickwire_coap::{Peer, metrics::dropped};
 use tokio::{io::Interest, net::UdpSocket};
 
+use super::overflow::Overflow;
 use crate::telemetry;
 
 /// How many datagrams one system call reads.
@@ -27,6 +28,7 @@ pub(super) struct DatagramSocket {
     /// The addresses of this node to which clients have sent, if the socket listens on all. A client takes no answer from another one.
     local_addresses: Vec<IpAddr>,
     buffers: Vec<u8>,
+    overflow: Overflow,
 }
 
 impl DatagramSocket {
@@ -37,6 +39,7 @@ impl DatagramSocket {
             socket: UdpSocket::from_std(socket)?,
             local_addresses: Vec::new(),
             buffers: vec![0; BATCH * BUFFER_BYTES],
+            overflow: Overflow::default(),
         })
     }
 
@@ -46,6 +49,7 @@ impl DatagramSocket {
         context: &mut Context<'_>,
         mut each: impl FnMut(SocketAddr, u8, &[u8]),
     ) -> Poll<()> {
+        self.overflow.check(&self.socket, self.address);
         if ready!(self.socket.poll_recv_ready(context)).is_err() {
             return Poll::Pending;
         }
@@ -59,6 +63,10 @@ impl DatagramSocket {
             // A batch that is not full has emptied the socket, so no further call is needed to learn that.
             if count < BATCH { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
         });
+        // A few large datagrams also fill a small buffer.
+        if count == BATCH || metas[..count].iter().map(|meta| meta.len).sum::<usize>() >= BUFFER_BYTES {
+            self.overflow.note_backlog();
+        }
         for (buffer, meta) in buffers.iter().zip(&metas).take(count) {
             let sent_to = meta.dst_ip.filter(|_| self.address.ip().is_unspecified());
             let local = sent_to.and_then(|address| number_of(&mut self.local_addresses, address)).unwrap_or(u8::MAX);

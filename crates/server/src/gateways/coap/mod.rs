@@ -6,6 +6,7 @@
 mod connection;
 mod datagrams;
 mod host;
+mod overflow;
 mod reports;
 mod task;
 
