@@ -46,7 +46,9 @@ impl Refusal {
     pub fn with_settings(self) -> String {
         match self {
             Self::NodeFull => format!("{self}; see mqtt.queued_messages and mqtt.queued_bytes"),
-            Self::NoRoom => format!("{self}; see mqtt.retained, mqtt.retained_bytes and offline_messages"),
+            Self::NoRoom => format!(
+                "{self}; see mqtt.session_messages, mqtt.session_bytes, mqtt.retained, mqtt.retained_bytes and offline_messages"
+            ),
             Self::Unreachable | Self::Leaving => self.to_string(),
         }
     }
