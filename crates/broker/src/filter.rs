@@ -106,6 +106,9 @@ impl Filter {
 
 /// Whether the levels of a valid filter select a topic.
 pub(crate) fn selects(levels: &str, topic: &str) -> bool {
+    if levels == topic {
+        return true;
+    }
     if topic.starts_with('$') && levels.starts_with(['+', '#']) {
         return false;
     }

@@ -3,7 +3,7 @@
 //! Any node serves the requests of a client. One node, its holder, has connected it to its session, and sends its notifications. The session moves
 //! when the client logs in or observes at another node, or when a node hears a client that has no holder.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{net::SocketAddr, num::NonZeroU64, time::Duration};
 
 use slab::Slab;
 use tickwire_broker::{CloseCause, Connection, Credential, Filter, Signal};
@@ -15,7 +15,7 @@ use super::{
     millis,
     observer::Observer,
     publish::Publisher,
-    record::{Login, LoginKey, Record},
+    record::{Login, LoginKey, Record, SessionToken},
 };
 use crate::{Peer, Permit, Refusal, RefusalKind, Transport};
 
@@ -66,6 +66,8 @@ pub(super) struct ClientLogin {
     pub(super) recorded_at: u64,
     /// When the record must be written, because the observations have changed.
     pub(super) write_at: u64,
+    /// The node's own digest of the secret, after a request has had the right one.
+    known_secret: Option<NonZeroU64>,
 }
 
 enum Attachment {
@@ -170,6 +172,18 @@ impl Server {
         Some((index, client.connection().and(client.login)?.login))
     }
 
+    /// The same, if the token has its secret. Only the first request needs SHA-256, which costs a tenth of the instructions of a message.
+    pub(super) fn attached_client_with(&mut self, token: SessionToken) -> Option<(usize, Login)> {
+        let (index, login) = self.attached_client(token.key)?;
+        let secret = NonZeroU64::MIN | self.sender.addresses.digest(token.secret);
+        let known = &mut self.clients[index].login.as_mut()?.known_secret;
+        if *known != Some(secret) && token.secret_digest() != login.secret_digest {
+            return None;
+        }
+        *known = Some(secret);
+        Some((index, login))
+    }
+
     pub(super) fn check_room(&self) -> Result<(), Refusal> {
         if self.clients.len() >= self.settings.clients {
             return Err(RefusalKind::Busy.because("the node has too many clients; see mqtt.sessions"));
@@ -206,6 +220,7 @@ impl Server {
                 login: record.login,
                 recorded_at: record.heard_at,
                 write_at: u64::MAX,
+                known_secret: None,
             }),
             attachment: Attachment::Detached(0),
             observers: Vec::new(),

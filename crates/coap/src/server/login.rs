@@ -110,17 +110,16 @@ impl Server {
     /// The client of a token, and its record unless the client has its session here. Then a newer login or a logout would have closed that.
     fn client_of_token(&mut self, token: SessionToken, peer: Peer) -> Result<(usize, Option<Record>), Refusal> {
         self.check_encryption(peer)?;
-        let digest = token.secret_digest();
         let check = |login: Login| match login {
             Login { is_secure: true, .. } if !peer.transport.is_secure() => {
                 Err(RefusalKind::Unauthorized.because("the token was issued over DTLS or TLS, and is only valid there"))
             }
             _ => Ok(()),
         };
-        if let Some((index, login)) = self.attached_client(token.key).filter(|(_, login)| login.secret_digest == digest)
-        {
+        if let Some((index, login)) = self.attached_client_with(token) {
             return check(login).map(|()| (index, None));
         }
+        let digest = token.secret_digest();
         let Some(record) = self.read_record(token.key).filter(|record| record.login.secret_digest == digest) else {
             let is_early = self.broker.is_reading_retained();
             return Err(if is_early {

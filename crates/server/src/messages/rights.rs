@@ -28,12 +28,11 @@ pub(crate) enum Place {
 
 /// The name of a topic in all other protocols. `None` if the topic could be mistaken for another one.
 pub(crate) fn name_of(topic: &str) -> Option<Cow<'_, str>> {
-    let (first, rest) = topic.split_once('/').map_or((topic, None), |(first, rest)| (first, Some(rest)));
-    match (first.contains(':'), rest) {
-        (true, _) => None,
-        (false, None) => Some(Cow::Borrowed(topic)),
-        (false, Some(rest)) => Some(Cow::Owned(format!("{first}:{rest}"))),
-    }
+    let Some(end) = topic.bytes().position(|byte| matches!(byte, b':' | b'/')) else {
+        return Some(Cow::Borrowed(topic));
+    };
+    let (first, rest) = topic.split_at(end);
+    Some(Cow::Owned([first, ":", rest.strip_prefix('/')?].concat()))
 }
 
 /// Whether a text is the name of a topic. Others, such as `device/7`, would have the same MQTT topic as the name `device:7`, but not its owner.
