@@ -72,6 +72,21 @@ describe("three nodes", () => {
     await quotes.until((all) => all.at(-1).payload.includes('"bid":"2"'));
   });
 
+  test("a device talks in a room with phoenix.js at another node", async (t) => {
+    const device = await openDevice(t, nodes[0], "bell");
+    const heard = await device.observe(`/ps/room/porch?${device.token}`);
+    const phoenix = phoenixFor(t, nodes[2], "ida");
+    const porch = await phoenix.join("room:porch");
+    assert.equal((await device.request("POST", `/ps/room/porch?event=whisper&${device.token}`, '{"body":"ring"}')).code, "2.04");
+    await eventually(() => porch.of("whisper").length > 0, { what: "the message at phoenix.js" });
+    assert.deepEqual(porch.of("whisper"), [{ body: "ring" }]);
+
+    phoenix.cast("room:porch", "shout", { body: "come in" });
+    assert.deepEqual((await heard.payloads(2)).map((text) => JSON.parse(text).body), ["ring", "come in"]);
+    assert.equal(JSON.parse((await device.request("GET", `/ps/room/porch?${device.token}`)).payload).body, "come in");
+    assert.equal((await device.request("POST", `/ps/room/porch?event=other&${device.token}`, "{}")).code, "4.03");
+  });
+
   test("users exchange messages between CoAP, MQTT and Phoenix", async (t) => {
     const bob = await openDevice(t, nodes[0], "bob");
     const inbox = await bob.observe(`/ps/user/bob?${bob.token}`);
@@ -108,6 +123,14 @@ describe("three nodes", () => {
     const hal = await openDevice(t, nodes[2], "late-hal");
     const inbox = await hal.observe(`/ps/user/late-hal?${hal.token}`);
     assert.deepEqual((await inbox.payloads(2)).map((text) => JSON.parse(text).payload), ["one", "two"]);
+  });
+
+  test("a token with another secret is refused, before and after a request with the right one", async (t) => {
+    const device = await openDevice(t, nodes[0], "lock");
+    const forged = device.token.slice(0, -1) + (device.token.endsWith("A") ? "B" : "A");
+    const codes = [];
+    for (const token of [forged, forged, device.token, forged, device.token]) codes.push((await device.request("POST", `/ps/device/lock/out?${token}`, "open")).code);
+    assert.deepEqual(codes, ["4.01", "4.01", "2.04", "4.01", "2.04"]);
   });
 
   test("a token is valid at each node and from each port, until a logout at another node", async (t) => {
@@ -148,6 +171,16 @@ describe("three nodes", () => {
     ]);
     await device.request("DELETE", `/login?${device.token}`);
     await reported(events, "disconnected", "pump");
+  });
+
+  test("operators see a device and its ticker among the users and the topics", async (t) => {
+    await publishQuote(nodes[1], "USDCHF", "1");
+    const device = await openDevice(t, nodes[0], "sign");
+    await device.observe(`/ps/ticker/USDCHF?${device.token}`);
+    const rows = async (view) => JSON.parse(await tickwire(nodes[2], "observe", view, "--json")).rows;
+    const { sockets, joins } = (await rows("users")).find(({ user }) => user === "sign");
+    assert.deepEqual({ sockets, joins }, { sockets: 1, joins: 1 });
+    assert.equal((await rows("topics")).find(({ topic }) => topic === "ticker:USDCHF").subscribers, 1);
   });
 
   test("a drain ends observations with 5.03, and the device gets the waiting messages at another node", async (t) => {

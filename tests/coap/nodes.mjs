@@ -32,6 +32,13 @@ write = "token"
 offline_messages = 2
 
 [[channel]]
+pattern = "room:*"
+kind = "room"
+join = "token"
+broadcast = ["shout", "whisper"]
+history = 5
+
+[[channel]]
 pattern = "public:*"
 kind = "topic"
 join = "anyone"
@@ -50,7 +57,7 @@ export const secretOf = (device) => `the-secret-of-the-device-${device}`.padEnd(
 /** The TOML of the API keys of devices. */
 export const keysOf = (...devices) => devices.map((device) => `[[auth.key]]\nname = "${device}"\nsecret = "${secretOf(device)}"\n`).join("");
 
-const RIGHTS = { allow: ["hall:*", "public:*", "ticker:*"], publish: ["hall:*", "user:*"] };
+const RIGHTS = { allow: ["hall:*", "public:*", "room:*", "ticker:*"], publish: ["hall:*", "room:*", "user:*"] };
 
 /** The token of a user or a device. */
 export const tokenOf = (sub) => mint({ sub, exp: Date.now() / 1000 + 3600, ...RIGHTS });
