@@ -179,6 +179,9 @@ test("ticks that the retention has removed are reported, and the others arrive",
     await node.publish(...Array.from({ length: 2_000 }, quote));
     await until(node, (status) => status.lag_ticks === total);
   }
+  // The retention runs once a second. It must not remove further segments while the sink reads them.
+  await eventually(async () => (await metric(node, "tickwire_tick_log_segments_removed_total", { limit: "bytes" })) > 1);
+  await eventually(async () => (await metric(node, "tickwire_tick_log_bytes")) <= 1 << 20);
   db.answer = () => [200];
   await reload(node, String);
   const { lost } = await until(node, (status) => status.lag_ticks === 0);
