@@ -1,0 +1,94 @@
+//! The globals of a script.
+
+use std::{rc::Rc, sync::LazyLock};
+
+use bytes::Bytes;
+use mlua::{
+    Error, Lua, LuaOptions, LuaString, MultiValue, StdLib, Table, Value,
+    chunk::{ChunkMode, Compiler},
+};
+use serde_json::value::RawValue;
+
+use super::{
+    decimal::{LuaDecimal, Operand},
+    values::{Nulls, Values},
+};
+use crate::json;
+
+/// How the places in the prelude begin in the messages of errors.
+pub(super) const PRELUDE_NAME: &str = "prelude:";
+
+static PRELUDE: LazyLock<Vec<u8>> =
+    LazyLock::new(|| Compiler::new().compile(include_str!("prelude.luau")).expect("the prelude is valid"));
+
+/// They load code or reach the variables of other functions.
+const REMOVED: [&str; 8] =
+    ["require", "loadstring", "getfenv", "setfenv", "collectgarbage", "newproxy", "gcinfo", "_G"];
+
+/// A Luau state that can only compute, and whose libraries cannot be changed.
+pub(super) fn sandbox(values: &Rc<Values>, seed: u32) -> mlua::Result<Lua> {
+    let libraries = StdLib::MATH | StdLib::STRING | StdLib::TABLE | StdLib::UTF8 | StdLib::BIT | StdLib::BUFFER;
+    let lua = Lua::new_with(libraries, LuaOptions::default())?;
+    let globals = lua.globals();
+    for name in REMOVED {
+        globals.raw_set(name, Value::Nil)?;
+    }
+    let state = lua.create_table()?;
+    for name in ["send", "broadcast", "command", "log", "state.put", "state.patch", "state.drop"] {
+        let values = Rc::clone(values);
+        let effect = lua.create_function(move |_, arguments: MultiValue| {
+            let arguments =
+                arguments.iter().take(16).map(|value| values.encode(value)).collect::<mlua::Result<Vec<_>>>()?;
+            values.scope.borrow_mut().add(name, &arguments).map_err(Error::runtime)
+        })?;
+        match name.strip_prefix("state.") {
+            Some(name) => state.raw_set(name, effect)?,
+            None => globals.raw_set(name, effect)?,
+        }
+    }
+    let reader = Rc::clone(values);
+    let get = move |lua: &Lua, (state, key): (Value, Value)| {
+        let (Value::String(state), Value::String(key)) = (&state, &key) else {
+            return Err(Error::runtime(format!(
+                "state.get needs a state and a key as strings, but the key is {}",
+                key.type_name()
+            )));
+        };
+        let record = reader.scope.borrow_mut().read(&state.to_string_lossy(), &key.to_string_lossy());
+        record.map_err(Error::runtime)?.map_or(Ok(Value::Nil), |json| reader.decode(lua, &json, Nulls::Nil))
+    };
+    state.raw_set("get", lua.create_function(get)?)?;
+    globals.raw_set("state", state)?;
+    globals.raw_set("json", json_library(&lua, values)?)?;
+    globals.raw_set("print", globals.raw_get::<Value>("log")?)?;
+    globals.raw_set("decimal", lua.create_function(|_, Operand(value)| Ok(LuaDecimal::new(value)))?)?;
+    let clock = Rc::clone(values);
+    globals.raw_set("now", lua.create_function(move |_, ()| Ok(clock.scope.borrow().now_us as f64))?)?;
+    lua.load(&**PRELUDE).set_name("=prelude").set_mode(ChunkMode::Binary).call::<()>(seed >> 1)?;
+    lua.sandbox(true)?;
+    Ok(lua)
+}
+
+fn json_library(lua: &Lua, values: &Rc<Values>) -> mlua::Result<Table> {
+    let library = lua.create_table()?;
+    library.raw_set("null", Value::NULL)?;
+    let encoder = Rc::clone(values);
+    let encode = move |lua: &Lua, value: Value| lua.create_string(json::json_of(&encoder.encode(&value)?));
+    library.raw_set("encode", lua.create_function(encode)?)?;
+    let decoder = Rc::clone(values);
+    let decode = move |lua: &Lua, text: LuaString| {
+        let text = text.as_bytes();
+        let json: &RawValue =
+            serde_json::from_slice(&text).map_err(|error| Error::runtime(format!("json.decode: {error}")))?;
+        decoder.decode_copy(lua, &Bytes::copy_from_slice(json.get().as_bytes()))
+    };
+    library.raw_set("decode", lua.create_function(decode)?)?;
+    let marker = Rc::clone(values);
+    let array = move |lua: &Lua, table: Option<Table>| {
+        let table = table.map_or_else(|| lua.create_table(), Ok)?;
+        marker.remember(&table, Bytes::from_static(b"[]"));
+        Ok(table)
+    };
+    library.raw_set("array", lua.create_function(array)?)?;
+    Ok(library)
+}

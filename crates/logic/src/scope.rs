@@ -1,0 +1,244 @@
+//! The surroundings of one call: its time, its limits, the states that it reads and the effects that it asks for. Both engines use them.
+
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use tickwire_pubsub::Payload;
+
+use crate::{
+    Effect, Effects, FailureKind, Hook, Limits, Manifest,
+    effects::Operation,
+    failure::shown,
+    json::{self, NULL},
+    thread_time,
+};
+
+/// The most effects of one call.
+const EFFECTS_MAX: usize = 1_000;
+
+/// The size of all effects of one call, and of one returned value.
+pub(crate) const OUTPUT_BYTES_MAX: usize = 4 << 20;
+
+/// The longest key of a record, as in states.
+const KEY_BYTES_MAX: usize = 256;
+
+/// Longer lines for the log are cut.
+const LOG_BYTES_MAX: usize = 4_096;
+
+/// How many times as long as a call the start of a script may take.
+const START_FACTOR: u32 = 20;
+
+/// The shared states, as a script sees them.
+pub trait StateReader: Send + Sync {
+    /// Reads a record of a state that the script lists.
+    fn read(&self, state: &str, key: &str) -> Record;
+}
+
+/// A record that was read.
+#[derive(Debug, Clone, Default)]
+pub struct Record {
+    /// `None` if it does not exist.
+    pub json: Option<Bytes>,
+    /// The position of its newest change. 0 if it does not exist.
+    pub seq: u64,
+    /// The epoch of that position.
+    pub epoch: Option<Arc<str>>,
+}
+
+pub(crate) struct Scope {
+    pub(crate) limits: Limits,
+    manifest: Arc<Manifest>,
+    states: Arc<dyn StateReader>,
+    /// `None` while the script starts.
+    hook: Option<Hook>,
+    pub(crate) now_us: i64,
+    /// The processor time of the thread at which the call is ended.
+    ends_at: Duration,
+    /// Before this time, the call cannot have used up its processor time. Reading that costs a system call.
+    check_at: Instant,
+    /// The first limit that the call has exceeded. The script can catch the error, but the call fails all the same.
+    pub(crate) overrun: Option<FailureKind>,
+    reads: BTreeMap<(String, String), Record>,
+    effects: Effects,
+    effect_count: usize,
+    /// The bytes that the node keeps for the call.
+    kept_bytes: usize,
+}
+
+impl Scope {
+    /// The scope of a script's start.
+    pub(crate) fn new(limits: Limits, manifest: Arc<Manifest>, states: Arc<dyn StateReader>) -> Self {
+        let time = limits.call_time * START_FACTOR;
+        Self {
+            limits,
+            manifest,
+            states,
+            hook: None,
+            now_us: 0,
+            ends_at: thread_time() + time,
+            check_at: Instant::now() + time,
+            overrun: None,
+            reads: BTreeMap::new(),
+            effects: Effects::default(),
+            effect_count: 0,
+            kept_bytes: 0,
+        }
+    }
+
+    pub(crate) fn begin(&mut self, hook: Hook, now_us: i64) {
+        self.hook = Some(hook);
+        self.now_us = now_us;
+        self.ends_at = thread_time() + self.limits.call_time;
+        self.check_at = Instant::now() + self.limits.call_time;
+        self.overrun = None;
+        self.effect_count = 0;
+        self.kept_bytes = 0;
+    }
+
+    /// Takes the effects. Each change names the records of its state that the call has read.
+    pub(crate) fn end(&mut self) -> Effects {
+        let mut effects = std::mem::take(&mut self.effects);
+        for ((state, key), Record { seq, epoch, .. }) in std::mem::take(&mut self.reads) {
+            if let Some(change) = effects.changes.iter_mut().find(|change| *change.state == *state) {
+                change.conditions.insert(key, seq);
+                change.epoch = change.epoch.take().or(epoch);
+            }
+        }
+        effects
+    }
+
+    /// Fails once the call has exceeded a limit.
+    pub(crate) fn check(&mut self) -> Result<(), String> {
+        let now = Instant::now();
+        if self.overrun.is_none() && now >= self.check_at {
+            match self.ends_at.checked_sub(thread_time()) {
+                Some(left) => self.check_at = now + left,
+                None => self.overrun = Some(FailureKind::Time),
+            }
+        }
+        self.overrun.map_or(Ok(()), |kind| Err(self.describe(kind)))
+    }
+
+    /// Notes that a limit is exceeded, and returns the message.
+    pub(crate) fn exceed(&mut self, kind: FailureKind) -> String {
+        let first = *self.overrun.get_or_insert(kind);
+        self.describe(first)
+    }
+
+    fn describe(&self, kind: FailureKind) -> String {
+        let Limits { call_time, memory_bytes, .. } = self.limits;
+        match (kind, self.hook) {
+            (FailureKind::Time, Some(_)) => {
+                format!("the call has used more than {call_time:?} of processor time (logic.call_time)")
+            }
+            (FailureKind::Time, None) => {
+                format!(
+                    "the start has used more than {:?} of processor time ({START_FACTOR} × logic.call_time)",
+                    call_time * START_FACTOR
+                )
+            }
+            (FailureKind::Memory, _) => {
+                format!("the script needs more than {} KiB of memory (logic.memory)", memory_bytes >> 10)
+            }
+            _ => format!(
+                "the call has more than {EFFECTS_MAX} effects, or more than {} MiB of results",
+                OUTPUT_BYTES_MAX >> 20
+            ),
+        }
+    }
+
+    /// Reads a record. All reads of one call get the same value.
+    pub(crate) fn read(&mut self, state: &str, key: &str) -> Result<Option<Bytes>, String> {
+        self.check_state("state.get", state)?;
+        if key.is_empty() || key.len() > KEY_BYTES_MAX {
+            return Ok(None);
+        }
+        let known = self.reads.entry((state.to_owned(), key.to_owned()));
+        Ok(known.or_insert_with(|| self.states.read(state, key)).json.clone())
+    }
+
+    fn check_state(&self, function: &str, state: &str) -> Result<(), String> {
+        if self.hook.is_none() {
+            return Err(format!("{function} can only be used in a hook"));
+        }
+        if !self.manifest.states.iter().any(|listed| listed == state) {
+            return Err(format!("{function}: {:?} is not in the script's list states", shown(state)));
+        }
+        Ok(())
+    }
+
+    /// Counts bytes that the node keeps until the end of the call.
+    pub(crate) fn count_bytes(&mut self, bytes: usize) -> Result<(), String> {
+        self.kept_bytes += bytes;
+        if self.kept_bytes > OUTPUT_BYTES_MAX { Err(self.exceed(FailureKind::Effects)) } else { Ok(()) }
+    }
+
+    /// Adds the effect with this name.
+    pub(crate) fn add(&mut self, name: &str, arguments: &[Payload]) -> Result<(), String> {
+        match self.hook {
+            None => return Err(format!("{name} can only be used in a hook")),
+            Some(Hook::Derive) if name != "log" => return Err(format!("{name} cannot be used in derive")),
+            Some(_) => {}
+        }
+        self.effect_count += 1;
+        let bytes = arguments.iter().map(|argument| argument.bytes().len()).sum();
+        self.effects.bytes += bytes;
+        self.count_bytes(bytes)?;
+        if self.effect_count > EFFECTS_MAX {
+            return Err(self.exceed(FailureKind::Effects));
+        }
+        let value = |index: usize, what: &str| {
+            let given = arguments.get(index).filter(|value| value.bytes() != NULL);
+            given.ok_or_else(|| format!("{name}: the {what} is missing"))
+        };
+        let text = |index, what| {
+            json::text_of(value(index, what)?).ok_or_else(|| format!("{name}: the {what} must be a string"))
+        };
+        let payload = |index| value(index, "payload").map(json::json_of);
+        let effect = match name {
+            "send" => Effect::Send { user: text(0, "user")?, payload: payload(1)? },
+            "broadcast" => {
+                Effect::Broadcast { topic: text(0, "topic")?, event: text(1, "event")?, payload: payload(2)? }
+            }
+            "command" => Effect::Command { device: text(0, "device")?, payload: json::bytes_of(value(1, "payload")?) },
+            "log" => Effect::Log(log_line(arguments)),
+            "state.put" | "state.patch" | "state.drop" => {
+                let state = text(0, "state")?;
+                self.check_state(name, &state)?;
+                let (key, operation) = operation(name, text(1, "key")?, || value(2, "value").map(json::json_of))?;
+                self.effects.change(&state, key, operation);
+                return Ok(());
+            }
+            _ => return Err(format!("{:?} is not an effect", shown(name))),
+        };
+        self.effects.others.push(effect);
+        Ok(())
+    }
+}
+
+/// The operation of `state.put`, `state.patch` or `state.drop`.
+pub(crate) fn operation(
+    name: &str,
+    key: String,
+    value: impl Fn() -> Result<Bytes, String>,
+) -> Result<(String, Operation), String> {
+    if key.is_empty() || key.len() > KEY_BYTES_MAX {
+        return Err(format!("{name}: the key has {} bytes, expected 1 to {KEY_BYTES_MAX}", key.len()));
+    }
+    let operation = match name {
+        "state.put" => serde_json::from_slice(&value()?).map(Operation::Put),
+        "state.patch" => serde_json::from_slice(&value()?).map(Operation::Patch),
+        _ => Ok(Operation::Drop),
+    };
+    Ok((key, operation.map_err(|_| format!("{name}: the value must be an object with fields"))?))
+}
+
+fn log_line(arguments: &[Payload]) -> String {
+    let texts: Vec<_> = arguments.iter().map(json::bytes_of).collect();
+    let line = texts.join(&b' ');
+    String::from_utf8_lossy(&line[..line.len().min(LOG_BYTES_MAX)]).into_owned()
+}
