@@ -63,6 +63,8 @@ pub struct Auth {
     /// With `auth.publish = "open"`, everyone has the scope `publish`.
     open: bool,
     keeps_claims: bool,
+    /// Whether a script limits the topics of tokens and of API keys without scopes.
+    has_limits: bool,
 }
 
 #[derive(Debug)]
@@ -90,6 +92,22 @@ impl Auth {
         Self { keeps_claims: true, ..self }
     }
 
+    /// Sets whether tokens and API keys without scopes can use topics only after [`apply_limit`](Self::apply_limit).
+    #[must_use]
+    pub fn with_limits(self, has_limits: bool) -> Self {
+        Self { has_limits, ..self }
+    }
+
+    /// Gives a principal the topics that the script for rights allows. The claims were only kept for the script.
+    pub fn apply_limit(&self, principal: Principal, patterns: Vec<Pattern>) -> Principal {
+        let principal = principal.limited_to(patterns.into());
+        if self.keeps_claims { principal } else { principal.without_claims() }
+    }
+
+    fn as_client(&self, principal: Principal) -> Principal {
+        if self.has_limits { principal.awaiting_limit() } else { principal }
+    }
+
     fn with_previous(config: &AuthConfig, before: Option<&Self>) -> Self {
         let key = |config: &ApiKeyConfig, secret: &[u8]| {
             let key = Key { name: config.name.as_str().into(), scopes: config.scopes.clone(), expires: config.expires };
@@ -109,6 +127,7 @@ impl Auth {
             anonymous: config.anonymous,
             open: config.publish == PublishMode::Open,
             keeps_claims: before.is_some_and(|before| before.keeps_claims),
+            has_limits: before.is_some_and(|before| before.has_limits),
         }
     }
 
@@ -211,7 +230,9 @@ impl Auth {
         if key.expires.is_some_and(|expires| now >= expires) {
             return Err(AuthError::KeyExpired);
         }
-        Ok(Principal::of_key(key.name.clone(), self.scopes(&key.scopes), key.expires, login::key_print(digest)))
+        let principal =
+            Principal::of_key(key.name.clone(), self.scopes(&key.scopes), key.expires, login::key_print(digest));
+        Ok(if key.scopes.is_empty() { self.as_client(principal) } else { principal.into_server() })
     }
 
     /// Identifies the owner of a client token.
@@ -242,7 +263,8 @@ impl Auth {
         ring.verify(&token)?;
         let claims = token.claims().map_err(AuthError::from)?;
         let rights = self.claims.read(&claims, now)?;
-        Ok(Principal::of_token(rights, self.scopes(&[]), self.keeps_claims.then(|| claims.into())))
+        let claims = (self.keeps_claims || self.has_limits).then(|| claims.into());
+        Ok(self.as_client(Principal::of_token(rights, self.scopes(&[]), claims)))
     }
 
     /// The keys that verify tokens.

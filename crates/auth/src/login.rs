@@ -17,6 +17,8 @@ pub(super) enum SavedLogin {
     Token(Option<Arc<str>>, u64, Vec<String>, Vec<String>),
     Certificate(Arc<str>),
     Anonymous,
+    /// A key or a token, with the patterns that the script for rights has allowed.
+    Limited(Box<SavedLogin>, Vec<String>),
 }
 
 /// Tells the keys with one name apart, but says too little to test a guess of the secret.
@@ -27,20 +29,30 @@ pub(super) fn key_print(digest: &[u8; 32]) -> u32 {
 impl Auth {
     /// A principal as bytes for other nodes and the store. Nobody can log in with them.
     pub fn save_login(principal: &Principal) -> Vec<u8> {
-        serde_json::to_vec(&principal.to_saved()).expect("texts and numbers are valid JSON")
+        let saved = match principal.limit_texts() {
+            Some(limit) => SavedLogin::Limited(Box::new(principal.to_saved()), limit),
+            None => principal.to_saved(),
+        };
+        serde_json::to_vec(&saved).expect("texts and numbers are valid JSON")
     }
 
-    /// Reads a saved principal. `None` if it has expired at the time `now`, or if its API key was removed or changed.
+    /// Reads a saved principal. `None` if it has expired at the time `now`, if its API key was removed or changed, or if the
+    /// script for rights was not in force at its login.
     pub fn restore_login(&self, saved: &[u8], now: u64) -> Option<Principal> {
-        match serde_json::from_slice(saved).ok()? {
+        self.restore(serde_json::from_slice(saved).ok()?, now).filter(|principal| !principal.awaits_limit())
+    }
+
+    fn restore(&self, saved: SavedLogin, now: u64) -> Option<Principal> {
+        let patterns = |texts: Vec<String>| texts.iter().filter_map(|text| text.parse().ok()).collect();
+        match saved {
+            SavedLogin::Limited(login, limit) => Some(self.restore(*login, now)?.limited_to(patterns(limit))),
             SavedLogin::Key(name, print) => {
                 let mut digests = self.secrets.get(&name)?.iter().flat_map(Secret::accepted).map(digest_of);
                 self.key_of_digest(&digests.find(|digest| key_print(digest) == print)?, now).ok()
             }
             SavedLogin::Token(user, expires_at, allow, publish) => {
-                let patterns = |texts: Vec<String>| texts.iter().filter_map(|text| text.parse().ok()).collect();
                 let rights = TokenRights { user, expires_at, allow: patterns(allow), publish: patterns(publish) };
-                (now < expires_at).then(|| Principal::of_token(rights, self.scopes(&[]), None))
+                (now < expires_at).then(|| self.as_client(Principal::of_token(rights, self.scopes(&[]), None)))
             }
             SavedLogin::Certificate(name) => Some(Principal::of_certificate(name)),
             SavedLogin::Anonymous => None,
@@ -74,6 +86,22 @@ mod tests {
         assert_eq!(first.restore_login(&saved, 99).unwrap().identity(), principal.identity());
         assert!(first.restore_login(&saved, 100).is_none() && first.pre_shared_key("meter", 100).is_none());
         assert!(auth("the second secret").restore_login(&saved, 1).is_none());
+    }
+
+    #[test]
+    fn limit_of_a_script_survives_both_ways_of_saving() {
+        let auth = auth("a secret").with_limits(true);
+        let unasked = auth.api_key("a secret", 1).unwrap();
+        assert!(unasked.may_join("hall:1", Access::Anyone).is_err());
+        for (limit, may_join) in [(vec!["hall:*".parse().unwrap()], true), (Vec::new(), false)] {
+            let limited = auth.apply_limit(unasked.clone(), limit);
+            let login = auth.restore_login(&Auth::save_login(&limited), 1).unwrap();
+            for principal in [login, Principal::restore(limited.identity().clone(), limited.save_rights())] {
+                assert_eq!(principal.may_join("hall:1", Access::Token).is_ok(), may_join);
+                assert!(principal.may_join("yard:1", Access::Token).is_err());
+            }
+        }
+        assert!(auth.restore_login(br#"{"token":["ann",100,["*"],[]]}"#, 1).is_none());
     }
 
     #[test]

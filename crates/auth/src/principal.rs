@@ -21,7 +21,22 @@ pub struct Principal {
     claims: Option<Arc<[u8]>>,
     /// The beginning of the digest of an API key. Several keys can have one name.
     key_print: u32,
+    /// Whether it has an API key with scopes.
+    is_server: bool,
+    limit: Limit,
 }
+
+/// The topics that the script of `auth.logic` allows, in addition to all other rules.
+#[derive(Clone, Debug)]
+enum Limit {
+    None,
+    /// The script has not been asked. No topic is allowed, so a port that forgets to ask cannot bypass it.
+    Unknown,
+    To(Arc<[Pattern]>),
+}
+
+/// In saved rights, this begins the patterns of the limit. No topic of a client begins with it, so older nodes allow nothing by them.
+const LIMIT_MARK: &str = "\u{1}";
 
 /// How a principal was authenticated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,6 +90,8 @@ impl Principal {
             expires_at: None,
             claims: None,
             key_print: 0,
+            is_server: false,
+            limit: Limit::None,
         }
     }
 
@@ -91,7 +108,64 @@ impl Principal {
             expires_at,
             claims: None,
             key_print,
+            is_server: false,
+            limit: Limit::None,
         }
+    }
+
+    /// The key has scopes in the configuration.
+    pub(super) fn into_server(self) -> Self {
+        Self { is_server: true, ..self }
+    }
+
+    /// It may use no topic until it has [its limit](Self::limited_to).
+    pub(super) fn awaiting_limit(self) -> Self {
+        Self { limit: Limit::Unknown, ..self }
+    }
+
+    pub(super) fn without_claims(self) -> Self {
+        Self { claims: None, ..self }
+    }
+
+    pub(super) fn limited_to(self, patterns: Arc<[Pattern]>) -> Self {
+        Self { limit: Limit::To(patterns), ..self }
+    }
+
+    /// Whether the script for rights must be asked before it can use a topic. See [`Auth::apply_limit`](crate::Auth::apply_limit).
+    pub fn awaits_limit(&self) -> bool {
+        matches!(self.limit, Limit::Unknown)
+    }
+
+    /// Whether the script for rights limits its topics.
+    pub fn is_limited(&self) -> bool {
+        !matches!(self.limit, Limit::None)
+    }
+
+    /// Checks only the limit of the script for rights. It also applies to the topics that belong to the client.
+    ///
+    /// # Errors
+    ///
+    /// The script has not allowed the topic.
+    pub fn check_limit(&self, topic: &str) -> Result<(), AuthError> {
+        match &self.limit {
+            Limit::None => Ok(()),
+            Limit::To(patterns) if contains_topic(patterns, topic) => Ok(()),
+            Limit::To(_) | Limit::Unknown => Err(AuthError::Forbidden(MissingPermission::Join)),
+        }
+    }
+
+    /// The patterns of its limit, if it has one.
+    pub(super) fn limit_texts(&self) -> Option<Vec<String>> {
+        match &self.limit {
+            Limit::None => None,
+            Limit::Unknown => Some(Vec::new()),
+            Limit::To(patterns) => Some(patterns.iter().map(ToString::to_string).collect()),
+        }
+    }
+
+    /// Whether it has an API key with scopes. Such keys belong to the servers of the team, which guards do not check.
+    pub fn is_server(&self) -> bool {
+        self.is_server
     }
 
     pub(super) fn of_token(token: TokenRights, scopes: Vec<Scope>, claims: Option<Arc<[u8]>>) -> Self {
@@ -104,6 +178,8 @@ impl Principal {
             expires_at: Some(token.expires_at),
             claims,
             key_print: 0,
+            is_server: false,
+            limit: Limit::None,
         }
     }
 
@@ -119,15 +195,23 @@ impl Principal {
             expires_at: None,
             claims: None,
             key_print: 0,
+            is_server: false,
+            limit: Limit::None,
         }
     }
 
     /// The rights to read, for another node.
     pub fn save_rights(&self) -> SavedRights {
         let allow = self.rights.as_ref().map_or(&[][..], |rights| &rights.allow);
+        // The mark alone stands for a limit without patterns.
+        let limit = self.limit_texts().into_iter().flat_map(|texts| texts.into_iter().chain([String::new()]));
         SavedRights {
             may_use_devices: self.may_use_devices().is_ok(),
-            allow: allow.iter().map(ToString::to_string).collect(),
+            allow: allow
+                .iter()
+                .map(ToString::to_string)
+                .chain(limit.map(|text| format!("{LIMIT_MARK}{text}")))
+                .collect(),
         }
     }
 
@@ -147,9 +231,26 @@ impl Principal {
     /// A client that is offline. It has no right to send.
     pub fn restore(identity: Identity, saved: SavedRights) -> Self {
         let scopes = if saved.may_use_devices { vec![Scope::Devices] } else { Vec::new() };
-        let allow = saved.allow.iter().filter_map(|pattern| pattern.parse().ok()).collect();
+        let (limit, allow): (Vec<_>, Vec<_>) = saved.allow.iter().partition(|text| text.starts_with(LIMIT_MARK));
+        let allow = allow.iter().filter_map(|pattern| pattern.parse().ok()).collect();
+        let limit = match limit.is_empty() {
+            true => Limit::None,
+            false => Limit::To(
+                limit.iter().filter_map(|text| Pattern::parse_strict(&text[LIMIT_MARK.len()..]).ok()).collect(),
+            ),
+        };
         let rights = (identity != Identity::Anonymous).then(|| Rights { allow, publish: [].into() });
-        Self { identity, scopes, rights, anonymous: NO_RIGHTS, expires_at: None, claims: None, key_print: 0 }
+        Self {
+            identity,
+            scopes,
+            rights,
+            anonymous: NO_RIGHTS,
+            expires_at: None,
+            claims: None,
+            key_print: 0,
+            is_server: false,
+            limit,
+        }
     }
 
     /// How the principal was authenticated.
@@ -192,6 +293,7 @@ impl Principal {
     ///
     /// A token is required, or the token does not contain the topic.
     pub fn may_join(&self, topic: &str, access: Access) -> Result<(), AuthError> {
+        self.check_limit(topic)?;
         match (&self.rights, access) {
             (_, Access::Nobody) => Err(AuthError::Forbidden(MissingPermission::Join)),
             (Some(rights), _) if contains_topic(&rights.allow, topic) => Ok(()),
@@ -207,6 +309,7 @@ impl Principal {
     ///
     /// A token is required, the token does not contain the topic, or no client may send there.
     pub fn may_send(&self, topic: &str, access: Access) -> Result<(), AuthError> {
+        self.check_limit(topic)?;
         match (&self.rights, access) {
             (_, Access::Nobody) => Err(AuthError::Forbidden(MissingPermission::Closed)),
             (Some(rights), _) if contains_topic(&rights.publish, topic) => Ok(()),

@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use smallvec::SmallVec;
 use tickwire_pubsub::{Broadcast, Busy, Payload, PubSub, Stamp, Topic};
 
-pub use crate::handle::{ChannelHandle, HandleError, ReplyHandle, ReservedReply};
+pub use crate::handle::{ChannelHandle, HandleError, PostponedEvent, ReplyHandle, ReservedReply};
 use crate::{close::CloseReason, json, message::Ref, panics::CatchPanic, serializer::Status, socket::SocketInfo};
 
 /// A kind of channel. One kind serves all topics of a route.
@@ -158,6 +158,12 @@ impl Joined {
     pub fn reply(mut self, response: Payload) -> Self {
         self.reply = response;
         self
+    }
+
+    /// The response of the join's reply.
+    #[must_use]
+    pub fn response(&self) -> &Payload {
+        &self.reply
     }
 
     /// Sets the stamp of the last update that the reply contains. The client receives every later update, and none twice.
@@ -323,6 +329,12 @@ impl<'a> Context<'a> {
     #[must_use]
     pub fn reserve_reply(&self) -> Option<ReservedReply> {
         ReservedReply::new(self.handle, self.msg_ref.clone())
+    }
+
+    /// Leaves the current event for later. It counts as a [deferred](Self::defer) reply. `None` if the channel has too many.
+    #[must_use]
+    pub fn postpone(&self) -> Option<PostponedEvent> {
+        Some(PostponedEvent { reply: self.reserve_reply()?, socket: Arc::clone(self.socket) })
     }
 
     /// Replies to the current event with the result of a future. Other events are handled in the meantime. The future continues after the

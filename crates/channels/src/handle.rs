@@ -12,9 +12,10 @@ use std::{
 use tickwire_pubsub::{Broadcast, Busy, OriginId, Payload, PubSub, Topic};
 
 use crate::{
-    channel::{Renewal, Stop},
+    channel::{Context, Flow, Renewal, Stop},
     message::Ref,
     serializer::Status,
+    socket::SocketInfo,
     worker::{Command, Shared},
 };
 
@@ -65,8 +66,16 @@ pub(crate) enum ChannelCommand {
     Stop(Stop),
     Renew(Renewal),
     Interrupt,
+    Resume(Box<Resumed>),
     /// A deferred reply panicked with this message.
     Crash(String),
+}
+
+/// The rest of the work on an event that was postponed.
+pub(crate) struct Resumed {
+    pub(crate) socket: Arc<SocketInfo>,
+    pub(crate) msg_ref: Option<Ref>,
+    pub(crate) handler: Box<dyn FnOnce(&mut Context<'_>) -> Flow + Send>,
 }
 
 impl ChannelHandle {
@@ -262,6 +271,27 @@ impl Drop for ReservedReply {
     fn drop(&mut self) {
         if let Some(channel) = &self.channel {
             channel.0.deferred.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// An event that waits for a decision from another thread.
+#[derive(Debug)]
+pub struct PostponedEvent {
+    pub(crate) reply: ReservedReply,
+    pub(crate) socket: Arc<SocketInfo>,
+}
+
+impl PostponedEvent {
+    /// Handles the event on the worker thread, as if it had just arrived. The events of one thread keep their order.
+    ///
+    /// The handler also runs if the channel has ended in the meantime, because a client may leave directly after its last message. Then it can
+    /// still broadcast and defer, but the client gets nothing.
+    pub fn resume(mut self, handler: impl FnOnce(&mut Context<'_>) -> Flow + Send + 'static) {
+        if let Some(channel) = self.reply.channel.take() {
+            let resumed =
+                Resumed { socket: self.socket, msg_ref: self.reply.msg_ref.take(), handler: Box::new(handler) };
+            channel.finish_deferred(ChannelCommand::Resume(Box::new(resumed)));
         }
     }
 }

@@ -40,8 +40,8 @@ pub mod websocket;
 mod worker;
 
 pub use channel::{
-    Channel, ChannelHandle, Common, Context, Flow, HandleError, JoinRequest, Joined, Joining, Kind, Left, Refusal,
-    Renewal, ReplyHandle, ReservedReply, Stop,
+    Channel, ChannelHandle, Common, Context, Flow, HandleError, JoinRequest, Joined, Joining, Kind, Left,
+    PostponedEvent, Refusal, Renewal, ReplyHandle, ReservedReply, Stop,
 };
 pub use listen::{Endpoint, listen};
 pub use message::Payload;

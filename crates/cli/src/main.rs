@@ -4,6 +4,7 @@ mod bench;
 mod completions;
 mod device;
 mod export;
+mod logic;
 mod observe;
 mod publish;
 mod replay;
@@ -50,6 +51,7 @@ enum Command {
     Cluster(cluster::Args),
     Call(call::Args),
     Device(device::Args),
+    Logic(logic::Args),
     Observe(observe::Args),
     Store(store::Args),
     Config(config::Args),
@@ -71,6 +73,7 @@ impl Command {
             Self::Cluster(args) => run_async(cluster::run(args)),
             Self::Call(args) => run_async(call::run(args)),
             Self::Device(args) => run_async(device::run(args)),
+            Self::Logic(args) => logic::run(args),
             Self::Observe(args) => run_async(observe::run(args)),
             Self::Store(args) => run_async(store::run(args)),
             Self::Config(args) => config::run(args, &Program::default()),

@@ -63,16 +63,8 @@ pub(crate) struct Args {
     /// Start again at the end of the recordings, until interrupted
     #[arg(long = "loop")]
     repeat: bool,
-    /// Publish only this symbol; may be repeated
-    #[arg(long, value_name = "SYMBOL")]
-    only: Vec<Symbol>,
-    /// Publish a recording under another symbol, such as oanda-eurusd=EUR/USD; may be repeated
-    #[arg(long = "map", value_name = "SOURCE=SYMBOL", value_parser = parse_mapping)]
-    mappings: Vec<(String, Symbol)>,
-    /// The columns of a table that does not name them, such as time,bid,ask or time,price,size. - skips a column. Settings can follow:
-    /// decimal=comma, date=dmy, zone=+02:00, scale=10000, time=days
-    #[arg(long, value_name = "NAMES", allow_hyphen_values = true)]
-    columns: Option<Columns>,
+    #[command(flatten)]
+    recordings: Recordings,
     /// Start quote CSV at its first quote. By default it starts at 12:30 UTC, when the market is active
     #[arg(long)]
     from_start: bool,
@@ -82,6 +74,21 @@ pub(crate) struct Args {
     /// Print a JSON object at the end
     #[arg(long)]
     json: bool,
+}
+
+/// How recordings are read.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Recordings {
+    /// Play only this symbol; may be repeated
+    #[arg(long, value_name = "SYMBOL")]
+    only: Vec<Symbol>,
+    /// Play a recording under another symbol, such as oanda-eurusd=EUR/USD; may be repeated
+    #[arg(long = "map", value_name = "SOURCE=SYMBOL", value_parser = parse_mapping)]
+    mappings: Vec<(String, Symbol)>,
+    /// The columns of a table that does not name them, such as time,bid,ask or time,price,size. - skips a column. Settings can follow:
+    /// decimal=comma, date=dmy, zone=+02:00, scale=10000, time=days
+    #[arg(long, value_name = "NAMES", allow_hyphen_values = true)]
+    columns: Option<Columns>,
 }
 
 fn parse_mapping(text: &str) -> Result<(String, Symbol), String> {
@@ -99,7 +106,7 @@ fn split_mapping(text: &str) -> Option<(&str, &str)> {
     Some((&text[..end], &text[end + 1..]))
 }
 
-fn failure(error: ReplayError) -> Failure {
+pub(crate) fn failure(error: ReplayError) -> Failure {
     match error {
         ReplayError::Recording(_) | ReplayError::Unnamed(_) => Failure::usage(error),
         ReplayError::NoQuotes { .. } | ReplayError::Sink(_) => Failure::failed(error),
@@ -107,7 +114,14 @@ fn failure(error: ReplayError) -> Failure {
 }
 
 pub(crate) async fn run(args: Args) -> Outcome {
-    let replay = open(&args)?;
+    let replay = args.recordings.open(&args.paths, |config| {
+        config.speed = args.speed;
+        config.repeat = args.repeat;
+        config.keep_times = args.keep_times;
+        if args.from_start || args.keep_times {
+            config.csv_start = None;
+        }
+    })?;
     let sink = ServerSink::connect(&args.to, args.key.find(&args.to)?, &args.ca).await?;
     let view = ProgressView::new(replay.files(), args.repeat);
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
@@ -130,7 +144,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
     };
     report(&args, &progress, &problems, &sink, began.elapsed())?;
     if progress.accepted == 0 && !interrupted {
-        return Err(nothing_played(&args.only));
+        return Err(nothing_played(&args.recordings.only));
     }
     Ok(())
 }
@@ -147,24 +161,22 @@ fn nothing_played(only: &[Symbol]) -> Failure {
     ))
 }
 
-fn open(args: &Args) -> Result<Replay, Failure> {
-    let mut config = ReplayConfig::new(args.paths.clone());
-    config.speed = args.speed;
-    config.repeat = args.repeat;
-    config.only.clone_from(&args.only);
-    config.columns.clone_from(&args.columns);
-    config.symbols = SymbolMap::new(args.mappings.clone()).from_origin(MapOrigin::Option);
-    config.keep_times = args.keep_times;
-    if args.from_start || args.keep_times {
-        config.csv_start = None;
+impl Recordings {
+    /// Opens recordings or tick logs. `set` chooses how they play.
+    pub(crate) fn open(&self, paths: &[PathBuf], set: impl FnOnce(&mut ReplayConfig)) -> Result<Replay, Failure> {
+        let mut config = ReplayConfig::new(paths.to_vec());
+        config.only.clone_from(&self.only);
+        config.columns.clone_from(&self.columns);
+        config.symbols = SymbolMap::new(self.mappings.clone()).from_origin(MapOrigin::Option);
+        set(&mut config);
+        if paths.iter().any(|path| LogFolder::is_at(path)) {
+            let logs = paths.iter().map(|path| LogFolder::open(path)).collect::<Result<_, _>>();
+            return Ok(replay_logs(logs.map_err(Failure::usage)?, &config, self.mappings.clone()));
+        }
+        let replay = Replay::open(config).map_err(failure)?;
+        check_mappings(&self.mappings, &replay)?;
+        Ok(replay)
     }
-    if args.paths.iter().any(|path| LogFolder::is_at(path)) {
-        let logs = args.paths.iter().map(|path| LogFolder::open(path)).collect::<Result<_, _>>();
-        return Ok(replay_logs(logs.map_err(Failure::usage)?, &config, args.mappings.clone()));
-    }
-    let replay = Replay::open(config).map_err(failure)?;
-    check_mappings(&args.mappings, &replay)?;
-    Ok(replay)
 }
 
 /// Rejects a mapping whose source does not exist, which usually means a typing error. The instruments in Binance streams and in tables with

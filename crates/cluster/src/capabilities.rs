@@ -25,6 +25,8 @@ pub(crate) struct Capabilities {
     pub(crate) sessions: bool,
     /// Remembers trades, and applies their corrections.
     pub(crate) trades: bool,
+    /// Keeps the versions of scripts, and hides them from clients.
+    pub(crate) logic: bool,
 }
 
 impl Capabilities {
@@ -40,6 +42,7 @@ impl Capabilities {
         attract: true,
         sessions: true,
         trades: true,
+        logic: true,
     };
 
     pub(crate) fn write(self) -> Vec<String> {
@@ -54,6 +57,7 @@ impl Capabilities {
             ("attract", self.attract),
             ("sessions", self.sessions),
             ("trades", self.trades),
+            ("logic", self.logic),
         ];
         named.into_iter().filter(|(_, is_named)| *is_named).map(|(name, _)| name.to_owned()).collect()
     }
@@ -74,6 +78,7 @@ impl Capabilities {
                 "attract" => capabilities.attract = true,
                 "sessions" => capabilities.sessions = true,
                 "trades" => capabilities.trades = true,
+                "logic" => capabilities.logic = true,
                 _ => unknown += 1,
             }
         }

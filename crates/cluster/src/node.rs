@@ -263,6 +263,10 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).map(|link| link.peer.capabilities.trades)
     }
 
+    fn keeps_scripts(&self, node: &NodeId) -> bool {
+        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.logic)
+    }
+
     fn relink(&self, peer: &NodeId) {
         if let Some(link) = self.mesh.links.load().get(peer) {
             link.cancel.cancel();

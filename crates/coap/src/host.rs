@@ -49,7 +49,7 @@ pub trait Host: Send + Sync {
     fn is_serving(&self, node: u64) -> bool;
 
     /// Checks an API key or a token.
-    fn identify(&self, secret: &str) -> BoxFuture<'static, Result<Credential, Refusal>>;
+    fn identify(&self, secret: &str, from: SocketAddr) -> BoxFuture<'static, Result<Credential, Refusal>>;
 
     /// The credential of a client that has not logged in. `None` if such clients have no rights.
     fn anonymous(&self) -> Option<Credential>;
@@ -108,6 +108,7 @@ pub trait Host: Send + Sync {
         credential: &Credential,
         message: Message,
         event: Option<&str>,
+        from: SocketAddr,
     ) -> BoxFuture<'static, Result<(), Refusal>>;
 
     /// Counts and logs a refusal.

@@ -117,6 +117,7 @@ impl From<ConnectRefusal> for Refusal {
 
 impl From<tickwire_broker::Refusal> for Refusal {
     fn from(refusal: tickwire_broker::Refusal) -> Self {
-        RefusalKind::Busy.because(refusal.with_settings())
+        let kind = if refusal == tickwire_broker::Refusal::Guard { RefusalKind::Forbidden } else { RefusalKind::Busy };
+        kind.because(refusal.with_settings())
     }
 }

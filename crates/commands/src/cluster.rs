@@ -75,7 +75,7 @@ struct Drain {
 
 /// The admin port of a node.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Admin {
+pub struct Admin {
     /// The URL of the admin port of a node
     #[arg(long = "admin", alias = "url", env = "TICKWIRE_ADMIN_URL", default_value = DEFAULT_ADMIN, value_name = "URL", value_parser = Url::parse_admin)]
     url: Url,
@@ -86,12 +86,12 @@ pub(crate) struct Admin {
 }
 
 impl Admin {
-    pub(crate) async fn request(&self, method: Method, path: &str) -> Result<Value, Failure> {
+    pub async fn request(&self, method: Method, path: &str) -> Result<Value, Failure> {
         remote::request_json(method, &self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca).await
     }
 
     /// Sends a body, and returns the JSON of the response. The node may take as long as `extra` in addition to the usual time.
-    pub(crate) async fn post(&self, path: &str, body: Bytes, extra: Duration) -> Result<Value, Failure> {
+    pub async fn post(&self, path: &str, body: Bytes, extra: Duration) -> Result<Value, Failure> {
         remote::post_json(&self.url, path, self.key.find(&self.url)?.as_deref(), &self.ca, body, extra).await
     }
 

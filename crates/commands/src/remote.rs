@@ -349,7 +349,10 @@ fn refused_request(request: &str, status: StatusCode, detail: &str, with_key: bo
         }
         _ => "",
     };
-    Failure::failed(format!("{request} was refused: {status}: {}{hint}", printable(detail)))
+    Failure::failed(format!(
+        "{request} was refused: {status}: {}{hint}",
+        detail.split('\n').map(printable).collect::<Vec<_>>().join("\n  ")
+    ))
 }
 
 /// The innermost error. The errors of `reqwest` around it have no details.

@@ -154,6 +154,12 @@ pub trait Peers: Send + Sync + Debug {
         self.nodes().contains(node).then_some(false)
     }
 
+    /// Whether a linked node can keep the versions of scripts. Any other node might open their state to clients.
+    fn keeps_scripts(&self, node: &NodeId) -> bool {
+        let _ = node;
+        false
+    }
+
     /// Breaks the link to a node soon and reconnects. Call it if a message that must not be lost did not fit into a lane: the complete state is sent
     /// again on the new link.
     fn relink(&self, peer: &NodeId);

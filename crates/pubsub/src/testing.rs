@@ -468,6 +468,10 @@ impl Peers for Endpoint {
         self.network.upgrade().is_some_and(|network| !(network.state.lock().is_told_all)(node))
     }
 
+    fn keeps_scripts(&self, node: &NodeId) -> bool {
+        self.shares_topics(node)
+    }
+
     fn shares_topics(&self, node: &NodeId) -> bool {
         self.confirms_interest(node)
     }

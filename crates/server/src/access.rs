@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use http::StatusCode;
 use parking_lot::Mutex;
 use tickwire_auth::{digest_of, digests_equal};
 use tickwire_channels::{Pattern, SocketInfo, handshake::AuthToken};
@@ -14,8 +15,40 @@ use crate::{
     admission::SocketPermit,
     auth::{AuthError, MissingPermission, Principal, unix_now},
     config::{Access, ChannelKind, ChannelRule},
+    scripts::GuardRefusal,
     telemetry,
 };
+
+/// Why a client is not let in: by its credentials, or by a script.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Denied {
+    #[error(transparent)]
+    Credential(#[from] AuthError),
+    #[error(transparent)]
+    Guard(#[from] GuardRefusal),
+}
+
+impl Denied {
+    /// The stable code of `docs/codes.md`.
+    pub(crate) fn code(&self) -> &'static str {
+        match self {
+            Self::Credential(error) => error.code(),
+            Self::Guard(refusal) => refusal.code(),
+        }
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        match self {
+            Self::Credential(error) => error.status(),
+            Self::Guard(refusal) => refusal.status(),
+        }
+    }
+
+    /// Whether the same credentials may be accepted in a moment.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.status() == StatusCode::SERVICE_UNAVAILABLE
+    }
+}
 
 /// Decides which clients may join the topics of a channel and send on them.
 #[derive(Debug, Clone, Copy)]
@@ -116,8 +149,9 @@ impl Gate {
     /// If the user may not.
     pub(crate) fn check_join(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
         match self.owner_of(topic) {
-            Some(owner) if owner.admits(principal) => Ok(()),
+            Some(owner) if owner.admits(principal) => principal.check_limit(topic),
             Some(_) => Err(AuthError::Forbidden(MissingPermission::Join)),
+            None if self.join == Access::Nobody && principal.is_server() => Ok(()),
             None => principal.may_join(topic, self.join),
         }
     }
@@ -128,7 +162,7 @@ impl Gate {
     /// If the user may not.
     pub(crate) fn check_send(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
         match self.owner_of(topic) {
-            Some(owner) if owner.admits(principal) || principal.may_send_to_user(topic) => Ok(()),
+            Some(owner) if owner.admits(principal) || principal.may_send_to_user(topic) => principal.check_limit(topic),
             Some(_) => Err(AuthError::Forbidden(MissingPermission::Send)),
             None => principal.may_send(topic, self.write),
         }
@@ -206,7 +240,7 @@ pub(crate) fn owner(socket: &SocketInfo) -> Option<&SocketOwner> {
 }
 
 /// Counts and logs a request with missing or insufficient credentials.
-pub(crate) fn log_denied(cause: &AuthError) {
+pub(crate) fn log_denied(cause: &Denied) {
     telemetry::refused(cause.code(), "request denied", cause);
 }
 

@@ -72,8 +72,13 @@ impl Compute {
 
 /// Lets other threads come before this one.
 pub(crate) fn lower_priority() {
-    if let Err(error) = setpriority_process(Some(gettid()), NICE) {
-        tracing::debug!(%error, "the priority of a compute thread cannot be changed");
+    set_nice(NICE);
+}
+
+/// Sets the priority of this thread. A higher number is a lower priority.
+pub(crate) fn set_nice(nice: i32) {
+    if let Err(error) = setpriority_process(Some(gettid()), nice) {
+        tracing::debug!(%error, "the priority of a thread cannot be changed");
     }
 }
 

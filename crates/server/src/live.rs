@@ -2,19 +2,21 @@
 
 mod routes;
 
-use std::{sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use http::HeaderMap;
 use tickwire_market::Symbol;
-use tickwire_pubsub::Pattern;
+use tickwire_pubsub::{Pattern, Payload};
 
 pub(crate) use self::routes::Route;
 use self::routes::Routes;
 use crate::{
-    access::Gate,
+    access::{Denied, Gate},
     auth::{Auth, AuthError, Principal, TokenError},
     config::{AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig},
     mount::{Mount, Transport},
+    scripts::{GuardRefusal, Scripts, client_of},
     topic_names::DerivedTopic,
 };
 
@@ -36,8 +38,8 @@ impl LiveSettings {
         self.0.load_full()
     }
 
-    pub(crate) fn replace(&self, snapshot: Snapshot) {
-        self.0.store(Arc::new(snapshot));
+    pub(crate) fn replace(&self, snapshot: Arc<Snapshot>) {
+        self.0.store(snapshot);
     }
 }
 
@@ -48,6 +50,10 @@ pub(crate) struct Snapshot {
     /// `None` if the balance is turned off.
     pub(crate) balance: Option<BalanceConfig>,
     pub(crate) auth: Arc<Auth>,
+    /// `auth.logic`
+    pub(crate) rights_script: Option<Arc<str>>,
+    /// The scripts that the guards name. They change without a reload.
+    pub(crate) scripts: Arc<Scripts>,
     pub(crate) mounts: Vec<Arc<Mount>>,
     /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the entry of a topic.
     pub(crate) channels: Vec<ChannelSetting>,
@@ -66,6 +72,8 @@ pub(crate) struct ChannelSetting {
     pub(crate) gate: Gate,
     /// The settings of the rooms, if the kind is `room`.
     pub(crate) room: Option<Arc<RoomRule>>,
+    /// The script that each way into its topics must ask.
+    pub(crate) guard: Option<Arc<str>>,
 }
 
 /// The settings of a `[[channel]]` entry for its rooms.
@@ -83,9 +91,11 @@ pub(crate) struct RoomRule {
 
 impl Snapshot {
     /// `own` has the patterns of the program's own channels.
-    pub(crate) fn new(config: Config, auth: Arc<Auth>, own: Vec<Pattern>) -> Self {
+    pub(crate) fn new(config: Config, auth: Arc<Auth>, own: Vec<Pattern>, scripts: Arc<Scripts>) -> Self {
         let mounts = Mount::all(&config);
-        let channels = config.channels.iter().map(ChannelSetting::new).collect();
+        let guards = config.channel_guards();
+        let setting = |rule: &ChannelRule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
+        let channels = config.channels.iter().map(setting).collect();
         let configured = config.own_channels();
         let rule = |pattern| {
             let rule = configured.iter().find(|rule| rule.pattern == pattern);
@@ -95,6 +105,8 @@ impl Snapshot {
         let routes = Routes::new(&config, &own_channels);
         Self {
             balance: config.balance(),
+            rights_script: config.rights_script(),
+            scripts,
             config,
             auth,
             mounts,
@@ -182,11 +194,60 @@ impl Snapshot {
     }
 
     /// Identifies the user of a socket by a token or API key.
-    pub(crate) async fn identify_token(&self, token: &str) -> Result<Principal, AuthError> {
+    pub(crate) async fn identify_token(&self, token: &str, address: IpAddr) -> Result<Principal, Denied> {
         match self.auth.identify_bearer(token).await {
             // The demo endpoint accepts any text as a token. A text that is not a credential gives the rights of an anonymous client.
             Err(error) if self.config.demo.enabled && self.is_not_a_credential(&error) => Ok(self.auth.anonymous()),
-            outcome => outcome,
+            outcome => self.apply_rights(outcome?, Some(address)).await,
+        }
+    }
+
+    /// Identifies the sender of a request that reads or joins topics.
+    pub(crate) async fn identify_request(
+        &self,
+        headers: &HeaderMap,
+        address: Option<IpAddr>,
+    ) -> Result<Principal, Denied> {
+        self.apply_rights(self.auth.identify_request(headers).await?, address).await
+    }
+
+    /// Asks the script of `auth.logic` for the topics of a client. Until then, the client may use none.
+    pub(crate) async fn apply_rights(
+        &self,
+        principal: Principal,
+        address: Option<IpAddr>,
+    ) -> Result<Principal, Denied> {
+        let Some(script) = self.rights_script.as_ref().filter(|_| principal.awaits_limit()) else {
+            return Ok(principal);
+        };
+        // Nodes without the script must not pay for the size of this future.
+        let patterns = Box::pin(self.scripts.rights(script, &principal, address)).await?;
+        Ok(self.auth.apply_limit(principal, patterns))
+    }
+
+    /// The guard of a topic.
+    pub(crate) fn guard_of(&self, topic: &str) -> Option<&Arc<str>> {
+        self.channel_of(topic)?.guard.as_ref()
+    }
+
+    /// Asks the guard of a topic whether a client of the HTTP API may read it once. To the script, the client joins and leaves.
+    pub(crate) async fn pass_guard(
+        &self,
+        principal: &Principal,
+        address: Option<IpAddr>,
+        topic: &str,
+    ) -> Result<(), GuardRefusal> {
+        let Some(guard) = self.guard_of(topic).filter(|_| !principal.is_server()) else { return Ok(()) };
+        self.scripts.join(guard, client_of(principal, address), topic, Payload::empty()).await.map(drop)
+    }
+
+    /// Checks the right to write to a room or a state over the APIs, which call no guard. So `auth.publish = "open"` does not reach guarded topics.
+    pub(crate) fn check_server(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
+        match self.guard_of(topic).is_some() && !principal.is_server() {
+            true => Err(AuthError::Unauthorized {
+                needed: "an API key with the scope \"publish\", because the topic has a guard",
+            }),
+            false => principal.check_limit(topic),
         }
     }
 
@@ -207,7 +268,7 @@ impl Snapshot {
 }
 
 impl ChannelSetting {
-    fn new(rule: &ChannelRule) -> Self {
+    fn new(rule: &ChannelRule, guard: Option<Arc<str>>) -> Self {
         let room = match &rule.kind {
             ChannelKind::Ticker
             | ChannelKind::Occupancy
@@ -221,7 +282,7 @@ impl ChannelSetting {
                 history_keep: *history_keep,
             })),
         };
-        Self { gate: Gate::new(rule), rule: rule.clone(), room }
+        Self { gate: Gate::new(rule), rule: rule.clone(), room, guard }
     }
 }
 

@@ -10,10 +10,11 @@ use axum::{
 use serde_json::{Map, Value, json};
 
 use crate::{
-    access,
+    access::{self, Denied},
     admission::LimitExceeded,
     auth::AuthError,
     event_source::{self, RefusalCode},
+    scripts::GuardRefusal,
     telemetry,
 };
 
@@ -79,8 +80,13 @@ impl HttpProblem {
     }
 
     /// 401 if the credentials are missing or invalid, 403 if they lack a right, 503 if they cannot be checked at the moment.
-    pub(crate) fn denied(cause: &AuthError, detail: String) -> Self {
+    pub(crate) fn denied(cause: &Denied, detail: String) -> Self {
         access::log_denied(cause);
+        Self::of_denied(cause, detail)
+    }
+
+    /// The same for a cause that has been counted and logged.
+    pub(crate) fn of_denied(cause: &Denied, detail: String) -> Self {
         match cause.status() {
             StatusCode::FORBIDDEN => Self::forbidden(cause.code(), detail),
             StatusCode::UNAUTHORIZED => Self::unauthenticated(cause.code(), detail),
@@ -128,6 +134,19 @@ impl HttpProblem {
 
 impl From<AuthError> for HttpProblem {
     fn from(error: AuthError) -> Self {
+        Denied::from(error).into()
+    }
+}
+
+impl From<GuardRefusal> for HttpProblem {
+    fn from(refusal: GuardRefusal) -> Self {
+        let detail = refusal.to_string();
+        Self::of_denied(&refusal.into(), detail)
+    }
+}
+
+impl From<Denied> for HttpProblem {
+    fn from(error: Denied) -> Self {
         let detail = error.to_string();
         Self::denied(&error, detail)
     }

@@ -11,8 +11,9 @@ use tickwire_market::{TICKER_PREFIX, TRADES_PREFIX};
 use tickwire_pubsub::{Payload, Topic};
 
 use crate::{
-    access::{self, Gate, Gates, SocketOwner},
-    auth::{Auth, AuthError, Principal, is_credential, unix_now},
+    access::{self, Denied, Gate, Gates, SocketOwner},
+    auth::{Principal, is_credential, unix_now},
+    live::Snapshot,
     metrics, telemetry,
     topic_names::DerivedTopic,
 };
@@ -23,7 +24,7 @@ const EVENT: &str = "access_token";
 /// Handles new tokens of sockets.
 #[derive(Debug, Clone)]
 pub(crate) struct Renewer {
-    auth: Arc<Auth>,
+    live: Arc<Snapshot>,
     gates: Gates,
     /// Topics of the demo endpoint. They take precedence over those of the gates and have no access rules.
     exempt: Router,
@@ -46,7 +47,7 @@ enum RenewalError {
     #[error("the token belongs to another user than the socket; open a new socket with it")]
     AnotherUser,
     #[error(transparent)]
-    Credential(#[from] AuthError),
+    Credential(#[from] Denied),
 }
 
 impl RenewalError {
@@ -61,10 +62,10 @@ impl RenewalError {
 }
 
 impl Renewer {
-    /// Accepts the tokens that `auth` accepts, and closes topics whose gate refuses the new rights. Topics without a gate and topics of `exempt`
+    /// Accepts the tokens that the settings accept, and closes topics whose gate refuses the new rights. Topics without a gate and topics of `exempt`
     /// stay open.
-    pub(crate) fn new(auth: Arc<Auth>, gates: Gates, exempt: Router) -> Self {
-        Self { auth, gates, exempt }
+    pub(crate) fn new(live: Arc<Snapshot>, gates: Gates, exempt: Router) -> Self {
+        Self { live, gates, exempt }
     }
 
     /// The gate of a topic, and the topic that the token of the client must cover.
@@ -118,16 +119,22 @@ impl Renewer {
         if !owner.may_renew(Instant::now()) {
             return Err(RenewalError::TooOften);
         }
-        match self.auth.try_token(&token, unix_now()) {
-            Ok(principal) => {
+        match self.live.auth.try_token(&token, unix_now()) {
+            Ok(principal) if !principal.awaits_limit() => {
                 let (renewal, reply) = self.accept(owner, &token, principal)?;
                 context.reply(Status::Ok, reply);
                 context.renew(renewal);
             }
-            Err(unsure) if unsure.newer_keys_may_help => {
+            Err(refused) if !refused.newer_keys_may_help => return Err(Denied::from(refused.error).into()),
+            // The token needs newer keys, or the script for rights.
+            _ => {
                 let (renewer, handle) = (self.clone(), context.handle().clone());
                 context.defer(async move {
-                    let taken = match renewer.auth.identify_token(&token).await {
+                    let live = &renewer.live;
+                    let identified = async {
+                        live.apply_rights(live.auth.identify_token(&token).await?, Some(socket.peer.ip())).await
+                    };
+                    let taken = match identified.await {
                         Err(error) => Err(error.into()),
                         Ok(principal) => match access::owner(&socket) {
                             Some(owner) => renewer.accept(owner, &token, principal),
@@ -144,7 +151,6 @@ impl Renewer {
                     }
                 });
             }
-            Err(unsure) => return Err(unsure.error.into()),
         }
         Ok(())
     }

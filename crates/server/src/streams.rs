@@ -3,6 +3,7 @@
 
 use std::{
     collections::HashSet,
+    net::IpAddr,
     panic::AssertUnwindSafe,
     pin::Pin,
     sync::Arc,
@@ -13,11 +14,12 @@ use std::{
 use ::metrics::{Counter, Histogram, counter, histogram};
 use bytes::Bytes;
 use tickwire_faults::{Unit, point};
+use tickwire_logic::Client;
 use tickwire_market::{
     JoinRequest, JoinSnapshot, JoinedTrades, Market, Since, Symbol, TICKER_PREFIX, TRADES_PREFIX, TradeJoin,
     TradeReader,
 };
-use tickwire_pubsub::{Delivery, PubSub, ReaderEnd, ReaderHub, ReaderQueue, Topic};
+use tickwire_pubsub::{Delivery, Payload, PubSub, ReaderEnd, ReaderHub, ReaderQueue, Topic};
 use tokio::time::Sleep;
 
 use crate::{
@@ -27,6 +29,7 @@ use crate::{
     config::ChannelKind,
     live::{ChannelSetting, LiveSettings, Route, Snapshot},
     metrics::{self, Counted},
+    scripts::{GuardRefusal, Member, client_of},
     telemetry,
     topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, DerivedTopicError},
     topics::{
@@ -69,6 +72,9 @@ pub(crate) enum SubscribeError {
     TooManyStates,
     #[error("{topic:?}: {cause}")]
     Denied { topic: String, cause: AuthError },
+    /// It has been counted and logged.
+    #[error("{topic:?}: {cause}")]
+    Guard { topic: Topic, cause: GuardRefusal },
 }
 
 impl SubscribeError {
@@ -84,6 +90,7 @@ impl SubscribeError {
             Self::TooManyStreams => "too_many_streams",
             Self::TooManyStates => "too_many_states",
             Self::Denied { cause, .. } => cause.code(),
+            Self::Guard { cause, .. } => cause.code(),
         }
     }
 
@@ -134,6 +141,15 @@ impl StreamEnd {
 pub(crate) struct ReadableTopic {
     pub(crate) topic: Topic,
     pub(crate) source: TopicSource,
+    /// The script that must let the client in, and the client.
+    guard: Option<Box<(Arc<str>, Client)>>,
+}
+
+impl ReadableTopic {
+    /// A topic for a part of the server.
+    pub(crate) fn unguarded(topic: Topic, source: TopicSource) -> Self {
+        Self { topic, source, guard: None }
+    }
 }
 
 /// Where the messages of a topic come from.
@@ -311,7 +327,9 @@ impl StreamRegistry {
             return Err(unknown(&"this server does not accept the symbol; see market.symbols"));
         }
         source.symbol().map_or(Ok(()), |symbol| self.market.check_symbol(symbol)).map_err(|error| unknown(&error))?;
-        Ok(ReadableTopic { topic: Topic::new(text).map_err(|_| unmatched())?, source })
+        let guard = live.guard_of(text).zip(client.filter(|client| !client.is_server()));
+        let guard = guard.map(|(script, client)| Box::new((Arc::clone(script), client_of(client, None))));
+        Ok(ReadableTopic { topic: Topic::new(text).map_err(|_| unmatched())?, source, guard })
     }
 
     fn count(&self, deliveries: &[Delivery]) {
@@ -339,6 +357,9 @@ pub(crate) struct StreamSubscription {
     active_at: Instant,
     /// Wakes the stream at the first time at which it has to act without a message. It is not moved with each message; see `wake_at`.
     timer: Option<Pin<Box<Sleep>>>,
+    address: Option<IpAddr>,
+    /// The guarded topics.
+    memberships: Vec<Member>,
     rooms: StreamRooms,
     states: Vec<StateGuard>,
     trades: Vec<TradeReader>,
@@ -380,6 +401,8 @@ impl StreamSubscription {
             keep_alive: None,
             active_at: Instant::now(),
             timer: None,
+            address: None,
+            memberships: Vec::new(),
             rooms: StreamRooms::default(),
             states: Vec::new(),
             trades: Vec::new(),
@@ -394,6 +417,11 @@ impl StreamSubscription {
         Self { retires_at: None, ..self }
     }
 
+    /// Sets the address of the client, for guards.
+    pub(crate) fn with_address(self, address: Option<IpAddr>) -> Self {
+        Self { address, ..self }
+    }
+
     /// Reports [`ReaderEvent::KeepAlive`] after this much silence.
     pub(crate) fn with_keep_alive(self, keep_alive: Duration) -> Self {
         Self { keep_alive: Some(keep_alive), ..self }
@@ -403,12 +431,19 @@ impl StreamSubscription {
     /// snapshot.
     ///
     /// # Errors
-    /// If the value of a derived topic cannot be read.
+    /// If a guard refuses the client, or the value of a derived topic cannot be read.
     pub(crate) async fn add(
         &mut self,
-        ReadableTopic { topic, source }: &ReadableTopic,
+        ReadableTopic { topic, source, guard }: &ReadableTopic,
         since: Option<&Since>,
     ) -> Result<Option<TopicSnapshot>, SubscribeError> {
+        if let Some((script, client)) = guard.as_deref() {
+            let scripts = Arc::clone(&self.registry.live.load().scripts);
+            let client = Client { address: self.address.map(|it| it.to_canonical()), ..client.clone() };
+            let admitted = Box::pin(scripts.join(script, client, topic, Payload::empty())).await;
+            self.memberships
+                .push(admitted.map_err(|cause| SubscribeError::Guard { topic: topic.clone(), cause })?.member);
+        }
         let history = self.registry.live.load().room_rule(topic).map(|rule| rule.history);
         if let (Some(rooms), Some(history)) = (&self.registry.remote_rooms, history) {
             self.rooms.join(rooms, history, topic).await;

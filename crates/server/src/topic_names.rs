@@ -12,6 +12,9 @@ pub(crate) const CLUSTER_EVENTS: &str = "events:cluster";
 /// The beginning of the topics of the shared states of own code.
 pub(crate) const OWN_STATE_PREFIX: &str = "app-state:";
 
+/// The state with the versions of all scripts. One prefix would be the relay of a room.
+pub(crate) const SCRIPTS_STATE: &str = "\u{1}\u{1}logic";
+
 /// The events of devices, for API keys with the scope `devices`.
 pub(crate) const DEVICE_EVENTS: &str = "events:devices";
 

@@ -129,6 +129,14 @@ impl Record {
         self.content != Content::Dropped
     }
 
+    /// Its value.
+    #[must_use]
+    pub fn to_json(&self) -> Vec<u8> {
+        let mut json = Vec::with_capacity(self.content.len());
+        self.content.write(&mut json);
+        json
+    }
+
     pub(crate) fn ends_with(&self, writer: Option<&Arc<Writer>>) -> bool {
         let is_same =
             |owner: &Arc<Writer>| writer.is_some_and(|it| (it.node, it.channel) == (owner.node, owner.channel));

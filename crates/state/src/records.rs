@@ -287,11 +287,8 @@ impl Records {
 
     fn conflict(&self, key: &Key) -> Refusal {
         let known = self.records.get(key);
-        let record = known.filter(|record| record.is_live()).map(|record| {
-            let mut json = Vec::new();
-            record.content.write(&mut json);
-            String::from_utf8_lossy(&json).into()
-        });
+        let record =
+            known.filter(|record| record.is_live()).map(|record| String::from_utf8_lossy(&record.to_json()).into());
         Refusal::Conflict { key: Arc::clone(key), record, seq: known.map_or(0, |record| record.seq) }
     }
 

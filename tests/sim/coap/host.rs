@@ -88,7 +88,7 @@ impl Host for SimHost {
         view.members().iter().any(|it| it.node.incarnation == node && it.linked && it.state != MemberState::Draining)
     }
 
-    fn identify(&self, secret: &str) -> Answer<Credential> {
+    fn identify(&self, secret: &str, _: SocketAddr) -> Answer<Credential> {
         self.soon(Arc::new(secret.to_owned()) as Credential)
     }
 
@@ -151,7 +151,7 @@ impl Host for SimHost {
         Ok(())
     }
 
-    fn publish(&self, _: &Credential, message: Message, _: Option<&str>) -> Answer<()> {
+    fn publish(&self, _: &Credential, message: Message, _: Option<&str>, _: SocketAddr) -> Answer<()> {
         if message.topic.starts_with('$') {
             return Box::pin(ready(Err(RefusalKind::Forbidden.because("the topic belongs to the server"))));
         }

@@ -176,7 +176,7 @@ fn to_response(answer: &Answer) -> pb::ServerMqttResponse {
         }
         Answer::Refused(Refusal::Leaving) => Body::Leaving(true),
         Answer::Refused(Refusal::NoRoom) => Body::Refused(QUOTA_EXCEEDED),
-        Answer::Refused(Refusal::NodeFull | Refusal::Unreachable) => Body::Refused(SERVER_BUSY),
+        Answer::Refused(Refusal::NodeFull | Refusal::Unreachable | Refusal::Guard) => Body::Refused(SERVER_BUSY),
         Answer::Session(copy) => Body::Session(copy.as_deref().map(to_session).unwrap_or_default()),
         Answer::Newer => Body::Newer(true),
         Answer::Confirmed => Body::Confirmed(true),

@@ -38,6 +38,9 @@ pub enum Refusal {
     /// The node stops.
     #[error("the node stops")]
     Leaving,
+    /// The script of its room does not accept it.
+    #[error("the guard of the room refuses the message")]
+    Guard,
 }
 
 impl Refusal {
@@ -49,7 +52,7 @@ impl Refusal {
             Self::NoRoom => format!(
                 "{self}; see mqtt.session_messages, mqtt.session_bytes, mqtt.retained, mqtt.retained_bytes and offline_messages"
             ),
-            Self::Unreachable | Self::Leaving => self.to_string(),
+            Self::Unreachable | Self::Leaving | Self::Guard => self.to_string(),
         }
     }
 }

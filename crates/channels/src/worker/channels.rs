@@ -3,6 +3,7 @@
 use std::sync::{Arc, atomic::Ordering};
 
 use metrics::counter;
+use smallvec::SmallVec;
 use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{Payload, Topic};
 
@@ -13,7 +14,7 @@ use crate::{
     channel::{Context, Effect, Flow, Left, Stop, reason_payload},
     close::CloseReason,
     encoding::shared_frame,
-    handle::{ChannelAddress, ChannelCommand, ChannelHandle},
+    handle::{ChannelAddress, ChannelCommand, ChannelHandle, Resumed},
     message::{Message, Ref},
     metrics as names,
     panics::CatchPanic,
@@ -94,14 +95,43 @@ impl Turn<'_> {
             }
         });
         let (effects, msg_ref) = (std::mem::take(&mut context.effects), context.msg_ref.take());
+        self.finish_event(&handle, msg_ref.as_ref(), effects, flow);
+    }
+
+    /// Continues with a postponed event. Its channel may have ended.
+    fn resume_event(&mut self, handle: &ChannelHandle, Resumed { socket, msg_ref, handler }: Resumed) {
+        let mut context = Context::new(handle, &socket, msg_ref);
+        let flow = catch_panic(|| handler(&mut context));
+        let Context { effects, msg_ref, .. } = context;
+        if self.is_current(handle) {
+            return self.finish_event(handle, msg_ref.as_ref(), effects, flow);
+        }
+        for effect in effects {
+            match effect {
+                Effect::Broadcast(message) => self.phoenix.shared.pubsub().broadcast(&[message]),
+                Effect::Defer(answer) => self.phoenix.shared.spawn(async move { drop(answer.await) }),
+                Effect::Reply(..) | Effect::Push(..) | Effect::Renew(_) => {}
+            }
+        }
+    }
+
+    #[inline]
+    fn finish_event(
+        &mut self,
+        handle: &ChannelHandle,
+        msg_ref: Option<&Ref>,
+        effects: SmallVec<[Effect; 2]>,
+        flow: Result<Flow, String>,
+    ) {
+        let ChannelAddress { socket: key, slot, .. } = handle.address();
         let failed = !matches!(flow, Ok(Flow::Continue | Flow::Stop(Stop::Normal | Stop::Shutdown)));
         for effect in effects {
             // If the channel fails, its earlier pushes and broadcasts are still sent, but no reply.
             if !failed || matches!(effect, Effect::Push(..) | Effect::Broadcast(_)) {
-                self.apply_effect(key, slot, &handle, msg_ref.as_ref(), effect);
+                self.apply_effect(key, slot, handle, msg_ref, effect);
             }
         }
-        if !self.is_current(&handle) {
+        if !self.is_current(handle) {
             return;
         }
         match flow {
@@ -169,11 +199,15 @@ impl Turn<'_> {
         }
     }
 
-    /// Handles a command from a task to a channel. Commands to ended channels are dropped.
+    /// Handles a command from a task to a channel. Commands to ended channels are dropped, except for their postponed events.
     pub(super) fn channel_command(&mut self, handle: &ChannelHandle, command: ChannelCommand) {
         let ChannelAddress { socket: key, slot, .. } = handle.address();
         if !self.is_current(handle) {
-            return handle.command_taken();
+            handle.command_taken();
+            if let ChannelCommand::Resume(resumed) = command {
+                self.resume_event(handle, *resumed);
+            }
+            return;
         }
         let Some(socket) = self.socket(key) else { return };
         let Some(entry) = socket.channel_entry(slot) else { return };
@@ -206,6 +240,7 @@ impl Turn<'_> {
                 self.end_channel(key, slot, Some(Left::Stopped));
                 self.send_stopped(key, slot, &Stop::Failed(String::new()));
             }
+            ChannelCommand::Resume(resumed) => self.resume_event(handle, *resumed),
             ChannelCommand::Crash(panic) => self.crash_channel(key, slot, &panic),
         }
     }

@@ -17,6 +17,7 @@ pub(crate) enum Command {
     JoinDone(ChannelHandle, JoinOutcome),
     CloseWhere(Arc<dyn Fn(&SocketInfo) -> bool + Send + Sync>, CloseReason),
     Route(Arc<Router>),
+    InterruptWhere(Arc<dyn Fn(&str) -> bool + Send + Sync>),
     Poll(PollId, PollRequest),
 }
 

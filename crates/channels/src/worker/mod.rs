@@ -135,6 +135,14 @@ impl Workers {
         }
     }
 
+    /// Ends the channels of the topics that a function picks with `phx_error`, so that their clients join again.
+    pub fn interrupt_where(&self, picks: impl Fn(&str) -> bool + Send + Sync + 'static) {
+        let picks = Arc::new(picks);
+        for worker in &*self.workers {
+            worker.send_command(Command::InterruptWhere(Arc::clone(&picks) as _));
+        }
+    }
+
     /// The delivery lag of all updates so far.
     #[must_use]
     pub fn lag(&self) -> LagSnapshot {

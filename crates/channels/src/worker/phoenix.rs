@@ -138,6 +138,11 @@ impl Turn<'_> {
                 }
             }
             Command::Route(router) => self.phoenix.router = router,
+            Command::InterruptWhere(picks) => {
+                let channels =
+                    self.phoenix.sockets.iter().flatten().flat_map(|socket| socket.channels.iter().flatten());
+                channels.filter(|entry| picks(entry.handle.topic())).for_each(|entry| entry.handle.interrupt());
+            }
             Command::Poll(id, request) => self.poll_request(id, request),
         }
     }

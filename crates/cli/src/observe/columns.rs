@@ -33,6 +33,8 @@ pub(crate) enum View {
     Tasks,
     /// Feeds from brokers, the tick log and sinks, with lag, cursor and last error
     Streams,
+    /// The versions of scripts, with their shares, calls and failures
+    Logic,
 }
 
 /// How a value is shown.

@@ -215,6 +215,16 @@ impl DtlsListener {
         self.close_where(now, |_| true);
     }
 
+    /// Tells one client that its connection ends.
+    pub fn close(&mut self, peer: Peer, now: Instant) {
+        if self.connections.get(&peer.address).is_some_and(|connection| connection.peer == peer)
+            && let Some(mut connection) = self.connections.remove(&peer.address)
+        {
+            self.outputs.say_goodbye(&mut connection, now);
+            self.outputs.events.push_back(DtlsEvent::Closed(peer));
+        }
+    }
+
     fn close_where(&mut self, now: Instant, is_meant: impl Fn(&Association) -> bool) {
         for (_, mut connection) in self.connections.extract_if(|_, connection| is_meant(connection)) {
             self.outputs.say_goodbye(&mut connection, now);

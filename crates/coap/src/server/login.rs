@@ -201,10 +201,10 @@ impl Server {
         {
             ((_, ""), Some(identity)) => Box::pin(std::future::ready(self.with_present_rights(identity))),
             ((_, ""), None) => return Err(RefusalKind::Unauthorized.because("send an API key or a token")),
-            ((line, bare), _) if line == bare => self.host.identify(line),
+            ((line, bare), _) if line == bare => self.host.identify(line, peer.address),
             ((line, bare), _) => {
-                let exact = self.host.identify(line);
-                let cleaned = self.host.identify(bare);
+                let exact = self.host.identify(line, peer.address);
+                let cleaned = self.host.identify(bare, peer.address);
                 Box::pin(exact.or_else(|_| cleaned))
             }
         };

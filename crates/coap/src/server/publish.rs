@@ -155,7 +155,7 @@ impl Server {
         let qos = if is_confirmable { Qos::AtLeastOnce } else { Qos::AtMostOnce };
         let message = Message::new(topic.into(), payload, Bytes::new(), qos, is_removal || request.query.retain);
         self.sender.counters.published.increment(1);
-        let published = self.host.publish(&caller.credential, message, request.query.event);
+        let published = self.host.publish(&caller.credential, message, request.query.event, reply.peer.address);
         let reply = *reply;
         let is_anonymous = caller.client.is_none();
         remember(self, Code::EMPTY);

@@ -1666,7 +1666,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -1716,13 +1716,15 @@ pub mod server_request {
         Feeds(super::ServerFeeds),
         #[prost(message, tag = "21")]
         LogSync(super::ServerLogSyncRequest),
+        #[prost(message, tag = "22")]
+        Script(super::ServerScriptRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -1771,6 +1773,8 @@ pub mod server_response {
         Feeds(super::ServerFeeds),
         #[prost(message, tag = "20")]
         LogSynced(super::ServerLogSynced),
+        #[prost(message, tag = "21")]
+        Script(super::ServerScriptChecked),
     }
 }
 /// A message to one node that needs no answer.
@@ -1870,6 +1874,27 @@ pub struct ServerCalled {
     pub error: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub message: ::prost::alloc::string::String,
+}
+/// With a file: asks whether the node could run this version of a script. Without one: asks for an answer as soon as the node runs a revision.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerScriptRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub file: ::prost::bytes::Bytes,
+    /// 0: the script is removed
+    #[prost(int64, tag = "3")]
+    pub revision: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerScriptChecked {
+    /// a stable code; empty after a success
+    #[prost(string, tag = "1")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Asks whether the sender may run a singleton.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -3,6 +3,7 @@
 mod calls;
 #[cfg(heap_profile)]
 mod heap;
+mod logic;
 mod messages;
 mod observe;
 
@@ -31,6 +32,7 @@ use crate::{
     http::{page, path},
     lifecycle::{Check, Lifecycle, TaskCount},
     live::LiveSettings,
+    logic::Logic,
     observe::{Observer, is_ready, wire::NodeLoad},
     persistence::Persistence,
     problem::{self, HttpProblem, truncated},
@@ -53,6 +55,7 @@ pub(crate) struct AdminState {
     pub(crate) streams: Arc<StreamRegistry>,
     pub(crate) feeds: Arc<RunningFeeds>,
     pub(crate) sinks: Arc<tickwire_sinks::sink::Sinks>,
+    pub(crate) logic: Arc<Logic>,
     pub(crate) persistence: Arc<Persistence>,
     pub(crate) lifecycle: Lifecycle,
 }
@@ -86,6 +89,10 @@ fn routes() -> Router<Arc<AdminState>> {
         .route("/observe/{view}", get(observe::show))
         .route("/observe/sockets/{node}/{socket}", delete(observe::disconnect))
         .route("/calls/{name}", post(calls::run))
+        .route("/logic", get(logic::list))
+        .route("/logic/{name}", post(logic::push).delete(logic::remove))
+        .route("/logic/{name}/use", post(logic::use_version))
+        .route("/logic/{name}/back", post(logic::back))
         .route("/drain", post(drain))
         .method_not_allowed_fallback(problem::wrong_method)
 }

@@ -60,6 +60,13 @@ pub(crate) struct Connection {
     pub(crate) address: Option<Arc<AddressPermit>>,
 }
 
+impl Connection {
+    /// The address of the client of a request.
+    pub(crate) fn address_in(extensions: &http::Extensions) -> Option<std::net::IpAddr> {
+        extensions.get::<Self>().map(|connection| connection.peer.ip())
+    }
+}
+
 /// All permits of a socket. They are returned when the socket is dropped.
 #[derive(Debug, Default)]
 #[must_use = "dropping it returns the permits"]

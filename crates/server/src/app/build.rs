@@ -7,6 +7,7 @@ use opentelemetry_otlp::ExporterBuildError;
 use parking_lot::Mutex;
 use tickwire_broker::rooms::SavedIn;
 use tickwire_channels::{Router as ChannelRouter, Workers};
+use tickwire_logic::NO_ENGINES;
 use tickwire_market::{
     Clock, Market, MarketConfig, MarketSeams, Moment, TickRecorder, UpdateTap, bars::Bars, statistics::StatisticsReader,
 };
@@ -42,6 +43,7 @@ use crate::{
     lifecycle::{Lifecycle, Tasks},
     listener::{self, BindError, Bound, HttpTimeouts, Port, PortKind, PortParts},
     live::{self, LiveSettings, Snapshot},
+    logic::{Logic, LogicParts, ScriptTap},
     messages::{BrokerRows, Hub, HubParts},
     observe::{Departures, MemoryHistory, Observer},
     own::{Own, OwnGateway, OwnParts, OwnPort, Program, QuoteTap},
@@ -49,6 +51,8 @@ use crate::{
     persistence::{BarRows, Persistence, RoomRows, SharedRows},
     quotes::Quotes,
     saved_rows::SavedRows,
+    scripts::Scripts,
+    singletons::Singletons,
     streams::{StreamParts, StreamRegistry},
     telemetry,
     tls::Tls,
@@ -215,8 +219,11 @@ impl Node {
         let quote_taps = QuoteTap::all(&program);
         let tick_log = open_tick_log(&config, &pubsub)?;
         let recorder = tick_log.clone().map(|log| Arc::new(log) as _);
-        let bar_taps = [Arc::new(bars.clone()) as _, Arc::new(trade_bars.clone()) as _];
-        let market = market(&mode, &config, &pubsub, bar_taps, &quote_taps, recorder);
+        let script_tap = Arc::<ScriptTap>::default();
+        let mut taps: Vec<Arc<dyn UpdateTap>> = vec![Arc::new(bars.clone()), Arc::new(trade_bars.clone())];
+        taps.extend(quote_taps.iter().map(|tap| Arc::clone(tap) as _));
+        taps.extend(NO_ENGINES.is_none().then(|| Arc::clone(&script_tap) as _));
+        let market = market(&mode, &config, &pubsub, taps, recorder);
         let values = NodeValues { market: market.clone(), bars: bars.clone(), trade_bars: trade_bars.clone() };
         let sinks = sinks(tick_log.clone(), values, &lifecycle.backend);
         let rooms = rooms(&pubsub, &peers, &config);
@@ -231,9 +238,11 @@ impl Node {
         let limiter =
             ConnectionLimiter::new(config.limits.connections_for(part_settings::open_files()), &config.limits);
         let limiter = Arc::new(limiter);
-        let auth = Auth::new(&live::accepted_credentials(&config, development_key));
+        let auth = Auth::new(&live::accepted_credentials(&config, development_key))
+            .with_limits(config.rights_script().is_some());
         let auth = Arc::new(if program.has_own_code() { auth.keeping_claims() } else { auth });
-        let snapshot = Snapshot::new(config, auth, program.patterns());
+        let scripts = Arc::new(Scripts::new(config.logic()));
+        let snapshot = Snapshot::new(config, auth, program.patterns(), Arc::clone(&scripts));
         let derived = DerivedTopics::new(pubsub.clone(), peers.local());
         let live = LiveSettings::new(snapshot);
         let parts = HubParts {
@@ -256,10 +265,19 @@ impl Node {
             limiter: Arc::clone(&limiter),
         };
         let streams = Arc::new(StreamRegistry::new(&pubsub, io_threads, streams));
+        let singletons = Arc::new(Singletons::new(live.clone(), mode.clone(), peers.clone()));
+        let logic = Arc::new(Logic::new(LogicParts {
+            scripts,
+            tap: script_tap,
+            hub: Arc::clone(&hub),
+            states: Arc::clone(&states),
+            streams: Arc::clone(&streams),
+            singletons: Arc::clone(&singletons),
+            tasks: lifecycle.backend.clone(),
+        }));
         let gateway = OwnGateway::new(Arc::clone(&hub), Arc::clone(&streams), Arc::clone(&limiter), lifecycle.clone());
         let parts = OwnParts {
             live: live.clone(),
-            mode: mode.clone(),
             peers: peers.clone(),
             market: market.clone(),
             presence: presence.clone(),
@@ -268,6 +286,7 @@ impl Node {
             traces: traces.clone(),
             lifecycle: lifecycle.clone(),
             gateway: Arc::new(gateway),
+            singletons: Arc::clone(&singletons),
             quote_taps,
         };
         let own = Own::new(&program, parts).map_err(|cause| BuildError::Threads { what: "own code", cause })?;
@@ -411,6 +430,8 @@ impl Node {
             traces,
             program,
             own,
+            singletons,
+            logic,
             lifecycle,
         })
     }
@@ -459,17 +480,15 @@ fn market(
     mode: &ClusterMode,
     config: &Config,
     pubsub: &PubSub,
-    bars: [Arc<dyn UpdateTap>; 2],
-    own: &[Arc<QuoteTap>],
+    taps: Vec<Arc<dyn UpdateTap>>,
     recorder: Option<Arc<dyn TickRecorder>>,
 ) -> Market {
-    let own = own.iter().map(|tap| Arc::clone(tap) as _);
     let seams = MarketSeams {
         members: mode.members(),
         peers: mode.peers(),
         pubsub: pubsub.clone(),
         clock: Clock::system(),
-        taps: bars.into_iter().chain(own).collect(),
+        taps,
     };
     let forget_after = config.store.place.is_some().then_some(config.store.keep);
     let market = Market::with_recorder(MarketConfig { forget_after, ..config.market.clone() }, seams, recorder);

@@ -11,6 +11,7 @@ use crate::{
     config::{ChannelKind, ChannelRule},
     demo,
     live::{ChannelSetting, Route, Snapshot},
+    logic::GuardedKind,
     messages::{Hub, MessagesKind},
     own::{Own, OwnKind},
     renewal::Renewer,
@@ -41,7 +42,7 @@ pub(super) struct ChannelParts {
 
 impl ChannelParts {
     /// The routes from topics to channels, for the socket workers.
-    pub(super) fn router(&self, live: &Snapshot) -> Router {
+    pub(super) fn router(&self, live: &Arc<Snapshot>) -> Router {
         let demo = demo::routes(&live.config, &self.presence);
         let gate_of = |route| match route {
             Route::Channel(index) => Some(live.channels[index].gate),
@@ -49,13 +50,13 @@ impl ChannelParts {
             Route::Derived | Route::Trades | Route::Occupancy | Route::Operators | Route::Internal => None,
         };
         let gates: Gates = live.routes().map(|(pattern, route)| (pattern, gate_of(route))).collect();
-        let renewer = Renewer::new(Arc::clone(&live.auth), gates.clone(), demo.clone());
+        let renewer = Renewer::new(Arc::clone(live), gates.clone(), demo.clone());
         let trades: Arc<dyn Kind> = Arc::new(TradesKind { market: self.market.clone(), gates: gates.clone() });
         let derived: Arc<dyn Kind> =
             Arc::new(DerivedKind { topics: Arc::clone(&self.derived), market: self.market.clone(), gates });
         live.routes().fold(demo.common(Arc::new(renewer)), |router, (pattern, route)| {
             let kind: Arc<dyn Kind> = match route {
-                Route::Channel(index) => self.kind(&live.channels[index]),
+                Route::Channel(index) => self.guarded_kind(live, &live.channels[index]),
                 Route::Own(index) => self.own_kind(index, &live.own_channels[index]),
                 Route::Derived => Arc::clone(&derived),
                 Route::Trades => Arc::clone(&trades),
@@ -73,6 +74,13 @@ impl ChannelParts {
         let gate = Gate::new(rule);
         let kind = Arc::new(OwnKind::new(own, index, gate));
         if rule.presence { Arc::new(TrackedKind::new(kind, self.presence.clone(), gate)) } else { kind }
+    }
+
+    /// The kind of channel for a `[[channel]]` entry, behind its guard.
+    fn guarded_kind(&self, live: &Snapshot, setting: &ChannelSetting) -> Arc<dyn Kind> {
+        let kind = self.kind(setting);
+        let Some(script) = &setting.guard else { return kind };
+        Arc::new(GuardedKind::new(kind, &live.scripts, script, setting))
     }
 
     /// The kind of channel that serves the topics of a `[[channel]]` entry.

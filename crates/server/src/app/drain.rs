@@ -14,6 +14,7 @@ impl Node {
         let DrainConfig { delay, spread, deadline } = config;
         tracing::info!(sockets = self.workers.connections(), ?delay, ?spread, "draining");
         self.lifecycle.health.set_draining();
+        self.logic.begin_drain();
         if let Some(own) = &self.own {
             own.begin_drain();
         }

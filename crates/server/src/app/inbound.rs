@@ -41,6 +41,8 @@ impl PeerMessageHandler {
         node.remote_polls.register(&node.workers, &mut handlers);
         node.observer.register(&mut handlers);
         node.feeds.sources.register(&mut handlers);
+        node.singletons.register(&mut handlers);
+        node.logic.register(&mut handlers);
         own::register(node.own.as_ref(), &mut handlers);
         Self { pubsub: node.pubsub.clone(), market: node.market.clone(), presence: node.presence.clone(), handlers }
     }

@@ -14,7 +14,7 @@ mod join;
 mod node;
 pub(crate) mod reload;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 pub use self::build::BuildError;
 pub(crate) use self::node::Node;
@@ -152,6 +152,9 @@ impl App {
         if let Some(own) = node.own.as_ref().filter(|_| has_joined) {
             own.start();
         }
+        if has_joined {
+            start_logic(&node).await;
+        }
         if let Some(sources) = sources {
             start_reloads(&node, &development_key, sources);
         }
@@ -175,6 +178,18 @@ fn serve(node: &Node, ports: Vec<Port>, admin_tasks: &Tasks) {
     }
 }
 
+/// A node with guards waits a moment for its scripts before it is ready, because it refuses their clients until then.
+async fn start_logic(node: &Node) {
+    const TIMEOUT: Duration = Duration::from_secs(1);
+    let logic = Arc::clone(&node.logic);
+    node.supervise("logic", move |cancel| Arc::clone(&logic).run(cancel));
+    let live = node.live.load();
+    let has_guards = live.rights_script.is_some() || live.channels.iter().any(|setting| setting.guard.is_some());
+    if has_guards && tokio::time::timeout(TIMEOUT, node.logic.loaded()).await.is_err() {
+        tracing::warn!("node starts without its scripts; their guards refuse clients until it has them");
+    }
+}
+
 fn start_reloads(node: &Node, development_key: &DevelopmentKey, sources: Sources) {
     let reloader = Arc::new(Reloader {
         sources,
@@ -185,6 +200,7 @@ fn start_reloads(node: &Node, development_key: &DevelopmentKey, sources: Sources
         limiter: Arc::clone(&node.limiter),
         feeds: Arc::clone(&node.feeds),
         sinks: Arc::clone(&node.sinks),
+        logic: Arc::clone(&node.logic),
         tls: node.tls.clone(),
         development_key: development_key.key().cloned(),
     });

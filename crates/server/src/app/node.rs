@@ -25,10 +25,12 @@ use crate::{
     idempotency::IdempotencyKeys,
     lifecycle::Lifecycle,
     live::LiveSettings,
+    logic::Logic,
     observe::Observer,
     own::{Own, Program},
     persistence::Persistence,
     quotes::Quotes,
+    singletons::Singletons,
     streams::StreamRegistry,
     tls::Tls,
     topics::{
@@ -79,6 +81,8 @@ pub(crate) struct Node {
     pub(super) program: Arc<Program>,
     /// `None` if the program adds nothing.
     pub(crate) own: Option<Arc<Own>>,
+    pub(super) singletons: Arc<Singletons>,
+    pub(super) logic: Arc<Logic>,
     pub(crate) lifecycle: Lifecycle,
     /// The threads of the bars. The drain takes and joins them.
     pub(super) bars_workers: Mutex<Option<[BarsWorkers; 2]>>,
@@ -140,6 +144,7 @@ impl Node {
             streams: Arc::clone(&self.streams),
             feeds: Arc::clone(&self.feeds),
             sinks: Arc::clone(&self.sinks),
+            logic: Arc::clone(&self.logic),
             persistence: Arc::clone(&self.persistence),
             lifecycle: self.lifecycle.clone(),
         })

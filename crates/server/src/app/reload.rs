@@ -23,6 +23,7 @@ use crate::{
     feeds::RunningFeeds,
     lifecycle::Stop,
     live::{self, LiveSettings, Snapshot},
+    logic::Logic,
     metrics,
     own::{ApplySettings, Program},
     part_settings, telemetry,
@@ -115,13 +116,14 @@ pub(super) struct Reloader {
     pub(super) limiter: Arc<ConnectionLimiter>,
     pub(super) feeds: Arc<RunningFeeds>,
     pub(super) sinks: Arc<Sinks>,
+    pub(super) logic: Arc<Logic>,
     pub(super) tls: Option<Arc<Tls>>,
     pub(super) development_key: Option<DevKey>,
 }
 
 /// New settings that are checked and ready for use.
 struct Prepared {
-    snapshot: Snapshot,
+    snapshot: Arc<Snapshot>,
     router: Router,
     apply_own: ApplySettings,
     level_changed: bool,
@@ -153,7 +155,13 @@ impl Reloader {
         let sinks = snapshot.config.sinks();
         let limits = &snapshot.config.limits;
         self.limiter.set(limits.connections_for(part_settings::open_files()), limits);
-        self.live.replace(snapshot);
+        let before = self.live.load();
+        self.live.replace(Arc::clone(&snapshot));
+        self.logic.reload();
+        if before.config.channel_guards() != snapshot.config.channel_guards() {
+            // A channel keeps the guard of its join.
+            self.workers.interrupt_where(move |topic| before.guard_of(topic) != snapshot.guard_of(topic));
+        }
         apply_own();
         self.sinks.replace(&sinks).await;
         self.feeds.replace(&self.live.load().config).await;
@@ -173,14 +181,15 @@ impl Reloader {
         for defect in &config.defects {
             tracing::error!("{defect}");
         }
-        let auth = match config.auth == old.config.auth {
+        let auth = match config.auth == old.config.auth && config.rights_script() == old.rights_script {
             true => Arc::clone(&old.auth),
             false => {
-                Arc::new(old.auth.with_config(&live::accepted_credentials(&config, self.development_key.as_ref())))
+                let auth = old.auth.with_config(&live::accepted_credentials(&config, self.development_key.as_ref()));
+                Arc::new(auth.with_limits(config.rights_script().is_some()))
             }
         };
         let level_changed = config.log.level != old.config.log.level;
-        let snapshot = Snapshot::new(config, auth, self.program.patterns());
+        let snapshot = Arc::new(Snapshot::new(config, auth, self.program.patterns(), Arc::clone(&old.scripts)));
         let router = self.channels.router(&snapshot);
         if let Some(tls) = &self.tls {
             // The configuration has just checked the files. If they have changed since, the next periodic check reports it.

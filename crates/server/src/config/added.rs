@@ -11,7 +11,7 @@ use tickwire_market::TradesConfig;
 use tickwire_market::bars::BarPrices;
 use tickwire_sinks::log::{TickLogConfig, WhenFull};
 
-use super::{ChannelRule, Config, parse_duration, parse_size, read::access_named};
+use super::{ChannelRule, Config, Entry, parse_duration, parse_size, read::access_named};
 
 /// `[balance]`.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -112,15 +112,17 @@ impl Config {
 
     /// The value of a setting, or its default. `None` if it has neither, or if it is a secret. This searches all entries, so it is not for hot paths.
     pub(super) fn added<T: DeserializeOwned>(&self, key: &str) -> Option<T> {
-        let value = self.entries.iter().find(|entry| entry.key == key)?.value.as_deref()?;
-        if value == super::render::MASK {
-            return None;
-        }
-        T::deserialize(toml::de::ValueDeserializer::parse(value).ok()?).ok()
+        value_of(self.entries.iter().find(|entry| entry.key == key)?)
     }
 
     /// The same for a size, which is recorded with its unit.
     pub(super) fn added_size(&self, key: &str) -> Option<usize> {
         parse_size(&self.added::<String>(key)?)?.try_into().ok()
     }
+}
+
+/// The value of an entry. `None` if it has none, or if it is a secret.
+pub(super) fn value_of<T: DeserializeOwned>(entry: &Entry) -> Option<T> {
+    let value = entry.value.as_deref().filter(|value| *value != super::render::MASK)?;
+    T::deserialize(toml::de::ValueDeserializer::parse(value).ok()?).ok()
 }

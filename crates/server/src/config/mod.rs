@@ -14,6 +14,7 @@ mod file;
 mod flow;
 mod interfaces;
 mod layers;
+pub(crate) mod logic;
 pub(crate) mod network;
 mod otlp;
 mod overrides;

@@ -9,6 +9,7 @@ mod coap;
 mod connection;
 mod feed;
 mod limits;
+mod logic;
 mod market;
 mod mqtt;
 mod own_ports;
@@ -34,10 +35,10 @@ use super::settings::*;
 use super::values::Setting;
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 25] = [
+pub(super) const SECTIONS: [&str; 26] = [
     "node", "listen", "cluster", "auth", "limits", "drain", "balance", "demo", "examples", "socket", "channel",
-    "presence", "feed", "market", "trades", "mqtt", "coap", "store", "tick_log", "sink", "bars", "runtime", "log",
-    "otel", "app",
+    "presence", "feed", "market", "trades", "mqtt", "coap", "store", "tick_log", "sink", "bars", "logic", "runtime",
+    "log", "otel", "app",
 ];
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -74,6 +75,12 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     let has_other_gateways = has_coap || has_own;
     let channels = channel::channels(root, auth.anonymous, channel::Gateways { has_mqtt, has_other_gateways });
     let channels = example_channels.into_iter().chain(channels).collect();
+    if demo.enabled && root.has_recorded(".logic") {
+        root.problem(
+            "demo.enabled",
+            "lets everybody broadcast on every topic, past the guards; remove it, or the settings `logic`",
+        );
+    }
     let presence = root.until_restart(|root| root.section("presence", presence));
     let (market, delivery) =
         root.until_restart(|root| root.section("market", |s| (market::market(s), market::delivery(s))));
@@ -84,6 +91,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     let tick_log = root.until_restart(|root| root.section("tick_log", tick_log::tick_log));
     let written_topics = sink::sinks(root, tick_log.is_some());
     let bars = root.until_restart(|root| root.section("bars", bars::bars));
+    root.until_restart(|root| root.section("logic", logic::logic));
     let runtime = root.until_restart(|root| root.section("runtime", runtime));
     let feeds = feed::feeds(root, source::Surroundings::new(tick_log, written_topics));
     let log = root.section("log", log);

@@ -223,6 +223,11 @@ impl<'r> Section<'r> {
         self.reader.entries.borrow().iter().rfind(|entry| entry.key == key)?.value.clone()
     }
 
+    /// Whether a setting with this end of its path was read before, and has a value.
+    pub(super) fn has_recorded(&self, end: &str) -> bool {
+        self.reader.entries.borrow().iter().any(|entry| entry.key.ends_with(end) && entry.value.is_some())
+    }
+
     /// Whether any source sets the key.
     pub(super) fn has(&self, key: &str) -> bool {
         self.nodes.iter().any(|(name, _)| name == key)

@@ -4,8 +4,11 @@ pub(crate) mod coap;
 pub(crate) mod followed;
 pub(crate) mod mqtt;
 
+use std::net::IpAddr;
+
 use crate::{
-    auth::{AuthError, Identity, Principal, is_credential},
+    access::Denied,
+    auth::{Identity, Principal, is_credential},
     live::Snapshot,
 };
 
@@ -14,9 +17,10 @@ pub(crate) async fn identify(
     live: &Snapshot,
     token: Option<&str>,
     certificate: Option<String>,
-) -> Result<Option<Principal>, AuthError> {
+    address: IpAddr,
+) -> Result<Option<Principal>, Denied> {
     let principal = match (token.filter(|token| is_credential(token)), certificate) {
-        (Some(token), _) => Box::pin(live.identify_token(token)).await?,
+        (Some(token), _) => Box::pin(live.identify_token(token, address)).await?,
         (None, Some(name)) => Principal::of_certificate(name.into()),
         (None, None) => live.auth.anonymous(),
     };

@@ -7,7 +7,7 @@ use tonic::{Code, Status};
 use tonic_types::{ErrorDetails, StatusExt as _};
 
 use crate::{
-    access,
+    access::{self, Denied},
     admission::LimitExceeded,
     auth::AuthError,
     streams::{StreamEnd, SubscribeError},
@@ -80,8 +80,13 @@ impl GrpcError {
 
     /// UNAUTHENTICATED if the credentials are missing or invalid, PERMISSION_DENIED if they lack a right, UNAVAILABLE if they cannot be checked
     /// at the moment.
-    fn denied(cause: &AuthError, message: String) -> Self {
+    fn denied(cause: &Denied, message: String) -> Self {
         access::log_denied(cause);
+        Self::of_denied(cause, message)
+    }
+
+    /// The same for a cause that has been counted and logged.
+    fn of_denied(cause: &Denied, message: String) -> Self {
         match cause.status().as_u16() {
             401 => Self::new(Code::Unauthenticated, cause.code(), message),
             403 => Self::new(Code::PermissionDenied, cause.code(), message),
@@ -140,6 +145,12 @@ impl From<GrpcError> for Status {
 
 impl From<AuthError> for GrpcError {
     fn from(error: AuthError) -> Self {
+        Denied::from(error).into()
+    }
+}
+
+impl From<Denied> for GrpcError {
+    fn from(error: Denied) -> Self {
         let message = error.to_string();
         Self::denied(&error, message)
     }
@@ -149,7 +160,8 @@ impl From<SubscribeError> for GrpcError {
     fn from(error: SubscribeError) -> Self {
         let (reason, message) = (error.code(), error.to_string());
         match error {
-            SubscribeError::Denied { ref cause, .. } => Self::denied(cause, message),
+            SubscribeError::Denied { cause, .. } => Self::denied(&cause.into(), message),
+            SubscribeError::Guard { cause, .. } => Self::of_denied(&cause.into(), message),
             SubscribeError::UnknownSymbol { .. }
             | SubscribeError::Unmatched { .. }
             | SubscribeError::Document { .. }

@@ -24,6 +24,7 @@ use super::{
     state,
 };
 use crate::{
+    admission::Connection,
     streams::{ReadableTopic, ReaderEvent, StreamSubscription, SubscribeError, TopicSnapshot, TopicSource},
     topics::ticker::MAX_RATE_LONGEST,
 };
@@ -35,7 +36,8 @@ pub(super) async fn subscribe(
     request: Request<Incoming<pb::SubscribeRequest>>,
     call: Call,
 ) -> Result<Answers<EncodedResponse>, GrpcError> {
-    let principal = state.live.load().auth.identify_request(request.metadata().as_ref()).await?;
+    let address = Connection::address_in(request.extensions());
+    let principal = state.live.load().identify_request(request.metadata().as_ref(), address).await?;
     let request = call.with_deadline(only(request.into_inner())).await?;
     let topics = state.streams.readable_topics(&principal, request.topics.iter().map(String::as_str))?;
     if let Some(other) = topics.iter().find(|topic| matches!(topic.source, TopicSource::Others)) {
@@ -47,7 +49,7 @@ pub(super) async fn subscribe(
     }
     let interval = min_interval(request.max_rate_ms)?;
     let subscription = StreamSubscription::new(&state.streams, &principal, "grpc", interval)?;
-    let subscription = subscription.with_keep_alive(keep_alive::INTERVAL);
+    let subscription = subscription.with_keep_alive(keep_alive::INTERVAL).with_address(address);
     let opened = async { Ok(SubscribeStream::open(subscription, &topics, call.timer()).await?) };
     Ok(Box::pin(call.with_deadline(opened).await?))
 }
@@ -164,13 +166,14 @@ pub(super) async fn get_quote(
     call: Call,
 ) -> Result<Answers<pb::GetQuoteResponse>, GrpcError> {
     let live = state.live.load();
-    let principal = live.auth.identify_request(request.metadata().as_ref()).await?;
+    let principal =
+        live.identify_request(request.metadata().as_ref(), Connection::address_in(request.extensions())).await?;
     let request = call.with_deadline(only(request.into_inner())).await?;
     let symbol = Symbol::new(&request.symbol)?;
     let topic = symbol.ticker_topic();
     match live.channel_of(&topic) {
         Some(setting) => principal.may_join(&topic, setting.rule.join)?,
-        None => principal.may_read()?,
+        None => principal.may_read().and_then(|()| principal.check_limit(&topic))?,
     }
     let latest = call.with_deadline(async { Ok(state.market.latest(&symbol).wait().await?) }).await?;
     let quote = update_from_json(&latest.quote).map_err(|_| GrpcError::internal())?;

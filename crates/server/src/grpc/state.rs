@@ -15,7 +15,10 @@ use tickwire_pubsub::Topic;
 use tonic::{Code, Request};
 
 use super::{Answers, GrpcState, Incoming, call::Call, error::GrpcError, read::only};
-use crate::topics::state::{ChangeProblem, read_change};
+use crate::{
+    admission::Connection,
+    topics::state::{ChangeProblem, read_change},
+};
 
 /// `ChangeState`
 pub(super) async fn change(
@@ -23,7 +26,8 @@ pub(super) async fn change(
     request: Request<Incoming<pb::ChangeStateRequest>>,
     call: Call,
 ) -> Result<Answers<pb::ChangeStateResponse>, GrpcError> {
-    let principal = state.live.load().auth.identify_request(request.metadata().as_ref()).await?;
+    let address = Connection::address_in(request.extensions());
+    let principal = state.live.load().identify_request(request.metadata().as_ref(), address).await?;
     principal.may_publish()?;
     let request = call.with_deadline(only(request.into_inner())).await?;
     let live = state.live.load();
@@ -31,6 +35,7 @@ pub(super) async fn change(
         let message = format!("{:?} matches no [[channel]] of the kind \"state\"", request.topic);
         return Err(GrpcError::new(Code::NotFound, "unmatched_topic", message));
     };
+    live.check_server(&principal, &request.topic)?;
     let invalid = |message: String| GrpcError::field("topic", "invalid_topic", message);
     let topic = Topic::new(&request.topic).map_err(|error| invalid(error.to_string()))?;
     let json = canonical(&to_json(&request)?.into())

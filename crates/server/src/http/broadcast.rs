@@ -54,6 +54,7 @@ pub(super) async fn publish(
     // No channel has such a topic, so the slash is the end of an empty segment.
     let topic = if live.channel_of(topic).is_none() { topic.trim_start_matches('/') } else { topic };
     let room = room_of(&live, topic)?;
+    live.check_server(&writer.principal, topic)?;
     let params: BroadcastParams = body::read_json(&headers, body, live.config.limits.body_bytes).await?;
     check_event(&params.event)?;
     let topic = Topic::new(topic).map_err(|error| HttpProblem::bad_request("invalid_topic", format!("{error}.")))?;

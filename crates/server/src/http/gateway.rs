@@ -1,6 +1,10 @@
 //! Decides whether a client may open a socket or a long-polling session. The rules are the same for every transport.
 
-use std::{fmt::Display, net::SocketAddr, sync::Arc};
+use std::{
+    fmt::Display,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use axum::http::{HeaderMap, StatusCode};
 use tickwire_channels::{
@@ -11,9 +15,9 @@ use tickwire_pubsub::requests::PeerClient;
 
 use super::longpoll::SessionTokens;
 use crate::{
-    access::{self, SocketOwner},
+    access::{self, Denied, SocketOwner},
     admission::{Connection, ConnectionLimiter, LimitExceeded},
-    auth::{Auth, AuthError, Principal, is_credential},
+    auth::{Auth, Principal, is_credential},
     demo,
     lifecycle::Lifecycle,
     live::{LiveSettings, Snapshot},
@@ -49,7 +53,7 @@ pub(super) struct ConnectRequest {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ConnectError {
     #[error(transparent)]
-    Credential(#[from] AuthError),
+    Credential(#[from] Denied),
     #[error("{}", .0.detail())]
     Limit(LimitExceeded),
     /// The client asked the demo endpoint to refuse it.
@@ -70,7 +74,7 @@ impl ConnectError {
     pub(super) fn status(&self) -> StatusCode {
         match self {
             Self::Limit(exceeded) => exceeded.status(),
-            Self::Credential(AuthError::KeysUnavailable) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Credential(denied) if denied.is_temporary() => StatusCode::SERVICE_UNAVAILABLE,
             Self::Credential(_) | Self::Demo => StatusCode::FORBIDDEN,
         }
     }
@@ -104,7 +108,7 @@ impl SocketGateway {
     ) -> Result<SocketInfo, ConnectError> {
         let live = self.live.load();
         let ConnectRequest { connection, format, params, is_session, auth_token } = request;
-        let principal = identify(&live, headers, &params, auth_token.as_ref()).await?;
+        let principal = identify(&live, headers, &params, auth_token.as_ref(), connection.peer.ip()).await?;
         let mut info = SocketInfo::new(connection.peer, format, Arc::clone(&mount.limits));
         info.user = principal.user().map(|user| user.to_string());
         info.id = info.user.as_ref().map(|user| socket_id(user));
@@ -152,11 +156,12 @@ async fn identify(
     headers: &HeaderMap,
     params: &Params,
     auth_token: Option<&AuthToken>,
-) -> Result<Principal, AuthError> {
+    address: IpAddr,
+) -> Result<Principal, Denied> {
     let Some(token) = token_of(params, auth_token) else {
-        return live.auth.identify_request(headers).await;
+        return live.identify_request(headers, Some(address)).await;
     };
-    live.identify_token(token).await
+    live.identify_token(token, address).await
 }
 
 /// Counts and logs a refused handshake, and names the setting that would allow it.

@@ -27,6 +27,7 @@ mod ws;
 mod yjs;
 
 use std::{
+    net::IpAddr,
     panic::AssertUnwindSafe,
     sync::{Arc, OnceLock},
     time::Instant,
@@ -51,6 +52,7 @@ use tickwire_pubsub::{PubSub, requests::PeerClient};
 use self::browser::PageRead;
 pub(crate) use self::gateway::SocketGateway;
 use crate::{
+    admission::Connection,
     auth::Principal,
     bar_history::BarReader,
     demo::DisconnectGuard,
@@ -228,13 +230,15 @@ fn method_label(method: &Method) -> &'static str {
 #[derive(Debug)]
 pub(crate) struct Client {
     pub(crate) principal: Principal,
+    pub(crate) address: Option<IpAddr>,
 }
 
 impl FromRequestParts<Arc<HttpState>> for Client {
     type Rejection = HttpProblem;
 
     async fn from_request_parts(parts: &mut Parts, state: &Arc<HttpState>) -> Result<Self, HttpProblem> {
-        Ok(Self { principal: state.live.load().auth.identify_request(&parts.headers).await? })
+        let address = Connection::address_in(&parts.extensions);
+        Ok(Self { principal: state.live.load().identify_request(&parts.headers, address).await?, address })
     }
 }
 
@@ -256,7 +260,7 @@ impl FromRequestParts<Arc<HttpState>> for Writer {
             telemetry::refused("origin_not_allowed", "request refused", &detail);
             HttpProblem::forbidden("origin_not_allowed", detail)
         })?;
-        let Client { principal } = Client::from_request_parts(parts, state).await?;
+        let Client { principal, .. } = Client::from_request_parts(parts, state).await?;
         Ok(Self { principal })
     }
 }
@@ -272,7 +276,7 @@ fn may_read(live: &Snapshot, principal: &Principal, symbol: &Symbol) -> Result<(
     let topic = symbol.ticker_topic();
     match live.channel_of(&topic) {
         Some(setting) => principal.may_join(&topic, setting.rule.join)?,
-        None => principal.may_read()?,
+        None => principal.may_read().and_then(|()| principal.check_limit(&topic))?,
     }
     Ok(())
 }

@@ -41,7 +41,9 @@ pub(super) async fn read(
         text = text.trim_end_matches('/');
         topic = Topic::new(text).map_err(invalid)?;
     }
-    may_see(&state.live.load(), &client.principal, &topic)?;
+    let live = state.live.load();
+    may_see(&live, &client.principal, &topic)?;
+    live.pass_guard(&client.principal, client.address, &topic).await?;
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let limit = limit(params.limit, LIMIT, LIMIT_MAX)?;
     if params.count.is_some() {

@@ -42,6 +42,7 @@ pub(super) async fn read(
     let live = state.live.load();
     let setting = live.channel_of(&topic).ok_or_else(HttpProblem::internal)?;
     setting.gate.check_join(&client.principal, &topic)?;
+    live.pass_guard(&client.principal, client.address, &topic).await?;
     let guard = open(&state, &topic).await?;
     Ok(json_answer(StateSnapshot::read(&guard, None).reply))
 }
@@ -57,6 +58,7 @@ pub(super) async fn change(
     writer.principal.may_publish()?;
     let live = state.live.load();
     let (topic, rule) = topic_of(&live, &name)?;
+    live.check_server(&writer.principal, &topic)?;
     let body = body::utf8(&body::read(&headers, body, live.config.limits.body_bytes).await?);
     let json = canonical(&body).map_err(|error| HttpProblem::bad_request("invalid_json", format!("{error}.")))?;
     let fingerprint = fingerprint(&topic, &json);

@@ -67,7 +67,7 @@ pub(crate) async fn follow(
     };
     let since = last_event(&headers, &topics);
     let subscription = StreamSubscription::new(&state.streams, &client.principal, "sse", min_interval);
-    let mut subscription = subscription.map_err(refusal)?.with_keep_alive(KEEP_ALIVE);
+    let mut subscription = subscription.map_err(refusal)?.with_keep_alive(KEEP_ALIVE).with_address(client.address);
     let mut events = Vec::from(&b"retry: 1000\n\n"[..]);
     for error in &wrong_names {
         telemetry::refused(error.code(), "a topic of a stream is refused", error);
@@ -99,7 +99,8 @@ pub(crate) async fn follow(
 fn refusal(error: SubscribeError) -> HttpProblem {
     let (code, detail) = (error.code(), error.to_string());
     match error {
-        SubscribeError::Denied { cause, .. } => HttpProblem::denied(&cause, detail),
+        SubscribeError::Denied { cause, .. } => HttpProblem::denied(&cause.into(), detail),
+        SubscribeError::Guard { cause, .. } => HttpProblem::of_denied(&cause.into(), detail),
         SubscribeError::UnknownSymbol { .. }
         | SubscribeError::Unmatched { .. }
         | SubscribeError::Document { .. }

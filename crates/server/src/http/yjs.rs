@@ -20,6 +20,7 @@ use super::{
     ws,
 };
 use crate::{
+    access::Denied,
     admission::Connection,
     auth::{AuthError, TokenError},
     mount::Library,
@@ -109,7 +110,7 @@ async fn serve(state: Arc<HttpState>, mount: Arc<Mount>, accepted: Accepted) {
 
 /// Whether a refusal ends without a person: the application renews its token, the server fetches a new key, or the time of the token comes.
 fn may_pass(error: &ConnectError) -> bool {
-    let ConnectError::Credential(error) = error else { return false };
+    let ConnectError::Credential(Denied::Credential(error)) = error else { return false };
     matches!(
         error,
         AuthError::TokenExpired | AuthError::TokenInvalid(TokenError::KeyUnknown { .. } | TokenError::TooEarly)

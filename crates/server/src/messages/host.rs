@@ -23,7 +23,9 @@ use super::{
 use crate::{
     auth::{self, Identity, Principal},
     config::ChannelKind,
-    metrics, telemetry,
+    metrics,
+    scripts::Scripts,
+    telemetry,
     topic_names::DEVICE_EVENTS,
     topics::room::RoomMessage,
 };
@@ -32,6 +34,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct NodeHost {
     pub(super) parts: HubParts,
+    pub(super) scripts: Arc<Scripts>,
     /// Packets are handled on worker threads, which have no runtime of their own.
     pub(super) runtime: tokio::runtime::Handle,
     pub(super) started_at: Instant,
@@ -137,6 +140,7 @@ impl Host for NodeHost {
     }
 
     fn broadcast(&self, message: &Message, channel: Option<&Topic>) -> bool {
+        self.scripts.offer_device_message(&message.topic, &message.payload, to_payload);
         let named = || name_of(&message.topic).and_then(|name| Topic::new(&name).ok());
         let Some(topic) = channel.cloned().or_else(named) else { return false };
         // The subscribers of a name such as `stats:EURUSD` get only the values of the server.

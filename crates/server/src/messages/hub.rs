@@ -71,6 +71,7 @@ impl Hub {
         let broker = Broker::new(BrokerParts {
             host: Arc::new(NodeHost {
                 parts: parts.clone(),
+                scripts: Arc::clone(&live.scripts),
                 runtime: tokio::runtime::Handle::current(),
                 started_at: Instant::now(),
             }),

@@ -19,7 +19,7 @@ pub(crate) use self::{
     hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Hub, HubParts},
     payload::{content, with_n},
     rights::{Place, ShownTopic, Topics, name_of, route_of, topic_of},
-    rooms::room_event,
+    rooms::{RoomSender, room_event},
     rows::BrokerRows,
     users::{is_to_user, with_sender},
 };

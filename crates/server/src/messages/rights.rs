@@ -140,6 +140,10 @@ impl Topics<'_> {
             return Err(Reason::InvalidTopic);
         }
         let setting = self.0.mqtt_channel_of(name).ok_or(Reason::NotAuthorized)?;
+        // Subscriptions of devices cannot wait for `join`, and their messages need no subscription.
+        if setting.guard.as_ref().is_some_and(|guard| !self.0.scripts.admits_without_join(guard)) {
+            return Err(Reason::NotAuthorized);
+        }
         let place = match (&setting.room, &setting.rule.kind) {
             (Some(rule), _) => Place::Room(Arc::clone(rule)),
             (None, ChannelKind::Topic { .. }) => Place::Messages,
@@ -155,11 +159,10 @@ impl Topics<'_> {
 
 /// How the messages of a subscription reach a client that may have it.
 pub(crate) fn route_of(principal: &Principal, filter: &Filter, place: &Place) -> Route {
+    let has_all = |owner: TopicOwner<'_>| owner.admits(principal) && !principal.is_limited();
     match place {
         Place::Ticker(_) | Place::Room(_) => Route::Gateway,
-        Place::Messages if filter.has_wildcard() && !owned_below(filter.prefix(), |owner| owner.admits(principal)) => {
-            Route::Checked
-        }
+        Place::Messages if filter.has_wildcard() && !owned_below(filter.prefix(), has_all) => Route::Checked,
         Place::Messages => Route::Session,
     }
 }

@@ -47,6 +47,7 @@ impl View {
             Self::Events => &EVENTS,
             Self::Tasks => &TASKS,
             Self::Streams => &STREAMS,
+            Self::Logic => &LOGIC,
         }
     }
 }
@@ -186,4 +187,19 @@ const STREAMS: [Column; 12] = [
     column("lost", "Lost", Unit::Count),
     column("error_at", "Error at (UTC)", Unit::Time),
     column("bytes", "Size", Unit::Bytes),
+];
+
+const LOGIC: [Column; 12] = [
+    column("script", "Script", Unit::Text),
+    column("node", "Node", Unit::Text),
+    column("state", "State", Unit::Text),
+    column("share_percent", "Share", Unit::Percent),
+    column("calls_per_second", "Calls/s", Unit::Count),
+    column("p99_ms", "p99", Unit::Millis),
+    column("failures", "Failures", Unit::Count),
+    column("waiting", "Waiting", Unit::Count),
+    column("memory_bytes", "Memory", Unit::Bytes),
+    column("last_error", "Last error", Unit::Text),
+    column("dropped_effects", "Dropped effects", Unit::Count),
+    column("calls", "Calls", Unit::Count),
 ];

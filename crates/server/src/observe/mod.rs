@@ -6,6 +6,7 @@ mod checks;
 mod cluster;
 mod columns;
 mod departures;
+mod logic;
 mod memory;
 mod metrics;
 mod rates;

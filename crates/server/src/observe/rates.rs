@@ -10,7 +10,7 @@ use tickwire_channels::LagSnapshot;
 use super::{Observer, threads};
 use crate::telemetry::Counters;
 
-const WINDOW: Duration = Duration::from_millis(500);
+pub(super) const WINDOW: Duration = Duration::from_millis(500);
 
 struct Sample {
     at: Instant,

@@ -48,6 +48,7 @@ impl Observer {
                 rows
             }
             View::Tasks => self.own.iter().flat_map(|own| own.rows()).map(row).collect(),
+            View::Logic => self.logic_rows().await,
             View::Streams => self.stream_rows(),
         };
         let mut rows: Vec<_> = rows.into_iter().filter(|row| matches(row, &query.filter)).collect();

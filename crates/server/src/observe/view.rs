@@ -15,6 +15,7 @@ pub(crate) enum View {
     Events,
     Tasks,
     Streams,
+    Logic,
 }
 
 /// Selects the rows of a view.
@@ -42,7 +43,7 @@ pub(crate) struct BadColumn {
 }
 
 impl View {
-    pub(crate) const ALL: [Self; 12] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Nodes,
         Self::Sockets,
         Self::Users,
@@ -55,6 +56,7 @@ impl View {
         Self::Events,
         Self::Tasks,
         Self::Streams,
+        Self::Logic,
     ];
 
     /// The name in paths and in messages between nodes.
@@ -72,6 +74,7 @@ impl View {
             Self::Events => "events",
             Self::Tasks => "tasks",
             Self::Streams => "streams",
+            Self::Logic => "logic",
         }
     }
 
@@ -124,6 +127,7 @@ impl View {
             Self::Feeds => &["feed", "restarts", "reconnects"],
             Self::Events => &["at", "event", "count"],
             Self::Tasks => &["task", "failures", "restarts", "running", "state"],
+            Self::Logic => &["script", "calls_per_second", "p99_ms", "failures", "waiting", "memory_bytes", "node"],
             Self::Streams => &["stream", "lag_s", "waiting", "state", "node"],
         }
     }

@@ -9,8 +9,9 @@ use std::{
 use serde_json::Value;
 use tickwire_channels::{ChannelHandle, HandleError, SocketInfo, Stop};
 
-use super::{Error, Own, Payload, node::check_event};
+use super::{Error, Own, Payload};
 use crate::access;
+use crate::effects::check_event;
 
 /// A client on one topic. Cloning is cheap, so a task can keep it and push events later.
 #[derive(Clone)]
@@ -58,7 +59,7 @@ impl Client {
     /// # Errors
     /// `gone` if the channel has ended; `busy` if 256 pushes are waiting; `invalid_event` if the event begins with `phx_`.
     pub fn push(&self, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
-        check_event(event)?;
+        check_event(event).map_err(Error::of_effect)?;
         self.handle.push(event, payload.into().0).map_err(not_sent)
     }
 

@@ -5,7 +5,7 @@ use std::fmt::{self, Write as _};
 use serde_json::json;
 
 use super::Payload;
-use crate::telemetry;
+use crate::{effects::EffectError, telemetry};
 
 /// Why something has failed: a stable [code](Self::code), and a message for people.
 ///
@@ -45,6 +45,16 @@ impl Error {
         let error = Self::new(code, message);
         telemetry::refused(code, "work of own code refused", &error);
         error
+    }
+
+    /// The same for an effect.
+    pub(super) fn of_effect(EffectError { code, message }: EffectError) -> Self {
+        Self::reported(code, message)
+    }
+
+    /// An effect has not reached its receiver, which is no refusal of the node.
+    pub(super) fn of_receiver(EffectError { code, message }: EffectError) -> Self {
+        Self::new(code, message)
     }
 
     pub(super) fn busy(message: impl Into<String>) -> Self {

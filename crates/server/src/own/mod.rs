@@ -52,7 +52,6 @@ use self::{
     function::Functions,
     metrics::Metrics,
     ports::ConnectionList,
-    singletons::Singletons,
     threads::{Threads, thread_count},
 };
 pub use self::{
@@ -65,9 +64,10 @@ pub(crate) use self::{
 };
 pub use crate::cluster::SimulatedCluster;
 use crate::{
-    cluster::ClusterMode,
+    effects::Publisher,
     lifecycle::Lifecycle,
     live::LiveSettings,
+    singletons::{Election, Singletons},
     topics::{room::Rooms, state::States},
     traces::Traces,
 };
@@ -76,7 +76,6 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct OwnParts {
     pub(crate) live: LiveSettings,
-    pub(crate) mode: ClusterMode,
     pub(crate) peers: PeerClient,
     pub(crate) market: Market,
     pub(crate) presence: Presence,
@@ -85,6 +84,7 @@ pub(crate) struct OwnParts {
     pub(crate) traces: Option<Arc<Traces>>,
     pub(crate) lifecycle: Lifecycle,
     pub(crate) gateway: Arc<OwnGateway>,
+    pub(crate) singletons: Arc<Singletons>,
     pub(crate) quote_taps: Vec<Arc<QuoteTap>>,
 }
 
@@ -102,9 +102,9 @@ pub(crate) struct Own {
     functions: Functions,
     metrics: Arc<Metrics>,
     events: Arc<Events>,
-    singletons: Singletons,
+    elections: BTreeMap<&'static str, Arc<Election>>,
     connections: ConnectionList,
-    publisher: quotes::Publisher,
+    publisher: Publisher,
     /// The threads of [`Node::compute`], after its first job.
     compute: parking_lot::Mutex<Option<crate::compute::Compute>>,
     /// Everything that the drain waits for: the supervisors of tasks, calls, deferred replies and spawned work.
@@ -138,7 +138,7 @@ impl Own {
             threads: Threads::start("app", threads)?,
             port_threads: (!program.ports.is_empty()).then(|| Threads::start("app-ports", threads)).transpose()?,
             task_threads: program.tasks.iter().map(task_thread).collect::<io::Result<_>>()?,
-            singletons: Singletons::new(program, parts.peers.local()),
+            elections: singletons::elections(program, &parts.singletons),
             connections: ConnectionList::default(),
             program: Arc::clone(program),
             parts,
@@ -146,7 +146,7 @@ impl Own {
             functions,
             metrics,
             events,
-            publisher: quotes::Publisher::new(),
+            publisher: Publisher::new(quotes::PUBLISHER),
             compute: None.into(),
             running: TaskTracker::new(),
             call_permits: Arc::new(Semaphore::new(calls::RUNNING_MAX)),
@@ -177,5 +177,4 @@ impl fmt::Debug for Own {
 /// Answers the requests of other nodes. A node without own code answers too, so that they do not count as unreadable.
 pub(crate) fn register(own: Option<&Arc<Own>>, handlers: &mut Handlers) {
     calls::register(own.cloned(), handlers);
-    singletons::register(own.cloned(), handlers);
 }

@@ -6,13 +6,7 @@ use tickwire_market::{Answer, LatestError, Moment, Symbol};
 use tickwire_pubsub::{OriginId, Topic};
 
 use super::{Error, Own, Payload, calls::node_names};
-use crate::{live::Route, problem::truncated, topics::room::RoomMessage};
-
-/// The size of a broadcast. A far larger message would break the links to other nodes.
-const BROADCAST_BYTES_MAX: usize = 8 << 20;
-
-/// Binary messages of Phoenix have one byte for the length of an event.
-const EVENT_BYTES_MAX: usize = 255;
+use crate::{effects::room_message, live::Route, problem::truncated};
 
 /// The node that runs your program, and the way to the rest of the cluster. Cloning is cheap, and any thread can use it.
 #[derive(Clone)]
@@ -83,26 +77,11 @@ impl Own {
         payload: Payload,
         except: Option<OriginId>,
     ) -> Result<(), Error> {
-        check_event(event)?;
-        // A message that fits into no outbox would close the sockets of all members.
-        let bytes_max = BROADCAST_BYTES_MAX.min(self.parts.live.load().config.limits.outbox_bytes);
-        if payload.bytes().len() > bytes_max {
-            return Err(Error::reported("message_too_big", format!("a broadcast exceeds {bytes_max} bytes")));
-        }
-        let message = RoomMessage { event: event.into(), payload: payload.0 };
+        let message = room_message(&self.parts.live.load(), event, payload.0).map_err(Error::of_effect)?;
         match self.parts.rooms.publish(0, topic, message, except, Moment::now()) {
             Answer::Ready(Err(_)) => Err(Error::busy("the node is at capacity, or it starts or stops")),
             // Only rooms with a history wait for other nodes.
             Answer::Ready(Ok(())) | Answer::Waiting(_) => Ok(()),
         }
     }
-}
-
-/// Clients would take an event with the prefix of the protocol for the end of their channel.
-pub(super) fn check_event(event: &str) -> Result<(), Error> {
-    if event.starts_with("phx_") || event.len() > EVENT_BYTES_MAX {
-        let message = format!("the event {:?} begins with phx_, or exceeds {EVENT_BYTES_MAX} bytes", truncated(event));
-        return Err(Error::reported("invalid_event", message));
-    }
-    Ok(())
 }

@@ -4,8 +4,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use tickwire_cluster::singleton::Stance;
-use tickwire_proto::mesh::v1::{self as pb, server_singleton};
+use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
     Lane, TraceContext,
     requests::{Request, write_message},
@@ -54,47 +53,5 @@ impl Request for CallRequest {
         let pb::ServerCalled { answer, error, message } = pb::ServerCalled::decode(body).ok()?;
         let code = CODES.into_iter().find(|code| *code == error).unwrap_or(FAILED);
         Some(if error.is_empty() { Ok(answer) } else { Err(Error::new(code, message)) })
-    }
-}
-
-/// Asks whether this node may run the singleton with this name.
-#[derive(Debug)]
-pub(crate) struct AskForSingleton(pub(super) String);
-
-impl Request for AskForSingleton {
-    type Answer = Stance;
-    const NUMBER: u32 = 19;
-    const ANSWER_NUMBER: u32 = 18;
-
-    fn lane(&self) -> Lane {
-        Lane::Control
-    }
-
-    fn encode(&self, body: &mut BytesMut) {
-        write_message(&pb::ServerSingletonRequest { name: self.0.clone() }, body);
-    }
-
-    fn decode(body: Bytes) -> Option<Self> {
-        Some(Self(pb::ServerSingletonRequest::decode(body).ok()?.name))
-    }
-
-    fn encode_answer(answer: &Stance, body: &mut BytesMut) {
-        let stance = match answer {
-            Stance::Unknown => server_singleton::Stance::Unknown,
-            Stance::Yields => server_singleton::Stance::Yields,
-            Stance::Precedes => server_singleton::Stance::Precedes,
-            Stance::Runs => server_singleton::Stance::Runs,
-        };
-        write_message(&pb::ServerSingleton { stance: stance.into() }, body);
-    }
-
-    fn decode_answer(body: Bytes) -> Option<Stance> {
-        Some(match server_singleton::Stance::try_from(pb::ServerSingleton::decode(body).ok()?.stance) {
-            Ok(server_singleton::Stance::Unknown) => Stance::Unknown,
-            Ok(server_singleton::Stance::Yields) => Stance::Yields,
-            // The stance of a newer version must not count as consent.
-            Ok(server_singleton::Stance::Precedes) | Err(_) => Stance::Precedes,
-            Ok(server_singleton::Stance::Runs) => Stance::Runs,
-        })
     }
 }

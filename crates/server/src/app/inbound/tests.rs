@@ -26,10 +26,12 @@ use crate::{
     disconnect::SocketSelector,
     http::longpoll::wire::{Poll, PollLeft, PollPublish},
     idempotency::wire::{ClaimKey, KeyDone},
+    logic::wire::ScriptRequest,
     observe::{ViewQuery, wire::ReadLoad},
-    own::{calls::CallRequest, wire::AskForSingleton},
+    own::calls::CallRequest,
     persistence::wire::{AwaitSaved, ReadBarRows},
     quotes::wire::{ListQuotes, ReadBars, Refresh},
+    singletons::wire::AskForSingleton,
     topics::{derived::wire::ReadDerived, shared::wire::SharedRequest},
 };
 
@@ -223,7 +225,13 @@ fn own_exchanges() -> Vec<Exchange> {
         let request = Asked::Singleton(pb::ServerSingletonRequest { name: "a".into() });
         Exchange(Lane::Control, request, Answered::Singleton(pb::ServerSingleton { stance }))
     };
+    let script = |checked| {
+        let request = pb::ServerScriptRequest { name: "a".into(), file: "return {}".into(), revision: 7 };
+        Exchange(Lane::Bulk, Asked::Script(request), Answered::Script(checked))
+    };
     let calls = [
+        script(pb::ServerScriptChecked { warnings: vec!["w".into()], ..Default::default() }),
+        script(pb::ServerScriptChecked { error: "unsafe_state".into(), message: "no".into(), warnings: Vec::new() }),
         call(vec![7; 24], pb::ServerCalled { answer: "1".into(), ..Default::default() }),
         call(Vec::new(), pb::ServerCalled { answer: Bytes::new(), error: "refused".into(), message: "no".into() }),
     ];
@@ -260,6 +268,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Shared(_) => exchange.check::<SharedRequest>(),
             Asked::Call(_) => exchange.check::<CallRequest>(),
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),
+            Asked::Script(_) => exchange.check::<ScriptRequest>(),
             // The crate `sources` has these types, and compares their bytes.
             Asked::Feeds(_) | Asked::LogSync(_) => {}
         }

@@ -17,6 +17,7 @@ const API_KEY_BYTES: usize = 16;
 
 pub(super) fn auth(s: &Section<'_>) -> AuthConfig {
     let publish = s.choice("publish", PublishMode::Key, &[("key", PublishMode::Key), ("open", PublishMode::Open)]);
+    super::logic::guard(s);
     let anonymous =
         s.section("anonymous", |a| AnonymousRights { read: a.value("read", true), write: a.value("write", false) });
     let jwt = s.section("jwt", jwt::jwt);

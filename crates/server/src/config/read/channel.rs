@@ -250,7 +250,8 @@ fn channel(
     let (join, write) = default_access(rights);
     // Occupancy reveals the names of topics, so it needs a token by default.
     let join = if kind == Some("occupancy") { Access::Token } else { join };
-    let join = s.choice("join", join, &ACCESS[..2]);
+    // A state can belong to servers and scripts alone.
+    let join = s.choice("join", join, if kind == Some("state") { &ACCESS } else { &ACCESS[..2] });
     let kind = match kind {
         Some("ticker") => ChannelKind::Ticker,
         Some("occupancy") => {
@@ -294,6 +295,15 @@ fn channel(
     );
     let write = if can_send { s.choice("write", write, &ACCESS) } else { Access::Nobody };
     let presence = kind != ChannelKind::Occupancy && s.value("presence", false);
+    if matches!(kind, ChannelKind::Room { .. } | ChannelKind::State(_)) {
+        super::logic::guard(s);
+    } else if s.has("logic") {
+        s.option::<String>("logic");
+        s.problem(
+            "logic",
+            "only rooms and states can have a guard; the script of auth.logic can protect all other topics",
+        );
+    }
     // These tables come last, so that the settings can be printed as a valid file.
     let kind = match kind {
         ChannelKind::State(state) => ChannelKind::State(StateConfig { keys: keys(s), ..state }),

@@ -2,7 +2,7 @@
 
 use std::{
     future::ready,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     num::NonZeroU32,
     sync::Arc,
     task::{Context, Poll},
@@ -19,13 +19,14 @@ use tickwire_mqtt::Reason;
 use tickwire_pubsub::{MemberState, NodeId, Topic};
 
 use crate::{
+    access::Denied,
     admission::{ConnectionLimiter, LimitExceeded},
-    auth::{Auth, AuthError, Identity, unix_now},
+    auth::{Auth, Identity, Principal, unix_now},
     gateways::followed::FollowedTopic,
     live::RoomRule,
     messages::{
-        Hub, Place, ShownTopic, Topics, is_to_user, name_of, principal_of, room_event, route_of, session_id,
-        with_sender,
+        Hub, Place, RoomSender, ShownTopic, Topics, is_to_user, name_of, principal_of, room_event, route_of,
+        session_id, with_sender,
     },
     streams::{StreamEnd, StreamRegistry, StreamSubscription, SubscribeError, TopicSource},
     telemetry,
@@ -69,10 +70,19 @@ fn over_limit(exceeded: LimitExceeded) -> Refusal {
 fn not_followed(error: SubscribeError) -> Refusal {
     let kind = match error {
         SubscribeError::Denied { .. } => RefusalKind::Forbidden,
+        SubscribeError::Guard { ref cause, .. } if !cause.is_temporary() => RefusalKind::Forbidden,
         _ if error.wrong_name().is_some() => RefusalKind::NotFound,
         _ => RefusalKind::Busy,
     };
     kind.because(error.to_string())
+}
+
+fn credential_of(identified: Result<Principal, Denied>) -> Result<Credential, Refusal> {
+    match identified {
+        Ok(principal) => Ok(Arc::new(principal)),
+        Err(error) if error.is_temporary() => Err(RefusalKind::Busy.because(error.to_string())),
+        Err(error) => Err(RefusalKind::Unauthorized.because(error.to_string())),
+    }
 }
 
 fn when_published(published: Published) -> Answer<()> {
@@ -91,6 +101,13 @@ impl CoapHost {
         Some((secret.to_vec(), Arc::new(principal)))
     }
 
+    /// Asks the script for the rights of a pre-shared key. `None` if no script limits it.
+    pub(super) fn apply_rights(&self, credential: &Credential, peer: Peer) -> Option<Answer<Credential>> {
+        let principal = Some(principal_of(credential)).filter(|principal| principal.awaits_limit())?.clone();
+        let live = self.hub.live();
+        Some(Box::pin(async move { credential_of(live.apply_rights(principal, Some(peer.address.ip())).await) }))
+    }
+
     fn place_of(&self, credential: &Credential, filter: &Filter) -> Result<Place, Refusal> {
         let live = self.hub.live();
         let place = Topics(&live).may_subscribe(principal_of(credential), filter);
@@ -105,13 +122,19 @@ impl CoapHost {
         Ok(place)
     }
 
-    fn send(&self, credential: &Credential, mut message: Message, event: Option<&str>) -> Result<Answer<()>, Refusal> {
+    fn send(
+        &self,
+        credential: &Credential,
+        mut message: Message,
+        event: Option<&str>,
+        address: IpAddr,
+    ) -> Result<Answer<()>, Refusal> {
         let principal = principal_of(credential);
         let topic = Arc::clone(&message.topic);
         let live = self.hub.live();
         let (name, room) = Topics(&live).may_publish(principal, &topic).map_err(|reason| denied(reason, &topic))?;
         if let Some(rule) = room {
-            return self.send_in_room(&rule, &name, &message, event);
+            return self.send_in_room(&rule, &name, &message, event, RoomSender { principal, address, origin: None });
         }
         if !is_to_user(&name) || message.retain && message.is_empty() {
             return Ok(when_published(self.hub.broker.publish(message)));
@@ -134,6 +157,7 @@ impl CoapHost {
         name: &str,
         message: &Message,
         event: Option<&str>,
+        from: RoomSender<'_>,
     ) -> Result<Answer<()>, Refusal> {
         if message.retain {
             return Err(RefusalKind::BadRequest.because("a room retains nothing"));
@@ -141,7 +165,7 @@ impl CoapHost {
         let unknown = || RefusalKind::Forbidden.because(format!("the room sends only the events {:?}", rule.broadcast));
         let event = room_event(rule, event).ok_or_else(unknown)?;
         let room = Topic::new(name).map_err(|_| denied(Reason::InvalidTopic, &message.topic))?;
-        Ok(when_published(self.hub.send_in_room(rule, &room, event, &message.payload, None)))
+        Ok(when_published(self.hub.send_in_room(rule, &room, event, &message.payload, from)))
     }
 }
 
@@ -163,15 +187,13 @@ impl Host for CoapHost {
         view.members().iter().any(|it| number_of(&it.node) == node && it.linked && it.state != MemberState::Draining)
     }
 
-    fn identify(&self, secret: &str) -> Answer<Credential> {
+    fn identify(&self, secret: &str, from: SocketAddr) -> Answer<Credential> {
         let live = self.hub.live();
         let secret = secret.to_owned();
         Box::pin(async move {
-            match live.auth.identify_bearer(&secret).await {
-                Ok(principal) => Ok(Arc::new(principal) as Credential),
-                Err(error @ AuthError::KeysUnavailable) => Err(RefusalKind::Busy.because(error.to_string())),
-                Err(error) => Err(RefusalKind::Unauthorized.because(error.to_string())),
-            }
+            let identified =
+                async { live.apply_rights(live.auth.identify_bearer(&secret).await?, Some(from.ip())).await };
+            credential_of(identified.await)
         })
     }
 
@@ -269,8 +291,8 @@ impl Host for CoapHost {
         Topics(&live).may_publish(principal_of(credential), topic).map(drop).map_err(|reason| denied(reason, topic))
     }
 
-    fn publish(&self, credential: &Credential, message: Message, event: Option<&str>) -> Answer<()> {
-        self.send(credential, message, event).unwrap_or_else(|refusal| Box::pin(ready(Err(refusal))))
+    fn publish(&self, credential: &Credential, message: Message, event: Option<&str>, from: SocketAddr) -> Answer<()> {
+        self.send(credential, message, event, from.ip()).unwrap_or_else(|refusal| Box::pin(ready(Err(refusal))))
     }
 
     fn refused(&self, address: SocketAddr, refusal: &Refusal) {

@@ -11,9 +11,11 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use hashbrown::HashMap;
+use tickwire_broker::Credential;
 use tickwire_coap::{
-    Host as _, Output, Peer, Server, Transport,
+    Host as _, Output, Peer, Refusal, RefusalKind, Server, Transport,
     dtls::{DtlsEvent, DtlsListener},
 };
 use tickwire_workers::catch_panic;
@@ -37,6 +39,9 @@ const DTLS_TICK: Duration = Duration::from_millis(250);
 const DRAINED_PER_TURN: usize = 256;
 const DRAIN_PAUSE: Duration = Duration::from_millis(2);
 
+/// How many messages of a DTLS connection wait for its rights.
+const UNCHECKED_MESSAGES_MAX: usize = 64;
+
 /// The gateway with its sockets.
 #[derive(Debug)]
 pub(crate) struct CoapTask {
@@ -54,6 +59,9 @@ struct SecurePort {
     socket: DatagramSocket,
     dtls: DtlsListener,
     tick_at: Instant,
+    /// The connections whose rights a script decides at the moment, with their first messages.
+    unchecked: HashMap<Peer, Vec<Vec<u8>>>,
+    checks: FuturesUnordered<BoxFuture<'static, (Peer, Result<Credential, Refusal>)>>,
 }
 
 /// Runs a part of a turn. A panic is a bug, but it must not end the other clients.
@@ -78,7 +86,7 @@ impl CoapTask {
             let host = Arc::clone(&host);
             let now = Instant::now();
             let dtls = DtlsListener::new(shared.config.dtls, Box::new(move |name| host.pre_shared_key(name)), now);
-            SecurePort { socket, dtls, tick_at: now }
+            SecurePort { socket, dtls, tick_at: now, unchecked: HashMap::new(), checks: FuturesUnordered::new() }
         });
         Ok(Self {
             server: Server::new(Arc::clone(&shared.hub.broker), Arc::clone(&host) as _, settings),
@@ -145,7 +153,7 @@ impl CoapTask {
     }
 
     fn read_secure(&mut self, context: &mut Context<'_>) -> bool {
-        let Some(SecurePort { socket, dtls, tick_at }) = &mut self.secure else { return false };
+        let Some(SecurePort { socket, dtls, tick_at, .. }) = &mut self.secure else { return false };
         let now = Instant::now();
         let receive = |address, local, datagram: &[u8]| {
             guarded(|| dtls.receive(address, local, datagram, now));
@@ -156,20 +164,56 @@ impl CoapTask {
             *tick_at = now + DTLS_TICK;
             guarded(|| dtls.tick(now));
         }
-        self.handle_dtls_events() || has_read
+        self.handle_dtls_events() | self.open_checked(context) || has_read
+    }
+
+    /// Gives the gateway the connections that have their rights now. Returns whether there were any.
+    fn open_checked(&mut self, context: &mut Context<'_>) -> bool {
+        let Some(SecurePort { dtls, unchecked, checks, .. }) = &mut self.secure else { return false };
+        let mut has_input = false;
+        while let Poll::Ready(Some((peer, checked))) = checks.poll_next_unpin(context) {
+            let Some(messages) = unchecked.remove(&peer) else { continue };
+            has_input = true;
+            guarded(|| match checked {
+                Ok(identity) => {
+                    self.server.link_opened(peer, Some(identity));
+                    messages.iter().for_each(|message| self.server.receive(peer, message));
+                }
+                Err(refusal) => {
+                    self.host.refused(peer.address, &refusal);
+                    dtls.close(peer, Instant::now());
+                }
+            });
+        }
+        has_input
     }
 
     /// Returns whether the gateway has got anything.
     fn handle_dtls_events(&mut self) -> bool {
-        let Some(SecurePort { socket, dtls, .. }) = &mut self.secure else { return false };
+        let Some(SecurePort { socket, dtls, unchecked, checks, .. }) = &mut self.secure else { return false };
         let mut has_input = false;
         while let Some(event) = dtls.next_event() {
             has_input |= !matches!(event, DtlsEvent::Send(..));
             guarded(|| match event {
                 DtlsEvent::Send(peer, datagram) => socket.send(peer, &datagram),
-                DtlsEvent::Opened(peer, identity) => self.server.link_opened(peer, Some(identity)),
-                DtlsEvent::Received(peer, message) => self.server.receive(peer, &message),
-                DtlsEvent::Closed(peer) => self.server.link_closed(peer),
+                DtlsEvent::Opened(peer, identity) => match self.host.apply_rights(&identity, peer) {
+                    Some(checked) => {
+                        unchecked.insert(peer, Vec::new());
+                        checks.push(checked.map(move |checked| (peer, checked)).boxed());
+                    }
+                    None => self.server.link_opened(peer, Some(identity)),
+                },
+                DtlsEvent::Received(peer, message) => match unchecked.get_mut(&peer) {
+                    Some(messages) if messages.len() < UNCHECKED_MESSAGES_MAX => messages.push(message),
+                    Some(_) => self
+                        .host
+                        .refused(peer.address, &RefusalKind::Busy.because("the rights of the key are not known yet")),
+                    None => self.server.receive(peer, &message),
+                },
+                DtlsEvent::Closed(peer) => {
+                    unchecked.remove(&peer);
+                    self.server.link_closed(peer);
+                }
                 DtlsEvent::Refused(address, refusal) => self.host.refused(address, &refusal),
             });
         }

@@ -1,6 +1,6 @@
 //! Accepts connections: reads the first packet, identifies the client, finds its session, and gives the connection to a worker.
 
-use std::{io, num::NonZeroU32, sync::Arc, time::Duration};
+use std::{io, net::IpAddr, num::NonZeroU32, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -28,7 +28,7 @@ use super::{
     websocket::{self, FramedStart},
 };
 use crate::{
-    access,
+    access::{self, Denied},
     admission::{Connection, ConnectionLimiter, LimitExceeded},
     auth::{AuthError, Identity, Principal, common_name},
     gateways::identify,
@@ -112,11 +112,13 @@ impl From<Reason> for Refused {
     }
 }
 
-impl From<AuthError> for Refused {
-    fn from(error: AuthError) -> Self {
+impl From<Denied> for Refused {
+    fn from(error: Denied) -> Self {
         let reason = match error {
-            AuthError::KeysUnavailable => Reason::ServerUnavailable,
-            AuthError::Forbidden(_) | AuthError::Unauthorized { .. } => Reason::NotAuthorized,
+            _ if error.is_temporary() => Reason::ServerUnavailable,
+            Denied::Credential(AuthError::Forbidden(_) | AuthError::Unauthorized { .. }) | Denied::Guard(_) => {
+                Reason::NotAuthorized
+            }
             _ => Reason::BadCredentials,
         };
         Self { reason, cause: error.to_string() }
@@ -267,7 +269,7 @@ impl Gateway {
         if connect.has_auth_method {
             return Err(Reason::BadAuthenticationMethod.into());
         }
-        let principal = Arc::new(self.identify(connect.password, certificate).await?);
+        let principal = Arc::new(self.identify(connect.password, certificate, connection.peer.ip()).await?);
         if connect.client_id.is_empty() && connect.version == Version::V3 && !connect.clean_start {
             // MQTT-3.1.3-8
             return Err(Reason::InvalidClientId.into());
@@ -339,10 +341,15 @@ impl Gateway {
     }
 
     /// The password is an API key or a token, whatever the user name is. Without one, the certificate names the device.
-    async fn identify(&self, password: Option<&[u8]>, certificate: Option<String>) -> Result<Principal, Refused> {
+    async fn identify(
+        &self,
+        password: Option<&[u8]>,
+        certificate: Option<String>,
+        address: IpAddr,
+    ) -> Result<Principal, Refused> {
         let live = self.hub.parts.live.load();
         let password = password.map(std::str::from_utf8).transpose().map_err(|_| Reason::BadCredentials)?;
-        identify(&live, password, certificate).await?.ok_or_else(|| Reason::NotAuthorized.into())
+        identify(&live, password, certificate, address).await?.ok_or_else(|| Reason::NotAuthorized.into())
     }
 
     /// Gives a connection to a worker.

@@ -11,7 +11,7 @@ use super::{client::MqttClient, live_topics::origin_of, protocol::Turn};
 use crate::{
     live::{RoomRule, Snapshot},
     messages::{
-        Topics, is_to_user,
+        RoomSender, Topics, is_to_user,
         metrics::{COUNTERS, dropped, refused},
         name_of, room_event, with_sender,
     },
@@ -52,7 +52,7 @@ struct Verdict {
 impl Verdict {
     /// Whether the node could not take the message. A user with a full queue loses only the own copy, so the sender's next messages must not wait.
     fn needs_repeat(self, is_retained: bool) -> bool {
-        self.refusal.is_some_and(|refusal| refusal != Refusal::NoRoom || is_retained)
+        self.refusal.is_some_and(|refusal| refusal != Refusal::Guard && (refusal != Refusal::NoRoom || is_retained))
     }
 }
 
@@ -68,6 +68,7 @@ impl From<Result<usize, Refusal>> for Verdict {
             Ok(0) => Reason::NoMatchingSubscribers,
             Ok(_) => Reason::Success,
             Err(Refusal::NoRoom | Refusal::NodeFull) => Reason::QuotaExceeded,
+            Err(Refusal::Guard) => Reason::NotAuthorized,
             Err(Refusal::Unreachable | Refusal::Leaving) => Reason::ImplementationSpecific,
         };
         Self { reason, refusal: result.err() }
@@ -195,7 +196,8 @@ impl Turn<'_> {
         if publish.retain && publish.packet_id.is_some() && client.version == Version::V5 {
             return Some(Reason::ImplementationSpecific.into());
         }
-        let from = Some(origin_of(client));
+        let from =
+            RoomSender { principal: &client.principal, address: client.peer.ip(), origin: Some(origin_of(client)) };
         let to_room = |message: &Message| self.mqtt.hub.send_in_room(rule, &topic, event, &message.payload, from);
         self.pass_on(client, message, publish, Destination::Gateway(&to_room))
     }

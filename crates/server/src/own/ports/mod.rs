@@ -17,7 +17,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use tickwire_broker::{CommandOutcome, Message as BrokerMessage, Qos, Refusal, UserDelivery, is_device_name};
+use tickwire_broker::{CommandOutcome, Message as BrokerMessage, Refusal};
 use tickwire_workers::CloseReason;
 use tokio::{runtime::Handle, sync::oneshot};
 
@@ -28,6 +28,7 @@ pub(crate) use self::{list::ConnectionReport, port::OwnPort};
 use super::{Error, Node, Payload, error::INVALID_PAYLOAD};
 use crate::{
     admission::{ConnectionLimiter, LimitExceeded},
+    effects::{self, message},
     lifecycle::Lifecycle,
     messages::{COMMAND_DEADLINE_MAX, Hub},
     streams::StreamRegistry,
@@ -53,13 +54,15 @@ impl Node {
     /// `message_too_big` or `invalid_topic`.
     pub async fn command(&self, device: &str, payload: &[u8], deadline: Duration) -> Result<Vec<u8>, Error> {
         let gateway = &self.0.parts.gateway;
-        check_name(device)?;
-        let payload = within(payload, gateway.hub.command_bytes())?;
+        let payload = effects::command_payload(&gateway.hub, device, payload).map_err(Error::of_effect)?;
         let broker = Arc::clone(&gateway.hub.broker);
         let name = device.to_owned();
         let deadline = deadline.min(COMMAND_DEADLINE_MAX);
         let outcome = gateway.on_node(async move { broker.send_command(&name, payload, true, deadline).await }).await;
-        reply_of(device, outcome.unwrap_or(CommandOutcome::Timeout))
+        match outcome.unwrap_or(CommandOutcome::Timeout) {
+            CommandOutcome::Replied(reply) => Ok(reply.into()),
+            outcome => Err(Error::of_receiver(effects::command_error(device, &outcome))),
+        }
     }
 
     /// Sends JSON to all connections of a user, on all nodes and with any protocol. It arrives on the user's topic as `{"from": null, "payload": …}`.
@@ -69,12 +72,10 @@ impl Node {
     /// `message_too_big`, `invalid_payload` for bytes, and `invalid_topic` for a name with `/`, `+` or `#`.
     pub async fn send_to_user(&self, user: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         let gateway = &self.0.parts.gateway;
-        check_name(user)?;
         let tickwire_pubsub::Payload::Json(json) = payload.into().0 else {
             return Err(Error::reported(INVALID_PAYLOAD, "a message to a user must be JSON"));
         };
-        let payload = [&br#"{"from":null,"payload":"#[..], &json, b"}"].concat();
-        gateway.send_to_user(message(&format!("user/{user}"), within(&payload, gateway.hub.limits.packet_bytes)?)).await
+        gateway.send_to_user(effects::user_message(&gateway.hub, user, &json).map_err(Error::of_effect)?).await
     }
 
     /// Logs in a client on a socket that you have opened yourself, for example with UDP. The session counts as a connection from `peer`.
@@ -112,10 +113,8 @@ impl OwnGateway {
     }
 
     async fn send_to_user(&self, message: BrokerMessage) -> Result<(), Error> {
-        match self.on_node(self.hub.broker.send_to_user(message)).await?.map_err(not_sent)? {
-            UserDelivery::Delivered | UserDelivery::Kept => Ok(()),
-            UserDelivery::Offline => Err(Error::new("offline", "the user has no connection")),
-        }
+        let delivery = self.on_node(self.hub.broker.send_to_user(message)).await?.map_err(not_sent)?;
+        effects::delivered(delivery).map_err(Error::of_receiver)
     }
 
     /// Runs work of the broker on the runtime of the node. Other clients may wait for it, so own code must neither block nor cancel it.
@@ -139,42 +138,8 @@ impl OwnGateway {
     }
 }
 
-fn message(topic: &str, payload: Bytes) -> BrokerMessage {
-    BrokerMessage::new(topic.into(), payload, Bytes::new(), Qos::AtLeastOnce, false)
-}
-
-/// Copies a payload unless it is too long.
 fn within(payload: &[u8], bytes_max: usize) -> Result<Bytes, Error> {
-    let bytes = payload.len();
-    if bytes > bytes_max {
-        let detail =
-            format!("the payload has {bytes} bytes, but at most {bytes_max} are allowed; see mqtt.packet_bytes");
-        return Err(Error::reported("message_too_big", detail));
-    }
-    Ok(Bytes::copy_from_slice(payload))
-}
-
-/// The name of a device or a user is one level of a topic.
-fn check_name(name: &str) -> Result<(), Error> {
-    const BYTES_MAX: usize = 1_024;
-    if name.len() > BYTES_MAX || name.contains('\0') || !is_device_name(name) {
-        let detail = format!("the name of a device or user has 1 to {BYTES_MAX} bytes, without /, + and #");
-        return Err(Error::reported("invalid_topic", detail));
-    }
-    Ok(())
-}
-
-fn reply_of(device: &str, outcome: CommandOutcome) -> Result<Vec<u8>, Error> {
-    let (code, detail) = match outcome {
-        CommandOutcome::Replied(reply) => return Ok(reply.into()),
-        CommandOutcome::Sent | CommandOutcome::Delivered | CommandOutcome::Timeout => {
-            ("timeout", "has not replied in time, but may have the command")
-        }
-        CommandOutcome::Offline => ("device_offline", "is not connected"),
-        CommandOutcome::QueueFull => ("queue_full", "has too many waiting messages"),
-        CommandOutcome::Unreachable => ("device_unreachable", "may be at a node that cannot be reached"),
-    };
-    Err(Error::new(code, format!("the device {device:?} {detail}")))
+    effects::within(payload, bytes_max).map_err(Error::of_effect)
 }
 
 fn closed(reason: CloseReason) -> Error {
@@ -182,7 +147,7 @@ fn closed(reason: CloseReason) -> Error {
 }
 
 fn not_sent(refusal: Refusal) -> Error {
-    Error::reported(if refusal == Refusal::NoRoom { "queue_full" } else { "busy" }, refusal.to_string())
+    Error::of_effect(refusal.into())
 }
 
 fn over_limit(exceeded: LimitExceeded, peer: SocketAddr) -> Error {

@@ -30,9 +30,9 @@ use super::{
     message, not_sent, over_limit, within,
 };
 use crate::{
-    access,
+    access::{self, Denied},
     admission::{self, SocketPermit},
-    auth::{AuthError, Principal},
+    auth::Principal,
     gateways::identify,
     messages::{Place, ShownTopic, Topics, is_to_user, metrics::COUNTERS, route_of, session_id, with_sender},
     own::Error,
@@ -140,8 +140,8 @@ impl Session {
             return Err(closed(CloseReason::Shutdown));
         }
         let peer = connection.peer;
-        let refused = |error: AuthError| Error::reported(error.code(), format!("{peer}: {error}"));
-        let principal = identify(&gateway.hub.live(), Some(&token), certificate).await.map_err(refused)?;
+        let refused = |error: Denied| Error::reported(error.code(), format!("{peer}: {error}"));
+        let principal = identify(&gateway.hub.live(), Some(&token), certificate, peer.ip()).await.map_err(refused)?;
         let missing = || Error::reported("unauthorized", format!("{peer}: the login has no token"));
         let principal = Arc::new(principal.ok_or_else(missing)?);
         let permit = gateway.limiter.admit_socket(&connection, principal.user().map(|user| &**user));

@@ -315,7 +315,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
     async fn open(&mut self, name: &str, token: Option<&str>) -> Result<Scope, DocProblem> {
         let live = self.parts.live.load();
         let principal = match token.filter(|token| !token.is_empty()) {
-            Some(token) => live.identify_token(token).await.map_err(|error| unauthorized(&error))?,
+            Some(token) => {
+                live.identify_token(token, self.client.peer.ip()).await.map_err(|error| unauthorized(&error))?
+            }
             None => match access::owner(&self.client) {
                 Some(owner) => (*owner.principal()).clone(),
                 None => return Err(unauthorized(&"the connection has no owner")),

@@ -6,7 +6,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_pubsub::{NodeId, Stamp, Topic};
 use tickwire_state::{Answer, Fold, Log, Output, Request, Submission, Ticket};
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 
 use super::{Content, SharedTopics, SubmitError, UnsavedTopic};
 
@@ -43,6 +43,8 @@ pub(crate) struct TopicState<C: Content> {
     pub(super) wakes_at: Option<Instant>,
     /// Whether the topic is in the list of topics whose changes leave together.
     pub(super) is_gathered: bool,
+    /// Tells the position to the parts of the node that keep their own copy.
+    pub(super) positions: Option<watch::Sender<Stamp>>,
 }
 
 /// The position of a change, or why it has none.
@@ -143,6 +145,11 @@ impl<C: Content> TopicGuard<C> {
     /// The topic.
     pub(crate) fn topic(&self) -> &Arc<SharedTopic<C>> {
         &self.topic
+    }
+
+    /// Reports each later change of the content.
+    pub(crate) fn positions(&self) -> watch::Receiver<Stamp> {
+        self.read(|state| state.positions.get_or_insert_with(|| watch::Sender::new(state.log.position())).subscribe())
     }
 
     /// All topics of this kind.

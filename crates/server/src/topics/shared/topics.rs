@@ -14,7 +14,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_channels::{Joined, Joining};
 use tickwire_market::{Answer, Moment};
-use tickwire_pubsub::{EpochClock, MemberState, NodeId, PubSub, Stamp, Topic, View, requests::PeerClient};
+use tickwire_pubsub::{EpochClock, MemberState, NodeId, Peers, PubSub, Stamp, Topic, View, requests::PeerClient};
 use tickwire_state::{ChangeId, Clock, Log, Placement, Submission, Ticket, Writer};
 use tokio::{
     runtime::Handle,
@@ -28,7 +28,7 @@ use super::{
     saved::{Saved, store_node},
     topic::{Ask, TopicState, Waiting, WaitingChange},
 };
-use crate::{compute::Compute, lifecycle::Tasks};
+use crate::{compute::Compute, lifecycle::Tasks, topic_names::SCRIPTS_STATE};
 
 /// How long a client waits for its change. Phoenix clients give up after ten seconds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(9);
@@ -69,15 +69,28 @@ struct Nodes {
     /// The nodes that can keep these topics. A node without a link stays until membership decides that it is gone. Otherwise this node would
     /// continue alone, and accept changes that contradict the changes of the others.
     able: Arc<View>,
+    /// Those of them that can also keep the state with the scripts.
+    able_for_scripts: Arc<View>,
     members: Vec<NodeId>,
 }
 
 impl Nodes {
-    fn new(peers: &PeerClient, view: &View, before: &View) -> Self {
-        let is_able = |node: &NodeId| peers.links().shares_topics(node) || before.is_alive(node);
-        let able = view.members().iter().filter(|member| is_able(&member.node)).cloned();
-        let able = Arc::new(View::new(view.local().clone(), able.collect()));
-        Self { able, members: view.members().iter().map(|member| member.node.clone()).collect() }
+    fn new(peers: &PeerClient, view: &View, before: Option<&Self>) -> Self {
+        let able = |can: fn(&dyn Peers, &NodeId) -> bool, before: Option<&Arc<View>>| {
+            let is_able = |node: &NodeId| {
+                node == view.local() || can(peers.links(), node) || before.is_some_and(|it| it.is_alive(node))
+            };
+            let able = view.members().iter().filter(|member| is_able(&member.node)).cloned();
+            Arc::new(View::new(view.local().clone(), able.collect()))
+        };
+        Self {
+            able: able(|links, node| links.shares_topics(node), before.map(|before| &before.able)),
+            able_for_scripts: able(
+                |links, node| links.keeps_scripts(node),
+                before.map(|before| &before.able_for_scripts),
+            ),
+            members: view.members().iter().map(|member| member.node.clone()).collect(),
+        }
     }
 }
 
@@ -96,7 +109,7 @@ pub(crate) enum SubmitError<R> {
 
 impl<C: Content> SharedTopics<C> {
     pub(crate) fn new(pubsub: PubSub, peers: PeerClient, tasks: Tasks, compute: Compute, is_saved: bool) -> Self {
-        let nodes = Nodes::new(&peers, &peers.view(), &View::alone(peers.local().clone()));
+        let nodes = Nodes::new(&peers, &peers.view(), None);
         Self {
             pubsub,
             epochs: EpochClock::new(peers.local()),
@@ -209,7 +222,7 @@ impl<C: Content> SharedTopics<C> {
     pub(crate) fn view_changed(self: &Arc<Self>, view: &View) {
         {
             let mut known = self.nodes.lock();
-            let nodes = Nodes::new(&self.peers, view, &known.able);
+            let nodes = Nodes::new(&self.peers, view, Some(&known));
             if *known == nodes {
                 return;
             }
@@ -288,6 +301,10 @@ impl<C: Content> SharedTopics<C> {
         // The topic stays locked, so that the clients get everything in its order.
         let wakes_at = self.send_news(topic, &mut state, has_listeners, now.instant);
         self.note_unsaved(topic, &mut state);
+        if let Some(positions) = &state.positions {
+            let position = state.log.position();
+            positions.send_if_modified(|known| std::mem::replace(known, position) != position);
+        }
         drop(state);
         if let Some(at) = wakes_at {
             self.wake_at(topic, at);
@@ -344,7 +361,8 @@ impl<C: Content> SharedTopics<C> {
     /// The nodes of a topic.
     pub(super) fn placement(&self, name: &Topic) -> Placement {
         let (mut placement, is_joining) = {
-            let able = &self.nodes.lock().able;
+            let nodes = self.nodes.lock();
+            let able = if name.as_str() == SCRIPTS_STATE { &nodes.able_for_scripts } else { &nodes.able };
             let is_joining = able.member(able.local()).is_some_and(|local| local.state == MemberState::Joining);
             (Placement::new(able, name), is_joining)
         };
@@ -399,6 +417,7 @@ impl<C: Content> SharedTopics<C> {
             pauses: self.pauses.lock().check(now.instant),
             wakes_at: None,
             is_gathered: false,
+            positions: None,
         };
         let topic = Arc::new(SharedTopic { name: name.clone(), state: Mutex::new(state) });
         topics.insert(name.clone(), Arc::clone(&topic));

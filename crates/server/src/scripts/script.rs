@@ -1,0 +1,148 @@
+//! One script on this node, with the versions that run.
+
+use std::{
+    fmt,
+    sync::{Arc, atomic::AtomicUsize},
+};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use tickwire_logic::{Compiled, Hook, Manifest, Share, StateReader, VersionId};
+use tokio::sync::{mpsc, watch};
+
+use super::{Answered, Stats};
+
+/// The number of versions whose figures stay after they have stopped running.
+const STATS_MAX: usize = 20;
+
+/// A script. It outlives its versions, and so do its queues.
+pub(crate) struct Script {
+    pub(crate) name: Arc<str>,
+    running: ArcSwap<Running>,
+    /// The revision of `running`, for tasks that wait for a change.
+    pub(crate) revision: watch::Sender<i64>,
+    /// The calls that have no verdict yet, for each thread.
+    pub(super) waiting: [Waiting; 2],
+    /// The task that applies effects.
+    pub(super) effects: mpsc::Sender<Answered>,
+    /// The newest one is last.
+    stats: Mutex<Vec<Arc<Stats>>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    pub(super) calls: AtomicUsize,
+    pub(super) bytes: AtomicUsize,
+}
+
+/// The versions that run. One that this node could not load is `None`, and its guards refuse.
+#[derive(Debug, Default)]
+pub(crate) struct Running {
+    pub(crate) revision: i64,
+    pub(crate) current: Option<Arc<Version>>,
+    pub(crate) trial: Option<(Option<Arc<Version>>, Share)>,
+    /// All versions that should run, with their shares.
+    pub(crate) shares: Vec<(VersionId, Share)>,
+}
+
+/// A version that is ready for calls.
+pub(crate) struct Version {
+    pub(crate) compiled: Compiled,
+    pub(crate) states: Arc<dyn StateReader>,
+    pub(crate) stats: Arc<Stats>,
+}
+
+impl Script {
+    pub(crate) fn new(name: &str, effects: mpsc::Sender<Answered>) -> Self {
+        Self {
+            name: name.into(),
+            running: ArcSwap::default(),
+            revision: watch::Sender::new(0),
+            waiting: Default::default(),
+            effects,
+            stats: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn running(&self) -> Arc<Running> {
+        self.running.load_full()
+    }
+
+    pub(super) fn set_running(&self, running: Running) {
+        let revision = running.revision;
+        self.running.store(Arc::new(running));
+        self.revision.send_replace(revision);
+    }
+
+    /// The version for a user, symbol or device.
+    pub(crate) fn version_for(&self, subject: &str) -> Option<Arc<Version>> {
+        match &**self.running.load() {
+            Running { trial: Some((trial, share)), .. } if share.includes(&self.name, subject) => trial.clone(),
+            Running { current, .. } => current.clone(),
+        }
+    }
+
+    /// Lists the figures of a version as the newest ones. Without `given` ones, they continue if it has run before.
+    pub(crate) fn stats_of(&self, id: &VersionId, given: Option<&Arc<Stats>>) -> Arc<Stats> {
+        let running = self.running();
+        let mut all = self.stats.lock();
+        let known = all.iter().position(|stats| stats.id == *id).map(|index| all.remove(index));
+        let stats = given.map(Arc::clone).or(known).unwrap_or_else(|| Arc::new(Stats::new(&self.name, id.clone())));
+        let oldest = all.iter().position(|stats| running.share_of(&stats.id).is_none());
+        if let Some(oldest) = oldest.filter(|_| all.len() >= STATS_MAX) {
+            all.remove(oldest);
+        }
+        all.push(Arc::clone(&stats));
+        stats
+    }
+
+    /// The figures of the last versions.
+    pub(crate) fn all_stats(&self) -> Vec<Arc<Stats>> {
+        self.stats.lock().clone()
+    }
+
+    /// The number of calls without a verdict.
+    pub(crate) fn waiting_calls(&self) -> usize {
+        self.waiting.iter().map(|waiting| waiting.calls.load(std::sync::atomic::Ordering::Relaxed)).sum()
+    }
+}
+
+impl Running {
+    /// The versions that are loaded.
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &Arc<Version>> {
+        self.current.iter().chain(self.trial.iter().filter_map(|(trial, _)| trial.as_ref()))
+    }
+
+    /// Whether a loaded version has a hook.
+    pub(crate) fn has(&self, hook: Hook) -> bool {
+        self.versions().any(|version| version.manifest().has(hook))
+    }
+
+    /// The share of a version. `None` if it should not run.
+    pub(crate) fn share_of(&self, id: &VersionId) -> Option<Share> {
+        self.shares.iter().find(|(running, _)| running == id).map(|(_, share)| *share)
+    }
+}
+
+impl Version {
+    pub(crate) fn manifest(&self) -> &Manifest {
+        self.compiled.manifest()
+    }
+
+    /// Whether it can be the guard of a `[[channel]]`.
+    pub(crate) fn guards_topics(&self) -> bool {
+        self.manifest().has(Hook::Join) || self.manifest().has(Hook::Message) || self.manifest().has(Hook::Leave)
+    }
+}
+
+impl fmt::Debug for Script {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
+impl fmt::Debug for Version {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.compiled.fmt(f)
+    }
+}
