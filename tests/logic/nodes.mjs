@@ -1,0 +1,105 @@
+// Starts nodes for the tests of scripts, runs `tickwire logic` against them, and connects clients.
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { PhoenixClient, libraries } from "../clients/adapters/phoenix.mjs";
+import { eventually } from "../clients/eventually.mjs";
+import { PUBLISH_KEY, Server, freePorts, mint } from "../clients/server.mjs";
+import { members } from "../streams/nodes.mjs";
+import { TICKWIRE, killAtExit, run, temporaryFolder } from "../streams/programs.mjs";
+
+export const EXAMPLES = new URL("../../examples/logic/", import.meta.url).pathname;
+
+/** Limits that an innocent script does not reach in a debug build on a busy machine. */
+export const GENEROUS = '[logic]\ncall_time = "1s"\ncpu = 2.0\n';
+
+/**
+ * Starts a node, and stops it after the test `t`. It is a `Server` with `name` and `mesh`. `PUBLISH_KEY` has the scope `admin` there.
+ * @param {string} settings TOML. It must begin with a table, and can have `[auth]`
+ * @param {{ name?: string, mesh?: string, seeds?: string[], mqtt?: boolean, args?: string[] }} options
+ */
+export async function startNode(t, settings, { name = "n1", mesh, seeds, mqtt = false, args = [] } = {}) {
+  const address = mesh ?? `127.0.0.1:${(await freePorts(1))[0]}`;
+  const cluster = seeds ? `[cluster]\ndiscovery = "static"\nseeds = ${JSON.stringify(seeds)}\n` : "";
+  const own = ["--set", `listen.mesh=${address}`, "--set", `node.id=${name}`, "--set", "drain.delay=0s"];
+  const node = await Server.start(cluster + settings, [...own, ...args], mqtt);
+  killAtExit(node.process);
+  t.after(() => node.stop());
+  return Object.assign(node, { name, mesh: address });
+}
+
+/**
+ * Starts `count` nodes as one cluster, like `startNode`. Their names are n1, n2 and so on.
+ * @param {string | ((index: number) => string)} settings
+ */
+export async function startNodes(t, count, settings, options = {}) {
+  const seeds = (await freePorts(count)).map((port) => `127.0.0.1:${port}`);
+  const settingsOf = typeof settings === "function" ? settings : () => settings;
+  const nodes = await Promise.all(seeds.map((mesh, index) => startNode(t, settingsOf(index), { ...options, name: `n${index + 1}`, mesh, seeds })));
+  await formCluster(nodes);
+  return nodes;
+}
+
+/** Waits until each node sees exactly these nodes. */
+export function formCluster(nodes) {
+  return eventually(async () => (await Promise.all(nodes.map(members))).every((seen) => seen === nodes.length), { what: "one cluster", within: 60_000 });
+}
+
+/** Runs `tickwire`, and returns `{ code, stdout, stderr }`, also if it fails. */
+export function tickwire(args, options = {}) {
+  return run(TICKWIRE, args, options).then(
+    ({ stdout, stderr }) => ({ code: 0, stdout, stderr }),
+    (error) => {
+      if (typeof error.code !== "number") throw error;
+      return { code: error.code, stdout: error.stdout, stderr: error.stderr };
+    },
+  );
+}
+
+/** Runs a command against the admin port of a node, like `tickwire`. */
+export function operate(node, ...args) {
+  return tickwire([...args, "--admin", `http://127.0.0.1:${node.admin}`], { env: { ...process.env, TICKWIRE_KEY: PUBLISH_KEY } });
+}
+
+/** Runs `tickwire logic` against a node, like `tickwire`. */
+export function logic(node, ...args) {
+  return operate(node, "logic", ...args);
+}
+
+/** Writes a file into a new folder, and returns its path. */
+export function fileWith(name, content) {
+  const path = join(temporaryFolder(), name);
+  writeFileSync(path, content);
+  return path;
+}
+
+/** Pushes a file, which must succeed. Returns the id of the version when all nodes run it. */
+export async function pushFile(node, path, ...args) {
+  const { code, stdout, stderr } = await logic(node, "push", path, ...args);
+  assert.equal(code, 0, stderr);
+  const [, id] = stdout.match(/^[\w.-]+@([0-9a-f]{8})\n$/) ?? assert.fail(`the push printed ${stdout}`);
+  return id;
+}
+
+/** Pushes Luau under a name, like `pushFile`. */
+export function push(node, name, source, ...args) {
+  return pushFile(node, fileWith(`${name}.luau`, source), ...args);
+}
+
+/** Pushes a file of examples/logic, like `pushFile`. */
+export function pushExample(node, name, ...args) {
+  return pushFile(node, join(EXAMPLES, `${name}.luau`), ...args);
+}
+
+/** A token of a user, for an hour. */
+export function tokenOf(user, claims = {}) {
+  return mint({ sub: user, topics: ["*"], exp: Date.now() / 1000 + 3600, ...claims });
+}
+
+/** A client of phoenix.js, which is closed after the test `t`. Without a user, it has no token. */
+export function connect(t, node, user, options = {}) {
+  const params = user ? { token: tokenOf(user) } : {};
+  const client = new PhoenixClient(libraries["phoenix.js 1.8"](), { url: node.socket(), params, timeout: 30_000, ...options });
+  t.after(() => client.close());
+  return client;
+}
