@@ -93,7 +93,7 @@ export function pushExample(node, name, ...args) {
 
 /** A token of a user, for an hour. */
 export function tokenOf(user, claims = {}) {
-  return mint({ sub: user, topics: ["*"], exp: Date.now() / 1000 + 3600, ...claims });
+  return mint({ sub: user, allow: ["*"], exp: Date.now() / 1000 + 3600, ...claims });
 }
 
 /** A client of phoenix.js, which is closed after the test `t`. Without a user, it has no token. */
