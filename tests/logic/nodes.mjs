@@ -103,3 +103,40 @@ export function connect(t, node, user, options = {}) {
   t.after(() => client.close());
   return client;
 }
+
+/** Waits for a condition as long as a busy machine can need. The error has the end of the logs of `nodes`. */
+export function until(what, check, nodes = []) {
+  return eventually(check, { what, within: 60_000, detail: () => nodes.map((node) => `\n${node.name}: ${node.log.slice(-2_000)}`).join("") });
+}
+
+/** The entries of a node's log that have this message. */
+export function logged(node, message) {
+  return node.log.split("\n").slice(0, -1).filter((line) => line.startsWith('{"timestamp"')).map((line) => JSON.parse(line))
+    .filter((entry) => entry.message === message);
+}
+
+/** Sends an event in a joined topic, and returns `{ reply }`, or `{ reason }` after a refusal. */
+export function attempt(client, topic, event, payload) {
+  return client.push(topic, event, payload).then((reply) => ({ reply }), (error) => {
+    if (error.status !== "error") throw error;
+    return { reason: error.response.reason };
+  });
+}
+
+/** Like `attempt`, but tries again after `busy`, which any guard can answer on a busy machine. */
+export async function ask(client, topic, event, payload) {
+  for (;;) {
+    const answer = await attempt(client, topic, event, payload);
+    if (answer.reason !== "busy") return answer;
+  }
+}
+
+/** Joins a topic, and returns it. The library tries again while the guard is busy or not there yet. */
+export async function enter(client, topic) {
+  await client.join(topic).catch((error) => {
+    if (!["busy", "logic_unavailable"].includes(error.response?.reason)) throw error;
+  });
+  const joined = client.topics.get(topic);
+  await until(`a join of ${topic}`, () => joined.joins.length > 0);
+  return joined;
+}
