@@ -77,13 +77,12 @@ function stops(t, { node, goesOn }, name, body, error) {
 }
 
 test("scripts that use too much time", async (t) => {
-  const watched = await startWatched(t, "100ms");
+  const watched = await startWatched(t, "30ms");
   const { node, goesOn } = watched;
-  const time = /:3: the call has used more than 100ms of processor time \(logic\.call_time\)/;
+  const time = /:3: the call has used more than 30ms of processor time \(logic\.call_time\)/;
   await stops(t, watched, "an endless loop", "while true do end", time);
   await stops(t, watched, "an endless loop that catches its errors", "while true do pcall(function() while true do end end) end", time);
   await stops(t, watched, "a slow pattern", "string.find(string.rep('a', 30000), '.-.-.-.-b')", time);
-  await stops(t, watched, "a slow search", "string.rep('a', 1e6):find(string.rep('a', 5e5) .. 'b', 1, true)", /could take too long/);
 
   await t.test("an endless loop at the start is refused with the push", async () => {
     const { code, stderr } = await logic(node, "push", fileWith("start.luau", "local n = 0\nwhile true do n += 1 end"));
@@ -155,6 +154,7 @@ test("scripts that are invalid, too large or curious", async (t) => {
   const effects = /more than 1000 effects/;
   await stops(t, watched, "deep recursion", "local function f() return 1 + f() end f()", /stack overflow|logic\.memory/);
   await stops(t, watched, "deep recursion through the library", "local function f() string.gsub('a', 'a', f) end f()", /stack overflow/);
+  await stops(t, watched, "a search that would take too long", "string.rep('a', 1e6):find(string.rep('a', 5e5) .. 'b', 1, true)", /could take too long/);
   await stops(t, watched, "a huge string", "local text = 'x' for _ = 1, 40 do text ..= text end", memory);
   await stops(t, watched, "a huge table", "local list = {} while true do table.insert(list, table.create(100, 0)) end", memory);
   await stops(t, watched, "a huge payload", "return true, {body = string.rep('x', 9e5)}", /the result has more than \d+ bytes/);

@@ -93,6 +93,7 @@ test("on a recorded day, alerts.luau fires whenever the bid has crossed both lim
     const { sent, bid, us } = crossings[index];
     // These are times of the recording. A symbol has a call at most every 100 ms, with the highest bid since the last one.
     assert.ok(now >= us && now <= us + 100_000, `the call at ${now} for the quote at ${us}`);
-    assert.deepEqual(effects.slice(1).map(({ send: [user, message] }) => [user, message.symbol, Number(message.bid) >= bid]), sent ? [["ann", "NZDUSD", true]] : []);
+    const messages = effects.slice(1).map(({ send: [user, message] }) => [user, message.symbol, Number(message.bid) >= bid]);
+    assert.deepEqual(messages, sent ? [["ann", "NZDUSD", true]] : []);
   }
 });

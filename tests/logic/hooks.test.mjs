@@ -42,7 +42,8 @@ const callsOf = (nodes, script) => Promise.all(nodes.map((node) => metric(node, 
 
 /** Waits until all nodes run a script. */
 function runs(nodes, script) {
-  return until(`${script} runs`, async () => sum(await Promise.all(nodes.map((node) => metric(node, "tickwire_logic_share", { script })))) === nodes.length, nodes);
+  const shareAt = (node) => metric(node, "tickwire_logic_share", { script });
+  return until(`${script} runs`, async () => sum(await Promise.all(nodes.map(shareAt))) === nodes.length, nodes);
 }
 
 /** Reads state:alerts, or applies a change to it. */
@@ -143,7 +144,8 @@ test("scripts follow quotes, devices and the clock in a cluster", async (t) => {
   });
 
   await t.test("symbols that depend on themselves are refused, also through another script", async () => {
-    const derive = (...pairs) => `return { derive = { ${pairs.map(([symbol, input]) => `${symbol} = { from = {"${input}"}, value = function(it) return {bid = it.bid, ask = it.ask} end }`)} } }`;
+    const copy = ([symbol, input]) => `${symbol} = { from = {"${input}"}, value = function(it) return {bid = it.bid, ask = it.ask} end }`;
+    const derive = (...pairs) => `return { derive = { ${pairs.map(copy).join(", ")} } }`;
     await push(n1, "forth", derive(["AAA", "BBB"]));
     await runs(nodes, "forth");
     for (const [source, message] of [
