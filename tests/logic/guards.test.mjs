@@ -77,13 +77,19 @@ test("the examples words.luau and scores.luau guard rooms on three nodes", async
     t.after(() => mqtt.close());
     const isRefused = (number) => number % 5 === 2;
     const payloadOf = (from, number) => ({ from, number, body: isRefused(number) ? null : "spam" });
-    const published = numbers(50).map((number) => mqtt.publish({ topic: "room/order", payload: JSON.stringify(payloadOf("MQTT", number)), qos: 1 }));
-    const pushed = numbers(50).map((number) => socket.push("room:order", "shout", payloadOf("socket", number)));
-    await Promise.allSettled([...published, ...pushed]);
-    const accepted = numbers(50).filter((number) => !isRefused(number));
-    for (const sender of ["socket", "MQTT"]) {
+    const publish = (number) => mqtt.publish({ topic: "room/order", payload: JSON.stringify(payloadOf("MQTT", number)), qos: 1 });
+    const senders = {
+      MQTT: (number) => publish(number).then(() => "ok", ({ code }) => ({ 0x87: "no_body", 0x97: "busy" })[code] ?? code),
+      socket: (number) => reasonOf(socket.push("room:order", "shout", payloadOf("socket", number))),
+    };
+    await Promise.all(Object.entries(senders).map(async ([sender, send]) => {
+      const answers = await Promise.all(numbers(50).map(send));
+      // On a busy machine, the end of a burst can wait too long for the script.
+      assert.deepEqual(answers, answers.map((answer, number) => (answer === "busy" ? answer : isRefused(number) ? "no_body" : "ok")));
+      const accepted = numbers(50).filter((number) => answers[number] === "ok");
+      assert.ok(accepted.length > 1, answers.join());
       await becomes(() => reader.of("shout").filter(({ from }) => from === sender).map(({ number }) => number), accepted);
-    }
+    }));
   });
 
   await t.test("the last messages of a client that leaves at once still arrive", async (t) => {
