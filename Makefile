@@ -15,11 +15,12 @@ LINT := tests/lint
 CLIENT_TOOLS := $(TARGET)/client-tools
 PEERS := $(TARGET)/peers
 # The optional parts of the program. Released binaries have all of them.
-FEATURES := kafka,nats,rabbitmq,parquet
+FEATURES := kafka,nats,rabbitmq,parquet,logic
 # Times in messages are usual ones on two cores, from nothing.
 DEBIAN := tests/install-debian
 NETWORK_TOOLS := $(DEBIAN) "nft ip" "nftables iproute2" "10 s" optional
 HAPROXY := $(DEBIAN) haproxy haproxy "10 s"
+CPLUSPLUS := $(DEBIAN) c++ g++ "30 s"
 MOSQUITTO := $(DEBIAN) "mosquitto mosquitto_pub mosquitto_sub" "mosquitto mosquitto-clients" "10 s" optional
 VALGRIND := $(DEBIAN) valgrind valgrind "20 s"
 PODMAN := $(DEBIAN) "podman runc" "podman runc iproute2" "30 s" optional
@@ -58,8 +59,8 @@ PACKAGE = $(patsubst tickwire-tickwire,tickwire,tickwire-$(CRATE))
 check: ## Format, lint and test one crate, and run the suites that tests/suites.toml lists for it: CRATE=market
 	@test -d "crates/$(CRATE)" -a -n "$(CRATE)" || { echo "make check needs a crate: CRATE=$$(ls crates | paste -sd '|')" >&2; exit 2; }
 	$(CARGO) fmt --package $(PACKAGE)
-	$(CARGO) clippy --package $(PACKAGE) --all-targets --all-features --quiet -- --deny warnings
-	$(CARGO) test --package $(PACKAGE) --all-features --quiet
+	$(CARGO) clippy --package $(PACKAGE) --all-targets $$(tests/features $(CRATE)) --quiet -- --deny warnings
+	$(CARGO) test --package $(PACKAGE) $$(tests/features $(CRATE)) --quiet
 	@if grep -q '^crates = .*"$(CRATE)"' tests/suites.toml; then $(MAKE) --no-print-directory test SUITES=crate=$(CRATE); fi
 
 .PHONY: build
@@ -73,7 +74,7 @@ heap-profile: ## Build a program whose admin port has a heap profile at /debug/h
 	@ls -l "$(TARGET)/heap-profile/profiling/tickwire"
 
 .PHONY: dist
-dist: ## Build the binary that ships: stripped and fully optimised
+dist: ## Build the binary that ships: stripped and fully optimised. Needs a C++ compiler
 	$(CARGO) build --profile dist --bin tickwire --features $(FEATURES)
 	@if grep -q "a fault on purpose" "$(TARGET)/dist/tickwire"; then echo "the binary contains the fault injection of the tests" >&2; exit 1; fi
 	@ls -l "$(TARGET)/dist/tickwire"
@@ -123,6 +124,7 @@ fmt: ## Format the code
 
 .PHONY: lint
 lint: $(PAGE)/node_modules/.package-lock.json $(LINT)/node_modules/.package-lock.json ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
+	@$(CPLUSPLUS)
 	$(CARGO) fmt --all --check
 	@echo "checking all crates with clippy (usually 3 minutes the first time)"
 	$(CARGO) clippy --workspace --all-targets --all-features --quiet -- --deny warnings
@@ -150,7 +152,8 @@ test-all: test-tools test-programs ## Run all suites, also browser, clients, dat
 .PHONY: test-programs
 test-programs:
 	@test -e "$(TARGET)/debug/tickwire-runner" || echo "building the tests (usually 9 minutes the first time)"
-	$(CARGO) test --workspace --all-features --no-run --quiet
+	@test "$$(tests/features)" = --all-features || echo "there is no C++ compiler, so the tests leave out the engines of scripts"
+	$(CARGO) test --workspace $$(tests/features) --no-run --quiet
 
 .PHONY: guard-binary
 guard-binary:
@@ -159,6 +162,7 @@ guard-binary:
 
 .PHONY: test-tools
 test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.package-lock.json $(MONITORING)/node_modules/.package-lock.json $(STREAMS)/node_modules/.package-lock.json $(COAP)/node_modules/.package-lock.json ## Install everything that `make test-all` needs
+	@$(CPLUSPLUS)
 	@$(DEBIAN) chromium chromium "1 minute"
 	@$(MOSQUITTO)
 	@$(VALGRIND)
@@ -176,6 +180,7 @@ test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.pac
 	@deploy/install-python "$(TARGET)/tools/duckdb" duckdb==2.0.1
 	@tests/install-streams "$(TARGET)/tools"
 	@tests/install-coap "$(TARGET)/tools"
+	@tests/install-logic "$(TARGET)/tools"
 
 .PHONY: dashboards
 dashboards: ## Regenerate Grafana's dashboards in the chart from deploy/monitoring/dashboards.mjs
@@ -342,6 +347,10 @@ bench-own: ## Measure own code: an endless loop beside tickers, calls, idle sock
 	$(CARGO) build --release --bin tickwire --bin example
 	ulimit -n "$$(ulimit -Hn)"; python3 deploy/bench_own.py "$(TARGET)/release/tickwire" "$(TARGET)/release/example"
 	$(CARGO) test --quiet --workspace --all-features --bench start
+
+.PHONY: bench-logic
+bench-logic: dist ## Measure scripts: an endless loop beside tickers, the cost of a guard, quotes with a hook, and the time of a push (3 minutes)
+	ulimit -n "$$(ulimit -Hn)"; python3 deploy/bench_logic.py "$(TARGET)/dist/tickwire"
 
 .PHONY: scale
 scale: ## Write docs/scale.md: clusters of 3 to 200 nodes by a model with measured costs (some minutes)

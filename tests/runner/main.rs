@@ -21,9 +21,6 @@ use self::{
     table::{Suite, Table},
 };
 
-/// Skipped tests print their reason, which cargo shows only with `--show-output`. The commands in the table add that.
-const RUST_TESTS: &str = "cargo test --workspace --all-features --no-fail-fast --quiet";
-
 fn main() -> Result<ExitCode> {
     let table = Table::read();
     let words: Vec<_> = env::args().skip(1).collect();
@@ -90,7 +87,7 @@ fn execute(command: &str) -> Result<(bool, String)> {
         .stdin(Stdio::null())
         .stdout(log.as_file().try_clone()?)
         .stderr(log.as_file().try_clone()?);
-    bash.env("RUST_TESTS", RUST_TESTS)
+    bash.env("RUST_TESTS", rust_tests()?)
         .env("CARGO_TARGET_DIR", &target)
         .env("TICKWIRE_BIN", target.join("debug/tickwire"));
     bash.env("TICKWIRE_TOOLS", target.join("tools")).env("TICKWIRE_CLIENT_TOOLS", target.join("client-tools"));
@@ -98,6 +95,13 @@ fn execute(command: &str) -> Result<(bool, String)> {
     let mut output = Vec::new();
     log.reopen()?.read_to_end(&mut output)?;
     Ok((succeeded, String::from_utf8_lossy(&output).into_owned()))
+}
+
+/// Skipped tests print their reason, which cargo shows only with `--show-output`. The commands in the table add that.
+fn rust_tests() -> Result<String> {
+    let features = Command::new("tests/features").output().context("cannot run tests/features")?;
+    ensure!(features.status.success(), "tests/features has failed");
+    Ok(format!("cargo test --workspace {} --no-fail-fast --quiet", String::from_utf8(features.stdout)?.trim()))
 }
 
 /// This program is `debug/tickwire-runner` in it.
