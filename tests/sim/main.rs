@@ -26,6 +26,7 @@ mod node;
 mod publisher;
 mod rooms;
 mod scenarios;
+mod scripts;
 mod shared_state;
 mod singletons;
 mod sources;
