@@ -77,6 +77,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("connectors", &[]),
     ("sources", &["connectors", "market", "proto", "pubsub", "quotes", "faults", "timing"]),
     ("sinks", &["connectors", "market", "store", "proto", "pubsub", "faults", "timing"]),
+    ("logic", &["pubsub", "quotes", "faults", "timing"]),
     ("demo", &["channels", "presence", "pubsub"]),
     ("client", &["channels", "pubsub", "timing"]),
     (
@@ -102,13 +103,14 @@ const ARROWS: &[(&str, &[&str])] = &[
             "connectors",
             "sources",
             "sinks",
+            "logic",
         ],
     ),
     ("bench", &["client", "channels", "mqtt", "coap", "proto", "pubsub"]),
     ("commands", &["server", "client"]),
     ("tickwire", &["server", "commands"]),
     ("testing", &["server", "client"]),
-    ("cli", &["commands", "server", "client", "bench", "quotes", "feeds", "sinks", "proto", "pubsub"]),
+    ("cli", &["commands", "server", "client", "bench", "quotes", "feeds", "sinks", "logic", "proto", "pubsub"]),
 ];
 
 #[test]

@@ -79,15 +79,13 @@ test("the examples words.luau and scores.luau guard rooms on three nodes", async
     const payloadOf = (from, number) => ({ from, number, body: isRefused(number) ? null : "spam" });
     const publish = (number) => mqtt.publish({ topic: "room/order", payload: JSON.stringify(payloadOf("MQTT", number)), qos: 1 });
     const senders = {
-      MQTT: (number) => publish(number).then(() => "ok", ({ code }) => ({ 0x87: "no_body", 0x97: "busy" })[code] ?? code),
+      MQTT: (number) => publish(number).then(() => "ok", ({ code }) => (code === 0x87 ? "no_body" : code)),
       socket: (number) => reasonOf(socket.push("room:order", "shout", payloadOf("socket", number))),
     };
     await Promise.all(Object.entries(senders).map(async ([sender, send]) => {
       const answers = await Promise.all(numbers(50).map(send));
-      // On a busy machine, the end of a burst can wait too long for the script.
-      assert.deepEqual(answers, answers.map((answer, number) => (answer === "busy" ? answer : isRefused(number) ? "no_body" : "ok")));
-      const accepted = numbers(50).filter((number) => answers[number] === "ok");
-      assert.ok(accepted.length > 1, answers.join());
+      assert.deepEqual(answers, numbers(50).map((number) => (isRefused(number) ? "no_body" : "ok")));
+      const accepted = numbers(50).filter((number) => !isRefused(number));
       await becomes(() => reader.of("shout").filter(({ from }) => from === sender).map(({ number }) => number), accepted);
     }));
   });
@@ -183,10 +181,10 @@ const DESKS = [
   keysOf("meter"),
   channel("room:desk-*", "room", ...ROOM, "presence = true", 'logic = "desk"'),
   channel("state:desk-*", "state", 'logic = "desk"'),
-  channel("room:club", "room", ...ROOM, 'logic = "club"'),
   channel("room:later", "room", ...ROOM, "history = 1", "# no guard"),
   channel("room:*", "room"),
   channel("state:open", "state"),
+  channel("state:lent", "state", "# open for now"),
   channel("state:shown", "state", 'write = "nobody"'),
   channel("*", "topic"),
 ].join("\n");
@@ -222,6 +220,12 @@ test("a script decides on joins and messages", async (t) => {
     assert.deepEqual(await recordsOf(node, "desk-3"), { ann: 1 });
     await client.push("room:desk-3", "presence_update", { mood: "rude" });
     await becomes(() => client.present("room:desk-3").ann?.metas.map(({ mood }) => mood), ["checked"]);
+  });
+
+  await t.test("the presence in the parameters of a join passes the guard", async (t) => {
+    const client = connect(t, node, "ann");
+    await client.join("room:desk-8", { presence: { mood: "rude" } });
+    await becomes(() => client.present("room:desk-8").ann?.metas.map(({ mood }) => mood), ["checked"]);
   });
 
   await t.test("a refused client does not appear in the presence", async (t) => {
@@ -273,14 +277,13 @@ test("a script decides on joins and messages", async (t) => {
     assert.deepEqual(await others.withSecret(), []);
   });
 
-  await t.test("devices lose a room when its script gets the hook `join`", async (t) => {
-    await push(node, "club", "return { message = function() return true end }");
-    const devices = await listen(t, node, "club");
-    await push(node, "club", ONLY_ANN);
-    assert.equal(await mqttSubscribe()(node, user("eve"), "room:club"), "0x80");
-    await node.broadcast("room:club", "secret", { is: "secret" });
-    // An event stream has passed the guard of its time, like a socket.
-    assert.deepEqual((await devices.withSecret()).filter((way) => way !== "event stream"), []);
+  await t.test("a client that has joined a state cannot change it after a script uses it", async (t) => {
+    const eve = connect(t, node, "eve");
+    await eve.join("state:lent");
+    await eve.push("state:lent", "change", { put: { eve: 1 } });
+    await reload(node, "# open for now", 'write = "nobody"');
+    await push(node, "borrower", `return { states = { "lent" }, ${TIMER} }`);
+    assert.equal(await reasonOf(eve.push("state:lent", "change", { put: { eve: 2 } })), "unauthorized");
   });
 
   const refusal = async (source) => {
@@ -303,7 +306,7 @@ test("a script decides on joins and messages", async (t) => {
 
   await t.test("only a key with the scope admin changes scripts, on loopback too", async () => {
     for (const who of [ANONYMOUS, user("ann", { scopes: ["admin"] }), device("meter"), { secret: "an-unknown-key-of-some-length" }]) {
-      for (const [path, method] of [["/logic/desk"], [`/logic/desk/use?version=${version}`], ["/logic/club/back"], ["/logic/trusting", "DELETE"]]) {
+      for (const [path, method] of [["/logic/desk"], [`/logic/desk/use?version=${version}`], ["/logic/later/back"], ["/logic/trusting", "DELETE"]]) {
         const { status } = await post(node, who, path, ONLY_ANN, method);
         assert.ok([401, 403].includes(status), `${who.name} at ${path}: ${status}`);
       }

@@ -11,7 +11,7 @@ import { TICKWIRE, killAtExit, run, temporaryFolder } from "../streams/programs.
 export const EXAMPLES = new URL("../../examples/logic/", import.meta.url).pathname;
 
 /** Limits that an innocent script does not reach in a debug build on a busy machine. */
-export const GENEROUS = '[logic]\ncall_time = "1s"\ncpu = 2.0\n';
+export const GENEROUS = '[logic]\ncall_time = "1s"\ncpu = 2.0\nwait = "30s"\n';
 
 /**
  * Starts a node, and stops it after the test `t`. It is a `Server` with `name` and `mesh`. `PUBLISH_KEY` has the scope `admin` there.

@@ -53,7 +53,7 @@ enum Command {
         #[arg(value_name = "NAME", value_parser = parse_name)]
         name: String,
         /// As `push` and `list` print it
-        #[arg(value_name = "VERSION")]
+        #[arg(id = "id", value_name = "VERSION")]
         version: String,
         #[command(flatten)]
         share: ShareArg,

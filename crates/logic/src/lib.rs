@@ -24,7 +24,8 @@ mod manifest;
 mod quote;
 mod runner;
 mod scope;
-#[cfg(all(test, feature = "engines"))]
+#[cfg(test)]
+#[cfg(feature = "engines")]
 mod tests;
 mod versions;
 #[cfg(feature = "engines")]

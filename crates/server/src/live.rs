@@ -8,13 +8,14 @@ use arc_swap::ArcSwap;
 use http::HeaderMap;
 use tickwire_market::Symbol;
 use tickwire_pubsub::{Pattern, Payload};
+use tokio::sync::watch;
 
 pub(crate) use self::routes::Route;
 use self::routes::Routes;
 use crate::{
     access::{Denied, Gate},
-    auth::{Auth, AuthError, Principal, TokenError},
-    config::{AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig},
+    auth::{Auth, AuthError, MissingPermission, Principal, TokenError},
+    config::{Access, AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig},
     mount::{Mount, Transport},
     scripts::{GuardRefusal, Scripts, client_of},
     topic_names::DerivedTopic,
@@ -26,20 +27,29 @@ pub(crate) static EVENTS_ROOM: RoomRule =
 
 /// The settings in force. A reload replaces them as a whole. Clones share them.
 #[derive(Debug, Clone)]
-pub(crate) struct LiveSettings(Arc<ArcSwap<Snapshot>>);
+pub(crate) struct LiveSettings {
+    current: Arc<ArcSwap<Snapshot>>,
+    reloads: watch::Sender<()>,
+}
 
 impl LiveSettings {
     pub(crate) fn new(snapshot: Snapshot) -> Self {
-        Self(Arc::new(ArcSwap::from_pointee(snapshot)))
+        Self { current: Arc::new(ArcSwap::from_pointee(snapshot)), reloads: watch::Sender::new(()) }
     }
 
     /// The current settings. Load them once for each request, so that the request sees one consistent state.
     pub(crate) fn load(&self) -> Arc<Snapshot> {
-        self.0.load_full()
+        self.current.load_full()
     }
 
     pub(crate) fn replace(&self, snapshot: Arc<Snapshot>) {
-        self.0.store(snapshot);
+        self.current.store(snapshot);
+        self.reloads.send_replace(());
+    }
+
+    /// Changes with each later reload.
+    pub(crate) fn reloads(&self) -> watch::Receiver<()> {
+        self.reloads.subscribe()
     }
 }
 
@@ -230,6 +240,20 @@ impl Snapshot {
         self.channel_of(topic)?.guard.as_ref()
     }
 
+    /// Whether the members of a topic must join again, because it has another guard than `before`, or is closed to clients now.
+    pub(crate) fn needs_new_join(&self, before: &Self, topic: &str) -> bool {
+        let is_closed = |live: &Self| live.channel_of(topic).is_some_and(|setting| setting.rule.join == Access::Nobody);
+        self.guard_of(topic) != before.guard_of(topic) || (is_closed(self) && !is_closed(before))
+    }
+
+    /// Checks that a client does not read the private state of a script, whatever the settings allow.
+    pub(crate) fn check_private(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
+        match self.scripts.hides(topic) && !principal.is_server() {
+            true => Err(AuthError::Forbidden(MissingPermission::Join)),
+            false => Ok(()),
+        }
+    }
+
     /// Asks the guard of a topic whether a client of the HTTP API may read it once. To the script, the client joins and leaves.
     pub(crate) async fn pass_guard(
         &self,
@@ -241,11 +265,12 @@ impl Snapshot {
         self.scripts.join(guard, client_of(principal, address), topic, Payload::empty()).await.map(drop)
     }
 
-    /// Checks the right to write to a room or a state over the APIs, which call no guard. So `auth.publish = "open"` does not reach guarded topics.
+    /// Checks the right to write to a room or a state over the APIs, which call no guard. So `auth.publish = "open"` does not reach guarded topics,
+    /// or the states of scripts.
     pub(crate) fn check_server(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
-        match self.guard_of(topic).is_some() && !principal.is_server() {
+        match (self.guard_of(topic).is_some() || self.scripts.trusts(topic)) && !principal.is_server() {
             true => Err(AuthError::Unauthorized {
-                needed: "an API key with the scope \"publish\", because the topic has a guard",
+                needed: "an API key with the scope \"publish\", because a script guards or uses the topic",
             }),
             false => principal.check_limit(topic),
         }

@@ -114,7 +114,7 @@ pub(crate) enum StreamEnd {
     TokenExpired,
     /// The stream has reached `limits.max_connection_age`. The client may reconnect to another node.
     MaxConnectionAge,
-    /// Messages of a room may be missing, because of a fault in the cluster.
+    /// Messages of a room may be missing, because of a fault in the cluster. Or a topic has a new guard.
     MessagesMissed,
     /// The node is draining.
     Shutdown,
@@ -289,7 +289,9 @@ impl StreamRegistry {
         let may_join = |setting: &ChannelSetting, right: &str| {
             // A reader of bars needs the right to read their ticker, so the answer names the ticker.
             let denied = |cause| SubscribeError::Denied { topic: shown(right), cause };
-            client.map_or(Ok(()), |client| setting.gate.check_join(client, right)).map_err(denied)
+            let check =
+                |client| setting.gate.check_join(client, right).and_then(|()| live.check_private(client, right));
+            client.map_or(Ok(()), check).map_err(denied)
         };
         let source = if text == CLUSTER_EVENTS {
             let denied = |cause| SubscribeError::Denied { topic: topic(), cause };
@@ -360,6 +362,8 @@ pub(crate) struct StreamSubscription {
     address: Option<IpAddr>,
     /// The guarded topics.
     memberships: Vec<Member>,
+    /// The topics that can get a guard, and the settings with which they were last checked.
+    guardable: Option<Box<(Vec<Topic>, Arc<Snapshot>)>>,
     rooms: StreamRooms,
     states: Vec<StateGuard>,
     trades: Vec<TradeReader>,
@@ -403,6 +407,7 @@ impl StreamSubscription {
             timer: None,
             address: None,
             memberships: Vec::new(),
+            guardable: None,
             rooms: StreamRooms::default(),
             states: Vec::new(),
             trades: Vec::new(),
@@ -437,6 +442,10 @@ impl StreamSubscription {
         ReadableTopic { topic, source, guard }: &ReadableTopic,
         since: Option<&Since>,
     ) -> Result<Option<TopicSnapshot>, SubscribeError> {
+        if matches!(source, TopicSource::State | TopicSource::Others) {
+            let live = self.registry.live.load();
+            self.guardable.get_or_insert_with(|| Box::new((Vec::new(), live))).0.push(topic.clone());
+        }
         if let Some((script, client)) = guard.as_deref() {
             let scripts = Arc::clone(&self.registry.live.load().scripts);
             let client = Client { address: self.address.map(|it| it.to_canonical()), ..client.clone() };
@@ -509,7 +518,7 @@ impl StreamSubscription {
         if self.retires_at.is_some_and(|time| time <= now) {
             return Poll::Ready(Err(StreamEnd::MaxConnectionAge));
         }
-        if self.rooms.is_interrupted(context.waker()) {
+        if self.rooms.is_interrupted(context.waker()) || self.needs_new_join() {
             return Poll::Ready(Err(StreamEnd::MessagesMissed));
         }
         let due = loop {
@@ -538,6 +547,13 @@ impl StreamSubscription {
             self.wake_at(first.into(), context);
         }
         Poll::Pending
+    }
+
+    /// Whether a reload has changed the guard of a topic. The stream notices it before its next message.
+    fn needs_new_join(&mut self) -> bool {
+        let Some((topics, checked)) = self.guardable.as_deref_mut() else { return false };
+        let before = std::mem::replace(checked, self.registry.live.load());
+        !Arc::ptr_eq(&before, checked) && topics.iter().any(|topic| checked.needs_new_join(&before, topic))
     }
 
     /// Wakes the task at this time. The timer is moved only if it would fire too late: moving it for each message would cost more than the

@@ -42,7 +42,13 @@ impl LuauMachine {
             let lua = library::sandbox(&values, seed)?;
             lua.set_memory_limit(values.scope.borrow().limits.memory_bytes)?;
             let watched = Rc::clone(&values);
-            lua.set_interrupt(move |_| watched.check().map(|()| VmState::Continue));
+            let script = Arc::clone(label);
+            lua.set_interrupt(move |lua| match watched.check() {
+                Ok(()) => Ok(VmState::Continue),
+                Err(error) => {
+                    Err(line_in(lua, &script).map_or(error, |line| Error::runtime(format!("{script}:{line}:"))))
+                }
+            });
             let chunk = lua.load(bytecode).set_name(format!("={label}")).set_mode(ChunkMode::Binary);
             let Value::Table(script) = chunk.call(())? else {
                 return Err(Error::runtime(
@@ -136,6 +142,14 @@ impl Machine for LuauMachine {
     }
 }
 
+/// The line of the script that runs. The error of an interrupt has no traceback.
+fn line_in(lua: &Lua, label: &str) -> Option<usize> {
+    let line = |frame: &mlua::debug::Debug<'_>| {
+        frame.current_line().filter(|_| frame.source().short_src.as_deref() == Some(label))
+    };
+    (0..8).find_map(|level| lua.inspect_stack(level, line).flatten())
+}
+
 /// The inputs and the function of each computed symbol.
 fn derived(script: &Table) -> mlua::Result<HashMap<String, (Vec<String>, Function)>> {
     let read = || {
@@ -151,7 +165,7 @@ fn derived(script: &Table) -> mlua::Result<HashMap<String, (Vec<String>, Functio
 /// The message of an error, after the label and the line of the script.
 fn failure(label: &str, values: &Values, error: &Error) -> Failure {
     let mut cause = error;
-    while let Error::CallbackError { cause: inner, .. } = cause {
+    while let Error::CallbackError { cause: inner, .. } | Error::BadArgument { cause: inner, .. } = cause {
         cause = inner;
     }
     let mut scope = values.scope.borrow_mut();

@@ -18,7 +18,7 @@ fn slow_calls_are_ended() {
         "pcall(function() while true do end end)",
         "xpcall(function() while true do end end, function() while true do end end)",
         "string.find(string.rep('a', 30000), '.-.-.-.-b')",
-        "string.find(string.rep('a', 300), string.rep('a?', 300) .. string.rep('a', 300) .. 'b')",
+        "string.find(string.rep('a', 60), string.rep('a?', 60) .. string.rep('a', 60) .. 'b')",
         "tostring(setmetatable({}, {__tostring = function() while true do end end}))",
         "local a = string.rep('a', 5e5) local t = table.create(5e4, a .. 'x') t[7] = a .. 'y' for i = 1, 5e4, 2 do t[i] = t[7] end table.sort(t)",
         "local t = {1} for _ = 1, 100 do t = {t, t} end send('ann', t)",

@@ -78,20 +78,21 @@ impl ChannelParts {
 
     /// The kind of channel for a `[[channel]]` entry, behind its guard.
     fn guarded_kind(&self, live: &Snapshot, setting: &ChannelSetting) -> Arc<dyn Kind> {
-        let kind = self.kind(setting);
+        let kind = self.kind(live, setting);
         let Some(script) = &setting.guard else { return kind };
         Arc::new(GuardedKind::new(kind, &live.scripts, script, setting))
     }
 
     /// The kind of channel that serves the topics of a `[[channel]]` entry.
-    fn kind(&self, setting: &ChannelSetting) -> Arc<dyn Kind> {
+    fn kind(&self, live: &Snapshot, setting: &ChannelSetting) -> Arc<dyn Kind> {
         let Self { market, rooms, states, documents, presence, hub, .. } = self;
         let gate = setting.gate;
         let kind: Arc<dyn Kind> = match (&setting.room, &setting.rule.kind) {
             (Some(rule), _) => Arc::new(RoomKind { rooms: Arc::clone(rooms), rule: Arc::clone(rule), gate }),
             (None, ChannelKind::Occupancy) => Arc::new(OccupancyKind { presence: presence.clone(), gate }),
             (None, ChannelKind::State(rule)) => {
-                Arc::new(StateKind { states: Arc::clone(states), rule: Arc::new(rule.clone()), gate })
+                let scripts = Arc::clone(&live.scripts);
+                Arc::new(StateKind { states: Arc::clone(states), rule: Arc::new(rule.clone()), gate, scripts })
             }
             (None, ChannelKind::Doc(rule)) => {
                 Arc::new(DocKind { documents: Arc::clone(documents), rule: Arc::new(*rule), gate })

@@ -200,7 +200,6 @@ fn start_reloads(node: &Node, development_key: &DevelopmentKey, sources: Sources
         limiter: Arc::clone(&node.limiter),
         feeds: Arc::clone(&node.feeds),
         sinks: Arc::clone(&node.sinks),
-        logic: Arc::clone(&node.logic),
         tls: node.tls.clone(),
         development_key: development_key.key().cloned(),
     });

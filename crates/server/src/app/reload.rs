@@ -23,7 +23,6 @@ use crate::{
     feeds::RunningFeeds,
     lifecycle::Stop,
     live::{self, LiveSettings, Snapshot},
-    logic::Logic,
     metrics,
     own::{ApplySettings, Program},
     part_settings, telemetry,
@@ -116,7 +115,6 @@ pub(super) struct Reloader {
     pub(super) limiter: Arc<ConnectionLimiter>,
     pub(super) feeds: Arc<RunningFeeds>,
     pub(super) sinks: Arc<Sinks>,
-    pub(super) logic: Arc<Logic>,
     pub(super) tls: Option<Arc<Tls>>,
     pub(super) development_key: Option<DevKey>,
 }
@@ -157,11 +155,8 @@ impl Reloader {
         self.limiter.set(limits.connections_for(part_settings::open_files()), limits);
         let before = self.live.load();
         self.live.replace(Arc::clone(&snapshot));
-        self.logic.reload();
-        if before.config.channel_guards() != snapshot.config.channel_guards() {
-            // A channel keeps the guard of its join.
-            self.workers.interrupt_where(move |topic| before.guard_of(topic) != snapshot.guard_of(topic));
-        }
+        // A channel keeps the rules of its join.
+        self.workers.interrupt_where(move |topic| snapshot.needs_new_join(&before, topic));
         apply_own();
         self.sinks.replace(&sinks).await;
         self.feeds.replace(&self.live.load().config).await;

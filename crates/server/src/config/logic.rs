@@ -1,6 +1,6 @@
 //! The limits of scripts, and the scripts that are guards.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use tickwire_logic::Limits;
 
@@ -12,6 +12,8 @@ pub(crate) struct LogicConfig {
     pub(crate) limits: Limits,
     /// The part of a core that all scripts may use.
     pub(crate) cpu: f64,
+    /// How long a client waits for its guard, and an effect for its receiver.
+    pub(crate) wait: Duration,
     /// For each script.
     pub(crate) effects_per_second: u32,
     /// The largest payload that a script may put in the place of a smaller one. Several must fit into the outbox of a socket.
@@ -20,14 +22,15 @@ pub(crate) struct LogicConfig {
 
 impl Config {
     pub(crate) fn logic(&self) -> LogicConfig {
-        let call_time = self.added::<String>("logic.call_time").and_then(|text| parse_duration(&text));
+        let duration = |key| self.added::<String>(key).and_then(|text| parse_duration(&text));
         let default = Limits::default();
         LogicConfig {
             limits: Limits {
-                call_time: call_time.unwrap_or(default.call_time),
+                call_time: duration("logic.call_time").unwrap_or(default.call_time),
                 memory_bytes: self.added_size("logic.memory").unwrap_or(default.memory_bytes),
             },
             cpu: self.added("logic.cpu").unwrap_or(0.25),
+            wait: duration("logic.wait").unwrap_or(Duration::from_secs(1)),
             effects_per_second: self.added("logic.effects_per_second").unwrap_or(10_000),
             payload_bytes: self.limits.outbox_bytes / 2,
         }

@@ -42,6 +42,7 @@ pub(super) async fn read(
     let live = state.live.load();
     let setting = live.channel_of(&topic).ok_or_else(HttpProblem::internal)?;
     setting.gate.check_join(&client.principal, &topic)?;
+    live.check_private(&client.principal, &topic)?;
     live.pass_guard(&client.principal, client.address, &topic).await?;
     let guard = open(&state, &topic).await?;
     Ok(json_answer(StateSnapshot::read(&guard, None).reply))

@@ -28,8 +28,7 @@ use crate::{
 /// The calls of one script whose effects can wait. `logic.effects_per_second` limits their size.
 pub(super) const ANSWERS_MAX: usize = 65_536;
 
-/// How long an effect is tried while a queue is full, and how long a call runs again after conflicts.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The pause before an effect is tried again while a queue is full.
 const RETRY: Duration = Duration::from_millis(10);
 
 /// A call runs again at least so often, however long that takes.
@@ -73,7 +72,7 @@ impl Logic {
                     stats.conflicts.fetch_add(1, Relaxed);
                     job.conflicts += 1;
                     let since = *job.first_conflict_at.get_or_insert_with(Instant::now);
-                    if job.conflicts <= CONFLICTS_MIN || since.elapsed() < PATIENCE {
+                    if job.conflicts <= CONFLICTS_MIN || since.elapsed() < self.scripts.config.wait {
                         return self.scripts.call_again(job);
                     }
                     (
@@ -126,7 +125,8 @@ impl Logic {
         for effect in effects {
             let name = effect.name();
             let mut begun = self.begin(stats, &effect);
-            while begun.as_ref().is_err_and(|error| error.code == "busy") && since.elapsed() < PATIENCE {
+            while begun.as_ref().is_err_and(|error| error.code == "busy") && since.elapsed() < self.scripts.config.wait
+            {
                 tokio::time::sleep(RETRY).await;
                 begun = self.begin(stats, &effect);
             }
@@ -175,7 +175,10 @@ impl Logic {
                 let payload = effects::command_payload(hub, device, payload)?;
                 let broker = Arc::clone(&hub.broker);
                 let device = device.clone();
+                let turn = self.command_turns.take(&device);
                 Ok(Box::pin(async move {
+                    let late = |_| EffectError::new("timeout", "earlier commands for the device are not answered");
+                    let _turn = tokio::time::timeout(COMMAND_DEADLINE, turn).await.map_err(late)?;
                     match broker.send_command(&device, payload, false, COMMAND_DEADLINE).await {
                         CommandOutcome::Sent | CommandOutcome::Delivered | CommandOutcome::Replied(_) => Ok(()),
                         outcome => Err(effects::command_error(&device, &outcome)),

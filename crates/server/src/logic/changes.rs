@@ -13,7 +13,7 @@ use tickwire_logic::{Hook, NO_ENGINES, Share, VersionChange, VersionId, Versions
 use super::{
     Logic, LogicError,
     catalog::{Catalog, pack, unpack},
-    checks::{Duties, check_derived, check_guards},
+    checks::{Duties, check_derived, check_guards, check_states},
     wire::{Checked, ScriptRequest},
 };
 use crate::{events, scripts::Withdrawal};
@@ -121,6 +121,7 @@ impl Logic {
         share: Share,
     ) -> Result<Vec<String>, LogicError> {
         let version = self.prepare(name, file.clone()).await?;
+        check_states(&self.hub.live(), &version.compiled)?;
         let mut warnings = check_guards(&self.hub.live(), name, &version.compiled)?;
         check_derived(&self.scripts, name, &version.compiled)?;
         let is_guard = [Hook::Rights, Hook::Join, Hook::Message].into_iter().any(|hook| version.manifest().has(hook));
@@ -190,6 +191,7 @@ impl Logic {
         // A node that has not joined its cluster would take itself for the home of every state.
         self.catalog().await?;
         let version = self.prepare(&name, file).await?;
+        check_states(&self.hub.live(), &version.compiled)?;
         let warnings = check_guards(&self.hub.live(), &name, &version.compiled)?;
         self.keep_checked(version);
         Ok(warnings)

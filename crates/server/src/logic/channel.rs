@@ -1,19 +1,22 @@
 //! Puts a guard in front of a room or a state, for Phoenix clients on WebSocket and long polling.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
+use serde_json::value::RawValue;
 use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Left, Refusal, SocketInfo, Status,
     channel::reason_payload,
 };
 use tickwire_logic::{Client, Hook};
 use tickwire_pubsub::{Payload, json::append_members};
+use tokio::sync::oneshot;
 
 use crate::{
     access::{self, Gate},
     live::{ChannelSetting, RoomRule},
     scripts::{Admission, Caller, GuardRefusal, GuardedMessage, Member, Scripts, canonical, client_of},
+    topics::presence::meta_in,
 };
 
 /// Asks a script before the joins and events of another kind.
@@ -52,7 +55,7 @@ fn client(socket: &SocketInfo) -> Option<Client> {
 }
 
 impl Kind for GuardedKind {
-    fn join(&self, request: JoinRequest) -> Joining {
+    fn join(&self, mut request: JoinRequest) -> Joining {
         // A hook has effects, so it must not run for a client that is refused anyway.
         let Some(client) = client(&request.socket).filter(|_| self.0.gate.may_join(&request.socket, &request.topic))
         else {
@@ -60,8 +63,11 @@ impl Kind for GuardedKind {
         };
         let guarded = Arc::clone(&self.0);
         Joining::later(async move {
-            let admitted = guarded.scripts.join(&guarded.script, client, &request.topic, request.params.clone()).await;
-            let Admission { member, extra, release } = admitted.map_err(|refusal| Refusal::reason(refusal.reason()))?;
+            let refused = |refusal: GuardRefusal| Refusal::reason(refusal.reason());
+            let admitted =
+                guarded.scripts.join(&guarded.script, client.clone(), &request.topic, request.params.clone());
+            let Admission { member, extra, release } = admitted.await.map_err(refused)?;
+            guarded.check_presence(client, &mut request).await.map_err(refused)?;
             let topic = request.topic.as_str().into();
             let joined = match guarded.kind.join(request) {
                 Joining::Ready(decision) => decision?,
@@ -91,6 +97,23 @@ struct GuardedChannel {
 }
 
 impl Guarded {
+    /// Others see the parameter `presence` of a join, so it passes the guard like a `presence_update`.
+    async fn check_presence(&self, client: Client, request: &mut JoinRequest) -> Result<(), GuardRefusal> {
+        let is_shown = self.has_presence && self.gate.may_write(&request.socket, &request.topic);
+        let Some(meta) = meta_in(&request.params).filter(|_| is_shown) else { return Ok(()) };
+        let payload = Payload::Json(meta.get().to_owned().into());
+        let topic = request.topic.as_str().into();
+        let message = GuardedMessage { client, topic, event: "presence_update".into(), payload };
+        let (sender, decision) = oneshot::channel();
+        self.scripts.message(&self.script, message, Caller::Anywhere, move |decision, _| drop(sender.send(decision)));
+        let meta = decision.await.unwrap_or(Err(GuardRefusal::Unavailable))?;
+        let mut params: BTreeMap<String, &RawValue> =
+            serde_json::from_slice(request.params.bytes()).unwrap_or_default();
+        params.insert("presence".to_owned(), serde_json::from_slice(meta.bytes()).map_err(|_| GuardRefusal::Failed)?);
+        request.params = Payload::Json(serde_json::to_vec(&params).map_err(|_| GuardRefusal::Failed)?.into());
+        Ok(())
+    }
+
     /// Why the channel would refuse an event whatever its payload is. This decides in its place, so no event can pass without the guard.
     fn refusal(&self, event: &str, context: &Context<'_>) -> Option<&'static str> {
         let is_in = |events: &[String]| events.iter().any(|known| known == event);

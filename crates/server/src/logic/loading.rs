@@ -34,7 +34,7 @@ const CHECKED_MAX: usize = 4;
 /// A script of this node, with its tasks.
 struct Loaded {
     script: Arc<Script>,
-    /// Whether it runs all that its revision names, or never can with these settings.
+    /// Whether it runs all that its revision names, or never can.
     is_settled: bool,
     /// Ends the candidacy for its timer and its computed symbols.
     singleton: Option<DropGuard>,
@@ -50,6 +50,7 @@ impl Logic {
         }
         let Some(catalog) = self.catalog.get() else { return };
         let mut changes = catalog.changes();
+        let mut reloads = self.hub.parts.live.reloads();
         let mut loaded: BTreeMap<String, Loaded> = BTreeMap::new();
         loop {
             let wanted = catalog.scripts();
@@ -66,7 +67,7 @@ impl Logic {
             self.rounds.send_modify(|rounds| *rounds += 1);
             tokio::select! {
                 _ = changes.changed() => {}
-                () = self.settings_changed.notified() => loaded.values_mut().for_each(|it| it.is_settled = false),
+                Ok(()) = reloads.changed() => loaded.values_mut().for_each(|it| it.is_settled = false),
                 () = tokio::time::sleep(RETRY), if loaded.values().any(|it| !it.is_settled) => {}
             }
         }
@@ -76,7 +77,11 @@ impl Logic {
         let (effects, answers) = mpsc::channel(ANSWERS_MAX);
         // It ends when the script and its last call are dropped.
         self.spawn("script effects", Arc::clone(self).apply_effects(answers));
-        Loaded { script: Arc::new(Script::new(name, effects)), is_settled: false, singleton: None }
+        Loaded {
+            script: Arc::new(Script::new(name, self.scripts.config.wait, effects)),
+            is_settled: false,
+            singleton: None,
+        }
     }
 
     async fn update(self: &Arc<Self>, catalog: &Catalog, loaded: &mut Loaded, versions: &Versions) {
@@ -149,7 +154,9 @@ impl Logic {
                 self.prepare(&script.name, file.into()).await?
             }
         };
-        check_states(&self.hub.live(), &version.compiled)?;
+        if let Err(error) = check_states(&self.hub.live(), &version.compiled) {
+            tracing::error!(script = label, code = error.code, %error, "a state of a script is closed to clients, against the settings");
+        }
         script.stats_of(id, Some(&version.stats));
         Ok(version)
     }
@@ -164,7 +171,6 @@ impl Logic {
             self.scripts.find(name).and_then(|script| script.all_stats().into_iter().find(|stats| stats.id == id));
         let stats = known.unwrap_or_else(|| Arc::new(Stats::new(name, id)));
         let compiled = self.compile(stats.label.clone(), file).await?;
-        check_states(&self.hub.live(), &compiled)?;
         let open = async |state: &String| {
             let copy = tokio::time::timeout(OPEN_TIMEOUT, self.states.open(&topic_of(state))).await.ok().flatten();
             let unread = || LogicError::new("logic_unavailable", format!("state:{state} cannot be read at the moment"));

@@ -5,6 +5,7 @@ mod catalog;
 mod changes;
 mod channel;
 mod checks;
+mod command_turns;
 mod loading;
 mod singleton;
 mod states;
@@ -20,10 +21,10 @@ use std::{
 use parking_lot::Mutex;
 use tickwire_logic::NO_ENGINES;
 use tickwire_pubsub::requests::Handlers;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use self::{catalog::Catalog, states::StateCopies};
+use self::{catalog::Catalog, command_turns::CommandTurns, states::StateCopies};
 pub(crate) use self::{changes::Changed, channel::GuardedKind, checks::LogicError, tap::ScriptTap};
 use crate::{
     effects::Publisher,
@@ -65,7 +66,7 @@ pub(crate) struct Logic {
     checked: Mutex<VecDeque<Arc<Version>>>,
     /// Counts the rounds in which the node has loaded what the catalog says.
     rounds: watch::Sender<u64>,
-    settings_changed: Notify,
+    command_turns: CommandTurns,
     withdrawals: mpsc::Sender<Withdrawal>,
     waiting_withdrawals: tokio::sync::Mutex<mpsc::Receiver<Withdrawal>>,
     publisher: Publisher,
@@ -87,7 +88,7 @@ impl Logic {
             catalog: OnceLock::new(),
             checked: Mutex::default(),
             rounds: watch::Sender::new(0),
-            settings_changed: Notify::new(),
+            command_turns: CommandTurns::default(),
             withdrawals,
             waiting_withdrawals: waiting_withdrawals.into(),
             publisher: Publisher::new("tickwire-logic-"),
@@ -114,11 +115,6 @@ impl Logic {
     pub(crate) async fn loaded(&self) {
         // The sender lives as long as `self`.
         let _ = self.rounds.subscribe().wait_for(|rounds| *rounds > 0).await;
-    }
-
-    /// Checks the scripts against new settings.
-    pub(crate) fn reload(&self) {
-        self.settings_changed.notify_one();
     }
 
     /// Lets timers and computed symbols move to other nodes.

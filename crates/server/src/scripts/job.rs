@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Arc, atomic::Ordering},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use tickwire_logic::{Answer, Call, Effects};
@@ -17,9 +17,6 @@ const CALLS_MAX: usize = 65_536;
 
 /// The size of their payloads. One call that waits alone can be larger.
 const BYTES_MAX: usize = 32 << 20;
-
-/// How long a client waits for its turn.
-const PATIENCE: Duration = Duration::from_secs(1);
 
 /// The result of a call for its caller.
 pub(crate) type Verdict = Result<Answer, GuardRefusal>;
@@ -123,7 +120,7 @@ impl Job {
     }
 
     pub(super) fn has_waited_long(&self, now: Instant) -> bool {
-        now >= self.queued_at + PATIENCE
+        now >= self.queued_at + self.script.wait
     }
 
     /// Whether its client must be refused. A call that has its key is the next one to run.

@@ -21,6 +21,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use hashbrown::HashMap;
 use tickwire_logic::{Call, Hook, QuoteValue, STACK_BYTES};
 use tickwire_market::Symbol;
 use tickwire_pubsub::Payload;
@@ -39,6 +40,8 @@ use crate::config::logic::LogicConfig;
 pub(crate) struct Scripts {
     pub(crate) config: LogicConfig,
     by_name: ArcSwap<BTreeMap<Arc<str>, Arc<Script>>>,
+    /// The topics of the states that running versions use, and whether they are private.
+    trusted: ArcSwap<HashMap<String, bool>>,
     /// A node without scripts has no threads for them.
     threads: OnceLock<[Sender<Message>; 2]>,
 }
@@ -81,7 +84,7 @@ pub(crate) struct QuoteBatch {
 
 impl Scripts {
     pub(crate) fn new(config: LogicConfig) -> Self {
-        Self { config, by_name: ArcSwap::default(), threads: OnceLock::new() }
+        Self { config, by_name: ArcSwap::default(), trusted: ArcSwap::default(), threads: OnceLock::new() }
     }
 
     /// The script with this name, if the node has it.
@@ -92,6 +95,16 @@ impl Scripts {
     /// All scripts, by name.
     pub(crate) fn all(&self) -> Arc<BTreeMap<Arc<str>, Arc<Script>>> {
         self.by_name.load_full()
+    }
+
+    /// Whether a script uses this state. Clients cannot change it then, even if they have joined under other settings.
+    pub(crate) fn trusts(&self, topic: &str) -> bool {
+        self.trusted.load().contains_key(topic)
+    }
+
+    /// Whether a script lists this state as private.
+    pub(crate) fn hides(&self, topic: &str) -> bool {
+        self.trusted.load().get(topic) == Some(&true)
     }
 
     /// Adds a script, or announces that its versions have changed. Only one task may call this and [`remove`](Self::remove).
@@ -117,6 +130,15 @@ impl Scripts {
     fn change(&self, change: impl FnOnce(&mut BTreeMap<Arc<str>, Arc<Script>>)) {
         let mut all = (*self.all()).clone();
         change(&mut all);
+        let mut trusted = HashMap::<String, bool>::new();
+        for running in all.values().map(|script| script.running()) {
+            for manifest in running.versions().map(|version| version.manifest()) {
+                for state in &manifest.states {
+                    *trusted.entry(format!("state:{state}")).or_default() |= manifest.private.contains(state);
+                }
+            }
+        }
+        self.trusted.store(Arc::new(trusted));
         self.by_name.store(Arc::new(all));
         self.send(Lane::Guards, Message::Changed);
         self.send(Lane::Hooks, Message::Changed);

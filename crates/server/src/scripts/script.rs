@@ -3,6 +3,7 @@
 use std::{
     fmt,
     sync::{Arc, atomic::AtomicUsize},
+    time::Duration,
 };
 
 use arc_swap::ArcSwap;
@@ -23,6 +24,8 @@ pub(crate) struct Script {
     pub(crate) revision: watch::Sender<i64>,
     /// The calls that have no verdict yet, for each thread.
     pub(super) waiting: [Waiting; 2],
+    /// `logic.wait`
+    pub(super) wait: Duration,
     /// The task that applies effects.
     pub(super) effects: mpsc::Sender<Answered>,
     /// The newest one is last.
@@ -53,12 +56,13 @@ pub(crate) struct Version {
 }
 
 impl Script {
-    pub(crate) fn new(name: &str, effects: mpsc::Sender<Answered>) -> Self {
+    pub(crate) fn new(name: &str, wait: Duration, effects: mpsc::Sender<Answered>) -> Self {
         Self {
             name: name.into(),
             running: ArcSwap::default(),
             revision: watch::Sender::new(0),
             waiting: Default::default(),
+            wait,
             effects,
             stats: Mutex::default(),
         }

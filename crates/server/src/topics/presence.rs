@@ -43,6 +43,11 @@ struct Params<'a> {
     presence: Option<&'a RawValue>,
 }
 
+/// The metadata in the parameters of a join.
+pub(crate) fn meta_in(params: &Payload) -> Option<&RawValue> {
+    serde_json::from_slice::<Params<'_>>(params.bytes()).ok()?.presence
+}
+
 impl Kind for TrackedKind {
     fn join(&self, request: JoinRequest) -> Joining {
         let pending = PendingJoin {
@@ -78,9 +83,8 @@ struct PendingJoin {
 
 impl PendingJoin {
     fn track(self, joined: Joined) -> Result<Joined, Refusal> {
-        let params = serde_json::from_slice(self.params.bytes()).unwrap_or(Params { presence: None });
         // A client that may only read cannot send anything to the others, not even metadata about itself.
-        let meta = params.presence.filter(|_| self.gate.may_write(&self.socket, &self.topic));
+        let meta = meta_in(&self.params).filter(|_| self.gate.may_write(&self.socket, &self.topic));
         // Each anonymous client gets its own key, so that it counts as one person.
         let key = self.socket.user.clone().unwrap_or_else(|| format!("guest:{:012x}", fastrand::u64(..1 << 48)));
         let tracked = match meta {

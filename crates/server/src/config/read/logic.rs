@@ -14,6 +14,7 @@ pub(super) fn logic(s: &Section<'_>) {
     s.between("cpu", 0.25, 0.01, 2.0);
     s.between("call_time", call_time, millis(1), secs(1));
     s.between("memory", Size(memory_bytes), Size(1 << 20), Size(1 << 30));
+    s.between("wait", secs(1), millis(10), secs(60));
     s.between("effects_per_second", 10_000_u32, 1, 10_000_000);
 }
 

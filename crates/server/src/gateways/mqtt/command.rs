@@ -27,6 +27,8 @@ pub(super) enum Command {
     Symbols(Vec<Symbol>),
     /// Follow the next ones of these symbols.
     FollowSymbols,
+    /// For all connections: the settings have changed, so a room may have a new guard.
+    Reloaded,
     /// A ticker has answered.
     Joined { slot: u32, joined: Box<(LiveSubscription, Result<JoinSnapshot, JoinRefusal>)> },
     /// The owner of a symbol has answered a subscription to its trades.

@@ -9,7 +9,7 @@ use tickwire_broker::{Subscribed, rooms::RoomGuard};
 use tickwire_market::{
     Answer, JoinRefusal, JoinRequest, JoinSnapshot, JoinedTrades, LatestError, Symbol, TradeJoin, TradeReader,
 };
-use tickwire_mqtt::{Filter, Message, Qos, write};
+use tickwire_mqtt::{Filter, Message, Qos, Reason, write};
 use tickwire_pubsub::{OriginId, Stamp, Topic};
 
 use super::{all_tickers::SymbolQueue, client::MqttClient, command::Command, encoding, protocol::Turn};
@@ -250,6 +250,19 @@ impl Turn<'_> {
         let Some(socket) = self.mqtt.socket(key) else { return };
         let slots: Vec<u32> = filters.iter().filter_map(|filter| socket.followed.remove(filter)).collect();
         self.worker.unsubscribe_slots(key, &slots);
+    }
+
+    /// Closes the connection if it follows a room whose guard it cannot pass.
+    pub(super) fn check_guards(&mut self, key: usize) {
+        let live = self.mqtt.hub.live();
+        let Some(slots) = self.mqtt.socket(key).and_then(|socket| socket.followed.0.as_deref()) else { return };
+        let is_refused = |name: &str| live.guard_of(name).is_some_and(|guard| !live.scripts.admits_without_join(guard));
+        let has_guards = live.channels.iter().any(|setting| setting.guard.is_some());
+        if has_guards
+            && slots.by_filter.keys().filter_map(|filter| name_of(filter.levels())).any(|name| is_refused(&name))
+        {
+            self.close(key, Reason::NotAuthorized);
+        }
     }
 
     /// Follows the tickers and rooms of a session that continues on this connection.

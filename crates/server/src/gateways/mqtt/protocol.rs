@@ -59,11 +59,19 @@ pub(super) fn socket_memory() -> usize {
 
 impl MqttWorker {
     pub(crate) fn new(hub: Arc<Hub>, tickers: Arc<AllTickers>, handle: &WorkerHandle) -> Self {
+        let queue = Arc::new(WorkerQueue(handle.command_queue()));
+        let mut reloads = hub.parts.live.reloads();
+        let commands = Arc::downgrade(&queue);
+        handle.spawn(async move {
+            while let (Ok(()), Some(commands)) = (reloads.changed().await, commands.upgrade()) {
+                commands.send(Address { key: 0, number: 0 }, Command::Reloaded);
+            }
+        });
         Self {
             hub,
             tickers,
             handle: handle.clone(),
-            queue: Arc::new(WorkerQueue(handle.command_queue())),
+            queue,
             commands: VecDeque::new(),
             sockets: Vec::new(),
             connections: gauge!(metrics::CONNECTIONS),
@@ -227,10 +235,9 @@ impl Turn<'_> {
     fn run_command(&mut self, address: Address, command: Command) {
         let key = address.key;
         let is_current = self.mqtt.socket(key).is_some_and(|socket| socket.client.address(key) == address);
-        if !is_current || !self.worker.is_open(key) {
-            return;
-        }
         match command {
+            Command::Reloaded => (0..self.mqtt.sockets.len()).for_each(|key| self.check_guards(key)),
+            _ if !is_current || !self.worker.is_open(key) => {}
             Command::Signal(Signal::Flush) => self.flush(key),
             // The packets that the client has sent before its new connection are read first.
             Command::Signal(Signal::Close(CloseCause::TakenOver)) => {

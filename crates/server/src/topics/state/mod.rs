@@ -28,7 +28,12 @@ use super::{
     shared::{SharedTopic, SharedTopics, SubmitError, TopicGuard},
     ticker::read_params,
 };
-use crate::{access::Gate, config::StateConfig, telemetry};
+use crate::{
+    access::{self, Gate},
+    config::StateConfig,
+    scripts::Scripts,
+    telemetry,
+};
 
 /// The event of changes, in both directions.
 const CHANGE: &str = "change";
@@ -46,11 +51,14 @@ pub(crate) struct StateKind {
     pub(crate) rule: Arc<StateConfig>,
     /// The rights of clients.
     pub(crate) gate: Gate,
+    pub(crate) scripts: Arc<Scripts>,
 }
 
 impl Kind for StateKind {
     fn join(&self, request: JoinRequest) -> Joining {
-        if !self.gate.may_join(&request.socket, &request.topic) {
+        let is_server = || access::owner(&request.socket).is_some_and(|owner| owner.principal().is_server());
+        if !self.gate.may_join(&request.socket, &request.topic) || (self.scripts.hides(&request.topic) && !is_server())
+        {
             return Refusal::reason("unauthorized").into();
         }
         let (since, min_interval) = match read_params(request.params.bytes()) {
@@ -65,7 +73,8 @@ impl Kind for StateKind {
         let writer = self.states.writer(request.handle.origin().0, request.socket.user.as_deref());
         let topic = Arc::clone(guard.topic());
         let rule = Arc::clone(&self.rule);
-        let channel = StateChannel { guard, rule, gate: self.gate, writer, ending: EndingRecords::default() };
+        let scripts = Arc::clone(&self.scripts);
+        let channel = StateChannel { guard, rule, gate: self.gate, scripts, writer, ending: EndingRecords::default() };
         self.states.join(&topic, move || joined(channel, since.as_ref(), min_interval))
     }
 }
@@ -88,6 +97,7 @@ struct StateChannel {
     guard: StateGuard,
     rule: Arc<StateConfig>,
     gate: Gate,
+    scripts: Arc<Scripts>,
     writer: Arc<Writer>,
     /// The records that end with this channel.
     ending: EndingRecords,
@@ -102,6 +112,10 @@ impl Channel for StateChannel {
         // Checked for each change, because a client can replace its token while it is connected.
         if !self.gate.may_write(context.socket(), context.topic()) {
             context.reply(Status::Error, refuse("unauthorized", "changes need a token that covers the topic").0);
+            return Flow::Continue;
+        }
+        if self.scripts.trusts(context.topic()) {
+            context.reply(Status::Error, refuse("unauthorized", "clients cannot change a state that a script uses").0);
             return Flow::Continue;
         }
         let (change, id) = match read_change(payload.bytes(), &self.rule, Some(&self.writer)) {
