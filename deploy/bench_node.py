@@ -1,8 +1,11 @@
-"""The parts that the benchmarks in this folder share: a running node, and the format of their results."""
+"""The parts that the benchmarks in this folder share: running nodes, a client, and the format of their results."""
 
+import base64
 import contextlib
+import hmac
 import json
 import os
+import socket
 import statistics
 import subprocess
 import sys
@@ -14,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 KEY = "key-of-the-benchmark"
+SECRET = "secret-of-the-benchmark-0123456789"
 ENVIRONMENT = {**os.environ, "TICKWIRE_KEY": KEY}
 SETTINGS = [
     *(f"listen.{name}=127.0.0.1:0" for name in ("http", "grpc", "admin")),
@@ -48,9 +52,12 @@ class Node:
         command = [program, *arguments, "--json", "--admin", self.url("admin")]
         return json.loads(subprocess.run(command, env={**ENVIRONMENT, **variables}, stdout=subprocess.PIPE, check=True).stdout)
 
-    def ticker_p99_ms(self, tickwire: str, load: list[str]) -> float:
+    def bench(self, tickwire: str, *arguments: str) -> dict:
         urls = ["--url", f"ws://{self.addresses['http']}/socket", "--grpc", f"grpc://{self.addresses['grpc']}"]
-        return self.ask(tickwire, "bench", "ticker", *urls, *load)["delivered"]["coverage"]["p99_us"] / 1e3
+        return self.ask(tickwire, "bench", *arguments, *urls)
+
+    def ticker_p99_ms(self, tickwire: str, load: list[str]) -> float:
+        return self.bench(tickwire, "ticker", *load)["delivered"]["coverage"]["p99_us"] / 1e3
 
 
 @contextlib.contextmanager
@@ -69,6 +76,42 @@ def started(program: str, *settings: str, **variables: str) -> Iterator[Node]:
         finally:
             process.kill()
             process.wait()
+
+
+def cluster_settings(count: int) -> list[list[str]]:
+    """The settings of each node of a cluster."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        seed = f"127.0.0.1:{free.getsockname()[1]}"
+    shared = ["cluster.discovery=static", f"cluster.secret={SECRET}", f"cluster.seeds={seed}"]
+    return [[f"node.id=n{index}", f"listen.mesh={'127.0.0.1:0' if index else seed}", *shared] for index in range(count)]
+
+
+def token(user: str) -> str:
+    def encoded(data: bytes) -> str:
+        return base64.urlsafe_b64encode(data).decode().rstrip("=")
+
+    claims = {"sub": user, "exp": int(time.time()) + 3_600}
+    signed = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "HS256"}, claims))
+    return f"{signed}.{encoded(hmac.digest(SECRET.encode(), signed.encode(), 'sha256'))}"
+
+
+def frame(text: str) -> bytes:
+    """A short message of a WebSocket. A mask of zeros leaves the text as it is."""
+    return bytes([0x81, 0x80 | len(text), 0, 0, 0, 0]) + text.encode()
+
+
+def joined(node: Node, user: str, topic: str) -> socket.socket:
+    """A Phoenix client with a token of its own."""
+    host, port = node.addresses["http"].split(":")
+    client = socket.create_connection((host, int(port)), timeout=30)
+    headers = f"Host: {host}\r\nConnection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}=="
+    client.sendall(f"GET /socket/websocket?vsn=2.0.0&token={token(user)} HTTP/1.1\r\n{headers}\r\n\r\n".encode())
+    response = client.recv(4_096)
+    assert response.startswith(b"HTTP/1.1 101"), response
+    client.sendall(frame(json.dumps(["1", "1", topic, "phx_join", {}])))
+    reply = client.recv(4_096)
+    assert b'"status":"ok"' in reply, reply
+    return client
 
 
 def shown(runs: list[float], unit: str, digits: int = 2) -> str:

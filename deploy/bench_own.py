@@ -3,17 +3,13 @@
 RUNS=5 is the number of runs, ONLY=ticker, calls or idle selects one part, and LOAD has the flags of `tickwire bench ticker`.
 """
 
-import base64
 import contextlib
-import hmac
 import json
 import os
-import socket
 import statistics
 import sys
-import time
 
-from bench_node import Node, shown, started
+from bench_node import SECRET, Node, cluster_settings, joined, shown, started
 
 TICKWIRE, EXAMPLE = sys.argv[1:3]
 RUNS = int(os.environ.get("RUNS", "5"))
@@ -21,7 +17,6 @@ LOAD = os.environ.get("LOAD", "--for 7s").split()
 SOCKETS = 10_000
 TOPICS = 500
 CALLS = 300
-SECRET = "secret-of-the-benchmark-0123456789"
 
 
 def example_node(example: str, *settings: str) -> contextlib.AbstractContextManager[Node]:
@@ -47,42 +42,12 @@ def ticker() -> None:
 
 def calls() -> None:
     with contextlib.ExitStack() as running:
-        cluster = ["cluster.discovery=static", f"cluster.secret={SECRET}"]
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            seed = f"127.0.0.1:{free.getsockname()[1]}"
-        meshes = [seed, "127.0.0.1:0", "127.0.0.1:0"]
-        settings = [[f"node.id=n{index}", f"listen.mesh={mesh}", f"cluster.seeds={seed}", *cluster] for index, mesh in enumerate(meshes)]
-        nodes = [running.enter_context(example_node("benchmark", *own)) for own in settings]
+        nodes = [running.enter_context(example_node("benchmark", *own)) for own in cluster_settings(3)]
         arguments = json.dumps({"calls": CALLS, "nodes": len(nodes)})
         command = ["call", "time_calls", arguments, "--node", "n2", "--deadline", "60s"]
         runs = [statistics.quantiles(nodes[2].ask(EXAMPLE, *command, EXAMPLE="benchmark")["nodes"][0]["answer"], n=100) for _ in range(RUNS)]
     p50, p99 = ([run[percent - 1] * 1e3 for run in runs] for percent in (50, 99))
     print(f"call_all on three nodes: p50 {shown(p50, 'ms')}, p99 {shown(p99, 'ms')}", flush=True)
-
-
-def token(user: str) -> str:
-    def encoded(data: bytes) -> str:
-        return base64.urlsafe_b64encode(data).decode().rstrip("=")
-
-    claims = {"sub": user, "exp": int(time.time()) + 3_600}
-    signed = ".".join(encoded(json.dumps(part).encode()) for part in ({"alg": "HS256"}, claims))
-    return f"{signed}.{encoded(hmac.digest(SECRET.encode(), signed.encode(), 'sha256'))}"
-
-
-def joined(node: Node, user: str, topic: str) -> socket.socket:
-    """A Phoenix client with a token of its own."""
-    host, port = node.addresses["http"].split(":")
-    client = socket.create_connection((host, int(port)), timeout=30)
-    headers = f"Host: {host}\r\nConnection: upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}=="
-    client.sendall(f"GET /socket/websocket?vsn=2.0.0&token={token(user)} HTTP/1.1\r\n{headers}\r\n\r\n".encode())
-    response = client.recv(4_096)
-    assert response.startswith(b"HTTP/1.1 101"), response
-    join = json.dumps(["1", "1", topic, "phx_join", {}]).encode()
-    # A mask of zeros leaves the text as it is.
-    client.sendall(bytes([0x81, 0x80 | len(join), 0, 0, 0, 0]) + join)
-    reply = client.recv(4_096)
-    assert b'"status":"ok"' in reply, reply
-    return client
 
 
 def idle_kib(prefix: str) -> float:

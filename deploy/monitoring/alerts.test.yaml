@@ -861,6 +861,48 @@ tests:
               description: It refuses or forgets 1 clients, requests or transfers per second.
               runbook: A table of CoAP is full
 
+  - name: ScriptFailing does not count refusals
+    interval: 1m
+    input_series:
+      - series: tickwire_logic_calls_total{job="t", instance="a", script="words", version="3f2a9c1e", hook="message", outcome="ok"}
+        values: 0+60x20
+      - series: tickwire_logic_calls_total{job="t", instance="a", script="words", version="3f2a9c1e", hook="message", outcome="failed"}
+        values: 0+20x20
+      - series: tickwire_logic_calls_total{job="t", instance="a", script="plans", version="77aa00bb", hook="join", outcome="refused"}
+        values: 0+60x20
+    alert_rule_test:
+      - alertname: TickwireScriptFailing
+        eval_time: 4m
+        exp_alerts: []
+      - alertname: TickwireScriptFailing
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, script: words, version: 3f2a9c1e}
+            exp_annotations:
+              summary: Tickwire's script words@3f2a9c1e fails
+              description: 25% of its calls fail or do not run.
+              runbook: A script fails
+
+  - name: ScriptWithdrawn fires for a quarter of an hour, also for a new series
+    interval: 1m
+    input_series:
+      - series: tickwire_logic_withdrawals_total{job="t", instance="a", script="words", version="3f2a9c1e"}
+        values: _x20 1x30
+      - series: tickwire_logic_withdrawals_total{job="t", instance="a", script="words", version="77aa00bb"}
+        values: 0x50
+    alert_rule_test:
+      - alertname: TickwireScriptWithdrawn
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, script: words, version: 3f2a9c1e}
+            exp_annotations:
+              summary: Tickwire has withdrawn the script words@3f2a9c1e
+              description: It has failed too often, and the version before it runs again.
+              runbook: A script fails
+      - alertname: TickwireScriptWithdrawn
+        eval_time: 40m
+        exp_alerts: []
+
   - name: ClientsRefused leaves CoAP to its own alerts
     interval: 30s
     input_series:

@@ -361,6 +361,33 @@ groups:
           description: It refuses or forgets {{ $value | humanize }} clients, requests or transfers per second.
           runbook: A table of CoAP is full
 
+      # A refusal is the job of a guard, and no failure.
+      - alert: TickwireScriptFailing
+        expr: |
+          sum by (cluster, namespace, job, script, version) (rate(tickwire_logic_calls_total{outcome=~"failed|paused|busy"}[5m]))
+          /
+          sum by (cluster, namespace, job, script, version) (rate(tickwire_logic_calls_total[5m])) > 0.05
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Tickwire's script {{ $labels.script }}@{{ $labels.version }} fails
+          description: '{{ $value | humanizePercentage }} of its calls fail or do not run.'
+          runbook: A script fails
+
+      # A version can be withdrawn before its first scrape, so a new series counts too.
+      - alert: TickwireScriptWithdrawn
+        expr: |
+          sum by (cluster, namespace, job, script, version) (
+            tickwire_logic_withdrawals_total > 0 unless tickwire_logic_withdrawals_total == tickwire_logic_withdrawals_total offset 15m
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: Tickwire has withdrawn the script {{ $labels.script }}@{{ $labels.version }}
+          description: It has failed too often, and the version before it runs again.
+          runbook: A script fails
+
       # Only feeds from brokers have partitions.
       - alert: TickwireSourceDown
         expr: tickwire_feed_up == 0 and tickwire_feed_partitions
