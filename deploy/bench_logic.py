@@ -85,8 +85,9 @@ def guard() -> None:
         for _ in range(RUNS):
             pairs = [[round_trip_us(*room) for room in rooms] for _ in range(MESSAGES)]
             medians.append([statistics.median(times) for times in zip(*pairs)])
+        call_us = 1e6 * node.metric("tickwire_logic_call_seconds_sum") / node.metric("tickwire_logic_call_seconds_count")
     plain, added = [run[0] for run in medians], [run[1] - run[0] for run in medians]
-    print(f"p50 of a message in a room: {shown(plain, 'µs', 0)}; words.luau adds {shown(added, 'µs', 0)}", flush=True)
+    print(f"p50 of a message in a room: {shown(plain, 'µs', 0)}; words.luau adds {shown(added, 'µs', 0)}, and its call takes {call_us:.0f} µs", flush=True)
 
 
 def loop() -> None:

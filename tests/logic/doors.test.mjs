@@ -57,9 +57,11 @@ const ATTEMPTS = [["ann", "join"], ["eve", "join"], ["bug", "join"], ["ann", "me
 const callsJoin = (refused) => ["ok", refused, "logic_failed", "ok", "ok", "ok", "logic_unavailable"];
 const CALLS_JOIN_AND_MESSAGE = ["ok", "not_you", "logic_failed", "ok", "not_you", "logic_failed", "logic_unavailable"];
 /** Devices cannot wait for `join`. So they are refused if the script has this hook, or might have it. */
-const needsNoJoin = (code) => [code, code, code, "ok", "ok", "ok", code];
-const callsMessage = (code) => [code, code, code, "ok", code, code, code];
-const refuses = (code, withoutJoin = code) => [code, code, code, withoutJoin, withoutJoin, withoutJoin, code];
+const needsNoJoin = (code) => [code, code, code, "ok", "ok", "ok", later(code)];
+const callsMessage = (code) => [code, code, code, "ok", code, code, later(code)];
+const refuses = (code, withoutJoin) => [code, code, code, ...Array(3).fill(withoutJoin ?? code), withoutJoin ? later(code) : code];
+/** The code that asks a device to try again, in the protocol of another code. */
+const later = (code) => ({ "0x80": "0x97", "0x87": "0x97", "4.03": "5.03" })[code];
 
 /** Whether a subscriber of a filter gets a broadcast in the room. */
 const mqttWildcard = (filter) => (node, who, topic) => withMqtt(node, who, {}, async (client) => {
@@ -71,7 +73,12 @@ const mqttWildcard = (filter) => (node, who, topic) => withMqtt(node, who, {}, a
 });
 
 /** Version 3.1.1 has no refusals, so only the list of the messages that arrive shows what has happened. */
-const oldMqtt = (flags) => async (...args) => (await mqttPublish(flags, () => ({ protocolVersion: 4 }))(...args)).replace("ok", "acknowledged");
+const oldMqtt = (flags) => (node, who, topic, payload) => withMqtt(node, who, { protocolVersion: 4 }, (client) => new Promise((resolve) => {
+  client.connection.once("close", () => resolve("closed"));
+  client.connection.publish(levelsOf(topic), JSON.stringify(payload), { qos: 1, ...flags }, (error) => resolve(error ? "closed" : "acknowledged"));
+}));
+/** The end of the connection asks it to send the message again. */
+const OLD_MQTT = [...Array(6).fill("acknowledged"), "closed"];
 
 /** The door, the kind of topic, what the client does there, and the results of `ATTEMPTS`. */
 const DOORS = [
@@ -109,8 +116,8 @@ const DOORS = [
   ["MQTT: publish in a state", "state", mqttPublish(), refuses("0x87")],
   ["MQTT: last will in a room", "room", mqttWill, refuses("0x87", "0x90")],
   ["MQTT: last will in a state", "state", mqttWill, refuses("0x87")],
-  ["MQTT 3.1.1: publish in a room", "room", oldMqtt(), refuses("acknowledged"), { writes: true, arrives: callsMessage() }],
-  ["MQTT 3.1.1: publish a retained message", "room", oldMqtt({ retain: true }), refuses("acknowledged"), { writes: true, arrives: callsMessage() }],
+  ["MQTT 3.1.1: publish in a room", "room", oldMqtt(), OLD_MQTT, { writes: true, arrives: callsMessage() }],
+  ["MQTT 3.1.1: publish a retained message", "room", oldMqtt({ retain: true }), OLD_MQTT, { writes: true, arrives: callsMessage() }],
   ["MQTT over WebSocket: subscribe", "room", mqttSubscribe("", overWebSocket), needsNoJoin("0x80")],
   ["MQTT over WebSocket: publish", "room", mqttPublish({}, overWebSocket), callsMessage("0x87"), { writes: true }],
   ["CoAP: observe a room", "room", coap(UDP, "OBSERVE"), needsNoJoin("4.03")],

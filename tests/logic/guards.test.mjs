@@ -182,6 +182,8 @@ const DESKS = [
   channel("room:desk-*", "room", ...ROOM, "presence = true", 'logic = "desk"'),
   channel("state:desk-*", "state", 'logic = "desk"'),
   channel("room:later", "room", ...ROOM, "history = 1", "# no guard"),
+  channel("room:plain", "room", ...ROOM, 'logic = "plain"'),
+  channel("room:kept", "room", ...ROOM, "# guarded soon"),
   channel("room:*", "room"),
   channel("state:open", "state"),
   channel("state:lent", "state", "# open for now"),
@@ -284,6 +286,38 @@ test("a script decides on joins and messages", async (t) => {
     await reload(node, "# open for now", 'write = "nobody"');
     await push(node, "borrower", `return { states = { "lent" }, ${TIMER} }`);
     assert.equal(await reasonOf(eve.push("state:lent", "change", { put: { eve: 2 } })), "unauthorized");
+  });
+
+  await t.test("clients whose payloads are too deep or too large neither pause nor withdraw a version", async (t) => {
+    await push(node, "plain", 'return { message = function() return false, "old" end }');
+    await push(node, "plain", 'return { message = function() return false, "new" end }');
+    const deep = JSON.parse(`${"[".repeat(140)}${"]".repeat(140)}`);
+    const large = Array.from({ length: 100_000 }, () => []);
+    for (const number of numbers(12)) {
+      const client = connect(t, node, `odd-${number}`);
+      await client.join("room:plain");
+      assert.equal(await reasonOf(client.push("room:plain", "shout", { odd: number < 6 ? large : deep })), "logic_failed");
+    }
+    const ann = connect(t, node, "ann");
+    await ann.join("room:plain");
+    assert.equal(await reasonOf(ann.push("room:plain", "shout", {})), "new");
+  });
+
+  await t.test("the session of a device keeps its room while the node lacks the guard", async (t) => {
+    const resume = async () => {
+      const client = await openMqtt(node, user("bob"), { id: "kept", clean: false, properties: { sessionExpiryInterval: 600 } });
+      t.after(() => client.connection.end(true));
+      return client;
+    };
+    const before = await resume();
+    await before.connection.subscribeAsync("room/kept");
+    await reload(node, "# guarded soon", 'logic = "soon"');
+    await eventually(() => !before.connection.connected, { what: "the end of the connection" });
+    const early = await resume();
+    await eventually(() => !early.connection.connected, { what: "the request to come again" });
+    await push(node, "soon", "return { message = function() return true end }");
+    const after = await resume();
+    await eventually(() => node.broadcast("room:kept", "news", {}).then(() => after.on("room/kept").length > 0), { what: "a message" });
   });
 
   const refusal = async (source) => {

@@ -28,6 +28,8 @@ pub enum FailureKind {
     Memory,
     /// The call has too many or too large effects.
     Effects,
+    /// The data of a client is too large or too deep for the limits. That is no fault of the script.
+    Input,
 }
 
 impl Failure {

@@ -9,6 +9,8 @@ use std::{
 use hashbrown::{HashMap, HashSet};
 use tickwire_timing::Backoff;
 
+use crate::FailureKind;
+
 /// How long a call that has exceeded a limit counts.
 const WINDOW: Duration = Duration::from_secs(10);
 
@@ -32,7 +34,7 @@ const SUBJECTS_TO_WITHDRAW: usize = 10;
 pub struct Pauses {
     all: Option<Pause>,
     subjects: HashMap<Arc<str>, Pause>,
-    overruns: VecDeque<(Instant, Arc<str>)>,
+    overruns: VecDeque<(Instant, Arc<str>, FailureKind)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -67,16 +69,17 @@ impl Pauses {
     }
 
     /// Counts a call that has exceeded a limit. Returns the length of the pause, if the whole version begins one.
-    pub fn overrun(&mut self, subject: &Arc<str>, now: Instant) -> Option<Duration> {
-        self.overruns.retain(|(at, _)| now < *at + WINDOW);
-        self.overruns.push_back((now, Arc::clone(subject)));
+    pub fn overrun(&mut self, subject: &Arc<str>, kind: FailureKind, now: Instant) -> Option<Duration> {
+        self.overruns.retain(|(at, ..)| now < *at + WINDOW);
+        self.overruns.push_back((now, Arc::clone(subject), kind));
         self.subjects.retain(|_, pause| pause.is_remembered(now));
         let last = self.subjects.get(subject).copied();
-        let of_subject = self.overruns.iter().filter(|(_, other)| other == subject).count();
+        let of_subject = self.overruns.iter().filter(|(_, other, _)| other == subject).count();
         if last.is_some() || of_subject >= OVERRUNS_OF_SUBJECT {
             self.subjects.insert(Arc::clone(subject), Pause::after(last, now));
         }
-        let subjects = self.overruns.iter().map(|(_, subject)| subject).collect::<HashSet<_>>().len();
+        let of_script = self.overruns.iter().filter(|(.., kind)| *kind != FailureKind::Input);
+        let subjects = of_script.map(|(_, subject, _)| subject).collect::<HashSet<_>>().len();
         if subjects < SUBJECTS_TO_PAUSE {
             return None;
         }
@@ -131,12 +134,12 @@ mod tests {
         let now = Instant::now();
         for overruns in 0..3 {
             assert!(!pauses.include(&user(1), now), "{overruns}");
-            assert_eq!(pauses.overrun(&user(1), now), None);
+            assert_eq!(pauses.overrun(&user(1), FailureKind::Time, now), None);
         }
         assert!(pauses.include(&user(1), now) && !pauses.include(&user(2), now));
         let later = now + Duration::from_secs(1);
         assert!(!pauses.include(&user(1), later));
-        pauses.overrun(&user(1), later);
+        pauses.overrun(&user(1), FailureKind::Time, later);
         assert!(pauses.include(&user(1), later + Duration::from_millis(1_999)));
     }
 
@@ -145,7 +148,8 @@ mod tests {
         let mut pauses = Pauses::default();
         let mut now = Instant::now();
         for seconds in [1, 2, 4] {
-            let lengths: Vec<_> = (0..5).filter_map(|number| pauses.overrun(&user(number), now)).collect();
+            let lengths: Vec<_> =
+                (0..5).filter_map(|number| pauses.overrun(&user(number), FailureKind::Time, now)).collect();
             assert_eq!(lengths, [Duration::from_secs(seconds)]);
             assert!(pauses.include("anybody", now));
             now += lengths[0];

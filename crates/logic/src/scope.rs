@@ -11,7 +11,7 @@ use tickwire_pubsub::Payload;
 
 use crate::{
     Effect, Effects, FailureKind, Hook, Limits, Manifest,
-    effects::Operation,
+    effects::{Operation, patched},
     failure::shown,
     json::{self, NULL},
     thread_time,
@@ -151,14 +151,23 @@ impl Scope {
         }
     }
 
-    /// Reads a record. All reads of one call get the same value.
+    /// Reads a record. All reads of one call get the same value, apart from its own changes.
     pub(crate) fn read(&mut self, state: &str, key: &str) -> Result<Option<Bytes>, String> {
         self.check_state("state.get", state)?;
         if key.is_empty() || key.len() > KEY_BYTES_MAX {
             return Ok(None);
         }
         let known = self.reads.entry((state.to_owned(), key.to_owned()));
-        Ok(known.or_insert_with(|| self.states.read(state, key)).json.clone())
+        let json = known.or_insert_with(|| self.states.read(state, key)).json.clone();
+        let change = self.effects.changes.iter().find(|change| *change.state == *state);
+        let record = match change.and_then(|change| change.operations.get(key)) {
+            None => return Ok(json),
+            Some(Operation::Drop) => return Ok(None),
+            Some(Operation::Put(record)) => record.clone(),
+            Some(Operation::Patch(fields)) => patched(json.as_deref().unwrap_or_default(), fields.clone()),
+        };
+        self.count_bytes(record.get().len())?;
+        Ok(Some(Bytes::copy_from_slice(record.get().as_bytes())))
     }
 
     fn check_state(&self, function: &str, state: &str) -> Result<(), String> {

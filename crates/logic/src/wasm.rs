@@ -62,6 +62,8 @@ impl WasmCode {
     pub(crate) fn compile(label: &str, file: &[u8]) -> Result<Self, Failure> {
         let mut config = Config::default();
         config.consume_fuel(true).compilation_mode(CompilationMode::Eager).ignore_custom_sections(true);
+        // The code of a branch grows with the results of its block, so a small module could need gigabytes.
+        config.wasm_multi_value(false);
         // Each module has its own engine, because an engine never frees code.
         let module = Module::new(&Engine::new(&config), file);
         let module =
@@ -94,6 +96,7 @@ impl WasmCode {
         })?;
         store.set_fuel(FUEL_OF_START)?;
         let instance = linker.instantiate_and_start(&mut *store, &self.module)?;
+        store.data_mut().scope.check().map_err(Error::new)?;
         if let Ok(initialize) = instance.get_typed_func::<(), ()>(&*store, "_initialize") {
             run(store, initialize, ())?;
         }

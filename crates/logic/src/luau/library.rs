@@ -64,7 +64,10 @@ pub(super) fn sandbox(values: &Rc<Values>, seed: u32) -> mlua::Result<Lua> {
     globals.raw_set("decimal", lua.create_function(|_, Operand(value)| Ok(LuaDecimal::new(value)))?)?;
     let clock = Rc::clone(values);
     globals.raw_set("now", lua.create_function(move |_, ()| Ok(clock.scope.borrow().now_us as f64))?)?;
-    lua.load(&**PRELUDE).set_name("=prelude").set_mode(ChunkMode::Binary).call::<()>(seed >> 1)?;
+    let prelude = lua.load(&**PRELUDE).set_name("=prelude").set_mode(ChunkMode::Binary);
+    let (pcall, xpcall): (Value, Value) = prelude.call(seed >> 1)?;
+    globals.raw_set("pcall", pcall)?;
+    globals.raw_set("xpcall", xpcall)?;
     lua.sandbox(true)?;
     Ok(lua)
 }

@@ -99,15 +99,23 @@ impl LuauMachine {
         Ok(out)
     }
 
-    fn run(&self, call: &Call, now_us: i64) -> mlua::Result<Vec<Payload>> {
+    fn arguments(&self, call: &Call, now_us: i64) -> Result<MultiValue, Failure> {
+        let arguments = call.arguments(now_us).into_iter().map(|argument| self.values.argument(&self.lua, argument));
+        arguments.collect::<mlua::Result<_>>().map_err(|error| {
+            let failure = failure(&self.label, &self.values, &error);
+            // Memory can also be full of the script's own data.
+            if failure.kind == FailureKind::Memory { failure } else { Failure { kind: FailureKind::Input, ..failure } }
+        })
+    }
+
+    fn run(&self, call: &Call, arguments: MultiValue) -> mlua::Result<Vec<Payload>> {
         let hook = call.hook();
         let function = match call {
             Call::Derive { symbol, .. } => self.derive.get(symbol.as_str()),
             _ => self.hooks[hook as usize].as_ref(),
         };
         let function = function.ok_or_else(|| Error::runtime(format!("the script has no hook {}", hook.name())))?;
-        let arguments = call.arguments(now_us).into_iter().map(|argument| self.values.argument(&self.lua, argument));
-        let results: MultiValue = function.call(arguments.collect::<mlua::Result<MultiValue>>()?)?;
+        let results: MultiValue = function.call(arguments)?;
         self.values.check()?;
         let used = if hook.is_guard() || hook == Hook::Derive { 2 } else { 0 };
         results.iter().take(used).map(|value| self.values.encode(value)).collect()
@@ -130,7 +138,9 @@ impl Machine for LuauMachine {
 
     fn call(&mut self, call: &Call, now_us: i64) -> Result<(Vec<Payload>, Effects), Failure> {
         self.values.scope.borrow_mut().begin(call.hook(), now_us);
-        let results = self.run(call, now_us).map_err(|error| failure(&self.label, &self.values, &error));
+        let results = self.arguments(call, now_us).and_then(|arguments| {
+            self.run(call, arguments).map_err(|error| failure(&self.label, &self.values, &error))
+        });
         self.values.forget_origins();
         let effects = self.values.scope.borrow_mut().end();
         self.collect_near_limit();

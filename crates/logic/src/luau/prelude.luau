@@ -51,3 +51,28 @@ function tables.move(source, first, last, ...)
   end
   return move(source, first, last, ...)
 end
+
+-- An error of the node's functions keeps its traceback outside of the script's memory. So the script gets only its message.
+local function plain(problem: any): any
+  if typeof(problem) ~= "error" then
+    return problem
+  end
+  return (string.gsub(tostring(problem), "\nstack traceback:.*", ""))
+end
+
+local function results(isOk: boolean, ...: any): (boolean, ...any)
+  if isOk then
+    return true, ...
+  end
+  return false, plain((...))
+end
+
+local protected, handled = pcall, xpcall
+
+return function(...)
+  return results(protected(...))
+end, function(body, handler, ...)
+  return handled(body, function(problem)
+    return handler(plain(problem))
+  end, ...)
+end

@@ -1,16 +1,19 @@
 //! Reads and compiles the text of a script.
 
-use std::sync::Arc;
+use std::{sync::Arc, thread};
 
 use mlua::{Error, chunk::Compiler};
 use tickwire_quotes::text::to_utf8;
 
 use super::LuauMachine;
 use crate::{
-    Failure, FailureKind,
+    Failure, FailureKind, STACK_BYTES,
     engine::{Code, Machine},
     scope::Scope,
 };
+
+/// The compiler recurses once for each link of a chain such as `a.b.c`, and chains in brackets add up. So its stack grows with the file.
+const STACK_BYTES_PER_BYTE: usize = 512;
 
 /// A script as bytecode that this process has compiled. Luau trusts bytecode, so none is taken from outside.
 pub(crate) struct LuauCode {
@@ -22,15 +25,29 @@ pub(crate) struct LuauCode {
 impl LuauCode {
     pub(crate) fn compile(label: &str, file: &[u8]) -> Result<Self, Failure> {
         let source = text_of(file).map_err(|cause| Failure::mistake(label, cause))?;
-        let bytecode = Compiler::new().compile(&source).map_err(|error| match error {
-            // The message begins with its line.
-            Error::SyntaxError { message, .. } => {
-                Failure::new(FailureKind::Error, format_args!("{label}:{}", message.trim_start_matches(':')))
-            }
-            other => Failure::mistake(label, other),
+        let bytecode = bytecode_of(&source).map_err(|message| {
+            Failure::new(FailureKind::Error, format_args!("{label}:{}", message.trim_start_matches(':')))
         })?;
         Ok(Self { label: label.into(), bytecode, source })
     }
+}
+
+/// The message of a syntax error begins with its line.
+fn bytecode_of(source: &str) -> Result<Vec<u8>, String> {
+    // Otherwise Luau would call its own functions, and not those of the prelude.
+    let compiler = Compiler::new().set_mutable_globals(["pcall", "xpcall"]);
+    let compile = move || {
+        compiler.compile(source).map_err(|error| match error {
+            Error::SyntaxError { message, .. } => message,
+            other => format!(" {other}"),
+        })
+    };
+    let builder = thread::Builder::new().stack_size(STACK_BYTES + STACK_BYTES_PER_BYTE * source.len());
+    thread::scope(|scope| {
+        let compiling =
+            builder.spawn_scoped(scope, compile).map_err(|error| format!(" no thread for the compiler: {error}"))?;
+        compiling.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    })
 }
 
 fn text_of(file: &[u8]) -> Result<String, String> {

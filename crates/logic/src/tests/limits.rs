@@ -96,3 +96,9 @@ fn garbage_does_not_use_up_the_memory() {
     let script = format!("local kept = string.rep('x', 2.4e6)\n{}", hook("return #string.rep(event, 1e4) < #kept"));
     assert!(run(script, PATIENT, &[SHOUT; 500]).iter().all(|result| result.contains("[true]")));
 }
+
+#[test]
+fn chains_in_brackets_do_not_overflow_the_stack_of_the_compiler() {
+    let chains = format!("local x = {}y{}", "(".repeat(300), format!("){}", ".a".repeat(600)).repeat(300));
+    assert!(compile(chains.as_bytes(), PATIENT).unwrap_err().message.starts_with("s:"));
+}

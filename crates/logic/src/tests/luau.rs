@@ -130,3 +130,25 @@ fn recording_drives_quotes_computed_symbols_and_the_timer() {
         lines.iter().filter_map(|line| line.split_once(r#""log":[""#)?.1.strip_suffix("\"]}]}")).collect();
     assert_eq!(logged, ["2 2 1 null", "4 18 2 2", "1700000001000000", "6 6 1 4"]);
 }
+
+#[test]
+fn a_call_reads_its_own_changes() {
+    let script = "return { states = {'s'}, message = function()
+        state.patch('s', 'old', {b = 2}) state.put('s', 'new', 1) state.put('s', 'new', state.get('s', 'new') + 1) state.drop('s', 'gone')
+        return true, {state.get('s', 'old'), state.get('s', 'new'), state.get('s', 'gone') == nil}
+    end }";
+    let lines = [r#"{"state.put": ["s", "old", {"a": 1}]}"#, r#"{"state.put": ["s", "gone", 1]}"#, SHOUT];
+    let result = run(script, PATIENT, &lines).remove(0);
+    assert!(result.starts_with(r#"{"answer":[true,[{"a":1,"b":2},2,true]]"#), "{result}");
+}
+
+#[test]
+fn caught_errors_are_text() {
+    for catch in ["pcall(decimal, 'x')", "xpcall(decimal, function(problem) return problem end, 'x')"] {
+        let result = message(&format!("local _, problem = {catch} return false, 'caught: ' .. problem"), "{}");
+        assert!(
+            result.contains("caught: ") && result.contains("is not a decimal") && !result.contains("traceback"),
+            "{result}"
+        );
+    }
+}

@@ -105,6 +105,9 @@ pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Re
             _ => {}
         }
     }
+    if duties.topics && manifest.has(Hook::Join) && live.config.has_mqtt() {
+        warnings.push("devices cannot wait for the hook join, so they are refused the rooms of this script".to_owned());
+    }
     let is_open = |kind: &ChannelKind, join| *kind == ChannelKind::Ticker && join == Access::Anyone;
     if duties.rights && live.channels.iter().any(|setting| is_open(&setting.rule.kind, setting.rule.join)) {
         warnings.push(

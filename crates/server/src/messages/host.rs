@@ -107,8 +107,12 @@ impl Host for NodeHost {
 
     fn route(&self, credential: &Credential, filter: &Filter) -> Option<Route> {
         let principal = principal_of(credential);
-        let place = Topics(&self.parts.live.load()).may_subscribe(principal, filter).ok()?;
-        Some(route_of(principal, filter, &place))
+        match Topics(&self.parts.live.load()).may_subscribe(principal, filter) {
+            Ok(place) => Some(route_of(principal, filter, &place)),
+            // The session keeps the room. Its gateway checks again before it follows it.
+            Err(super::GUARD_MISSING) => Some(Route::Gateway),
+            Err(_) => None,
+        }
     }
 
     fn may_read(&self, credential: &Credential, topic: &str) -> bool {

@@ -18,7 +18,7 @@ pub(crate) use self::{
     host::{fingerprint_of_symbols, principal_of, session_id},
     hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Hub, HubParts},
     payload::{content, with_n},
-    rights::{Place, ShownTopic, Topics, name_of, route_of, topic_of},
+    rights::{GUARD_MISSING, Place, ShownTopic, Topics, name_of, route_of, topic_of},
     rooms::{RoomSender, room_event},
     rows::BrokerRows,
     users::{is_to_user, with_sender},

@@ -15,6 +15,9 @@ use crate::{
     topic_names::MQTT_TRADES_PREFIX,
 };
 
+/// The node does not have the guard of a room yet. Of the codes that SUBACK and PUBACK allow, only this one asks the client to try again.
+pub(crate) const GUARD_MISSING: Reason = Reason::QuotaExceeded;
+
 /// The kind of a topic, from its `[[channel]]`.
 #[derive(Debug, Clone)]
 pub(crate) enum Place {
@@ -91,7 +94,7 @@ impl Topics<'_> {
         }
         let (place, gate) = self.find(name)?;
         gate.check_join(principal, name).map_err(|_| Reason::NotAuthorized)?;
-        Ok(place)
+        self.check_guard(principal, name).map(|()| place)
     }
 
     /// Checks whether a client may send on a topic.
@@ -101,7 +104,7 @@ impl Topics<'_> {
     pub(crate) fn may_send(self, principal: &Principal, name: &str) -> Result<Place, Reason> {
         let (place, gate) = self.find(name)?;
         gate.check_send(principal, name).map_err(|_| Reason::NotAuthorized)?;
-        Ok(place)
+        self.check_guard(principal, name).map(|()| place)
     }
 
     /// Checks whether a device may publish on an MQTT topic. Returns its name for rights, and its room if it is one.
@@ -134,16 +137,24 @@ impl Topics<'_> {
         self.may_read(principal, &self.name_for_rights(filter.levels()).ok_or(Reason::InvalidFilter)?)
     }
 
+    /// Subscriptions of devices cannot wait for `join`, and their messages need no subscription.
+    ///
+    /// # Errors
+    /// If the guard of the topic has that hook, or [`GUARD_MISSING`].
+    pub(crate) fn check_guard(self, principal: &Principal, name: &str) -> Result<(), Reason> {
+        let Some(guard) = self.0.mqtt_channel_of(name).and_then(|setting| setting.guard.as_ref()) else {
+            return Ok(());
+        };
+        let admits = self.0.scripts.admits_without_join(guard, principal).ok_or(GUARD_MISSING)?;
+        if admits { Ok(()) } else { Err(Reason::NotAuthorized) }
+    }
+
     /// Finds the kind of a topic and its rights.
     fn find(self, name: &str) -> Result<(Place, Gate), Reason> {
         if !is_name(name) {
             return Err(Reason::InvalidTopic);
         }
         let setting = self.0.mqtt_channel_of(name).ok_or(Reason::NotAuthorized)?;
-        // Subscriptions of devices cannot wait for `join`, and their messages need no subscription.
-        if setting.guard.as_ref().is_some_and(|guard| !self.0.scripts.admits_without_join(guard)) {
-            return Err(Reason::NotAuthorized);
-        }
         let place = match (&setting.room, &setting.rule.kind) {
             (Some(rule), _) => Place::Room(Arc::clone(rule)),
             (None, ChannelKind::Topic { .. }) => Place::Messages,

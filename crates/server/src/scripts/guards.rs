@@ -163,11 +163,16 @@ impl Scripts {
         self.call(&script, call, caller(Box::new(decide)));
     }
 
-    /// Whether clients that cannot wait for `join` may use the topics of a guard. That is so if it is there, and has no such hook.
-    pub(crate) fn admits_without_join(&self, name: &str) -> bool {
-        self.find(name).map(|script| script.running()).is_some_and(|running| {
-            let is_complete = running.current.is_some() && running.versions().count() == running.shares.len();
-            is_complete && running.versions().all(|version| version.guards_topics()) && !running.has(Hook::Join)
+    /// Whether a client that cannot wait for `join` may use the topics of a guard. That is so if its version has no such hook. `None` while the
+    /// node lacks that version.
+    pub(crate) fn admits_without_join(&self, name: &str, principal: &Principal) -> Option<bool> {
+        let script = self.find(name)?;
+        let version = script.version_for(principal.name().map_or("", |user| user)).filter(|it| it.guards_topics())?;
+        // The share of an anonymous client depends on its address, which is not known here.
+        Some(!if principal.name().is_some() {
+            version.manifest().has(Hook::Join)
+        } else {
+            script.running().has(Hook::Join)
         })
     }
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use hashbrown::HashMap;
-use tickwire_logic::{Answer, Budget, Call, Effects, Failure, Hook, Instance, Pauses, QuoteTurns};
+use tickwire_logic::{Answer, Budget, Call, Effects, Failure, FailureKind, Hook, Instance, Pauses, QuoteTurns};
 use tickwire_market::Moment;
 use tickwire_workers::catch_panic;
 
@@ -185,7 +185,11 @@ impl ScriptQueue {
         let stats = &version.stats;
         let hook = job.call.hook();
         if copy.pauses.include(&job.subject, now) {
-            stats.paused(hook, &job.subject);
+            stats.count(hook, Outcome::Paused);
+            // A client can pause itself with its data.
+            if copy.pauses.are_for_all(now) || job.subject.is_empty() {
+                stats.count_against(&job.subject);
+            }
             return Err(GuardRefusal::Failed);
         }
         let called = copy.call(&job.call, self.config.payload_bytes);
@@ -195,7 +199,12 @@ impl ScriptQueue {
             Ok(_) => stats.count(hook, Outcome::Ok),
             Err(failure) => {
                 stats.failed(hook, &job.subject, &failure.message);
-                if let Some(length) = failure.is_overrun().then(|| copy.pauses.overrun(&job.subject, now)).flatten() {
+                if failure.kind != FailureKind::Input {
+                    stats.count_against(&job.subject);
+                }
+                if let Some(length) =
+                    failure.is_overrun().then(|| copy.pauses.overrun(&job.subject, failure.kind, now)).flatten()
+                {
                     stats.pauses_for(length);
                 }
             }

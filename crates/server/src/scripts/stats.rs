@@ -144,13 +144,6 @@ impl Stats {
                 "a call of a script has failed"
             );
         }
-        self.count_against(subject);
-    }
-
-    /// Counts a call that has not run. It stands for the failures that have caused the pause.
-    pub(super) fn paused(&self, hook: Hook, subject: &Arc<str>) {
-        self.count(hook, Outcome::Paused);
-        self.count_against(subject);
     }
 
     pub(super) fn pauses_for(&self, length: Duration) {

@@ -25,8 +25,8 @@ use crate::{
     gateways::followed::FollowedTopic,
     live::RoomRule,
     messages::{
-        Hub, Place, RoomSender, ShownTopic, Topics, is_to_user, name_of, principal_of, room_event, route_of,
-        session_id, with_sender,
+        GUARD_MISSING, Hub, Place, RoomSender, ShownTopic, Topics, is_to_user, name_of, principal_of, room_event,
+        route_of, session_id, with_sender,
     },
     streams::{StreamEnd, StreamRegistry, StreamSubscription, SubscribeError, TopicSource},
     telemetry,
@@ -59,6 +59,7 @@ fn denied(reason: Reason, topic: &str) -> Refusal {
     let topic = ShownTopic(topic);
     match reason {
         Reason::NotAuthorized => RefusalKind::Forbidden.because(format!("the client has no right to {topic}")),
+        GUARD_MISSING => RefusalKind::Busy.because(format!("the node does not have the guard of {topic}")),
         _ => RefusalKind::BadRequest.because(format!("{topic} is not a topic such as \"ticker/EURUSD\"")),
     }
 }

@@ -14,7 +14,7 @@ use tickwire_pubsub::{OriginId, Stamp, Topic};
 
 use super::{all_tickers::SymbolQueue, client::MqttClient, command::Command, encoding, protocol::Turn};
 use crate::{
-    messages::{Place, Topics, name_of},
+    messages::{GUARD_MISSING, Place, Topics, name_of},
     topic_names::{INTERNAL_PREFIX, MQTT_TRADES_PREFIX},
     topics::trades::SNAPSHOT_TRADES,
 };
@@ -255,11 +255,11 @@ impl Turn<'_> {
     /// Closes the connection if it follows a room whose guard it cannot pass.
     pub(super) fn check_guards(&mut self, key: usize) {
         let live = self.mqtt.hub.live();
-        let Some(slots) = self.mqtt.socket(key).and_then(|socket| socket.followed.0.as_deref()) else { return };
-        let is_refused = |name: &str| live.guard_of(name).is_some_and(|guard| !live.scripts.admits_without_join(guard));
+        let Some(socket) = self.mqtt.socket(key) else { return };
+        let is_refused = |name: &str| Topics(&live).check_guard(&socket.client.principal, name).is_err();
         let has_guards = live.channels.iter().any(|setting| setting.guard.is_some());
         if has_guards
-            && slots.by_filter.keys().filter_map(|filter| name_of(filter.levels())).any(|name| is_refused(&name))
+            && socket.followed.filters().filter_map(|filter| name_of(filter.levels())).any(|name| is_refused(&name))
         {
             self.close(key, Reason::NotAuthorized);
         }
@@ -276,6 +276,7 @@ impl Turn<'_> {
                 continue;
             }
             match Topics(&self.mqtt.hub.live()).may_subscribe(&client.principal, &subscribed.filter) {
+                Err(GUARD_MISSING) => return self.close(key, Reason::ServerBusy),
                 Ok(Place::Messages) | Err(_) => {}
                 Ok(place) => self.follow_unless_known(key, LiveSubscription::of(&subscribed, true), place),
             }

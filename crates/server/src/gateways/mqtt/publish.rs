@@ -11,7 +11,7 @@ use super::{client::MqttClient, live_topics::origin_of, protocol::Turn};
 use crate::{
     live::{RoomRule, Snapshot},
     messages::{
-        RoomSender, Topics, is_to_user,
+        GUARD_MISSING, RoomSender, Topics, is_to_user,
         metrics::{COUNTERS, dropped, refused},
         name_of, room_event, with_sender,
     },
@@ -144,6 +144,7 @@ impl Turn<'_> {
             return self.pass_on(client, message, publish, Destination::Subscribers(channel.as_ref()));
         }
         match Topics(&live).may_publish(&client.principal, &topic) {
+            Err(GUARD_MISSING) => Some(Verdict { reason: GUARD_MISSING, refusal: Some(Refusal::NodeFull) }),
             Err(reason) => Some(reason.into()),
             Ok((name, Some(rule))) => self.publish_to_room(client, &name, &rule, message, publish),
             Ok((name, None)) if is_to_user(&name) => {

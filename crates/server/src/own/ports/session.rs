@@ -34,7 +34,9 @@ use crate::{
     admission::{self, SocketPermit},
     auth::Principal,
     gateways::identify,
-    messages::{Place, ShownTopic, Topics, is_to_user, metrics::COUNTERS, route_of, session_id, with_sender},
+    messages::{
+        GUARD_MISSING, Place, ShownTopic, Topics, is_to_user, metrics::COUNTERS, route_of, session_id, with_sender,
+    },
     own::Error,
 };
 
@@ -427,6 +429,7 @@ fn denied(reason: Reason, topic: &str) -> Error {
     let topic = ShownTopic(topic);
     match reason {
         Reason::NotAuthorized => Error::reported("forbidden", format!("the client has no right to {topic}")),
+        GUARD_MISSING => Error::reported("busy", format!("the node does not have the guard of {topic}")),
         _ => Error::reported("invalid_topic", format!("{topic} is not a topic such as \"sensors/7\"")),
     }
 }
