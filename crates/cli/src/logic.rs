@@ -168,7 +168,7 @@ impl Target {
         let label = |running: &Value| format!("{}@{}", text(&response["script"]), text(&running["version"]));
         let nodes = output::count(&response["nodes"], "node");
         let Some(newest) = list("running").last() else {
-            output::print_info(format_args!("no version of {} runs on {nodes}", text(&response["script"])));
+            output::print_info(format_args!("{} has ended on {nodes}", text(&response["script"])));
             return Ok(());
         };
         for running in list("running") {

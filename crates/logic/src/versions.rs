@@ -147,7 +147,7 @@ pub enum VersionError {
     #[error("there is no version {0}; `tickwire logic list` shows the versions")]
     Unknown(VersionId),
     /// Nothing is left to return to.
-    #[error("there is no earlier version; `tickwire logic remove` removes a script")]
+    #[error("there is no earlier version; `tickwire logic use` runs any of the kept ones")]
     NoEarlier,
     /// Another node or an operator was faster.
     #[error("the versions have changed in the meantime")]

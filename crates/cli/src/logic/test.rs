@@ -115,6 +115,11 @@ fn test(args: &Args) -> Outcome {
     }
     let differences = results.finish()?;
     output::print_info(format_args!("{label}: {}, {} failed", output::count(runner.calls, "call"), runner.failures));
+    if runner.calls == 0 && (args.calls.is_some() || !args.quotes.is_empty()) {
+        output::print_warning(
+            "the input has called no hook; compare the symbols of the script with those of the input",
+        );
+    }
     match args.expect {
         Some(_) if differences > 0 => {
             Err(Failure::failed(format!("{} not as expected", output::count(differences, "result"))))

@@ -194,7 +194,10 @@ impl Logic {
         let unmatched = || {
             EffectError::new(
                 "unmatched_topic",
-                format!("{:?} is not a room or a topic without an owner", truncated(name)),
+                format!(
+                    "{:?} takes no broadcasts; expected a room, or a topic of MQTT outside of user: and device:",
+                    truncated(name)
+                ),
             )
         };
         let topic = Topic::new(name).map_err(|_| unmatched())?;

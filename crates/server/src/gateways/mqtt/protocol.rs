@@ -61,9 +61,10 @@ impl MqttWorker {
     pub(crate) fn new(hub: Arc<Hub>, tickers: Arc<AllTickers>, handle: &WorkerHandle) -> Self {
         let queue = Arc::new(WorkerQueue(handle.command_queue()));
         let mut reloads = hub.parts.live.reloads();
-        let commands = Arc::downgrade(&queue);
+        let commands = Arc::clone(&queue);
+        let ended = hub.parts.tasks.cancelled().clone();
         handle.spawn(async move {
-            while let (Ok(()), Some(commands)) = (reloads.changed().await, commands.upgrade()) {
+            while let Some(Ok(())) = ended.run_until_cancelled(reloads.changed()).await {
                 commands.send(Address { key: 0, number: 0 }, Command::Reloaded);
             }
         });
