@@ -65,6 +65,7 @@ fn help_lists_all_commands() {
         "cluster",
         "call",
         "device",
+        "logic",
         "observe",
         "store",
         "config",

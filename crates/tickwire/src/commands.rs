@@ -49,7 +49,7 @@ pub(crate) fn run(program: Program) -> ExitCode {
         Command::Token(args) => token::run(&args),
         Command::Version(args) => version::run(&args, program.version),
         Command::Observe { .. } => Err(Failure::usage(
-            "this program has no commands observe and logic; use `tickwire logic`, `tickwire observe`, the page of the admin port, or curl 127.0.0.1:4040/observe/tasks",
+            "this program has no commands observe and logic; use `tickwire observe`, the page of the admin port, or curl 127.0.0.1:4040/observe/tasks, and `tickwire logic`",
         )),
     })
 }

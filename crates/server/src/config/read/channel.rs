@@ -295,7 +295,7 @@ fn channel(
     );
     let write = if can_send { s.choice("write", write, &ACCESS) } else { Access::Nobody };
     let presence = kind != ChannelKind::Occupancy && s.value("presence", false);
-    if matches!(kind, ChannelKind::Room { .. } | ChannelKind::State(_)) {
+    if s.has("logic") && matches!(kind, ChannelKind::Room { .. } | ChannelKind::State(_)) {
         super::logic::guard(s);
     } else if s.has("logic") {
         s.option::<String>("logic");
