@@ -868,7 +868,7 @@ tests:
         values: 0+60x20
       - series: tickwire_logic_calls_total{job="t", instance="a", script="words", version="3f2a9c1e", hook="message", outcome="failed"}
         values: 0+20x20
-      - series: tickwire_logic_calls_total{job="t", instance="a", script="plans", version="77aa00bb", hook="join", outcome="refused"}
+      - series: tickwire_logic_calls_total{job="fine", instance="a", script="plans", version="77aa00bb", hook="join", outcome="refused"}
         values: 0+60x20
     alert_rule_test:
       - alertname: TickwireScriptFailing
@@ -888,7 +888,7 @@ tests:
     input_series:
       - series: tickwire_logic_withdrawals_total{job="t", instance="a", script="words", version="3f2a9c1e"}
         values: _x20 1x30
-      - series: tickwire_logic_withdrawals_total{job="t", instance="a", script="words", version="77aa00bb"}
+      - series: tickwire_logic_withdrawals_total{job="fine", instance="a", script="words", version="77aa00bb"}
         values: 0x50
     alert_rule_test:
       - alertname: TickwireScriptWithdrawn

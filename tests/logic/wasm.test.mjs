@@ -248,7 +248,8 @@ describe("tickwire.d.luau", () => {
     const declared = namesIn(definitions, /^declare (?:function )?(\w+)[(:]/gm);
     const words = new Set([...declared, ...namesIn(library, /"(\w+)"/g)]);
     const present = await evaluate(`keys({ ${[...words].map((word) => `${word} = ${word}`).join(", ")} })`);
-    assert.deepEqual(present.filter((name) => name !== "print").sort(), declared);
+    const ofLuau = ["print", "pcall", "xpcall"];
+    assert.deepEqual(present.filter((name) => !ofLuau.includes(name)).sort(), declared);
   });
 
   test("it declares the members of state and json, and no others", async () => {
