@@ -1,9 +1,9 @@
 //! A recorded day gives the same bars at every speed.
 
-use std::{collections::BTreeMap, io::Read as _, path::Path};
+use std::{collections::BTreeMap, io::Read as _, path::Path, sync::Mutex};
 
 use flate2::read::MultiGzDecoder;
-use tokio::time::{Duration, advance};
+use tokio::time::{Duration, Instant, advance};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::*;
@@ -35,10 +35,12 @@ const RECORDINGS: [Recording; 2] = [
 /// Start, open, high, low, close and count. Prices are in units of 10^-9.
 type Simple = (i64, i64, i64, i64, i64, u64);
 
-struct Sink(Market);
+/// With the time of its last quotes.
+struct Sink(Market, Mutex<Instant>);
 
 impl QuoteSink for Sink {
     async fn offer(&self, quotes: Vec<Quote>) -> Result<Offered, SinkError> {
+        *self.1.lock().unwrap() = Instant::now();
         let report = self.0.ingest(quotes.into()).await;
         assert_eq!(report.rejected.len(), 0);
         Ok(Offered { accepted: report.accepted, ..Offered::default() })
@@ -49,7 +51,7 @@ impl QuoteSink for Sink {
 async fn played(data: &Path, recording: &Recording, speed: Speed, now: i64) -> Vec<Vec<Simple>> {
     let bars = BarsConfig { queue: 1 << 20, bars: [100_000; Interval::ALL.len()], ..quick() };
     let (bars, workers) = Bars::start(&bars).unwrap();
-    let sink = Sink(market_with(&bars, Clock::of_runtime(now)));
+    let sink = Sink(market_with(&bars, Clock::of_runtime(now)), Mutex::new(Instant::now()));
     let paths = vec![data.join(recording.file)];
     let config = ReplayConfig { speed, keep_times: true, csv_start: None, ..ReplayConfig::new(paths) };
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
@@ -57,6 +59,11 @@ async fn played(data: &Path, recording: &Recording, speed: Speed, now: i64) -> V
     // The thread that reads the files keeps the clock from advancing on its own.
     let run_clock = async {
         loop {
+            // Otherwise days pass while that thread waits for a busy processor.
+            if sink.1.lock().unwrap().elapsed() > Duration::from_mins(30) {
+                #[expect(clippy::disallowed_methods, reason = "only real time lets that thread run")]
+                std::thread::sleep(Duration::from_millis(1));
+            }
             advance(Duration::from_secs(1)).await;
         }
     };
