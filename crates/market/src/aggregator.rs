@@ -111,6 +111,8 @@ struct SymbolState {
     is_unsaved: bool,
     /// Whether taps must be told that earlier updates were stamped by another node or in another epoch.
     resumes: bool,
+    /// Whether the last owner ended without a handover. It may have accepted trades that no replica and no saved value shows.
+    is_taken_over: bool,
     ring: Ring,
     marks: PublisherMarks,
     /// Whether a trade from a partition has arrived here. Trades leave no marks.
@@ -460,6 +462,7 @@ impl Aggregator {
         self.budget.take()?;
         let replica = saved.or_else(|| self.directory.as_mut()?.take_replica(symbol));
         let had_owner = self.directory.as_ref().is_some_and(|directory| directory.last_claim(symbol).is_some());
+        let is_taken_over = had_owner || replica.is_some();
         let epoch = self.directory.as_ref().map_or(self.epoch, |directory| directory.open_epoch(now));
         let mut state = SymbolState {
             symbol: symbol.clone(),
@@ -473,7 +476,8 @@ impl Aggregator {
             serial: 0,
             replica_due: false,
             is_unsaved: false,
-            resumes: had_owner || replica.is_some(),
+            resumes: is_taken_over,
+            is_taken_over,
             ring: Ring::default(),
             marks: PublisherMarks::default(),
             has_partition_trades: false,
@@ -484,12 +488,11 @@ impl Aggregator {
             promised_to: None,
             withheld: None,
         };
-        let continues = state.resumes;
         if let Some(replica) = replica {
             state.inherit(replica, now, self.config.stale_after);
         }
         let slot = self.insert(state);
-        if continues {
+        if is_taken_over {
             self.withhold(slot, now);
         }
         // Clients that joined before the first quote were given another epoch.

@@ -109,6 +109,12 @@ async fn volume_that_a_crash_has_lost_shows_as_a_gap() {
     let minute = first_minute();
     trade(&cluster.nodes[0], json!({"trade": 1, "last": "2", "last_size": "1", "ts": minute})).await;
     expect_bars(&cluster.nodes[0], "1m", &["2 1 2"]).await;
+    // Only a node that knows of an owner can mark a gap. An owner's answer follows its claim in the same lane.
+    for node in &cluster.nodes {
+        for index in 0..SYMBOLS {
+            eventually("the node knows the owner", async || node.get(&format!("/v1/quotes/S{index}")).await).await;
+        }
+    }
     let owner = busiest_owner(&cluster).await;
     cluster.nodes[owner].kill().await;
     cluster.agree().await;

@@ -569,6 +569,7 @@ impl Aggregator {
             replica_due: false,
             is_unsaved: false,
             resumes: false,
+            is_taken_over: false,
             ring: Ring::resumed(stamp.seq, ring, self.config.ring),
             marks: newest.marks,
             has_partition_trades: false,

@@ -273,7 +273,7 @@ impl Aggregator {
 fn enter<'a>(trades: &'a mut SymbolTrades, state: &SymbolState) -> &'a mut SymbolTrades {
     if trades.ledger.enter(state.tenure()) {
         // If the ledger of an earlier owner is lost, the value can still show that there were trades.
-        trades.resumes = trades.ledger.seq() > 0 || state.value.last_ts.is_some();
+        trades.resumes = trades.ledger.seq() > 0 || state.value.last_ts.is_some() || state.is_taken_over;
         trades.has_tapped_update = false;
     }
     trades
