@@ -2,7 +2,9 @@
 //! prove that each bug would still be found.
 
 use crate::{
-    scenarios::{Scenario, failure, faults_before_the_close, lost_handover, random_faults, successive_losses},
+    scenarios::{
+        Scenario, failure, faults_before_the_close, lost_handover, random_faults, removed_symbols, successive_losses,
+    },
     shared_state::conditions,
     takeover::unreachable_witness,
 };
@@ -121,4 +123,10 @@ fn restarted_node_gets_the_changes_of_a_shared_state() {
 #[test]
 fn final_checks_wait_for_the_status_of_stale_symbols() {
     pass(unreachable_witness, &[191_480_043]);
+}
+
+/// Two nodes return with different values of a removed symbol. Because clocks differ, the second value seems later than the removal.
+#[test]
+fn saved_values_do_not_bring_back_a_removed_symbol() {
+    pass(removed_symbols, &[4_078_014_150]);
 }

@@ -272,6 +272,9 @@ impl Market {
         for replica in replicas {
             let shard = self.shard(&replica.symbol);
             let Some(replica) = shard.lock().keep_if_current(replica, arrived) else { continue };
+            if self.0.removals.covers(&replica) {
+                continue;
+            }
             let merge = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
                 aggregator.merge_replica(replica, now, out)
             };

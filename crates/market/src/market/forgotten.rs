@@ -9,7 +9,7 @@ use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Role, Stamp};
 use super::Market;
 use crate::{
     JoinSnapshot, Moment, Resume, State, Status, Symbol,
-    ownership::{Forgotten, ForgottenSymbols, wire::encode_forgotten},
+    ownership::{Forgotten, ForgottenSymbols, SymbolReplica, wire::encode_forgotten},
 };
 
 /// The most symbols in one message, about 50 KiB.
@@ -32,6 +32,11 @@ impl Removals {
     /// The removals since the last call, which the store has to apply.
     pub(super) fn take_unsaved(&self) -> Vec<Forgotten> {
         self.0.lock().unsaved.replace(Vec::new()).unwrap_or_default()
+    }
+
+    /// Whether a value is from an epoch before the removal of its symbol. An owner must not take it: under a new stamp, it can pass for a later quote.
+    pub(super) fn covers(&self, replica: &SymbolReplica) -> bool {
+        self.0.lock().recent.is_removed_after(&replica.symbol, replica.stamp.epoch) && !mutated(Mutation::ForgottenOnce)
     }
 }
 

@@ -42,6 +42,11 @@ impl ForgottenSymbols {
         is_news
     }
 
+    /// Whether a symbol was removed after this epoch of it.
+    pub(crate) fn is_removed_after(&self, symbol: &Symbol, epoch: Epoch) -> bool {
+        self.0.get(symbol).is_some_and(|forgotten| epoch < forgotten.epoch)
+    }
+
     /// All removals that still matter.
     pub(crate) fn recent(&mut self, now: Moment) -> Vec<Forgotten> {
         self.0.retain(|_, forgotten| now.since(forgotten.at) < REMEMBERED);

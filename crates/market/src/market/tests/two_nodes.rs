@@ -264,6 +264,12 @@ async fn replica_from_before_the_removal_does_not_bring_a_symbol_back() {
         SymbolReplica { symbol: symbol("A3"), stamp, value, accepted: old, marks: Default::default(), trades: None };
     let replicas = encode_replicas([&late].into_iter(), crate::Moment::now());
     a.market.receive(&NodeId::new("b", 1), &[replicas]).unwrap();
+    assert_eq!(a.market.symbols(), 0);
+    // In a later epoch, only its age shows that the value is old.
+    let stamp = Stamp { epoch: Epoch { clock: u64::MAX / 2, ..stamp.epoch }, seq: 1 };
+    let late = SymbolReplica { stamp, accepted: old.before(Duration::from_secs(60)), ..late };
+    let replicas = encode_replicas([&late].into_iter(), crate::Moment::now());
+    a.market.receive(&NodeId::new("b", 1), &[replicas]).unwrap();
     assert_eq!(a.market.symbols(), 1);
     a.market.sweep();
     assert_eq!(a.market.symbols(), 0);
