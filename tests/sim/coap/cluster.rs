@@ -90,6 +90,9 @@ impl Cluster<'_> {
     }
 
     async fn conclude(&self) {
+        // Until then, a node that has just started answers an unknown token with 5.03.
+        let knows_logins = |node| !self.paths.gateway(node).node.broker.is_reading_retained();
+        self.world.until("all nodes know the logins", || (0..NODES).all(knows_logins)).await;
         for client in &self.clients {
             if client.state().is_logged_in {
                 client.at(self.run.index(NODES)).log_out().await;
