@@ -76,6 +76,8 @@ export type Script = {
   private: { string }?,
   --- The interval of `timer`, such as "10s".
   every: string?,
+  --- Whether edge nodes run the script too. It cannot change states then.
+  edge: boolean?,
 
   --- Returns the patterns of the topics that the client may use.
   rights: ((client: Client) -> { string })?,

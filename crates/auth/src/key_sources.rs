@@ -40,6 +40,11 @@ pub fn check_jwks_file(contents: &[u8]) -> Result<(), KeyError> {
     Jwks::parse(contents, JwksOrigin::File).map(drop)
 }
 
+/// Whether a key set has a shared secret, with which its holder could sign tokens.
+pub fn has_secrets(jwks: &[u8]) -> bool {
+    Jwks::parse(jwks, JwksOrigin::File).is_ok_and(|set| set.keys.iter().any(|key| !key.algorithm().is_asymmetric()))
+}
+
 fn read_pem(contents: &[u8], algorithm: Option<TokenAlgorithm>, kid: Option<&str>) -> Result<Vec<VerifyKey>, KeyError> {
     let keys = pem::public_keys(contents)?;
     for key in &keys {

@@ -35,7 +35,7 @@ pub use self::certificate::common_name;
 pub use self::error::{AuthError, MissingPermission, TokenError};
 pub use self::fetch::update_token_keys;
 pub use self::key::{KeyError, TokenAlgorithm};
-pub use self::key_sources::{check_jwks_file, check_pem};
+pub use self::key_sources::{check_jwks_file, check_pem, has_secrets};
 pub use self::pem::SigningKey;
 pub use self::principal::{Identity, Principal, SavedRights};
 pub use self::secret::{STRONG_SECRET_BYTES, Secret, digest_of, digests_equal};
@@ -65,6 +65,8 @@ pub struct Auth {
     keeps_claims: bool,
     /// Whether a script limits the topics of tokens and of API keys without scopes.
     has_limits: bool,
+    /// The topics that the keys of sites may read, by their names.
+    sites: HashMap<String, Arc<[Pattern]>>,
 }
 
 #[derive(Debug)]
@@ -98,6 +100,12 @@ impl Auth {
         Self { has_limits, ..self }
     }
 
+    /// Limits the API keys with these names to these topics. They belong to sites, and have no other rights.
+    #[must_use]
+    pub fn with_sites(self, sites: HashMap<String, Arc<[Pattern]>>) -> Self {
+        Self { sites, ..self }
+    }
+
     /// Gives a principal the topics that the script for rights allows. The claims were only kept for the script.
     pub fn apply_limit(&self, principal: Principal, patterns: Vec<Pattern>) -> Principal {
         let principal = principal.limited_to(patterns.into());
@@ -128,6 +136,7 @@ impl Auth {
             open: config.publish == PublishMode::Open,
             keeps_claims: before.is_some_and(|before| before.keeps_claims),
             has_limits: before.is_some_and(|before| before.has_limits),
+            sites: HashMap::new(),
         }
     }
 
@@ -229,6 +238,10 @@ impl Auth {
         let key = self.keys.get(digest).ok_or(AuthError::KeyUnknown)?;
         if key.expires.is_some_and(|expires| now >= expires) {
             return Err(AuthError::KeyExpired);
+        }
+        if let Some(allow) = self.sites.get(&*key.name) {
+            let principal = Principal::of_key(key.name.clone(), Vec::new(), key.expires, login::key_print(digest));
+            return Ok(principal.limited_to(Arc::clone(allow)));
         }
         let principal =
             Principal::of_key(key.name.clone(), self.scopes(&key.scopes), key.expires, login::key_print(digest));

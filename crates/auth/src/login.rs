@@ -45,7 +45,12 @@ impl Auth {
     fn restore(&self, saved: SavedLogin, now: u64) -> Option<Principal> {
         let patterns = |texts: Vec<String>| texts.iter().filter_map(|text| text.parse().ok()).collect();
         match saved {
-            SavedLogin::Limited(login, limit) => Some(self.restore(*login, now)?.limited_to(patterns(limit))),
+            SavedLogin::Limited(login, limit) => {
+                let principal = self.restore(*login, now)?;
+                // The key of a site has the limit of the present settings.
+                let is_site = principal.is_limited() && !principal.awaits_limit();
+                Some(if is_site { principal } else { principal.limited_to(patterns(limit)) })
+            }
             SavedLogin::Key(name, print) => {
                 let mut digests = self.secrets.get(&name)?.iter().flat_map(Secret::accepted).map(digest_of);
                 self.key_of_digest(&digests.find(|digest| key_print(digest) == print)?, now).ok()

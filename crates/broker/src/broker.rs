@@ -4,7 +4,7 @@ use std::{
     fmt,
     pin::pin,
     sync::{
-        Arc,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -19,7 +19,7 @@ use parking_lot::{Mutex, RwLock};
 use tickwire_pubsub::requests::PeerClient;
 
 use crate::{
-    DropReason, Event, FilterTree, Host, Retained, SessionId, StoreKind,
+    CoreQueue, DropReason, Event, FilterTree, Host, Retained, SessionId, SiteDevices, StoreKind,
     clients::{ClientSession, Subscriber, Timers},
     cluster::Cluster,
     routing::Devices,
@@ -115,6 +115,9 @@ pub struct Broker {
     /// Each task that reads the retained messages of another node holds a clone.
     pub(crate) retained_readers: Arc<()>,
     pub(crate) devices: Devices,
+    /// Set at an edge node.
+    pub(crate) core_queue: OnceLock<Arc<dyn CoreQueue>>,
+    pub(crate) site_devices: OnceLock<Weak<dyn SiteDevices>>,
     pub(crate) timers: Timers,
     /// Sessions need messages from other nodes or from the store soon.
     pub(crate) upkeep: Wakeup,
@@ -152,6 +155,8 @@ impl Broker {
             retained: RwLock::default(),
             retained_readers: Arc::default(),
             devices: Devices::default(),
+            core_queue: OnceLock::new(),
+            site_devices: OnceLock::new(),
             upkeep: Wakeup::default(),
             is_leaving: AtomicBool::new(false),
             refuses_messages: AtomicBool::new(false),

@@ -10,6 +10,7 @@
 mod broker;
 mod clients;
 mod cluster;
+mod edge;
 mod filter;
 pub mod frame;
 mod host;
@@ -28,6 +29,7 @@ pub use clients::{
     Added, Address, CloseCause, ConnectRefusal, Connecting, Connection, Destination, Flushed, Gateway, Outlet,
     Receiving, RetainHandling, SessionId, Signal, SubscribeRefusal, Subscribed,
 };
+pub use edge::{CoreQueue, SiteDevices};
 pub use filter::{Filter, FilterError, LEVELS_MAX, has_too_many_levels, is_valid_topic};
 pub use frame::Version;
 pub use host::{Credential, DeviceEvent, DropReason, Event, Host, Route, SavedRights};

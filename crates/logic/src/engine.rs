@@ -113,6 +113,12 @@ impl Compiled {
         self.code.mentions(effect)
     }
 
+    /// Whether the script seems to change a state. One that hides it is refused when it tries.
+    #[must_use]
+    pub fn changes_states(&self) -> bool {
+        ["state.put", "state.patch", "state.drop"].into_iter().any(|effect| self.mentions(effect))
+    }
+
     /// Starts a copy for this thread. `seed` starts its random numbers.
     ///
     /// # Errors

@@ -29,6 +29,8 @@ pub struct Manifest {
     pub(crate) every: Option<Duration>,
     /// The computed symbols, with their inputs.
     pub derive: BTreeMap<Symbol, Vec<Symbol>>,
+    /// Whether edge nodes run it too.
+    pub is_for_edge: bool,
 }
 
 /// Names, and beginnings of names.
@@ -57,6 +59,7 @@ struct Described {
     states: Vec<String>,
     private: Vec<String>,
     every: Option<Value>,
+    edge: bool,
     derive: BTreeMap<String, Derived>,
 }
 
@@ -67,7 +70,7 @@ struct Derived {
 }
 
 /// The keys of a description besides its hooks.
-pub(crate) const SETTINGS: [&str; 6] = ["symbols", "devices", "states", "private", "every", "derive"];
+pub(crate) const SETTINGS: [&str; 7] = ["symbols", "devices", "states", "private", "every", "edge", "derive"];
 
 impl Manifest {
     /// Reads and checks a description.
@@ -80,7 +83,7 @@ impl Manifest {
             }
             Described::deserialize(serde_json::json!({key: value})).map_err(|error| format!("{key}: {error}"))?;
         }
-        let Described { mut hooks, symbols, devices, mut states, private, every, derive } =
+        let Described { mut hooks, symbols, devices, mut states, private, every, edge, derive } =
             serde_json::from_slice(json).map_err(|error| error.to_string())?;
         hooks.retain(|hook| *hook != Hook::Derive);
         hooks.extend((!derive.is_empty()).then_some(Hook::Derive));
@@ -95,6 +98,7 @@ impl Manifest {
             private,
             every: every.map(|every| interval(&every, parse_duration)).transpose()?,
             derive: derived_symbols(derive)?,
+            is_for_edge: edge,
         };
         manifest.check().map(|()| manifest)
     }
@@ -113,6 +117,9 @@ impl Manifest {
                 (false, true) => return Err(format!("{key} has no effect without the hook {}", hook.name())),
                 _ => {}
             }
+        }
+        if self.is_for_edge && self.has(Hook::Derive) {
+            return Err("edge nodes take no quotes, so a script with edge = true cannot have derive".to_owned());
         }
         if self.states.len() > STATES_MAX {
             return Err(format!("states has {} names, but at most {STATES_MAX} are allowed", self.states.len()));
@@ -166,7 +173,7 @@ impl Manifest {
 
 pub(crate) fn unknown_key(key: &str) -> String {
     let hooks = Hook::ALL.map(Hook::name).join(", ");
-    format!("{:?} is unknown; the hooks are {hooks}, and the settings are {}", shown(key), SETTINGS[..5].join(", "))
+    format!("{:?} is unknown; the hooks are {hooks}, and the settings are {}", shown(key), SETTINGS[..6].join(", "))
 }
 
 /// Whether a text can be the name of a script.

@@ -84,7 +84,8 @@ impl WasmCode {
             file.windows(name.len() + 2)
                 .any(|it| it[0] == b'"' && it[1..].starts_with(name.as_bytes()) && it.ends_with(b"\""))
         };
-        let mentioned = ["send", "command"].into_iter().filter(is_in_file).collect();
+        let mentioned =
+            ["send", "command", "state.put", "state.patch", "state.drop"].into_iter().filter(is_in_file).collect();
         Ok(Self { label: label.into(), module, mentioned })
     }
 

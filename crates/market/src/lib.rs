@@ -39,7 +39,7 @@ pub use clock::{Clock, Moment};
 pub use config::{MarketConfig, OutOfOrder, Symbols};
 pub use market::{
     JoinRefusal, JoinRequest, JoinedTrades, LatestError, Market, MarketSeams, Receivers, SavedSymbol, TradeJoin,
-    TradeReader, UnsavedValues, saved_at, saved_to_json,
+    TradeReader, UnsavedValues, Upstream, saved_at, saved_to_json,
 };
 pub use older_nodes::OlderNodeError;
 pub use ownership::{AttractionConfig, TakeoverMutation};
@@ -53,4 +53,6 @@ pub use tickwire_quotes::{
     Source, Symbol, SymbolError, TICKER_PREFIX, TimeUnit, TradeAction, TradeEffect, TradeSide, TradeTerms, decode,
     parse_ts, parse_whole, table, text, unix_us_of,
 };
-pub use trades::{TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradeMutation, TradePage, TradesConfig};
+pub use trades::{
+    TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradeMutation, TradePage, TradesConfig, symbol_of_internal_topic,
+};

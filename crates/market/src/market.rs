@@ -17,8 +17,13 @@ mod trade_readers;
 mod trades;
 #[cfg(feature = "testing")]
 mod unfinished;
+mod upstream;
 
-use std::{fmt, hash::BuildHasher as _, sync::Arc};
+use std::{
+    fmt,
+    hash::BuildHasher as _,
+    sync::{Arc, OnceLock},
+};
 
 use futures_util::future::join_all;
 use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub};
@@ -27,6 +32,7 @@ use tickwire_quotes::internal::{BatchParts, Indexed};
 pub use self::partitions::Receivers;
 pub use self::saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json};
 pub use self::trade_readers::{JoinedTrades, TradeJoin, TradeReader};
+pub use self::upstream::Upstream;
 use self::{
     attraction::Attraction, cluster::PeerState, forgotten::Removals, forward::Forwarding,
     publisher_clocks::PublisherClocks, remote::SnapshotOutcome, trade_readers::TradeReaders,
@@ -106,6 +112,7 @@ struct Inner {
     publisher_clocks: PublisherClocks,
     removals: Removals,
     trade_readers: Arc<TradeReaders>,
+    upstream: OnceLock<Arc<dyn Upstream>>,
     hasher: hashbrown::DefaultHashBuilder,
 }
 
@@ -145,6 +152,7 @@ impl Market {
             publisher_clocks: PublisherClocks::default(),
             removals: Removals::default(),
             trade_readers: Arc::default(),
+            upstream: OnceLock::new(),
             hasher: hashbrown::DefaultHashBuilder::default(),
         }))
     }
@@ -165,6 +173,9 @@ impl Market {
         if !self.0.members.is_lone() {
             self.reject_for_older_nodes(&mut quotes, &mut rejected);
             self.0.attraction.count(quotes.len());
+        } else if self.upstream().is_some() {
+            let refused = |quote: Indexed| Rejected { index: quote.index, rejection: Rejection::not_at_edge() };
+            rejected.extend(quotes.drain(..).map(refused));
         }
         count_rejected(&rejected);
         let mut report = IngestReport { rejected, ..IngestReport::default() };
@@ -251,6 +262,9 @@ impl Market {
         if !self.0.config.symbols.take(&symbol) || self.check_symbol(&symbol).is_err() {
             return Answer::Ready(Err(JoinRefusal::UnknownSymbol));
         }
+        if let Some(upstream) = self.upstream() {
+            return upstream.join(JoinRequest { symbol, since, merge_missed });
+        }
         let finish = move |mut snapshot: JoinSnapshot| {
             if merge_missed {
                 snapshot.merge_missed();
@@ -281,6 +295,9 @@ impl Market {
 
     /// The newest value of a symbol.
     pub fn latest(&self, symbol: &Symbol) -> Answer<Result<Latest, LatestError>> {
+        if let Some(upstream) = self.upstream() {
+            return Self::latest_of(&**upstream, symbol);
+        }
         {
             let shard = self.shard(symbol).lock();
             if shard.owner(symbol) == Owner::This && !shard.is_withheld(symbol) {
@@ -297,10 +314,7 @@ impl Market {
         let (market, symbol) = (self.clone(), symbol.clone());
         Answer::Waiting(Box::pin(async move {
             match market.request_snapshot(&symbol, None, market.0.config.owner_timeout).await {
-                SnapshotOutcome::Snapshot(JoinSnapshot { quote, floor, status, age, .. }) => {
-                    let (quote, age) = quote.zip(age).ok_or(LatestError::UnknownSymbol)?;
-                    Ok(Latest { symbol, quote, stamp: floor.unwrap_or_default(), status, age })
-                }
+                SnapshotOutcome::Snapshot(snapshot) => snapshot.into_latest(symbol).ok_or(LatestError::UnknownSymbol),
                 SnapshotOutcome::UnknownSymbol => Err(LatestError::UnknownSymbol),
                 SnapshotOutcome::Timeout => Err(LatestError::OwnerUnreachable),
             }

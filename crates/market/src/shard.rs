@@ -157,7 +157,7 @@ impl ShardPublisher {
         self.with_each_tap(|tap| offer_with_causes(tap, updates, quotes, positions));
     }
 
-    fn with_each_tap(&self, offer: impl Fn(&dyn UpdateTap)) {
+    pub(crate) fn with_each_tap(&self, offer: impl Fn(&dyn UpdateTap)) {
         // The updates are already published, so a tap that crashes does not stop the quotes.
         for tap in &self.taps {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| offer(&**tap)))

@@ -219,6 +219,13 @@ impl JoinSnapshot {
         self.floor.is_some_and(|floor| floor.epoch == Epoch::default())
     }
 
+    /// Its value, if it has one.
+    #[must_use]
+    pub fn into_latest(self, symbol: Symbol) -> Option<Latest> {
+        let (quote, age) = self.quote.zip(self.age)?;
+        Some(Latest { symbol, quote, stamp: self.floor.unwrap_or_default(), status: self.status, age })
+    }
+
     /// Merges the missed updates: keeps the newest one, with the number of merged updates in `n`.
     pub fn merge_missed(&mut self) {
         let merged = self.missed.len() as u64;

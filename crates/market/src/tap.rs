@@ -106,6 +106,11 @@ pub trait UpdateTap: Send + Sync + Debug {
     /// accepted during a split of the cluster, and that the other side has counted too. Readers of trades do not get them. This must not block.
     fn revise_trades(&self, _symbol: &Symbol, _accepted_us: i64, _changes: &[TradeChange]) {}
 
+    /// Whether the tap would ignore all updates at the moment. An edge node then does not decode them.
+    fn is_idle(&self) -> bool {
+        false
+    }
+
     /// Whether the tap only wants the updates that quotes cause. An update by a trade repeats bid and ask.
     fn skips_updates_by_trades(&self) -> bool {
         false

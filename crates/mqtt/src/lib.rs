@@ -19,7 +19,7 @@ pub use connect::{Connect, ConnectStart};
 pub use dialect::Dialect;
 pub use error::{DecodeError, ErrorKind};
 pub use packet::{Ack, Disconnect, Packet, PacketLength, Publish, Subscribe, SubscribeOptions};
-pub use properties::{Properties, Property};
+pub use properties::{Properties, Property, with_user_properties};
 pub use reason::{Reason, ReturnCode};
 pub use tickwire_broker::{
     Delivery, Filter, FilterError, FilterTree, Found, LEVELS_MAX, Message, MessageId, Qos, Queued, RetainHandling,

@@ -1,5 +1,8 @@
 //! The properties of version 5 (section 2.2.2).
 
+use bytes::{BufMut as _, Bytes, BytesMut};
+use tickwire_broker::{frame::put_text, is_valid_topic};
+
 use crate::{DecodeError, reader::Reader};
 
 /// One property.
@@ -47,7 +50,10 @@ impl<'a> Properties<'a> {
     /// Reads the properties of a packet that may only have some of them. Only user properties may appear twice.
     pub(crate) fn read(reader: &mut Reader<'a>, allowed: &[u8]) -> Result<Self, DecodeError> {
         let len = reader.variable()?;
-        let bytes = reader.take(len as usize)?;
+        Self::of(reader.take(len as usize)?, allowed)
+    }
+
+    fn of(bytes: &'a [u8], allowed: &[u8]) -> Result<Self, DecodeError> {
         let mut rest = Reader(bytes);
         let mut seen = 0_u64;
         while !rest.is_empty() {
@@ -96,6 +102,23 @@ impl<'a> Properties<'a> {
             _ => None,
         })
     }
+}
+
+/// Checks the encoded properties of a message that another node has received, and sets user properties. `None` if they are not valid.
+#[must_use]
+pub fn with_user_properties(encoded: &[u8], pairs: &[(&str, &str)]) -> Option<Bytes> {
+    let allowed = [id::PAYLOAD_FORMAT, id::CONTENT_TYPE, id::RESPONSE_TOPIC, id::CORRELATION_DATA, id::USER_PROPERTY];
+    let properties = Properties::of(encoded, &allowed).ok()?;
+    let is_replaced =
+        |value: &Property<'_>| matches!(value, Property::Pair(name, _) if pairs.iter().any(|(own, _)| own == name));
+    let mut out = BytesMut::new();
+    properties.iter().filter(|(_, value, _)| !is_replaced(value)).for_each(|(.., bytes)| out.put_slice(bytes));
+    for (name, value) in pairs {
+        out.put_u8(id::USER_PROPERTY);
+        put_text(&mut out, name);
+        put_text(&mut out, value);
+    }
+    properties.text(id::RESPONSE_TOPIC).is_none_or(is_valid_topic).then(|| out.freeze())
 }
 
 fn next<'a>(rest: &mut Reader<'a>) -> Result<(u8, Property<'a>), DecodeError> {

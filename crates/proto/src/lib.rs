@@ -39,6 +39,9 @@ pub mod mesh {
     /// Version 1 of these messages.
     pub mod v1 {
         pub use crate::generated::mesh::*;
+
+        /// The full name of the service that edge nodes call.
+        pub const EDGE_SERVICE_NAME: &str = "tickwire.mesh.v1.Edge";
     }
 }
 

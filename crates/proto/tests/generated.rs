@@ -5,10 +5,11 @@ use std::{fs, path::Path};
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 
-const PROTOS: [&str; 8] = [
+const PROTOS: [&str; 9] = [
     "tickwire/v1/market.proto",
     "tickwire/v1/devices.proto",
     "tickwire/v1/state.proto",
+    "tickwire/mesh/v1/edge.proto",
     "tickwire/mesh/v1/link.proto",
     "tickwire/mesh/v1/mesh.proto",
     "tickwire/mesh/v1/presence.proto",

@@ -160,6 +160,7 @@ impl Rejection {
                 b"invalid_price" => "invalid_price",
                 b"invalid_trade" => "invalid_trade",
                 b"too_late" => "too_late",
+                b"not_at_edge" => "not_at_edge",
                 b"store_not_loaded" => "store_not_loaded",
                 b"unknown_trade" => "unknown_trade",
                 b"trades_unsupported" => "trades_unsupported",
@@ -218,6 +219,13 @@ impl Rejection {
         let message =
             "the trade may be from before the start of the node, and cannot be checked until the store is loaded";
         Self::Remote { code: "store_not_loaded".to_owned(), message: message.to_owned(), retryable: true }
+    }
+
+    /// The rejection of every quote at an edge node.
+    #[must_use]
+    pub fn not_at_edge() -> Self {
+        let message = "an edge node takes no quotes; publish them at the core".to_owned();
+        Self::Remote { code: "not_at_edge".to_owned(), message, retryable: false }
     }
 
     /// The rejection of a correction or cancellation whose trade is not remembered.

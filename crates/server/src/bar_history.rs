@@ -1,5 +1,7 @@
 //! Reads bars from the memory of their owner and from the stores of all nodes.
 
+pub(crate) mod wire;
+
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -7,15 +9,25 @@ use tickwire_market::{
     Symbol,
     bars::{BarPrice, BarsAnswer, BarsQuery, CompactBars, DayRange, Interval, TradeBar},
 };
-use tickwire_pubsub::requests::{CallError, Handlers, NodeAnswer, PeerClient};
+use tickwire_pubsub::{
+    NodeId, RequestError,
+    requests::{CallError, Handlers, NodeAnswer, PeerClient},
+};
 
+use self::wire::ReadHistory;
 use crate::{
     persistence::{BarRows, Persistence, StoredHistory, decode_bar_rows, wire::ReadBarRows},
-    quotes::{Quotes, wire::ReadBars},
+    quotes::{MayRead, Quotes, series_of, wire::ReadBars},
 };
 
 /// How long a node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
+
+/// The same for the core of an edge node, which asks its nodes and their stores.
+const CORE_DEADLINE: Duration = Duration::from_secs(8);
+
+/// The most bars for an edge node. Its clients cannot ask for more.
+const SITE_BARS_MAX: usize = 20_000;
 
 /// Bars of any time.
 #[derive(Debug)]
@@ -51,6 +63,35 @@ impl BarReader {
         });
     }
 
+    /// Answers the requests of an edge node.
+    pub(crate) fn serve_site(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
+        let reader = Arc::clone(self);
+        handlers.serve(move |_, ReadHistory(ReadBars { symbol, query, price })| {
+            let is_allowed = may_read(&symbol.ticker_topic()) && query.limit <= SITE_BARS_MAX;
+            let reader = is_allowed.then(|| Arc::clone(&reader));
+            async move {
+                let history = reader?.series_history(&symbol, query, price).await.ok()?;
+                let mut bars = series_of(history.price, history.bars.iter_any());
+                bars.prices.day = history.day;
+                Some((bars, history.missing.into_iter().collect()))
+            }
+        });
+    }
+
+    /// The bars for a client of an edge node. Without an answer of the core, these are the bars that the node has read before.
+    async fn core_history(&self, core: &NodeId, request: ReadBars) -> Result<BarHistory, CallError> {
+        let answer = self.quotes.peers.ask(core, &ReadHistory(request.clone()), CORE_DEADLINE).await;
+        let mut kept = self.quotes.kept_bars.lock();
+        let (bars, missing) = match answer.and_then(|answer| answer.ok_or(RequestError::Timeout.into())) {
+            Ok((bars, missing)) => {
+                kept.keep(&request, &bars);
+                (bars, missing.into_iter().collect())
+            }
+            Err(error) => (kept.read(&request).ok_or(error)?, BTreeSet::from([core.to_string()])),
+        };
+        Ok(BarHistory { price: bars.price(), bars: bars.bars().collect(), day: bars.prices.day, missing })
+    }
+
     /// The [history](Self::series_history) of the mid price.
     ///
     /// # Errors
@@ -78,6 +119,9 @@ impl BarReader {
         query: BarsQuery,
         price: Option<BarPrice>,
     ) -> Result<BarHistory, CallError> {
+        if let Some(core) = self.quotes.market.upstream() {
+            return Box::pin(self.core_history(core.node(), ReadBars { symbol: symbol.clone(), query, price })).await;
+        }
         let recent = self.quotes.recent_bars(ReadBars { symbol: symbol.clone(), query, price }).await?;
         let BarsAnswer { ref bars, day, oldest } = recent.prices;
         let price = recent.price();

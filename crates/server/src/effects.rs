@@ -2,11 +2,18 @@
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tickwire_broker::{CommandOutcome, Message, Qos, Refusal, UserDelivery, is_device_name};
+use tickwire_broker::{CommandOutcome, Message, Qos, Refusal, UserDelivery, is_device_name, is_valid_topic};
 use tickwire_market::{Answer, IngestReport, Market, decode::decode_json};
 use tickwire_pubsub::{Payload, TraceContext, json::append_members};
 
-use crate::{live::Snapshot, messages::Hub, problem::truncated, topics::room::RoomMessage};
+use crate::{
+    access::TopicOwner,
+    config::ChannelKind,
+    live::{Route, Snapshot},
+    messages::{Hub, name_of, topic_of},
+    problem::truncated,
+    topics::room::RoomMessage,
+};
 
 /// The size of a broadcast. A far larger message would break the links to other nodes.
 const BROADCAST_BYTES_MAX: usize = 8 << 20;
@@ -59,6 +66,28 @@ pub(crate) fn room_message(live: &Snapshot, event: &str, payload: Payload) -> Re
 /// A message on an MQTT topic.
 pub(crate) fn message(topic: &str, payload: Bytes) -> Message {
     Message::new(topic.into(), payload, Bytes::new(), Qos::AtLeastOnce, false)
+}
+
+/// A message on a topic of devices that belongs to nobody. The topics of a device would call the hook `device`.
+pub(crate) fn topic_message(hub: &Hub, name: &str, payload: &[u8]) -> Result<Message, EffectError> {
+    let live = hub.live();
+    let name = name_of(name).unwrap_or(name.into());
+    let topic = topic_of(&name);
+    let is_for_devices = live.channel_of(&name).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. }));
+    if !is_for_devices || TopicOwner::of(&name).is_some() || topic.starts_with('$') || !is_valid_topic(&topic) {
+        return Err(unmatched(&live, &name));
+    }
+    Ok(message(&topic, within(payload, hub.limits.packet_bytes)?))
+}
+
+/// A topic takes no messages from the server.
+pub(crate) fn unmatched(live: &Snapshot, name: &str) -> EffectError {
+    let name_shown = truncated(name);
+    if live.route_of(name) == Some(Route::NotAtEdge) {
+        return EffectError::new("not_at_edge", format!("{name_shown:?} is not served by an edge node"));
+    }
+    let expected = "expected a room, or a topic of MQTT outside of user: and device:";
+    EffectError::new("unmatched_topic", format!("{name_shown:?} takes no broadcasts; {expected}"))
 }
 
 /// A message from the server to a user.

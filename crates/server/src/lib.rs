@@ -17,6 +17,7 @@ mod compute;
 pub mod config;
 mod demo;
 mod disconnect;
+mod edge;
 mod effects;
 mod event_source;
 mod events;

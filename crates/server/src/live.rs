@@ -1,11 +1,13 @@
 //! The settings that a reload can change, with everything derived from them.
 
+mod core_rules;
 mod routes;
 
-use std::{net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use http::HeaderMap;
+use tickwire_edge::Rules;
 use tickwire_market::Symbol;
 use tickwire_pubsub::{Pattern, Payload};
 use tokio::sync::watch;
@@ -15,7 +17,10 @@ use self::routes::Routes;
 use crate::{
     access::{Denied, Gate},
     auth::{Auth, AuthError, MissingPermission, Principal, TokenError},
-    config::{Access, AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, StateConfig},
+    config::{
+        Access, AnonymousRights, AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig,
+        StateConfig, edge::SiteKey,
+    },
     mount::{Mount, Transport},
     scripts::{GuardRefusal, Scripts, client_of},
     topic_names::DerivedTopic,
@@ -30,11 +35,17 @@ pub(crate) static EVENTS_ROOM: RoomRule =
 pub(crate) struct LiveSettings {
     current: Arc<ArcSwap<Snapshot>>,
     reloads: watch::Sender<()>,
+    /// Held from the reading of the settings in force until they are replaced.
+    pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl LiveSettings {
     pub(crate) fn new(snapshot: Snapshot) -> Self {
-        Self { current: Arc::new(ArcSwap::from_pointee(snapshot)), reloads: watch::Sender::new(()) }
+        Self {
+            current: Arc::new(ArcSwap::from_pointee(snapshot)),
+            reloads: watch::Sender::new(()),
+            changing: Arc::default(),
+        }
     }
 
     /// The current settings. Load them once for each request, so that the request sees one consistent state.
@@ -60,6 +71,12 @@ pub(crate) struct Snapshot {
     /// `None` if the balance is turned off.
     pub(crate) balance: Option<BalanceConfig>,
     pub(crate) auth: Arc<Auth>,
+    /// The rights of clients without a token.
+    pub(crate) anonymous: AnonymousRights,
+    /// The keys of sites, by their names.
+    pub(crate) sites: BTreeMap<String, SiteKey>,
+    /// At an edge node, the rules of the core. They allow nothing until the core has sent them.
+    pub(crate) core_rules: Option<Arc<Rules>>,
     /// `auth.logic`
     pub(crate) rights_script: Option<Arc<str>>,
     /// The scripts that the guards name. They change without a reload.
@@ -101,21 +118,39 @@ pub(crate) struct RoomRule {
 
 impl Snapshot {
     /// `own` has the patterns of the program's own channels.
-    pub(crate) fn new(config: Config, auth: Arc<Auth>, own: Vec<Pattern>, scripts: Arc<Scripts>) -> Self {
+    pub(crate) fn new(
+        config: Config,
+        core_rules: Option<Arc<Rules>>,
+        auth: Arc<Auth>,
+        own: Vec<Pattern>,
+        scripts: Arc<Scripts>,
+    ) -> Self {
         let mounts = Mount::all(&config);
-        let guards = config.channel_guards();
-        let setting = |rule: &ChannelRule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
-        let channels = config.channels.iter().map(setting).collect();
         let configured = config.own_channels();
         let rule = |pattern| {
             let rule = configured.iter().find(|rule| rule.pattern == pattern);
             rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
         };
-        let own_channels: Vec<_> = own.into_iter().map(rule).collect();
-        let routes = Routes::new(&config, &own_channels);
+        let mut own_channels: Vec<_> = own.into_iter().map(rule).collect();
+        let (channels, routes) = match core_rules.as_deref() {
+            None => {
+                let guards = config.channel_guards();
+                let setting = |rule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
+                (config.channels.iter().map(setting).collect(), Routes::new(&config, &own_channels))
+            }
+            Some(core) => {
+                let (rules, guards): (Vec<_>, Vec<_>) = core_rules::channels(&config, core).into_iter().unzip();
+                let absent = core_rules::narrow_own_channels(&mut own_channels, core);
+                let routes = Routes::at_edge(&rules, &own_channels, absent, core.trade_topics);
+                (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
+            }
+        };
         Self {
             balance: config.balance(),
-            rights_script: config.rights_script(),
+            anonymous: anonymous(&config, core_rules.as_deref()),
+            sites: config.site_keys(),
+            rights_script: rights_script(&config, core_rules.as_deref()),
+            core_rules,
             scripts,
             config,
             auth,
@@ -127,6 +162,11 @@ impl Snapshot {
         }
     }
 
+    /// Whether this is an edge node.
+    pub(crate) fn is_edge(&self) -> bool {
+        self.core_rules.is_some()
+    }
+
     /// The entry or the part of the server that serves a topic.
     pub(crate) fn route_of(&self, topic: &str) -> Option<Route> {
         self.routes.find(topic)
@@ -136,9 +176,13 @@ impl Snapshot {
     pub(crate) fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
         match self.routes.find(topic)? {
             Route::Channel(index) => Some(&self.channels[index]),
-            Route::Own(_) | Route::Derived | Route::Trades | Route::Occupancy | Route::Operators | Route::Internal => {
-                None
-            }
+            Route::Own(_)
+            | Route::Derived
+            | Route::Trades
+            | Route::Occupancy
+            | Route::Operators
+            | Route::Internal
+            | Route::NotAtEdge => None,
         }
     }
 
@@ -153,7 +197,7 @@ impl Snapshot {
                 let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
                 catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
             }
-            Route::Own(_) | Route::Operators | Route::Internal => None,
+            Route::Own(_) | Route::Operators | Route::Internal | Route::NotAtEdge => None,
         }
     }
 
@@ -173,7 +217,9 @@ impl Snapshot {
         match self.routes.find(topic)? {
             Route::Channel(index) => self.channels[index].room.as_ref(),
             Route::Operators => Some(&self.events),
-            Route::Own(_) | Route::Derived | Route::Trades | Route::Occupancy | Route::Internal => None,
+            Route::Own(_) | Route::Derived | Route::Trades | Route::Occupancy | Route::Internal | Route::NotAtEdge => {
+                None
+            }
         }
     }
 
@@ -311,11 +357,26 @@ impl ChannelSetting {
     }
 }
 
-/// The credentials that the node accepts. If no API key is configured, the development key is one of them.
-pub(crate) fn accepted_credentials(config: &Config, development_key: Option<&DevKey>) -> AuthConfig {
-    let mut auth = config.auth.clone();
+fn anonymous(config: &Config, core_rules: Option<&Rules>) -> AnonymousRights {
+    core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, core))
+}
+
+fn rights_script(config: &Config, core_rules: Option<&Rules>) -> Option<Arc<str>> {
+    core_rules.map_or_else(|| config.rights_script(), |core| core.rights_script.as_deref().map(Arc::from))
+}
+
+/// Verifies the credentials that the node accepts. If no API key is configured, the development key is one of them.
+pub(crate) fn new_auth(
+    config: &Config,
+    core_rules: Option<&Rules>,
+    development_key: Option<&DevKey>,
+    before: Option<&Auth>,
+) -> Auth {
+    let mut accepted = AuthConfig { anonymous: anonymous(config, core_rules), ..config.auth.clone() };
     if let Some(key) = development_key.filter(|_| DevKey::is_wanted(config)) {
-        key.allow(&mut auth);
+        key.allow(&mut accepted);
     }
-    auth
+    let sites = config.site_keys().into_iter().map(|(name, site)| (name, site.allow)).collect();
+    let auth = before.map_or_else(|| Auth::new(&accepted), |before| before.with_config(&accepted));
+    auth.with_limits(rights_script(config, core_rules).is_some()).with_sites(sites)
 }

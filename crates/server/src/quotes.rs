@@ -1,5 +1,6 @@
 //! Reads quotes and recent bars from the nodes that own their symbols.
 
+mod kept_bars;
 mod last_day;
 mod list;
 mod prices;
@@ -14,6 +15,7 @@ use std::{
 };
 
 use futures_util::future::ready;
+use parking_lot::Mutex;
 use tickwire_market::{
     Market,
     bars::{BarPrice, Bars, SeriesAnswer, TradeBar},
@@ -25,7 +27,13 @@ use tickwire_pubsub::{
 };
 
 use self::wire::{ListQuotes, ReadBars, Refresh};
-pub(crate) use self::{last_day::LastDay, list::QuotesPage, prices::Prices, refresh::Refreshed};
+pub(crate) use self::{
+    kept_bars::{KeptBars, series_of},
+    last_day::LastDay,
+    list::QuotesPage,
+    prices::Prices,
+    refresh::Refreshed,
+};
 
 /// How long a node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -42,7 +50,12 @@ pub(crate) struct Quotes {
     pub(crate) trade_bars: Bars<TradeBar>,
     pub(crate) statistics: StatisticsReader,
     pub(crate) trade_statistics: StatisticsReader<TradeBar>,
+    /// Empty unless this is an edge node.
+    pub(crate) kept_bars: Mutex<KeptBars>,
 }
+
+/// Whether a site may read a ticker, by its topic.
+pub(crate) type MayRead = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 impl Quotes {
     /// Answers the requests of other nodes.
@@ -55,6 +68,14 @@ impl Quotes {
         handlers.serve(move |_, request: ReadBars| {
             let is_owner = quotes.market.owner_elsewhere(&request.symbol).is_none();
             ready(is_owner.then(|| quotes.own_bars(&request, None)))
+        });
+    }
+
+    /// Answers the requests of an edge node, for the whole cluster.
+    pub(crate) fn serve_site(self: &Arc<Self>, may_read: MayRead, handlers: &mut Handlers) {
+        let quotes = Arc::clone(self);
+        handlers.serve(move |_, ListQuotes { after, limit }| {
+            Arc::clone(&quotes).list_for_site(after, limit.min(Market::LIST_MAX), Arc::clone(&may_read))
         });
     }
 

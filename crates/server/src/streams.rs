@@ -60,6 +60,8 @@ pub(crate) enum SubscribeError {
     Unmatched { topic: String },
     #[error("{topic:?} is a document, which only client libraries of Yjs can follow")]
     Document { topic: String },
+    #[error("{topic:?} is not served by an edge node; connect to the core")]
+    NotAtEdge { topic: String },
     #[error("{topic:?}: {cause}")]
     NotDerived { topic: String, cause: DerivedTopicError },
     #[error("{topic:?}: {cause}")]
@@ -84,6 +86,7 @@ impl SubscribeError {
             Self::NoTopic => "no_topic",
             Self::TooMany { .. } => "too_many_topics",
             Self::Unmatched { .. } | Self::Document { .. } => "unmatched_topic",
+            Self::NotAtEdge { .. } => "not_at_edge",
             Self::UnknownSymbol { .. } => "unknown_symbol",
             Self::NotDerived { cause, .. } => cause.code(),
             Self::NotJoined { cause, .. } => cause.code(),
@@ -312,6 +315,8 @@ impl StreamRegistry {
                 ChannelKind::Doc(_) => return Err(SubscribeError::Document { topic: topic() }),
                 ChannelKind::Room { .. } | ChannelKind::Occupancy | ChannelKind::Topic { .. } => TopicSource::Others,
             }
+        } else if live.route_of(text) == Some(Route::NotAtEdge) {
+            return Err(SubscribeError::NotAtEdge { topic: topic() });
         } else if live.route_of(text) == Some(Route::Trades) {
             let symbol = Symbol::new(text.strip_prefix(TRADES_PREFIX).unwrap_or_default());
             let symbol = symbol.map_err(|error| unknown(&error))?;

@@ -15,6 +15,9 @@ pub(crate) const OWN_STATE_PREFIX: &str = "app-state:";
 /// The state with the versions of all scripts. One prefix would be the relay of a room.
 pub(crate) const SCRIPTS_STATE: &str = "\u{1}\u{1}logic";
 
+/// The state that says how far the core has published the queues of sites.
+pub(crate) const SITES_STATE: &str = "\u{1}\u{1}sites";
+
 /// The events of devices, for API keys with the scope `devices`.
 pub(crate) const DEVICE_EVENTS: &str = "events:devices";
 

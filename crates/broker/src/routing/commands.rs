@@ -181,6 +181,9 @@ impl Broker {
                 devices.extend(others);
             }
         }
+        if let Some(sites) = self.sites() {
+            devices.extend(sites.list().await);
+        }
         devices.sort_unstable();
         devices.dedup();
         devices
@@ -206,6 +209,13 @@ impl Broker {
                 Ok(Answer::Command(outcome)) => return outcome,
                 Err(error) if error.may_have_arrived() => return CommandOutcome::Timeout,
                 Ok(_) | Err(_) => is_unknown = true,
+            }
+        }
+        if let Some(sites) = self.sites() {
+            match sites.command(command.device, command.payload, wants_reply, deadline).await {
+                CommandOutcome::Offline => {}
+                CommandOutcome::Unreachable => is_unknown = true,
+                outcome => return outcome,
             }
         }
         let (event, outcome) = match is_unknown {

@@ -178,6 +178,15 @@ impl Broker {
 
     /// Publishes a message to the subscribers of all nodes.
     pub(crate) fn publish_everywhere(self: &Arc<Self>, message: Arc<Message>, origin: Origin<'_>) -> Published {
+        match self.core_queue.get().filter(|_| !origin.is_repeat) {
+            None => self.publish_in_cluster(message, origin),
+            Some(queue) => {
+                self.publish_and_queue(&**queue, &message, || self.publish_in_cluster(Arc::clone(&message), origin))
+            }
+        }
+    }
+
+    fn publish_in_cluster(self: &Arc<Self>, message: Arc<Message>, origin: Origin<'_>) -> Published {
         // The sender of a message to a user wants to know whether anybody has it.
         let is_to_user = is_user_topic(&message.topic);
         let is_answered = message.qos > Qos::AtMostOnce || is_to_user || origin.is_awaited;

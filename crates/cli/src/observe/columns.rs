@@ -35,6 +35,8 @@ pub(crate) enum View {
     Streams,
     /// The versions of scripts, with their shares, calls and failures
     Logic,
+    /// Edge nodes with their links, round trips and queues
+    Sites,
 }
 
 /// How a value is shown.

@@ -436,8 +436,8 @@ mod tests {
         let text = |open, width| tab_line(open, width).to_string();
         assert!(text(View::Nodes, 80).starts_with(" 1 nodes  2 sockets "));
         assert!(text(View::Nodes, 80).ends_with(" 7 queues …"), "no name is cut");
-        let last = text(View::Logic, 80);
-        assert!(last.ends_with(" 0 events  tasks  streams  logic ") && last.chars().count() <= 80);
+        let last = text(View::Sites, 80);
+        assert!(last.ends_with(" tasks  streams  logic  sites ") && last.chars().count() <= 80);
     }
 
     #[test]

@@ -164,6 +164,9 @@ impl Market {
     /// The other node that owns a symbol or should own it. `None`: this node owns it, or no node is ready.
     #[must_use]
     pub fn owner_elsewhere(&self, symbol: &Symbol) -> Option<NodeId> {
+        if let Some(upstream) = self.upstream() {
+            return Some(upstream.node().clone());
+        }
         match self.shard(symbol).lock().owner(symbol) {
             Owner::Other(owner) => Some(owner),
             Owner::This | Owner::Nobody => None,

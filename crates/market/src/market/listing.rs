@@ -55,6 +55,9 @@ impl Market {
     #[must_use]
     pub fn list(&self, after: Option<&str>, limit: usize) -> Vec<Latest> {
         let limit = limit.min(Self::LIST_MAX);
+        if let Some(upstream) = self.upstream() {
+            return upstream.list(after, limit);
+        }
         loop {
             let names = self.names(after, limit);
             let now = self.0.publisher.clock.now();
@@ -74,7 +77,7 @@ impl Market {
     /// the list twice.
     #[must_use]
     pub fn known_symbols(&self) -> Vec<Symbol> {
-        let mut symbols = Vec::new();
+        let mut symbols = self.upstream().map(|upstream| upstream.symbols()).unwrap_or_default();
         for shard in &self.0.shards {
             let shard = shard.lock();
             symbols.extend(shard.quoted_after(None).chain(shard.claimed()).cloned());

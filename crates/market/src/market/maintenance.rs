@@ -63,6 +63,7 @@ impl Market {
         metrics::trade_bytes(trade_bytes);
         self.0.peer_state.moved_symbols.expire(self.0.publisher.clock.now());
         self.sweep_attracted();
+        self.sweep_trade_readers();
         self.sweep_forgotten();
         self.sweep_joined_without_owner();
         self.0.publisher.pubsub.sweep_streams();

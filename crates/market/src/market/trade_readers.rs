@@ -23,11 +23,11 @@ use tokio::{
 };
 
 use super::{
-    Market,
+    Market, Upstream,
     trades::{FOLLOWED_PER_ANSWER, RETRY_PAUSE},
 };
 use crate::{
-    LatestError, Since, Symbol, TRADES_EVENT, TRADES_PER_MESSAGE, TradeMutation, metrics,
+    LatestError, Since, Symbol, TRADES_EVENT, TRADES_PER_MESSAGE, TradeMutation, TradePage, metrics,
     trades::{
         FULL_MESSAGE_PAUSE, Follower, Outgoing, ReadOrder, TradeQuery, internal_topic, symbol_of_internal_topic, wire,
     },
@@ -38,6 +38,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The pause before the next request to an owner that has not answered.
 const CHECK_RETRY: Duration = Duration::from_millis(20);
+
+/// How long an edge node follows the trades of a symbol after their last reader has left.
+const UNUSED_MAX: Duration = Duration::from_secs(60);
 
 /// The parameters of a join of trades.
 #[derive(Debug, Clone)]
@@ -68,6 +71,7 @@ pub struct TradeReader {
     readers: Arc<TradeReaders>,
     symbol: Symbol,
     topic: Topic,
+    is_at_edge: bool,
 }
 
 /// The symbols whose trades have readers on this node.
@@ -96,6 +100,8 @@ struct FollowedSymbol {
     topics: BTreeMap<Topic, usize>,
     /// Whether the owner has sent trades since the last check.
     is_active: bool,
+    /// At an edge node, when the last reader has left.
+    left_at: Option<Instant>,
     _subscription: Subscription,
 }
 
@@ -182,7 +188,9 @@ impl Drop for TradeReader {
             *readers -= usize::from(*topic == self.topic);
             *readers > 0
         });
-        if followed.topics.is_empty() {
+        if self.is_at_edge {
+            followed.left_at = Some(Instant::now());
+        } else if followed.topics.is_empty() {
             state.by_symbol.remove(&self.symbol);
         }
     }
@@ -207,7 +215,10 @@ impl Market {
         let query = TradeQuery { symbol, since, limit, resume_limit: TRADES_PER_MESSAGE, order: ReadOrder::Newest };
         let joining = async {
             loop {
-                let page = self.read_until_answered(query.clone()).await;
+                let page = match self.upstream() {
+                    Some(upstream) => self.read_at_edge(&**upstream, &shared, &query).await,
+                    None => self.read_until_answered(query.clone()).await,
+                };
                 if let Some(joined) = shared.follower.lock().join(&page, limit) {
                     return joined;
                 }
@@ -226,6 +237,37 @@ impl Market {
         Ok(JoinedTrades { reply: page.to_json(), floor: Stamp { epoch: shared.epoch, seq }, reader })
     }
 
+    /// An edge node asks the core only for the first client, and for one that may be ahead.
+    async fn read_at_edge(&self, upstream: &dyn Upstream, shared: &SharedFollower, query: &TradeQuery) -> TradePage {
+        upstream.follow(&internal_topic(&query.symbol));
+        if shared.follower.lock().position().is_none() {
+            let newest = TradeQuery { since: None, limit: TRADES_PER_MESSAGE, ..query.clone() };
+            let page = self.read_until_answered(newest).await;
+            shared.follower.lock().begin(&page);
+        }
+        let own = shared.follower.lock().read(query);
+        match own.filter(|page| query.since.is_none() || page.continues() || !upstream.is_linked()) {
+            Some(page) => page,
+            None => self.read_until_answered(query.clone()).await,
+        }
+    }
+
+    /// The trades that an edge node has while its line is cut.
+    pub(super) fn read_without_core(&self, query: &TradeQuery) -> Option<TradePage> {
+        self.upstream().filter(|upstream| !upstream.is_linked())?;
+        self.0.trade_readers.state.lock().by_symbol.get(&query.symbol)?.shared.follower.lock().read(query)
+    }
+
+    /// Lets an edge node forget trades without readers. During a cut, it could not fetch them again.
+    pub(super) fn sweep_trade_readers(&self) {
+        let Some(is_linked) = self.upstream().map(|upstream| upstream.is_linked()) else { return };
+        self.0.trade_readers.state.lock().by_symbol.retain(|_, followed| {
+            let has_trades = followed.shared.follower.lock().position().is_some_and(|at| at.seq > 0);
+            let is_kept = !is_linked || followed.left_at.is_some_and(|at| at.elapsed() < UNUSED_MAX);
+            !followed.topics.is_empty() || (has_trades && is_kept)
+        });
+    }
+
     fn add_trade_reader(&self, symbol: &Symbol, topic: Topic) -> (TradeReader, Arc<SharedFollower>) {
         let readers = &self.0.trade_readers;
         let publisher = &self.0.publisher;
@@ -238,13 +280,16 @@ impl Market {
                 shared: Arc::new(SharedFollower { epoch, follower: Mutex::default() }),
                 topics: BTreeMap::new(),
                 is_active: false,
+                left_at: None,
                 _subscription: publisher.pubsub.subscribe(&internal_topic(symbol), sink),
             }
         };
         let mut state = readers.state.lock();
         let followed = state.by_symbol.entry(symbol.clone()).or_insert_with(follow);
         *followed.topics.entry(topic.clone()).or_default() += 1;
-        (TradeReader { readers: Arc::clone(readers), symbol: symbol.clone(), topic }, Arc::clone(&followed.shared))
+        let is_at_edge = self.upstream().is_some();
+        let reader = TradeReader { readers: Arc::clone(readers), symbol: symbol.clone(), topic, is_at_edge };
+        (reader, Arc::clone(&followed.shared))
     }
 
     /// Gives the trades for readers their part of the memory for all trades, and the shards the rest. Returns the size of that part.

@@ -1,7 +1,9 @@
 //! Reads trades from the owners of their symbols, and keeps them away from owners that do not know trades.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
+use bytes::Bytes;
+use futures_util::future::join_all;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Lane, NodeId, Part};
 use tickwire_quotes::internal::Indexed;
@@ -11,6 +13,7 @@ use crate::{
     LatestError, Rejected, Rejection, Since, Symbol, TRADES_PER_MESSAGE, TradeMutation, TradePage, TradesConfig,
     ownership::Owner,
     trades::{ReadOrder, TradeQuery, wire},
+    wire::{Request, decode_request},
 };
 
 /// The pause before the next request, if the owner is not known yet or the node does not know that it owns the symbol.
@@ -18,6 +21,9 @@ pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(5);
 
 /// The most trades in one answer to a node that follows symbols, about 200 KiB.
 pub(super) const FOLLOWED_PER_ANSWER: usize = 4_096;
+
+/// The most trades in one answer to an edge node. No client can ask for more.
+const SITE_TRADES_MAX: usize = 20_000;
 
 impl Market {
     /// Sets how many trades the market remembers. Call it before the first one arrives.
@@ -32,8 +38,35 @@ impl Market {
     pub async fn trades(&self, symbol: Symbol, since: Option<Since>, limit: usize) -> Result<TradePage, LatestError> {
         self.check_trade_symbol(&symbol)?;
         let query = TradeQuery { symbol, since, limit, resume_limit: limit, order: ReadOrder::Oldest };
+        if let Some(page) = self.read_without_core(&query) {
+            return Ok(page);
+        }
         let answer = tokio::time::timeout(self.0.config.owner_timeout, self.read_until_answered(query));
         answer.await.map_err(|_| LatestError::OwnerUnreachable)
+    }
+
+    /// Answers the request of an edge node for trades, from the owners of their symbols. Empty if the request is malformed.
+    pub async fn trades_for_site(&self, request: Bytes, may_read: impl Fn(&Symbol) -> bool) -> Bytes {
+        let Ok(Request::Trades(queries)) = decode_request(request, self.0.publisher.clock.now()) else {
+            return Bytes::new();
+        };
+        let mut pages = vec![None; queries.len()];
+        let mut by_owner = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+        for (index, query) in queries.into_iter().enumerate().filter(|(_, query)| may_read(&query.symbol)) {
+            // Only a single query comes from a client, and can ask for many trades.
+            if pages.len() > 1 && query.order != ReadOrder::Following {
+                return Bytes::new();
+            }
+            let (limit, resume_limit) = (query.limit.min(SITE_TRADES_MAX), query.resume_limit.min(SITE_TRADES_MAX));
+            let (indexes, queries) = by_owner.entry(self.owner_elsewhere(&query.symbol)).or_default();
+            indexes.push(index);
+            queries.push(TradeQuery { limit, resume_limit, ..query });
+        }
+        let read = by_owner.iter().map(|(owner, (_, queries))| self.read_from(owner.as_ref(), queries));
+        for ((indexes, _), read) in by_owner.values().zip(join_all(read).await) {
+            indexes.iter().zip(read).for_each(|(index, page)| pages[*index] = page);
+        }
+        wire::encode_pages(&pages)
     }
 
     pub(super) fn check_trade_symbol(&self, symbol: &Symbol) -> Result<(), LatestError> {

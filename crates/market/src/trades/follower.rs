@@ -11,7 +11,9 @@ use std::{
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Epoch, Stamp};
 
-use super::{TRADES_PER_MESSAGE, TradeMutation, TradePage, TradeRecord, TradeRun, page::message_json};
+use super::{
+    ReadOrder, TRADES_PER_MESSAGE, TradeMutation, TradePage, TradeQuery, TradeRecord, TradeRun, page::message_json,
+};
 
 /// The trades that are kept after they were sent. A merged message needs the thousand before a message that may have waited.
 const SENT_KEPT: usize = 2 * TRADES_PER_MESSAGE;
@@ -70,6 +72,33 @@ pub(crate) struct Follower {
 impl Follower {
     pub(crate) fn position(&self) -> Option<Stamp> {
         self.position
+    }
+
+    /// Begins with the newest trades of the owner, so that [`read`](Self::read) has them. No client gets them as a message.
+    pub(crate) fn begin(&mut self, page: &TradePage) {
+        if self.position.is_none() {
+            self.position = Some(Stamp { seq: page.run.before(), ..page.run.last });
+            self.append(&page.run);
+            self.sent = self.received;
+        }
+    }
+
+    /// Answers a query from the last thousand trades. `None` before the first answer of the owner.
+    pub(crate) fn read(&self, query: &TradeQuery) -> Option<TradePage> {
+        let last = self.position?;
+        let is_known = |since: &&crate::Since| since.epoch() == last.epoch.tag().as_str() && since.seq() <= last.seq;
+        let after = query.since.as_ref().filter(is_known).map(crate::Since::seq);
+        let wanted = after.map_or(query.limit as u64, |after| last.seq - after).min(last.seq);
+        let in_epoch = self.epoch_starts.back().copied().unwrap_or_default();
+        let mut records = self.newest(self.received.saturating_sub(wanted).max(in_epoch), self.received);
+        let excess = after.map_or(0, |_| records.len().saturating_sub(query.resume_limit));
+        let seq = if query.order == ReadOrder::Newest { last.seq } else { last.seq - excess as u64 };
+        match query.order {
+            ReadOrder::Newest => drop(records.drain(..excess)),
+            ReadOrder::Oldest | ReadOrder::Following => records.truncate(records.len() - excess),
+        }
+        let records = records.into_iter().cloned().collect();
+        Some(TradePage { run: TradeRun { last: Stamp { seq, ..last }, records, ..TradeRun::default() }, after })
     }
 
     /// Takes trades that an owner has sent on its own. `false`: they cannot follow yet, and the owner must be asked.

@@ -25,6 +25,6 @@ pub(crate) use ledger::{Ledger, Tenure};
 pub(crate) use ledgers::{Ledgers, SymbolTrades};
 pub use mutation::TradeMutation;
 pub(crate) use overlap::Overlap;
-pub(crate) use page::{ReadOrder, TradeQuery, internal_topic, symbol_of_internal_topic};
-pub use page::{TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradePage};
+pub(crate) use page::{ReadOrder, TradeQuery, internal_topic};
+pub use page::{TRADES_EVENT, TRADES_PER_MESSAGE, TRADES_PREFIX, TradePage, symbol_of_internal_topic};
 pub(crate) use record::{TradeRecord, TradeRun};

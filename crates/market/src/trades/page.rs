@@ -25,7 +25,9 @@ pub(crate) fn internal_topic(symbol: &Symbol) -> Topic {
     Topic::new(&format!("{INTERNAL_PREFIX}{symbol}")).expect("a symbol is much shorter than the longest topic")
 }
 
-pub(crate) fn symbol_of_internal_topic(topic: &Topic) -> Option<Symbol> {
+/// The symbol, if this is a topic on which nodes send each other trades.
+#[must_use]
+pub fn symbol_of_internal_topic(topic: &Topic) -> Option<Symbol> {
     Symbol::new(topic.strip_prefix(INTERNAL_PREFIX)?).ok()
 }
 
@@ -62,6 +64,11 @@ impl TradePage {
     /// The answer for a symbol without trades. Its position is before all epochs.
     pub(crate) fn empty(query: &TradeQuery) -> Self {
         Self { run: TradeRun::default(), after: query.since.as_ref().is_some_and(is_before_all).then_some(0) }
+    }
+
+    /// Whether the position of the reader was found.
+    pub(crate) fn continues(&self) -> bool {
+        self.after.is_some()
     }
 
     /// The reply to a join, and the body of `GET /v1/trades`.

@@ -9,7 +9,8 @@ use tickwire_broker::rooms::SavedIn;
 use tickwire_channels::{Router as ChannelRouter, Workers};
 use tickwire_logic::NO_ENGINES;
 use tickwire_market::{
-    Clock, Market, MarketConfig, MarketSeams, Moment, TickRecorder, UpdateTap, bars::Bars, statistics::StatisticsReader,
+    Clock, Market, MarketConfig, MarketSeams, Moment, TickRecorder, UpdateTap, Upstream as _, bars::Bars,
+    statistics::StatisticsReader,
 };
 use tickwire_presence::Presence;
 use tickwire_pubsub::{NodeId, PubSub, Tracer, requests::PeerClient};
@@ -25,13 +26,13 @@ use tokio::runtime::Handle;
 use super::{Addresses, App, DevelopmentKey, Node, channels::ChannelParts};
 use crate::{
     admission::ConnectionLimiter,
-    auth::Auth,
     bar_history::BarReader,
     certificates::IdentityError,
     cluster::{ClusterMode, SimulatedCluster, SimulatedNode, secrets},
     compute::Compute,
     config::{Config, DevKey},
     disconnect::Disconnects,
+    edge::{self, LinkParts, Site, SiteLinks},
     feeds::{RunningFeeds, SavedMarket},
     gateways::{
         coap::{CoapGateway, CoapParts, CoapTask},
@@ -77,7 +78,7 @@ pub enum BuildError {
     /// The system provides no random bytes for keys.
     #[error("cannot create keys: the system provides no random bytes")]
     Randomness,
-    /// The system has no thread or poll left, or the tick log cannot be opened.
+    /// The system has no thread or poll left, or the tick log or the queue for the core cannot be opened.
     #[error("cannot start {what}: {cause}")]
     Threads {
         /// The purpose of the threads.
@@ -220,14 +221,20 @@ impl Node {
         let tick_log = open_tick_log(&config, &pubsub)?;
         let recorder = tick_log.clone().map(|log| Arc::new(log) as _);
         let script_tap = Arc::<ScriptTap>::default();
-        let mut taps: Vec<Arc<dyn UpdateTap>> = vec![Arc::new(bars.clone()), Arc::new(trade_bars.clone())];
+        let site = open_site(&config, &peers, &pubsub)?;
+        // An edge node reads quotes and bars from the core. For everything else it is a single node.
+        let owners = site.clone().map_or_else(|| peers.clone(), |site| PeerClient::new(Arc::clone(&site) as _, site));
+        let mut taps: Vec<Arc<dyn UpdateTap>> = Vec::new();
+        if site.is_none() {
+            taps.extend([Arc::new(bars.clone()) as Arc<dyn UpdateTap>, Arc::new(trade_bars.clone())]);
+        }
         taps.extend(quote_taps.iter().map(|tap| Arc::clone(tap) as _));
         taps.extend(NO_ENGINES.is_none().then(|| Arc::clone(&script_tap) as _));
-        let market = market(&mode, &config, &pubsub, taps, recorder);
+        let market = market(&mode, site.as_ref(), &config, &pubsub, taps, recorder);
         let values = NodeValues { market: market.clone(), bars: bars.clone(), trade_bars: trade_bars.clone() };
         let sinks = sinks(tick_log.clone(), values, &lifecycle.backend);
         let rooms = rooms(&pubsub, &peers, &config);
-        let is_saved = config.store.place.is_some();
+        let is_saved = config.store.place.is_some() && site.is_none();
         let compute = Compute::start(layout.compute_threads())
             .map_err(|cause| BuildError::Threads { what: "computations", cause })?;
         let tasks = || lifecycle.backend.clone();
@@ -238,11 +245,11 @@ impl Node {
         let limiter =
             ConnectionLimiter::new(config.limits.connections_for(part_settings::open_files()), &config.limits);
         let limiter = Arc::new(limiter);
-        let auth = Auth::new(&live::accepted_credentials(&config, development_key))
-            .with_limits(config.rights_script().is_some());
+        let core_rules = site.as_ref().map(|site| site.rules().borrow().clone().unwrap_or_default());
+        let auth = live::new_auth(&config, core_rules.as_deref(), development_key, None);
         let auth = Arc::new(if program.has_own_code() { auth.keeping_claims() } else { auth });
         let scripts = Arc::new(Scripts::new(config.logic()));
-        let snapshot = Snapshot::new(config, auth, program.patterns(), Arc::clone(&scripts));
+        let snapshot = Snapshot::new(config, core_rules, auth, program.patterns(), Arc::clone(&scripts));
         let derived = DerivedTopics::new(pubsub.clone(), peers.local());
         let live = LiveSettings::new(snapshot);
         let parts = HubParts {
@@ -255,6 +262,12 @@ impl Node {
         };
         let coap = live.load().config.coap();
         let hub = Arc::new(Hub::new(parts, live.load().config.has_mqtt() || coap.is_some() || program.has_own_code()));
+        if let Some(site) = site.clone() {
+            hub.broker.set_core_queue(site.outgoing());
+            let following = Arc::clone(&site);
+            states.mirror_core(move |topic| following.follow(topic));
+            site.restore(&states);
+        }
         let coap = coap.map(|config| CoapGateway::new(Arc::clone(&hub), config));
         let streams = StreamParts {
             live: live.clone(),
@@ -320,14 +333,16 @@ impl Node {
         let state_rows = SharedRows::new(Arc::clone(&states), is_shared && !peers.is_single_node());
         let doc_rows = SharedRows::new(Arc::clone(&documents), is_shared && !peers.is_single_node());
         let mqtt_rows = BrokerRows(Arc::clone(&mqtt.hub.broker));
-        let saved_rows: Vec<Box<dyn SavedRows>> = vec![
+        let mut saved_rows: Vec<Box<dyn SavedRows>> = vec![
             Box::new(Arc::clone(&bar_rows)),
             Box::new(Arc::clone(&trade_rows)),
             Box::new(room_rows),
             Box::new(state_rows),
             Box::new(doc_rows),
-            Box::new(mqtt_rows),
         ];
+        // The store of an edge node has only its sessions and retained messages.
+        saved_rows.retain(|_| site.is_none());
+        saved_rows.push(Box::new(mqtt_rows));
         let persistence = Persistence::new(store, market.clone(), saved_rows, peers.clone())
             .map_err(|cause| BuildError::Threads { what: "the store", cause })?;
         let persistence = Arc::new(persistence);
@@ -342,12 +357,13 @@ impl Node {
             .backend
             .supervise("trade bars", &lifecycle.stop, move || Arc::clone(&saved_trades).run(cancel.clone()));
         let quotes = Arc::new(Quotes {
-            peers: peers.clone(),
+            peers: owners,
             market: market.clone(),
             bars: bars.clone(),
             trade_bars: trade_bars.clone(),
             statistics: StatisticsReader::new(bars.clone()),
             trade_statistics: StatisticsReader::of(trade_bars.clone()),
+            kept_bars: Mutex::default(),
         });
         let bar_reader = Arc::new(BarReader {
             peers: peers.clone(),
@@ -363,6 +379,19 @@ impl Node {
             lifecycle.backend.branch(),
         );
         let feeds = Arc::new(feeds);
+        let hub = Arc::clone(&mqtt.hub);
+        let disconnects = Disconnects::new(peers.clone(), workers.clone(), move |selector| hub.disconnect(selector));
+        let disconnects = Arc::new(disconnects);
+        let derived_source = Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone(), absent_nodes));
+        let site_links = SiteLinks::new(LinkParts {
+            hub: Arc::clone(&mqtt.hub),
+            bars: Arc::clone(&bar_reader),
+            derived: Arc::clone(&derived_source),
+            states: Arc::clone(&states),
+            logic: Arc::clone(&logic),
+            disconnects: Arc::clone(&disconnects),
+            lifecycle: lifecycle.clone(),
+        });
         let observer = Arc::new(Observer {
             live: live.clone(),
             mode: mode.clone(),
@@ -384,10 +413,10 @@ impl Node {
             tick_log: tick_log.clone(),
             sinks: Arc::clone(&sinks),
             persistence: Arc::clone(&persistence),
+            site: site.clone(),
+            site_links: Arc::clone(&site_links),
             lifecycle: lifecycle.clone(),
         });
-        let hub = Arc::clone(&mqtt.hub);
-        let disconnects = Disconnects::new(peers.clone(), workers.clone(), move |selector| hub.disconnect(selector));
         let sockets = Arc::new(SocketGateway {
             live: live.clone(),
             limiter: Arc::clone(&limiter),
@@ -398,9 +427,9 @@ impl Node {
         });
         Ok(Self {
             streams,
-            derived_source: Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone(), absent_nodes)),
+            derived_source,
             idempotency: Arc::new(IdempotencyKeys::new(peers.clone())),
-            disconnects: Arc::new(disconnects),
+            disconnects,
             remote_polls: Arc::default(),
             bars: bar_reader,
             feeds,
@@ -432,6 +461,8 @@ impl Node {
             own,
             singletons,
             logic,
+            site,
+            site_links,
             lifecycle,
         })
     }
@@ -454,6 +485,7 @@ fn describe_metrics() {
     DESCRIBED.call_once(|| {
         crate::messages::metrics::describe();
         tickwire_coap::metrics::describe();
+        edge::metrics::describe();
     });
 }
 
@@ -471,6 +503,11 @@ fn open_tick_log(config: &Config, pubsub: &PubSub) -> Result<Option<TickLog>, Bu
     opened.map_err(|error| BuildError::Threads { what: "the tick log", cause: std::io::Error::other(error) })
 }
 
+fn open_site(config: &Config, peers: &PeerClient, pubsub: &PubSub) -> Result<Option<Arc<Site>>, BuildError> {
+    let site = config.edge().map(|edge| Site::open(edge, &config.market, peers.local().clone(), pubsub.clone()));
+    site.transpose().map_err(|cause| BuildError::Threads { what: "the queue in edge.path", cause })
+}
+
 fn sinks(log: Option<TickLog>, values: NodeValues, tasks: &Tasks) -> Arc<Sinks> {
     let parts = SinkParts { log, market: Arc::new(values), connect: Connect::default(), clock: Clock::system() };
     Arc::new(Sinks::new(parts, tasks.tracker().clone(), tasks.cancelled().clone()))
@@ -478,6 +515,7 @@ fn sinks(log: Option<TickLog>, values: NodeValues, tasks: &Tasks) -> Arc<Sinks> 
 
 fn market(
     mode: &ClusterMode,
+    site: Option<&Arc<Site>>,
     config: &Config,
     pubsub: &PubSub,
     taps: Vec<Arc<dyn UpdateTap>>,
@@ -485,13 +523,16 @@ fn market(
 ) -> Market {
     let seams = MarketSeams {
         members: mode.members(),
-        peers: mode.peers(),
+        peers: site.map_or_else(|| mode.peers(), |site| Arc::clone(site) as _),
         pubsub: pubsub.clone(),
         clock: Clock::system(),
         taps,
     };
     let forget_after = config.store.place.is_some().then_some(config.store.keep);
     let market = Market::with_recorder(MarketConfig { forget_after, ..config.market.clone() }, seams, recorder);
+    if let Some(site) = site {
+        market.set_upstream(Arc::clone(site) as _);
+    }
     market.attract_symbols(part_settings::attraction(config));
     part_settings::apply_trades(config, &market);
     market

@@ -15,13 +15,14 @@ use crate::{
     messages::{Hub, MessagesKind},
     own::{Own, OwnKind},
     renewal::Renewer,
+    telemetry,
     topics::{
         derived::{DerivedKind, DerivedTopics},
         doc::{DocKind, Documents},
         occupancy::OccupancyKind,
         presence::TrackedKind,
         room::{RoomKind, Rooms},
-        state::{StateKind, States},
+        state::{StateKind, States, refuse},
         ticker::TickerKind,
         trades::TradesKind,
     },
@@ -47,7 +48,12 @@ impl ChannelParts {
         let gate_of = |route| match route {
             Route::Channel(index) => Some(live.channels[index].gate),
             Route::Own(index) => Some(Gate::new(&live.own_channels[index])),
-            Route::Derived | Route::Trades | Route::Occupancy | Route::Operators | Route::Internal => None,
+            Route::Derived
+            | Route::Trades
+            | Route::Occupancy
+            | Route::Operators
+            | Route::Internal
+            | Route::NotAtEdge => None,
         };
         let gates: Gates = live.routes().map(|(pattern, route)| (pattern, gate_of(route))).collect();
         let renewer = Renewer::new(Arc::clone(live), gates.clone(), demo.clone());
@@ -62,6 +68,7 @@ impl ChannelParts {
                 Route::Trades => Arc::clone(&trades),
                 // Sockets have no scope. API keys can follow the events over event streams and gRPC.
                 Route::Operators => Arc::new(RefusingKind("unauthorized")),
+                Route::NotAtEdge => Arc::new(CoreKind),
                 Route::Occupancy | Route::Internal => Arc::new(RefusingKind("unmatched topic")),
             };
             router.route(pattern, kind)
@@ -111,5 +118,17 @@ struct RefusingKind(&'static str);
 impl Kind for RefusingKind {
     fn join(&self, _: JoinRequest) -> Joining {
         Refusal::reason(self.0).into()
+    }
+}
+
+/// Refuses the topics that an edge node does not serve.
+#[derive(Debug)]
+struct CoreKind;
+
+impl Kind for CoreKind {
+    fn join(&self, _: JoinRequest) -> Joining {
+        let message = "an edge node has no rooms, documents or presence; connect to the core";
+        telemetry::refused("not_at_edge", "join refused", &message);
+        refuse("not_at_edge", message).into()
     }
 }

@@ -101,16 +101,17 @@ impl Node {
         let _ = tokio::time::timeout(TIMEOUT, self.mode.leave()).await;
     }
 
-    /// Ends the threads of workers, bars, the tick log and own code. A thread that hangs is abandoned.
+    /// Ends the threads of workers, bars, the tick log, the queue for the core and own code. A thread that hangs is abandoned.
     pub(super) async fn join_threads(&self) {
         const TIMEOUT: Duration = Duration::from_secs(5);
         let (workers, bars) = (self.workers.clone(), self.bars_workers.lock().take());
-        let tick_log = self.tick_log.clone();
+        let (tick_log, site) = (self.tick_log.clone(), self.site.clone());
         let joined = tokio::task::spawn_blocking(move || {
             workers.shutdown();
             if let Some(tick_log) = tick_log {
                 tick_log.close();
             }
+            site.iter().for_each(|site| site.close());
             drop(bars);
         });
         let _ = tokio::time::timeout(TIMEOUT, joined).await;

@@ -8,6 +8,7 @@ mod build;
 mod channels;
 mod development_key;
 mod drain;
+mod edge;
 mod housekeeping;
 mod inbound;
 mod join;
@@ -126,6 +127,7 @@ impl App {
         serve(&node, internal, &admin_tasks);
         // Clients and publishers wait in the queues of their ports, so that the first ones already find the saved values.
         node.persistence.load_at_start().await;
+        node.start_site(development_key.key().cloned()).await;
         // Before the first quote, which a new sink must not skip.
         let sinks = node.live.load().config.sinks();
         node.sinks.replace(&sinks).await;

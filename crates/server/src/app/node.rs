@@ -18,6 +18,7 @@ use crate::{
     bar_history::BarReader,
     cluster::ClusterMode,
     disconnect::Disconnects,
+    edge::{Site, SiteLinks},
     feeds::RunningFeeds,
     gateways::{coap::CoapGateway, mqtt::Gateway},
     grpc::{self, GrpcState},
@@ -83,6 +84,9 @@ pub(crate) struct Node {
     pub(crate) own: Option<Arc<Own>>,
     pub(super) singletons: Arc<Singletons>,
     pub(super) logic: Arc<Logic>,
+    /// `None` without `[edge]`.
+    pub(super) site: Option<Arc<Site>>,
+    pub(super) site_links: Arc<SiteLinks>,
     pub(crate) lifecycle: Lifecycle,
     /// The threads of the bars. The drain takes and joins them.
     pub(super) bars_workers: Mutex<Option<[BarsWorkers; 2]>>,
@@ -130,6 +134,7 @@ impl Node {
             states: Arc::clone(&self.states),
             idempotency: Arc::clone(&self.idempotency),
             observer: Arc::clone(&self.observer),
+            site_links: Arc::clone(&self.site_links),
         };
         grpc::router(&Arc::new(state))
     }

@@ -142,6 +142,7 @@ impl Reloader {
     }
 
     async fn reload(self: &Arc<Self>) -> Result<(), ConfigErrors> {
+        let _changing = self.live.changing.lock().await;
         let reloader = Arc::clone(self);
         let prepared = tokio::task::spawn_blocking(move || reloader.prepare()).await;
         let prepared = prepared.unwrap_or_else(|crashed| std::panic::resume_unwind(crashed.into_panic()))?;
@@ -176,15 +177,17 @@ impl Reloader {
         for defect in &config.defects {
             tracing::error!("{defect}");
         }
-        let auth = match config.auth == old.config.auth && config.rights_script() == old.rights_script {
+        let core_rules = old.core_rules.clone();
+        let is_same = config.auth == old.config.auth && config.rights_script() == old.rights_script;
+        let auth = match is_same && config.site_keys() == old.sites && core_rules.is_none() {
             true => Arc::clone(&old.auth),
             false => {
-                let auth = old.auth.with_config(&live::accepted_credentials(&config, self.development_key.as_ref()));
-                Arc::new(auth.with_limits(config.rights_script().is_some()))
+                Arc::new(live::new_auth(&config, core_rules.as_deref(), self.development_key.as_ref(), Some(&old.auth)))
             }
         };
         let level_changed = config.log.level != old.config.log.level;
-        let snapshot = Arc::new(Snapshot::new(config, auth, self.program.patterns(), Arc::clone(&old.scripts)));
+        let snapshot =
+            Arc::new(Snapshot::new(config, core_rules, auth, self.program.patterns(), Arc::clone(&old.scripts)));
         let router = self.channels.router(&snapshot);
         if let Some(tls) = &self.tls {
             // The configuration has just checked the files. If they have changed since, the next periodic check reports it.

@@ -10,6 +10,7 @@ mod calendar;
 mod coap;
 mod connection;
 mod dev_key;
+pub(crate) mod edge;
 mod file;
 mod flow;
 mod interfaces;

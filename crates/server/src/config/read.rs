@@ -7,6 +7,7 @@ mod channel;
 mod cluster;
 mod coap;
 mod connection;
+mod edge;
 mod feed;
 mod limits;
 mod logic;
@@ -35,8 +36,8 @@ use super::settings::*;
 use super::values::Setting;
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 26] = [
-    "node", "listen", "cluster", "auth", "limits", "drain", "balance", "demo", "examples", "socket", "channel",
+pub(super) const SECTIONS: [&str; 27] = [
+    "node", "listen", "cluster", "edge", "auth", "limits", "drain", "balance", "demo", "examples", "socket", "channel",
     "presence", "feed", "market", "trades", "mqtt", "coap", "store", "tick_log", "sink", "bars", "logic", "runtime",
     "log", "otel", "app",
 ];
@@ -57,7 +58,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     let (listen, OtherPorts { has_coap, has_own }) = root.until_restart(|root| root.section("listen", listen));
     let cluster = root.until_restart(|root| root.section("cluster", |s| cluster::cluster(s, listen.mesh)));
     let node = root.until_restart(|root| root.section("node", |s| node(s, listen.mesh, cluster.discovery.is_some())));
-    let auth = root.section("auth", auth::auth);
+    let (auth, has_site_messages) = root.section("auth", auth::auth);
     let limits = root.section("limits", limits::limits);
     let drain = root.section("drain", |s| drain(s, cluster.discovery.is_some()));
     root.section("balance", balance::balance);
@@ -72,7 +73,11 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     root.until_restart(|root| root.section("coap", coap::coap));
     let has_mqtt = listen.mqtt.or(listen.mqtts).is_some() || mqtt.websocket;
     let example_channels = if examples.enabled { channel::example_channels() } else { Vec::new() };
-    let has_other_gateways = has_coap || has_own;
+    let is_edge = root.has("edge");
+    root.until_restart(|root| {
+        root.section("edge", |s| is_edge.then(|| edge::edge(s, has_mqtt || has_coap || has_own)))
+    });
+    let has_other_gateways = has_coap || has_own || has_site_messages;
     let channels = channel::channels(root, auth.anonymous, channel::Gateways { has_mqtt, has_other_gateways });
     let channels = example_channels.into_iter().chain(channels).collect();
     if demo.enabled && root.has_recorded(".logic") {
@@ -96,10 +101,10 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
     let feeds = feed::feeds(root, source::Surroundings::new(tick_log, written_topics));
     let log = root.section("log", log);
     let otel = root.until_restart(|root| root.section("otel", otel));
-    warnings.extend(security_warnings(&auth, &listen));
+    warnings.extend(security_warnings(&auth, &listen, is_edge));
     warnings.extend(cluster::warnings(&cluster, listen.mesh));
     let entries = Vec::new();
-    Config {
+    let config = Config {
         node,
         listen,
         cluster,
@@ -123,11 +128,15 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
         warnings,
         defects: Vec::new(),
         entries,
+    };
+    if is_edge {
+        edge::check_others(root, &config);
     }
+    config
 }
 
 /// Warnings about insecure settings, and about missing keys that make calls impossible.
-fn security_warnings(auth: &AuthConfig, listen: &ListenConfig) -> Vec<String> {
+fn security_warnings(auth: &AuthConfig, listen: &ListenConfig, is_edge: bool) -> Vec<String> {
     let mut warnings = Vec::new();
     if auth.publish == PublishMode::Open {
         warnings.push(
@@ -140,7 +149,7 @@ fn security_warnings(auth: &AuthConfig, listen: &ListenConfig) -> Vec<String> {
     }
     let can = |scope| auth.keys.iter().any(|key| key.scopes.contains(&scope));
     let loopback = listen.http.ip().is_loopback() && listen.grpc.ip().is_loopback();
-    if !loopback && auth.publish == PublishMode::Key && !can(Scope::Publish) {
+    if !loopback && !is_edge && auth.publish == PublishMode::Key && !can(Scope::Publish) {
         warnings
             .push("no [[auth.key]] has the scope \"publish\": nobody can publish quotes over HTTP or gRPC".to_owned());
     }

@@ -24,6 +24,6 @@ pub(crate) async fn identify(
         (None, Some(name)) => Principal::of_certificate(name.into()),
         (None, None) => live.auth.anonymous(),
     };
-    let rights = live.config.auth.anonymous;
+    let rights = live.anonymous;
     Ok((*principal.identity() != Identity::Anonymous || rights.read || rights.write).then_some(principal))
 }

@@ -58,6 +58,9 @@ macro_rules! read_single {
 
 read_single!(pb::GetQuoteRequest, pb::ChangeStateRequest, pb::SendCommandRequest, pb::ListDevicesRequest);
 
+// Its lists are not counted first, because it is read only after the key of its site was checked.
+read_single!(tickwire_edge::SitePacket);
+
 /// Encodes `E` and decodes `D`.
 #[derive(Debug)]
 pub(super) struct Codec<E, D> {

@@ -68,6 +68,12 @@ impl GrpcError {
         Self::new(Code::Unavailable, "draining", message).retryable()
     }
 
+    /// PERMISSION_DENIED because only the core can do this.
+    pub(super) fn not_at_edge(message: &str) -> Self {
+        telemetry::refused("not_at_edge", CALL_REFUSED, &message);
+        Self::new(Code::PermissionDenied, "not_at_edge", message)
+    }
+
     /// DEADLINE_EXCEEDED.
     pub(super) fn deadline() -> Self {
         Self::new(Code::DeadlineExceeded, "deadline_exceeded", "the deadline of the call has passed")
@@ -166,6 +172,7 @@ impl From<SubscribeError> for GrpcError {
             | SubscribeError::Unmatched { .. }
             | SubscribeError::Document { .. }
             | SubscribeError::NotDerived { .. } => Self::new(Code::NotFound, reason, message),
+            SubscribeError::NotAtEdge { .. } => Self::not_at_edge(&message),
             SubscribeError::NotJoined { .. } => Self::new(Code::Unavailable, reason, message).retryable(),
             SubscribeError::TooManyStates => Self::new(Code::ResourceExhausted, reason, message).retryable(),
             SubscribeError::TooManyStreams => Self::quota("limits.connections", reason, message).retryable(),

@@ -6,6 +6,7 @@ mod call;
 mod codec;
 mod derived;
 mod devices;
+mod edge;
 mod encode;
 mod error;
 mod health;
@@ -28,7 +29,10 @@ use axum::{
 };
 use futures_util::Stream;
 use tickwire_market::Market;
-use tickwire_proto::v1::{DEVICE_SERVICE_NAME, SERVICE_NAME, STATE_SERVICE_NAME};
+use tickwire_proto::{
+    mesh::v1::EDGE_SERVICE_NAME,
+    v1::{DEVICE_SERVICE_NAME, SERVICE_NAME, STATE_SERVICE_NAME},
+};
 use tickwire_pubsub::PubSub;
 use tonic::{Request, Status, Streaming, server::Grpc, service::Routes};
 use tonic_health::pb::health_server::HealthServer;
@@ -43,6 +47,7 @@ use self::{
     health::HealthService,
 };
 use crate::{
+    edge::SiteLinks,
     idempotency::IdempotencyKeys,
     lifecycle::Lifecycle,
     live::LiveSettings,
@@ -75,6 +80,7 @@ pub(crate) struct GrpcState {
     pub(crate) states: Arc<States>,
     pub(crate) idempotency: Arc<IdempotencyKeys>,
     pub(crate) observer: Arc<Observer>,
+    pub(crate) site_links: Arc<SiteLinks>,
 }
 
 /// The routes of the gRPC port.
@@ -96,6 +102,7 @@ pub(crate) fn router(state: &Arc<GrpcState>) -> Router {
     let router = method(router, state, (SERVICE_NAME, "GetQuote"), 0, read::get_quote);
     let router = method(router, state, (DEVICE_SERVICE_NAME, "SendCommand"), 0, devices::command);
     let router = method(router, state, (STATE_SERVICE_NAME, "ChangeState"), 0, state::change);
+    let router = method(router, state, (EDGE_SERVICE_NAME, "Uplink"), 0, edge::uplink);
     method(router, state, (DEVICE_SERVICE_NAME, "ListDevices"), 0, devices::list)
 }
 

@@ -93,6 +93,9 @@ struct Batches {
 
 impl Batches {
     async fn begin(state: Arc<GrpcState>, request: Request<Incoming<Batch>>, call: Call) -> Result<Self, GrpcError> {
+        if state.live.load().is_edge() {
+            return Err(GrpcError::not_at_edge("an edge node takes no quotes; publish them at the core"));
+        }
         let principal = state.live.load().auth.identify_request(request.metadata().as_ref()).await?;
         principal.may_publish()?;
         let expired = if matches!(principal.identity(), Identity::ApiKey(_)) { "key_expired" } else { "token_expired" };

@@ -71,6 +71,9 @@ pub(super) async fn read(
     let is_binary =
         headers.get_all(header::ACCEPT).iter().any(|accept| accept.as_bytes().starts_with(RECORDS.as_bytes()));
     let query = query(&params, if is_binary { RECORDS_MAX } else { LIMIT_MAX })?;
+    if query.limit > LIMIT_MAX {
+        super::needs_core(&state, &format!("send more than {LIMIT_MAX} bars at once"))?;
+    }
     let price = params.price.as_deref().map(str::parse).transpose().map_err(|error| invalid(format!("{error}.")))?;
     let price = price.or(is_binary.then_some(BarPrice::Mid));
     let permit = (query.limit > LIMIT_MAX).then(|| LARGE_RESPONSES.try_acquire()).transpose().map_err(|_| {

@@ -46,6 +46,7 @@ pub(super) async fn publish(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, HttpProblem> {
+    super::needs_core(&state, "broadcast in rooms")?;
     writer.principal.may_publish()?;
     let topic = rest.trim_end_matches('/').strip_suffix("/broadcast").ok_or_else(|| {
         HttpProblem::not_found("no_such_path", "The path for broadcasts is /v1/topics/TOPIC/broadcast.")

@@ -70,6 +70,7 @@ pub(super) async fn refresh(
     writer: Writer,
     PathText(rest): PathText,
 ) -> Result<Response, HttpProblem> {
+    super::needs_core(&state, "refresh symbols")?;
     writer.principal.may_administer()?;
     let text = rest.trim_end_matches('/').strip_suffix("/refresh").ok_or_else(|| {
         HttpProblem::not_found("no_such_path", "The path for refreshing a symbol is /v1/cache/SYMBOL/refresh.")
@@ -86,6 +87,7 @@ pub(super) async fn remove(
     writer: Writer,
     PathText(text): PathText,
 ) -> Result<Response, HttpProblem> {
+    super::needs_core(&state, "remove symbols")?;
     writer.principal.may_administer()?;
     let symbol = symbol(text.trim_end_matches('/'))?;
     let latest = state.market.latest(&symbol).wait().await;

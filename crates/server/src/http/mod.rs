@@ -281,6 +281,19 @@ fn may_read(live: &Snapshot, principal: &Principal, symbol: &Symbol) -> Result<(
     Ok(())
 }
 
+/// Refuses a request at an edge node.
+fn needs_core(state: &HttpState, what: &str) -> Result<(), HttpProblem> {
+    if state.market.upstream().is_none() {
+        return Ok(());
+    }
+    Err(not_at_edge(format!("An edge node cannot {what}; send the request to the core.")))
+}
+
+fn not_at_edge(detail: String) -> HttpProblem {
+    telemetry::refused("not_at_edge", "request refused", &detail);
+    HttpProblem::forbidden("not_at_edge", detail)
+}
+
 /// The parameter `limit` of a request, or the default.
 pub(crate) fn limit(asked: Option<usize>, default: usize, max: usize) -> Result<usize, HttpProblem> {
     let limit = asked.unwrap_or(default);

@@ -34,6 +34,7 @@ pub(super) async fn read(
     PathText(text): PathText,
     params: Result<Query<PresenceParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
+    super::needs_core(&state, "list the users on a topic")?;
     let invalid = |error| HttpProblem::bad_request("invalid_topic", format!("{error}."));
     let (mut text, mut topic) = (text.as_str(), Topic::new(&text).map_err(invalid)?);
     // Nobody is on `room:a/`, so the slash comes from a program that ends all paths with one.

@@ -44,6 +44,7 @@ pub(super) async fn publish(
     writer: Writer,
     request: Request,
 ) -> Result<Response, HttpProblem> {
+    super::needs_core(&state, "take quotes")?;
     writer.principal.may_publish()?;
     let (Parts { headers, .. }, body) = request.into_parts();
     let media_type = body::media_type(&headers);
@@ -165,7 +166,7 @@ impl Listing {
         if self.left == 0 {
             return None;
         }
-        let page = if self.state.peers.is_single_node() {
+        let page = if self.state.quotes.peers.is_single_node() {
             let limit = self.left.min(CHUNK);
             let quotes = self.state.quotes.own_quotes(self.after.as_deref(), limit);
             QuotesPage { is_last: quotes.len() < limit, quotes }

@@ -56,6 +56,7 @@ pub(super) async fn change(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, HttpProblem> {
+    super::needs_core(&state, "change states")?;
     writer.principal.may_publish()?;
     let live = state.live.load();
     let (topic, rule) = topic_of(&live, &name)?;

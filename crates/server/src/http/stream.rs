@@ -105,6 +105,7 @@ fn refusal(error: SubscribeError) -> HttpProblem {
         | SubscribeError::Unmatched { .. }
         | SubscribeError::Document { .. }
         | SubscribeError::NotDerived { .. } => HttpProblem::not_found(code, detail),
+        SubscribeError::NotAtEdge { .. } => super::not_at_edge(detail),
         SubscribeError::NotJoined { .. } => {
             HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, code, "A topic cannot be read at the moment", detail)
                 .header(header::RETRY_AFTER, HeaderValue::from_static("1"))

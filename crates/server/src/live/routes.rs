@@ -5,7 +5,7 @@ use tickwire_market::TRADES_PREFIX;
 use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::{
-    config::{ChannelRule, Config},
+    config::{ChannelKind, ChannelRule, Config},
     topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, INTERNAL_PREFIX, OWN_STATE_PREFIX},
 };
 
@@ -26,6 +26,8 @@ pub(crate) enum Route {
     Operators,
     /// Messages of the server that no client may read or send.
     Internal,
+    /// Rooms, documents and occupancy at an edge node.
+    NotAtEdge,
 }
 
 /// The routes of all topics. The first one that matches a topic applies.
@@ -34,6 +36,28 @@ pub(super) struct Routes(Vec<(Pattern, Route)>);
 
 impl Routes {
     pub(super) fn new(config: &Config, own: &[ChannelRule]) -> Self {
+        let absent = config.own_channels().into_iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
+        Self::of(&config.channels, own, absent.map(|rule| rule.pattern).collect(), config.reserves_trade_topics())
+    }
+
+    /// The routes of an edge node, which serves only tickers, states and the messages of devices.
+    pub(super) fn at_edge(channels: &[ChannelRule], own: &[ChannelRule], absent: Vec<Pattern>, trades: bool) -> Self {
+        let mut routes = Self::of(channels, own, absent, trades);
+        for (_, route) in &mut routes.0 {
+            if let Route::Channel(index) = *route
+                && !matches!(
+                    channels[index].kind,
+                    ChannelKind::Ticker | ChannelKind::State(_) | ChannelKind::Topic { .. }
+                )
+            {
+                *route = Route::NotAtEdge;
+            }
+        }
+        routes
+    }
+
+    /// `absent` has the own channels that this program lacks.
+    fn of(channels: &[ChannelRule], own: &[ChannelRule], absent: Vec<Pattern>, reserves_trades: bool) -> Self {
         let mut routes = vec![
             (Pattern::Prefix(INTERNAL_PREFIX.into()), Route::Internal),
             (Pattern::Exact(CLUSTER_EVENTS.into()), Route::Operators),
@@ -41,19 +65,18 @@ impl Routes {
         ];
         routes.extend(own.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::Own(index))));
         // Other nodes may have these channels, so a catch-all must not open their topics.
-        let absent = config.own_channels().into_iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
-        routes.extend(absent.map(|rule| (rule.pattern, Route::Internal)));
+        routes.extend(absent.into_iter().map(|pattern| (pattern, Route::Internal)));
         // Up to version 0.3.0, any entry that matches these names has served them.
         let trades =
             [(Pattern::Prefix(TRADES_PREFIX.into()), Route::Trades), (DerivedTopic::active_pattern(), Route::Derived)];
-        routes.extend(trades.iter().filter(|_| config.reserves_trade_topics()).cloned());
+        routes.extend(trades.iter().filter(|_| reserves_trades).cloned());
         let mut built_in: Vec<_> = DerivedTopic::patterns().map(|pattern| (pattern, Route::Derived)).collect();
         built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
         // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
-        if config.channels.iter().chain(own).any(|rule| rule.presence) {
+        if channels.iter().chain(own).any(|rule| rule.presence) {
             built_in.push((Pattern::Prefix(OCCUPANCY_PREFIX.into()), Route::Occupancy));
         }
-        for (index, rule) in config.channels.iter().enumerate() {
+        for (index, rule) in channels.iter().enumerate() {
             routes.extend(built_in.extract_if(.., |(names, _)| is_catch_all_for(&rule.pattern, names)));
             routes.push((rule.pattern.clone(), Route::Channel(index)));
         }

@@ -16,11 +16,9 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{Logic, states::topic_of};
 use crate::{
-    access::TopicOwner,
     config::ChannelKind,
     effects::{self, EffectError},
-    messages::{COMMAND_DEADLINE, topic_of as mqtt_topic_of},
-    problem::truncated,
+    messages::COMMAND_DEADLINE,
     scripts::{Answered, GuardRefusal, Release, Stats, canonical},
     topics::room::PublishError,
 };
@@ -191,15 +189,7 @@ impl Logic {
     /// Sends to a room, or to a topic of devices that belongs to nobody. The topics of a device would call the hook `device`.
     fn broadcast(&self, name: &str, event: &str, payload: &Bytes) -> Result<Begun, EffectError> {
         let live = self.hub.live();
-        let unmatched = || {
-            EffectError::new(
-                "unmatched_topic",
-                format!(
-                    "{:?} takes no broadcasts; expected a room, or a topic of MQTT outside of user: and device:",
-                    truncated(name)
-                ),
-            )
-        };
+        let unmatched = || effects::unmatched(&live, name);
         let topic = Topic::new(name).map_err(|_| unmatched())?;
         let setting = live.channel_of(&topic).ok_or_else(unmatched)?;
         let message = effects::room_message(&live, event, canonical(Payload::Json(payload.clone())))?;
@@ -210,17 +200,7 @@ impl Logic {
                 sent => Ok(Box::pin(async move { sent.wait().await.map_err(not_sent) })),
             };
         }
-        let topic = mqtt_topic_of(name);
-        let has_owner = TopicOwner::of(&topic.replacen('/', ":", 1)).is_some();
-        if !matches!(setting.rule.kind, ChannelKind::Topic { .. })
-            || has_owner
-            || topic.starts_with('$')
-            || !tickwire_broker::is_valid_topic(&topic)
-        {
-            return Err(unmatched());
-        }
-        let payload = effects::within(message.payload.bytes(), self.hub.limits.packet_bytes)?;
-        match self.hub.broker.publish(effects::message(&topic, payload)) {
+        match self.hub.broker.publish(effects::topic_message(&self.hub, name, message.payload.bytes())?) {
             Published::Now(Err(refusal)) => Err(refusal.into()),
             published => Ok(Box::pin(async move { Ok(published.result().await.map(drop)?) })),
         }

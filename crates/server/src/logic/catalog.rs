@@ -42,11 +42,11 @@ const RULE: StateConfig = StateConfig {
 #[derive(Debug)]
 pub(super) struct Catalog(Arc<StateCopy>);
 
-fn script_key(name: &str) -> String {
+pub(super) fn script_key(name: &str) -> String {
     format!("script:{name}")
 }
 
-fn file_key(name: &str, id: &VersionId) -> String {
+pub(super) fn file_key(name: &str, id: &VersionId) -> String {
     format!("file:{name}@{id}")
 }
 
@@ -113,6 +113,7 @@ impl Catalog {
                         "the versions of all scripts would have more than 48 MiB; remove a script that is not needed";
                     return Err(LogicError::new("too_many_scripts", message));
                 }
+                Err(problem) if problem.code == "not_at_edge" => return Err(LogicError::not_at_edge()),
                 Err(problem) => return Err(LogicError::new("logic_unavailable", problem.message)),
             }
         }

@@ -42,6 +42,9 @@ impl Logic {
         share: Share,
         by: &str,
     ) -> Result<Changed, LogicError> {
+        if self.hub.live().is_edge() {
+            return Err(LogicError::not_at_edge());
+        }
         let catalog = self.catalog().await?;
         let mut warnings = self.check_everywhere(name, &file, share).await?;
         if self.hub.live().config.store.place.is_none() {

@@ -28,6 +28,10 @@ impl LogicError {
         Self { code, message: message.into() }
     }
 
+    pub(super) fn not_at_edge() -> Self {
+        Self::new("not_at_edge", "an edge node gets its scripts from the core; change them there")
+    }
+
     pub(super) fn no_script(name: &str) -> Self {
         Self::new("no_such_script", format!("there is no script {name:?}; `tickwire logic list` shows the scripts"))
     }
@@ -88,8 +92,16 @@ impl Duties {
 /// Refuses a version that lacks a guard which the settings name. Returns warnings about hooks and effects that the settings do not serve.
 pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Result<Vec<String>, LogicError> {
     let manifest = script.manifest();
+    if manifest.is_for_edge && script.changes_states() {
+        let message =
+            format!("{}: edge nodes cannot change states; remove edge = true, or the changes", script.label());
+        return Err(LogicError::new("invalid_script", message));
+    }
     let duties = Duties::of(live, name);
     let mut warnings = Vec::new();
+    if (duties.rights || duties.topics) && !manifest.is_for_edge && !live.sites.is_empty() {
+        warnings.push("the script has no edge = true, so sites refuse the clients that it would check".to_owned());
+    }
     let has_topic_hooks = [Hook::Join, Hook::Message, Hook::Leave].into_iter().any(|hook| manifest.has(hook));
     for (is_named, has_hook, setting, hooks) in [
         (duties.rights, manifest.has(Hook::Rights), "[auth]", "the hook rights"),

@@ -6,6 +6,7 @@ mod changes;
 mod channel;
 mod checks;
 mod command_turns;
+mod edge;
 mod loading;
 mod singleton;
 mod states;

@@ -73,6 +73,10 @@ impl UpdateTap for ScriptTap {
         }
     }
 
+    fn is_idle(&self) -> bool {
+        !self.is_wanted.load(Relaxed)
+    }
+
     fn forget(&self, symbol: &Symbol) {
         if self.is_wanted.load(Relaxed) {
             self.changes.lock().gone.push(symbol.clone());

@@ -1,6 +1,7 @@
 //! Lists for operators from all nodes.
 
 use std::{
+    collections::HashSet,
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::{Duration, Instant},
@@ -77,6 +78,7 @@ impl Observer {
         let mut observed = self.rows_of(&ViewQuery { filter, limit, ..query.clone() }, node).await;
         match query.view {
             View::Nodes => self.add_departed(&mut observed, node),
+            View::Sites if node.is_none() => self.add_absent_sites(&mut observed),
             View::Sockets => observed.rows.iter_mut().for_each(mark_slow),
             _ => {}
         }
@@ -116,6 +118,15 @@ impl Observer {
                 observed.rows.push(row);
             }
         }
+    }
+
+    /// Adds the keys of sites that have no link.
+    fn add_absent_sites(&self, observed: &mut Observed) {
+        let linked: HashSet<_> = observed.rows.iter().filter_map(|row| row.get("site")?.as_str()).collect();
+        let live = self.live.load();
+        let absent = live.sites.keys().filter(|site| !linked.contains(site.as_str()));
+        let absent: Vec<_> = absent.map(|site| super::rows::row(json!({"site": site, "state": "absent"}))).collect();
+        observed.rows.extend(absent);
     }
 
     /// The recent events of the cluster.

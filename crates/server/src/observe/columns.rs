@@ -48,6 +48,7 @@ impl View {
             Self::Tasks => &TASKS,
             Self::Streams => &STREAMS,
             Self::Logic => &LOGIC,
+            Self::Sites => &SITES,
         }
     }
 }
@@ -202,4 +203,21 @@ const LOGIC: [Column; 12] = [
     column("last_error", "Last error", Unit::Text),
     column("dropped_effects", "Dropped effects", Unit::Count),
     column("calls", "Calls", Unit::Count),
+];
+
+const SITES: [Column; 14] = [
+    column("site", "Site", Unit::Text),
+    column("edge", "Edge node", Unit::Text),
+    column("node", "Core node", Unit::Text),
+    column("state", "State", Unit::Text),
+    column("round_trip_ms", "Round trip", Unit::Millis),
+    column("topics", "Topics", Unit::Count),
+    column("updates_per_second", "Updates/s", Unit::Count),
+    column("sockets", "Sockets", Unit::Count),
+    column("queued", "Queued", Unit::Count),
+    column("clock_ahead_ms", "Clock ahead", Unit::Millis),
+    column("version", "Version", Unit::Text),
+    column("address", "Address", Unit::Text),
+    column("age_s", "Age", Unit::Seconds),
+    column("last_error", "Last error", Unit::Text),
 ];

@@ -16,6 +16,7 @@ impl Observer {
         self.workers.lag().write_prometheus(&mut out);
         self.mode.report().write_prometheus(self.peers.local(), &mut out);
         self.live.load().scripts.write_prometheus(&mut out);
+        self.site_links.write_prometheus(&mut out);
         out.extend(self.own.as_ref().map(|own| own.render_metrics()));
         out
     }
@@ -36,6 +37,7 @@ impl Observer {
         self.bars.sample();
         self.trade_bars.sample();
         self.persistence.sample();
+        self.site.iter().for_each(|site| site.sample());
         self.sample_cluster();
         metrics_process::Collector::default().collect();
     }

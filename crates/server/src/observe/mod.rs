@@ -37,6 +37,7 @@ pub(crate) use self::{
 };
 use crate::{
     cluster::ClusterMode,
+    edge::{Site, SiteLinks},
     feeds::RunningFeeds,
     gateways::coap::CoapGateway,
     lifecycle::{Check, Lifecycle},
@@ -71,6 +72,9 @@ pub(crate) struct Observer {
     pub(crate) tick_log: Option<TickLog>,
     pub(crate) sinks: Arc<Sinks>,
     pub(crate) persistence: Arc<Persistence>,
+    /// `None` without `[edge]`.
+    pub(crate) site: Option<Arc<Site>>,
+    pub(crate) site_links: Arc<SiteLinks>,
     pub(crate) lifecycle: Lifecycle,
 }
 

@@ -49,6 +49,10 @@ impl Observer {
             }
             View::Tasks => self.own.iter().flat_map(|own| own.rows()).map(row).collect(),
             View::Logic => self.logic_rows().await,
+            View::Sites => {
+                let links = self.site_links.rows(super::rates::WINDOW).await;
+                links.into_iter().chain(self.site.as_ref().map(|site| site.row())).map(row).collect()
+            }
             View::Streams => self.stream_rows(),
         };
         let mut rows: Vec<_> = rows.into_iter().filter(|row| matches(row, &query.filter)).collect();

@@ -16,6 +16,7 @@ pub(crate) enum View {
     Tasks,
     Streams,
     Logic,
+    Sites,
 }
 
 /// Selects the rows of a view.
@@ -43,7 +44,7 @@ pub(crate) struct BadColumn {
 }
 
 impl View {
-    pub(crate) const ALL: [Self; 13] = [
+    pub(crate) const ALL: [Self; 14] = [
         Self::Nodes,
         Self::Sockets,
         Self::Users,
@@ -57,6 +58,7 @@ impl View {
         Self::Tasks,
         Self::Streams,
         Self::Logic,
+        Self::Sites,
     ];
 
     /// The name in paths and in messages between nodes.
@@ -75,6 +77,7 @@ impl View {
             Self::Tasks => "tasks",
             Self::Streams => "streams",
             Self::Logic => "logic",
+            Self::Sites => "sites",
         }
     }
 
@@ -128,6 +131,9 @@ impl View {
             Self::Events => &["at", "event", "count"],
             Self::Tasks => &["task", "failures", "restarts", "running", "state"],
             Self::Logic => &["script", "calls_per_second", "p99_ms", "failures", "waiting", "memory_bytes", "node"],
+            Self::Sites => {
+                &["site", "state", "round_trip_ms", "topics", "updates_per_second", "sockets", "queued", "node"]
+            }
             Self::Streams => &["stream", "lag_s", "waiting", "state", "node"],
         }
     }

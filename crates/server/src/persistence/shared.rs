@@ -11,7 +11,7 @@ use tickwire_state::Update;
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
 use crate::saved_rows::SavedRows;
-use crate::topics::shared::{Content, Row, SavedTopic, SharedTopics, UnsavedTopic, decode_position, encode_position};
+use crate::topics::shared::{Content, Row, SavedTopic, SharedTopics, UnsavedTopic, decode_update, encode_position};
 
 /// A byte that no topic contains, because it does not occur in UTF-8. It is between the topic and the rest of a key.
 const TOPIC_END: u8 = 0xff;
@@ -100,7 +100,7 @@ impl<C: Content> SavedRows for SharedRows<C> {
 /// Whether a row of shared topics can be read.
 pub(super) fn is_readable<C: Content>(row: &Entry) -> bool {
     topic_of::<C>(&row.key).is_some_and(|topic| match rest_of::<C>(&row.key, &topic) {
-        Some(POSITION) => decode_position::<C>(row.value.clone()).is_some(),
+        Some(POSITION) => decode_update::<C>(row.value.clone()).is_some(),
         Some(rest) => C::decode_rows(vec![(Bytes::copy_from_slice(rest), row.value.clone())]).is_some(),
         None => false,
     })
@@ -143,7 +143,7 @@ fn decode<C: Content>(topic: &Topic, rows: Vec<Entry>) -> Option<SavedTopic<C>> 
     let (mut position, mut content) = (None, Vec::with_capacity(rows.len()));
     for row in rows {
         match rest_of::<C>(&row.key, topic)? {
-            POSITION => position = Some(decode_position::<C>(row.value)?),
+            POSITION => position = Some(decode_update::<C>(row.value)?),
             rest => content.push((Bytes::copy_from_slice(rest), row.value)),
         }
     }

@@ -1,14 +1,17 @@
 //! Lists the latest quotes of all nodes.
 
-use std::{collections::BTreeSet, time::Instant};
+use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use tickwire_market::{Latest, Market, Moment};
 use tickwire_pubsub::{MemberState, NodeId, requests::NodeAnswer};
 
-use super::{DEADLINE, LastDay, Quotes, RETRY_PAUSE, wire::ListQuotes};
+use super::{DEADLINE, LastDay, MayRead, Quotes, RETRY_PAUSE, wire::ListQuotes};
 
 /// The smallest number of quotes to request from a node, about 10 KiB.
 const SHARE_MIN: usize = 32;
+
+/// The smallest page from which the quotes for a site are picked.
+const SITE_PAGE_MIN: usize = 250;
 
 /// The latest quote of a symbol, with its last 24 hours.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,7 +69,9 @@ impl Quotes {
         let share = (2 * limit / nodes).max(SHARE_MIN).min(limit);
         let request = ListQuotes { after: after.clone(), limit: share };
         let others = self.ask_until_stable(missing, &request).await;
-        let mut lists = vec![self.own_quotes(after.as_deref(), share)];
+        // An edge node has only a part of the core's list, without statistics.
+        let has_all = self.market.upstream().is_some() && others.iter().any(|other| other.answer.is_ok());
+        let mut lists = Vec::from_iter((!has_all).then(|| self.own_quotes(after.as_deref(), share)));
         for NodeAnswer { node, answer, .. } in others {
             match answer {
                 Ok(quotes) => lists.push(quotes),
@@ -77,6 +82,26 @@ impl Quotes {
             }
         }
         merge(lists, share, limit)
+    }
+
+    /// The quotes of all nodes that a site may read. A short list would be taken for the end, so it is filled.
+    pub(super) async fn list_for_site(
+        self: Arc<Self>,
+        mut after: Option<String>,
+        limit: usize,
+        may_read: MayRead,
+    ) -> Vec<LatestWithStatistics> {
+        let (mut quotes, mut missing) = (Vec::new(), BTreeSet::new());
+        while quotes.len() < limit {
+            let page = self.list(after, limit.max(SITE_PAGE_MIN), &mut missing).await;
+            after = page.quotes.last().filter(|_| !page.is_last).map(|quote| quote.latest.symbol.to_string());
+            quotes.extend(page.quotes.into_iter().filter(|quote| may_read(&quote.latest.symbol.ticker_topic())));
+            if after.is_none() {
+                break;
+            }
+        }
+        quotes.truncate(limit);
+        quotes
     }
 
     /// Asks the other nodes, and asks again if one of them left in between: it may have moved its symbols to a node that had answered before.

@@ -64,6 +64,12 @@ impl<F: Fold> Following<F> {
         self.is_up
     }
 
+    /// The content is up to date. Returns the answers for the clients that have waited.
+    pub(super) fn set_up(&mut self) -> impl Iterator<Item = Output<F>> {
+        self.is_up = true;
+        self.joins.drain(..).map(Output::Ready)
+    }
+
     /// Forgets the last request to follow, and its answer.
     pub(super) fn restart(&mut self) {
         (self.is_up, self.follow_request) = (false, None);
@@ -101,7 +107,7 @@ impl<F: Fold> Log<F> {
 
     pub(super) fn follow(&mut self) {
         let Role::Follower(following) = &self.role else { return };
-        if following.follow_request.is_some() {
+        if following.follow_request.is_some() || self.is_mirror {
             return;
         }
         let request = Request::Follow { have: self.numbering.last, has_clients: self.has_clients };
@@ -151,8 +157,7 @@ impl<F: Fold> Log<F> {
                     return self.follow();
                 }
                 let Role::Follower(following) = &mut self.role else { return };
-                following.is_up = true;
-                self.outputs.extend(following.joins.drain(..).map(Output::Ready));
+                self.outputs.extend(following.set_up());
             }
             // This node has replaced the request. The home may have handled it last, and then counts these changes as sent.
             Answer::Missed(update) if *node == self.placement.home && !mutated(StateMutation::LateAnswerIgnored) => {
@@ -216,7 +221,7 @@ impl<F: Fold> Log<F> {
     }
 
     /// Continues with an update of the home. Returns `false` if it does not follow the content of this node.
-    fn receive(&mut self, update: Update<F>, clock: Clock<'_>) -> bool {
+    pub(super) fn receive(&mut self, update: Update<F>, clock: Clock<'_>) -> bool {
         let (current, theirs) = (self.numbering.last, update.numbering());
         if update.last.epoch == current.epoch && update.last.seq <= current.seq {
             self.take_older_ids(&update);

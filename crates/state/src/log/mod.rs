@@ -11,6 +11,7 @@
 mod follower;
 mod home;
 mod message;
+mod mirror;
 
 use std::time::{Duration, Instant};
 
@@ -54,6 +55,9 @@ pub struct Log<F: Fold> {
     has_repeated: bool,
     /// The position at which this node has last taken back changes without a reply.
     withdrawn_at: u64,
+    /// Whether this is the copy of an edge node.
+    is_mirror: bool,
+    replacements: u64,
 }
 
 /// The position of a change, or why it was refused.
@@ -86,6 +90,8 @@ impl<F: Fold> Log<F> {
             has_gathered: false,
             has_repeated: false,
             withdrawn_at: 0,
+            is_mirror: false,
+            replacements: 0,
         };
         log.place(placement, clock);
         log
@@ -174,6 +180,7 @@ impl<F: Fold> Log<F> {
     pub fn is_removable(&self) -> bool {
         match &self.role {
             Role::Home(home) => self.content.is_empty() && home.is_unused(),
+            Role::Follower(following) if self.is_mirror => !following.is_up() && !self.has_clients,
             Role::Follower(following) => {
                 let is_needed = self.placement.backups.contains(&self.local) && !self.content.is_empty();
                 following.is_up() && following.is_unused() && !self.has_clients && !is_needed
@@ -206,7 +213,7 @@ impl<F: Fold> Log<F> {
 
     /// Notes whether clients of this node are on the topic.
     pub fn set_clients(&mut self, has_clients: bool, now: Instant) {
-        let is_first = has_clients && !self.has_clients;
+        let is_first = has_clients && !self.has_clients && !self.is_mirror;
         (self.has_clients, self.used_at) = (has_clients, now);
         if let Role::Follower(following) = &mut self.role
             && is_first
@@ -361,6 +368,7 @@ impl<F: Fold> Log<F> {
     pub fn resumed(&mut self, clock: Clock<'_>) {
         match &mut self.role {
             Role::Home(_) => self.read_again(clock),
+            Role::Follower(_) if self.is_mirror => {}
             Role::Follower(following) => {
                 following.restart();
                 self.follow();

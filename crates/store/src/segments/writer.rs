@@ -51,6 +51,7 @@ pub struct Retained {
 pub struct SegmentWriter {
     folder: PathBuf,
     retention: Retention,
+    segment_bytes_max: u64,
     head: Head,
     /// It also holds the lock of the folder.
     head_file: File,
@@ -93,9 +94,23 @@ impl SegmentWriter {
             cut_and_sync(&path, repairs.cut_bytes).map_err(LogError::at(&path))?;
         }
         let first_at_open = starts.first().map_or(head.end, |first| head.end.min(*first));
-        let writer = Self { folder: folder.to_owned(), retention, head, head_file, first_at_open, segment: None };
+        let segment_bytes_max = SEGMENT_BYTES_MAX.min(retention.bytes / u64::from(SEGMENTS_MIN));
+        let writer = Self {
+            folder: folder.to_owned(),
+            retention,
+            segment_bytes_max,
+            head,
+            head_file,
+            first_at_open,
+            segment: None,
+        };
         writer.save_head();
         Ok((writer, repairs))
+    }
+
+    /// Begins a new segment after this size, if the retention does not ask for smaller ones.
+    pub fn limit_segments(&mut self, bytes: u64) {
+        self.segment_bytes_max = self.segment_bytes_max.min(bytes);
     }
 
     /// The random number that tells this log from others.
@@ -133,7 +148,7 @@ impl SegmentWriter {
     }
 
     fn close_segment_if_due(&mut self, now: SystemTime) {
-        let bytes_max = SEGMENT_BYTES_MAX.min(self.retention.bytes / u64::from(SEGMENTS_MIN));
+        let bytes_max = self.segment_bytes_max;
         let age_max = SEGMENT_AGE_MAX.min(self.retention.age / SEGMENTS_MIN);
         self.segment.take_if(|segment| {
             let is_old = now.duration_since(segment.created).is_ok_and(|age| age >= age_max);
@@ -177,6 +192,18 @@ impl SegmentWriter {
     /// A failure is ignored, because the segments have all records, and the next call writes the whole head again.
     fn save_head(&self) {
         let _ = self.head.write(&self.head_file);
+    }
+
+    /// Removes the segments that end before a position. The last segment stays.
+    ///
+    /// # Errors
+    /// If the folder cannot be read, or a segment cannot be removed.
+    pub fn remove_before(&mut self, position: u64) -> Result<(), LogError> {
+        for pair in segment_starts(&self.folder)?.windows(2).take_while(|pair| pair[1] <= position) {
+            let path = segment_path(&self.folder, pair[0]);
+            unless_missing(fs::remove_file(&path)).map_err(LogError::at(&path))?;
+        }
+        Ok(())
     }
 
     /// Removes the segments that are too old, and the oldest ones while the log is too large.

@@ -7,7 +7,7 @@ import { Table } from "./table";
 import { countNodes, formatClock, otherPages, problemsOf, summarize } from "./values";
 
 /** The lists, in the order of their keys. */
-const VIEWS = ["nodes", "sockets", "users", "closed", "topics", "threads", "queues", "memory", "feeds", "events", "tasks", "streams", "logic"];
+const VIEWS = ["nodes", "sockets", "users", "closed", "topics", "threads", "queues", "memory", "feeds", "events", "tasks", "streams", "logic", "sites"];
 
 const PAUSE_MS = 700;
 

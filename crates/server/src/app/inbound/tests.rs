@@ -22,8 +22,10 @@ use tickwire_pubsub::{
 
 use super::*;
 use crate::{
+    bar_history::wire::ReadHistory,
     cluster::tests::TestCluster,
     disconnect::SocketSelector,
+    edge::wire::SiteRequest,
     http::longpoll::wire::{Poll, PollLeft, PollPublish},
     idempotency::wire::{ClaimKey, KeyDone},
     logic::wire::ScriptRequest,
@@ -268,6 +270,8 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Shared(_) => exchange.check::<SharedRequest>(),
             Asked::Call(_) => exchange.check::<CallRequest>(),
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),
+            Asked::Site(_) => exchange.check::<SiteRequest>(),
+            Asked::BarHistory(_) => exchange.check::<ReadHistory>(),
             Asked::Script(_) => exchange.check::<ScriptRequest>(),
             // The crate `sources` has these types, and compares their bytes.
             Asked::Feeds(_) | Asked::LogSync(_) => {}

@@ -15,7 +15,8 @@ use crate::config::values::Setting;
 /// The minimum length of an API key. Shorter keys could be guessed over the network.
 const API_KEY_BYTES: usize = 16;
 
-pub(super) fn auth(s: &Section<'_>) -> AuthConfig {
+/// Also returns whether a site may send messages.
+pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, bool) {
     let publish = s.choice("publish", PublishMode::Key, &[("key", PublishMode::Key), ("open", PublishMode::Open)]);
     super::logic::guard(s);
     let anonymous =
@@ -24,8 +25,10 @@ pub(super) fn auth(s: &Section<'_>) -> AuthConfig {
     let mut keys: Vec<ApiKeyConfig> = Vec::new();
     let mut names = HashSet::new();
     let mut secrets = HashSet::new();
+    let mut has_site_messages = false;
     s.sections("key", |k| {
-        let key = api_key(k)?;
+        let (key, sends_messages) = api_key(k)?;
+        has_site_messages |= sends_messages;
         if !names.insert(key.name.clone()) {
             k.problem("name", format!("{} is also the name of an earlier key; use a unique name", key.name.to_toml()));
         }
@@ -35,26 +38,33 @@ pub(super) fn auth(s: &Section<'_>) -> AuthConfig {
         keys.push(key);
         Some(())
     });
-    AuthConfig { publish, anonymous, keys, jwt }
+    (AuthConfig { publish, anonymous, keys, jwt }, has_site_messages)
 }
 
-fn api_key(s: &Section<'_>) -> Option<ApiKeyConfig> {
+fn api_key(s: &Section<'_>) -> Option<(ApiKeyConfig, bool)> {
     let name = s.option::<String>("name");
     if name.as_ref().is_some_and(|name| name.trim().is_empty()) {
         s.problem("name", "is empty; set the name of the key for the logs");
     }
     let secret = s.secret("secret", API_KEY_BYTES);
+    // Programs match on `Scope`, so it cannot get another variant. `None` stands for the scope `edge`.
     let read_scope = |name: &String| match name.as_str() {
-        "publish" => Ok(Scope::Publish),
-        "admin" => Ok(Scope::Admin),
-        "devices" => Ok(Scope::Devices),
-        _ => Err(format!("contains {name:?}, expected \"publish\", \"admin\" or \"devices\"")),
+        "publish" => Ok(Some(Scope::Publish)),
+        "admin" => Ok(Some(Scope::Admin)),
+        "devices" => Ok(Some(Scope::Devices)),
+        "edge" => Ok(None),
+        _ => Err(format!("contains {name:?}, expected \"publish\", \"admin\", \"devices\" or \"edge\"")),
     };
+    let name_of = |scope: &Option<Scope>| scope.map_or("edge", Scope::name).to_owned();
     let scopes = s.option_by(
         "scopes",
         |node| Vec::<String>::read(node)?.iter().map(read_scope).collect(),
-        |scopes: &Vec<Scope>| scopes.iter().map(|scope| scope.name().to_owned()).collect::<Vec<_>>().to_toml(),
+        |scopes: &Vec<Option<Scope>>| scopes.iter().map(name_of).collect::<Vec<_>>().to_toml(),
     );
+    let is_site = scopes.iter().flatten().any(Option::is_none);
+    if is_site && scopes.iter().flatten().any(Option::is_some) {
+        s.problem("scopes", "has \"edge\" and another scope, which would not be limited; give the site its own key");
+    }
     if scopes.as_ref().is_some_and(Vec::is_empty) {
         s.problem(
             "scopes",
@@ -62,13 +72,15 @@ fn api_key(s: &Section<'_>) -> Option<ApiKeyConfig> {
         );
     }
     let expires = s.option_by("expires", |node| unix_seconds(&node.describe()), |seconds| show_time(*seconds));
+    let sends_messages = super::edge::site_key(s, is_site);
     if !s.has("name") {
         s.problem("name", "is missing; set the name of the key for the logs");
     }
     if !s.has("secret") && !s.has("secret_file") {
         s.problem("secret", "is missing; create one with: openssl rand -hex 32");
     }
-    Some(ApiKeyConfig { name: name?, secret: secret?, scopes: scopes.unwrap_or_default(), expires })
+    let scopes = scopes.into_iter().flatten().flatten().collect();
+    Some((ApiKeyConfig { name: name?, secret: secret?, scopes, expires }, sends_messages))
 }
 
 /// Parses a time such as `2027-01-01T00:00:00Z`, with or without quotes, as Unix seconds.

@@ -29,7 +29,7 @@ impl Setting for Pattern {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Gateways {
     pub(super) has_mqtt: bool,
-    /// CoAP, or ports of own code.
+    /// CoAP, ports of own code, or sites that send messages.
     pub(super) has_other_gateways: bool,
 }
 

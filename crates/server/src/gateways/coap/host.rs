@@ -200,7 +200,7 @@ impl Host for CoapHost {
 
     fn anonymous(&self) -> Option<Credential> {
         let live = self.hub.live();
-        let rights = live.config.auth.anonymous;
+        let rights = live.anonymous;
         (rights.read || rights.write).then(|| Arc::new(live.auth.anonymous()) as _)
     }
 

@@ -96,7 +96,9 @@ impl AllTickers {
     }
 
     async fn find_symbols(&self, hub: &Hub) {
-        self.add_symbols(hub.parts.peers.local(), hub.parts.market.owned_symbols());
+        let market = &hub.parts.market;
+        let own = market.upstream().map_or_else(|| market.owned_symbols(), |core| core.symbols());
+        self.add_symbols(hub.parts.peers.local(), own);
         for node in hub.broker.other_nodes() {
             let known = self.state.lock().lists.get(&node).copied().unwrap_or(0);
             let symbols = hub.broker.symbols_of(&node, known).await;

@@ -78,6 +78,18 @@ impl Node {
         gateway.send_to_user(effects::user_message(&gateway.hub, user, &json).map_err(Error::of_effect)?).await
     }
 
+    /// Publishes a message on a topic of the kind `topic`, such as `plant/paris/minute`. At an edge node, this is the way to the core: if the topic is
+    /// one of `edge.send`, this returns when the message is in the queue on disk.
+    ///
+    /// # Errors
+    /// `unmatched_topic`, also for the topics of devices and users; `message_too_big`, `queue_full`, `busy` or `shutdown`.
+    pub async fn send_message(&self, topic: &str, payload: &[u8]) -> Result<(), Error> {
+        let gateway = &self.0.parts.gateway;
+        let message = effects::topic_message(&gateway.hub, topic, payload).map_err(Error::of_effect)?;
+        let broker = Arc::clone(&gateway.hub.broker);
+        gateway.on_node(async move { broker.publish(message).result().await }).await?.map(drop).map_err(not_sent)
+    }
+
     /// Logs in a client on a socket that you have opened yourself, for example with UDP. The session counts as a connection from `peer`.
     ///
     /// The node does not see this client's packets, so drop the session when the client falls silent.

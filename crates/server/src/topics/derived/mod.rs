@@ -7,6 +7,7 @@
 
 mod active;
 mod board;
+mod edge;
 mod kind;
 mod movers;
 pub(crate) mod payload;

@@ -25,6 +25,7 @@ use tickwire_pubsub::{
 
 use super::{
     active::{Active, most_active},
+    edge::LastAnswers,
     movers::Movers,
     wire::ReadDerived,
 };
@@ -75,8 +76,9 @@ pub(crate) enum DerivedAnswer {
 /// Computes the values of derived topics for the symbols of this node, and reads those of other nodes.
 #[derive(Debug)]
 pub(crate) struct DerivedSource {
-    quotes: Arc<Quotes>,
+    pub(super) quotes: Arc<Quotes>,
     live: LiveSettings,
+    pub(super) last_answers: Mutex<LastAnswers>,
     pub(super) absent_nodes: AbsentNodes,
     /// The movers of this node. Every node with subscribers asks for them once per second.
     movers: Mutex<Option<KnownList<Statistics>>>,
@@ -105,7 +107,14 @@ pub(super) type Answered<R> = Vec<(R, Option<DerivedAnswer>)>;
 
 impl DerivedSource {
     pub(crate) fn new(quotes: Arc<Quotes>, live: LiveSettings, absent_nodes: AbsentNodes) -> Self {
-        Self { quotes, live, absent_nodes, movers: Mutex::default(), active: Mutex::default() }
+        Self {
+            quotes,
+            live,
+            last_answers: Mutex::default(),
+            absent_nodes,
+            movers: Mutex::default(),
+            active: Mutex::default(),
+        }
     }
 
     /// Answers the requests of other nodes.
@@ -125,6 +134,9 @@ impl DerivedSource {
         let mut answers: Vec<BoxFuture<'static, Answered<R>>> = Vec::new();
         for read in reads {
             match query(&read) {
+                _ if let Some(core) = self.quotes.market.upstream() => {
+                    by_owner.entry((Some(core.node().clone()), false)).or_default().push(read);
+                }
                 DerivedQuery::Bars(bars) => {
                     let owner = self.quotes.market.owner_elsewhere(&bars.symbol);
                     by_owner.entry((owner, bars.asks_for_trades())).or_default().push(read);
@@ -202,7 +214,12 @@ impl DerivedSource {
     async fn ask_derived(&self, owner: &NodeId, queries: Vec<DerivedQuery>) -> Vec<Option<DerivedAnswer>> {
         let count = queries.len();
         let request = ReadDerived(queries);
-        let error = match self.quotes.peers.ask(owner, &request, DEADLINE).await {
+        let answers = self.quotes.peers.ask(owner, &request, DEADLINE).await;
+        if self.quotes.market.upstream().is_some() {
+            let mut answers = answers.unwrap_or_default().into_iter();
+            return request.0.iter().map(|query| self.or_last(query, answers.next())).collect();
+        }
+        let error = match answers {
             Ok(answers) if answers.len() == count => return answers.into_iter().map(Some).collect(),
             Ok(_) => CallError::Request(RequestError::Timeout),
             Err(error) => error,

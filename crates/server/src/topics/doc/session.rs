@@ -80,6 +80,7 @@ impl From<SubmitError<DocumentRefusal>> for DocProblem {
                 Self { code, message }
             }
             SubmitError::Busy => Self::new("busy", "too many changes are waiting; nothing was changed"),
+            SubmitError::NotAtEdge => Self::new("not_at_edge", "an edge node has no documents"),
             SubmitError::Timeout | SubmitError::Unknown(..) => Self::new(
                 "home_timeout",
                 "the home node of the document did not answer in time; the change may have been applied",

@@ -330,6 +330,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         let document = hocuspocus::document_name(name);
         let topic = format!("{PREFIX}{document}");
         let unmatched = |message: String| DocProblem { code: "unmatched_topic".to_owned(), message };
+        if live.is_edge() {
+            let message = "an edge node has no documents; connect to the core".to_owned();
+            return Err(DocProblem { code: "not_at_edge".to_owned(), message });
+        }
         let setting = live.channel_of(&topic).ok_or_else(|| unmatched(format!("{topic:?} matches no [[channel]]")))?;
         let rule = live.doc_rule(&topic).ok_or_else(|| unmatched(format!("{topic:?} is not a document")))?;
         setting.gate.check_join(&principal, &topic).map_err(|error| unauthorized(&error))?;

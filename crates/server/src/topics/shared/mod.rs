@@ -4,6 +4,7 @@
 
 mod content;
 mod gathering;
+mod mirror;
 mod pauses;
 mod requests;
 mod saved;
@@ -18,5 +19,5 @@ pub(crate) use self::{
     saved::{SavedTopic, UnsavedTopic},
     topic::{SharedTopic, TopicGuard},
     topics::{SharedTopics, SubmitError},
-    wire::{decode_position, encode_position},
+    wire::{decode_update, encode_position, encode_update},
 };

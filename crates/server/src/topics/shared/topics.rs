@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
@@ -24,11 +24,16 @@ use tokio::{
 use super::{
     Content, News as _, SharedTopic, TopicGuard,
     gathering::{self, Departure, Gathering},
+    mirror::FollowCore,
     pauses::Pauses,
     saved::{Saved, store_node},
     topic::{Ask, TopicState, Waiting, WaitingChange},
 };
-use crate::{compute::Compute, lifecycle::Tasks, topic_names::SCRIPTS_STATE};
+use crate::{
+    compute::Compute,
+    lifecycle::Tasks,
+    topic_names::{SCRIPTS_STATE, SITES_STATE},
+};
 
 /// How long a client waits for its change. Phoenix clients give up after ten seconds.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(9);
@@ -61,6 +66,8 @@ pub(crate) struct SharedTopics<C: Content> {
     last_ticket: AtomicU64,
     last_change: AtomicU64,
     pub(super) saved: Saved<C>,
+    /// Set at an edge node.
+    pub(super) follow_core: OnceLock<FollowCore>,
 }
 
 /// The nodes as they were when the topics were placed.
@@ -69,7 +76,7 @@ struct Nodes {
     /// The nodes that can keep these topics. A node without a link stays until membership decides that it is gone. Otherwise this node would
     /// continue alone, and accept changes that contradict the changes of the others.
     able: Arc<View>,
-    /// Those of them that can also keep the state with the scripts.
+    /// Those of them that can also keep the internal states, which have the scripts and the positions of sites.
     able_for_scripts: Arc<View>,
     members: Vec<NodeId>,
 }
@@ -105,6 +112,8 @@ pub(crate) enum SubmitError<R> {
     Busy,
     /// The home has not answered. It may have applied the change.
     Timeout,
+    /// This is an edge node.
+    NotAtEdge,
 }
 
 impl<C: Content> SharedTopics<C> {
@@ -125,6 +134,7 @@ impl<C: Content> SharedTopics<C> {
             last_ticket: AtomicU64::new(0),
             last_change: AtomicU64::new(0),
             saved: Saved::new(is_saved),
+            follow_core: OnceLock::new(),
         }
     }
 
@@ -137,6 +147,9 @@ impl<C: Content> SharedTopics<C> {
                 state.log.set_clients(true, clock.now);
             }
         });
+        if let Some(follow) = self.follow_core.get() {
+            follow(name);
+        }
         Some(TopicGuard { topics: Arc::clone(self), topic })
     }
 
@@ -182,6 +195,9 @@ impl<C: Content> SharedTopics<C> {
         change: C::Change,
         id: Option<ChangeId>,
     ) -> Answer<Result<Stamp, SubmitError<C::Refusal>>> {
+        if self.is_mirror() {
+            return Answer::Ready(Err(SubmitError::NotAtEdge));
+        }
         let (sender, mut receiver) = oneshot::channel();
         let (ticket, id) = (self.ticket(), id.unwrap_or_else(|| self.change_id()));
         let is_taken = self.update(topic, |state, clock| {
@@ -362,7 +378,8 @@ impl<C: Content> SharedTopics<C> {
     pub(super) fn placement(&self, name: &Topic) -> Placement {
         let (mut placement, is_joining) = {
             let nodes = self.nodes.lock();
-            let able = if name.as_str() == SCRIPTS_STATE { &nodes.able_for_scripts } else { &nodes.able };
+            let is_internal = [SCRIPTS_STATE, SITES_STATE].contains(&name.as_str());
+            let able = if is_internal { &nodes.able_for_scripts } else { &nodes.able };
             let is_joining = able.member(able.local()).is_some_and(|local| local.state == MemberState::Joining);
             (Placement::new(able, name), is_joining)
         };
@@ -396,8 +413,10 @@ impl<C: Content> SharedTopics<C> {
             self.pauses.lock().wake(now.instant);
             self.first_topic.notify_waiters();
         }
-        let placement = self.placement(name);
-        let mut log = Log::new(self.peers.local().clone(), placement, clock);
+        let mut log = match self.follow_core.get() {
+            Some(_) => Log::mirror(self.peers.local().clone(), clock),
+            None => Log::new(self.peers.local().clone(), self.placement(name), clock),
+        };
         if self.saved.is_on {
             log.saved(0);
         }

@@ -153,8 +153,13 @@ pub(crate) fn encode_position<C: Content>(position: &Update<C>) -> Bytes {
     pb::SharedUpdate { part: Bytes::new(), ..update_to_wire(position) }.encode_to_vec().into()
 }
 
-/// Reads the position of a topic, without its content.
-pub(crate) fn decode_position<C: Content>(bytes: Bytes) -> Option<Update<C>> {
+/// An update for an edge node.
+pub(crate) fn encode_update<C: Content>(update: &Update<C>) -> Bytes {
+    update_to_wire(update).encode_to_vec().into()
+}
+
+/// Reads an update, or a position without content.
+pub(crate) fn decode_update<C: Content>(bytes: Bytes) -> Option<Update<C>> {
     update_from_wire(pb::SharedUpdate::decode(bytes).ok()?)
 }
 

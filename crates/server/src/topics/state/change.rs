@@ -30,6 +30,10 @@ impl ChangeProblem {
         problem
     }
 
+    pub(crate) fn not_at_edge() -> Self {
+        Self::new("not_at_edge", "an edge node can only read states; send the change to the core")
+    }
+
     /// The error reply to a client.
     pub(crate) fn to_payload(&self) -> Payload {
         let mut reply = json!({"reason": self.code, "message": self.message});
@@ -46,6 +50,7 @@ impl From<SubmitError<Refusal>> for ChangeProblem {
         let (refusal, position) = match error {
             SubmitError::Refused(refusal, position) | SubmitError::Unknown(refusal, position) => (refusal, position),
             SubmitError::Busy => return Self::new("busy", "too many changes are waiting; nothing was changed"),
+            SubmitError::NotAtEdge => return Self::not_at_edge(),
             SubmitError::Timeout => {
                 return Self::new(
                     "home_timeout",

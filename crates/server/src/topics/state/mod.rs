@@ -109,6 +109,10 @@ impl Channel for StateChannel {
             context.reply(Status::Error, reason_payload("unhandled event"));
             return Flow::Continue;
         }
+        if self.guard.topics().is_mirror() {
+            context.reply(Status::Error, ChangeProblem::not_at_edge().to_payload());
+            return Flow::Continue;
+        }
         // Checked for each change, because a client can replace its token while it is connected.
         if !self.gate.may_write(context.socket(), context.topic()) {
             context.reply(Status::Error, refuse("unauthorized", "changes need a token that covers the topic").0);
@@ -178,7 +182,7 @@ fn reply(
     let seq = match &result {
         Ok(position) => Some(position.seq),
         Err(SubmitError::Refused(refusal, _) | SubmitError::Unknown(refusal, _)) => Records::conflict_position(refusal),
-        Err(SubmitError::Busy | SubmitError::Timeout) => None,
+        Err(SubmitError::Busy | SubmitError::Timeout | SubmitError::NotAtEdge) => None,
     };
     let (status, response) = match result.map_err(ChangeProblem::from) {
         Ok(position) => (Status::Ok, Payload::Json(sent::position_json(position).into())),

@@ -19,6 +19,9 @@ use crate::topics::shared::{News, SharedTopic};
 /// The number of messages whose positions are remembered. Slower clients get the whole state.
 const POSITIONS_MAX: usize = 4_096;
 
+/// Stands for a position before the copy of an edge node was replaced. Its clients need the whole state.
+const REPLACED: u64 = u64::MAX;
+
 /// The changes that the clients of this node have been sent.
 ///
 /// The home numbers changes. Messages to clients have numbers of their own without gaps, because one message can contain several changes.
@@ -33,6 +36,7 @@ pub(crate) struct SentChanges {
     schedule: EventSchedule<Reply>,
     /// The last merged message, because many slow clients can need the same.
     merged: Option<(u64, u64, Payload)>,
+    replacements: u64,
 }
 
 /// The reply to a change of a client.
@@ -69,7 +73,7 @@ impl News<Records> for SentChanges {
     fn new(epochs: &EpochClock) -> Self {
         let epoch = epochs.open(0);
         let positions = VecDeque::from([0]);
-        Self { epoch, number: 0, positions, schedule: EventSchedule::default(), merged: None }
+        Self { epoch, number: 0, positions, schedule: EventSchedule::default(), merged: None, replacements: 0 }
     }
 
     fn tick(&self) -> Duration {
@@ -84,7 +88,13 @@ impl News<Records> for SentChanges {
         now: Instant,
     ) -> Result<Vec<Arc<Broadcast>>, Instant> {
         let seq = log.position().seq;
-        let Some(before) = self.schedule.next_event(seq, has_clients, now)? else {
+        let is_replaced = std::mem::replace(&mut self.replacements, log.replacements()) != log.replacements();
+        let mut before = self.schedule.next_event(seq, has_clients && !is_replaced, now)?;
+        if is_replaced {
+            (self.positions, self.merged) = (VecDeque::from([REPLACED]), None);
+            before = has_clients.then_some(REPLACED);
+        }
+        let Some(before) = before else {
             if seq != self.last() {
                 self.positions = VecDeque::from([seq]);
                 self.merged = None;
@@ -126,7 +136,8 @@ impl MergedUpdates for SharedTopic<Records> {
             let newer = usize::try_from(sent.number.saturating_sub(number.saturating_sub(n))).unwrap_or(usize::MAX);
             let index = sent.positions.len().checked_sub(1).and_then(|last| last.checked_sub(newer));
             let before = index.and_then(|index| sent.positions.get(index)).copied();
-            let (before, seq) = (before.unwrap_or_default(), state.log.position().seq);
+            let oldest = if sent.replacements > 0 { REPLACED } else { 0 };
+            let (before, seq) = (before.unwrap_or(oldest), state.log.position().seq);
             if let Some((_, _, payload)) = sent.merged.as_ref().filter(|(from, to, _)| (*from, *to) == (before, seq)) {
                 return payload.clone();
             }
@@ -174,7 +185,7 @@ impl StateSnapshot {
 /// Everything after a position, as one change.
 fn change_json(log: &Log<Records>, before: u64) -> Vec<u8> {
     let mut json = b"{".to_vec();
-    if !log.content().write_changes(before, &mut json) {
+    if before == REPLACED || !log.content().write_changes(before, &mut json) {
         json.truncate(1);
         json.extend_from_slice(b"\"reset\":true,\"put\":");
         log.content().write_state(&mut json);
@@ -182,7 +193,8 @@ fn change_json(log: &Log<Records>, before: u64) -> Vec<u8> {
     }
     json.push(b',');
     write_position(&mut json, log.position());
-    json.extend_from_slice(format!(",\"n\":{}}}", log.position().seq.saturating_sub(before)).as_bytes());
+    let n = log.position().seq.saturating_sub(if before == REPLACED { 0 } else { before });
+    json.extend_from_slice(format!(",\"n\":{n}}}").as_bytes());
     json
 }
 

@@ -1,0 +1,293 @@
+//! The copy of one ticker: its newest value, its last updates, and whether it is live.
+
+use std::{
+    collections::VecDeque,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use tickwire_faults::mutated;
+use tickwire_market::{JoinSnapshot, Moment, Resume, Since, State, Status};
+use tickwire_pubsub::{Broadcast, Payload, Role, Stamp, Topic, json::append_members};
+
+use crate::{EdgeMutation, Frame};
+
+/// The names of the events, which all messages share.
+#[derive(Debug)]
+pub(super) struct Events([Arc<str>; 3]);
+
+impl Default for Events {
+    fn default() -> Self {
+        Self(["update", "snapshot", "status"].map(Arc::from))
+    }
+}
+
+impl Events {
+    pub(super) fn message(&self, topic: &Topic, frame: Frame, now: Moment) -> Arc<Broadcast> {
+        let [update, snapshot, status] = &self.0;
+        let event = match frame.role {
+            Role::Update => update,
+            Role::Snapshot => snapshot,
+            Role::Status => status,
+        };
+        let accepted = before(now.instant, frame.age);
+        let mut message =
+            Broadcast::latest(topic.clone(), Arc::clone(event), frame.payload, frame.role, frame.stamp, accepted);
+        message.covers = frame.covers.max(1);
+        Arc::new(message)
+    }
+
+    /// A message that the edge node writes itself.
+    fn own(&self, topic: &Topic, role: Role, stamp: Stamp, json: Bytes, now: Moment) -> Arc<Broadcast> {
+        let payload = Payload::Json(json);
+        self.message(topic, Frame { id: 0, role, stamp, covers: 1, age: Duration::ZERO, payload }, now)
+    }
+}
+
+fn before(now: Instant, age: Duration) -> Instant {
+    now.checked_sub(age).unwrap_or(now)
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Ticker {
+    /// `None` until the core has answered.
+    stamp: Option<Stamp>,
+    value: Option<Value>,
+    /// The last updates of the epoch without gaps, the oldest first.
+    ring: VecDeque<Kept>,
+    /// Whether the core takes the value for live.
+    is_live_at_core: bool,
+    /// Whether the present link has sent this position.
+    is_confirmed: bool,
+    awaits_snapshot: bool,
+    /// The status that clients have got.
+    shown: Option<Status>,
+}
+
+#[derive(Debug)]
+struct Value {
+    json: Bytes,
+    /// An age and not a time, because it can be longer than this machine has run.
+    age: Duration,
+    received_at: Instant,
+}
+
+#[derive(Debug)]
+struct Kept {
+    seq: u64,
+    covers: u64,
+    json: Bytes,
+    received_at: Instant,
+}
+
+/// The payload of a snapshot or a status.
+#[derive(Deserialize)]
+struct Shown<'a> {
+    #[serde(borrow)]
+    quote: Option<&'a RawValue>,
+    #[serde(alias = "state")]
+    status: &'a str,
+    age_us: Option<u64>,
+}
+
+impl Ticker {
+    pub(super) fn has_value(&self) -> bool {
+        self.value.is_some()
+    }
+
+    pub(super) fn await_snapshot(&mut self) {
+        self.awaits_snapshot = true;
+    }
+
+    pub(super) fn mark_stale(&mut self, topic: &Topic, events: &Events, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
+        (self.is_confirmed, self.awaits_snapshot) = (false, true);
+        self.show_status(topic, events, now, out);
+    }
+
+    pub(super) fn receive(
+        &mut self,
+        topic: &Topic,
+        frame: Frame,
+        events: &Events,
+        now: Moment,
+        out: &mut Vec<Arc<Broadcast>>,
+    ) {
+        let is_older = Some(frame.stamp) < self.stamp;
+        if frame.role == Role::Update {
+            self.is_confirmed |= !is_older;
+            self.update(topic, frame, events, now, out);
+            return self.show_status(topic, events, now, out);
+        }
+        let Ok(shown) = serde_json::from_slice::<Shown<'_>>(frame.payload.bytes()) else { return };
+        let is_first = frame.role == Role::Snapshot && std::mem::take(&mut self.awaits_snapshot);
+        if is_older && !is_first {
+            return;
+        }
+        self.is_live_at_core = shown.status == State::Ok.as_str();
+        if frame.role == Role::Snapshot {
+            // The node of this link is behind the one before, for example in a split of the core.
+            self.is_confirmed = !is_older || mutated(EdgeMutation::OlderValueLive);
+            if !is_older {
+                self.start(topic, &frame, &shown, events, now, out);
+            }
+        }
+        self.show_status(topic, events, now, out);
+    }
+
+    fn update(&mut self, topic: &Topic, frame: Frame, events: &Events, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
+        if Some(frame.stamp) <= self.stamp {
+            return;
+        }
+        let last = self.stamp.replace(frame.stamp).filter(|last| last.epoch == frame.stamp.epoch);
+        let step = last.map(|last| frame.stamp.seq - last.seq);
+        // The first of the merged updates can be in the snapshot.
+        let covers = step.and_then(|step| u32::try_from(step).ok()).map_or(frame.covers, |step| step.min(frame.covers));
+        if step != Some(covers.into()) {
+            self.ring.clear();
+        }
+        let (json, received_at) = (frame.payload.bytes(), now.instant);
+        self.ring.push_back(Kept { seq: frame.stamp.seq, covers: covers.into(), json: json.clone(), received_at });
+        self.value = Some(Value { json: json.clone(), age: frame.age, received_at });
+        out.push(events.message(topic, Frame { covers, ..frame }, now));
+    }
+
+    /// Takes a snapshot that is not older than the value. In the same epoch, clients get one update for all that they have missed.
+    fn start(
+        &mut self,
+        topic: &Topic,
+        frame: &Frame,
+        shown: &Shown<'_>,
+        events: &Events,
+        now: Moment,
+        out: &mut Vec<Arc<Broadcast>>,
+    ) {
+        let age = frame.age.saturating_add(Duration::from_micros(shown.age_us.unwrap_or_default()));
+        let json = shown.quote.map(|quote| Bytes::copy_from_slice(quote.get().as_bytes()));
+        let missed = self.stamp.filter(|last| last.epoch == frame.stamp.epoch).map(|last| frame.stamp.seq - last.seq);
+        match (missed, json) {
+            (Some(0), json) if json.is_some() == self.value.is_some() => {}
+            (Some(missed @ 1..), Some(json)) => {
+                let covers = if mutated(EdgeMutation::GapUnexplained) { 1 } else { missed };
+                let (covers, payload) = (u32::try_from(covers).unwrap_or(u32::MAX), Payload::Json(json));
+                self.update(topic, Frame { role: Role::Update, covers, age, payload, ..*frame }, events, now, out);
+            }
+            (_, json) => {
+                self.stamp = Some(frame.stamp);
+                self.value = json.map(|json| Value { json, age, received_at: now.instant });
+                self.ring.clear();
+                // Without a status, no client has joined yet.
+                if self.shown.is_some() {
+                    let snapshot = self.newest(frame.stamp, self.status(now), now);
+                    out.push(events.own(topic, Role::Snapshot, frame.stamp, snapshot.to_json(), now));
+                }
+            }
+        }
+    }
+
+    fn status(&self, now: Moment) -> Status {
+        let state = if self.is_confirmed && self.is_live_at_core { State::Ok } else { State::Stale };
+        self.shown.filter(|shown| shown.state == state).unwrap_or_else(|| {
+            let age = self.age(now).filter(|_| state == State::Stale).unwrap_or_default();
+            Status { state, since_us: now.unix_us.saturating_sub(age.as_micros().try_into().unwrap_or(i64::MAX)) }
+        })
+    }
+
+    fn show_status(&mut self, topic: &Topic, events: &Events, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
+        let Some(stamp) = self.stamp else { return };
+        let status = self.status(now);
+        if self.shown.replace(status).is_some_and(|shown| shown != status) {
+            out.push(events.own(topic, Role::Status, stamp, status.to_json(), now));
+        }
+    }
+
+    fn age(&self, now: Moment) -> Option<Duration> {
+        let value = self.value.as_ref()?;
+        Some(value.age.saturating_add(now.instant.saturating_duration_since(value.received_at)))
+    }
+
+    /// Keeps at most this many updates.
+    pub(super) fn keep(&mut self, updates: usize) {
+        self.ring.drain(..self.ring.len().saturating_sub(updates));
+    }
+
+    pub(super) fn expire(&mut self, now: Instant, age: Duration) {
+        while self.ring.pop_front_if(|kept| now.saturating_duration_since(kept.received_at) > age).is_some() {}
+        if self.ring.len() < self.ring.capacity() / 4 {
+            self.ring.shrink_to(2 * self.ring.len());
+        }
+    }
+
+    /// Whether a client may have seen a newer value at the core. The name of an epoch does not tell its order.
+    pub(super) fn may_be_behind(&self, since: &Since) -> bool {
+        self.stamp.is_none_or(|stamp| since.epoch() != stamp.epoch.tag().as_str() || since.seq() > stamp.seq)
+    }
+
+    /// The answer to a join. `None` until the core has answered.
+    pub(super) fn snapshot(
+        &self,
+        since: Option<&Since>,
+        is_merged: bool,
+        resume_max: usize,
+        now: Moment,
+    ) -> Option<JoinSnapshot> {
+        let stamp = self.stamp?;
+        let mut snapshot = self.newest(stamp, self.status(now), now);
+        match since.map(|since| self.missed(stamp, since, is_merged, resume_max)) {
+            Some(Ok(missed)) => (snapshot.resume, snapshot.missed) = (Resume::Recovered, missed),
+            Some(Err(reason)) => snapshot.resume = reason,
+            None => {}
+        }
+        Some(snapshot)
+    }
+
+    fn newest(&self, stamp: Stamp, status: Status, now: Moment) -> JoinSnapshot {
+        JoinSnapshot {
+            quote: self.value.as_ref().map(|value| value.json.clone()),
+            epoch: stamp.epoch.tag(),
+            seq: stamp.seq,
+            floor: Some(stamp),
+            resume: Resume::NotAsked,
+            missed: Vec::new(),
+            status,
+            age: self.age(now),
+        }
+    }
+
+    /// The answer to a join before the core has answered. The client gets a snapshot as soon as there is one.
+    pub(super) fn without_value(&mut self, now: Moment) -> JoinSnapshot {
+        let status = self.status(now);
+        self.shown = Some(status);
+        JoinSnapshot { floor: None, resume: Resume::OwnerUnreachable, ..self.newest(Stamp::default(), status, now) }
+    }
+
+    fn missed(&self, stamp: Stamp, since: &Since, is_merged: bool, resume_max: usize) -> Result<Vec<Bytes>, Resume> {
+        if since.epoch() != stamp.epoch.tag().as_str() {
+            return Err(Resume::OtherEpoch);
+        }
+        if stamp.seq.checked_sub(since.seq()).ok_or(Resume::Ahead)? == 0 {
+            return Ok(Vec::new());
+        }
+        if self.ring.front().is_none_or(|oldest| oldest.seq.saturating_sub(oldest.covers) > since.seq()) {
+            return Err(Resume::RingExceeded);
+        }
+        let first = self.ring.partition_point(|kept| kept.seq <= since.seq());
+        if self.ring.len() - first > resume_max {
+            return Err(Resume::TooMany);
+        }
+        let mut last = since.seq();
+        let missed = self.ring.range(if is_merged { self.ring.len() - 1 } else { first }..);
+        Ok(missed.map(|kept| with_n(&kept.json, kept.seq - std::mem::replace(&mut last, kept.seq))).collect())
+    }
+}
+
+fn with_n(update: &Bytes, n: u64) -> Bytes {
+    if n == 1 {
+        return update.clone();
+    }
+    let mut out = Vec::new();
+    append_members(&mut out, update, |out| out.extend_from_slice(format!("\"n\":{n}").as_bytes()));
+    out.into()
+}

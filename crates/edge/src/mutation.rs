@@ -1,0 +1,28 @@
+//! Deliberate bugs in the rules between a site and the core.
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in the rules between a site and the core. The simulator must find each of them.
+    #[non_exhaustive]
+    EdgeMutation:
+
+    /// Values stay live when the line is cut.
+    CutUnmarked,
+    /// The update after a cut stands only for itself.
+    GapUnexplained,
+    /// The core does not count the updates that it merges.
+    MergedUncounted,
+    /// A new link begins without the topics that the site has followed before.
+    InterestForgotten,
+    /// The value of a node that is behind counts as live.
+    OlderValueLive,
+    /// A client that is ahead of the edge node gets its older value.
+    AheadAnswered,
+    /// A link that has fallen silent is kept.
+    SilenceIgnored,
+    /// The second uplink does not take over.
+    StandbyUnused,
+    /// The core publishes repeated messages again.
+    RepeatsPublished,
+    /// Two links of a site publish the same batch at the same time.
+    ClaimIgnored,
+}

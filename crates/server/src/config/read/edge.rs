@@ -1,0 +1,136 @@
+//! `[edge]`, and the lists of a site's key. `config::edge` returns them.
+
+use std::{path::PathBuf, time::Duration};
+
+use http::Uri;
+use tickwire_auth::{files::read_key_file, has_secrets};
+use tickwire_market::TICKER_PREFIX;
+use tickwire_pubsub::Pattern;
+
+use super::{Section, secs};
+use crate::config::{
+    Config, PublishMode,
+    layers::{TreeNode, read_secret},
+    values::{Setting as _, Size},
+};
+
+pub(super) fn edge(s: &Section<'_>, has_devices: bool) {
+    s.option_by("core", addresses, Vec::to_toml);
+    if !s.has("core") {
+        s.problem(
+            "core",
+            "is missing; name the gRPC port of the core, for example [\"https://tickwire.example:4001\"]",
+        );
+    }
+    match s.option::<String>("key_file").map(|path| read_secret(&path)) {
+        Some(Err(message)) => s.problem("key_file", message),
+        Some(Ok(key)) if key.trim().is_empty() || !key.trim().bytes().all(|byte| (b' '..=b'~').contains(&byte)) => {
+            s.problem("key_file", "must have one line of ASCII: the secret of the site's [[auth.key]] in the core");
+        }
+        None if !s.has("key_file") => {
+            s.problem("key_file", "is missing; name a file with the secret of the site's [[auth.key]] in the core");
+        }
+        _ => {}
+    }
+    match s.option::<PathBuf>("ca").map(|path| read_key_file(&path)) {
+        Some(Err(message)) => s.problem("ca", message),
+        Some(Ok(pem)) if !String::from_utf8_lossy(&pem).contains("-----BEGIN CERTIFICATE-----") => {
+            s.problem("ca", "has no certificate; expected a file with -----BEGIN CERTIFICATE-----");
+        }
+        _ => {}
+    }
+    let is_followable = |pattern: &Pattern| match pattern {
+        Pattern::Prefix(prefix) => prefix.starts_with(TICKER_PREFIX),
+        Pattern::Exact(topic) => [TICKER_PREFIX, "state:", "app-state:"].iter().any(|kind| topic.starts_with(kind)),
+    };
+    if let Some(wrong) = s.value("follow", Vec::<Pattern>::new()).iter().find(|pattern| !is_followable(pattern)) {
+        let expected = "expected tickers such as \"ticker:EUR*\", or single states such as \"state:limits\"";
+        s.problem("follow", format!("contains {}; {expected}", wrong.to_toml()));
+    }
+    s.between("interval", Duration::ZERO, Duration::ZERO, secs(60));
+    if s.option::<PathBuf>("path").is_none() && s.has("send") {
+        s.problem("send", "needs edge.path, the folder for the queue of these messages");
+    } else if has_devices && !s.has("path") {
+        s.warn("path", "is not set, so messages of devices for the core are refused, and a restart needs the line");
+    }
+    s.option_by("send", topics, Vec::to_toml);
+    s.between("queue_bytes", Size(1 << 30), Size(1 << 20), Size(usize::MAX / 4));
+    s.choice("when_full", true, &[("drop", true), ("refuse", false)]);
+}
+
+fn addresses(node: &TreeNode) -> Result<Vec<String>, String> {
+    // One address needs no brackets.
+    let texts =
+        Vec::<String>::read(node).or_else(|error| String::read(node).map(|one| vec![one]).map_err(|_| error))?;
+    let is_address = |uri: Uri| {
+        matches!(uri.scheme_str(), Some("http" | "https"))
+            && uri
+                .authority()
+                .is_some_and(|authority| !authority.host().is_empty() && !authority.as_str().contains('@'))
+            && uri.path_and_query().is_none_or(|path| path == "/")
+    };
+    if texts.is_empty() || !texts.iter().all(|text| text.parse().is_ok_and(is_address)) {
+        return Err("is not a list of URLs without a path, for example [\"https://tickwire.example:4001\"]".to_owned());
+    }
+    Ok(texts)
+}
+
+/// Reads patterns of topics. MQTT clients write `plant/paris/#` for `plant:paris/*`.
+fn topics(node: &TreeNode) -> Result<Vec<Pattern>, String> {
+    let read = |text: &String| {
+        let name = match text.find([':', '/']) {
+            Some(first) if text[first..].starts_with('/') => text.replacen('/', ":", 1),
+            _ => text.clone(),
+        };
+        let name = name.strip_suffix('#').map_or_else(|| name.clone(), |prefix| format!("{prefix}*"));
+        if name.split(['/', ':']).any(|level| level == "+") {
+            return Err(format!("contains {text:?}, but + is not possible here; end the pattern with * instead"));
+        }
+        Pattern::parse_strict(&name).map_err(|error| format!("contains {text:?}, which {error}"))
+    };
+    Vec::<String>::read(node)?.iter().map(read).collect()
+}
+
+/// Checks and records the lists of an `[[auth.key]]`. Returns whether messages can come from its site.
+pub(super) fn site_key(s: &Section<'_>, is_site: bool) -> bool {
+    if !is_site {
+        for list in ["allow", "publish", "devices"].into_iter().filter(|list| s.has(list)) {
+            s.option::<Vec<String>>(list);
+            s.problem(list, "applies only to the key of a site; add scopes = [\"edge\"], or remove it");
+        }
+        return false;
+    }
+    let allow = s.value_by("allow", Vec::new(), topics, Vec::to_toml);
+    let publish = s.value_by("publish", Vec::new(), topics, Vec::to_toml);
+    let devices = s.value("devices", Vec::<Pattern>::new());
+    if allow.is_empty() && publish.is_empty() && devices.is_empty() {
+        s.warn("allow", "is empty, so this site can read nothing; for all tickers, set it to [\"ticker:*\"]");
+    }
+    !publish.is_empty()
+}
+
+/// Refuses the settings that an edge node must not have.
+pub(super) fn check_others(root: &Section<'_>, config: &Config) {
+    let Config { cluster, auth, demo, .. } = config;
+    let alone = "an edge node is no member of a cluster, and must not have its secret";
+    let signs = "with a shared secret, the site could sign tokens for all users; use public keys";
+    let at_core = "an edge node takes no quotes; move this to the core";
+    let has_jwks_secrets =
+        auth.jwt.jwks_file.as_ref().is_some_and(|file| read_key_file(file).is_ok_and(|set| has_secrets(&set)));
+    for (is_set, key, reason) in [
+        (cluster.discovery.is_some(), "cluster.discovery", alone),
+        (cluster.secret.is_some() || cluster.secret_previous.is_some(), "cluster.secret", alone),
+        (auth.jwt.hs256_secret.is_some(), "auth.jwt.hs256_secret", signs),
+        (has_jwks_secrets, "auth.jwt.jwks_file", signs),
+        (auth.publish == PublishMode::Open, "auth.publish", "\"open\" would give everybody the rights of a server"),
+        (root.has_recorded(".logic"), "auth.logic", "the core names the guards, also those of channels"),
+        (demo.enabled, "demo.enabled", "it would let everybody broadcast on every topic"),
+        (root.has_recorded("feed[0].kind"), "feed", at_core),
+        (root.has_recorded("sink[0].kind"), "sink", at_core),
+        (root.has_recorded("tick_log.path"), "tick_log", at_core),
+    ] {
+        if is_set {
+            root.problem(key, format!("is not possible with [edge]: {reason}"));
+        }
+    }
+}

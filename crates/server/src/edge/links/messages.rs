@@ -1,0 +1,289 @@
+//! Publishes the messages from the queue of a site: checked, in order, and once.
+
+use std::{
+    ops::Range,
+    sync::{Arc, LazyLock},
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use serde_json::json;
+use tickwire_broker::{Message, Published, Qos, Refusal, has_too_many_levels, is_valid_topic};
+use tickwire_edge::{Batch, Confirmation, FromCore, QueuedMessage, Receipt, Step};
+use tickwire_market::Moment;
+use tickwire_mqtt::with_user_properties;
+use tickwire_pubsub::{Pattern, Topic};
+use tickwire_state::Fold as _;
+use tokio::sync::mpsc;
+
+use super::{Link, LinkEnd, SiteLinks};
+use crate::{
+    access::TopicOwner,
+    config::{Access, ChannelKind, KeyAccess, KeyConfig, StateConfig, edge::is_listed},
+    edge::metrics::count_site_messages,
+    messages::name_of,
+    problem::truncated,
+    telemetry,
+    topic_names::SITES_STATE,
+    topics::state::{StateGuard, read_change},
+};
+
+/// The messages of one batch. An edge node sends up to 128 KiB.
+const BATCH_MAX: usize = 50_000;
+
+/// The queues of one site. Each volume has its own.
+const QUEUES_MAX: usize = 1_000;
+
+/// How long the link waits for a full broker or for the receipt. Then it ends, and the site sends the batch again.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+const RETRY: Duration = Duration::from_millis(20);
+
+/// A receipt is forgotten when its queue has sent nothing for this long.
+const RECEIPT_KEEP: Duration = Duration::from_hours(90 * 24);
+
+static RECEIPTS: LazyLock<StateConfig> = LazyLock::new(|| StateConfig {
+    tick: Duration::ZERO,
+    keep: Duration::MAX,
+    record_bytes: 1 << 10,
+    records: 200_000,
+    bytes: 48 << 20,
+    keys: vec![KeyConfig {
+        pattern: Pattern::all(),
+        write: KeyAccess::Anyone,
+        ends_with_client: false,
+        ttl: Some(RECEIPT_KEEP),
+    }],
+});
+
+/// Whether the messages of a topic can go from a site to the core. A message to a user names its sender, which a site could forge. Commands and
+/// their replies take their own way.
+pub(in crate::edge) fn may_cross_line(name: &str) -> bool {
+    match TopicOwner::of(name) {
+        Some(TopicOwner::User(_)) => false,
+        Some(TopicOwner::Device(_)) => !matches!(name.split('/').nth(1), Some("commands" | "replies")),
+        None => !name.starts_with(['$', '\u{1}']),
+    }
+}
+
+/// A receipt, with the condition on which it can be changed.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Read {
+    receipt: Receipt,
+    seq: u64,
+    epoch: Option<String>,
+}
+
+/// The receipt of one queue.
+struct ReceiptRecord<'a> {
+    state: &'a StateGuard,
+    key: String,
+}
+
+impl ReceiptRecord<'_> {
+    fn read(&self) -> Read {
+        self.state.read(|state| {
+            let record = state.log.content().get(&self.key).filter(|record| record.is_live());
+            record.map_or_else(Read::default, |record| Read {
+                receipt: serde_json::from_slice(&Bytes::from(record.to_json())).unwrap_or_default(),
+                seq: record.seq,
+                epoch: Some(state.log.position().epoch.tag().to_string()),
+            })
+        })
+    }
+
+    /// Returns `false` if the receipt may have changed since it was read.
+    async fn write(&self, read: &Read, receipt: Receipt) -> bool {
+        let json = json!({"put": {&self.key: receipt}, "if": {&self.key: read.seq}, "epoch": read.epoch});
+        let Ok((change, id)) = read_change(&json.to_string().into(), &RECEIPTS, None) else { return false };
+        self.state.topics().submit(self.state.topic(), change, id).wait().await.is_ok()
+    }
+
+    /// The positions that this link must publish.
+    async fn claim(&self, link: &Link, batch: Range<u64>) -> Result<Range<u64>, LinkEnd> {
+        let (began, mut seen) = (Instant::now(), (self.read(), Instant::now()));
+        while began.elapsed() < PATIENCE && !link.ended.is_cancelled() {
+            let read = self.read();
+            if read.seq != seen.0.seq {
+                seen = (read.clone(), Instant::now());
+            }
+            match read.receipt.step(link.number, batch.clone(), seen.1.elapsed()) {
+                Step::Confirm => return Ok(batch.end..batch.end),
+                Step::Claim(claim, positions) if self.write(&read, claim).await => return Ok(positions),
+                Step::Claim(..) | Step::Wait => tokio::time::sleep(RETRY).await,
+            }
+        }
+        Err(LinkEnd::Unavailable("the position of the site's queue cannot be changed at the moment"))
+    }
+
+    /// If this fails, only a batch that the site sends again is published twice.
+    async fn finish(&self, link: &Link, end: u64) {
+        let began = Instant::now();
+        while began.elapsed() < PATIENCE / 4 {
+            let read = self.read();
+            if self.write(&read, read.receipt.finished(link.number, end)).await {
+                return;
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+}
+
+/// A message that the site may send, and the time until it expires.
+type Checked = (Message, Option<Duration>);
+
+impl SiteLinks {
+    /// Ends with the link, but not during a batch.
+    pub(super) async fn publish_batches(
+        self: Arc<Self>,
+        link: Arc<Link>,
+        mut batches: mpsc::Receiver<Batch>,
+    ) -> LinkEnd {
+        let mut receipts = None;
+        while let Some(Some(batch)) = link.ended.run_until_cancelled(batches.recv()).await {
+            if receipts.is_none() {
+                receipts = link.ended.run_until_cancelled(self.open_receipts()).await.flatten();
+            }
+            let Some(state) = &receipts else { return LinkEnd::Unavailable("the node has too many states") };
+            match self.publish_batch(&link, state, batch).await {
+                Ok(confirmation) => {
+                    _ = link.ended.run_until_cancelled(link.send(FromCore::Confirmation(confirmation))).await
+                }
+                Err(end) => return end,
+            }
+        }
+        LinkEnd::Closed
+    }
+
+    async fn open_receipts(&self) -> Option<StateGuard> {
+        let state = self.parts.states.enter(&Topic::new(SITES_STATE).ok()?)?;
+        self.parts.states.ready(state.topic()).wait().await;
+        Some(state)
+    }
+
+    async fn publish_batch(&self, link: &Link, state: &StateGuard, batch: Batch) -> Result<Confirmation, LinkEnd> {
+        let Batch { queue, first, messages } = batch;
+        let end = first.checked_add(messages.len() as u64).filter(|_| messages.len() <= BATCH_MAX);
+        let end = end.ok_or(LinkEnd::Limit("a batch has too many messages"))?;
+        // Names of keys have any length, and keys of records do not.
+        let site = format!("{:016x}/", tickwire_broker::fingerprint(&[link.site.as_bytes()]));
+        let record = ReceiptRecord { state, key: format!("{site}{queue:016x}") };
+        if record.read().epoch.is_none() {
+            let all = state.read(|state| state.log.content().everything()).records;
+            if all.iter().filter(|(key, record)| key.starts_with(&site) && record.is_live()).count() >= QUEUES_MAX {
+                return Err(LinkEnd::Limit(
+                    "the site has used 1,000 queues in 90 days; give its node a lasting volume",
+                ));
+            }
+        }
+        let positions = record.claim(link, first..end).await?;
+        count_site_messages("repeated", positions.start - first);
+        let mut confirmation = Confirmation { next: end, ..Confirmation::default() };
+        if positions.is_empty() {
+            return Ok(confirmation);
+        }
+        let new = (first..end).zip(messages).filter(|(position, _)| positions.contains(position));
+        let published = self.publish_all(link, queue, new, &mut confirmation).await;
+        record.finish(link, published.err().unwrap_or(end)).await;
+        published.map_err(|_| LinkEnd::Unavailable("the broker takes no messages at the moment"))?;
+        Ok(confirmation)
+    }
+
+    /// The error is the position of the first message that the broker has not taken.
+    async fn publish_all(
+        &self,
+        link: &Link,
+        queue: u64,
+        messages: impl Iterator<Item = (u64, Bytes)>,
+        confirmation: &mut Confirmation,
+    ) -> Result<(), u64> {
+        let mut refuse = |topic: &str, code: &'static str| {
+            (confirmation.code, confirmation.topic) = (code.to_owned(), truncated(topic).to_owned());
+            confirmation.refused += 1;
+            count_site_messages("refused", 1);
+            let cause = format_args!("{:?} sends on {:?}", &*link.site, truncated(topic));
+            telemetry::refused(code, "message of a site refused", &cause);
+        };
+        let (broker, began) = (&self.parts.hub.broker, Instant::now());
+        let publish = |(message, expires_in): &Checked| broker.publish_of_site(message.copy(), *expires_in);
+        let is_temporary = |refusal| matches!(refusal, Refusal::NodeFull | Refusal::Unreachable | Refusal::Leaving);
+        let may_wait = || began.elapsed() < PATIENCE && !link.ended.is_cancelled();
+        let (mut sent, mut results, mut stopped_at) = (Vec::new(), Vec::new(), None);
+        for (position, bytes) in messages {
+            let Some(queued) = QueuedMessage::decode(bytes) else {
+                refuse("", "malformed");
+                continue;
+            };
+            let checked = match self.check(link, queue, position, &queued) {
+                Ok((_, Some(Duration::ZERO))) => {
+                    count_site_messages("expired", 1);
+                    continue;
+                }
+                Ok(checked) => checked,
+                Err(code) => {
+                    refuse(&queued.topic, code);
+                    continue;
+                }
+            };
+            let mut published = publish(&checked);
+            let is_refused = |published: &Published| matches!(published, Published::Now(Err(it)) if is_temporary(*it));
+            while is_refused(&published) && may_wait() {
+                tokio::time::sleep(RETRY).await;
+                published = publish(&checked);
+            }
+            if is_refused(&published) {
+                stopped_at = Some(position);
+                break;
+            }
+            sent.push((position, checked));
+            results.push(published.result());
+            tokio::task::consume_budget().await;
+        }
+        for ((position, checked), mut result) in sent.iter().zip(join_all(results).await) {
+            // Another node was full or lost. Subscribers at the other nodes get the message twice, which is better than a loss.
+            while result.is_err_and(is_temporary) && may_wait() {
+                tokio::time::sleep(RETRY).await;
+                result = publish(checked).result().await;
+            }
+            match result {
+                Ok(_) => count_site_messages("published", 1),
+                Err(refusal) if is_temporary(refusal) => return Err(*position),
+                Err(_) => refuse(&checked.0.topic, "queue_full"),
+            }
+        }
+        stopped_at.map_or(Ok(()), Err)
+    }
+
+    /// The error is the code of the refusal.
+    fn check(&self, link: &Link, queue: u64, position: u64, queued: &QueuedMessage) -> Result<Checked, &'static str> {
+        let (live, topic) = (self.parts.hub.live(), &queued.topic);
+        let is_valid = is_valid_topic(topic) && !has_too_many_levels(topic) && !topic.contains('\0');
+        let name = name_of(topic).filter(|name| is_valid && name.len() <= Topic::MAX_BYTES).ok_or("invalid_topic")?;
+        let key = live.sites.get(&*link.site).ok_or("forbidden")?;
+        let is_own_device = match TopicOwner::of(&name) {
+            Some(TopicOwner::Device(device)) => is_listed(&key.devices, device),
+            Some(TopicOwner::User(_)) | None => true,
+        };
+        if !may_cross_line(&name) || !is_listed(&key.publish, &name) || !is_own_device {
+            return Err("forbidden");
+        }
+        let rule = live.mqtt_channel_of(&name).map(|setting| &setting.rule);
+        let rule = rule.filter(|rule| matches!(rule.kind, ChannelKind::Topic { .. })).ok_or("unmatched_topic")?;
+        if rule.write == Access::Nobody && TopicOwner::of(&name).is_none() {
+            return Err("forbidden");
+        }
+        if topic.len() + queued.payload.len() + queued.properties.len() > self.parts.hub.limits.packet_bytes {
+            return Err("message_too_big");
+        }
+        let position = format!("{queue:016x}-{position}");
+        let properties = with_user_properties(&queued.properties, &[("site", &link.site), ("position", &position)]);
+        let qos = u8::try_from(queued.qos).ok().and_then(Qos::new);
+        let (properties, qos) = properties.zip(qos).ok_or("malformed")?;
+        let left = |at: i64| Duration::from_micros(at.saturating_sub(Moment::now().unix_us).try_into().unwrap_or(0));
+        // A copy, because a retained message would keep its whole batch in memory.
+        let message =
+            Message::new(topic.as_str().into(), queued.payload.to_vec().into(), properties, qos, queued.retain);
+        Ok((message, queued.expires_us.map(left)))
+    }
+}

@@ -1,0 +1,14 @@
+//! Edge nodes. [`Site`] is this node at a site, and [`SiteLinks`] serves the edge nodes that have dialled this node of the core.
+//!
+//! The crate `tickwire-edge` has their rules and messages.
+
+mod calls;
+mod links;
+pub(crate) mod metrics;
+mod site;
+pub(crate) mod wire;
+
+pub(crate) use self::{
+    links::{LinkEnd, LinkParts, SiteLinks},
+    site::{Site, SiteParts},
+};

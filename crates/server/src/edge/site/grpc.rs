@@ -1,0 +1,110 @@
+//! One link of an edge node: a call of the core's gRPC service.
+
+use std::{error::Error, time::Duration};
+
+use futures_util::stream;
+use tickwire_auth::files::read_key_file;
+use tickwire_edge::{FromCore, Parts, SitePacket};
+use tickwire_proto::mesh::v1::edge_client::EdgeClient;
+use tokio::sync::mpsc;
+use tonic::{
+    Code, Request, Status,
+    transport::{Certificate, ClientTlsConfig, Endpoint},
+};
+
+use crate::config::edge::EdgeConfig;
+
+/// Over a satellite, TCP, TLS and the first message take a second each.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// What happens on a link.
+#[derive(Debug)]
+pub(super) enum LinkEvent {
+    /// `None` for a part of a message.
+    Received(Option<FromCore>),
+    Ended(Failure),
+}
+
+/// Why a link has ended or was not opened.
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) cause: String,
+    /// Whether the core has refused the key.
+    pub(super) is_refusal: bool,
+}
+
+impl Failure {
+    fn of(error: &dyn Error) -> Self {
+        // The outer errors of the transport say little.
+        let cause = std::iter::successors(Some(error), |error| (*error).source()).last().unwrap_or(error);
+        cause.to_string().into()
+    }
+}
+
+impl From<String> for Failure {
+    fn from(cause: String) -> Self {
+        Self { cause, is_refusal: false }
+    }
+}
+
+impl From<Status> for Failure {
+    fn from(status: Status) -> Self {
+        let cause = match status.code() {
+            Code::Unimplemented => "no core that knows edge nodes; name its listen.grpc, and upgrade it first",
+            _ => status.message(),
+        };
+        let is_refusal = matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied);
+        Self { cause: cause.chars().take(300).collect(), is_refusal }
+    }
+}
+
+/// Dials an address, and reports the link's events with its number until it ends.
+pub(super) async fn run(
+    config: EdgeConfig,
+    (link, address): (u64, usize),
+    outgoing: mpsc::Receiver<SitePacket>,
+    events: mpsc::Sender<(u64, LinkEvent)>,
+) {
+    let url = config.core[address].clone();
+    let carried = async {
+        let opened = tokio::time::timeout(OPEN_TIMEOUT, open(config, &url, outgoing)).await;
+        let mut incoming = opened.map_err(|_| Failure::from("no answer".to_owned()))??;
+        let mut parts = Parts::default();
+        while let Some(packet) = incoming.message().await? {
+            let message = parts.read(packet).map_err(|error| Failure::of(&error))?;
+            if events.send((link, LinkEvent::Received(message))).await.is_err() {
+                break;
+            }
+        }
+        Ok::<_, Failure>(())
+    };
+    let failure = carried.await.err().unwrap_or_else(|| "the core has ended the link".to_owned().into());
+    let _ =
+        events.send((link, LinkEvent::Ended(Failure { cause: format!("{url}: {}", failure.cause), ..failure }))).await;
+}
+
+/// Reads the files again for each link, so that a new key needs no restart.
+async fn open(
+    config: EdgeConfig,
+    url: &str,
+    mut outgoing: mpsc::Receiver<SitePacket>,
+) -> Result<tonic::Streaming<tickwire_edge::CorePacket>, Failure> {
+    let url = url.to_owned();
+    let prepare = move || {
+        let mut endpoint = Endpoint::from_shared(url).map_err(|error| Failure::of(&error))?.tcp_nodelay(true);
+        if endpoint.uri().scheme_str() == Some("https") {
+            let tls = match &config.ca {
+                Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read_key_file(ca)?)),
+                None => ClientTlsConfig::new().with_native_roots(),
+            };
+            endpoint = endpoint.tls_config(tls).map_err(|error| Failure::of(&error))?;
+        }
+        Ok::<_, Failure>((endpoint, config.read_key()?))
+    };
+    let (endpoint, key) = tokio::task::spawn_blocking(prepare).await.map_err(|error| Failure::of(&error))??;
+    let channel = endpoint.connect().await.map_err(|error| Failure::of(&error))?;
+    let mut request = Request::new(stream::poll_fn(move |context| outgoing.poll_recv(context)));
+    let bearer = format!("Bearer {key}").parse().map_err(|_| "edge.key_file has more than one line".to_owned())?;
+    request.metadata_mut().insert("authorization", bearer);
+    Ok(EdgeClient::new(channel).uplink(request).await?.into_inner())
+}

@@ -1,0 +1,44 @@
+//! `Uplink`: the link of an edge node.
+
+use std::{future::ready, sync::Arc};
+
+use futures_util::StreamExt as _;
+use tickwire_edge::{CorePacket, FromSite, SitePacket};
+use tonic::{Code, Request};
+
+use super::{Answers, GrpcState, Incoming, call::Call, error::GrpcError};
+use crate::{admission::Connection, edge::LinkEnd};
+
+/// Lasts until one side ends it. `limits.max_connection_age` lets open calls continue.
+pub(super) async fn uplink(
+    state: Arc<GrpcState>,
+    request: Request<Incoming<SitePacket>>,
+    _: Call,
+) -> Result<Answers<CorePacket>, GrpcError> {
+    let address = Connection::address_in(request.extensions());
+    let headers = request.metadata().as_ref().clone();
+    let incoming = request.into_inner().filter_map(|packet| {
+        ready(match packet {
+            Ok(Ok(packet)) => FromSite::from_packet(packet).map(Ok),
+            Ok(Err(_)) => Some(Err(LinkEnd::Malformed("a message cannot be decoded"))),
+            Err(status) if status.code() == Code::OutOfRange => {
+                Some(Err(LinkEnd::Limit("a message has more than 4 MiB")))
+            }
+            Err(_) => Some(Err(LinkEnd::Closed)),
+        })
+    });
+    let packets = state.site_links.open(headers, address, incoming).await.map_err(error)?;
+    Ok(Box::pin(packets.map(|packet| packet.map_err(|end| error(end).into()))))
+}
+
+/// The link has counted and logged it.
+fn error(end: LinkEnd) -> GrpcError {
+    let code = match end {
+        LinkEnd::Denied(_) => Code::Unauthenticated,
+        LinkEnd::NoSite | LinkEnd::NotAtEdge => Code::PermissionDenied,
+        LinkEnd::Malformed(_) => Code::InvalidArgument,
+        LinkEnd::Limit(_) => Code::ResourceExhausted,
+        LinkEnd::Draining | LinkEnd::Unavailable(_) | LinkEnd::Closed => Code::Unavailable,
+    };
+    GrpcError::new(code, end.code(), end.to_string())
+}

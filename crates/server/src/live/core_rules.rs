@@ -1,0 +1,170 @@
+//! The rules of the core at a site. The settings of an edge node can only narrow them.
+
+use std::{sync::Arc, time::Duration};
+
+use tickwire_edge::{Channel, Rules};
+use tickwire_pubsub::Pattern;
+
+use super::Snapshot;
+use crate::config::{
+    Access, AnonymousRights, ChannelKind, ChannelRule, Config, DEFAULT_STATE, StateConfig, edge::SiteKey,
+};
+
+/// The kind of the channels of own code.
+const OWN: &str = "app";
+
+impl Snapshot {
+    /// The rules that this node of the core gives a site.
+    pub(crate) fn rules_for(&self, key: &SiteKey) -> Rules {
+        let configured = self.config.own_channels();
+        let own = self.own_channels.iter().chain(&configured).map(|rule| Channel { kind: OWN.into(), ..shown(rule) });
+        let entries = self.channels.iter();
+        let entries = entries.map(|it| Channel { guard: it.guard.as_deref().map(str::to_owned), ..shown(&it.rule) });
+        Rules {
+            channels: own.chain(entries).collect(),
+            anonymous_read: self.anonymous.read,
+            anonymous_write: self.anonymous.write,
+            rights_script: self.rights_script.as_deref().map(str::to_owned),
+            trade_topics: self.config.reserves_trade_topics(),
+            allow: key.allow.to_vec(),
+            publish: key.publish.to_vec(),
+        }
+    }
+}
+
+fn shown(rule: &ChannelRule) -> Channel {
+    let name = |access| match access {
+        Access::Anyone => "anyone".to_owned(),
+        Access::Token => "token".to_owned(),
+        Access::Nobody => "nobody".to_owned(),
+    };
+    let (kind, tick, offline_messages) = match &rule.kind {
+        ChannelKind::Ticker => ("ticker", Duration::ZERO, 0),
+        ChannelKind::State(state) => ("state", state.tick, 0),
+        ChannelKind::Topic { offline_messages } => ("topic", Duration::ZERO, *offline_messages),
+        ChannelKind::Room { .. } => ("room", Duration::ZERO, 0),
+        ChannelKind::Doc(_) => ("doc", Duration::ZERO, 0),
+        ChannelKind::Occupancy => ("occupancy", Duration::ZERO, 0),
+    };
+    let (join, write) = (name(rule.join), name(rule.write));
+    Channel { pattern: rule.pattern.clone(), kind: kind.to_owned(), join, write, guard: None, tick, offline_messages }
+}
+
+fn access(name: &str) -> Access {
+    match name {
+        "anyone" => Access::Anyone,
+        "token" => Access::Token,
+        _ => Access::Nobody,
+    }
+}
+
+fn narrower(one: Access, other: Access) -> Access {
+    match (one, other) {
+        (Access::Nobody, _) | (_, Access::Nobody) => Access::Nobody,
+        (Access::Token, _) | (_, Access::Token) => Access::Token,
+        (Access::Anyone, Access::Anyone) => Access::Anyone,
+    }
+}
+
+/// The topics that both patterns match.
+fn common(one: &Pattern, other: &Pattern) -> Option<Pattern> {
+    let covers = |wide: &Pattern, narrow: &Pattern| match narrow {
+        Pattern::Exact(topic) => wide.matches(topic),
+        Pattern::Prefix(prefix) => matches!(wide, Pattern::Prefix(_)) && wide.matches(prefix),
+    };
+    [(one, other), (other, one)].into_iter().find(|(wide, narrow)| covers(wide, narrow)).map(|(_, it)| it.clone())
+}
+
+/// The rights of clients without a token. The default of `write` is no wish of the site.
+pub(super) fn anonymous(config: &Config, core: &Rules) -> AnonymousRights {
+    let own = config.auth.anonymous;
+    let may_write = own.write || !config.is_set("auth.anonymous.write");
+    AnonymousRights { read: core.anonymous_read && own.read, write: core.anonymous_write && may_write }
+}
+
+/// The entries of an edge node, each with its guard. A topic gets the kind of the core's entry, and the narrower rights of both entries.
+pub(super) fn channels(config: &Config, core: &Rules) -> Vec<(ChannelRule, Option<Arc<str>>)> {
+    let open = Rules { anonymous_read: true, anonymous_write: true, ..Rules::default() };
+    let AnonymousRights { read, write } = anonymous(config, &open);
+    let [join, write] = [read, write].map(|is_open| if is_open { Access::Anyone } else { Access::Token });
+    let any = [ChannelRule { join, write, ..ChannelRule::of_own_channel(Pattern::all()) }];
+    let own = if config.has_channel_entries() { &config.channels[..] } else { &any };
+    let mut entries = Vec::new();
+    for channel in core.channels.iter().filter(|channel| channel.kind != OWN) {
+        let kind = match &*channel.kind {
+            "ticker" => ChannelKind::Ticker,
+            "state" => ChannelKind::State(StateConfig { tick: channel.tick, ..DEFAULT_STATE }),
+            "topic" => ChannelKind::Topic { offline_messages: channel.offline_messages },
+            _ => ChannelKind::Occupancy,
+        };
+        let guard: Option<Arc<str>> = channel.guard.as_deref().map(Arc::from);
+        for (pattern, own) in own.iter().filter_map(|own| Some((common(&channel.pattern, &own.pattern)?, own))) {
+            let join = narrower(access(&channel.join), own.join);
+            let write = narrower(access(&channel.write), own.write);
+            let mut rule = ChannelRule { pattern, kind: kind.clone(), join, write, presence: false };
+            if matches!(kind, ChannelKind::Ticker | ChannelKind::State(_)) {
+                let allowed = core.allow.iter().filter_map(|allowed| common(&rule.pattern, allowed));
+                entries.extend(allowed.map(|pattern| (ChannelRule { pattern, ..rule.clone() }, guard.clone())));
+                rule.join = Access::Nobody;
+            }
+            entries.push((rule, guard.clone()));
+        }
+    }
+    // The core has no entry for what is left of these topics, so their messages stay at the site.
+    let local = config.channels.iter().filter(|rule| matches!(rule.kind, ChannelKind::Topic { .. }));
+    entries.extend(local.map(|rule| (ChannelRule { presence: false, ..rule.clone() }, None)));
+    entries
+}
+
+/// Narrows the rights to the program's own channels. Returns the patterns of those that only the core has.
+pub(super) fn narrow_own_channels(own: &mut [ChannelRule], core: &Rules) -> Vec<Pattern> {
+    let mut absent = Vec::new();
+    for channel in core.channels.iter().filter(|channel| channel.kind == OWN) {
+        match own.iter_mut().find(|rule| rule.pattern == channel.pattern) {
+            Some(rule) => {
+                rule.join = narrower(rule.join, access(&channel.join));
+                rule.write = narrower(rule.write, access(&channel.write));
+            }
+            None => absent.push(channel.pattern.clone()),
+        }
+    }
+    absent
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Who may join a topic at a site with these settings. The site may read `ticker:EUR*` and `ticker:VIP`.
+    fn join(site: &str, topic: &str) -> Option<Access> {
+        let core =
+            "channel = [{pattern='ticker:VIP', kind='ticker', join='token'}, {pattern='ticker:*', kind='ticker'}]";
+        let rules = Rules {
+            channels: Config::parse("core", core).unwrap().channels.iter().map(shown).collect(),
+            allow: vec!["ticker:EUR*".parse().unwrap(), "ticker:VIP".parse().unwrap()],
+            ..Rules::default()
+        };
+        let entries = channels(&Config::parse("site", site).unwrap(), &rules);
+        entries.iter().find(|(rule, _)| rule.pattern.matches(topic)).map(|(rule, _)| rule.join)
+    }
+
+    #[test]
+    fn site_can_only_narrow_the_rules_of_the_core() {
+        let open = "channel = [{pattern='*', kind='topic', join='anyone'}]";
+        let one = "channel = [{pattern='ticker:EURUSD', kind='ticker', join='token'}]";
+        for (site, topic, expected) in [
+            ("", "ticker:EURUSD", Some(Access::Anyone)),
+            ("", "ticker:VIP", Some(Access::Token)),
+            ("", "ticker:GBPUSD", Some(Access::Nobody)),
+            ("", "state:a", None),
+            ("auth.anonymous.read = false", "ticker:EURUSD", Some(Access::Token)),
+            (open, "ticker:VIP", Some(Access::Token)),
+            (open, "ticker:GBPUSD", Some(Access::Nobody)),
+            (open, "plant:1", Some(Access::Anyone)),
+            (one, "ticker:EURUSD", Some(Access::Token)),
+            (one, "ticker:EURGBP", None),
+        ] {
+            assert_eq!(join(site, topic), expected, "{topic} with {site}");
+        }
+    }
+}

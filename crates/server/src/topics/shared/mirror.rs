@@ -1,0 +1,47 @@
+//! The copies of the core's topics at an edge node.
+
+use std::sync::Arc;
+
+use tickwire_pubsub::{Stamp, Topic};
+use tickwire_state::Update;
+
+use super::{Content, SharedTopics};
+
+/// Asks the core for a topic.
+pub(super) type FollowCore = Box<dyn Fn(&Topic) + Send + Sync>;
+
+impl<C: Content> SharedTopics<C> {
+    /// Makes all topics copies that accept no changes. `follow` is called for each client. This must be called before there are topics.
+    pub(crate) fn mirror_core(&self, follow: impl Fn(&Topic) + Send + Sync + 'static) {
+        let _ = self.follow_core.set(Box::new(follow));
+    }
+
+    pub(crate) fn is_mirror(&self) -> bool {
+        self.follow_core.get().is_some()
+    }
+
+    /// Takes an update from the core. Returns `false` if earlier ones are missing, or if the node has too many topics.
+    pub(crate) fn copy(self: &Arc<Self>, name: &Topic, update: Update<C>) -> bool {
+        self.topic(name).is_some_and(|topic| self.update(&topic, |state, clock| state.log.copy(update, clock)))
+    }
+
+    /// The core no longer sends a topic. It is removed when it has no clients.
+    pub(crate) fn end_copy(&self, name: &Topic) {
+        if let Some(topic) = self.find(name) {
+            topic.read(|state| state.log.pause_mirror());
+        }
+    }
+
+    pub(crate) fn has_clients(&self, name: &Topic) -> bool {
+        self.find(name).is_some_and(|topic| topic.read(|state| state.clients > 0))
+    }
+
+    pub(crate) fn position_of(&self, name: &Topic) -> Stamp {
+        self.find(name).map(|topic| topic.read(|state| state.log.position())).unwrap_or_default()
+    }
+
+    /// The whole content of a topic.
+    pub(crate) fn whole(&self, name: &Topic) -> Option<Update<C>> {
+        Some(self.find(name)?.read(|state| state.log.update_for_mirror(Stamp::default())))
+    }
+}
