@@ -25,7 +25,7 @@ MOSQUITTO := $(DEBIAN) "mosquitto mosquitto_pub mosquitto_sub" "mosquitto mosqui
 VALGRIND := $(DEBIAN) valgrind valgrind "20 s"
 PODMAN := $(DEBIAN) "podman runc" "podman runc iproute2" "30 s" optional
 
-# `make run` and `make cluster` play DATA=path (or TICKWIRE_DATA), FEED=binance, or a simulated market.
+# `make run`, `make cluster` and `make edge` play DATA=path (or TICKWIRE_DATA), FEED=binance, or a simulated market.
 DATA ?= $(TICKWIRE_DATA)
 FEED ?=
 SPEED ?= 1
@@ -34,7 +34,7 @@ SPEED ?= 1
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{ printf "  %-14s %s\n", $$1, $$2 }'
 	@echo
-	@echo "  make run and make cluster play a simulated market, DATA=path (recorded files) or FEED=binance (the live stream)"
+	@echo "  make run, make cluster and make edge play a simulated market, DATA=path (recorded files) or FEED=binance (the live stream)"
 
 .PHONY: run
 run: ## Start one node with quotes playing. Prints the address of its page
@@ -50,6 +50,12 @@ cluster: ## Start three nodes behind HAProxy, with quotes playing. Needs HAProxy
 	$(CARGO) build --profile quick --quiet --package tickwire-tests --example three_nodes
 	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); \
 	  TICKWIRE_BIN="$(TARGET)/quick/tickwire" "$(TARGET)/quick/examples/three_nodes" "$$feed"
+
+.PHONY: edge
+edge: ## Start a core with quotes playing, and a site at the end of a slow line, which a key press cuts. Needs python3
+	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 5 minutes the first time)"
+	$(CARGO) build --profile quick --bin tickwire
+	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); exec python3 deploy/run_edge.py "$(TARGET)/quick/tickwire" "$$feed"
 
 # The crate that `make check` checks, without `tickwire-`.
 CRATE ?=
@@ -351,6 +357,11 @@ bench-own: ## Measure own code: an endless loop beside tickers, calls, idle sock
 .PHONY: bench-logic
 bench-logic: dist ## Measure scripts: an endless loop beside tickers, the cost of a guard, quotes with a hook, and the time of a push (3 minutes)
 	ulimit -n "$$(ulimit -Hn)"; python3 deploy/bench_logic.py "$(TARGET)/dist/tickwire"
+
+.PHONY: bench-edge
+bench-edge: build ## Measure edge nodes: joins, delay, cuts, bytes beside a NATS leaf node, and the cost of sites (3 minutes; DATA=path; ONLY="join bytes")
+	deploy/install-peers "$(PEERS)" nats
+	TICKWIRE_DATA="$(DATA)" python3 deploy/bench_edge.py "$(TARGET)/release/tickwire" "$(PEERS)/nats" $(ONLY)
 
 .PHONY: scale
 scale: ## Write docs/scale.md: clusters of 3 to 200 nodes by a model with measured costs (some minutes)
