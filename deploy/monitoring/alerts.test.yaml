@@ -1169,3 +1169,85 @@ tests:
               summary: Tickwire node d has lost ticks
               description: Its tick log or a sink has a gap, or a broker has removed records before they were read. The log of the node has the cause.
               runbook: Ticks are lost
+
+  - name: SiteSilent fires after five minutes without a link on any node, but not for a takeover, a short cut or a removed key
+    interval: 1m
+    input_series:
+      - series: tickwire_site_links{job="t", instance="a", site="paris"}
+        values: 1x3 0x16
+      - series: tickwire_site_links{job="t", instance="b", site="paris"}
+        values: 0x20
+      - series: tickwire_site_links{job="t", instance="b", site="lyon"}
+        values: 1x20
+      - series: tickwire_site_links{job="fine-takeover", instance="c", site="paris"}
+        values: 1x3 0x16
+      - series: tickwire_site_links{job="fine-takeover", instance="d", site="paris"}
+        values: 0x3 1x16
+      - series: tickwire_site_links{job="fine-short-cut", instance="e", site="paris"}
+        values: 1x6 0x3 1x9
+      - series: tickwire_site_links{job="fine-removed", instance="f", site="paris"}
+        values: 0x3 stale
+    alert_rule_test:
+      - alertname: TickwireSiteSilent
+        eval_time: 8m
+        exp_alerts: []
+      - alertname: TickwireSiteSilent
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: t, site: paris}
+            exp_annotations:
+              summary: The site paris has no link to t
+              description: Its edge nodes are down, cut off or refused. Its clients see stale values, and the messages of its devices wait.
+              runbook: A site is silent
+
+  - name: EdgeQueueFull fires above four fifths, but not for a short peak
+    interval: 1m
+    input_series:
+      - series: tickwire_edge_queue_fill_ratio{job="t", instance="a"}
+        values: 0.9x20
+      - series: tickwire_edge_queue_fill_ratio{job="fine", instance="b"}
+        values: 0.79x20
+      - series: tickwire_edge_queue_fill_ratio{job="fine-peak", instance="c"}
+        values: 0x9 0.9 0x9
+    alert_rule_test:
+      - alertname: TickwireEdgeQueueFull
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, instance: a}
+            exp_annotations:
+              summary: The queue of the edge node a is 90% full
+              description: At 100 %, it drops its oldest messages or refuses new ones, as edge.when_full says.
+              runbook: The queue of a site fills up
+
+  - name: EdgeMessagesLost fires for the first message, but not for sent ones or a restart
+    interval: 1m
+    input_series:
+      - series: tickwire_edge_messages_total{job="t", instance="a", outcome="dropped"}
+        values: 0x5 1x15
+      - series: tickwire_edge_messages_total{job="t", instance="a", outcome="refused"}
+        values: 0x5 1x15
+      - series: tickwire_edge_messages_total{job="t", instance="a", outcome="refused_by_core"}
+        values: 0x5 1x15
+      - series: tickwire_edge_messages_total{job="fine", instance="b", outcome="sent"}
+        values: 0+100x20
+      - series: tickwire_edge_messages_total{job="fine", instance="b", outcome="dropped"}
+        values: 3x5 0x15
+    alert_rule_test:
+      - alertname: TickwireEdgeMessagesLost
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: t, instance: a, outcome: dropped}
+            exp_annotations:
+              summary: Messages of the edge node a do not reach the core (dropped)
+              description: Its queue has dropped or refused them, or the core has refused them. The log of the node has the cause.
+              runbook: Messages of a site are lost
+          - exp_labels: {severity: warning, job: t, instance: a, outcome: refused}
+            exp_annotations:
+              summary: Messages of the edge node a do not reach the core (refused)
+              description: Its queue has dropped or refused them, or the core has refused them. The log of the node has the cause.
+              runbook: Messages of a site are lost
+          - exp_labels: {severity: warning, job: t, instance: a, outcome: refused_by_core}
+            exp_annotations:
+              summary: Messages of the edge node a do not reach the core (refused_by_core)
+              description: Its queue has dropped or refused them, or the core has refused them. The log of the node has the cause.
+              runbook: Messages of a site are lost

@@ -312,7 +312,7 @@ export const dashboards = [
     ],
   ]),
 
-  dashboard("cluster", "Cluster and mesh", "Discovery, gossip and links between the nodes.", [
+  dashboard("cluster", "Cluster and mesh", "Discovery, gossip, links between the nodes, and sites.", [
     [
       stat("Nodes", `count(${of("tickwire_build_info")})`, {}, "Nodes that Prometheus can scrape."),
       stat("Fewest members seen", `min(sum by (instance) (${of("tickwire_cluster_members", 'state!="missing"')}))`, {},
@@ -352,6 +352,14 @@ export const dashboards = [
         "healed: the owner still had the missing updates. unhealed: clients see a gap."),
       graph("Time since the last discovery response", [[`time() - max by (instance) (${of("tickwire_discovery_last_answer_timestamp_seconds")})`]], { unit: "s" },
         "Normally below cluster.poll_interval, or below five minutes with Kubernetes discovery. If it is higher, new nodes are not found: see \"A node is alone\"."),
+    ],
+    [
+      graph("Links of sites", [[sum(of("tickwire_site_links"), "site"), "{{site}}"]], { noValue: "No sites" },
+        "Measured at the core: one for each edge node of the site. For 0, see \"A site is silent\"."),
+      graph("Round trip to the core", [[`max by (instance) (${of("tickwire_edge_round_trip_seconds")})`]], { unit: "s", noValue: "No edge nodes" },
+        "Measured at each edge node. If it grows with the load, the line is too slow: raise edge.interval."),
+      graph("Queues for the core", [[`max by (instance) (${of("tickwire_edge_queue_fill_ratio")})`]], { unit: "percentunit", thresholds: limits(0.5, 0.8), noValue: "No edge nodes" },
+        "Share of edge.queue_bytes at each edge node. It grows while the line is cut. See \"The queue of a site fills up\"."),
     ],
   ]),
 

@@ -1,4 +1,4 @@
-// Runs the expressions of rules and dashboards in a real Prometheus that scrapes a real cluster.
+// Runs the expressions of rules and dashboards in a real Prometheus that scrapes a real cluster and its site.
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -15,12 +15,14 @@ import { read } from "./promql.mjs";
 /** Labels that Prometheus adds to each series. Without Kubernetes there are only the first two. The last one only exists with several clusters. */
 const TARGET = ["job", "instance", "namespace", "pod", "cluster"];
 /** Series that Prometheus creates itself. */
-const OWN = new Map([["up", []], ["ALERTS", ["alertname", "alertstate", "severity", "certificate", "feed", "peer", "queue", "reason", "sink"]]]);
+const OWN = new Map([["up", []], ["ALERTS", ["alertname", "alertstate", "severity", "certificate", "feed", "outcome", "peer", "queue", "reason", "sink", "site"]]]);
 for (const { record } of rules) if (record) OWN.set(record, []);
 
 const folder = mkdtempSync(join(tmpdir(), "tickwire-monitoring-"));
+const SITE_KEY = join(folder, "site-key");
 const processes = [];
 let nodes = [];
+let edge;
 let prometheus;
 
 function run(program, args) {
@@ -36,11 +38,17 @@ async function cluster() {
   for (const [name, text] of Object.entries(certificate("127.0.0.1"))) writeFileSync(join(folder, name), text);
   const [closed, ...mesh] = await freePorts(3);
   const [cert, key, ca] = ["tls.crt", "tls.key", "ca.crt"].map((name) => join(folder, name));
+  writeFileSync(SITE_KEY, "the-secret-of-the-site-in-the-tests");
   const config = `
 [cluster]
 discovery = "static"
 seeds = [${mesh.map((port) => `"127.0.0.1:${port}"`)}]
 tls = { cert = "${cert}", key = "${key}", ca = "${ca}" }
+[[auth.key]]
+name = "paris"
+secret_file = "${SITE_KEY}"
+scopes = ["edge"]
+allow = ["ticker:*"]
 [[channel]]
 pattern = "ticker:*"
 kind = "ticker"
@@ -69,6 +77,23 @@ url = "http://127.0.0.1:${closed}/"
   run("curl", ["-sN", nodes[0].url("/v1/stream?topics=ticker:EURUSD")]);
 }
 
+/** Starts an edge node that follows the first node. */
+async function site() {
+  const [http, grpc, admin] = await freePorts(3);
+  edge = Object.assign(new Server(), { admin, config: join(folder, "edge.toml") });
+  writeFileSync(edge.config, `
+listen = { http = "127.0.0.1:${http}", grpc = "127.0.0.1:${grpc}", admin = "127.0.0.1:${admin}" }
+[edge]
+core = ["http://127.0.0.1:${nodes[0].grpc}"]
+key_file = "${SITE_KEY}"
+path = "${join(folder, "edge")}"
+follow = ["ticker:EUR*"]
+`);
+  const started = edge.up();
+  processes.push(edge.process);
+  await started;
+}
+
 async function ask(path, parameters) {
   const answer = await fetch(`${prometheus}/api/v1/${path}`, { method: parameters && "POST", body: parameters && new URLSearchParams(parameters) });
   const { status, data, error } = await answer.json();
@@ -83,19 +108,23 @@ async function observe() {
   writeFileSync(join(folder, "prometheus.yml"), JSON.stringify({
     global: { scrape_interval: "1s", evaluation_interval: "1s" },
     rule_files: [RULES],
-    scrape_configs: [{ job_name: "tickwire", static_configs: targets }],
+    scrape_configs: [
+      { job_name: "tickwire", static_configs: targets },
+      { job_name: "site", static_configs: [{ targets: [`127.0.0.1:${edge.admin}`], labels: { namespace: "test", pod: "site-0" } }] },
+    ],
   }));
   const child = run(`${process.env.TICKWIRE_TOOLS}/prometheus`, [
     `--config.file=${join(folder, "prometheus.yml")}`, `--storage.tsdb.path=${join(folder, "data")}`, `--web.listen-address=127.0.0.1:${port}`,
   ]);
   prometheus = `http://127.0.0.1:${port}`;
   // Waits for as much data as the shortest rate interval needs.
-  const seen = async () => (await ask("query", { query: "count_over_time(tickwire_ready[1m]) > 12" })).result.length === nodes.length;
+  const seen = async () => (await ask("query", { query: "count_over_time(tickwire_ready[1m]) > 12" })).result.length === nodes.length + 1;
   await eventually(() => seen().catch(() => false), { within: 40_000, what: "Prometheus knows the cluster", detail: () => child.log, stop: () => child.exitCode !== null });
 }
 
 before(async () => {
   await cluster();
+  await site();
   await observe();
 });
 
@@ -111,7 +140,7 @@ after(async () => {
 /** The metrics that the nodes export, with their labels. */
 async function exported() {
   const found = new Map();
-  for (const { admin } of nodes) {
+  for (const { admin } of [...nodes, edge]) {
     const text = await (await fetch(`http://127.0.0.1:${admin}/metrics`)).text();
     const types = new Map([...text.matchAll(/^# TYPE (\w+) (\w+)$/gm)].map(([, name, type]) => [name, type]));
     for (const [, name, labels = ""] of text.matchAll(/^(\w+)(?:\{(.*)\})? [^ ]+$/gm)) {
@@ -136,7 +165,7 @@ const expressions = [
   ...queries.map((one) => ({
     ...one,
     // Replaces the variables, as Grafana does.
-    expr: one.expr.replaceAll("$__rate_interval", "10s").replaceAll("$cluster", ".*").replaceAll("$namespace", "test").replaceAll("$job", "tickwire").replaceAll("$instance", ".*"),
+    expr: one.expr.replaceAll("$__rate_interval", "10s").replaceAll("$cluster", ".*").replaceAll("$namespace", "test").replaceAll("$job", "tickwire|site").replaceAll("$instance", ".*"),
   })),
 ];
 

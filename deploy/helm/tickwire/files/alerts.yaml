@@ -205,10 +205,10 @@ groups:
           runbook: Clients are told `slow_consumer`, or updates are merged
 
       # Limits are too low, or count all clients of a load balancer as one. Refused clients retry every 5 s, so the alert fires if more than one percent
-      # of the clients, and more than five, are refused. Excludes connections that are closed because they are idle or slow, and CoAP, which has its own alerts.
+      # of the clients, and more than five, are refused. Excludes connections that are closed because they are idle or slow. CoAP and the queue of a site have their own alerts.
       - alert: TickwireClientsRefused
         expr: |
-          sum by (cluster, namespace, job, reason) (rate(tickwire_refused_total{reason!~"header_timeout|keep_alive_timeout|slow_reader|coap_.*"}[5m]))
+          sum by (cluster, namespace, job, reason) (rate(tickwire_refused_total{reason!~"header_timeout|keep_alive_timeout|slow_reader|coap_.*|edge_queue_full"}[5m]))
             > on (cluster, namespace, job) group_left
           clamp_min(0.01 / 5 * sum by (cluster, namespace, job) (tickwire_connections), 1)
         for: 10m
@@ -480,6 +480,36 @@ groups:
           summary: Tickwire node {{ $labels.instance }} has lost ticks
           description: Its tick log or a sink has a gap, or a broker has removed records before they were read. The log of the node has the cause.
           runbook: Ticks are lost
+
+      # Every node of the core has a series for each key of a site, but only one node has the active link of an edge node.
+      - alert: TickwireSiteSilent
+        expr: max by (cluster, namespace, job, site) (tickwire_site_links) == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: The site {{ $labels.site }} has no link to {{ $labels.job }}
+          description: Its edge nodes are down, cut off or refused. Its clients see stale values, and the messages of its devices wait.
+          runbook: A site is silent
+
+      - alert: TickwireEdgeQueueFull
+        expr: tickwire_edge_queue_fill_ratio > 0.8
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The queue of the edge node {{ $labels.instance }} is {{ $value | humanizePercentage }} full
+          description: At 100 %, it drops its oldest messages or refuses new ones, as edge.when_full says.
+          runbook: The queue of a site fills up
+
+      - alert: TickwireEdgeMessagesLost
+        expr: increase(tickwire_edge_messages_total{outcome=~"dropped|refused|refused_by_core"}[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: Messages of the edge node {{ $labels.instance }} do not reach the core ({{ $labels.outcome }})
+          description: Its queue has dropped or refused them, or the core has refused them. The log of the node has the cause.
+          runbook: Messages of a site are lost
 
       # Certificates are usually renewed when a third of their lifetime is left, or earlier.
       - alert: TickwireCertificateExpiry
