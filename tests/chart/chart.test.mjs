@@ -15,11 +15,13 @@ const secrets = {
   "tickwire-cluster": { secret: "a".repeat(64), previous: "b".repeat(64) },
   "tickwire-keys": { "pricing-engine": "c".repeat(64), operations: "d".repeat(64), publisher: "e".repeat(64) },
   "device-keys": { "meter-7": "h".repeat(32) },
+  "site-keys": { paris: "i".repeat(64) },
+  "tickwire-site": { key: "i".repeat(64) },
   "kafka-user": { password: "g".repeat(20) },
   "tickwire-tokens": { secret: "f".repeat(64) },
   "tickwire-store": { url: "postgres://quotes:secret@db.example/quotes", address: "postgres://quotes:secret@db.example/quotes" },
 };
-for (const name of ["quotes-tickwire-mesh", "quotes-example-com", "devices-authority", "mesh", "public"]) secrets[name] = certificate("quotes.example.com");
+for (const name of ["quotes-tickwire-mesh", "quotes-example-com", "devices-authority", "core-authority", "mesh", "public"]) secrets[name] = certificate("quotes.example.com");
 
 /** Violations of the security standard "restricted", except for those of init containers and sidecars from other projects. */
 function restricted(objects) {
@@ -58,6 +60,10 @@ for (const folder of ["base", "overlays/dev", "overlays/prod"]) {
   test(`k8s/${folder} is valid for Kubernetes and the server`, () => good(build(folder)));
 }
 
+test("a site with several nodes and no volume is valid for Kubernetes and the server", () => {
+  return good(render(join(CHART, "ci/site-values.yaml"), "--set=edge.volume.enabled=false,autoscaling.enabled=true,canary.replicas=1"));
+});
+
 test("the values in docs/kubernetes.md are valid", async () => {
   const page = readFileSync(join(ROOT, "docs/kubernetes.md"), "utf8");
   const blocks = [...page.matchAll(/```yaml test\n(.*?)```/gs)].map(([, block]) => block);
@@ -65,7 +71,8 @@ test("the values in docs/kubernetes.md are valid", async () => {
   const folder = mkdtempSync(join(tmpdir(), "tickwire-values-"));
   for (const block of blocks) {
     writeFileSync(join(folder, "values.yaml"), block);
-    await good(render(join(folder, "values.yaml"), "--set=cluster.existingSecret=tickwire-cluster"));
+    const secret = parse(block).edge ? [] : ["--set=cluster.existingSecret=tickwire-cluster"];
+    await good(render(join(folder, "values.yaml"), ...secret));
   }
   rmSync(folder, { recursive: true });
 });
@@ -172,7 +179,7 @@ test("the values for production route sockets and gRPC through a Gateway", () =>
 });
 
 test("an upgrade with the values of 0.3.0 keeps the probes and the strategy", () => {
-  const added = ["startupProbe", "livenessProbe", "readinessProbe", "updateStrategy", "minReadySeconds", "grpcRoute", "tickLog", "secretFiles", "udpService"];
+  const added = ["startupProbe", "livenessProbe", "readinessProbe", "updateStrategy", "minReadySeconds", "grpcRoute", "tickLog", "secretFiles", "udpService", "edge"];
   const values = join(CHART, "ci/default-values.yaml");
   assert.deepEqual(render(values, ...added.map((key) => `--set=${key}=null`)), render(values));
 });

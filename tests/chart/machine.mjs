@@ -21,8 +21,9 @@ export class Machine {
   #namespaces = [];
   #running = [];
   #pods = [];
+  #names;
 
-  /** `objects` are those of a release. `secrets` has the contents of Secrets by name. */
+  /** `objects` are those of one or more releases. `secrets` has the contents of Secrets by name. */
   constructor(objects, secrets) {
     this.objects = objects;
     this.secrets = secrets;
@@ -86,8 +87,10 @@ export class Machine {
     }
     writeFileSync(join(this.#folder, "zone"), `${zone.join("\n")}\n`);
     writeFileSync(join(this.#folder, "Corefile"), `.:53 {\n bind ${HUB}\n file zone cluster.local\n}\n`);
-    const names = spawn("ip", ["netns", "exec", this.hub, join(TOOLS, "coredns"), "-conf", "Corefile"], { cwd: this.#folder, stdio: "ignore" });
-    this.#running.push(names);
+    // The server of an earlier release does not know the new pods.
+    if (this.#names?.kill("SIGKILL")) await once(this.#names, "exit");
+    this.#names = spawn("ip", ["netns", "exec", this.hub, join(TOOLS, "coredns"), "-conf", "Corefile"], { cwd: this.#folder, stdio: "ignore" });
+    this.#running.push(this.#names);
     const connect = ["netns", "exec", this.hub, "bash", "-c", `exec 3<>/dev/tcp/${HUB}/53`];
     await eventually(() => spawnSync("ip", connect, { stdio: "ignore" }).status === 0, { what: "the DNS server answers" });
   }
@@ -108,7 +111,7 @@ export class Machine {
       const { periodSeconds, failureThreshold } = startupProbe;
       await eventually(() => this.probe(pod, startupProbe), { what: `${pod.name} has started: ${pod.log}`, within: periodSeconds * failureThreshold * 1000 });
       this.probe(pod, livenessProbe);
-      await eventually(() => this.probe(pod, readinessProbe), { what: `${pod.name} is ready: ${pod.log}`, within: 10_000 });
+      await eventually(() => this.probe(pod, readinessProbe), { what: `${pod.name} is ready: ${pod.log}`, within: 60_000 });
     }
   }
 

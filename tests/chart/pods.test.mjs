@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import test from "node:test";
+import { eventually } from "../clients/eventually.mjs";
 import { certificate } from "./certificate.mjs";
 import { Machine } from "./machine.mjs";
 import { build, CHART, podsOf, render } from "./manifests.mjs";
@@ -64,6 +65,35 @@ test("nodes with volumes know the last values after a restart of all nodes", { s
     assert.deepEqual(await Promise.all(nodes.map((node) => machine.end(node))), [0, 0, 0]);
     await machine.start(nodes);
     for (const node of nodes) assert.equal(value(node).last, last, node.name);
+  });
+});
+
+test("a site serves the values of its core, and restarts from its volume without the core", { skip }, async () => {
+  const core = render(join(CHART, "ci/core-values.yaml"), "--set=replicas=1");
+  const site = render(join(CHART, "ci/site-values.yaml"), "--set=nameOverride=site,edge.core={https://quotes-tickwire.market.svc:4001}");
+  const tls = certificate("quotes-tickwire.market.svc");
+  const secrets = {
+    "tickwire-cluster": { secret: secret("a") },
+    "tickwire-keys": { publisher: secret("b") },
+    "site-keys": { paris: secret("c") },
+    "quotes-example-com": tls,
+    "tickwire-site": { key: secret("c") },
+    "core-authority": { "ca.crt": tls["ca.crt"] },
+  };
+  await release([...core, ...site], secrets, 1, async (machine, [node]) => {
+    const get = (pod, port, path) => machine.probe(pod, { httpGet: { port, path }, timeoutSeconds: 10 });
+    const [template, siteChecker] = podsOf(site);
+    const [edge] = await machine.deploy(template, 1);
+    for (const checker of [podsOf(core)[1], siteChecker]) {
+      const { code, output } = await machine.run(checker);
+      assert.equal(code, 0, output);
+    }
+    await eventually(() => JSON.parse(get(edge, "http", "/v1/quotes/TICKWIRE.CHECK")).last, { what: "the site has the quote of the core's test" });
+    assert.match(get(node, "admin", "/metrics"), /^tickwire_site_links\{site="paris"\} 1$/m);
+
+    assert.deepEqual(await Promise.all([machine.end(node), machine.end(edge)]), [0, 0]);
+    await machine.start([edge]);
+    assert.match(get(edge, "admin", "/readyz?verbose"), /the line is cut/);
   });
 });
 

@@ -30,7 +30,7 @@ commonLabels: {}
 deploymentAnnotations: {}
 
 # -- Configuration of the server: all keys that `tickwire config default` lists, in the same tables. Helm refuses unknown keys and wrong types.
-# For the settings that the values `cluster`, `auth`, `tls`, `store`, `tickLog` and `drain` cover, use those values.
+# For the settings that the values `cluster`, `edge`, `auth`, `tls`, `store`, `tickLog` and `drain` cover, use those values.
 config: {}
 
 # -- Restart the nodes one by one when the configuration changes. If `false`, the file in the running pods is updated after about a minute,
@@ -38,7 +38,7 @@ config: {}
 restartOnConfigChange: true
 
 cluster:
-  # -- Connect the nodes to a cluster. If `false`, only one node is possible.
+  # -- Connect the nodes to a cluster. If `false`, only one node is possible. Ignored with `edge.core`.
   enabled: true
   # -- Secret that all nodes share, at least 32 bytes. Required in a cluster:
   # `kubectl create secret generic tickwire-cluster --from-literal=secret=$(openssl rand -hex 32)`
@@ -60,9 +60,31 @@ cluster:
     # It must use a private CA (`ca`, `vault`, …), not a public one.
     issuerRef: {}
 
+# A site: edge nodes that serve the values of a core, which is another release. Their other settings are in `config.edge`.
+edge:
+  # -- URLs of the core's gRPC port: `[https://quotes-grpc.example.com]`. They make this release a site, whose nodes form no cluster.
+  core: []
+  # -- Secret with the site's key. The core has the same secret in `auth.keys`, with the scope `edge`.
+  existingSecret: ""
+  # -- Key in that Secret.
+  secretKey: key
+  ca:
+    # -- Secret with the CA that signs the certificate of the core. If empty, the CAs of the system.
+    existingSecret: ""
+    # -- Key in that Secret.
+    secretKey: ca.crt
+  volume:
+    # -- Give the site a volume for its queue, and for restarts while the line is cut. The site is then a StatefulSet, and needs `replicas: 1`.
+    enabled: false
+    # -- Size of the volume, in `Mi`, `Gi` or `Ti`. The queue uses up to four fifths of it. It cannot be changed in an upgrade.
+    size: 2Gi
+    # -- Storage class of the volume. If empty, the default class of the Kubernetes cluster.
+    storageClass: ""
+
 auth:
   # -- API keys of publishers, operators and devices (without `scopes`), each in a Secret:
   # `{name: pricing, scopes: [publish], existingSecret: tickwire-keys, secretKey: pricing}`. To set an expiry time, add `expires: "2030-01-01T00:00:00Z"`.
+  # The key of a site has `scopes: [edge]`, and the lists `allow`, `publish` and `devices`.
   keys: []
   tokens:
     # -- Secret that signs client tokens (HS256), at least 32 bytes. For other kinds of keys, use `config.auth.jwt`.
@@ -114,7 +136,7 @@ drain:
 
 # The fields of a probe are merged over those of the chart. `exec`, `grpc` or `tcpSocket` replaces its `httpGet`, and `enabled: false` removes the probe.
 # -- Changes of the startup probe, for example `{failureThreshold: 300}` for a large store.
-# @default -- `/startupz` every second, for at most 60 s
+# @default -- `/startupz` every second, for at most 60 s; `/livez` at a site
 startupProbe: {}
 # -- Changes of the liveness probe.
 # @default -- `/livez` every 10 s with a timeout of 5 s; 3 failures restart the node
@@ -294,7 +316,7 @@ networkPolicy:
   # -- Clients that may reach the admin port, such as Prometheus. By default, every pod of the Kubernetes cluster. If empty: only `helm test`.
   monitoring:
     - namespaceSelector: {}
-  # -- Additional destinations that the nodes may reach, such as feeds, sinks and `auth.jwt.jwks_url`. DNS and the other nodes are always allowed. With
+  # -- Additional destinations that the nodes may reach, such as feeds, sinks and `auth.jwt.jwks_url`. DNS, the other nodes and the ports in `edge.core` are always allowed. With
   # `cluster.discovery: kubernetes`, add the port of the Kubernetes API if it is not 443 or 6443.
   extraEgress: []
 
@@ -408,5 +430,7 @@ test:
   # -- URL that `helm test` connects to. The default is the Service. With `tls.existingSecret`, the certificate must then contain the name
   # `NAME.NAMESPACE.svc`, and the Secret must contain the CA as `ca.crt`.
   url: ""
+  # -- Symbol that `helm test` joins, without publishing it. Set it at a site whose key does not allow `ticker:TICKWIRE.CHECK`.
+  symbol: ""
   # -- Additional environment variables of the test, such as `TICKWIRE_TOKEN` if joins need a token.
   extraEnv: []

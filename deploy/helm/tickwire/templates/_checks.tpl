@@ -8,7 +8,10 @@
 {{- if and (kindIs "invalid" $values.replicas) (not $values.autoscaling.enabled) }}
 {{- fail "replicas is null. Set the number of nodes, or set autoscaling.enabled=true." }}
 {{- end }}
-{{- if and $values.cluster.enabled (not $values.cluster.existingSecret) }}
+{{- $isSite := include "tickwire.isSite" . }}
+{{- include (ternary "tickwire.checkCore" "tickwire.checkSite" (empty $isSite)) . }}
+{{- include "tickwire.checkSiteKeys" . }}
+{{- if and (include "tickwire.isCluster" .) (not $values.cluster.existingSecret) }}
 {{- fail (printf `
 
 The nodes of a cluster need a shared secret. Create one and set cluster.existingSecret:
@@ -19,7 +22,7 @@ The nodes of a cluster need a shared secret. Create one and set cluster.existing
 Or run a single node, which needs no secret: --set replicas=1 --set cluster.enabled=false
 ` .Release.Namespace $name $name) }}
 {{- end }}
-{{- if and (not $values.cluster.enabled) (or $values.autoscaling.enabled (gt (int $values.replicas) 1) (gt (int $values.canary.replicas) 0)) }}
+{{- if and (not $isSite) (not $values.cluster.enabled) (or $values.autoscaling.enabled (gt (int $values.replicas) 1) (gt (int $values.canary.replicas) 0)) }}
 {{- fail "cluster.enabled=false allows only one node: several nodes would not share their quotes, and clients would see different prices. Set cluster.enabled=true, or set replicas=1 and turn off autoscaling and canary." }}
 {{- end }}
 {{- with $values.cluster.tls }}
@@ -50,7 +53,7 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- /* Kubernetes adds a hash of 11 characters to the name of a StatefulSet, and uses the result as a label. */}}
 {{- $longest := ternary (printf "%s-canary" $name) $name (gt (int $values.canary.replicas) 0) }}
 {{- if gt (len $longest) 52 }}
-{{- fail (printf "%q is too long for the name of a StatefulSet, which store.kind=embedded and tickLog.enabled create. Set fullnameOverride to a name of at most 45 characters." $longest) }}
+{{- fail (printf "%q is too long for the name of a StatefulSet, which store.kind=embedded, tickLog.enabled and edge.volume.enabled create. Set fullnameOverride to a name of at most 45 characters." $longest) }}
 {{- end }}
 {{- end }}
 {{- if gt (int $values.drain.spreadSeconds) (int $values.drain.deadlineSeconds) }}
@@ -167,7 +170,7 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- end }}
 {{- if eq "StatefulSet" (include "tickwire.workloadKind" .) }}
 {{- if or (eq $type "Recreate") (hasKey $rolling "maxSurge") }}
-{{- fail "With store.kind=embedded or tickLog.enabled, the nodes are a StatefulSet, whose updateStrategy has neither Recreate nor maxSurge. Use OnDelete or rollingUpdate.partition." }}
+{{- fail "With store.kind=embedded, tickLog.enabled or edge.volume.enabled, the nodes are a StatefulSet, whose updateStrategy has neither Recreate nor maxSurge. Use OnDelete or rollingUpdate.partition." }}
 {{- end }}
 {{- else if or (eq $type "OnDelete") (hasKey $rolling "partition") }}
 {{- fail "The nodes are a Deployment, whose updateStrategy has neither OnDelete nor partition. Use Recreate, rollingUpdate.maxSurge or rollingUpdate.maxUnavailable." }}
@@ -193,6 +196,9 @@ cluster.advertise: the chart sets it to the address of the pod
 cluster.discovery: set the chart values cluster.enabled and cluster.discovery
 cluster.secret: secrets do not belong in a ConfigMap; set cluster.existingSecret
 cluster.secret_previous: secrets do not belong in a ConfigMap; set cluster.previousSecretKey
+edge.core: set the chart value edge.core
+edge.key_file: set edge.existingSecret
+edge.path: the chart sets it to the volume of the node; set edge.volume.enabled
 auth.jwt.hs256_secret: secrets do not belong in a ConfigMap; set auth.tokens.existingSecret
 auth.key: secrets do not belong in a ConfigMap; set auth.keys
 store.kind: set the chart value store.kind

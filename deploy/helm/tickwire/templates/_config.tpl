@@ -4,7 +4,7 @@
 {{- $secrets := "/run/secrets/tickwire" }}
 {{- $headless := printf "%s-headless" (include "tickwire.fullname" .) }}
 {{- with $values.cluster }}
-{{- if .enabled }}
+{{- if include "tickwire.isCluster" $ }}
 cluster:
   name: {{ .name | default (printf "%s/%s" $.Release.Namespace (include "tickwire.fullname" $)) | quote }}
   {{- if eq .discovery "kubernetes" }}
@@ -27,6 +27,19 @@ cluster:
   {{- end }}
 {{- end }}
 {{- end }}
+{{- if include "tickwire.isSite" . }}
+edge:
+  core: {{ toJson $values.edge.core }}
+  key_file: {{ $secrets }}/edge/key
+  {{- if $values.edge.ca.existingSecret }}
+  ca: {{ $secrets }}/edge/ca.crt
+  {{- end }}
+  {{- if $values.edge.volume.enabled }}
+  path: /var/lib/edge/site
+  # The rest is for the file system, the open segment, and the rules, scripts and states of the core.
+  queue_bytes: {{ include "tickwire.fourFifths" $values.edge.volume.size }}
+  {{- end }}
+{{- end }}
 drain:
   # `preStop` already waits before the node gets its SIGTERM.
   delay: 0s
@@ -35,12 +48,10 @@ drain:
 log:
   format: json
 {{- if ($values.tickLog).enabled }}
-{{- $size := $values.tickLog.volume.size }}
-{{- $mebibytes := mul (regexFind "^[0-9]+" $size | atoi) (get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (regexFind "[MGT]i$" $size)) }}
 tick_log:
   path: /var/lib/ticks/log
   # The rest is for the file system, the open segment, dead letters and refused rows.
-  bytes: {{ div (mul $mebibytes 4) 5 }}MiB
+  bytes: {{ include "tickwire.fourFifths" $values.tickLog.volume.size }}
 {{- end }}
 {{- if $values.autoscaling.enabled }}
 limits:
@@ -77,12 +88,23 @@ auth:
       {{- with .scopes }}
       scopes: {{ toJson . }}
       {{- end }}
+      {{- range $list, $patterns := pick . "allow" "publish" "devices" }}
+      {{- with $patterns }}
+      {{ $list }}: {{ toJson . }}
+      {{- end }}
+      {{- end }}
       {{- with .expires }}
       expires: {{ . | quote }}
       {{- end }}
     {{- end }}
   {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* Four fifths of the size of a volume, as a size in the configuration. */}}
+{{- define "tickwire.fourFifths" -}}
+{{- $mebibytes := mul (regexFind "^[0-9]+" . | atoi) (get (dict "Mi" 1 "Gi" 1024 "Ti" 1048576) (regexFind "[MGT]i$" .)) }}
+{{- div (mul $mebibytes 4) 5 }}MiB
 {{- end }}
 
 {{/* Not empty if the public ports have a certificate. */}}

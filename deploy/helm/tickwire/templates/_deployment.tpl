@@ -26,7 +26,8 @@ spec:
   # A new node must be ready for a while before the next old one stops, so that clients reconnect only once in a rollout.
   minReadySeconds: {{ ternary 10 $values.minReadySeconds (kindIs "invalid" $values.minReadySeconds) | int }}
   {{- if $hasVolumes }}
-  serviceName: {{ include "tickwire.fullname" .root }}-headless
+  {{- /* Kubernetes before 1.33 requires this field. The node of a site needs no DNS name. */}}
+  serviceName: {{ include "tickwire.fullname" .root }}{{ if not (include "tickwire.isSite" .root) }}-headless{{ end }}
   # The nodes do not wait for each other. A rollout still replaces them one by one.
   podManagementPolicy: Parallel
   # If a node comes back after scaling down and up, it continues with its volume.
@@ -142,7 +143,7 @@ spec:
             - {name: app-{{ int .port }}, containerPort: {{ int .port }}}
             {{- end }}
             - {name: admin, containerPort: 4040}
-            {{- if $values.cluster.enabled }}
+            {{- if include "tickwire.isCluster" .root }}
             # Gossip uses the same port over UDP. It is not listed, because Helm merges ports by number and would drop one of the two.
             - {name: mesh, containerPort: 4100}
             {{- end }}
@@ -216,7 +217,8 @@ spec:
 {{- define "tickwire.defaultProbes" -}}
 # Checks every second, so that rollouts are fast, and for at most a minute.
 startupProbe:
-  httpGet: {path: /startupz, port: admin}
+  {{- /* A new edge node waits for its core. Restarts would not help, and their back-off would keep it down after the line is back. */}}
+  httpGet: {path: {{ if include "tickwire.isSite" . }}/livez{{ else }}/startupz{{ end }}, port: admin}
   periodSeconds: 1
   failureThreshold: 60
 # Checks only this process, not the other nodes: a restart would not bring them back.
@@ -242,7 +244,7 @@ readinessProbe:
 - name: TICKWIRE_NODE__ZONE
   valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
 {{- end }}
-{{- if $values.cluster.enabled }}
+{{- if include "tickwire.isCluster" .root }}
 - name: TICKWIRE_CLUSTER__ADVERTISE
   valueFrom: {fieldRef: {fieldPath: status.podIP}}
 {{- end }}
@@ -256,7 +258,8 @@ readinessProbe:
 {{- end }}
 {{- $image := include "tickwire.image" (dict "root" .root "override" .image) }}
 {{- $isCurrent := hasSuffix (printf ":%s" .root.Chart.AppVersion | replace "+" "_") $image }}
-{{- if and $values.autoscaling.enabled $isCurrent (not (include "tickwire.hasOwnMaxAge" .)) }}
+{{- /* The nodes of a site do not know each other, so only the maximum age moves their sockets. */}}
+{{- if and $values.autoscaling.enabled $isCurrent (include "tickwire.isCluster" .root) (not (include "tickwire.hasOwnMaxAge" .)) }}
 # Images up to 0.3.0 refuse this key, so only the image of the chart's version gets it. It is not in the file, which old pods also read during an upgrade.
 - name: TICKWIRE_BALANCE__REPLACES_MAX_AGE
   value: "true"
@@ -299,6 +302,9 @@ readinessProbe:
 {{- if (.Values.tickLog).enabled }}
 - {name: ticks, path: /var/lib/ticks, claim: {{ toJson .Values.tickLog.volume }}}
 {{- end }}
+{{- if ((.Values.edge).volume).enabled }}
+- {name: edge, path: /var/lib/edge, claim: {{ toJson .Values.edge.volume }}}
+{{- end }}
 {{- end }}
 
 {{- define "tickwire.workloadKind" -}}
@@ -322,7 +328,7 @@ readinessProbe:
 {{- $values := .Values }}
 {{- $sources := list }}
 {{- with $values.cluster }}
-{{- if .enabled }}
+{{- if include "tickwire.isCluster" $ }}
 {{- $items := list (dict "key" .secretKey "path" "cluster/secret") }}
 {{- if .previousSecretKey }}
 {{- $items = append $items (dict "key" .previousSecretKey "path" "cluster/previous") }}
@@ -332,6 +338,13 @@ readinessProbe:
 {{- $items := list }}
 {{- range list "tls.crt" "tls.key" "ca.crt" }}{{ $items = append $items (dict "key" . "path" (printf "mesh/%s" .)) }}{{ end }}
 {{- $sources = append $sources (dict "name" (include "tickwire.meshSecret" $) "items" $items) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if include "tickwire.isSite" . }}
+{{- range $path, $secret := dict "edge/key" $values.edge "edge/ca.crt" $values.edge.ca }}
+{{- if $secret.existingSecret }}
+{{- $sources = append $sources (dict "name" $secret.existingSecret "items" (list (dict "key" $secret.secretKey "path" $path))) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -361,5 +374,5 @@ readinessProbe:
 {{- end }}
 
 {{- define "tickwire.asksKubernetes" -}}
-{{ and .Values.cluster.enabled (eq .Values.cluster.discovery "kubernetes") }}
+{{ and (not (empty (include "tickwire.isCluster" .))) (eq .Values.cluster.discovery "kubernetes") }}
 {{- end }}

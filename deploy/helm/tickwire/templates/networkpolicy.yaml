@@ -44,7 +44,7 @@ spec:
       from:
         {{- toYaml . | nindent 8 }}
     {{- end }}
-    {{- if $.Values.cluster.enabled }}
+    {{- if include "tickwire.isCluster" $ }}
     # The other nodes.
     - ports:
         - {port: 4100, protocol: TCP}
@@ -69,7 +69,7 @@ spec:
         - {port: 53, protocol: TCP}
         - {port: 5353, protocol: UDP}
         - {port: 5353, protocol: TCP}
-    {{- if $.Values.cluster.enabled }}
+    {{- if include "tickwire.isCluster" $ }}
     - ports:
         - {port: 4100, protocol: TCP}
         - {port: 4100, protocol: UDP}
@@ -81,6 +81,11 @@ spec:
     - ports:
         - {port: 443, protocol: TCP}
         - {port: 6443, protocol: TCP}
+    {{- end }}
+    {{- if include "tickwire.isSite" $ }}
+    # The core.
+    - ports:
+        {{- include "tickwire.corePorts" $ | trim | nindent 8 }}
     {{- end }}
     {{- with .extraEgress }}
     {{- toYaml . | nindent 4 }}

@@ -83,6 +83,7 @@ spec:
       {{- end }}
     {{- end }}
 {{- end }}
+{{- if not (include "tickwire.isSite" .) }}
 ---
 # For discovery between nodes and for Prometheus, not for clients.
 apiVersion: v1
@@ -114,6 +115,7 @@ spec:
       targetPort: mesh
       appProtocol: {{ ternary "https" "kubernetes.io/h2c" .Values.cluster.tls.enabled }}
     {{- end }}
+{{- end }}
 {{- if $coapPorts }}
 {{- $udp := $values.udpService | default dict }}
 ---

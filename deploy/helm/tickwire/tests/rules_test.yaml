@@ -921,3 +921,24 @@ tests:
     set: {service.mqttPort: 1883}
     asserts:
       - notMatchRegex: {path: "data['tickwire.toml']", pattern: proxy_protocol}
+
+  - it: writes the lists of a site's key
+    template: nodes.yaml
+    documentSelector: {path: kind, value: ConfigMap}
+    values: [../ci/core-values.yaml]
+    asserts:
+      - matchRegex:
+          path: data['tickwire.toml']
+          pattern: 'allow = \["ticker:\*"\]\ndevices = \["paris-\*"\]\nname = "paris"\npublish = \["plant/paris/\*"\]\nscopes = \["edge"\]'
+
+  - it: refuses a site's key with another scope
+    template: nodes.yaml
+    set: {auth.keys: [{name: paris, scopes: [edge, admin], existingSecret: keys, secretKey: paris}]}
+    asserts:
+      - failedTemplate: {errorPattern: "Give the site its own key"}
+
+  - it: refuses the lists of a site on another key
+    template: nodes.yaml
+    set: {auth.keys: [{name: meter, allow: ["ticker:*"], existingSecret: keys, secretKey: meter}]}
+    asserts:
+      - failedTemplate: {errorPattern: "apply only to the key of a site"}

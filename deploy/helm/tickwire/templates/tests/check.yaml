@@ -1,5 +1,6 @@
 {{- if .Values.test.enabled }}
 {{- $values := .Values }}
+{{- $isSite := include "tickwire.isSite" . }}
 {{- $key := dict }}
 {{- range $values.auth.keys }}
 {{- if and (not $key) (has "publish" .scopes) }}{{ $key = . }}{{ end }}
@@ -60,12 +61,20 @@ spec:
         {{- if $tls }}
         - --ca=/run/secrets/tickwire/ca.crt
         {{- end }}
+        {{- if not $isSite }}
         - --admin=http://{{ include "tickwire.fullname" . }}-headless.{{ .Release.Namespace }}.svc:4040
         - --expect={{ include "tickwire.nodes" . }}
+        {{- end }}
         - --within=60s
-        {{- if $listed }}
+        {{- if $values.test.symbol }}
+        - {{ printf "--symbol=%s" $values.test.symbol | quote }}
+        - --read-only
+        {{- else if $listed }}
         # Only listed symbols are allowed, so the test has no symbol that it could publish without showing clients a false price.
         - --symbol={{ first $listed }}
+        - --read-only
+        {{- else if $isSite }}
+        # A site takes no quotes.
         - --read-only
         {{- else if not (or $key $open) }}
         # There is no API key with the scope `publish`.

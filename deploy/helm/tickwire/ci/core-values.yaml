@@ -1,0 +1,15 @@
+# A core with the key of the site in site-values.yaml.
+cluster:
+  existingSecret: tickwire-cluster
+tls:
+  existingSecret: quotes-example-com
+auth:
+  keys:
+    - {name: publisher, scopes: [publish], existingSecret: tickwire-keys, secretKey: publisher}
+    - name: paris
+      scopes: [edge]
+      allow: ["ticker:*"]
+      publish: ["plant/paris/*"]
+      devices: ["paris-*"]
+      existingSecret: site-keys
+      secretKey: paris
