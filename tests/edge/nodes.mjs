@@ -102,6 +102,24 @@ export async function observeSites(node) {
   return JSON.parse(stdout).rows;
 }
 
+/** The codes of an attempt that can succeed later. A slow line on a busy machine can cause them. */
+export const RETRYABLE = new Set(["busy", "owner_unreachable", "home_timeout"]);
+
+/** Joins a topic, and returns it. The library tries again after a code of `RETRYABLE`. */
+export async function joinPatiently(client, name, params) {
+  await client.join(name, params).catch((error) => {
+    if (!RETRYABLE.has(error.response?.reason)) throw error;
+  });
+  const topic = client.topics.get(name);
+  topic.first ??= await until(`a join of ${name}`, () => topic.joins[0]);
+  return topic;
+}
+
+/** The reply to the first join of a topic, and the payloads of its messages. */
+export function payloadsOf(topic) {
+  return [topic.first, ...topic.messages.map(({ payload }) => payload)];
+}
+
 /** The sum of the series of a metric whose labels contain `label`. */
 export async function metric(node, name, label = "") {
   const text = await (await fetch(`http://127.0.0.1:${node.admin}/metrics`)).text();
