@@ -13,7 +13,7 @@ const listed = (name, kind) => join(EXAMPLES, "tests", `${name}.${kind}.ndjson`)
 const linesOf = (text) => text.trim().split(/\r?\n/);
 const parsed = (text) => linesOf(text).map((line) => JSON.parse(line));
 
-for (const name of ["alerts", "cross", "heat", "plans", "scores", "words"]) {
+for (const name of ["alerts", "cross", "heat", "minute", "plans", "scores", "words"]) {
   test(`${name}.luau gives the expected results`, async () => {
     const { code, stdout, stderr } = await check(example(name), "--calls", listed(name, "calls"), "--expect", listed(name, "results"));
     const calls = linesOf(readFileSync(listed(name, "results"), "utf8")).length;

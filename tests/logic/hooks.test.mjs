@@ -188,7 +188,7 @@ test("scripts follow quotes, devices and the clock in a cluster", async (t) => {
   });
 });
 
-test("examples/logic/tickwire.toml takes all six examples without a warning about its settings", async (t) => {
+test("examples/logic/tickwire.toml takes all examples without a warning about its settings", async (t) => {
   const [http, grpc, admin, mqtt] = await freePorts(4);
   // Only the ports and the credentials differ, and the limits for a busy machine.
   const ports = Object.entries({ http, grpc, admin, mqtt }).map(([name, port]) => `listen.${name}=127.0.0.1:${port}`);
@@ -199,7 +199,7 @@ test("examples/logic/tickwire.toml takes all six examples without a warning abou
   await node.up();
   killAtExit(node.process);
 
-  for (const name of ["plans", "words", "scores", "alerts", "cross", "heat"]) {
+  for (const name of ["plans", "words", "scores", "alerts", "cross", "heat", "minute"]) {
     const { code, stderr } = await logic(node, "push", `${EXAMPLES}${name}.luau`);
     assert.equal(code, 0, stderr);
     assert.doesNotMatch(stderr, /\[\[channel\]\]|\[auth\]/, name);
