@@ -78,6 +78,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("sources", &["connectors", "market", "proto", "pubsub", "quotes", "faults", "timing"]),
     ("sinks", &["connectors", "market", "store", "proto", "pubsub", "faults", "timing"]),
     ("logic", &["pubsub", "quotes", "faults", "timing"]),
+    ("edge", &["market", "proto", "pubsub", "faults"]),
     ("demo", &["channels", "presence", "pubsub"]),
     ("client", &["channels", "pubsub", "timing"]),
     (
@@ -100,6 +101,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "yjs",
             "broker",
             "auth",
+            "edge",
             "connectors",
             "sources",
             "sinks",

@@ -82,7 +82,8 @@ impl Broker {
     }
 
     /// Publishes a message from a site that expires after this time.
-    pub fn publish_of_site(self: &Arc<Self>, message: Message, expires_in: Option<Duration>) -> Published {
+    pub fn publish_of_site(self: &Arc<Self>, mut message: Message, expires_in: Option<Duration>) -> Published {
+        message.is_from_site = true;
         let expires_at = expires_in.map(|left| self.now().saturating_add(crate::broker::millis(left)));
         self.publish(message.expiring(expires_at))
     }

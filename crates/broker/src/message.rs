@@ -65,6 +65,7 @@ pub struct Message {
     pub published_us: i64,
     /// The frames for subscribers with QoS 0, for each version. They are the same for most subscribers.
     frames: [OnceLock<Bytes>; 2],
+    pub(crate) is_from_site: bool,
 }
 
 impl Message {
@@ -72,7 +73,7 @@ impl Message {
     #[must_use]
     pub fn new(topic: Arc<str>, payload: Bytes, properties: Bytes, qos: Qos, retain: bool) -> Self {
         let frames = [OnceLock::new(), OnceLock::new()];
-        Self { topic, payload, properties, qos, retain, expires_at: None, published_us: 0, frames }
+        Self { topic, payload, properties, qos, retain, expires_at: None, published_us: 0, frames, is_from_site: false }
     }
 
     /// The same message, without its expiry time.
@@ -81,6 +82,12 @@ impl Message {
         let copy =
             Self::new(Arc::clone(&self.topic), self.payload.clone(), self.properties.clone(), self.qos, self.retain);
         copy.published_at(self.published_us)
+    }
+
+    /// Whether this node has got it from the queue of a site.
+    #[must_use]
+    pub fn is_from_site(&self) -> bool {
+        self.is_from_site
     }
 
     /// Sets when it was published.

@@ -141,7 +141,7 @@ impl Snapshot {
             Some(core) => {
                 let (rules, guards): (Vec<_>, Vec<_>) = core_rules::channels(&config, core).into_iter().unzip();
                 let absent = core_rules::narrow_own_channels(&mut own_channels, core);
-                let routes = Routes::at_edge(&rules, &own_channels, absent, core.trade_topics);
+                let routes = Routes::at_edge(&rules, &own_channels, absent, core_rules::has_trade_topics(core));
                 (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
             }
         };

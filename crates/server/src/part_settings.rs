@@ -56,7 +56,7 @@ pub(crate) fn apply_trades(config: &Config, market: &Market) {
         pattern.matches(TRADES_PREFIX) || names.starts_with(TRADES_PREFIX)
     };
     let entry = config.channels.iter().map(|rule| &rule.pattern).find(overlaps);
-    if let Some(pattern) = entry.filter(|_| !config.reserves_trade_topics()) {
+    if let Some(pattern) = entry.filter(|_| !config.reserves_trade_topics() && market.upstream().is_none()) {
         tracing::info!(
             %pattern,
             "a [[channel]] entry keeps the topics trades:SYMBOL for messages; set trades.topics = true to read trades there"

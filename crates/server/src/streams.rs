@@ -494,6 +494,9 @@ impl StreamSubscription {
                     guard.read(|state| state.sent.set_tick(rule.tick));
                 }
                 states.ready(guard.topic()).wait().await;
+                if let Some(caught_up) = guard.caught_up(since) {
+                    caught_up.await;
+                }
                 let StateSnapshot { reply, floor } = StateSnapshot::read(&guard, since);
                 self.states.push(guard);
                 (Some(TopicSnapshot::State(reply)), Some(floor))

@@ -230,7 +230,7 @@ impl Market {
                 sleep(RETRY_PAUSE).await;
             }
         };
-        let joined = timeout(self.0.config.owner_timeout, joining).await;
+        let joined = timeout(self.trades_timeout(), joining).await;
         // The answers may have had trades for the other clients.
         self.0.trade_readers.mark_unsent(&query.symbol);
         let (page, seq) = joined.map_err(|_| LatestError::OwnerUnreachable)?;

@@ -41,7 +41,7 @@ impl Market {
         if let Some(page) = self.read_without_core(&query) {
             return Ok(page);
         }
-        let answer = tokio::time::timeout(self.0.config.owner_timeout, self.read_until_answered(query));
+        let answer = tokio::time::timeout(self.trades_timeout(), self.read_until_answered(query));
         answer.await.map_err(|_| LatestError::OwnerUnreachable)
     }
 

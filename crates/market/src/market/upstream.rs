@@ -1,6 +1,6 @@
 //! The market of an edge node. It owns no symbols and shows those of the core.
 
-use std::{fmt::Debug, sync::Arc};
+use std::{fmt::Debug, sync::Arc, time::Duration};
 
 use tickwire_pubsub::{Broadcast, Class, NodeId, Role, Topic};
 
@@ -14,6 +14,9 @@ pub trait Upstream: Send + Sync + Debug {
 
     /// Whether a link to the core carries updates.
     fn is_linked(&self) -> bool;
+
+    /// The round trip of the line.
+    fn round_trip(&self) -> Duration;
 
     /// Like [`Market::join`].
     fn join(&self, request: JoinRequest) -> Answer<Result<JoinSnapshot, JoinRefusal>>;
@@ -39,6 +42,11 @@ impl Market {
     #[must_use]
     pub fn upstream(&self) -> Option<&Arc<dyn Upstream>> {
         self.0.upstream.get()
+    }
+
+    /// How long a client waits for trades. An edge node may need two requests.
+    pub(super) fn trades_timeout(&self) -> Duration {
+        self.0.config.owner_timeout + self.upstream().map_or(Duration::ZERO, |upstream| 2 * upstream.round_trip())
     }
 
     pub(super) fn latest_of(upstream: &dyn Upstream, symbol: &Symbol) -> Answer<Result<Latest, LatestError>> {

@@ -346,8 +346,11 @@ impl Node {
         let persistence = Persistence::new(store, market.clone(), saved_rows, peers.clone())
             .map_err(|cause| BuildError::Threads { what: "the store", cause })?;
         let persistence = Arc::new(persistence);
-        let absent_nodes = Arc::clone(&persistence);
-        let absent_nodes = AbsentNodes(Box::new(move || absent_nodes.lately_absent_nodes()));
+        let (stored, core) = (Arc::clone(&persistence), market.upstream().cloned());
+        let absent_nodes = AbsentNodes(Box::new(move || match &core {
+            Some(core) => Vec::from_iter((!core.is_linked()).then(|| core.node().name.to_string())),
+            None => stored.lately_absent_nodes(),
+        }));
         let cancel = lifecycle.backend.cancelled().clone();
         let saved_bars = Arc::clone(&bar_rows);
         lifecycle.backend.supervise("bars", &lifecycle.stop, move || Arc::clone(&saved_bars).run(cancel.clone()));

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tickwire_edge::{Channel, Rules};
+use tickwire_market::TRADES_PREFIX;
 use tickwire_pubsub::Pattern;
 
 use super::Snapshot;
@@ -114,6 +115,12 @@ pub(super) fn channels(config: &Config, core: &Rules) -> Vec<(ChannelRule, Optio
     let local = config.channels.iter().filter(|rule| matches!(rule.kind, ChannelKind::Topic { .. }));
     entries.extend(local.map(|rule| (ChannelRule { presence: false, ..rule.clone() }, None)));
     entries
+}
+
+/// Whether the core serves trades on their topics. Then no entry of the site takes these names.
+pub(super) fn has_trade_topics(core: &Rules) -> bool {
+    let trades = Pattern::Prefix(TRADES_PREFIX.into());
+    core.trade_topics || core.channels.iter().all(|channel| common(&channel.pattern, &trades).is_none())
 }
 
 /// Narrows the rights to the program's own channels. Returns the patterns of those that only the core has.

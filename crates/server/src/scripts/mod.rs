@@ -199,7 +199,9 @@ impl Scripts {
     }
 
     /// Calls the hook `device` of each script that wants the messages on this MQTT topic. Commands call none, because scripts send them.
-    pub(crate) fn offer_device_message(&self, topic: &str, payload: &Bytes, decode: fn(&Bytes) -> Payload) {
+    /// Scripts for the edge have seen the messages of a site there.
+    pub(crate) fn offer_device_message(&self, message: &tickwire_broker::Message, decode: fn(&Bytes) -> Payload) {
+        let (topic, payload) = (&message.topic, &message.payload);
         let Some(rest) = topic.strip_prefix("device/").filter(|_| self.threads.get().is_some()) else { return };
         let (device, path) = rest.split_once('/').unwrap_or((rest, ""));
         if path.split('/').next() == Some("commands") {
@@ -207,7 +209,9 @@ impl Scripts {
         }
         let mut decoded = None;
         for script in self.by_name.load().values() {
-            if script.version_for(device).is_some_and(|version| version.manifest().follows_device(device)) {
+            let version = script.version_for(device);
+            let manifest = version.as_ref().map(|version| version.manifest());
+            if manifest.is_some_and(|it| it.follows_device(device) && !(it.is_for_edge && message.is_from_site())) {
                 let payload = decoded.get_or_insert_with(|| decode(payload)).clone();
                 self.call(script, Call::Device { device: device.into(), path: path.into(), payload }, Caller::Nobody);
             }

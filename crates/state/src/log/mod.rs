@@ -171,7 +171,7 @@ impl<F: Fold> Log<F> {
             Role::Home(home) => {
                 home.is_settled() && home.is_confirmed(&self.placement, self.numbering.last, self.numbering.last.seq)
             }
-            Role::Follower(following) => following.is_up() && following.queue.is_empty(),
+            Role::Follower(following) => self.is_mirror || (following.is_up() && following.queue.is_empty()),
         }
     }
 

@@ -240,10 +240,24 @@ fn own_exchanges() -> Vec<Exchange> {
     calls.into_iter().chain((0..=3).map(singleton)).collect()
 }
 
+fn site_exchanges() -> Vec<Exchange> {
+    use pb::server_site_request::{Body, Command};
+    let site = |lane, body, answer| {
+        Exchange(lane, Asked::Site(pb::ServerSiteRequest { body: Some(body) }), Answered::Site(answer))
+    };
+    let command = Command { device: "a".into(), payload: "x".into(), wants_reply: true, deadline_ms: 5 };
+    let replied = pb::ServerSiteAnswer { outcome: "replied".into(), reply: "y".into(), ..Default::default() };
+    vec![
+        site(Lane::Ingest, Body::Find("a".into()), pb::ServerSiteAnswer { linked_ms: Some(0), ..Default::default() }),
+        site(Lane::Ingest, Body::Command(command), replied),
+        site(Lane::Bulk, Body::List(true), pb::ServerSiteAnswer { devices: vec!["a".into()], ..Default::default() }),
+    ]
+}
+
 fn exchanges() -> impl Iterator<Item = Exchange> {
-    [control_exchanges(), room_exchanges(), ingest_exchanges(), poll_exchanges(), read_exchanges(), own_exchanges()]
+    [control_exchanges, room_exchanges, ingest_exchanges, poll_exchanges, read_exchanges, own_exchanges, site_exchanges]
         .into_iter()
-        .flatten()
+        .flat_map(|exchanges| exchanges())
 }
 
 /// A new field in `server.proto` does not compile until it is listed here.

@@ -1,6 +1,10 @@
 //! Answers the market of an edge node from the mirror, and notes which topics the core must be asked for.
 
-use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, time::Instant};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::Ordering::Relaxed,
+    time::{Duration, Instant},
+};
 
 use hashbrown::HashMap;
 use tickwire_edge::{Lookup, Mirror};
@@ -76,7 +80,7 @@ impl Site {
     }
 
     async fn join_after(&self, request: JoinRequest, mut asked: Asked) -> Joined {
-        let deadline = tokio::time::Instant::now() + self.timeout + self.line.lock().round_trip;
+        let deadline = tokio::time::Instant::now() + self.timeout + self.round_trip();
         let mut is_first = true;
         loop {
             let is_answered = tokio::time::timeout_at(deadline, asked.answered.cancelled()).await.is_ok();
@@ -95,6 +99,10 @@ impl Upstream for Site {
 
     fn is_linked(&self) -> bool {
         self.is_linked.load(Relaxed)
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.line.lock().round_trip
     }
 
     fn join(&self, request: JoinRequest) -> Answer<Joined> {

@@ -1,11 +1,15 @@
 //! The copies of the core's topics at an edge node.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
+use tickwire_market::Since;
 use tickwire_pubsub::{Stamp, Topic};
 use tickwire_state::Update;
 
-use super::{Content, SharedTopics};
+use super::{Content, SharedTopics, TopicGuard};
+
+/// How long a client that comes from the core waits for the changes that it has seen there.
+const CATCH_UP_MAX: Duration = Duration::from_secs(3);
 
 /// Asks the core for a topic.
 pub(super) type FollowCore = Box<dyn Fn(&Topic) + Send + Sync>;
@@ -43,5 +47,23 @@ impl<C: Content> SharedTopics<C> {
     /// The whole content of a topic.
     pub(crate) fn whole(&self, name: &Topic) -> Option<Update<C>> {
         Some(self.find(name)?.read(|state| state.log.update_for_mirror(Stamp::default())))
+    }
+}
+
+impl<C: Content> TopicGuard<C> {
+    /// At an edge node, waits until the copy is not behind a client. `None` if there is no need to wait.
+    pub(crate) fn caught_up(&self, since: Option<&Since>) -> Option<impl Future<Output = ()> + Send + use<C>> {
+        let since = since.filter(|_| self.topics().is_mirror())?.clone();
+        let is_behind = move |has: &Stamp| has.epoch.tag().as_str() == since.epoch() && has.seq < since.seq();
+        let mut positions = self.positions();
+        let must_wait = {
+            let has = positions.borrow();
+            *has == Stamp::default() || is_behind(&has)
+        };
+        must_wait.then_some(async move {
+            let caught_up = positions.wait_for(|has| *has != Stamp::default() && !is_behind(has));
+            // During a cut, the client gets the older content.
+            let _ = tokio::time::timeout(CATCH_UP_MAX, caught_up).await;
+        })
     }
 }

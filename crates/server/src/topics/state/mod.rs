@@ -74,8 +74,17 @@ impl Kind for StateKind {
         let topic = Arc::clone(guard.topic());
         let rule = Arc::clone(&self.rule);
         let scripts = Arc::clone(&self.scripts);
+        let caught_up = guard.caught_up(since.as_ref());
         let channel = StateChannel { guard, rule, gate: self.gate, scripts, writer, ending: EndingRecords::default() };
-        self.states.join(&topic, move || joined(channel, since.as_ref(), min_interval))
+        let Some(caught_up) = caught_up else {
+            return self.states.join(&topic, move || joined(channel, since.as_ref(), min_interval));
+        };
+        let ready = self.states.ready(&topic);
+        Joining::later(async move {
+            ready.wait().await;
+            caught_up.await;
+            Ok(joined(channel, since.as_ref(), min_interval))
+        })
     }
 }
 
