@@ -169,8 +169,8 @@ async function survivesCut(t, { core, line, edge }) {
     const used = await reply("ticker:CUT1");
     assert.deepEqual([used.seq, used.status], [traffic.tickers[0].of("update").at(-1).seq, "stale"]);
     assert.deepEqual((await reply("trades:CUT1")).trades.map(({ trade }) => Number(trade)), idsOf(traffic.trades[0]).slice(-50));
-    assert.equal((await reply("bars:CUT1:1m")).bars[0].open, "1");
-    assert.equal((await reply("stats:CUT1")).open, "1");
+    const [bars, stats] = await Promise.all(["bars:CUT1:1m", "stats:CUT1"].map(reply));
+    assert.deepEqual([bars.bars[0].open, bars.missing, stats.open, stats.missing], ["1", ["core"], "1", ["core"]]);
     assert.deepEqual((await reply("state:board")).state, { before: 1 });
     for (const door of [phoenix("longpoll"), eventStream, grpcSubscribe, grpcGetQuote]) assert.equal(await door(edge, ANONYMOUS, "ticker:EURUSD"), "ok");
     const single = await get(edge, "/v1/quotes/EURUSD");
