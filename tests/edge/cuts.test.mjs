@@ -126,7 +126,7 @@ async function activeLinks(core) {
 }
 
 async function showsLinks(t, { core, edge }, delay) {
-  await connect(t, edge).join("ticker:GBPUSD");
+  await joinPatiently(connect(t, edge), "ticker:GBPUSD");
   await until("the figures of the active link", async () => {
     const rows = await showsSites(core[0], "oslo absent", "paris active", "paris standby");
     const [active, standby] = ["active", "standby"].map((state) => rows.find((row) => row.state === state));
@@ -205,7 +205,7 @@ async function survivesCut(t, { core, line, edge }) {
 async function restartsWithLine(t, { core, edge }) {
   await core[0].publish({ symbol: "EURGBP", bid: "1", ask: "9" });
   let since;
-  const ticker = await connect(t, edge).join("ticker:EURGBP", () => ({ since }));
+  const ticker = await joinPatiently(connect(t, edge), "ticker:EURGBP", () => ({ since }));
   const { epoch, seq } = await until("the first value", () => payloadsOf(ticker).find((it) => it.quote), [edge]);
   since = { epoch, seq };
   await edge.down("SIGKILL");

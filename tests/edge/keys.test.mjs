@@ -8,7 +8,7 @@ import * as doors from "../logic/doors.mjs";
 import { GENEROUS, connect, fileWith, logged, push, until } from "../logic/nodes.mjs";
 import { Daemon } from "../streams/programs.mjs";
 import {
-  PUBLIC_KEY, RETRYABLE, hasUplinks, joinPatiently, metric, observeSites, openLine, payloadsOf, readiness, secretOf, signedToken, siteKey, startCore,
+  PUBLIC_KEY, finalCode, hasUplinks, joinPatiently, metric, observeSites, openLine, payloadsOf, readiness, secretOf, signedToken, siteKey, startCore,
   startEdge,
 } from "./nodes.mjs";
 
@@ -49,7 +49,7 @@ const DENIED = ["unauthorized", "forbidden"];
 async function assertDoors(node, who, topic, ...codes) {
   const wrong = [];
   for (const [name, door] of Object.entries(DOORS[topic.split(":")[0]])) {
-    const { code } = await until(`an answer over ${name}`, () => door(node, who, topic).then((code) => !RETRYABLE.has(code) && { code }), [node]);
+    const code = await finalCode(door, node, who, topic);
     if (!codes.includes(code)) wrong.push(`${name}: ${code}`);
   }
   assert.deepEqual(wrong, [], `${who.name} reads ${topic} at ${node.name}, and expects ${codes}`);
@@ -143,7 +143,7 @@ async function readsNothing(node, who) {
 
 async function endsWithItsKey(t, core) {
   const edge = await startSite(t, core, "rome");
-  const ticker = await connect(t, edge).join("ticker:ROME");
+  const ticker = await joinPatiently(connect(t, edge), "ticker:ROME");
   await until("the first value", () => hasBid(ticker, "1"), [edge]);
   await hasUplinks(edge, 2);
   await reloadAll(core, sites("rome"), "# The key is withdrawn.\n");
@@ -183,7 +183,7 @@ async function linksWithTls(t, core) {
   const start = (name, ca, options) => startSite(t, [balancer], "riga", { name, scheme: "https", edge: `ca = "${ca}"`, ...options });
   const otherAuthority = fileWith("ca.crt", certificate("127.0.0.1")["ca.crt"]);
   const [edge, distrusting] = await Promise.all([start("riga-1", balancer.ca), start("riga-2", otherAuthority, { isRefused: true })]);
-  const ticker = await connect(t, edge).join("ticker:RIGA");
+  const ticker = await joinPatiently(connect(t, edge), "ticker:RIGA");
   await core[0].publish(...quotes("2", "RIGA"));
   await until("a value through HAProxy", () => hasBid(ticker, "2"), [edge]);
   await hasUplinks(edge, 2);
@@ -282,7 +282,7 @@ describe("the core", { concurrency: true }, () => {
   test("keeps a link beyond limits.max_connection_age", async (t) => {
     const core = await startCore(t, 3, `[limits]\nmax_connection_age = "2s"\n${MARKET}${sites("paris")}`);
     const edge = await startSite(t, core, "paris");
-    const ticker = await connect(t, edge).join("ticker:EURUSD");
+    const ticker = await joinPatiently(connect(t, edge), "ticker:EURUSD");
     const stream = await doors.follow(t, core[0], ANONYMOUS, "ticker:EURUSD");
     await until("the limit ends an event stream", () => stream.events.at(-1)?.reason === "max_connection_age", core);
     await until("two links of a much higher age", async () => (await observeSites(core[0])).filter((row) => row.age_s >= 12).length === 2, [edge]);

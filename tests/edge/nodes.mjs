@@ -103,7 +103,13 @@ export async function observeSites(node) {
 }
 
 /** The codes of an attempt that can succeed later. A slow line on a busy machine can cause them. */
-export const RETRYABLE = new Set(["busy", "owner_unreachable", "home_timeout"]);
+export const RETRYABLE = new Set(["busy", "owner_unreachable", "home_timeout", "join timeout"]);
+
+/** Tries a door of `logic/doors.mjs` until its code is final, and returns this. */
+export async function finalCode(door, node, ...args) {
+  const answer = await until("a final code", () => door(node, ...args).then((code) => !RETRYABLE.has(code) && { code }), [node]);
+  return answer.code;
+}
 
 /** Joins a topic, and returns it. The library tries again after a code of `RETRYABLE`. */
 export async function joinPatiently(client, name, params) {

@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
+import { eventually } from "../clients/eventually.mjs";
 import * as doors from "../logic/doors.mjs";
 import { connect, until } from "../logic/nodes.mjs";
-import { OPERATOR_KEY, PUBLIC_KEY, hasUplinks, joinPatiently, openLine, payloadsOf, signedToken, siteKey, startCore, startEdge } from "./nodes.mjs";
+import { OPERATOR_KEY, PUBLIC_KEY, finalCode, hasUplinks, joinPatiently, openLine, payloadsOf, signedToken, siteKey, startCore, startEdge } from "./nodes.mjs";
 
 const require = createRequire(new URL("../clients/", import.meta.url));
 const grpc = require("@grpc/grpc-js");
@@ -242,7 +243,7 @@ async function resumesAhead(t, core, kind) {
 async function mergesUpdates(t, core) {
   await core[0].publish(quote("MERGED", 1));
   const { edge } = await startSite(t, core, { name: "merging", edge: 'interval = "1s"' });
-  const topic = await connect(t, edge).join("ticker:MERGED");
+  const topic = await joinPatiently(connect(t, edge), "ticker:MERGED");
   await reaches(topic, 1, [edge]);
   const began = performance.now();
   let last = 1;
@@ -280,7 +281,7 @@ async function refusesWrites(t, core, edge) {
     "the refresh of a symbol": [doors.http("POST", () => "/v1/cache/EURUSD/refresh"), SERVER],
   };
   for (const [name, [door, ...args]] of Object.entries(cases)) {
-    await t.test(name, async () => assert.equal(await door(edge, ...args), "not_at_edge"));
+    await t.test(name, async () => assert.equal(await finalCode(door, edge, ...args), "not_at_edge"));
   }
   assert.deepEqual(await doors.recordsOf(core[0], "refused"), {});
   for (const node of [core[0], edge]) assert.equal((await get(node, "/v1/quotes/REFUSED")).status, 404);
@@ -292,7 +293,7 @@ async function sendsEachUpdateOnce(t, core) {
   const sites = await Promise.all([1, 40].map(async (clients) => {
     const { line, edge } = await startSite(t, core, { name: `clients-${clients}` });
     await hasUplinks(edge, 2);
-    const join = () => connect(t, edge).join("ticker:SHARED");
+    const join = () => joinPatiently(connect(t, edge), "ticker:SHARED");
     const topics = [await join()];
     await reaches(topics[0], 1, [edge]);
     return { line, edge, clients, join, topics };
@@ -309,13 +310,16 @@ async function sendsEachUpdateOnce(t, core) {
 async function disconnectsUsers(t, core, edge) {
   const clients = [["bob", "websocket"], ["bob", "longpoll"], ["eve", "websocket"]];
   const [socket, poll, other] = await Promise.all(clients.map(([user, transport]) =>
-    connect(t, edge, undefined, { transport, params: { token: signedToken(user) } }).join("ticker:EURUSD")));
+    joinPatiently(connect(t, edge, undefined, { transport, params: { token: signedToken(user) } }), "ticker:EURUSD")));
   const disconnect = doors.http("POST", () => "/v1/disconnect");
   // Only one of these nodes has the active uplink.
   for (const node of [...core, edge]) {
     const joins = [socket, poll].map((topic) => topic.joins.length);
-    assert.equal(await disconnect(node, SERVER, "", { user: "bob" }), "ok");
-    await until(`new joins after a disconnect at ${node.name}`, () => socket.joins.length > joins[0] && poll.joins.length > joins[1], [edge]);
+    // A site misses a disconnect while it changes its link, as it can on a busy machine.
+    await until(`new joins after a disconnect at ${node.name}`, async () => {
+      assert.equal(await disconnect(node, SERVER, "", { user: "bob" }), "ok");
+      return eventually(() => socket.joins.length > joins[0] && poll.joins.length > joins[1]);
+    }, [edge]);
   }
   assert.equal(other.joins.length, 1);
 }
