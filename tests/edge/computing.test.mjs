@@ -156,6 +156,21 @@ async function gatewayDevice(t, port, name) {
 }
 
 describe("computing at sites", { concurrency: true }, () => {
+  test("the hook device runs once for a message that also goes to the core", async (t) => {
+    const key = siteKey("raw", { publish: ["plant/raw/*", "device/*"], devices: ["raw-*"] });
+    const core = await startCore(t, 1, GENEROUS + OPERATOR + key, { mqtt: true });
+    await push(core[0], "echo", 'return { edge = true, devices = { "raw-*" }, device = function(_, _, heat) broadcast("plant:raw/heat", "message", heat) end }');
+    const edge = await startPlant(t, core, "raw", { settings: GENEROUS });
+    await runs(edge, "echo");
+    const office = await mqttAt(t, core[0], { filters: ["plant/raw/#", "device/raw-1/#"] });
+    await send(await mqttDevice(t, edge, "raw-1"), "device/raw-1/heat", 1);
+    await payloadsOf(office, "device/raw-1/heat", 1, [edge]);
+    await payloadsOf(office, "plant/raw/heat", 1, [edge]);
+    // A second call in the core would come before this one.
+    await send(office, "device/raw-1/heat", 2);
+    assert.deepEqual(await payloadsOf(office, "plant/raw/heat", 2, core), ["1", "2"]);
+  });
+
   test("scripts", { concurrency: true }, async (t) => {
     const core = await startCore(t, 3, SCRIPT_SETTINGS + OPERATOR + ["hooks", "guards", "paris"].map(keyOf).join(""), { mqtt: true });
     await core[0].publish({ symbol: "EURUSD", bid: "1.1", ask: "2" }, { symbol: "XAUUSD", bid: "2000", ask: "2001" });

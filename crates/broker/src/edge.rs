@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::{Broker, CommandOutcome, Message, Published, Qos, Refusal};
+use crate::{Broker, CommandOutcome, Message, Published, Qos, Refusal, routing::Origin};
 
 /// Keeps chosen messages of an edge node for the core.
 pub trait CoreQueue: Send + Sync + Debug {
@@ -81,10 +81,22 @@ impl Broker {
         }
     }
 
-    /// Publishes a message from a site that expires after this time.
-    pub fn publish_of_site(self: &Arc<Self>, mut message: Message, expires_in: Option<Duration>) -> Published {
+    /// Gives a message from a site its id, by which sessions recognise a repeat.
+    #[must_use]
+    pub fn admit_of_site(&self, message: Message) -> Message {
+        let published_us = self.publication_time(&message);
+        message.published_at(published_us)
+    }
+
+    /// Publishes an [admitted](Self::admit_of_site) message that expires after this time.
+    pub fn publish_of_site(
+        self: &Arc<Self>,
+        mut message: Message,
+        expires_in: Option<Duration>,
+        is_repeat: bool,
+    ) -> Published {
         message.is_from_site = true;
         let expires_at = expires_in.map(|left| self.now().saturating_add(crate::broker::millis(left)));
-        self.publish(message.expiring(expires_at))
+        self.publish_of_client(message.expiring(expires_at), Origin { is_repeat, ..Origin::default() })
     }
 }

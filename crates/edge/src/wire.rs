@@ -25,6 +25,8 @@ pub type CorePacket = pb::FromCore;
 /// The largest message of the core. A state has up to 48 MiB.
 pub const MESSAGE_BYTES_MAX: usize = 128 << 20;
 
+const SITE_MESSAGE_BYTES_MAX: usize = 4 << 20;
+
 /// A line with 64 kbit/s carries a part in two seconds.
 const PART_BYTES: usize = 16 << 10;
 
@@ -76,7 +78,7 @@ impl FromSite {
         SitePacket { body: Some(body) }
     }
 
-    /// `None` for a message of a later version.
+    /// `None` for a part, and for a message of a later version.
     #[must_use]
     pub fn from_packet(packet: SitePacket) -> Option<Self> {
         Some(match packet.body? {
@@ -101,6 +103,7 @@ impl FromSite {
             SiteBody::Messages(pb::SiteMessages { queue, first, messages }) => {
                 Self::Messages(Batch { queue, first, messages })
             }
+            SiteBody::Part(_) => return None,
         })
     }
 }
@@ -109,17 +112,7 @@ impl FromCore {
     /// The message for the link. A large one has several parts.
     #[must_use]
     pub fn into_packets(self) -> Vec<CorePacket> {
-        let packet = self.into_packet();
-        if packet.encoded_len() <= PART_BYTES {
-            return vec![packet];
-        }
-        let mut rest = Bytes::from(packet.encode_to_vec());
-        let mut parts = Vec::new();
-        while !rest.is_empty() {
-            let bytes = rest.split_to(rest.len().min(PART_BYTES));
-            parts.push(CorePacket { body: Some(CoreBody::Part(pb::CorePart { bytes, last: rest.is_empty() })) });
-        }
-        parts
+        split(self.into_packet(), |part| CorePacket { body: Some(CoreBody::Part(part)) })
     }
 
     /// Appends the message with its length, for a file.
@@ -208,15 +201,44 @@ impl Parts {
     /// If the message is malformed or too large.
     pub fn read(&mut self, packet: CorePacket) -> Result<Option<FromCore>, Malformed> {
         let Some(CoreBody::Part(part)) = &packet.body else { return FromCore::from_packet(packet) };
-        if self.0.len() + part.bytes.len() > MESSAGE_BYTES_MAX {
+        self.join(part, MESSAGE_BYTES_MAX)?.map_or(Ok(None), FromCore::from_packet)
+    }
+
+    /// The same for a packet of an edge node.
+    ///
+    /// # Errors
+    /// If the message is malformed or has more than 4 MiB.
+    pub fn read_of_site(&mut self, packet: SitePacket) -> Result<Option<FromSite>, Malformed> {
+        let Some(SiteBody::Part(part)) = &packet.body else { return Ok(FromSite::from_packet(packet)) };
+        Ok(self.join(part, SITE_MESSAGE_BYTES_MAX)?.and_then(FromSite::from_packet))
+    }
+
+    fn join<P: prost::Message + Default>(&mut self, part: &pb::EdgePart, limit: usize) -> Result<Option<P>, Malformed> {
+        if self.0.len() + part.bytes.len() > limit {
             return Err(Malformed);
         }
         self.0.extend_from_slice(&part.bytes);
-        if !part.last {
-            return Ok(None);
-        }
-        FromCore::from_packet(CorePacket::decode(std::mem::take(&mut self.0).freeze()).map_err(|_| Malformed)?)
+        part.last.then(|| P::decode(std::mem::take(&mut self.0).freeze()).map_err(|_| Malformed)).transpose()
     }
+
+    /// The parts of a packet of an edge node. A small one stays as it is.
+    #[must_use]
+    pub fn of_site(packet: SitePacket) -> Vec<SitePacket> {
+        split(packet, |part| SitePacket { body: Some(SiteBody::Part(part)) })
+    }
+}
+
+fn split<P: prost::Message>(packet: P, wrap: impl Fn(pb::EdgePart) -> P) -> Vec<P> {
+    if packet.encoded_len() <= PART_BYTES {
+        return vec![packet];
+    }
+    let mut rest = Bytes::from(packet.encode_to_vec());
+    let mut parts = Vec::new();
+    while !rest.is_empty() {
+        let bytes = rest.split_to(rest.len().min(PART_BYTES));
+        parts.push(wrap(pb::EdgePart { bytes, last: rest.is_empty() }));
+    }
+    parts
 }
 
 fn rules_to_wire(rules: Rules) -> pb::CoreRules {
@@ -293,6 +315,18 @@ mod tests {
         let mut parts = Parts::default();
         let read: Vec<_> = message.clone().into_packets().into_iter().map(|part| parts.read(part).unwrap()).collect();
         assert_eq!(read, [None, None, None, Some(message)]);
+    }
+
+    #[test]
+    fn large_message_of_a_site_arrives_in_parts_up_to_the_limit() {
+        let batch = |bytes| FromSite::Messages(Batch { queue: 1, first: 2, messages: vec![vec![7; bytes].into()] });
+        let read = |message: FromSite| {
+            let mut parts = Parts::default();
+            let read = Parts::of_site(message.into_packet()).into_iter().map(|part| parts.read_of_site(part));
+            read.collect::<Result<Vec<_>, _>>()
+        };
+        assert_eq!(read(batch(PART_BYTES)), Ok(vec![None, Some(batch(PART_BYTES))]));
+        assert_eq!(read(batch(SITE_MESSAGE_BYTES_MAX)), Err(Malformed));
     }
 
     /// Later versions must read the files and queues of this one.

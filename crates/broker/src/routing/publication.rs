@@ -178,7 +178,8 @@ impl Broker {
 
     /// Publishes a message to the subscribers of all nodes.
     pub(crate) fn publish_everywhere(self: &Arc<Self>, message: Arc<Message>, origin: Origin<'_>) -> Published {
-        match self.core_queue.get().filter(|_| !origin.is_repeat) {
+        // Also a repeat: a crash may have come before its first attempt was in the queue.
+        match self.core_queue.get() {
             None => self.publish_in_cluster(message, origin),
             Some(queue) => {
                 self.publish_and_queue(&**queue, &message, || self.publish_in_cluster(Arc::clone(&message), origin))

@@ -50,6 +50,9 @@ impl Market {
         let Ok(Request::Trades(queries)) = decode_request(request, self.0.publisher.clock.now()) else {
             return Bytes::new();
         };
+        if queries.len() > self.0.config.symbols_max {
+            return Bytes::new();
+        }
         let mut pages = vec![None; queries.len()];
         let mut by_owner = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for (index, query) in queries.into_iter().enumerate().filter(|(_, query)| may_read(&query.symbol)) {

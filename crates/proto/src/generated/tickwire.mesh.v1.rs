@@ -998,7 +998,7 @@ impl TradeEffect {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FromSite {
-    #[prost(oneof = "from_site::Body", tags = "1, 2, 3, 4, 5, 6")]
+    #[prost(oneof = "from_site::Body", tags = "1, 2, 3, 4, 5, 6, 7")]
     pub body: ::core::option::Option<from_site::Body>,
 }
 /// Nested message and enum types in `FromSite`.
@@ -1017,6 +1017,8 @@ pub mod from_site {
         Answer(super::EdgeCall),
         #[prost(message, tag = "6")]
         Messages(super::SiteMessages),
+        #[prost(message, tag = "7")]
+        Part(super::EdgePart),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1048,7 +1050,7 @@ pub mod from_core {
         #[prost(message, tag = "9")]
         Receipt(super::CoreReceipt),
         #[prost(message, tag = "10")]
-        Part(super::CorePart),
+        Part(super::EdgePart),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1244,9 +1246,9 @@ pub struct CoreRefusal {
     #[prost(string, tag = "2")]
     pub code: ::prost::alloc::string::String,
 }
-/// A piece of a large `FromCore`. So a slow line shows signs of life while it carries one.
+/// A piece of a large `FromSite` or `FromCore`. So a slow line shows signs of life while it carries one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CorePart {
+pub struct EdgePart {
     #[prost(bytes = "bytes", tag = "1")]
     pub bytes: ::prost::bytes::Bytes,
     #[prost(bool, tag = "2")]

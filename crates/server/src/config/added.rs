@@ -86,7 +86,13 @@ impl Config {
 
     /// `trades.topics`: whether `trades:SYMBOL` has trades even if a `[[channel]]` entry matches it.
     pub(crate) fn reserves_trade_topics(&self) -> bool {
-        self.added("trades.topics").unwrap_or(false)
+        // The key of a site adds the built-in catch-all, also by a reload. That must not take these names from the clients of the core.
+        let has_mqtt = self.listen.mqtt.or(self.listen.mqtts).is_some() || self.mqtt.websocket;
+        let is_for_sites = !has_mqtt
+            && !self.has_channel_entries()
+            && !self.is_set("trades.topics")
+            && self.site_keys().values().any(|key| !key.publish.is_empty());
+        self.added("trades.topics").unwrap_or(false) || is_for_sites
     }
 
     /// `runtime.app_threads`: the number of threads for own code.

@@ -11,6 +11,7 @@ use tickwire_market::{Symbol, Symbols};
 use super::*;
 
 mod calendar;
+mod edge;
 mod sizes;
 mod spellings;
 mod store;
@@ -417,7 +418,7 @@ fn each_entry_of_a_list_is_checked() {
         &[],
         &[
             "auth.key[0].secret: has 5 bytes, expected at least 16; create one with: openssl rand -hex 32",
-            "auth.key[0].scopes: a list contains \"root\", expected \"publish\", \"admin\" or \"devices\"",
+            "auth.key[0].scopes: a list contains \"root\", expected \"publish\", \"admin\", \"devices\" or \"edge\"",
             "auth.key[0].expires: 2030-01-01 is not a time with a time zone, for example 2027-01-01T00:00:00Z",
             "auth.key[0].name: is missing",
             "channel[0].pattern: is missing",

@@ -1,9 +1,9 @@
 //! `Uplink`: the link of an edge node.
 
-use std::{future::ready, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::StreamExt as _;
-use tickwire_edge::{CorePacket, FromSite, SitePacket};
+use tickwire_edge::{CorePacket, Parts, SitePacket};
 use tonic::{Code, Request};
 
 use super::{Answers, GrpcState, Incoming, call::Call, error::GrpcError};
@@ -17,15 +17,12 @@ pub(super) async fn uplink(
 ) -> Result<Answers<CorePacket>, GrpcError> {
     let address = Connection::address_in(request.extensions());
     let headers = request.metadata().as_ref().clone();
-    let incoming = request.into_inner().filter_map(|packet| {
-        ready(match packet {
-            Ok(Ok(packet)) => FromSite::from_packet(packet).map(Ok),
-            Ok(Err(_)) => Some(Err(LinkEnd::Malformed("a message cannot be decoded"))),
-            Err(status) if status.code() == Code::OutOfRange => {
-                Some(Err(LinkEnd::Limit("a message has more than 4 MiB")))
-            }
-            Err(_) => Some(Err(LinkEnd::Closed)),
-        })
+    let mut parts = Parts::default();
+    let incoming = request.into_inner().map(move |packet| match packet {
+        Ok(packet) => (packet.ok().and_then(|packet| parts.read_of_site(packet).ok()))
+            .ok_or(LinkEnd::Malformed("a message cannot be decoded, or its parts have more than 4 MiB")),
+        Err(status) if status.code() == Code::OutOfRange => Err(LinkEnd::Limit("a message has more than 4 MiB")),
+        Err(_) => Err(LinkEnd::Closed),
     });
     let packets = state.site_links.open(headers, address, incoming).await.map_err(error)?;
     Ok(Box::pin(packets.map(|packet| packet.map_err(|end| error(end).into()))))

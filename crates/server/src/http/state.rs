@@ -108,6 +108,10 @@ fn topic_of(live: &Snapshot, name: &str) -> Result<(Topic, StateConfig), HttpPro
 
 /// Waits until this node has the state.
 async fn open(state: &HttpState, topic: &Topic) -> Result<StateGuard, HttpProblem> {
+    if state.live.load().is_closed_to_site(topic) {
+        let detail = "The list `allow` of this site's key in the core does not contain this state.";
+        return Err(HttpProblem::forbidden("forbidden", detail));
+    }
     let guard = state.states.enter(topic).ok_or_else(|| HttpProblem::busy("The node has too many states."))?;
     let ready = guard.topics().ready(guard.topic()).wait();
     let unread = |_| HttpProblem::busy("The state cannot be read yet.");

@@ -8,13 +8,19 @@ use tickwire_pubsub::Pattern;
 
 use super::Snapshot;
 use crate::config::{
-    Access, AnonymousRights, ChannelKind, ChannelRule, Config, DEFAULT_STATE, StateConfig, edge::SiteKey,
+    Access, AnonymousRights, ChannelKind, ChannelRule, Config, DEFAULT_STATE, StateConfig,
+    edge::{SiteKey, is_listed},
 };
 
 /// The kind of the channels of own code.
 const OWN: &str = "app";
 
 impl Snapshot {
+    /// Whether this is an edge node whose key may not read a topic.
+    pub(crate) fn is_closed_to_site(&self, topic: &str) -> bool {
+        self.core_rules.as_ref().is_some_and(|core| !is_listed(&core.allow, topic))
+    }
+
     /// The rules that this node of the core gives a site.
     pub(crate) fn rules_for(&self, key: &SiteKey) -> Rules {
         let configured = self.config.own_channels();
@@ -51,6 +57,11 @@ fn shown(rule: &ChannelRule) -> Channel {
     Channel { pattern: rule.pattern.clone(), kind: kind.to_owned(), join, write, guard: None, tick, offline_messages }
 }
 
+/// A core always has entries. A node that has never heard from it has none, and serves nothing.
+fn are_known(core: &Rules) -> bool {
+    !core.channels.is_empty()
+}
+
 fn access(name: &str) -> Access {
     match name {
         "anyone" => Access::Anyone,
@@ -85,6 +96,9 @@ pub(super) fn anonymous(config: &Config, core: &Rules) -> AnonymousRights {
 
 /// The entries of an edge node, each with its guard. A topic gets the kind of the core's entry, and the narrower rights of both entries.
 pub(super) fn channels(config: &Config, core: &Rules) -> Vec<(ChannelRule, Option<Arc<str>>)> {
+    if !are_known(core) {
+        return Vec::new();
+    }
     let open = Rules { anonymous_read: true, anonymous_write: true, ..Rules::default() };
     let AnonymousRights { read, write } = anonymous(config, &open);
     let [join, write] = [read, write].map(|is_open| if is_open { Access::Anyone } else { Access::Token });
@@ -125,6 +139,9 @@ pub(super) fn has_trade_topics(core: &Rules) -> bool {
 
 /// Narrows the rights to the program's own channels. Returns the patterns of those that only the core has.
 pub(super) fn narrow_own_channels(own: &mut [ChannelRule], core: &Rules) -> Vec<Pattern> {
+    for rule in own.iter_mut().filter(|_| !are_known(core)) {
+        (rule.join, rule.write) = (Access::Nobody, Access::Nobody);
+    }
     let mut absent = Vec::new();
     for channel in core.channels.iter().filter(|channel| channel.kind == OWN) {
         match own.iter_mut().find(|rule| rule.pattern == channel.pattern) {

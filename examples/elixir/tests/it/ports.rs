@@ -134,6 +134,9 @@ async fn devices_exchange_messages_with_other_protocols_and_follow_tickers() {
     for payload in ["0", "1", "2", "3", "4", r#"{"reset":true}"#] {
         assert_eq!(display.text(MESSAGE).await, format!("sensors/7\0{payload}"));
     }
+    cluster.value(2).send_message("sensors/mean", b"2").await.unwrap();
+    assert_eq!(display.text(MESSAGE).await, "sensors/mean\x002");
+    assert_eq!(cluster.value(2).send_message("device/sensor/a", b"").await.unwrap_err().code(), "unmatched_topic");
     let mut ann = cluster.join_as(0, "user:ann", json!({"sub": "ann"}), json!({})).await.unwrap();
     assert_eq!(sensor.ask(MESSAGE, "user/sensor\0hot").await, "offline");
     cluster.value(0).send_to_user("ann", json!("hot")).await.unwrap();

@@ -70,7 +70,7 @@ fn addresses(node: &TreeNode) -> Result<Vec<String>, String> {
             && uri.path_and_query().is_none_or(|path| path == "/")
     };
     if texts.is_empty() || !texts.iter().all(|text| text.parse().is_ok_and(is_address)) {
-        return Err("is not a list of URLs without a path, for example [\"https://tickwire.example:4001\"]".to_owned());
+        return Err("is not a list of URLs with http:// or https:// and without a path, for example [\"https://tickwire.example:4001\"]".to_owned());
     }
     Ok(texts)
 }

@@ -53,6 +53,14 @@ impl SiteLinks {
                 answer.outcome = Some(CommandOutcome::Unreachable);
                 for link in self.links_of(Some(device)) {
                     let outcome = link.ask(&request, *deadline + LINE_GRACE).await.and_then(|answer| answer.outcome);
+                    let limit = self.parts.hub.limits.packet_bytes;
+                    let outcome = outcome.filter(|outcome| match outcome {
+                        CommandOutcome::Replied(reply) if reply.len() > limit => {
+                            crate::telemetry::refused("message_too_big", "reply of a site refused", &link.site);
+                            false
+                        }
+                        _ => true,
+                    });
                     answer.outcome = Some(outcome.unwrap_or(CommandOutcome::Timeout));
                     if answer.outcome != Some(CommandOutcome::Offline) {
                         break;

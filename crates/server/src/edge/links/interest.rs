@@ -176,6 +176,9 @@ impl Interest {
     pub(super) fn change(&mut self, follow: Vec<Follow>, leave: &[u64]) -> Result<(), LinkEnd> {
         leave.iter().for_each(|id| self.leave(*id));
         for Follow { id, topic, have } in follow {
+            if self.link.updates.outbox.lock().1.len() > 2 * self.topics_max() {
+                return Err(LinkEnd::Limit("the edge node changes its topics, but reads no updates"));
+            }
             if id > ID_MAX {
                 return Err(LinkEnd::Malformed("the number of a topic is too large"));
             }
@@ -266,7 +269,7 @@ impl Interest {
         self.link.updates.topics.store(self.topics.len(), Relaxed);
         let (outbox, left) = &mut *self.link.updates.outbox.lock();
         outbox.leave(&followed.topic);
-        left.push(id);
+        left.extend((!matches!(followed.source, Source::State)).then_some(id));
     }
 
     fn refuse(&mut self, id: u64, topic: &str, code: &'static str) {

@@ -24,13 +24,14 @@ use tickwire_pubsub::{
     NodeId,
     requests::{Handlers, Request, decode_answer, encode_request},
 };
-use tokio::sync::{broadcast::error::RecvError, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast::error::RecvError, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     SiteLinks,
     interest::{Interest, Updates},
     may_read_ticker,
+    messages::BATCH_MAX,
 };
 use crate::{
     access::Denied,
@@ -42,7 +43,7 @@ use crate::{
     telemetry,
 };
 
-/// An edge node sends a heartbeat every second, but it can wait behind a large message.
+/// An edge node sends a heartbeat every second. It gives a link up long before the core does.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// The messages that wait for the line, besides updates. Their senders wait for room.
@@ -54,8 +55,14 @@ const BATCHES_MAX: usize = 16;
 /// The requests of a site that are answered at the same time. The others wait.
 const READS_AT_ONCE: usize = 16;
 
+/// The size of all requests of a link that wait for their answers.
+const CALL_BYTES_MAX: usize = 8 << 20;
+
 /// The longest name or version of an edge node.
 const NAME_CHARS_MAX: usize = 128;
+
+/// A message of the edge node. `None` for a part of one, which is a sign of life.
+type Received = Result<Option<FromSite>, LinkEnd>;
 
 /// Why a link is refused or ends.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -154,7 +161,7 @@ impl SiteLinks {
         self: &Arc<Self>,
         headers: HeaderMap,
         address: Option<IpAddr>,
-        mut incoming: impl Stream<Item = Result<FromSite, LinkEnd>> + Send + Unpin + 'static,
+        mut incoming: impl Stream<Item = Received> + Send + Unpin + 'static,
     ) -> Result<impl Stream<Item = Result<CorePacket, LinkEnd>> + Send + 'static, LinkEnd> {
         let site = self.site_of(&headers).inspect_err(|end| end.report("", address))?;
         let health = &self.parts.lifecycle.health;
@@ -163,7 +170,7 @@ impl SiteLinks {
         }
         let frontend = &self.parts.lifecycle.frontend;
         let first = frontend.cancelled().run_until_cancelled(tokio::time::timeout(SILENCE_MAX, incoming.next())).await;
-        let Some(Ok(Some(Ok(FromSite::Hello(mut hello))))) = first else {
+        let Some(Ok(Some(Ok(Some(FromSite::Hello(mut hello)))))) = first else {
             return Err(LinkEnd::Malformed("the first message must be a hello"))
                 .inspect_err(|end| end.report(&site, address));
         };
@@ -217,7 +224,7 @@ impl SiteLinks {
         self: Arc<Self>,
         link: Arc<Link>,
         headers: HeaderMap,
-        incoming: impl Stream<Item = Result<FromSite, LinkEnd>> + Unpin,
+        incoming: impl Stream<Item = Received> + Unpin,
     ) -> LinkEnd {
         self.links.lock().insert(link.number, Arc::clone(&link));
         let (batches, waiting_batches) = mpsc::channel(BATCHES_MAX);
@@ -268,15 +275,16 @@ impl SiteLinks {
     async fn read(
         self: &Arc<Self>,
         link: &Arc<Link>,
-        mut incoming: impl Stream<Item = Result<FromSite, LinkEnd>> + Unpin,
+        mut incoming: impl Stream<Item = Received> + Unpin,
         activated: oneshot::Sender<()>,
-        calls: &mpsc::Sender<Call>,
+        calls: &mpsc::Sender<(Call, OwnedSemaphorePermit)>,
         batches: &mpsc::Sender<tickwire_edge::Batch>,
     ) -> LinkEnd {
         let mut interest = Interest::new(Arc::clone(self), Arc::clone(link));
         let mut reloads = self.parts.hub.parts.live.reloads();
         let mut rounds = self.parts.logic.rounds();
         let mut activated = Some(activated);
+        let call_bytes = Arc::new(Semaphore::new(CALL_BYTES_MAX));
         loop {
             let message = tokio::select! {
                 message = incoming.next() => message,
@@ -285,7 +293,8 @@ impl SiteLinks {
                 Ok(()) = rounds.changed() => { interest.check_rights(); continue }
             };
             *link.heard_at.lock() = Instant::now();
-            match message.unwrap_or(Err(LinkEnd::Closed)) {
+            let Some(message) = message.unwrap_or(Err(LinkEnd::Closed)).transpose() else { continue };
+            match message {
                 Err(end) => return end,
                 Ok(FromSite::Hello(_)) => return LinkEnd::Malformed("a link has only one hello"),
                 Ok(FromSite::Heartbeat(heartbeat)) => {
@@ -306,12 +315,17 @@ impl SiteLinks {
                     }
                 }
                 Ok(FromSite::Call(call)) => {
-                    if calls.try_send(call).is_err() {
+                    let room =
+                        Arc::clone(&call_bytes).try_acquire_many_owned(call.body.len().try_into().unwrap_or(u32::MAX));
+                    if room.ok().is_none_or(|room| calls.try_send((call, room)).is_err()) {
                         // The request runs into its deadline at the site.
                         telemetry::refused("site_limit", "request of a site dropped", &link.site);
                     }
                 }
                 Ok(FromSite::Answer(answer)) => link.calls.answered(answer),
+                Ok(FromSite::Messages(batch)) if batch.messages.len() > BATCH_MAX => {
+                    return LinkEnd::Limit("a batch has too many messages");
+                }
                 Ok(FromSite::Messages(batch)) => {
                     if batches.try_send(batch).is_err() {
                         return LinkEnd::Limit("too many batches of messages are not confirmed");
@@ -341,7 +355,7 @@ impl SiteLinks {
     }
 
     /// The only requests of the mesh that a site can send. Each checks its key.
-    async fn answer_calls(&self, link: &Link, mut calls: mpsc::Receiver<Call>) -> LinkEnd {
+    async fn answer_calls(&self, link: &Link, mut calls: mpsc::Receiver<(Call, OwnedSemaphorePermit)>) -> LinkEnd {
         let (live, site) = (self.parts.hub.parts.live.clone(), Arc::clone(&link.site));
         let may_read: MayRead = Arc::new(move |topic| may_read_ticker(&live.load(), &site, topic));
         let mut handlers = Handlers::default();
@@ -350,14 +364,17 @@ impl SiteLinks {
         self.parts.derived.serve_site(Arc::clone(&may_read), &mut handlers);
         let from = NodeId::new(&format!("site {}", link.site), 0);
         let market = &self.parts.hub.parts.market;
-        let answer = |call: Call| {
+        let answer = |(call, room): (Call, OwnedSemaphorePermit)| {
             let may_read = Arc::clone(&may_read);
             let may_read = move |symbol: &Symbol| may_read(&symbol.ticker_topic());
             let body: BoxFuture<'_, Bytes> = match call.is_for_trades {
                 true => Box::pin(market.trades_for_site(call.body.clone(), may_read)),
                 false => handlers.request(&from, call.body.clone()),
             };
-            async move { link.send(FromCore::Answer(Call { body: body.await, ..call })).await }
+            async move {
+                link.send(FromCore::Answer(Call { body: body.await, ..call })).await;
+                drop(room);
+            }
         };
         let mut running = FuturesUnordered::new();
         loop {

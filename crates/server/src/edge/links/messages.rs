@@ -30,7 +30,7 @@ use crate::{
 };
 
 /// The messages of one batch. An edge node sends up to 128 KiB.
-const BATCH_MAX: usize = 50_000;
+pub(super) const BATCH_MAX: usize = 50_000;
 
 /// The queues of one site. Each volume has its own.
 const QUEUES_MAX: usize = 1_000;
@@ -39,6 +39,9 @@ const QUEUES_MAX: usize = 1_000;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 const RETRY: Duration = Duration::from_millis(20);
+
+/// The pauses before a message is published again, if another node was full or lost. Subscribers that have it may get it twice.
+const REPEAT_PAUSES: [Duration; 3] = [Duration::from_millis(100), Duration::from_secs(1), Duration::from_secs(4)];
 
 /// A receipt is forgotten when its queue has sent nothing for this long.
 const RECEIPT_KEEP: Duration = Duration::from_hours(90 * 24);
@@ -164,8 +167,7 @@ impl SiteLinks {
 
     async fn publish_batch(&self, link: &Link, state: &StateGuard, batch: Batch) -> Result<Confirmation, LinkEnd> {
         let Batch { queue, first, messages } = batch;
-        let end = first.checked_add(messages.len() as u64).filter(|_| messages.len() <= BATCH_MAX);
-        let end = end.ok_or(LinkEnd::Limit("a batch has too many messages"))?;
+        let end = first.checked_add(messages.len() as u64).ok_or(LinkEnd::Malformed("a position is too large"))?;
         // Names of keys have any length, and keys of records do not.
         let site = format!("{:016x}/", tickwire_broker::fingerprint(&[link.site.as_bytes()]));
         let record = ReceiptRecord { state, key: format!("{site}{queue:016x}") };
@@ -206,7 +208,8 @@ impl SiteLinks {
             telemetry::refused(code, "message of a site refused", &cause);
         };
         let (broker, began) = (&self.parts.hub.broker, Instant::now());
-        let publish = |(message, expires_in): &Checked| broker.publish_of_site(message.copy(), *expires_in);
+        let publish =
+            |(message, expires_in): &Checked, is_repeat| broker.publish_of_site(message.copy(), *expires_in, is_repeat);
         let is_temporary = |refusal| matches!(refusal, Refusal::NodeFull | Refusal::Unreachable | Refusal::Leaving);
         let may_wait = || began.elapsed() < PATIENCE && !link.ended.is_cancelled();
         let (mut sent, mut results, mut stopped_at) = (Vec::new(), Vec::new(), None);
@@ -220,17 +223,17 @@ impl SiteLinks {
                     count_site_messages("expired", 1);
                     continue;
                 }
-                Ok(checked) => checked,
+                Ok((message, expires_in)) => (broker.admit_of_site(message), expires_in),
                 Err(code) => {
                     refuse(&queued.topic, code);
                     continue;
                 }
             };
-            let mut published = publish(&checked);
+            let mut published = publish(&checked, false);
             let is_refused = |published: &Published| matches!(published, Published::Now(Err(it)) if is_temporary(*it));
             while is_refused(&published) && may_wait() {
                 tokio::time::sleep(RETRY).await;
-                published = publish(&checked);
+                published = publish(&checked, false);
             }
             if is_refused(&published) {
                 stopped_at = Some(position);
@@ -240,16 +243,24 @@ impl SiteLinks {
             results.push(published.result());
             tokio::task::consume_budget().await;
         }
-        for ((position, checked), mut result) in sent.iter().zip(join_all(results).await) {
-            // Another node was full or lost. Subscribers at the other nodes get the message twice, which is better than a loss.
-            while result.is_err_and(is_temporary) && may_wait() {
-                tokio::time::sleep(RETRY).await;
-                result = publish(checked).result().await;
+        let mut results = join_all(results).await;
+        for pause in REPEAT_PAUSES {
+            if !results.iter().any(|result| result.is_err_and(is_temporary)) || !may_wait() {
+                break;
             }
+            link.ended.run_until_cancelled(tokio::time::sleep(pause)).await;
+            let repeats = sent.iter().zip(results).map(|((_, checked), result)| match result {
+                Err(refusal) if is_temporary(refusal) => publish(checked, true).result(),
+                result => Published::Now(result).result(),
+            });
+            results = join_all(repeats).await;
+        }
+        for ((position, (message, _)), result) in sent.iter().zip(results) {
             match result {
                 Ok(_) => count_site_messages("published", 1),
-                Err(refusal) if is_temporary(refusal) => return Err(*position),
-                Err(_) => refuse(&checked.0.topic, "queue_full"),
+                Err(Refusal::Unreachable | Refusal::Leaving) => return Err(*position),
+                // A node that stays full must not stop the site's messages for all the others.
+                Err(_) => refuse(&message.topic, "queue_full"),
             }
         }
         stopped_at.map_or(Ok(()), Err)
@@ -280,7 +291,10 @@ impl SiteLinks {
         let properties = with_user_properties(&queued.properties, &[("site", &link.site), ("position", &position)]);
         let qos = u8::try_from(queued.qos).ok().and_then(Qos::new);
         let (properties, qos) = properties.zip(qos).ok_or("malformed")?;
-        let left = |at: i64| Duration::from_micros(at.saturating_sub(Moment::now().unix_us).try_into().unwrap_or(0));
+        // The site has set the time by its own clock.
+        let ahead_us = link.heartbeat.lock().map_or(0, |(heartbeat, _)| heartbeat.clock_ahead_us);
+        let now_us = Moment::now().unix_us.saturating_add(ahead_us);
+        let left = |at: i64| Duration::from_micros(at.saturating_sub(now_us).try_into().unwrap_or(0));
         // A copy, because a retained message would keep its whole batch in memory.
         let message =
             Message::new(topic.as_str().into(), queued.payload.to_vec().into(), properties, qos, queued.retain);

@@ -2,7 +2,7 @@
 
 use std::{error::Error, time::Duration};
 
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use tickwire_auth::files::read_key_file;
 use tickwire_edge::{FromCore, Parts, SitePacket};
 use tickwire_proto::mesh::v1::edge_client::EdgeClient;
@@ -79,8 +79,22 @@ pub(super) async fn run(
         Ok::<_, Failure>(())
     };
     let failure = carried.await.err().unwrap_or_else(|| "the core has ended the link".to_owned().into());
-    let _ =
-        events.send((link, LinkEvent::Ended(Failure { cause: format!("{url}: {}", failure.cause), ..failure }))).await;
+    let cause = format!("{url}: {}{}", hint(&failure.cause), failure.cause);
+    let _ = events.send((link, LinkEvent::Ended(Failure { cause, ..failure }))).await;
+}
+
+/// The likely mistake behind an error of the transport.
+fn hint(cause: &str) -> &'static str {
+    let has = |texts: &[&str]| texts.iter().any(|text| cause.contains(text));
+    if has(&["invalid peer certificate"]) {
+        "the certificate is not accepted; check edge.ca and the host name: "
+    } else if has(&["invalid compression flag"]) {
+        "this is no gRPC port; name the core's listen.grpc: "
+    } else if has(&["HandshakeFailure", "corrupt message", "h2 protocol error", "transport error"]) {
+        "if this lasts, check the port, and whether it needs http:// or https://: "
+    } else {
+        ""
+    }
 }
 
 /// Reads the files again for each link, so that a new key needs no restart.
@@ -103,7 +117,8 @@ async fn open(
     };
     let (endpoint, key) = tokio::task::spawn_blocking(prepare).await.map_err(|error| Failure::of(&error))??;
     let channel = endpoint.connect().await.map_err(|error| Failure::of(&error))?;
-    let mut request = Request::new(stream::poll_fn(move |context| outgoing.poll_recv(context)));
+    let packets = stream::poll_fn(move |context| outgoing.poll_recv(context));
+    let mut request = Request::new(packets.flat_map(|packet| stream::iter(Parts::of_site(packet))));
     let bearer = format!("Bearer {key}").parse().map_err(|_| "edge.key_file has more than one line".to_owned())?;
     request.metadata_mut().insert("authorization", bearer);
     Ok(EdgeClient::new(channel).uplink(request).await?.into_inner())

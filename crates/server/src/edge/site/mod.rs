@@ -179,9 +179,9 @@ impl Site {
         let line = self.line.lock().clone();
         json!({
             "edge": &*self.view.local().name,
-            "node": line.active,
+            "node": line.active.as_deref().unwrap_or("-"),
             "state": if self.is_linked.load(Relaxed) { "active" } else { "cut" },
-            "round_trip_ms": line.round_trip.as_secs_f64() * 1e3,
+            "round_trip_ms": (!line.round_trip.is_zero()).then_some(line.round_trip.as_secs_f64() * 1e3),
             "topics": self.followed.lock().mirror.count(),
             "queued": self.queued(),
             "clock_ahead_ms": line.clock_ahead_us / 1_000,

@@ -33,7 +33,7 @@ impl CoreQueue for Outgoing {
         let Some(name) = name_of(&message.topic).filter(|name| may_cross_line(name)) else { return Ok(false) };
         let is_chosen = match &self.chosen {
             Some(chosen) => is_listed(chosen, &name),
-            None => self.rules.borrow().as_ref().is_some_and(|rules| is_listed(&rules.publish, &name)),
+            None => is_listed(&self.rules.borrow().as_ref().ok_or(Refusal::NodeFull)?.publish, &name),
         };
         let (refusal, cause) = match &self.queue {
             _ if !is_chosen => return Ok(false),

@@ -121,7 +121,12 @@ impl Task {
         let Some(topic) = topic else { return };
         self.end_topic(&topic);
         let shown = symbol_of_internal_topic(&topic).map_or(topic, |symbol| symbol.ticker_topic());
-        let cause = format_args!("{:?}: {code:?}; see the list `allow` of the site's key", shown.as_str());
+        let hint = match code {
+            "forbidden" => "; see the list `allow` of the site's key",
+            "unmatched_topic" => "; the core has no [[channel]] of the kind state for it",
+            _ => "",
+        };
+        let cause = format_args!("{:?}: {code:?}{hint}", shown.as_str());
         telemetry::refused("refused_by_core", "the core does not send a topic", &cause);
     }
 
