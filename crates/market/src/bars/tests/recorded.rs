@@ -1,9 +1,9 @@
 //! A recorded day gives the same bars at every speed.
 
-use std::{collections::BTreeMap, io::Read as _, path::Path, sync::Mutex};
+use std::{collections::BTreeMap, io::Read as _, path::Path};
 
 use flate2::read::MultiGzDecoder;
-use tokio::time::{Duration, Instant, advance};
+use tokio::time::{Duration, advance};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::*;
@@ -35,12 +35,10 @@ const RECORDINGS: [Recording; 2] = [
 /// Start, open, high, low, close and count. Prices are in units of 10^-9.
 type Simple = (i64, i64, i64, i64, i64, u64);
 
-/// With the time of its last quotes.
-struct Sink(Market, Mutex<Instant>);
+struct Sink(Market);
 
 impl QuoteSink for Sink {
     async fn offer(&self, quotes: Vec<Quote>) -> Result<Offered, SinkError> {
-        *self.1.lock().unwrap() = Instant::now();
         let report = self.0.ingest(quotes.into()).await;
         assert_eq!(report.rejected.len(), 0);
         Ok(Offered { accepted: report.accepted, ..Offered::default() })
@@ -51,7 +49,7 @@ impl QuoteSink for Sink {
 async fn played(data: &Path, recording: &Recording, speed: Speed, now: i64) -> Vec<Vec<Simple>> {
     let bars = BarsConfig { queue: 1 << 20, bars: [100_000; Interval::ALL.len()], ..quick() };
     let (bars, workers) = Bars::start(&bars).unwrap();
-    let sink = Sink(market_with(&bars, Clock::of_runtime(now)), Mutex::new(Instant::now()));
+    let sink = Sink(market_with(&bars, Clock::of_runtime(now)));
     let paths = vec![data.join(recording.file)];
     let config = ReplayConfig { speed, keep_times: true, csv_start: None, ..ReplayConfig::new(paths) };
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
@@ -59,11 +57,6 @@ async fn played(data: &Path, recording: &Recording, speed: Speed, now: i64) -> V
     // The thread that reads the files keeps the clock from advancing on its own.
     let run_clock = async {
         loop {
-            // Otherwise days pass while that thread waits for a busy processor.
-            if sink.1.lock().unwrap().elapsed() > Duration::from_mins(30) {
-                #[expect(clippy::disallowed_methods, reason = "only real time lets that thread run")]
-                std::thread::sleep(Duration::from_millis(1));
-            }
             advance(Duration::from_secs(1)).await;
         }
     };
@@ -114,7 +107,9 @@ async fn recorded_day_gives_the_bars_of_the_live_day_at_every_speed() {
     for recording in &RECORDINGS {
         let expected = computed(&data, recording);
         assert!(expected[0].len() > 10_000 && expected[5].len() == 24);
-        let live = played(&data, recording, Speed::RECORDED, recording.midnight).await;
+        // The playback begins with the first quote. If the server's clock is over a second behind it, bars follow that clock instead.
+        let (first_second, ..) = expected[0][0];
+        let live = played(&data, recording, Speed::RECORDED, first_second).await;
         assert!(live == expected, "{}: the live day", recording.symbol);
         for speed in ["1", "10", "max"] {
             let bars = played(&data, recording, speed.parse().unwrap(), 1_790_000_000 * SECOND).await;
