@@ -154,13 +154,15 @@ mod tests {
     fn ambiguous_values_reject_only_their_row() {
         let body = "symbol,bid,ask,time\nACME,1,2,01/02/2024 09:30Z\nACME,\"1,234\",2,\nACME,1,2,2024-05-01 09:30\nACME,1,0825,1,0826\nACME,1,2,\n";
         let records = decode(body);
-        for (record, problem) in records.iter().zip([
+        let expected = [
             "line 2: the date \"01/02/2024\" can begin with the day or the month",
             "line 3: bid \"1,234\" can mean 1.234 or 1234",
             "needs a date and a time zone",
             "line 5: has 5 cells, the header has 4; a decimal comma needs",
             "ACME 1 2 -",
-        ]) {
+        ];
+        assert_eq!(records.len(), expected.len(), "{records:?}");
+        for (record, problem) in records.iter().zip(expected) {
             assert!(record.contains(problem), "{record}");
         }
     }

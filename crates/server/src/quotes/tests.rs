@@ -94,11 +94,17 @@ async fn list_is_complete_while_symbols_move() {
     assert_eq!(cluster.nodes[0].post("/v1/quotes", json!(quotes), &[]).await.status(), 202);
     let going = cluster.nodes.remove(0);
     let staying = &cluster.nodes[0];
-    going.node.lifecycle.stop.drain();
-    while !going.ended.is_finished() {
+    let expect_all = async || {
         let (_, answer) = read(staying, "/v1/quotes?limit=1000").await;
         assert_eq!((answer["quotes"].as_array().unwrap().len(), &answer["missing"]), (SYMBOLS, &Value::Null));
+    };
+    expect_all().await;
+    // The drain begins while a request is on its way, however soon it ends.
+    tokio::join!(expect_all(), async { going.node.lifecycle.stop.drain() });
+    while !going.ended.is_finished() {
+        expect_all().await;
     }
+    expect_all().await;
     cluster.end().await;
 }
 
