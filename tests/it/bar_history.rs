@@ -151,8 +151,9 @@ async fn quote_of_another_century_leaves_the_history_as_it_is() {
     server.restart(Signal::TERM).await;
     // Old bars are removed after the start. The age of the minutes is a day, and only days with quotes count.
     // For a moment after the start, the newest bar is missing.
-    let left = eventually("the first day has expired", async || {
-        Some(minutes(&server).await).filter(|left| left.len() < 2_880)
+    let has_new_day = |bars: &[Value]| bars.last().is_some_and(|bar| bar["start"] == FIRST + 800 * DAY_US);
+    let left = eventually("the first day has expired, and the new one is loaded", async || {
+        Some(minutes(&server).await).filter(|left| left.len() < 2_880 && has_new_day(left))
     })
     .await;
     assert_eq!((left.len(), &left[..1_440]), (1_441, &all[1_440..]));
