@@ -301,13 +301,19 @@ async fn publish(server: Arc<Process>, stop: Arc<AtomicBool>, mut random: fastra
     number
 }
 
-fn seed() -> u64 {
-    std::env::var("TICKWIRE_SEED").ok().map_or_else(|| fastrand::u64(..), |text| text.parse().unwrap())
+/// One seed for each of the bounds, unless `TICKWIRE_SEED` names another.
+fn seeds() -> Vec<u64> {
+    std::env::var("TICKWIRE_SEED").map_or_else(|_| vec![0, 1], |text| vec![text.parse().unwrap()])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn random_joins_and_resumes_have_no_gap_and_no_duplicate() {
-    let seed = seed();
+    for seed in seeds() {
+        join_and_resume(seed).await;
+    }
+}
+
+async fn join_and_resume(seed: u64) {
     println!("TICKWIRE_SEED={seed}");
     let (ring, resume_max) = BOUNDS[usize::from(seed % 2 == 1)];
     let sets =

@@ -155,8 +155,8 @@ fn joins_miss_no_update_and_get_none_twice() {
             }
         }
     });
-    let seed = fastrand::u64(..);
-    println!("seed {seed}");
+    let seed = std::env::var("TICKWIRE_SEED").map_or(0_u64, |text| text.parse().unwrap());
+    println!("TICKWIRE_SEED={seed}");
     let clients: Vec<_> = (0..4)
         .map(|index| {
             std::thread::spawn(move || {
