@@ -7,12 +7,12 @@ fn manifest(path: &str) -> toml::Table {
 }
 
 #[test]
-fn template_has_the_version_allocator_and_release_profile_of_the_workspace() {
+fn template_has_the_compiler_allocator_and_release_profile_of_the_workspace() {
     let ours = manifest("Cargo.toml");
     let template = manifest("template/Cargo.toml");
-    let tag = format!("v{}", ours["workspace"]["package"]["version"].as_str().unwrap());
-    assert_eq!(template["dependencies"]["tickwire"]["tag"].as_str(), Some(&*tag));
-    assert_eq!(template["dev-dependencies"]["tickwire-testing"]["tag"].as_str(), Some(&*tag));
+    let source = &template["dependencies"]["tickwire"];
+    assert_eq!(Vec::from_iter(source.as_table().unwrap().keys()), ["git"], "a clone may have no tags");
+    assert_eq!(template["dev-dependencies"]["tickwire-testing"], *source);
     assert_eq!(template["package"]["rust-version"], ours["workspace"]["package"]["rust-version"]);
     assert_eq!(template["dependencies"]["mimalloc"], ours["workspace"]["dependencies"]["mimalloc"]);
     assert_eq!(template["profile"]["release"], ours["profile"]["release"]);
