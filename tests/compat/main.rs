@@ -1,17 +1,11 @@
 //! Compatibility with released versions: whatever a release offered, this version offers too.
 //!
 //! The folder of a release (`0.3.0/`) lists its public surface, one item a line. Each test derives the same list from the present sources
-//! and fails if a released line is missing. New items are always allowed. Released lists are never edited.
+//! and fails if a released line is missing. Released lists are never edited.
+//!
+//! A new item is a new promise, so it fails until `make compat` has listed it in `next/`. `make compat RELEASE=1.2.3` writes the folder of a release.
 //!
 //! `0.2.0/program.rs` is a program that was written for the libraries of 0.2.0. It is compiled with the present ones, and runs.
-//!
-//! A new release gets a folder of its own. This command writes it:
-//!
-//! ```sh
-//! cargo build --bin tickwire && TICKWIRE_COMPAT_WRITE=1.2.3 cargo test -p tickwire-tests --test compat
-//! ```
-//!
-//! `TICKWIRE_COMPAT_ROOT` names another work tree to read, and `TICKWIRE_BIN` its binary, to list a version that was released before.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
 mod chart;
@@ -32,11 +26,11 @@ mod tick_log;
 
 use std::time::Duration;
 
-use crate::release::{check, missing, report};
+use crate::release::{check, differences, released, report};
 
 #[test]
 fn released_commands_and_flags_are_accepted() {
-    report(&missing("commands.txt", &commands::list(), commands::is_accepted));
+    report(&differences("commands.txt", &commands::list(), commands::is_accepted));
 }
 
 #[test]
@@ -77,10 +71,18 @@ fn released_chart_values_exist() {
 #[test]
 fn released_items_of_the_libraries_exist() {
     let surfaces = libraries::surfaces();
-    let missing = surfaces.iter().flat_map(|(library, surface)| {
-        missing(&format!("{library}.txt"), &surface.items, |line| surface.has_renamed(line))
+    let differences = surfaces.iter().flat_map(|(library, surface)| {
+        differences(&format!("{library}.txt"), &surface.items, |line| surface.has_renamed(line))
     });
-    report(&missing.collect::<Vec<_>>());
+    report(&differences.collect::<Vec<_>>());
+}
+
+#[test]
+fn new_types_of_the_libraries_can_grow() {
+    let surfaces = libraries::surfaces();
+    let released = surfaces.keys().flat_map(|library| released(&format!("{library}.txt"))).collect();
+    let closed: Vec<_> = surfaces.values().flat_map(|surface| surface.new_closed_types(&released)).collect();
+    assert!(closed.is_empty(), "mark these new types #[non_exhaustive]: {closed:#?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

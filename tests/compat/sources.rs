@@ -1,15 +1,14 @@
 //! The work tree whose surface is listed.
 
 use std::{
-    env, fs,
+    fs,
     path::{Path, PathBuf},
     sync::LazyLock,
 };
 
 /// The root of the work tree.
 pub(crate) fn root() -> PathBuf {
-    let own = || Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned();
-    env::var_os("TICKWIRE_COMPAT_ROOT").map_or_else(own, PathBuf::from)
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
 
 /// The text of a file of the work tree.

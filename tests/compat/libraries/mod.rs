@@ -40,6 +40,17 @@ impl Surface {
         let (path, signature) = line.split_at(end);
         self.items.contains(&format!("{path}{}", renamed(signature, &self.renamed)))
     }
+
+    /// The structs and enums that can never get a member, and that no release has under any path or former name.
+    pub(crate) fn new_closed_types(&self, released: &List) -> Vec<&str> {
+        let without_module = |line: &str| renamed(line.rsplit("::").next().unwrap_or(line), &self.renamed);
+        let is_new = |line: &&String| {
+            let mut closed = released.iter().filter(|old| old.contains(" has only "));
+            !released.contains(*line) && !closed.any(|old| without_module(old) == without_module(line))
+        };
+        let paths = self.items.iter().filter(is_new).filter_map(|line| Some(line.split_once(" has only ")?.0));
+        paths.filter(|path| !self.items.contains(&format!("{path} variant"))).collect()
+    }
 }
 
 fn renamed(signature: &str, names: &BTreeMap<String, String>) -> String {
@@ -301,6 +312,19 @@ fn new_member_breaks_only_types_that_programs_build_or_match() {
         let present = released.replace("/*new*/", member);
         assert_eq!(missing(released, &[("tickwire_a", &present)]), Vec::from_iter(broken), "{present}");
     }
+}
+
+#[test]
+fn new_type_must_be_able_to_grow_unless_it_is_unstable() {
+    let surface = |code| Collector::surface(&Modules::parse(&[("tickwire_a", code)]), "tickwire-a");
+    let released = surface("pub enum Old { A }").items;
+    let present = surface(
+        "pub enum Renamed { A } pub type Old = Renamed; pub mod inner { pub use crate::Renamed; }
+        pub struct Closed { pub x: u8 } #[non_exhaustive] pub enum Open { B } pub struct Private(u8);
+        #[doc(hidden)] pub mod unstable { pub enum Shared { C } }",
+    );
+    assert_eq!(present.new_closed_types(&released), ["tickwire_a::Closed"]);
+    assert!(!present.items.iter().any(|line| line.contains("Shared")));
 }
 
 #[test]
