@@ -16,6 +16,13 @@ CLIENT_TOOLS := $(TARGET)/client-tools
 PEERS := $(TARGET)/peers
 # The optional parts of the program. Released binaries have all of them.
 FEATURES := kafka,nats,rabbitmq,parquet,logic
+# With these arguments, all tests and checks share one build of each library.
+TEST_FEATURES = $$(tests/features)
+# Builds programs with those libraries. Cargo adds the features of tests only if it builds a test, and this is the smallest one.
+TEST_BUILD = $(CARGO) build --workspace $(TEST_FEATURES) --test features --quiet
+CLIPPY = $(CARGO) clippy --workspace $(TEST_FEATURES) --all-targets --quiet
+RUNNER := "$(TARGET)/debug/tickwire-runner"
+NODE_MODULES := node_modules/.package-lock.json
 # Times in messages are usual ones on two cores, from nothing.
 DEBIAN := tests/install-debian
 NETWORK_TOOLS := $(DEBIAN) "nft ip" "nftables iproute2" "10 s" optional
@@ -42,14 +49,15 @@ run: ## Start one node with quotes playing. Prints the address of its page
 	$(CARGO) build --profile quick --bin tickwire
 	@deploy/run-local "$(TARGET)/quick/tickwire" "$(FEED)" "$(DATA)" "$(SPEED)"
 
+BALANCER ?=
+
 .PHONY: cluster
-cluster: ## Start three nodes behind HAProxy, with quotes playing. Needs HAProxy, and installs it as root on Debian or Ubuntu
-	@$(HAPROXY)
-	@test -e "$(TARGET)/quick/examples/three_nodes" || echo "building tickwire and the program that starts the nodes (usually 7 minutes the first time)"
-	$(CARGO) build --profile quick --bin tickwire
-	$(CARGO) build --profile quick --quiet --package tickwire-tests --example three_nodes
+cluster: ## Start three nodes with quotes playing. BALANCER=haproxy puts HAProxy in front, and installs it as root on Debian or Ubuntu
+	@case "$(BALANCER)" in "") ;; haproxy) $(HAPROXY) ;; *) echo "BALANCER=$(BALANCER) is not known; use BALANCER=haproxy, or none" >&2; exit 2 ;; esac
+	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 5 minutes the first time)"
+	$(CARGO) build --profile quick --bin tickwire --bin three-nodes
 	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); \
-	  TICKWIRE_BIN="$(TARGET)/quick/tickwire" "$(TARGET)/quick/examples/three_nodes" "$$feed"
+	  TICKWIRE_BIN="$(TARGET)/quick/tickwire" exec "$(TARGET)/quick/three-nodes" "$$feed" $(BALANCER)
 
 .PHONY: edge
 edge: ## Start a core with quotes playing, and a site at the end of a slow line, which a key press cuts. Needs python3
@@ -57,7 +65,7 @@ edge: ## Start a core with quotes playing, and a site at the end of a slow line,
 	$(CARGO) build --profile quick --bin tickwire
 	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); exec python3 deploy/run_edge.py "$(TARGET)/quick/tickwire" "$$feed"
 
-# The crate that `make check` checks, without `tickwire-`.
+# The crate whose tests run, without `tickwire-`.
 CRATE ?=
 PACKAGE = $(patsubst tickwire-tickwire,tickwire,tickwire-$(CRATE))
 
@@ -65,9 +73,8 @@ PACKAGE = $(patsubst tickwire-tickwire,tickwire,tickwire-$(CRATE))
 check: ## Format, lint and test one crate, and run the suites that tests/suites.toml lists for it: CRATE=market
 	@test -d "crates/$(CRATE)" -a -n "$(CRATE)" || { echo "make check needs a crate: CRATE=$$(ls crates | paste -sd '|')" >&2; exit 2; }
 	$(CARGO) fmt --package $(PACKAGE)
-	$(CARGO) clippy --package $(PACKAGE) --all-targets $$(tests/features $(CRATE)) --quiet -- --deny warnings
-	$(CARGO) test --package $(PACKAGE) $$(tests/features $(CRATE)) --quiet
-	@if grep -q '^crates = .*"$(CRATE)"' tests/suites.toml; then $(MAKE) --no-print-directory test SUITES=crate=$(CRATE); fi
+	$(CLIPPY) --exclude tickwire-fuzz -- --deny warnings
+	@$(MAKE) --no-print-directory test SUITES="without-tools related"
 
 .PHONY: build
 build: ## Build the release binary
@@ -97,7 +104,7 @@ image: ## Build the container image and its SBOM with podman, buildah or docker.
 	deploy/sbom "$(TARGET)/image/tickwire.cdx.json"
 
 .PHONY: test-image
-test-image: image $(CLIENTS)/node_modules/.package-lock.json ## Test the image that ships and the files of a release (`make test-all` uses a binary that builds sooner)
+test-image: image $(CLIENTS)/$(NODE_MODULES) ## Test the image that ships and the files of a release (`make test-all` uses a binary that builds sooner)
 	@$(PODMAN)
 	tests/run-image "$(TARGET)/image"
 
@@ -117,25 +124,27 @@ push-image: ## Push the image of a release for all architectures to REPOSITORY=r
 	@touch $@
 
 .PHONY: page
-page: $(PAGE)/node_modules/.package-lock.json ## Rebuild the web page after a change of its sources. The repository contains the result
+page: $(PAGE)/$(NODE_MODULES) ## Rebuild the web page after a change of its sources. The repository contains the result
 	npm run --prefix $(PAGE) --silent build
 
 .PHONY: proto
 proto: ## Regenerate the protobuf code
-	TICKWIRE_REGENERATE=1 $(CARGO) test --quiet --package tickwire-proto
+	TICKWIRE_REGENERATE=1 $(CARGO) test --quiet $(TEST_FEATURES) --package tickwire-proto --test generated
+
+.PHONY: compat
+compat: runner ## List new public items in tests/compat/next, or all items of RELEASE=1.2.3 in its own folder
+	@TICKWIRE_COMPAT_WRITE=$(or $(RELEASE),next) $(RUNNER) compat
 
 .PHONY: fmt
 fmt: ## Format the code
 	$(CARGO) fmt --all
 
 .PHONY: lint
-lint: $(PAGE)/node_modules/.package-lock.json $(LINT)/node_modules/.package-lock.json ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
+lint: $(PAGE)/$(NODE_MODULES) $(LINT)/$(NODE_MODULES) ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
 	@$(CPLUSPLUS)
 	$(CARGO) fmt --all --check
 	@echo "checking all crates with clippy (usually 3 minutes the first time)"
-	$(CARGO) clippy --workspace --all-targets --all-features --quiet -- --deny warnings
-	@echo "checking the fuzz targets (usually 1 minute the first time)"
-	$(CARGO) check --manifest-path fuzz/Cargo.toml --target-dir "$(TARGET)" --locked --quiet
+	$(CLIPPY) -- --deny warnings
 	npm run --prefix $(PAGE) --silent check
 	@tests/install-linters "$(TARGET)/tools"
 	$(LINT)/run "$(TARGET)/tools"
@@ -143,50 +152,118 @@ lint: $(PAGE)/node_modules/.package-lock.json $(LINT)/node_modules/.package-lock
 
 # Names from tests/suites.toml, `without-tools` or `with-tools`.
 SUITES ?=
-# The simulator tries new seeds with each commit. A failure prints the command that repeats it.
-RUNNER = $(if $(COMMIT),TICKWIRE_SIM_SEED=$$((0x$(COMMIT))) TICKWIRE_SIM_RUNS=8) "$(TARGET)/debug/tickwire-runner"
-COMMIT = $(shell git rev-parse --verify --quiet HEAD 2>/dev/null | cut -c 1-8)
 
 .PHONY: test
-test: test-programs ## Run the Rust tests that need no other program, no root and no older version (SUITES="sim compat" for some)
+test: runner ## Run the Rust tests that need no other program, no root and no older version (SUITES="sim compat", CRATE=server, ONLY=name for some)
 	@$(RUNNER) $(or $(SUITES),without-tools)
 
 .PHONY: test-all
-test-all: test-tools test-programs ## Run all suites, also browser, clients, databases, proxies, older versions, chart, image and budget; installs their tools (SUITES=chart for some)
+test-all: runner ## Run all suites, also browser, clients, databases, proxies, the last release, chart, image and budget; installs their tools (SUITES=chart, ONLY=name for some)
+	@$(CPLUSPLUS)
 	@$(RUNNER) $(or $(SUITES),without-tools with-tools)
 
-.PHONY: test-programs
-test-programs:
-	@test -e "$(TARGET)/debug/tickwire-runner" || echo "building the tests (usually 9 minutes the first time)"
-	@test "$$(tests/features)" = --all-features || echo "there is no C++ compiler, so the tests leave out the engines of scripts"
-	$(CARGO) test --workspace $$(tests/features) --no-run --quiet
+.PHONY: runner
+runner:
+	@test -e $(RUNNER) || echo "building the tests (usually 9 minutes for all of them the first time)"
+	@[[ $(TEST_FEATURES) == *' --all-features' ]] || echo "there is no C++ compiler, so the tests leave out the engines of scripts"
+	@$(TEST_BUILD) --bin tickwire-runner
+
+# The `needs` of tests/suites.toml.
+
+.PHONY: debug-binary
+debug-binary:
+	$(TEST_BUILD) --bin tickwire
+
+.PHONY: example-binary
+example-binary:
+	$(TEST_BUILD) --bin example
+
+.PHONY: next-version
+next-version:
+	$(TEST_BUILD) --example next_version
+
+.PHONY: broker-contract
+broker-contract:
+	$(CARGO) test $(TEST_FEATURES) --package tickwire-connectors --lib --no-run --quiet
+
+.PHONY: last-release
+last-release:
+	@$(CPLUSPLUS)
+	@tests/install-versions "$(TARGET)/versions"
+
+.PHONY: all-releases
+all-releases: last-release
+	@tests/install-versions "$(TARGET)/versions" all
+
+.PHONY: guard-program
+guard-program:
+	$(TEST_BUILD) --bin tickwire-guard
 
 .PHONY: guard-binary
 guard-binary:
 	@test -e "$(TARGET)/guard/tickwire" || echo "building an optimised binary (usually 8 minutes the first time)"
 	$(CARGO) build --profile guard --bin tickwire --quiet
 
-.PHONY: test-tools
-test-tools: $(PAGE)/node_modules/.package-lock.json $(CLIENTS)/node_modules/.package-lock.json $(MONITORING)/node_modules/.package-lock.json $(STREAMS)/node_modules/.package-lock.json $(COAP)/node_modules/.package-lock.json ## Install everything that `make test-all` needs
-	@$(CPLUSPLUS)
-	@$(DEBIAN) chromium chromium "1 minute"
-	@$(MOSQUITTO)
-	@$(VALGRIND)
+.PHONY: tools-programs
+tools-programs: $(CLIENTS)/$(NODE_MODULES)
 	@$(HAPROXY)
 	@$(NETWORK_TOOLS)
-	@$(PODMAN)
 	@tests/install-nginx "$(TARGET)/tools"
 	@tests/install-envoy "$(TARGET)/tools"
 	@tests/install-coredns "$(TARGET)/tools"
-	@tests/install-versions "$(TARGET)/versions"
-	@tests/install-kube-tools "$(TARGET)/tools"
-	@tests/install-prometheus "$(TARGET)/tools"
 	@tests/install-databases "$(TARGET)/tools"
-	@tests/install-clients "$(CLIENT_TOOLS)"
+	@tests/unpack-package "$(TARGET)/tools" nats-server nats-server
 	@deploy/install-python "$(TARGET)/tools/duckdb" duckdb==2.0.1
+
+.PHONY: tools-page
+tools-page: $(PAGE)/$(NODE_MODULES)
+
+.PHONY: tools-clients
+tools-clients: $(CLIENTS)/$(NODE_MODULES) $(PAGE)/$(NODE_MODULES)
+	@$(DEBIAN) chromium chromium "1 minute"
+	@$(MOSQUITTO)
+	@$(HAPROXY)
+	@tests/install-nginx "$(TARGET)/tools"
+	@tests/install-clients "$(CLIENT_TOOLS)"
+
+.PHONY: tools-streams
+tools-streams: $(CLIENTS)/$(NODE_MODULES) $(STREAMS)/$(NODE_MODULES)
 	@tests/install-streams "$(TARGET)/tools"
+
+.PHONY: tools-coap
+tools-coap: $(CLIENTS)/$(NODE_MODULES) $(STREAMS)/$(NODE_MODULES) $(COAP)/$(NODE_MODULES)
+	@$(NETWORK_TOOLS)
+	@tests/install-databases "$(TARGET)/tools"
 	@tests/install-coap "$(TARGET)/tools"
+
+.PHONY: tools-logic
+tools-logic: tools-coap
 	@tests/install-logic "$(TARGET)/tools"
+
+.PHONY: tools-edge
+tools-edge: tools-coap
+	@$(HAPROXY)
+
+.PHONY: tools-chart
+tools-chart:
+	@$(NETWORK_TOOLS)
+	@tests/install-coredns "$(TARGET)/tools"
+	@tests/install-kube-tools "$(TARGET)/tools"
+
+.PHONY: tools-monitoring
+tools-monitoring: $(MONITORING)/$(NODE_MODULES)
+	@tests/install-prometheus "$(TARGET)/tools"
+
+.PHONY: tools-image
+tools-image: $(CLIENTS)/$(NODE_MODULES)
+	@$(PODMAN)
+
+.PHONY: tools-guard
+tools-guard:
+	@$(VALGRIND)
+
+.PHONY: test-tools
+test-tools: $(addprefix tools-,programs page streams coap logic edge chart monitoring image guard clients) ## Install the other programs that `make test-all` needs
 
 .PHONY: dashboards
 dashboards: ## Regenerate Grafana's dashboards in the chart from deploy/monitoring/dashboards.mjs
@@ -198,9 +275,9 @@ MUTATION ?=
 RUNS ?= 100
 
 .PHONY: sim
-sim: ## Check the cluster's rules under faults in virtual time: RUNS=100 seeds, or SEED=7 with its story (ONLY=pattern)
-	TICKWIRE_SIM_MUTATION=$(MUTATION) $(if $(SEED),TICKWIRE_SIM_STORY=1 TICKWIRE_SIM_SEED=$(SEED),TICKWIRE_SIM_RUNS=$(RUNS)) \
-	  $(CARGO) test --quiet --package tickwire-sim --test sim -- $(if $(SEED),--nocapture --test-threads=1) $(or $(ONLY),any_seed)
+sim: runner ## Check the cluster's rules under faults in virtual time: RUNS=100 seeds, or SEED=7 with its story (ONLY=pattern)
+	@TICKWIRE_SIM_MUTATION=$(MUTATION) $(if $(SEED),VERBOSE=1 TICKWIRE_SIM_STORY=1 TICKWIRE_SIM_SEED=$(SEED),TICKWIRE_SIM_RUNS=$(RUNS)) \
+	  ONLY="$${ONLY:-any_seed}" $(RUNNER) sim
 
 # In hours. Without it, `make sim-long` runs until it is stopped.
 HOURS ?=
@@ -212,22 +289,21 @@ sim-long: ## Run the simulator with new seeds for HOURS=8, or until it is stoppe
 MINUTES ?= 40
 
 .PHONY: soak
-soak: build $(CLIENTS)/node_modules/.package-lock.json ## Fail if memory grows while clients, symbols, rooms and nodes come and go for MINUTES=40
+soak: build $(CLIENTS)/$(NODE_MODULES) ## Fail if memory grows while clients, symbols, rooms and nodes come and go for MINUTES=40
 	TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" node tests/soak/soak.mjs $(MINUTES)
 
 .PHONY: turmoil
-turmoil: ## Run the real mesh over a simulated network with faults: RUNS=100 seeds, or SEED=7 again (ONLY=pattern)
-	$(if $(SEED),TICKWIRE_TURMOIL_SEED=$(SEED),TICKWIRE_TURMOIL_RUNS=$(RUNS)) $(CARGO) test --quiet --package tickwire-sim --test turmoil -- $(if $(SEED),--nocapture) $(ONLY)
+turmoil: runner ## Run the real mesh over a simulated network with faults: RUNS=100 seeds, or SEED=7 again (ONLY=pattern)
+	@$(if $(SEED),VERBOSE=1 TICKWIRE_TURMOIL_SEED=$(SEED),TICKWIRE_TURMOIL_RUNS=$(RUNS)) $(RUNNER) turmoil
 
 .PHONY: test-faults
-test-faults: test-tools ## Kill, freeze, cut off, upgrade and restart clusters of real processes, from all released versions (ONLY=pattern)
-	@tests/install-versions "$(TARGET)/versions" all
-	$(CARGO) build --bin tickwire
-	TICKWIRE_FAULTS=all $(CARGO) test --quiet --package tickwire-tests --test faults -- --include-ignored --test-threads=1 --nocapture $(ONLY)
+test-faults: runner ## Kill, freeze, cut off, upgrade and restart clusters of real processes, also with all released versions (ONLY=pattern)
+	@$(CPLUSPLUS)
+	@JOBS=1 RUST_TEST_THREADS=1 $(RUNNER) $(or $(SUITES),faults)
 
 .PHONY: test-wire
-test-wire: ## Test the wire protocol: frames, Autobahn's cases, compression, long polling
-	$(CARGO) test --quiet --package tickwire-tests --test it -- --show-output wire
+test-wire: runner ## Test the wire protocol: frames, Autobahn's cases, compression, long polling
+	@CRATE=tests ONLY=wire $(RUNNER) nodes
 	tests/autobahn/run
 
 # How many minutes each fuzz target runs, and a pattern that selects tests, targets or benchmarks.
@@ -239,39 +315,30 @@ fuzz: ## Fuzz every decoder for MINUTES=5 each, and fail on a finding (ONLY=targ
 	fuzz/run "$(MINUTES)" "$(ONLY)"
 
 .PHONY: test-clients
-test-clients: test-tools ## Test client libraries and the browser against a debug build (ONLY=pattern)
-	$(CARGO) build --bin tickwire
-	TICKWIRE_BIN="$$(realpath "$(TARGET)/debug/tickwire")" TICKWIRE_CLIENT_TOOLS="$$(realpath "$(CLIENT_TOOLS)")" \
-	  node --test --test-concurrency=1 --test-force-exit $(if $(ONLY),--test-name-pattern='$(ONLY)') $(CLIENTS)/*.test.mjs
+test-clients: runner ## Test client libraries and the browser against a debug build (ONLY=pattern)
+	@$(RUNNER) clients
 
 .PHONY: test-streams
-test-streams: dist $(STREAMS)/node_modules/.package-lock.json ## Test the binary that ships with real brokers at 10,000 quotes/s, and with QuestDB and Flink (DATA=path; ONLY=pattern)
+test-streams: dist broker-contract $(STREAMS)/$(NODE_MODULES) ## Test the binary that ships with real brokers at 10,000 quotes/s, and with QuestDB and Flink (DATA=path; ONLY=pattern)
 	@tests/install-streams "$(TARGET)/tools" all
 	TICKWIRE_STREAMS=all TICKWIRE_DATA="$(DATA)" TICKWIRE_TOOLS="$$(realpath "$(TARGET)/tools")" TICKWIRE_BIN="$$(realpath "$(TARGET)/dist/tickwire")" \
 	  node --test --test-concurrency=1 --test-force-exit $(if $(ONLY),--test-name-pattern='$(ONLY)') $(STREAMS)/*.test.mjs $(STREAMS)/engines/*.test.mjs
 
 .PHONY: test-openapi
-test-openapi: ## Test the HTTP API of a debug build against its OpenAPI document (EXAMPLES=500 for a long random run)
-	$(CARGO) build --bin tickwire
+test-openapi: debug-binary ## Test the HTTP API of a debug build against its OpenAPI document (EXAMPLES=500 for a long random run)
 	tests/run-openapi $(EXAMPLES)
 
 .PHONY: test-chart
-test-chart: ## Test the Helm chart and the plain manifests: schemas, rules, running pods (ONLY=pattern)
-	@$(NETWORK_TOOLS)
-	@tests/install-coredns "$(TARGET)/tools"
-	@tests/install-kube-tools "$(TARGET)/tools"
-	$(CARGO) build --bin tickwire
-	TICKWIRE_BIN="$$(realpath "$(TARGET)/debug/tickwire")" node --test $(if $(ONLY),--test-name-pattern='$(ONLY)') tests/chart/*.test.mjs
+test-chart: runner ## Test the Helm chart and the plain manifests: schemas, rules, running pods (ONLY=pattern)
+	@$(RUNNER) chart
 
 .PHONY: test-kubernetes
-test-kubernetes: ## Test the chart and k8s/ in a real Kubernetes: ten minutes (as root; ONLY=pattern)
+test-kubernetes: debug-binary last-release ## Test the chart and k8s/ in a real Kubernetes: ten minutes (as root; ONLY=pattern)
 	@$(NETWORK_TOOLS)
 	@tests/install-kube-tools "$(TARGET)/tools"
 	@tests/install-kubernetes "$(TARGET)/tools"
 	@$(DEBIAN) coap-client-gnutls libcoap3-bin "10 s"
 	@tests/install-databases "$(TARGET)/tools"
-	@tests/install-versions "$(TARGET)/versions"
-	$(CARGO) build --bin tickwire
 	TICKWIRE_BIN="$$(realpath "$(TARGET)/debug/tickwire")" tests/kubernetes/run \
 	  node --test --test-force-exit $(if $(ONLY),--test-name-pattern='$(ONLY)') tests/kubernetes/*.test.mjs
 
@@ -303,9 +370,7 @@ bench-micro: ## Run small benchmarks of codec, registry, outbox, aggregator, dec
 	$(CARGO) bench --quiet --package tickwire-cluster --bench link -- $(ONLY)
 
 .PHONY: guard
-guard: guard-binary ## Compare instructions per delivery, join and quote with their budget (ONLY=name; REPEAT=5 shows the spread; REWRITE=1 writes a new budget)
-	@$(VALGRIND)
-	$(CARGO) build --quiet --package tickwire-tests --bin tickwire-guard
+guard: guard-binary guard-program tools-guard ## Compare instructions per delivery, join and quote with their budget (ONLY=name; REPEAT=5 shows the spread; REWRITE=1 writes a new budget)
 	@"$(TARGET)/debug/tickwire-guard" $(if $(REWRITE),--write) $(if $(REPEAT),--repeat $(REPEAT)) $(if $(ONLY),--only '$(ONLY)') \
 	  "$(TARGET)/guard/tickwire" tests/budget/instructions.toml
 
@@ -334,7 +399,7 @@ bench-trades: build ## Measure the latency of trades on 100 sockets, and check a
 	python3 deploy/bench_trades.py "$(TARGET)/release/tickwire"
 
 .PHONY: bench-kafka
-bench-kafka: dist $(STREAMS)/node_modules/.package-lock.json ## Compare the CPU time of a feed from Kafka with kcat, which only reads the same topic (2 minutes)
+bench-kafka: dist $(STREAMS)/$(NODE_MODULES) ## Compare the CPU time of a feed from Kafka with kcat, which only reads the same topic (2 minutes)
 	@$(DEBIAN) kcat kcat "10 s"
 	@tests/install-maven "$(TARGET)/tools/kafka" $(STREAMS)/java/kafka.xml
 	TICKWIRE_TOOLS="$$(realpath "$(TARGET)/tools")" TICKWIRE_BIN="$$(realpath "$(TARGET)/dist/tickwire")" node $(STREAMS)/bench-kafka.mjs
@@ -378,7 +443,7 @@ scale-measure: build ## Measure real clusters of 2 to 20 processes for the model
 
 .PHONY: doc
 doc: ## Build the API documentation of the crates, and fail on a warning
-	RUSTDOCFLAGS="--deny warnings" $(CARGO) doc --workspace --no-deps --quiet
+	RUSTDOCFLAGS="--deny warnings" $(CARGO) doc --no-deps --quiet
 
 .PHONY: advisories
 advisories: ## Check the libraries for known vulnerabilities. Unlike `make lint`, fails if the database cannot be reached

@@ -15,8 +15,9 @@ const root = new URL("../../", import.meta.url).pathname;
 const binary = process.env.TICKWIRE_BIN ?? new URL("../../target/debug/tickwire", import.meta.url).pathname;
 
 // Below the ports that the system gives to outgoing connections and to other listeners, and above those that browsers refuse.
-const FIRST_PORT = 10_100;
-const PORT_COUNT = 21_900;
+// Suites that run at the same time each get a part in TEST_PORTS.
+const [FIRST_PORT, END_PORT] = (process.env.TEST_PORTS ?? "10100..32000").split("..").map(Number);
+const PORT_COUNT = END_PORT - FIRST_PORT;
 let nextPort = randomInt(PORT_COUNT);
 
 async function isFree(port) {

@@ -12,7 +12,7 @@ use tokio::{
     net::{TcpStream, UdpSocket},
 };
 
-use crate::scene::{Scene, slow_tests_enabled};
+use crate::scene::Scene;
 
 /// Sends the next batch as soon as the last one is acknowledged.
 const FLOOD: Pace = Pace { every: Duration::from_millis(1), batch: 100 };
@@ -28,10 +28,8 @@ async fn start_with_relay(name: &'static str) -> (Scene, Relay) {
 
 /// The slow node gets fewer updates, and `n` counts the merged ones. The other nodes are not affected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn slow_peer_does_not_affect_other_nodes() {
-    if !slow_tests_enabled("slow_peer_does_not_affect_other_nodes") {
-        return;
-    }
     let (mut scene, relay) = start_with_relay("a slow peer").await;
     scene.publish_at(&[0]);
     for node in 0..3 {
@@ -50,10 +48,8 @@ async fn slow_peer_does_not_affect_other_nodes() {
 
 /// Overloaded nodes refuse quotes that they cannot accept, and lose none that they have accepted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn overloaded_nodes_refuse_quotes_and_lose_none() {
-    if !slow_tests_enabled("overloaded_nodes_refuse_quotes_and_lose_none") {
-        return;
-    }
     let mut scene = Scene::start("full queues", Plan::new(3)).await;
     for node in 0..3 {
         scene.publish_at_pace(&[node], FLOOD);
@@ -69,10 +65,8 @@ async fn overloaded_nodes_refuse_quotes_and_lose_none() {
 
 /// Sends random bytes and recorded traffic between the nodes, complete, truncated and modified.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn invalid_and_replayed_traffic_on_mesh_ports_is_ignored() {
-    if !slow_tests_enabled("invalid_and_replayed_traffic_on_mesh_ports_is_ignored") {
-        return;
-    }
     let (mut scene, relay) = start_with_relay("garbage and replays").await;
     scene.publish_at(&[0]);
     for node in 0..3 {

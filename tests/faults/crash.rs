@@ -10,7 +10,7 @@ use tickwire_tests::{
 };
 use tokio::{net::TcpStream, time::sleep};
 
-use crate::scene::{Scene, slow_tests_enabled};
+use crate::scene::Scene;
 
 /// Clients of the other nodes still get updates, also for the symbols of the dead node, which begin new epochs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -65,10 +65,8 @@ async fn client_sees_no_older_value_after_crash_of_owner() {
 
 /// Publishers of the killed node continue through another node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn publishers_of_killed_node_continue_through_another() {
-    if !slow_tests_enabled("publishers_of_killed_node_continue_through_another") {
-        return;
-    }
     let mut scene = Scene::start("kill -9 of the entry", Plan::new(3)).await;
     scene.publish_at(&[0, 1]);
     scene.watch_at(1).await;
@@ -82,10 +80,8 @@ async fn publishers_of_killed_node_continue_through_another() {
 
 /// Clients reconnect through the load balancer and resume, except for symbols that the killed node owned.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn clients_of_killed_node_resume_through_another() {
-    if !slow_tests_enabled("clients_of_killed_node_resume_through_another") {
-        return;
-    }
     let mut scene = Scene::start("kill -9 of the clients' node", Plan::new(3).balanced()).await;
     scene.publish_at(&[0]);
     for _ in 0..3 {

@@ -9,10 +9,7 @@ use tickwire_client::{Backoff, Channel, Client, Event, Options};
 use tickwire_tests::{cluster::Plan, eventually, soon};
 use tokio::task::JoinSet;
 
-use crate::{
-    presence::CHANNELS,
-    scene::{Scene, slow_tests_enabled},
-};
+use crate::{presence::CHANNELS, scene::Scene};
 
 /// The number of clients that join and leave at the same time, each in its own room, and how often each does.
 const MOVERS: usize = 4;
@@ -36,10 +33,8 @@ async fn connect(url: &str) -> Client {
 
 /// Measures the time from sending a join until a client of another node sees it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn join_is_visible_on_another_node() {
-    if !slow_tests_enabled("join_is_visible_on_another_node") {
-        return;
-    }
     let mut scene = Scene::start("presence, joins", Plan::new(3).with(&[CHANNELS])).await;
     report(&scene, "idle", join_and_leave(&scene).await);
     scene.publish_at(&[2]);
@@ -107,10 +102,8 @@ async fn wait_for_diff(channel: &mut Channel, side: &str, mark: &str) {
 
 /// All clients reconnect through the load balancer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn presence_becomes_stable_after_rolling_restart() {
-    if !slow_tests_enabled("presence_becomes_stable_after_rolling_restart") {
-        return;
-    }
     let mut scene = Scene::start("presence, a crowd", Plan::new(3).balanced().with(&[CHANNELS])).await;
     scene.publish_balanced();
     let mut crowd = JoinSet::new();

@@ -4,10 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use tickwire_tests::{cluster::Place, load::Seen, names::NameServer, network::Network};
 
-use crate::{
-    partition::plan,
-    scene::{Scene, slow_tests_enabled},
-};
+use crate::{partition::plan, scene::Scene};
 
 /// The mesh address of a machine.
 fn mesh(machine: usize) -> SocketAddr {
@@ -16,10 +13,8 @@ fn mesh(machine: usize) -> SocketAddr {
 
 /// The DNS server lists a node from its start until it exits. In the end none of the first three nodes is left.
 #[test]
+#[ignore = "make test-faults: slow"]
 fn all_nodes_with_dns_discovery_are_replaced() {
-    if !slow_tests_enabled("all_nodes_with_dns_discovery_are_replaced") {
-        return;
-    }
     Network::run("all_nodes_with_dns_discovery_are_replaced", 6, async |network| {
         let hub: IpAddr = Network::hub_address();
         let names = NameServer::start((hub, 53).into(), &[mesh(0), mesh(1), mesh(2)]).await;

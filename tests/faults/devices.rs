@@ -7,13 +7,12 @@ use tickwire_tests::{
     cluster::{Cluster, Plan, free_port},
     databases::{Database, Kind},
     network::Network,
-    versions::{LONG_JOIN_TIMEOUT, newest_release},
+    versions::{LONG_JOIN_TIMEOUT, named, newest_release},
 };
 
 use crate::{
     fleet::{Fleet, SETTINGS},
     partition::plan,
-    scene::slow_tests_enabled,
 };
 
 /// A plan whose nodes accept MQTT clients, and the addresses for them.
@@ -50,10 +49,9 @@ async fn sessions_survive_the_crash_of_their_node_in_redis() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn sessions_survive_the_crash_of_their_node_in_postgresql() {
-    if slow_tests_enabled("sessions_survive_the_crash_of_their_node_in_postgresql") {
-        crash_with_store(Kind::Postgres).await;
-    }
+    crash_with_store(Kind::Postgres).await;
 }
 
 /// With a folder on each node, the sessions are back when their node is.
@@ -80,10 +78,8 @@ async fn sessions_in_a_folder_continue_when_their_node_is_back() {
 
 /// The other nodes keep messages for the frozen one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn frozen_node_gets_what_its_devices_have_missed() {
-    if !slow_tests_enabled("frozen_node_gets_what_its_devices_have_missed") {
-        return;
-    }
     let (plan, nodes) = with_mqtt(Plan::new(3));
     let cluster = Cluster::start(plan).await;
     let mut fleet = Fleet::start(6, &nodes).await;
@@ -101,9 +97,6 @@ async fn frozen_node_gets_what_its_devices_have_missed() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_restart_loses_no_message() {
-    if !slow_tests_enabled("rolling_restart_loses_no_message") {
-        return;
-    }
     let (plan, nodes) = with_mqtt(Plan::new(3));
     let mut cluster = Cluster::start(plan).await;
     let mut fleet = Fleet::start(12, &nodes).await;
@@ -119,15 +112,24 @@ async fn rolling_restart_loses_no_message() {
     fleet.conclude("rolling restart").await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the last release"]
+async fn sessions_survive_an_upgrade_and_a_rollback() {
+    upgrade_and_roll_back(newest_release().program).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: needs version 0.3.0"]
+async fn sessions_survive_an_upgrade_from_0_3_0_and_a_rollback() {
+    upgrade_and_roll_back(named("0.3.0").program).await;
+}
+
 /// Sessions and their messages move between both versions in both directions, with and without a connection. The test avoids two faults of version 0.3.0:
 ///
 /// - It can lose a session that it hands to a node of the same version while it drains. So only the last node of the upgrade has sessions.
 /// - It can lose messages that are on their way while a session moves. So publishing pauses during a restart.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the last release"]
-async fn sessions_survive_an_upgrade_and_a_rollback() {
+async fn upgrade_and_roll_back(old: PathBuf) {
     const DEVICES: usize = 18;
-    let old = newest_release().program;
     let (plan, nodes) = with_mqtt(Plan::new(3).with(&[LONG_JOIN_TIMEOUT]));
     let mut cluster = Cluster::start(plan).await;
     replace(&mut cluster, 2, old.clone()).await;

@@ -4,14 +4,11 @@ use std::time::Duration;
 
 use tickwire_tests::{Signal, cluster::Plan};
 
-use crate::scene::{Scene, slow_tests_enabled};
+use crate::scene::Scene;
 
 /// When the node resumes, other nodes own its symbols. It must not publish them any more.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frozen_owner_is_replaced_and_gives_up_its_symbols() {
-    if !slow_tests_enabled("frozen_owner_is_replaced_and_gives_up_its_symbols") {
-        return;
-    }
     let mut scene = Scene::start("SIGSTOP for 20 s", Plan::new(3)).await;
     scene.publish_at(&[0]);
     for node in 0..3 {

@@ -1,4 +1,4 @@
-//! Faults that a cluster must survive, tested with real processes under load. `TICKWIRE_FAULTS=all` also runs the slow tests.
+//! Faults that a cluster must survive, tested with real processes under load. `make test-faults` also runs the slow tests.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -7,14 +7,12 @@ use tickwire_tests::{
     load::{Pace, Seen},
 };
 
-use crate::scene::{Scene, slow_tests_enabled};
+use crate::scene::Scene;
 
 /// 500 symbols with 5,000 updates per second. Every client reconnects through the load balancer and resumes without a gap.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn rolling_restart_under_market_load_loses_no_update() {
-    if !slow_tests_enabled("rolling_restart_under_market_load_loses_no_update") {
-        return;
-    }
     let plan = Plan::new(3).balanced().with(&["market.ring_age=30s"]);
     let mut scene = Scene::start_with("rolling restart of a market", plan, 500).await;
     restart_all(&mut scene, Pace { every: Duration::from_millis(500), batch: 5 }).await;
@@ -23,10 +21,8 @@ async fn rolling_restart_under_market_load_loses_no_update() {
 
 /// One symbol with 5,000 updates per second. Clients soon miss more updates than the ring holds, and the server must report the gap.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn gap_longer_than_the_ring_is_reported() {
-    if !slow_tests_enabled("gap_longer_than_the_ring_is_reported") {
-        return;
-    }
     let plan = Plan::new(3).balanced().with(&["market.ring=64"]);
     let mut scene = Scene::start_with("a ring that is too short", plan, 1).await;
     restart_all(&mut scene, Pace { every: Duration::from_millis(20), batch: 100 }).await;

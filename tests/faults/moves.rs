@@ -8,14 +8,12 @@ use tickwire_tests::{
     load::Seen,
 };
 
-use crate::scene::{Scene, slow_tests_enabled};
+use crate::scene::Scene;
 
 /// As when a pod is rescheduled.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn node_returns_at_another_address() {
-    if !slow_tests_enabled("node_returns_at_another_address") {
-        return;
-    }
     let mut scene = Scene::start("same name, new address", Plan::new(3)).await;
     scene.publish_at(&[0]);
     scene.watch_at(0).await;
@@ -32,10 +30,8 @@ async fn node_returns_at_another_address() {
 
 /// As when the address of a pod is given to another pod, here of another cluster.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn address_is_reused_by_another_cluster() {
-    if !slow_tests_enabled("address_is_reused_by_another_cluster") {
-        return;
-    }
     let mut scene = Scene::start("address reused by another cluster", Plan::new(3)).await;
     scene.publish_at(&[0]);
     scene.watch_at(0).await;
@@ -64,10 +60,8 @@ async fn address_is_reused_by_another_cluster() {
 
 /// All initial nodes are replaced, and no client misses an update.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn cluster_scales_up_and_down() {
-    if !slow_tests_enabled("cluster_scales_up_and_down") {
-        return;
-    }
     let mut scene = Scene::start("scale 1 → 5 → 2", Plan::new(1).balanced()).await;
     scene.publish_balanced();
     scene.watch_balanced().await;

@@ -8,7 +8,7 @@ use tickwire_tests::{
     network::Network,
 };
 
-use crate::scene::{Scene, slow_tests_enabled};
+use crate::scene::Scene;
 
 /// The duration of a partition.
 const CUT: Duration = Duration::from_secs(12);
@@ -57,10 +57,8 @@ fn partition_of_two_nodes_and_one_recovers() {
 }
 
 #[test]
+#[ignore = "make test-faults: slow"]
 fn partition_into_equal_halves_recovers() {
-    if !slow_tests_enabled("partition_into_equal_halves_recovers") {
-        return;
-    }
     Network::run("partition_into_equal_halves_recovers", 4, async |network| {
         let scene = Scene::start("partition 2/2", plan(&network, 4)).await;
         split(scene, network, &[2, 3]).await;
@@ -69,10 +67,8 @@ fn partition_into_equal_halves_recovers() {
 
 /// A third of the symbols lose their owner. Some of them also lose the node with the replica.
 #[test]
+#[ignore = "make test-faults: slow"]
 fn symbols_of_a_lost_zone_recover_in_time() {
-    if !slow_tests_enabled("symbols_of_a_lost_zone_recover_in_time") {
-        return;
-    }
     Network::run("symbols_of_a_lost_zone_recover_in_time", 6, async |network| {
         let mut plan = plan(&network, 6);
         let zones = ["north", "north", "south", "south", "west", "west"];
@@ -112,10 +108,8 @@ async fn block_link(mut scene: Scene, network: Network, fault: &str, cut: impl F
 
 /// One node receives nothing from another one, but that one receives everything.
 #[test]
+#[ignore = "make test-faults: slow"]
 fn one_way_packet_loss_does_not_remove_a_node() {
-    if !slow_tests_enabled("one_way_packet_loss_does_not_remove_a_node") {
-        return;
-    }
     Network::run("one_way_packet_loss_does_not_remove_a_node", 3, async |network| {
         let scene = Scene::start("one-way partition", plan(&network, 3)).await;
         block_link(scene, network, "n1 receives nothing from n3", |network| network.cut_one_way(2, 0)).await;
@@ -124,10 +118,8 @@ fn one_way_packet_loss_does_not_remove_a_node() {
 
 /// The two nodes learn about each other through gossip and through the third node.
 #[test]
+#[ignore = "make test-faults: slow"]
 fn broken_link_with_working_gossip_does_not_remove_a_node() {
-    if !slow_tests_enabled("broken_link_with_working_gossip_does_not_remove_a_node") {
-        return;
-    }
     Network::run("broken_link_with_working_gossip_does_not_remove_a_node", 3, async |network| {
         let scene = Scene::start("one broken link", plan(&network, 3)).await;
         block_link(scene, network, "no link between n1 and n3", |network| network.cut_link(0, 2)).await;

@@ -11,10 +11,7 @@ use tickwire_tests::{
     network::Network,
 };
 
-use crate::{
-    partition::plan,
-    scene::{Scene, slow_tests_enabled},
-};
+use crate::{partition::plan, scene::Scene};
 
 pub(crate) const TOPIC: &str = "room:presence";
 /// Rooms in which clients choose their own metadata.
@@ -105,10 +102,8 @@ async fn clients_of_killed_node_leave_and_return() {
 
 /// When the node resumes, it still has entries of clients that have reconnected elsewhere, or to itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn clients_of_frozen_node_leave_and_return() {
-    if !slow_tests_enabled("clients_of_frozen_node_leave_and_return") {
-        return;
-    }
     let mut presence = PresenceTest::at_nodes("presence, SIGSTOP", Plan::new(3)).await;
     presence.scene.cluster.nodes[2].signal(Signal::STOP);
     presence.wait_for_groups(&[0, 1], &[0, 1], "n3 is frozen").await;
@@ -120,10 +115,8 @@ async fn clients_of_frozen_node_leave_and_return() {
 }
 
 #[test]
+#[ignore = "make test-faults: slow"]
 fn each_side_of_a_partition_sees_only_its_clients() {
-    if !slow_tests_enabled("each_side_of_a_partition_sees_only_its_clients") {
-        return;
-    }
     Network::run("each_side_of_a_partition_sees_only_its_clients", 3, async |network| {
         let mut presence = PresenceTest::at_nodes("presence, partitions", plan(&network, 3)).await;
         network.split(&[2]);
@@ -145,10 +138,8 @@ fn each_side_of_a_partition_sees_only_its_clients() {
 /// Nodes that shut down keep their presence entries for a grace period, so no client sees anyone leave. A starting node waits until it has the
 /// entries of its peers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn rolling_restart_with_grace_period_shows_no_leaves() {
-    if !slow_tests_enabled("rolling_restart_with_grace_period_shows_no_leaves") {
-        return;
-    }
     let plan = Plan::new(3).with(&["presence.goodbye_grace=8s", "cluster.join_timeout=10s"]);
     let mut presence = PresenceTest::balanced("presence, rolling restart", plan).await;
     for node in ALL {
@@ -165,10 +156,8 @@ async fn rolling_restart_with_grace_period_shows_no_leaves() {
 
 /// Without a grace period the clients leave with their node, and appear once each after they have reconnected.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn node_that_returns_at_another_address_leaves_no_stale_entries() {
-    if !slow_tests_enabled("node_that_returns_at_another_address_leaves_no_stale_entries") {
-        return;
-    }
     let mut presence = PresenceTest::balanced("presence, same name, new address", Plan::new(3)).await;
     for is_crash in [true, false] {
         if is_crash {

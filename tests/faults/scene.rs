@@ -22,15 +22,6 @@ const LIVE: Duration = Duration::from_secs(5);
 /// Runs one cluster at a time, because these tests measure times.
 static TURN: Mutex<()> = Mutex::const_new(());
 
-/// Whether slow tests are enabled. Otherwise prints that the test is skipped.
-pub(crate) fn slow_tests_enabled(test: &str) -> bool {
-    let all = std::env::var("TICKWIRE_FAULTS").is_ok_and(|value| value == "all");
-    if !all {
-        println!("left out: {test}: make test-faults runs it");
-    }
-    all
-}
-
 /// How many more tasks a node may have than before the fault. Some connections only end after a while.
 const TASKS_MORE: u64 = 20;
 /// How much more memory a node may use, in addition to twice the previous amount.

@@ -24,7 +24,7 @@ use yrs::{
     updates::encoder::Encode as _,
 };
 
-use crate::{partition::plan, scene::slow_tests_enabled};
+use crate::partition::plan;
 
 const SETTINGS: [&str; 2] = [
     r#"socket=[{path="/socket",y_websocket="/yjs"}]"#,
@@ -298,9 +298,6 @@ async fn confirmed_changes_survive_killed_and_frozen_nodes() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rolling_restart_loses_no_change() {
-    if !slow_tests_enabled("rolling_restart_loses_no_change") {
-        return;
-    }
     let mut cluster = Cluster::start(Plan::new(3).with(&SETTINGS)).await;
     let nodes: Vec<_> = cluster.nodes.iter().map(|node| node.place.http).collect();
     let editors = Editors::start(&nodes);

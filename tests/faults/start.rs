@@ -1,14 +1,15 @@
 //! Many nodes that start at once.
 
-use std::time::{Duration, Instant};
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 use serde_json::json;
 use tickwire_tests::{
     binary,
     cluster::{Node, Place},
 };
-
-use crate::scene::slow_tests_enabled;
 
 const NODES: usize = 50;
 
@@ -30,16 +31,21 @@ fn places() -> Vec<Place> {
     blocks.filter(Place::is_free).take(NODES).collect()
 }
 
+/// Fifty unoptimised nodes overload two cores.
+fn optimised_binary() -> PathBuf {
+    let binary = binary();
+    if !binary.ends_with("debug/tickwire") {
+        return binary;
+    }
+    let optimised = binary.with_file_name("../guard/tickwire");
+    assert!(optimised.is_file(), "{} is missing: make guard-binary builds it", optimised.display());
+    optimised
+}
+
 /// All processes share the machine, so each of them gets little time while it makes its links. Links that already work must survive that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: slow"]
 async fn fifty_nodes_that_start_at_once_break_no_link() {
-    if !slow_tests_enabled("fifty_nodes_that_start_at_once_break_no_link") {
-        return;
-    }
-    if binary().parent().is_some_and(|folder| folder.ends_with("debug")) {
-        println!("left out: fifty unoptimised nodes overload two cores: set TICKWIRE_BIN to a release binary");
-        return;
-    }
     // A provider may be installed already by another test.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let folder = tempfile::tempdir().unwrap();
@@ -49,7 +55,10 @@ async fn fifty_nodes_that_start_at_once_break_no_link() {
     let node = |(index, place)| Node::new(&format!("n{index}"), place, None, sets.to_vec(), folder.path());
     let mut nodes: Vec<_> = places.into_iter().enumerate().map(node).collect();
     let began = Instant::now();
-    nodes.iter_mut().for_each(Node::spawn);
+    for node in &mut nodes {
+        node.program = optimised_binary();
+        node.spawn();
+    }
     // One node after the other, because requests to all nodes would keep them from making their links.
     for node in &nodes {
         while node.metric("tickwire_mesh_link_up", "").await < (NODES - 1) as f64 {

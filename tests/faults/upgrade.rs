@@ -10,7 +10,7 @@ use tickwire_tests::{
     versions::{LONG_JOIN_TIMEOUT, Version, all_releases, named, newest_release},
 };
 
-use crate::scene::{Scene, slow_tests_enabled};
+use crate::scene::Scene;
 
 /// The last released version and the current one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,10 +21,8 @@ async fn previous_version_is_upgraded_and_rolled_back() {
 
 /// Each pair of neighbouring releases works together, so any version can be reached step by step.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "make test-faults: needs all releases"]
 async fn older_versions_are_upgraded_and_rolled_back() {
-    if !slow_tests_enabled("older_versions_are_upgraded_and_rolled_back") {
-        return;
-    }
     for pair in all_releases().windows(2) {
         upgrade_and_roll_back(&pair[0], &pair[1]).await;
     }
@@ -33,7 +31,7 @@ async fn older_versions_are_upgraded_and_rolled_back() {
 /// `echo` leaves a newline at the end of a secret. Version 0.2.0 takes it as a part of the secret, and newer versions do not. Nodes of both versions must
 /// still find each other, also when the newline is removed afterwards, and tokens that were signed before the upgrade stay valid.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs version 0.2.0 and HAProxy"]
+#[ignore = "make test-faults: needs version 0.2.0 and HAProxy"]
 async fn secrets_that_end_in_a_newline_survive_an_upgrade() {
     const SECRET: &str = "a-secret-of-thirty-two-bytes-or-more-with-a-newline";
     /// Longer than the time after which a silent node is declared dead.

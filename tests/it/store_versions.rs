@@ -24,15 +24,10 @@ const NEW_FIELD: &[u8] = &[0xc0, 0x3e, 7];
 
 const PACE: Pace = Pace { every: Duration::from_millis(50), batch: 1 };
 
-/// The program, which `cargo test` builds with the other examples.
 fn next_version() -> PathBuf {
     let folder = env::current_exe().unwrap().ancestors().nth(2).unwrap().to_owned();
     let program = folder.join("examples/next_version");
-    assert!(
-        program.is_file(),
-        "{} is missing: cargo build --package tickwire-tests --example next_version",
-        program.display()
-    );
+    assert!(program.is_file(), "{} is missing: make next-version builds it", program.display());
     program
 }
 

@@ -165,7 +165,7 @@ async fn symbols_with_signs_cross_the_nodes_of_a_cluster() {
 
 /// The older node joins when such symbols exist already, as in a rollback.
 #[tokio::test]
-#[ignore = "needs version 0.3.0"]
+#[ignore = "make test-faults: needs version 0.3.0"]
 async fn symbols_with_signs_are_refused_while_a_node_of_0_3_0_is_linked() {
     let mut cluster =
         Cluster::start(Plan { balancer: None, ..Plan::new(1) }.with(&[versions::LONG_JOIN_TIMEOUT])).await;

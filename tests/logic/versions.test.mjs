@@ -310,9 +310,11 @@ test("with a store, the versions survive the end of all nodes", async (t) => {
   assert.equal(await markAt(t, nodes[0]), "old");
 });
 
-test("a cluster with a node of 0.3.0 refuses a push, works otherwise, and takes the push after the upgrade", async (t) => {
+const skip = !process.env.TEST_OLD_RELEASES && "make test-faults: needs version 0.3.0";
+
+test("a cluster with a node of 0.3.0 refuses a push, works otherwise, and takes the push after the upgrade", { skip }, async (t) => {
   const program = join(TOOLS, "../versions/0.3.0/tickwire");
-  assert.ok(existsSync(program), `${program} is missing; run tests/install-versions`);
+  assert.ok(existsSync(program), `${program} is missing; make all-releases builds it`);
   const nodes = await startNodes(t, 3, "");
   const [n1, n2, old] = nodes;
   await old.down();

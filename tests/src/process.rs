@@ -31,7 +31,7 @@ pub const TOKEN_SECRET: &str = "a-secret-of-thirty-two-bytes-or-more-for-tests";
 pub fn binary() -> PathBuf {
     let built = || env::current_exe().unwrap().parent().unwrap().parent().unwrap().join("tickwire");
     let path = env::var_os("TICKWIRE_BIN").map_or_else(built, PathBuf::from);
-    assert!(path.is_file(), "{} is missing; run: cargo build --bin tickwire", path.display());
+    assert!(path.is_file(), "{} is missing; run: make debug-binary", path.display());
     path
 }
 

@@ -17,7 +17,7 @@ pub struct Version {
     pub program: PathBuf,
 }
 
-/// The newest version in `tests/compat/versions.toml`. `make test` tests the upgrade from it.
+/// The newest version in `tests/compat/versions.toml`. `make test-all` tests the upgrade from it.
 ///
 /// # Panics
 /// If it is not built.

@@ -33,10 +33,10 @@ const bidsOf = (values) => values.map((value) => Number(JSON.parse(value).bid));
 const ascending = (a, b) => a - b;
 
 /** Runs the Rust test that all clients of brokers share. */
-export async function keepsContract(t, broker, topic, ...options) {
-  if (!process.env.RUST_TESTS) return t.skip("only `make test-all` runs the Rust tests of this suite");
+export async function keepsContract(broker, topic, ...options) {
   const TICKWIRE_CONTRACT = `${broker.kind} ${broker.server} ${topic} ${await broker.create(topic, ...options)}`;
-  const { stdout } = await run("bash", ["-c", "$RUST_TESTS --lib broker_keeps_the_contract"], { env: { ...process.env, TICKWIRE_CONTRACT } });
+  const command = "cargo test $(tests/features) --package tickwire-connectors --lib --quiet broker_keeps_the_contract";
+  const { stdout } = await run("bash", ["-c", command], { env: { ...process.env, TICKWIRE_CONTRACT } });
   assert.match(stdout, /ok\. 1 passed/);
 }
 

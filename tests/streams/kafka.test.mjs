@@ -10,7 +10,7 @@ import { metric, startNode } from "./nodes.mjs";
 const kafka = await Kafka.start();
 const MECHANISMS = ['mechanism = "scram-sha-256"', 'mechanism = "scram-sha-512"'];
 
-test("the client of Kafka keeps the contract", (t) => keepsContract(t, kafka, "contract"));
+test("the client of Kafka keeps the contract", () => keepsContract(kafka, "contract"));
 test("quotes pass from Kafka to Kafka, and bad records go to the dead letters", (t) => passesQuotesOn(t, kafka));
 test("Kafka is reached with TLS and a password, and wrong ones are reported", (t) => usesTlsAndPasswords(t, kafka, MECHANISMS));
 

@@ -9,7 +9,7 @@ import { feedsOf, metric, startNode } from "./nodes.mjs";
 
 const nats = await Nats.start();
 
-test("the client of NATS keeps the contract", (t) => keepsContract(t, nats, "contract"));
+test("the client of NATS keeps the contract", () => keepsContract(nats, "contract"));
 test("quotes pass from NATS to NATS, and bad records go to the dead letters", (t) => passesQuotesOn(t, nats));
 test("NATS is reached with TLS and a password, and wrong ones are reported", async (t) => usesTlsAndPasswords(t, await Nats.start(true)));
 test("nodes wait for NATS, and the stream of a killed node moves", (t) => survivesOutageAndCrash(t, nats, [["moving"]]));

@@ -9,7 +9,7 @@ import { RabbitMq } from "./rabbitmq.mjs";
 const rabbit = await RabbitMq.start();
 
 for (const type of ["stream", "classic", "quorum"]) {
-  test(`the client of RabbitMQ keeps the contract with a ${type} queue`, (t) => keepsContract(t, rabbit, `contract-${type}`, type));
+  test(`the client of RabbitMQ keeps the contract with a ${type} queue`, () => keepsContract(rabbit, `contract-${type}`, type));
 }
 test("quotes pass from RabbitMQ to RabbitMQ, and bad records go to the dead letters", (t) => passesQuotesOn(t, rabbit));
 test("RabbitMQ is reached with TLS and a password, and wrong ones are reported", (t) => usesTlsAndPasswords(t, rabbit));

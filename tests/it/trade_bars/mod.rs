@@ -141,8 +141,8 @@ async fn busiest_owner(cluster: &Cluster) -> usize {
 }
 
 #[tokio::test]
-#[ignore = "needs version 0.3.0"]
-async fn store_keeps_its_volumes_while_the_last_release_runs_on_it() {
+#[ignore = "make test-faults: needs version 0.3.0"]
+async fn store_keeps_its_volumes_while_version_0_3_0_runs_on_it() {
     let folder = tempfile::tempdir().unwrap();
     // The release takes the acceptance of the last trade for the time of the value, and would refuse an earlier quote.
     let mut cluster = Cluster::start(plan_with_stores(1, folder.path()).with(&["market.out_of_order=accept"])).await;
@@ -174,8 +174,8 @@ async fn store_keeps_its_volumes_while_the_last_release_runs_on_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs version 0.3.0"]
-async fn last_release_takes_no_bars_of_trades_for_those_of_the_mid_price() {
+#[ignore = "make test-faults: needs version 0.3.0"]
+async fn version_0_3_0_takes_no_bars_of_trades_for_those_of_the_mid_price() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(plan_with_stores(2, folder.path())).await;
     let minute = first_minute();
@@ -205,8 +205,8 @@ async fn last_release_takes_no_bars_of_trades_for_those_of_the_mid_price() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs version 0.3.0"]
-async fn last_release_in_the_cluster_shows_no_wrong_last_price() {
+#[ignore = "make test-faults: needs version 0.3.0"]
+async fn version_0_3_0_in_the_cluster_shows_no_wrong_last_price() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = Cluster::start(plan_with_stores(2, folder.path())).await;
     cluster.nodes[1].drain().await;

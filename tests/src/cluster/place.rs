@@ -10,7 +10,12 @@ use std::{
 };
 
 /// Below the range that operating systems use for outgoing connections, so that no other process takes the port of a node while it restarts.
-const PORTS: Range<u16> = 10_000..32_000;
+/// Suites that run at the same time each get a part in `TEST_PORTS`.
+static PORTS: LazyLock<Range<u16>> = LazyLock::new(|| {
+    let Ok(range) = std::env::var("TEST_PORTS") else { return 10_000..32_000 };
+    let (first, end) = range.split_once("..").expect("TEST_PORTS is FIRST..END");
+    first.parse().unwrap()..end.parse().unwrap()
+});
 
 /// The addresses of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -27,16 +27,19 @@ fn full_disk_is_named_and_does_no_damage() {
     }
     let mut command = Command::new("unshare");
     command.args(["--mount", "sh", "-c", script]).arg(folder.path()).arg(env::current_exe().unwrap());
-    let output =
-        command.args(["--exact", "full_disk::process", "--nocapture"]).env(FOLDER, folder.path()).output().unwrap();
+    let output = command
+        .args(["--ignored", "--exact", "full_disk::process", "--nocapture"])
+        .env(FOLDER, folder.path())
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(String::from_utf8_lossy(&output.stdout).contains("the disk was full"));
 }
 
-/// Not a test of its own: it does nothing unless the test above has set the folder.
 #[tokio::test]
+#[ignore = "started by the test above"]
 async fn process() {
-    let Some(disk) = env::var_os(FOLDER).map(PathBuf::from) else { return };
+    let disk = PathBuf::from(env::var_os(FOLDER).expect("the test above names the folder"));
     let store = tickwire_store::open(StoreConfig::Embedded(EmbeddedConfig::new(disk.join("state")))).await.unwrap();
     store.commit(vec![put("kept", 1, "value")]).await.unwrap();
 

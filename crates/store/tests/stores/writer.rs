@@ -42,7 +42,10 @@ impl Writer {
     /// Starts a process that commits to the store in `folder`.
     pub(crate) fn start(folder: &Path) -> Self {
         let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["--exact", "writer::process", "--nocapture"]).env(FOLDER, folder).stdout(Stdio::piped());
+        command
+            .args(["--ignored", "--exact", "writer::process", "--nocapture"])
+            .env(FOLDER, folder)
+            .stdout(Stdio::piped());
         let mut process = command.spawn().unwrap();
         let lines = BufReader::new(process.stdout.take().unwrap()).lines();
         Self { process, lines }
@@ -71,10 +74,10 @@ impl Drop for Writer {
     }
 }
 
-/// Not a test of its own: it does nothing unless [`Writer::start`] has set the folder.
 #[tokio::test]
+#[ignore = "started by Writer::start"]
 async fn process() {
-    let Some(folder) = env::var_os(FOLDER).map(PathBuf::from) else { return };
+    let folder = PathBuf::from(env::var_os(FOLDER).expect("Writer::start names the folder"));
     let store = tickwire_store::open(StoreConfig::Embedded(EmbeddedConfig::new(folder))).await.unwrap();
     let first = last_batch(&*store).await + 1;
     for seq in first.. {

@@ -32,7 +32,7 @@ async fn join(node: &Process, topic: &str) -> (Value, Channel) {
 }
 
 #[tokio::test]
-#[ignore = "needs version 0.3.0"]
+#[ignore = "make test-faults: needs version 0.3.0"]
 async fn old_node_has_no_call_and_gets_no_singleton() {
     let folder = Folder::new();
     let [old, a, b] = start(&folder, "orders", &[]).await;
@@ -50,7 +50,7 @@ async fn old_node_has_no_call_and_gets_no_singleton() {
 }
 
 #[tokio::test]
-#[ignore = "needs version 0.3.0"]
+#[ignore = "make test-faults: needs version 0.3.0"]
 async fn broadcasts_and_shared_states_work_beside_an_old_node_and_after_it() {
     let folder = Folder::new();
     let open = r#"--set=channel=[{pattern="floor:*",kind="app",join="anyone",write="anyone"}]"#;
@@ -75,7 +75,7 @@ async fn broadcasts_and_shared_states_work_beside_an_old_node_and_after_it() {
 }
 
 #[tokio::test]
-#[ignore = "needs version 0.3.0"]
+#[ignore = "make test-faults: needs version 0.3.0"]
 async fn work_on_quotes_begins_when_the_old_node_hands_its_symbols_over() {
     let folder = Folder::new();
     let [mut old, a, _b] = start(&folder, "aggregator", &[]).await;

@@ -1,6 +1,8 @@
 //! Compares documents at rest with live documents of `yrs` that several clients edit at the same time.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+mod javascript;
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},

@@ -1,5 +1,4 @@
 //! Updates that Yjs 13.6 has created.
-#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use bytes::Bytes;
 use tickwire_yjs::{ClockRange, Document, StateVector, Update};

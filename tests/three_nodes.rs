@@ -1,4 +1,6 @@
-//! `make cluster`: three nodes behind HAProxy on this machine. The first one gets a feed, which is the argument in the syntax of the configuration.
+//! `make cluster`: three nodes on this machine.
+//!
+//! The first argument is the feed of the first node, in the syntax of the configuration. With `haproxy` as the second, that stands in front of them.
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a tool for a terminal")]
 
 use std::time::Duration;
@@ -12,33 +14,35 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The port that `make run` uses for the web page.
 const PORT: u16 = 4000;
 
-/// Uses the same ports in each run, unless they are taken.
-fn plan(feed: &str) -> Plan {
+/// Uses the same ports in each run, unless they are taken. Without a load balancer, the first node has those of `make run`.
+fn plan(feed: &str, is_balanced: bool) -> Plan {
     let mut plan = Plan::new(0).with(&["auth.publish=open", "log.level=info"]);
     plan.sets_of_each.push(vec![format!("feed=[{feed}]")]);
-    for node in 1..=3 {
-        let port = PORT + node * 10;
-        let place = Place::local([port, port + 1, port + 2, port + 3]);
+    for node in 0..3 {
+        let port = PORT + (node + u16::from(is_balanced)) * 10;
+        let place = Place::local([port, port + 1, port + 40, port + 100]);
         plan.places.push((if place.is_free() { place } else { Place::free() }, None));
     }
-    let port = if std::net::TcpListener::bind(("127.0.0.1", PORT)).is_ok() { PORT } else { free_port() };
-    plan.balancer = Some(([127, 0, 0, 1], port).into());
+    if is_balanced {
+        let port = if std::net::TcpListener::bind(("127.0.0.1", PORT)).is_ok() { PORT } else { free_port() };
+        plan.balancer = Some(([127, 0, 0, 1], port).into());
+    }
     plan
 }
 
 fn show(cluster: &Cluster) {
-    println!("\nOpen {} for the page, through HAProxy.\n", cluster.url("/"));
+    let first = &cluster.nodes[0];
+    let url = if cluster.front.is_some() { cluster.url("") } else { first.url("") };
+    println!("\nOpen {url}/ for the page. Each node serves all symbols.\n");
     println!("node  process  public port              cluster status");
     for node in &cluster.nodes {
         let process = node.id().unwrap_or_default();
         println!("{:<5} {process:<8} {:<24} {}", node.name, node.url("/"), node.admin_url("/cluster"));
     }
-    if let Some(first) = cluster.nodes.first() {
-        println!("\nFor the command line:");
-        println!("  export TICKWIRE_URL={} TICKWIRE_ADMIN_URL={}", cluster.url(""), first.admin_url(""));
-        println!("  export TICKWIRE_KEY={PUBLISH_KEY}");
-        println!("  tickwire cluster status");
-    }
+    println!("\nFor the command line:");
+    println!("  export TICKWIRE_URL={url} TICKWIRE_ADMIN_URL={}", first.admin_url(""));
+    println!("  export TICKWIRE_KEY={PUBLISH_KEY}");
+    println!("  {} cluster status", cluster.program.display());
     println!("\nLogs are in {}. If you kill a node, it is restarted after some seconds.", cluster.folder().display());
     println!("Ctrl-C drains the nodes one after another.");
 }
@@ -46,7 +50,8 @@ fn show(cluster: &Cluster) {
 #[tokio::main]
 async fn main() {
     let feed = std::env::args().nth(1).unwrap_or_else(|| "{kind=\"simulated\"}".to_owned());
-    let mut cluster = Cluster::start(plan(&feed)).await;
+    let is_balanced = std::env::args().nth(2).is_some_and(|balancer| balancer == "haproxy");
+    let mut cluster = Cluster::start(plan(&feed, is_balanced)).await;
     show(&cluster);
     let mut terminate = signal(SignalKind::terminate()).unwrap();
     let mut look = tokio::time::interval(Duration::from_millis(200));

@@ -1,0 +1,3 @@
+//! A package must have a target. Only the manifest of this one is used.
+
+fn main() {}
