@@ -1,50 +1,22 @@
 //! Scenarios that must succeed with every seed. The test suite runs a few seeds, `make sim` many, and `make sim-long` new ones for hours.
 
-use std::{env, fmt::Debug, ops::Range};
-
-use tickwire_faults::{ActiveMutation, AttractionMutation, Mutation, MutationKind, mutate};
+use tickwire_faults::{AttractionMutation, Mutation};
 use tickwire_market::{PartitionMutation, TakeoverMutation, TradeMutation};
 use tickwire_sources::SourceMutation;
 use tickwire_state::StateMutation;
 
-use crate::scenarios::{
-    Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values, goodbye_with_a_quote_in_flight,
-    interrupted_handover, last_handover, lost_handover, lost_relays, random_faults, removed_symbols, rolling_restart,
-    simultaneous_start, successive_losses,
+use crate::{
+    scenarios::{
+        Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values,
+        goodbye_with_a_quote_in_flight, interrupted_handover, last_handover, lost_handover, lost_relays, random_faults,
+        removed_symbols, rolling_restart, simultaneous_start, successive_losses,
+    },
+    seeds::{mutate_named, mutation_name, try_seeds},
 };
-
-/// The number of seeds in a normal test run.
-const SEEDS: u64 = 5;
-
-pub(crate) fn seeds() -> Range<u64> {
-    let number = |name: &str| env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
-    let first = number("TICKWIRE_SIM_SEED");
-    let runs = number("TICKWIRE_SIM_RUNS").unwrap_or(if first.is_some() { 1 } else { SEEDS });
-    first.unwrap_or(0)..first.unwrap_or(0) + runs
-}
-
-/// The name in `TICKWIRE_SIM_MUTATION`, or an empty one.
-fn mutation_name() -> String {
-    env::var("TICKWIRE_SIM_MUTATION").unwrap_or_default()
-}
-
-/// Activates the mutation that `TICKWIRE_SIM_MUTATION` names, if the list has it.
-pub(crate) fn mutate_named<M: MutationKind + Debug>(list: &[M]) -> Option<ActiveMutation> {
-    let name = mutation_name();
-    list.iter().find(|mutation| format!("{mutation:?}") == name).copied().map(mutate)
-}
-
-/// Runs each seed and lists the failures. With an active mutation, these seeds find it. `options` complete the command that repeats a seed.
-pub(crate) fn try_seeds(options: &str, failure: impl Fn(u64) -> Option<String>) {
-    let failed: Vec<_> = seeds().filter_map(|seed| Some((seed, failure(seed)?))).collect();
-    failed.iter().for_each(|(seed, failure)| println!("seed {seed}: {failure}"));
-    let Some((first, _)) = failed.first() else { return };
-    panic!("{} seeds fail; `make sim SEED={first}{options}` runs the first one again with its log", failed.len());
-}
 
 /// Runs a scenario with each seed, and with the named mutation of the market, the cluster or shared states.
 pub(crate) fn try_all(scenario: Scenario) {
-    let name = mutation_name();
+    let name = mutation_name().unwrap_or_default();
     let active = mutate_named(Mutation::ALL)
         .or_else(|| mutate_named(AttractionMutation::ALL))
         .or_else(|| mutate_named(PartitionMutation::ALL))
@@ -53,7 +25,7 @@ pub(crate) fn try_all(scenario: Scenario) {
         .or_else(|| mutate_named(TakeoverMutation::ALL))
         .or_else(|| mutate_named(TradeMutation::ALL));
     assert!(name.is_empty() || active.is_some(), "TICKWIRE_SIM_MUTATION={name} is not a known mutation");
-    try_seeds("", |seed| failure(scenario, seed));
+    try_seeds(|seed| failure(scenario, seed));
 }
 
 #[test]

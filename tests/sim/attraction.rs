@@ -161,27 +161,27 @@ fn followed_everywhere(seed: u64) -> u64 {
 }
 
 #[test]
-fn symbols_follow_their_quotes_without_a_lost_update() {
+fn any_seed_symbols_follow_their_quotes_without_a_lost_update() {
     try_all(moving_publisher);
 }
 
 #[test]
-fn nodes_converge_after_faults_while_symbols_move() {
+fn any_seed_nodes_converge_after_faults_while_symbols_move() {
     try_all(faults_while_symbols_move);
 }
 
 #[test]
-fn symbols_stay_behind_a_load_balancer() {
+fn any_seed_symbols_stay_behind_a_load_balancer() {
     try_all(spread_quotes);
 }
 
 #[test]
-fn node_takes_symbols_up_to_its_bound() {
+fn any_seed_node_takes_symbols_up_to_its_bound() {
     try_all(small_node);
 }
 
 #[test]
-fn next_owner_knows_the_followers_in_time() {
+fn any_seed_next_owner_knows_the_followers_in_time() {
     try_all(followed_everywhere);
 }
 

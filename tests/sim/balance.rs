@@ -9,7 +9,7 @@ use tickwire_cluster::balance::{BalanceMutation, BalanceRule, Settling, SocketLo
 use tickwire_faults::mutate;
 use tickwire_pubsub::{Member, MemberState, NodeId, View};
 
-use crate::any_seed::{mutate_named, try_seeds};
+use crate::seeds::{mutate_named, try_seeds};
 
 const INTERVAL: Duration = Duration::from_secs(30);
 
@@ -247,7 +247,7 @@ fn any_seed_balances_the_sockets_and_moves_each_client_once_for_a_new_node() {
     let scenarios: [Scenario; 6] =
         [new_node, second_node_during_the_moves, slow_start, rolling_restart, node_never_ready, silent_node];
     let _active = mutate_named(BalanceMutation::ALL);
-    try_seeds(" ONLY=balance", |seed| scenarios.iter().find_map(|scenario| scenario(seed).err()));
+    try_seeds(|seed| scenarios.iter().find_map(|scenario| scenario(seed).err()));
 }
 
 #[test]

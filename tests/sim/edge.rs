@@ -17,7 +17,7 @@ use tickwire_market::{JoinSnapshot, MarketConfig, Moment, Resume, Since, State, 
 use tickwire_pubsub::{Broadcast, Class, Payload, Role, Stamp, Topic};
 
 use crate::{
-    any_seed::{mutate_named, try_seeds},
+    seeds::{mutate_named, try_seeds},
     site_queue,
 };
 
@@ -356,7 +356,7 @@ fn random_faults(seed: u64) -> Outcome {
 #[test]
 fn any_seed_explains_each_gap_at_an_edge_node() {
     let _active = mutate_named(EdgeMutation::ALL);
-    try_seeds(" ONLY=edge_node", |seed| random_faults(seed).err());
+    try_seeds(|seed| random_faults(seed).err());
 }
 
 #[test]

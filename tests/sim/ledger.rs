@@ -10,6 +10,8 @@ use tickwire_market::{Symbol, TapTrades, TapUpdate, TradeChange, UpdateTap};
 use tickwire_pubsub::{Epoch, NodeId, Stamp};
 use tokio::time::Instant;
 
+use crate::seeds::tells_story;
+
 /// All quotes that any node stamped or any client received.
 #[derive(Debug)]
 pub(crate) struct Ledger {
@@ -61,7 +63,7 @@ impl Ledger {
     /// Logs an event. Two runs with the same seed must have the same log.
     pub(crate) fn log(&self, event: &str) {
         let event = format!("{:?} {event}", self.started.elapsed());
-        if std::env::var_os("TICKWIRE_SIM_STORY").is_some() {
+        if tells_story() {
             println!("{event}");
         }
         event.hash(&mut *self.log_hash.lock().unwrap());

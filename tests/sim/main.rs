@@ -28,6 +28,7 @@ mod publisher;
 mod rooms;
 mod scenarios;
 mod scripts;
+mod seeds;
 mod shared_state;
 mod singletons;
 mod site_queue;

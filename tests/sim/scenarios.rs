@@ -1,10 +1,15 @@
 //! Scenarios: the events in a cluster, chosen by a seed, and the checks afterwards.
 
-use std::{panic::catch_unwind, time::Duration};
+use std::time::Duration;
 
 use tickwire_pubsub::{MemberState, Members as _};
 
-use crate::{disks::Storage, publisher::quote, world::World};
+use crate::{
+    disks::Storage,
+    publisher::quote,
+    seeds::{catch_panic, tells_story},
+    world::World,
+};
 
 pub(crate) const NAMES: [&str; 5] = ["a", "b", "c", "d", "e"];
 
@@ -13,8 +18,11 @@ pub(crate) type Scenario = fn(u64) -> u64;
 
 /// The message of the failed check, if any.
 pub(crate) fn failure(scenario: Scenario, seed: u64) -> Option<String> {
-    let panic = catch_unwind(|| scenario(seed)).err()?;
-    Some(panic.downcast::<String>().map_or_else(|panic| panic.downcast::<&str>().unwrap().to_string(), |text| *text))
+    let outcome = catch_panic(|| scenario(seed));
+    if tells_story() {
+        println!("seed {seed} ends with {outcome:?}");
+    }
+    outcome.err()
 }
 
 /// Nodes join and leave gracefully, one after the other. No update may be lost.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use tickwire_faults::mutate;
 use tickwire_logic::{FailureCount, LogicMutation, Share, VersionChange, VersionId, Versions};
 
-use crate::any_seed::{mutate_named, try_seeds};
+use crate::seeds::{mutate_named, try_seeds};
 
 type Outcome = Result<(), String>;
 type Scenario = fn(u64) -> Outcome;
@@ -195,7 +195,7 @@ fn random_changes(seed: u64) -> Outcome {
 fn any_seed_withdraws_only_the_failing_version_of_a_script() {
     let scenarios: [Scenario; 5] = [broken_version, quick_correction, outage, many_trials, random_changes];
     let _active = mutate_named(LogicMutation::ALL);
-    try_seeds(" ONLY=script", |seed| scenarios.iter().find_map(|scenario| scenario(seed).err()));
+    try_seeds(|seed| scenarios.iter().find_map(|scenario| scenario(seed).err()));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use tickwire_cluster::singleton::{Action, Question, Singleton, SingletonMutation
 use tickwire_faults::mutate;
 use tickwire_pubsub::{Member, MemberState, NodeId, View};
 
-use crate::any_seed::{mutate_named, try_seeds};
+use crate::seeds::{mutate_named, try_seeds};
 
 type Outcome = Result<(), String>;
 type Scenario = fn(u64) -> Outcome;
@@ -339,7 +339,7 @@ fn any_seed_runs_each_singleton_on_one_node() {
         random_faults_with_required_nodes,
     ];
     let _active = mutate_named(SingletonMutation::ALL);
-    try_seeds(" ONLY=singleton", |seed| scenarios.iter().find_map(|scenario| scenario(seed).err()));
+    try_seeds(|seed| scenarios.iter().find_map(|scenario| scenario(seed).err()));
 }
 
 #[test]

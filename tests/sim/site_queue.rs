@@ -6,7 +6,7 @@ use std::{collections::VecDeque, ops::Range, time::Duration};
 
 use tickwire_edge::{EdgeMutation, Receipt, Step};
 
-use crate::any_seed::{mutate_named, try_seeds};
+use crate::seeds::{mutate_named, try_seeds};
 
 const MESSAGES: u64 = 300;
 const BATCH_MAX: u64 = 8;
@@ -108,5 +108,5 @@ fn crashing_nodes(seed: u64) -> Result<(), String> {
 #[test]
 fn any_seed_publishes_the_queue_of_an_edge_node_in_order() {
     let _active = mutate_named(EdgeMutation::ALL);
-    try_seeds(" ONLY=edge_node", |seed| changing_links(seed).and_then(|()| crashing_nodes(seed)).err());
+    try_seeds(|seed| changing_links(seed).and_then(|()| crashing_nodes(seed)).err());
 }

@@ -5,10 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use tickwire_market::Symbol;
 use tokio::time::Instant;
 
-use crate::{
-    any_seed::{seeds, try_all},
-    world::World,
-};
+use crate::{any_seed::try_all, world::World};
 
 const ZONES: [&str; 3] = ["north", "south", "west"];
 
@@ -70,7 +67,7 @@ async fn measure(world: &World, nodes: &[&'static str]) -> (Duration, Duration) 
     (recovered_after.expect("every symbol has an owner again"), longest)
 }
 
-fn lose_zone(seed: u64, loss: Loss) {
+fn lose_zone(seed: u64, loss: Loss) -> u64 {
     World::run(seed, async |world| {
         let zones = start(world);
         let (lost, remaining) = (zones[0], zones[1..].concat());
@@ -94,19 +91,17 @@ fn lose_zone(seed: u64, loss: Loss) {
         }
         world.settle().await;
         world.check();
-    });
+    })
 }
 
 #[test]
-fn symbols_of_a_lost_zone_recover_in_time() {
-    for seed in seeds() {
-        lose_zone(seed, if seed % 2 == 0 { Loss::Crash } else { Loss::CutOff });
-    }
+fn any_seed_symbols_of_a_lost_zone_recover_in_time() {
+    try_all(|seed| lose_zone(seed, if seed % 2 == 0 { Loss::Crash } else { Loss::CutOff }));
 }
 
 /// Values that are no longer quoted. The zones are lost one after the other, and the last one must still have the values.
 #[test]
-fn value_survives_the_loss_of_its_zone() {
+fn any_seed_value_survives_the_loss_of_its_zone() {
     try_all(successive_losses);
 }
 
@@ -130,8 +125,8 @@ pub(crate) fn successive_losses(seed: u64) -> u64 {
 
 /// A client may have seen a quote that was accepted just before the loss. The client's node must send this value to the next owner.
 #[test]
-fn shown_values_survive_the_loss_of_another_zone() {
-    for seed in seeds() {
+fn any_seed_shown_values_survive_the_loss_of_another_zone() {
+    try_all(|seed| {
         World::run(seed, async |world| {
             let zones = start(world);
             let remaining = zones[1..].concat();
@@ -151,9 +146,9 @@ fn shown_values_survive_the_loss_of_another_zone() {
                 let freshest = before.iter().filter(|((_, other), _)| *other == symbol).map(|(_, bid)| *bid).max();
                 assert!(
                     Some(now) >= freshest,
-                    "seed {seed}: clients had seen {freshest:?} for {symbol}, but client {client} now shows {now}"
+                    "clients had seen {freshest:?} for {symbol}, but client {client} now shows {now}"
                 );
             }
-        });
-    }
+        })
+    });
 }

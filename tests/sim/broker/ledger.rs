@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    env, fmt,
+    fmt,
     ops::Range,
     sync::atomic::{AtomicI64, AtomicU64, Ordering},
     time::Duration,
@@ -11,6 +11,8 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 use tickwire_broker::DropReason;
 use tokio::time::Instant;
+
+use crate::seeds::tells_story;
 
 /// The shared part of a run.
 #[derive(Debug)]
@@ -22,7 +24,6 @@ pub(crate) struct Run {
     readings: AtomicI64,
     random: Mutex<fastrand::Rng>,
     ledger: Mutex<Ledger>,
-    tells_story: bool,
 }
 
 /// The events of a run. Their steps give their order.
@@ -71,7 +72,6 @@ impl Run {
             readings: AtomicI64::new(0),
             random: Mutex::new(fastrand::Rng::with_seed(seed)),
             ledger: Mutex::default(),
-            tells_story: env::var_os("TICKWIRE_SIM_STORY").is_some(),
         }
     }
 
@@ -113,7 +113,7 @@ impl Run {
     }
 
     pub(crate) fn tell(&self, event: fmt::Arguments<'_>) {
-        if self.tells_story {
+        if tells_story() {
             println!("{:>7} {event}", self.now_ms());
         }
     }

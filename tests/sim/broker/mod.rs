@@ -11,7 +11,6 @@ mod gateway;
 pub(crate) mod ledger;
 pub(crate) mod links;
 pub(crate) mod node;
-mod rules;
 pub(crate) mod scenarios;
 pub(crate) mod world;
 
@@ -19,8 +18,8 @@ use tickwire_broker::BrokerMutation;
 use tickwire_faults::mutate;
 
 use crate::{
-    any_seed::{mutate_named, try_seeds},
     scenarios::{Scenario, failure},
+    seeds::{mutate_named, try_seeds},
 };
 
 /// How many seeds may be tried until a mutation is found.
@@ -38,7 +37,7 @@ const ENDED_FORWARDER_SEED: u64 = 8_403_204;
 /// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
 fn try_all(scenario: Scenario) {
     let _active = mutate_named(BrokerMutation::ALL);
-    try_seeds(" ONLY=broker::", |seed| failure(scenario, seed));
+    try_seeds(|seed| failure(scenario, seed));
 }
 
 /// The scenario that must find a mutation, and a part of the message of the invariant that fails.

@@ -23,8 +23,8 @@ use tickwire_coap::CoapMutation;
 use tickwire_faults::{MutationKind, mutate};
 
 use crate::{
-    any_seed::{mutate_named, try_seeds},
     scenarios::{Scenario, failure},
+    seeds::{mutate_named, try_seeds},
 };
 
 /// The scenario that must find a mutation, and a part of the message of the check that fails.
@@ -33,7 +33,7 @@ type Finder = (Scenario, &'static str);
 /// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
 fn try_all(scenario: Scenario) {
     let _active = mutate_named(CoapMutation::ALL).or_else(|| mutate_named(GatewayMutation::ALL));
-    try_seeds(" ONLY=coap::", |seed| failure(scenario, seed));
+    try_seeds(|seed| failure(scenario, seed));
 }
 
 fn assert_found<M: MutationKind + Debug>(mutations: &[M], finder: fn(M) -> Finder) {
@@ -77,8 +77,8 @@ fn same_seed_gives_the_same_run() {
     assert_eq!(scenarios::crashes(1), scenarios::crashes(1));
 }
 
-mod rules {
-    use super::{cases, try_all};
+mod any_seed {
+    use super::{cases, noise, scenarios, try_all};
 
     #[test]
     fn repeat_to_the_same_node_is_published_once() {
@@ -159,10 +159,6 @@ mod rules {
     fn renewal_at_another_node_undoes_no_login() {
         try_all(cases::login_during_a_renewal);
     }
-}
-
-mod any_seed {
-    use super::{noise, scenarios, try_all};
 
     #[test]
     fn bad_paths_and_drains_keep_messages_and_their_order() {

@@ -15,7 +15,7 @@ use self::scenarios::{
     Scenario, broken_links, crash, failure, full_lanes, full_queues, join_during_a_gap, late_answers, long_freeze,
     no_faults, partition, random_faults, rolling_restart, slow_messages_to_a_former_home,
 };
-use crate::any_seed::{mutate_named, try_seeds};
+use crate::seeds::{mutate_named, try_seeds};
 
 /// The most seeds that are tried for a mutation.
 const SEEDS: u64 = 200;
@@ -52,7 +52,7 @@ const FOUND: &[(RoomMutation, Scenario, u64, &str)] = &[
 /// Runs a scenario with each seed and lists the seeds that fail. With `TICKWIRE_SIM_MUTATION`, these are the seeds that find the mutation.
 fn try_all(scenario: Scenario) {
     let _active = mutate_named(RoomMutation::ALL);
-    try_seeds("", |seed| failure(scenario, seed));
+    try_seeds(|seed| failure(scenario, seed));
 }
 
 mod any_seed {

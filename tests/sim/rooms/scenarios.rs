@@ -1,6 +1,6 @@
 //! The faults that a seed chooses from, and what rooms promise in spite of them.
 
-use std::{env, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use fastrand::Rng;
 use futures_util::future::join;
@@ -12,6 +12,7 @@ use super::{
     node::{Node, NodeSettings},
     world::{Setup, WHOLE_HISTORY, World},
 };
+use crate::seeds::tells_story;
 
 pub(super) type Scenario = fn(u64) -> Outcome;
 
@@ -22,10 +23,10 @@ pub(super) struct Outcome {
     violation: Option<String>,
 }
 
-/// The broken promise of a run. If only this seed was asked for, its log is printed.
+/// The broken promise of a run.
 pub(super) fn failure(scenario: Scenario, seed: u64) -> Option<String> {
     let Outcome { log, violation } = scenario(seed);
-    if env::var_os("TICKWIRE_SIM_SEED").is_some() && env::var_os("TICKWIRE_SIM_RUNS").is_none() {
+    if tells_story() {
         println!("{log}");
     }
     violation

@@ -764,37 +764,37 @@ fn overtaken_request(seed: u64) -> u64 {
 }
 
 #[test]
-fn confirmed_changes_survive_each_failure_of_one_node() {
+fn any_seed_confirmed_changes_survive_each_failure_of_one_node() {
     try_all(single_failures);
 }
 
 #[test]
-fn confirmed_edits_survive_each_failure_of_one_node() {
+fn any_seed_confirmed_edits_survive_each_failure_of_one_node() {
     try_all(|seed| fail_one_by_one(World::<SharedDocument>::new(seed)).1);
 }
 
 #[test]
-fn all_sides_of_a_split_end_equal() {
+fn any_seed_all_sides_of_a_split_end_equal() {
     try_all(splits);
 }
 
 #[test]
-fn documents_keep_the_edits_of_all_sides_of_a_split() {
+fn any_seed_documents_keep_the_edits_of_all_sides_of_a_split() {
     try_all(|seed| split_and_heal(World::<SharedDocument>::new(seed)));
 }
 
 #[test]
-fn gathered_changes_survive_each_failure_of_one_node() {
+fn any_seed_gathered_changes_survive_each_failure_of_one_node() {
     try_all(|seed| fail_one_by_one(World::<Records>::gathering(seed)).1);
 }
 
 #[test]
-fn sides_of_a_split_end_equal_while_changes_gather() {
+fn any_seed_sides_of_a_split_end_equal_while_changes_gather() {
     try_all(|seed| split_and_heal(World::<Records>::gathering(seed)));
 }
 
 #[test]
-fn node_that_missed_much_ends_equal() {
+fn any_seed_node_that_missed_much_ends_equal() {
     try_all(long_absence);
 }
 
