@@ -3,9 +3,10 @@
 
 use crate::{
     scenarios::{
-        Scenario, failure, faults_before_the_close, lost_handover, random_faults, removed_symbols, successive_losses,
+        Scenario, failure, faults_before_the_close, lost_handover, random_faults, removed_symbols, rolling_restart,
+        successive_losses,
     },
-    shared_state::conditions,
+    shared_state::{self, conditions},
     takeover::unreachable_witness,
 };
 
@@ -129,4 +130,20 @@ fn final_checks_wait_for_the_status_of_stale_symbols() {
 #[test]
 fn saved_values_do_not_bring_back_a_removed_symbol() {
     pass(removed_symbols, &[4_078_014_150]);
+}
+
+#[test]
+fn client_gets_updates_of_a_symbol_that_its_node_has_just_handed_over() {
+    pass(rolling_restart, &[10]);
+}
+
+#[test]
+fn clients_of_a_new_owner_learn_that_the_symbol_is_live() {
+    pass(faults_before_the_close, &[26]);
+    pass(random_faults, &[26]);
+}
+
+#[test]
+fn former_home_and_new_home_do_not_both_accept_changes() {
+    pass(shared_state::single_failures, &Vec::from_iter(2_135_509_318..2_135_509_326));
 }

@@ -170,6 +170,12 @@ fn node_that_stops_begins_no_session() {
     scenarios::moves_and_restarts(STOPPING_NODE_SEED);
 }
 
+/// A client left a draining node of an older version, which had given its session to a third node.
+#[test]
+fn subscriptions_survive_the_drain_of_an_older_node() {
+    cases::downgrade_and_upgrade(3_883_340_042);
+}
+
 /// A failure can only be analysed if its seed reproduces it.
 #[test]
 fn same_seed_gives_the_same_run() {

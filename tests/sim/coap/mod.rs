@@ -71,6 +71,12 @@ fn each_mutation_of_the_broker_is_found() {
     });
 }
 
+/// The last logouts came 6 ms after the start of a node, which had not read the logins yet.
+#[test]
+fn final_checks_wait_for_the_logins_of_a_new_node() {
+    cases::drain_of_the_holder(2_937_677_643);
+}
+
 /// A failure can only be analysed if its seed reproduces it.
 #[test]
 fn same_seed_gives_the_same_run() {

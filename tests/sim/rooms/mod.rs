@@ -136,6 +136,13 @@ fn simulator_finds_each_mutation() {
     assert!(missed.is_empty(), "no seed finds {missed:?}");
 }
 
+#[test]
+fn former_home_and_new_home_do_not_wait_for_each_other() {
+    for seed in [100_104, 100_322] {
+        assert_eq!(failure(random_faults, seed), None, "seed {seed}");
+    }
+}
+
 /// A failure can only be analysed if its seed reproduces it.
 #[test]
 fn same_seed_gives_the_same_run() {
