@@ -55,8 +55,11 @@ impl Machine {
 }
 
 impl Simulation {
-    /// The seed determines the delays of the network. Keys, the order of simultaneous timers and the choice of gossip partners stay random.
+    /// The seed determines the delays of the network and the pauses of the mesh. Keys, the order of simultaneous events and the choice of gossip
+    /// partners stay random: tokio takes a seed only with `--cfg tokio_unstable`, and chitchat takes none.
     pub(crate) fn new(seed: u64) -> Self {
+        // All nodes run in this thread, and the mesh uses its generator.
+        fastrand::seed(seed);
         let mut random = fastrand::Rng::with_seed(seed);
         let latency = Duration::from_millis(random.u64(2..40));
         let network = turmoil::Builder::new()
