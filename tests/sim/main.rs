@@ -45,4 +45,7 @@ fn same_seed_gives_the_same_run() {
     for scenario in [scenarios::rolling_restart, scenarios::random_faults] {
         assert_eq!(scenario(7), scenario(7));
     }
+    for seed in 2..4 {
+        assert_eq!(scenarios::cold_start(seed), scenarios::cold_start(seed));
+    }
 }

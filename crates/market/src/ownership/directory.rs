@@ -198,7 +198,10 @@ impl Directory {
             let owner = view.preferred_owner(symbol.as_str()).filter(|owner| *owner != view.local())?;
             Some((owner.clone(), replicas.get(symbol)?.clone()))
         };
-        to_offer.iter().filter_map(offer).collect()
+        let mut offers: Vec<_> = to_offer.iter().filter_map(offer).collect();
+        // The order of a hash set is random, and simulations must be reproducible.
+        offers.sort_unstable_by(|(_, left), (_, right)| left.symbol.cmp(&right.symbol));
+        offers
     }
 
     /// Removes the claim to a symbol and its replica, unless they are newer. Returns whether there was such a replica.
