@@ -57,7 +57,8 @@ pub(super) struct ClientState {
     exchanges: BTreeMap<u16, (Token, oneshot::Sender<Response>)>,
     /// Its answers, by the number of the gateway, its own address and the message id.
     answers: BTreeMap<(u64, SocketAddr, u16), Kind>,
-    is_fetching: bool,
+    /// It reads further blocks of a message, and ignores notifications in that time.
+    pub(super) is_fetching: bool,
 }
 
 impl ClientState {

@@ -77,6 +77,12 @@ fn final_checks_wait_for_the_logins_of_a_new_node() {
     cases::drain_of_the_holder(2_937_677_643);
 }
 
+/// The reader waited for a block from the former holder. It ignored all repeats of a notification, and was lost just after its last request.
+#[test]
+fn final_checks_wait_for_a_download_that_has_broken_off() {
+    scenarios::crashes(300_000_146);
+}
+
 /// A failure can only be analysed if its seed reproduces it.
 #[test]
 fn same_seed_gives_the_same_run() {

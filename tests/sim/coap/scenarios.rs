@@ -41,7 +41,12 @@ async fn exchange_messages(cluster: &mut Cluster<'_>, ending: Ending) {
     .await;
     cluster.paths.set_faults(0);
     reader.state().is_deaf = false;
-    cluster.wait(LATE_MS + 6_000).await;
+    cluster.wait(LATE_MS).await;
+    // A download from a former holder keeps the reader deaf until it gives up.
+    while reader.state().is_fetching {
+        cluster.wait(100).await;
+    }
+    cluster.wait(6_000).await;
     observe_all(&reader).await;
     if ending == Ending::Crash && cluster.world.setup.store.is_none() {
         // The session may be lost with its messages.
