@@ -108,7 +108,7 @@ fn spread_quotes(seed: u64) -> u64 {
 }
 
 /// The node with the quotes has room for half of the symbols.
-fn small_node(seed: u64) -> u64 {
+pub(crate) fn small_node(seed: u64) -> u64 {
     World::run(seed, async |world| {
         let mut config = config();
         config.symbols_max = SYMBOLS / 2;

@@ -2,6 +2,7 @@
 //! prove that each bug would still be found.
 
 use crate::{
+    attraction::small_node,
     scenarios::{
         Scenario, failure, faults_before_the_close, lost_handover, random_faults, removed_symbols, rolling_restart,
         successive_losses,
@@ -146,4 +147,10 @@ fn clients_of_a_new_owner_learn_that_the_symbol_is_live() {
 #[test]
 fn former_home_and_new_home_do_not_both_accept_changes() {
     pass(shared_state::single_failures, &Vec::from_iter(2_135_509_318..2_135_509_326));
+}
+
+/// On slow links, the owners got many requests with the same room before their first symbols had arrived.
+#[test]
+fn symbols_on_their_way_count_towards_the_bound_of_a_node() {
+    pass(small_node, &[300_000_027]);
 }

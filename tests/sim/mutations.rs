@@ -1,8 +1,10 @@
 //! Proves that the simulator finds bugs: each known mutation is activated, and a scenario must fail with the expected message.
 
 use tickwire_faults::{Mutation, mutate};
+use tickwire_market::unstable::OwnerMutation;
 
 use crate::{
+    attraction::small_node,
     scenarios::{
         Scenario, cold_start, failure, faults_before_the_close, goodbye_with_a_quote_in_flight, interrupted_handover,
         last_handover, lost_handover, lost_relays, random_faults, removed_symbols, rolling_restart, successive_losses,
@@ -95,4 +97,16 @@ fn every_mutation_is_tried() {
     };
     let untried: Vec<_> = Mutation::ALL.iter().filter(|mutation| !is_tried(mutation)).collect();
     assert!(untried.is_empty(), "no scenario tries {untried:?}");
+}
+
+#[test]
+fn simulator_finds_each_mutation_of_owners() {
+    let found: [(_, Scenario, _, _); 1] =
+        [(OwnerMutation::MovingSymbolsUncounted, small_node, 300_000_027, "beyond its bound")];
+    assert_eq!(found.map(|(mutation, ..)| mutation), OwnerMutation::ALL);
+    for (mutation, scenario, first, reason) in found {
+        let _active = mutate(mutation);
+        let mut failures = (first..first + SEEDS).filter_map(|seed| failure(scenario, seed));
+        assert!(failures.any(|failure| failure.contains(reason)), "no seed finds {mutation:?}");
+    }
 }

@@ -30,6 +30,8 @@ mod tap;
 pub mod testing;
 mod tick;
 mod trades;
+#[doc(hidden)]
+pub mod unstable;
 mod update_ring;
 mod value;
 mod wire;

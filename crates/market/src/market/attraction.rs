@@ -19,6 +19,7 @@ use crate::{
     AttractionConfig, Symbol,
     ownership::{Entrance, QuoteRate, Steadiness, wire::encode_moving},
     shard::{ArrivalNotes, Way},
+    unstable::OwnerMutation,
 };
 
 /// The most symbols that begin to move to one node at once.
@@ -47,6 +48,8 @@ struct Sender {
     steadiness: Steadiness,
     /// The symbols that will move to this node next.
     chosen: BTreeSet<Symbol>,
+    /// How many symbols are on their way to this node. The room that it reports does not count them yet.
+    moving: usize,
     /// Whether the log says that symbols move to this node.
     is_logged: bool,
 }
@@ -68,6 +71,11 @@ impl Attraction {
     pub(super) fn move_failed(&self, to: &NodeId, now: Instant) {
         self.failed.lock().insert(to.clone(), now);
         self.remove_peer(to);
+    }
+
+    /// The handovers of the announced symbols are answered or have failed.
+    pub(super) fn moves_ended(&self) {
+        self.senders.lock().values_mut().for_each(|sender| sender.moving = 0);
     }
 
     pub(super) fn remove_peer(&self, peer: &NodeId) {
@@ -118,7 +126,9 @@ impl Market {
             return sender.chosen.clear();
         }
         let was_empty = sender.chosen.is_empty();
-        let free = MOVING_MAX.min(room as usize).saturating_sub(sender.chosen.len());
+        let moving = if mutated(OwnerMutation::MovingSymbolsUncounted) { 0 } else { sender.moving };
+        let room = (room as usize).saturating_sub(moving);
+        let free = MOVING_MAX.min(room).saturating_sub(sender.chosen.len());
         let repeated = notes.repeated.iter().take(free);
         sender.chosen.extend(repeated.map(|&position| quotes[position as usize].quote.symbol().clone()));
         if was_empty && !sender.chosen.is_empty() {
@@ -132,6 +142,7 @@ impl Market {
     /// Tells all nodes which symbols will move. A node that misses this learns of the move from the claim, and requests the updates that it lacks.
     pub(super) fn announce_moves(&self) -> Moves {
         let mut senders = self.0.attraction.senders.lock();
+        senders.values_mut().for_each(|sender| sender.moving = sender.chosen.len());
         let chosen = senders.iter_mut().filter(|(_, sender)| !sender.chosen.is_empty());
         let moves: Moves = chosen.map(|(node, sender)| (node.clone(), std::mem::take(&mut sender.chosen))).collect();
         drop(senders);

@@ -182,6 +182,7 @@ impl Market {
                     HandoverRound::Incomplete => break (pause * 2).min(HANDOVER_RETRY.end),
                 }
             };
+            self.0.attraction.moves_ended();
         }
     }
 

@@ -1,0 +1,10 @@
+//! What only the crates of Tickwire share. It may change in any release.
+
+tickwire_faults::mutations! {
+    /// A deliberate bug of the owner of a symbol. The simulator must find each of them.
+    #[non_exhaustive]
+    OwnerMutation:
+
+    /// An owner fills the room of another node again while its earlier symbols are still on their way there.
+    MovingSymbolsUncounted,
+}
