@@ -47,6 +47,7 @@ async fn finish(world: &mut World) {
 fn moving_publisher(seed: u64) -> u64 {
     World::run(seed, async |world| {
         start(world, &NAMES[..4], config()).await;
+        world.wait_until_formed().await;
         world.start_publishers_and_clients();
         for (name, restarts) in [("a", false), ("b", true), ("c", world.random.bool())] {
             world.publish_at(name);

@@ -154,3 +154,9 @@ fn former_home_and_new_home_do_not_both_accept_changes() {
 fn symbols_on_their_way_count_towards_the_bound_of_a_node() {
     pass(small_node, &[300_000_027]);
 }
+
+/// Two nodes became ready at once, and each opened the same symbol before it knew of the other one.
+#[test]
+fn rolling_restart_begins_with_a_formed_cluster() {
+    pass(rolling_restart, &[300_000_015, 200_000_000_000_003]);
+}

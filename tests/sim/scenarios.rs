@@ -30,7 +30,9 @@ pub(crate) fn rolling_restart(seed: u64) -> u64 {
     World::run(seed, async |world| {
         // Nodes that say goodbye must be noticed quickly.
         world.detection_max = Duration::from_secs(1);
-        start_cluster(world).await;
+        ["a", "b", "c"].into_iter().for_each(|name| world.start(name));
+        world.wait_until_formed().await;
+        world.start_publishers_and_clients();
         for _ in 0..12 {
             world.advance(50..4_000).await;
             let name = some_name(world);
