@@ -4,8 +4,8 @@
 use crate::{
     attraction::small_node,
     scenarios::{
-        Scenario, failure, faults_before_the_close, lost_handover, random_faults, removed_symbols, rolling_restart,
-        successive_losses,
+        Scenario, failure, faults_before_the_close, faults_with_saved_values, lost_handover, random_faults,
+        removed_symbols, rolling_restart, successive_losses,
     },
     shared_state::{self, conditions},
     takeover::unreachable_witness,
@@ -159,4 +159,10 @@ fn symbols_on_their_way_count_towards_the_bound_of_a_node() {
 #[test]
 fn rolling_restart_begins_with_a_formed_cluster() {
     pass(rolling_restart, &[300_000_015, 200_000_000_000_003]);
+}
+
+/// A node hands symbols to several nodes that have rejected its links.
+#[test]
+fn unanswered_handovers_end_at_the_same_time() {
+    pass(faults_with_saved_values, &[400_000_010]);
 }

@@ -6,8 +6,9 @@ use tickwire_market::unstable::OwnerMutation;
 use crate::{
     attraction::small_node,
     scenarios::{
-        Scenario, cold_start, failure, faults_before_the_close, goodbye_with_a_quote_in_flight, interrupted_handover,
-        last_handover, lost_handover, lost_relays, random_faults, removed_symbols, rolling_restart, successive_losses,
+        Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values,
+        goodbye_with_a_quote_in_flight, interrupted_handover, last_handover, lost_handover, lost_relays, random_faults,
+        removed_symbols, rolling_restart, successive_losses,
     },
     shared_state, zones,
 };
@@ -101,8 +102,10 @@ fn every_mutation_is_tried() {
 
 #[test]
 fn simulator_finds_each_mutation_of_owners() {
-    let found: [(_, Scenario, _, _); 1] =
-        [(OwnerMutation::MovingSymbolsUncounted, small_node, 300_000_027, "beyond its bound")];
+    let found: [(_, Scenario, _, _); 2] = [
+        (OwnerMutation::MovingSymbolsUncounted, small_node, 300_000_027, "beyond its bound"),
+        (OwnerMutation::HandoverTimeoutsAddUp, faults_with_saved_values, 400_000_010, "is owned by"),
+    ];
     assert_eq!(found.map(|(mutation, ..)| mutation), OwnerMutation::ALL);
     for (mutation, scenario, first, reason) in found {
         let _active = mutate(mutation);

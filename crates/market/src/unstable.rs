@@ -7,4 +7,6 @@ tickwire_faults::mutations! {
 
     /// An owner fills the room of another node again while its earlier symbols are still on their way there.
     MovingSymbolsUncounted,
+    /// The time limit of a handover begins only when the handover to the node before has ended.
+    HandoverTimeoutsAddUp,
 }

@@ -32,6 +32,7 @@ use crate::{
     publication::Publications,
     shard::Outcome,
     trades::wire::encode_pages,
+    unstable::OwnerMutation,
     wire::{self, Request},
 };
 
@@ -733,8 +734,14 @@ impl Market {
         let timeout = self.0.config.owner_timeout;
         let answer = self.0.publisher.peers.request(to, Lane::Ingest, Part::Market, request, timeout);
         let all = (0..).take(symbols.len()).collect();
+        // The time limit of a request begins when it is awaited, and the handovers of a round are awaited in turn.
+        let deadline = tokio::time::Instant::now() + timeout;
         async move {
-            match answer.await {
+            let answer = match mutated(OwnerMutation::HandoverTimeoutsAddUp) {
+                true => answer.await,
+                false => tokio::time::timeout_at(deadline, answer).await.unwrap_or(Err(RequestError::Timeout)),
+            };
+            match answer {
                 Ok(refused) => wire::decode_handover_response(refused).ok(),
                 // The request was never sent.
                 Err(RequestError::Full) => Some(all),
