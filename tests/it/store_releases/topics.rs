@@ -2,20 +2,26 @@
 
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
-use tickwire_client::{Client, Options};
+use tickwire_client::{Client, JoinError, Options};
 use tickwire_tests::{PUBLISH_KEY, cluster::Node, eventually, soon};
 use tickwire_yjs::{Message, SyncMessage};
 use tokio_tungstenite::{connect_async, tungstenite::Message as WebSocketMessage};
 use yrs::{Doc, GetString as _, Text as _, Transact as _, Update, updates::decoder::Decode as _};
 
+use super::seen;
+
 const TEXT: &str = "text with ümläuts";
 
 /// The reply that a client gets when it joins.
 async fn join(node: &Node, topic: &str) -> Value {
+    try_join(node, topic).await.unwrap()
+}
+
+pub(super) async fn try_join(node: &Node, topic: &str) -> Result<Value, JoinError> {
     let client = Client::connect(Options::new(&format!("ws://{}/socket", node.place.http)).unwrap()).await.unwrap();
-    let (reply, _) = client.join(topic, json!({})).await.unwrap();
+    let joined = client.join(topic, json!({})).await;
     client.close().await;
-    serde_json::from_slice(reply.bytes()).unwrap()
+    joined.map(|(reply, _)| serde_json::from_slice(reply.bytes()).unwrap())
 }
 
 /// Sends more messages than the room keeps, and returns its history.
@@ -33,7 +39,7 @@ pub(super) async fn write_room(node: &Node) -> Value {
 }
 
 pub(super) async fn expect_room(node: &Node, history: &Value) {
-    assert_eq!(join(node, "room:lobby").await["history"], *history);
+    seen::assert_same(&join(node, "room:lobby").await["history"], history);
 }
 
 pub(super) async fn write_state(node: &Node) {

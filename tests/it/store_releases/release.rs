@@ -1,0 +1,33 @@
+//! The releases that store data.
+
+use std::path::{Path, PathBuf};
+
+#[derive(Debug)]
+pub(super) struct Release {
+    pub(super) name: String,
+}
+
+impl Release {
+    /// This release and the later ones in `tests/compat/versions.toml`, oldest first.
+    pub(super) fn since(first: &str) -> Vec<Self> {
+        let table: toml::Table = include_str!("../../compat/versions.toml").parse().unwrap();
+        let names = table["version"].as_array().unwrap().iter().map(|entry| entry["name"].as_str().unwrap());
+        let releases: Vec<_> =
+            names.skip_while(|name| *name != first).map(|name| Self { name: name.to_owned() }).collect();
+        assert!(!releases.is_empty(), "versions.toml does not list {first}");
+        releases
+    }
+
+    pub(super) fn with_store() -> Vec<Self> {
+        Self::since("0.3.0")
+    }
+
+    pub(super) fn is_at_least(&self, first: &str) -> bool {
+        Self::since(first).iter().any(|release| release.name == self.name)
+    }
+
+    /// The folder of a part of its data in the repository.
+    pub(super) fn saved(&self, part: &str) -> PathBuf {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/stored").join(&self.name).join(part)
+    }
+}

@@ -1,0 +1,114 @@
+//! A store of any kind, and its backup in one file.
+//!
+//! Backups are made with the tools of the databases. `tickwire store import` would write the layout of this version.
+
+use std::{
+    fs::{self, File},
+    io,
+    path::Path,
+};
+
+use flate2::{Compression, read::GzDecoder, write::GzEncoder};
+use tempfile::TempDir;
+use tickwire_tests::{
+    binary, command,
+    databases::{Database, Kind},
+};
+
+const REDB: &str = "state.redb";
+/// The file consists mostly of empty pages.
+const PACKED_REDB: &str = "state.redb.gz";
+const SQL: &str = "dump.sql";
+const RDB: &str = "dump.rdb";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StoreKind {
+    Embedded,
+    Postgres,
+    Redis,
+}
+
+impl StoreKind {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Embedded => "embedded",
+            Self::Postgres => "postgres",
+            Self::Redis => "redis",
+        }
+    }
+}
+
+pub(super) enum Store {
+    Embedded(TempDir),
+    Postgres(Database),
+    Redis(Database),
+}
+
+impl Store {
+    pub(super) async fn empty(kind: StoreKind) -> Self {
+        match kind {
+            StoreKind::Embedded => Self::Embedded(tempfile::tempdir().unwrap()),
+            StoreKind::Postgres => Self::Postgres(Database::start(Kind::Postgres).await),
+            StoreKind::Redis => Self::Redis(Database::start(Kind::Redis).await),
+        }
+    }
+
+    pub(super) async fn restore(kind: StoreKind, backup: &Path) -> Self {
+        let mut store = Self::empty(kind).await;
+        match &mut store {
+            Self::Embedded(folder) => {
+                let mut packed = GzDecoder::new(File::open(backup.join(PACKED_REDB)).unwrap());
+                io::copy(&mut packed, &mut File::create(folder.path().join(REDB)).unwrap()).unwrap();
+            }
+            Self::Postgres(database) => {
+                database.execute(&fs::read_to_string(backup.join(SQL)).unwrap());
+            }
+            Self::Redis(database) => {
+                database.stop();
+                fs::copy(backup.join(RDB), database.data.join(RDB)).unwrap();
+                // Otherwise Redis ignores the snapshot.
+                database.start_again(&["--appendonly", "no"]).await;
+            }
+        }
+        store
+    }
+
+    pub(super) async fn back_up(&self, backup: &Path) {
+        match self {
+            Self::Embedded(folder) => {
+                let mut packed = GzEncoder::new(File::create(backup.join(PACKED_REDB)).unwrap(), Compression::best());
+                io::copy(&mut File::open(folder.path().join(REDB)).unwrap(), &mut packed).unwrap();
+                packed.finish().unwrap();
+            }
+            Self::Postgres(database) => fs::write(backup.join(SQL), dump(database).await).unwrap(),
+            Self::Redis(database) => {
+                database.execute("SAVE");
+                fs::copy(database.data.join(RDB), backup.join(RDB)).unwrap();
+            }
+        }
+    }
+
+    pub(super) fn settings(&self) -> [String; 2] {
+        match self {
+            Self::Embedded(folder) => {
+                ["store.kind=embedded".to_owned(), format!("store.path={}", folder.path().display())]
+            }
+            Self::Postgres(database) | Self::Redis(database) => database.settings(),
+        }
+    }
+
+    /// `tickwire store check` reads every row, also those that no client asks for.
+    pub(super) async fn expect_readable(&self) {
+        let [kind, place] = &self.settings();
+        let output = command(binary()).args(["store", "check", "--set", kind, "--set", place]).output().await.unwrap();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+}
+
+/// Without the comments, settings and commands of psql, which depend on the version of PostgreSQL.
+async fn dump(database: &Database) -> String {
+    let output = command("pg_dump").args(["--inserts", "--no-owner", &database.url()]).output().await.unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let is_portable = |line: &&str| !["\n", "--", "\\", "SET ", "SELECT "].iter().any(|start| line.starts_with(start));
+    String::from_utf8(output.stdout).unwrap().split_inclusive('\n').filter(is_portable).collect()
+}

@@ -1,0 +1,99 @@
+//! A tick log with cursors: the sinks `quotes` and `trades` have sent everything, and `behind` has stopped with a batch of quotes on its way.
+
+use std::path::Path;
+
+use serde_json::{Value, json};
+use tickwire_tests::{
+    binary,
+    cluster::{Cluster, Plan},
+};
+
+use super::{
+    files::copy_folder,
+    market::{publish, time_us},
+    receiver::Receiver,
+    seen,
+};
+
+/// The folder of a release with the log and its rows.
+pub(super) const FOLDER: &str = "tick_log";
+
+const LOG: &str = "ticks";
+
+async fn start(program: &Path, log: &Path, sinks: &[Value]) -> Cluster {
+    let path = format!("tick_log.path={}", log.display());
+    let sinks = format!("sink={}", json!(sinks));
+    let plan = Plan { program: program.to_owned(), ..Plan::new(1) };
+    Cluster::start(plan.with(&[&path, &sinks, "tick_log.keep=3660d", "drain.delay=0s"])).await
+}
+
+fn quote(number: i64) -> Value {
+    json!({
+        "symbol": "EURUSD", "bid": format!("1.{number}"), "ask": "2.50", "bid_size": "100", "ask_size": "0.50",
+        "last": "1.75", "last_size": "3", "ts": time_us(10 - number), "publisher": "feed", "pseq": number,
+    })
+}
+
+fn trade(id: u32, action: &str) -> Value {
+    let price = if action == "new" { "4500.25" } else { "4500.50" };
+    json!({"symbol": "ES=F", "trade": id, "action": action, "last": price, "last_size": "2", "side": "sell", "ts": time_us(0)})
+}
+
+pub(super) async fn write(program: &Path, folder: &Path) {
+    let quotes = Receiver::start().await;
+    let trades = Receiver::start().await;
+    let behind = Receiver::start().await;
+    let sinks = [quotes.sink("quotes", "quotes"), trades.sink("trades", "trades"), behind.sink("behind", "quotes")];
+    let mut cluster = start(program, &folder.join(LOG), &sinks).await;
+    let node = &mut cluster.nodes[0];
+    publish(node, &[quote(1), quote(2), trade(1, "new"), trade(2, "new")]).await;
+    behind.take(2).await;
+    publish(node, &[quote(3)]).await;
+    let unconfirmed = behind.next_batch().await.token;
+    drop(behind);
+    publish(node, &[quote(4), trade(1, "correct"), trade(2, "cancel"), quote(5)]).await;
+    let seen = json!({"quotes": quotes.take(5).await, "trades": trades.take(4).await, "unconfirmed": unconfirmed});
+    node.drain().await;
+    seen::save(folder, &seen);
+}
+
+pub(super) async fn expect(folder: &Path) {
+    expect_all_ticks(folder).await;
+    expect_cursors(folder).await;
+}
+
+/// Sinks without a cursor get the same rows as those of the release.
+async fn expect_all_ticks(folder: &Path) {
+    let seen = seen::load(folder);
+    let log = tempfile::tempdir().unwrap();
+    copy_folder(&folder.join(LOG), log.path());
+    let quotes = Receiver::start().await;
+    let trades = Receiver::start().await;
+    let sinks = [quotes.sink("new-quotes", "quotes"), trades.sink("new-trades", "trades")];
+    let cluster = start(&binary(), log.path(), &sinks).await;
+    seen::assert_same(&quotes.take(5).await.into(), &seen["quotes"]);
+    seen::assert_same(&trades.take(4).await.into(), &seen["trades"]);
+    cluster.assert_no_errors();
+}
+
+async fn expect_cursors(folder: &Path) {
+    let seen = seen::load(folder);
+    let log = tempfile::tempdir().unwrap();
+    copy_folder(&folder.join(LOG), log.path());
+    let trades = Receiver::start().await;
+    let behind = Receiver::start().await;
+    let cluster =
+        start(&binary(), log.path(), &[trades.sink("trades", "trades"), behind.sink("behind", "quotes")]).await;
+
+    // Receivers drop a repeated batch by its token, so it must have the same rows.
+    let repeated = behind.next_batch().await;
+    assert_eq!(repeated.token, seen["unconfirmed"]);
+    let quotes = &seen["quotes"];
+    seen::assert_same(&repeated.confirm().await.into(), &json!([quotes[2]]));
+
+    publish(&cluster.nodes[0], &[quote(6), trade(3, "new")]).await;
+    seen::assert_same(&behind.take(3).await.into(), &json!([quotes[3], quotes[4], {"bid": "1.6"}]));
+    seen::assert_same(&trades.take(1).await.into(), &json!([{"trade": "3"}]));
+    assert_eq!(cluster.sum("tickwire_sink_lost_total", "").await, 0);
+    cluster.assert_no_errors();
+}
