@@ -258,9 +258,11 @@ readinessProbe:
 {{- end }}
 {{- $image := include "tickwire.image" (dict "root" .root "override" .image) }}
 {{- $isCurrent := hasSuffix (printf ":%s" .root.Chart.AppVersion | replace "+" "_") $image }}
+{{- $version := regexFind ":(0|[1-9][0-9]*)([.](0|[1-9][0-9]*)){2}$" $image | trimPrefix ":" | default "0.0.0" }}
+{{- $hasBalance := or $isCurrent (semverCompare (printf ">=0.4.0, <=%s" .root.Chart.AppVersion) $version) }}
 {{- /* The nodes of a site do not know each other, so only the maximum age moves their sockets. */}}
-{{- if and $values.autoscaling.enabled $isCurrent (include "tickwire.isCluster" .root) (not (include "tickwire.hasOwnMaxAge" .)) }}
-# Images up to 0.3.0 refuse this key, so only the image of the chart's version gets it. It is not in the file, which old pods also read during an upgrade.
+{{- if and $values.autoscaling.enabled $hasBalance (include "tickwire.isCluster" .root) (not (include "tickwire.hasOwnMaxAge" .)) }}
+# Images up to 0.3.0 refuse this key, so only versions from 0.4.0 to the chart's get it. It is not in the file, which old pods also read during an upgrade.
 - name: TICKWIRE_BALANCE__REPLACES_MAX_AGE
   value: "true"
 {{- end }}

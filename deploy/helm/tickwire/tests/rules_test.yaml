@@ -379,6 +379,12 @@ tests:
     template: nodes.yaml
     set: {autoscaling.enabled: true, extraEnv: [{name: TICKWIRE_LIMITS__MAX_CONNECTION_AGE, value: 30m}]}
     asserts: *socketsKeepTheirAge
+  - it: lets the balance replace the maximum age for an earlier release that has it
+    template: nodes.yaml
+    set: {autoscaling.enabled: true, image.tag: 0.4.0}
+    asserts:
+      - documentIndex: 1
+        contains: {path: "spec.template.spec.containers[0].env", content: {name: TICKWIRE_BALANCE__REPLACES_MAX_AGE, value: "true"}}
   - it: keeps the maximum age for another version, which may refuse the setting
     template: nodes.yaml
     set: {autoscaling.enabled: true, image.tag: 0.3.0}
