@@ -273,17 +273,19 @@ dashboards: ## Regenerate Grafana's dashboards in the chart from deploy/monitori
 SEED ?=
 MUTATION ?=
 RUNS ?= 100
+# Captured output would be lost if the run hangs or aborts.
+STORY := VERBOSE=1 RUST_TEST_NOCAPTURE=1 RUST_TEST_THREADS=1
 
 .PHONY: sim
 sim: runner ## Check the cluster's rules under faults in virtual time: RUNS=100 seeds, or SEED=7 with its story (ONLY=pattern)
-	@TICKWIRE_SIM_MUTATION=$(MUTATION) $(if $(SEED),VERBOSE=1 TICKWIRE_SIM_STORY=1 TICKWIRE_SIM_SEED=$(SEED),TICKWIRE_SIM_RUNS=$(RUNS)) \
+	@TICKWIRE_SIM_MUTATION=$(MUTATION) $(if $(SEED),$(STORY) TICKWIRE_SIM_TIMEOUT=300 TICKWIRE_SIM_STORY=1 TICKWIRE_SIM_SEED=$(SEED),TICKWIRE_SIM_RUNS=$(RUNS)) \
 	  ONLY="$${ONLY:-any_seed}" $(RUNNER) sim
 
 # In hours. Without it, `make sim-long` runs until it is stopped.
 HOURS ?=
 
 .PHONY: sim-long
-sim-long: ## Run the simulator with new seeds for HOURS=8, or until it is stopped, and list the seeds that fail
+sim-long: ## Run the simulator with new seeds for HOURS=8, or until it is stopped, and list the seeds that fail (ONLY=pattern)
 	@tests/sim-long $(HOURS)
 
 MINUTES ?= 40
@@ -294,7 +296,7 @@ soak: build $(CLIENTS)/$(NODE_MODULES) ## Fail if memory grows while clients, sy
 
 .PHONY: turmoil
 turmoil: runner ## Run the real mesh over a simulated network with faults: RUNS=100 seeds, or SEED=7 again (ONLY=pattern)
-	@$(if $(SEED),VERBOSE=1 TICKWIRE_TURMOIL_SEED=$(SEED),TICKWIRE_TURMOIL_RUNS=$(RUNS)) $(RUNNER) turmoil
+	@$(if $(SEED),$(STORY) TICKWIRE_TURMOIL_SEED=$(SEED),TICKWIRE_TURMOIL_RUNS=$(RUNS)) $(RUNNER) turmoil
 
 .PHONY: test-faults
 test-faults: runner ## Kill, freeze, cut off, upgrade and restart clusters of real processes, also with all released versions (ONLY=pattern)

@@ -13,7 +13,7 @@ fuzz_target!(|data: &[u8]| {
         let (decoded, held) = peak_of(|| decode(data, QUOTES_MAX));
         assert!(held <= 32 * 1024 + 16 * data.len(), "{held} bytes were held for {}", data.len());
         match decoded {
-            Ok(batch) => check_batch(&batch, data, data.len() % 8 == 0),
+            Ok(batch) => check_batch(&batch, data, data.len().is_multiple_of(8)),
             Err(error) => assert!(["malformed", "too_large"].contains(&error.code()) && error.to_string().len() < 400),
         }
     }

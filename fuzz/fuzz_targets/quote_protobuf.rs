@@ -33,7 +33,7 @@ fuzz_target!(|data: &[u8]| {
                 assert_eq!(ours.mark().map_or("", |mark| mark.publisher.as_str()), theirs.publisher);
                 assert_eq!(ours.mark().map_or(0, |mark| mark.pseq), theirs.pseq);
             }
-            check_batch(&batch, data, data.len() % 8 == 0);
+            check_batch(&batch, data, data.len().is_multiple_of(8));
         }
         (Err(error), Ok(request)) => assert!(error.code() == "too_large" && request.quotes.len() > QUOTES_MAX),
         (Err(error), Err(_)) => assert!(error.to_string().len() < 400),

@@ -25,12 +25,6 @@ async fn sum(nodes: &[Node], metric: &str) -> f64 {
     sum
 }
 
-/// The addresses of the nodes. So many random ports would collide.
-fn places() -> Vec<Place> {
-    let blocks = (10_000..32_000).step_by(4).map(|port| Place::local([port, port + 1, port + 2, port + 3]));
-    blocks.filter(Place::is_free).take(NODES).collect()
-}
-
 /// Fifty unoptimised nodes overload two cores.
 fn optimised_binary() -> PathBuf {
     let binary = binary();
@@ -49,7 +43,7 @@ async fn fifty_nodes_that_start_at_once_break_no_link() {
     // A provider may be installed already by another test.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let folder = tempfile::tempdir().unwrap();
-    let places = places();
+    let places: Vec<_> = std::iter::repeat_with(Place::free).take(NODES).collect();
     let seeds: Vec<_> = places.iter().map(|place| place.mesh).collect();
     let sets = ["cluster.discovery=static".to_owned(), format!("cluster.seeds={}", json!(seeds))];
     let node = |(index, place)| Node::new(&format!("n{index}"), place, None, sets.to_vec(), folder.path());

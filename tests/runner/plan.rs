@@ -39,12 +39,13 @@ pub(crate) fn steps<'a>(
         let has_command = is_whole && suite.command.is_some() && (options.only.is_none() || suite.takes_only());
         if (is_named || is_related) && (has_command || !programs.is_empty()) {
             steps.push(Step { suite, programs });
+        } else {
+            ensure!(!words.contains(&suite.name), "CRATE or ONLY leaves nothing of the suite {}", suite.name);
         }
     }
     if let Some(package) = package {
         ensure!(!steps.is_empty(), "these suites have no tests of {package}; CRATE takes a folder of crates/");
     }
-    ensure!(!steps.is_empty(), "ONLY cannot pick tests of these suites; name them without it");
     steps.sort_by_key(|step| Reverse(step.suite.minutes));
     Ok(steps)
 }
@@ -101,6 +102,6 @@ mod tests {
         let error = |words, options| planned(words, &options).unwrap_err().to_string();
         assert!(error("typo", Options::default()).contains("units crates"));
         assert!(error("without-tools", of_crate("typo")).contains("no tests of tickwire-typo"));
-        assert!(error("image", Options { only: Some("a".to_owned()), ..Options::default() }).contains("ONLY"));
+        assert!(error("units image", Options { only: Some("a".to_owned()), ..Options::default() }).contains("ONLY"));
     }
 }

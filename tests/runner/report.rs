@@ -76,7 +76,10 @@ pub(crate) fn summary(outcomes: &[Outcome], options: &Options) -> Result<bool> {
     for (command, count) in others.into_iter().filter(|(_, count)| *count > 0) {
         println!("tests of these suites that are left out for `{command}`: {count}");
     }
-    ensure!(total.passed + total.failed + total.skipped.len() > 0, "no test has run; check ONLY, CRATE and SUITES");
+    ensure!(
+        total.passed + total.failed > 0,
+        "no test has run: all were skipped, or ONLY, CRATE and SUITES select none"
+    );
     println!("{total}");
     Ok(total.failed == 0)
 }

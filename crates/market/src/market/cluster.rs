@@ -734,7 +734,7 @@ impl Market {
         let timeout = self.0.config.owner_timeout;
         let answer = self.0.publisher.peers.request(to, Lane::Ingest, Part::Market, request, timeout);
         let all = (0..).take(symbols.len()).collect();
-        // The time limit of a request begins when it is awaited, and the handovers of a round are awaited in turn.
+        // The time limit of a request begins when it is awaited, and the handovers of a shard are awaited in turn.
         let deadline = tokio::time::Instant::now() + timeout;
         async move {
             let answer = match mutated(OwnerMutation::HandoverTimeoutsAddUp) {
