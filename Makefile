@@ -45,7 +45,7 @@ help: ## List the targets
 
 .PHONY: run
 run: ## Start one node with quotes playing. Prints the address of its page
-	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 5 minutes the first time)"
+	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
 	$(CARGO) build --profile quick --bin tickwire
 	@deploy/run-local "$(TARGET)/quick/tickwire" "$(FEED)" "$(DATA)" "$(SPEED)"
 
@@ -54,14 +54,14 @@ BALANCER ?=
 .PHONY: cluster
 cluster: ## Start three nodes with quotes playing. BALANCER=haproxy puts HAProxy in front, and installs it as root on Debian or Ubuntu
 	@case "$(BALANCER)" in "") ;; haproxy) $(HAPROXY) ;; *) echo "BALANCER=$(BALANCER) is not known; use BALANCER=haproxy, or none" >&2; exit 2 ;; esac
-	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 5 minutes the first time)"
+	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
 	$(CARGO) build --profile quick --bin tickwire --bin three-nodes
 	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); \
 	  TICKWIRE_BIN="$(TARGET)/quick/tickwire" exec "$(TARGET)/quick/three-nodes" "$$feed" $(BALANCER)
 
 .PHONY: edge
 edge: ## Start a core with quotes playing, and a site at the end of a slow line, which a key press cuts. Needs python3
-	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 5 minutes the first time)"
+	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
 	$(CARGO) build --profile quick --bin tickwire
 	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); exec python3 deploy/run_edge.py "$(TARGET)/quick/tickwire" "$$feed"
 
@@ -143,7 +143,7 @@ fmt: ## Format the code
 lint: $(PAGE)/$(NODE_MODULES) $(LINT)/$(NODE_MODULES) ## Run the linters of all languages and the type checkers, and check formatting, licences and advisories
 	@$(CPLUSPLUS)
 	$(CARGO) fmt --all --check
-	@echo "checking all crates with clippy (usually 3 minutes the first time)"
+	@echo "checking all crates with clippy (usually 7 minutes the first time)"
 	$(CLIPPY) -- --deny warnings
 	npm run --prefix $(PAGE) --silent check
 	@tests/install-linters "$(TARGET)/tools"
@@ -164,7 +164,7 @@ test-all: runner ## Run all suites, also browser, clients, databases, proxies, t
 
 .PHONY: runner
 runner:
-	@test -e $(RUNNER) || echo "building the tests (usually 9 minutes for all of them the first time)"
+	@test -e $(RUNNER) || echo "building the tests (usually 12 minutes for all of them the first time)"
 	@[[ $(TEST_FEATURES) == *' --all-features' ]] || echo "there is no C++ compiler, so the tests leave out the engines of scripts"
 	@$(TEST_BUILD) --bin tickwire-runner
 
