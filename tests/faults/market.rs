@@ -1,4 +1,4 @@
-//! Realistic market load while nodes are replaced. Needs a release build (`TICKWIRE_BIN`).
+//! Realistic market load while nodes are replaced.
 
 use std::time::Duration;
 
@@ -7,13 +7,13 @@ use tickwire_tests::{
     load::{Pace, Seen},
 };
 
-use crate::scene::Scene;
+use crate::scene::{Scene, optimised_binary};
 
 /// 500 symbols with 5,000 updates per second. Every client reconnects through the load balancer and resumes without a gap.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-faults: slow"]
 async fn rolling_restart_under_market_load_loses_no_update() {
-    let plan = Plan::new(3).balanced().with(&["market.ring_age=30s"]);
+    let plan = Plan { program: optimised_binary(), ..Plan::new(3) }.balanced().with(&["market.ring_age=30s"]);
     let mut scene = Scene::start_with("rolling restart of a market", plan, 500).await;
     restart_all(&mut scene, Pace { every: Duration::from_millis(500), batch: 5 }).await;
     scene.conclude_with(Seen::assert_whole).await;
@@ -23,7 +23,7 @@ async fn rolling_restart_under_market_load_loses_no_update() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "make test-faults: slow"]
 async fn gap_longer_than_the_ring_is_reported() {
-    let plan = Plan::new(3).balanced().with(&["market.ring=64"]);
+    let plan = Plan { program: optimised_binary(), ..Plan::new(3) }.balanced().with(&["market.ring=64"]);
     let mut scene = Scene::start_with("a ring that is too short", plan, 1).await;
     restart_all(&mut scene, Pace { every: Duration::from_millis(20), batch: 100 }).await;
     let mut unresumed = 0;

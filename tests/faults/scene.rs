@@ -1,11 +1,13 @@
 //! The common part of all fault tests: a cluster under load, clients that check every update, and the conditions that must hold after a fault.
 
 use std::{
+    path::PathBuf,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use tickwire_tests::{
+    binary,
     cluster::{Cluster, Plan},
     eventually, eventually_or,
     load::{Log, Numbers, Pace, PhoenixClients, Publisher, Seen, SymbolReport, Watcher},
@@ -21,6 +23,17 @@ const LIVE: Duration = Duration::from_secs(5);
 
 /// Runs one cluster at a time, because these tests measure times.
 static TURN: Mutex<()> = Mutex::const_new(());
+
+/// The binary for loads with which unoptimised nodes overload two cores.
+pub(crate) fn optimised_binary() -> PathBuf {
+    let binary = binary();
+    if !binary.ends_with("debug/tickwire") {
+        return binary;
+    }
+    let optimised = binary.with_file_name("../guard/tickwire");
+    assert!(optimised.is_file(), "{} is missing: make guard-binary builds it", optimised.display());
+    optimised
+}
 
 /// How many more tasks a node may have than before the fault. Some connections only end after a while.
 const TASKS_MORE: u64 = 20;

@@ -1,15 +1,11 @@
 //! Many nodes that start at once.
 
-use std::{
-    path::PathBuf,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use serde_json::json;
-use tickwire_tests::{
-    binary,
-    cluster::{Node, Place},
-};
+use tickwire_tests::cluster::{Node, Place};
+
+use crate::scene::optimised_binary;
 
 const NODES: usize = 50;
 
@@ -23,17 +19,6 @@ async fn sum(nodes: &[Node], metric: &str) -> f64 {
         sum += node.metric(metric, "").await;
     }
     sum
-}
-
-/// Fifty unoptimised nodes overload two cores.
-fn optimised_binary() -> PathBuf {
-    let binary = binary();
-    if !binary.ends_with("debug/tickwire") {
-        return binary;
-    }
-    let optimised = binary.with_file_name("../guard/tickwire");
-    assert!(optimised.is_file(), "{} is missing: make guard-binary builds it", optimised.display());
-    optimised
 }
 
 /// All processes share the machine, so each of them gets little time while it makes its links. Links that already work must survive that.
