@@ -35,17 +35,6 @@ pub fn all_releases() -> Vec<Version> {
     names().into_iter().map(built).collect()
 }
 
-/// The version with this name in `tests/compat/versions.toml`, and all later ones.
-///
-/// # Panics
-/// If it is not listed, or one of them is not built.
-#[must_use]
-pub fn releases_since(first: &str) -> Vec<Version> {
-    let releases: Vec<_> = names().into_iter().skip_while(|name| name != first).map(built).collect();
-    assert!(!releases.is_empty(), "versions.toml does not list {first}");
-    releases
-}
-
 /// The released version with this name.
 ///
 /// # Panics
@@ -55,7 +44,9 @@ pub fn named(name: &str) -> Version {
     built(name.to_owned())
 }
 
-fn names() -> Vec<String> {
+/// The names in `tests/compat/versions.toml`, oldest first.
+#[must_use]
+pub fn names() -> Vec<String> {
     #[derive(Deserialize)]
     struct Released {
         version: Vec<Entry>,

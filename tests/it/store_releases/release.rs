@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use tickwire_tests::versions;
+
 #[derive(Debug)]
 pub(super) struct Release {
     pub(super) name: String,
@@ -10,10 +12,8 @@ pub(super) struct Release {
 impl Release {
     /// This release and the later ones in `tests/compat/versions.toml`, oldest first.
     pub(super) fn since(first: &str) -> Vec<Self> {
-        let table: toml::Table = include_str!("../../compat/versions.toml").parse().unwrap();
-        let names = table["version"].as_array().unwrap().iter().map(|entry| entry["name"].as_str().unwrap());
-        let releases: Vec<_> =
-            names.skip_while(|name| *name != first).map(|name| Self { name: name.to_owned() }).collect();
+        let names = versions::names().into_iter().skip_while(|name| name != first);
+        let releases: Vec<_> = names.map(|name| Self { name }).collect();
         assert!(!releases.is_empty(), "versions.toml does not list {first}");
         releases
     }
