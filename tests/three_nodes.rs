@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The port that `make run` uses for the web page.
 const PORT: u16 = 4000;
 
-/// Uses the same ports in each run, unless they are taken. Without a load balancer, the first node has those of `make run`.
+/// Uses the same ports in each run, unless they are taken. Without a load balancer, the first node has the ports of `make run`.
 fn plan(feed: &str, is_balanced: bool) -> Plan {
     let mut plan = Plan::new(0).with(&["auth.publish=open", "log.level=info"]);
     plan.sets_of_each.push(vec![format!("feed=[{feed}]")]);

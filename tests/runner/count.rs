@@ -25,7 +25,7 @@ impl Count {
         }
     }
 
-    /// Rust counts a test that returns early as passed. Such a test prints what it lacks.
+    /// Rust counts a test that returns early as passed. Such a test prints its reason.
     fn of_rust(output: &str) -> Self {
         let sum = |word: &str| -> usize {
             let parts = lines(output, "test result: ").flat_map(|line| line.split(['.', ';']));

@@ -157,7 +157,7 @@ fn variables(target: &Path, ports: Range<usize>) -> Result<Vec<(String, OsString
     Ok(variables)
 }
 
-/// What `cargo test` would add to the environment.
+/// The variables that `cargo test` would add to the environment.
 #[derive(serde::Deserialize)]
 struct CargoConfig {
     env: BTreeMap<String, String>,

@@ -17,7 +17,7 @@ pub(crate) enum Kind {
     Tools,
     /// It is slow, or needs an earlier release.
     Faults,
-    /// It is no test, but the body of a process that a test starts.
+    /// It is the body of a process that a test starts.
     Subprocess,
 }
 

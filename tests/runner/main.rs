@@ -57,7 +57,7 @@ fn run() -> Result<bool> {
     report::summary(&outcomes, &options)
 }
 
-/// Makes what the steps need, and runs up to `jobs` of them at a time.
+/// Builds and installs the `needs` of the steps, and runs up to `jobs` steps at a time.
 fn run_steps(steps: &[&Step<'_>], jobs: usize, executables: &Executables, options: &Options) -> Result<Vec<Outcome>> {
     programs::make(steps.iter().flat_map(|step| &step.suite.needs))?;
     let next = AtomicUsize::new(0);

@@ -1,4 +1,4 @@
-//! Finds the test programs of the workspace, and builds those of a run.
+//! Finds the test programs of the workspace, and builds the selected ones.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,7 +16,7 @@ pub(crate) type Executables = BTreeMap<PathBuf, PathBuf>;
 #[derive(Debug)]
 pub(crate) struct Program {
     pub(crate) package: String,
-    /// The name in the table: that of the integration test, or `units`.
+    /// The name in the table: the integration test's name, or `units`.
     pub(crate) name: String,
     pub(crate) source: PathBuf,
     /// The folder of the package, in which the program runs.
@@ -103,7 +103,7 @@ pub(crate) fn make<'a>(targets: impl Iterator<Item = &'a String>) -> Result<()> 
     Ok(())
 }
 
-/// What a command prints, if it succeeds. The user sees its errors.
+/// The output of a command, if it succeeds. The user sees its errors.
 pub(crate) fn stdout_of(command: &mut Command) -> Result<String> {
     let program = command.get_program().display().to_string();
     let output = command.stderr(Stdio::inherit()).output().with_context(|| format!("cannot run {program}"))?;

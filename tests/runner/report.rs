@@ -1,4 +1,4 @@
-//! What a run prints, and whether it has passed.
+//! Prints the results of a run, and decides whether it has passed.
 
 use std::{collections::BTreeMap, fs};
 
@@ -32,7 +32,7 @@ pub(crate) fn end(suite: &Suite, outcome: &Outcome, options: &Options) {
     println!("{output}  {}: {}, in {seconds} s{slow}{skips}", suite.name, outcome.count);
 }
 
-/// The output without the names of passing Rust tests, and without what these have printed.
+/// The output without the names and the printed lines of passing Rust tests.
 fn without_successes(output: &str) -> String {
     let mut is_success = false;
     let is_shown = |line: &&str| {
@@ -42,7 +42,7 @@ fn without_successes(output: &str) -> String {
     output.lines().filter(is_shown).map(|line| format!("{line}\n")).collect()
 }
 
-/// Lists what `make test` does not run.
+/// Lists the suites and long runs that `make test` does not run.
 pub(crate) fn other_suites(table: &Table) {
     println!("\nLeft out, because they need other programs. `make test-all` installs these, and runs all suites:");
     for suite in table.suites.iter().filter(|suite| suite.group == Group::WithTools) {

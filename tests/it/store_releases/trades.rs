@@ -14,7 +14,7 @@ const SYMBOL: &str = "ES=F";
 /// In minutes.
 const AGES: [i64; 4] = [1_380, 200, 8, 7];
 
-/// Publishes trades, and returns what clients see of them.
+/// Publishes trades, and returns the answers for their symbol.
 pub(super) async fn write(node: &Node) -> Value {
     publish(node, &AGES.map(trade)).await;
     let seen = eventually("each trade has its bar", async || {
