@@ -155,14 +155,8 @@ impl Board {
             }
         };
         subscribed.subscribers += 1;
-        let floor = Stamp { epoch: self.epoch, seq: self.seq + 1 };
-        if let Some(content) = subscribed.content.as_ref().filter(|content| !content.needs_read()) {
-            // The receiver is returned below, so it exists.
-            let _ = reply.send(Ok(snapshot(content.value(None, limit), &self.missing, floor)));
-        } else {
-            subscribed.joins.push(PendingJoin { limit, until, reply });
-            self.wanted.push(topic.clone());
-        }
+        subscribed.joins.push(PendingJoin { limit, until, reply });
+        self.wanted.push(topic.clone());
         Ok(receiver)
     }
 
@@ -176,10 +170,16 @@ impl Board {
         }
     }
 
-    /// What new subscribers need.
+    /// Answers the new subscribers whose value is known, and returns what the others need.
     pub(super) fn reads_for_joins(&mut self) -> Vec<Read> {
-        let wanted = std::mem::take(&mut self.wanted);
-        wanted.into_iter().filter_map(|topic| self.topics.get_mut(&topic)?.read_for_joins(&topic)).collect()
+        let (wanted, floor) = (std::mem::take(&mut self.wanted), self.floor());
+        let read = |topic| self.topics.get_mut(&topic)?.read_for_joins(&topic, &self.missing, floor);
+        wanted.into_iter().filter_map(read).collect()
+    }
+
+    /// The position of a snapshot that is taken now.
+    fn floor(&self) -> Stamp {
+        Stamp { epoch: self.epoch, seq: self.seq + 1 }
     }
 
     /// Whether no topic has subscribers.
@@ -190,10 +190,10 @@ impl Board {
     /// What all subscribers need. Call it once per [`TICK`].
     pub(super) fn reads_for_tick(&mut self) -> Vec<Read> {
         self.ticks += 1;
-        let ticks = self.ticks;
+        let (ticks, floor) = (self.ticks, self.floor());
         let mut reads = Vec::new();
         for (topic, subscribed) in &mut self.topics {
-            reads.extend(subscribed.read_for_joins(topic));
+            reads.extend(subscribed.read_for_joins(topic, &self.missing, floor));
             reads.extend(subscribed.read_changes(topic, ticks));
         }
         reads
@@ -207,6 +207,7 @@ impl Board {
     /// Takes the answer to a read. `None`: the owner has not answered, or the symbol is moving to another node. Returns the events to publish.
     pub(super) fn answer(&mut self, read: Read, answer: Option<DerivedAnswer>, now: Instant) -> Vec<Arc<Broadcast>> {
         let Read { topic, id, joins, .. } = read;
+        let floor = self.floor();
         let Some(subscribed) = self.topics.get_mut(&topic).filter(|subscribed| subscribed.id == id) else {
             return Vec::new();
         };
@@ -220,7 +221,6 @@ impl Board {
             let stamp = Stamp { epoch: self.epoch, seq: self.seq };
             return changes.into_iter().map(|change| Arc::new(change.into_broadcast(&topic, stamp, now))).collect();
         };
-        let floor = Stamp { epoch: self.epoch, seq: self.seq + 1 };
         subscribed.answer_joins(joins, answer, &self.missing, floor, now);
         Vec::new()
     }
@@ -271,9 +271,16 @@ impl Subscribed {
         }
     }
 
-    fn read_for_joins(&mut self, topic: &Topic) -> Option<Read> {
+    fn read_for_joins(&mut self, topic: &Topic, missing: &[String], floor: Stamp) -> Option<Read> {
         let joins = std::mem::take(&mut self.joins);
         let limit = joins.iter().map(|join| join.limit).max()?;
+        if let Some(content) = self.content.as_ref().filter(|content| !content.needs_read()) {
+            let known = snapshot(content.value(None, limit), missing, floor);
+            for join in joins {
+                let _ = join.reply.send(Ok(known.clone()));
+            }
+            return None;
+        }
         Some(Read { query: self.query(None, limit), topic: topic.clone(), id: self.id, joins: Some(joins) })
     }
 

@@ -24,7 +24,7 @@ use std::{
 };
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tickwire_faults::{Unit, point};
 use tickwire_market::Moment;
 use tickwire_pubsub::{EpochClock, NodeId, PubSub, Topic};
@@ -128,26 +128,31 @@ impl DerivedTopics {
             let reads = tokio::select! {
                 () = cancel.cancelled() => return,
                 Some(answered) = answers.next() => {
-                    self.publish(answered);
+                    self.publish(&source, answered);
                     continue;
                 }
-                () = self.joined.notified() => self.board.lock().reads_for_joins(),
+                () = self.joined.notified() => self.current_board(&source).reads_for_joins(),
                 _ = ticks.tick(), if !is_idle => {
                     point(Unit::Upkeep, || "derived topics");
-                    self.board.lock().reads_for_tick()
+                    self.current_board(&source).reads_for_tick()
                 }
             };
-            let missing = (source.absent_nodes.0)();
-            self.board.lock().set_missing(missing);
             answers.extend(source.read_derived(reads, |read: &Read| &read.query));
         }
     }
 
-    fn publish(&self, answered: Vec<(Read, Option<DerivedAnswer>)>) {
+    /// Locks the board, and tells it which nodes are absent now.
+    fn current_board(&self, source: &DerivedSource) -> MutexGuard<'_, Board> {
+        let mut board = self.board.lock();
+        board.set_missing((source.absent_nodes.0)());
+        board
+    }
+
+    fn publish(&self, source: &DerivedSource, answered: Vec<(Read, Option<DerivedAnswer>)>) {
         let now = Instant::now();
         let mut events = Vec::new();
         {
-            let mut board = self.board.lock();
+            let mut board = self.current_board(source);
             for (read, answer) in answered {
                 events.extend(board.answer(read, answer, now));
             }

@@ -118,6 +118,19 @@ fn statistics_are_read_once_per_second_and_sent_after_changes() {
 }
 
 #[test]
+fn known_statistics_name_the_nodes_that_are_absent_after_the_join() {
+    let (mut board, now) = (Board::new(Epoch::default()), Instant::now());
+    let (topic, source) = (Topic::new("stats:A").unwrap(), DerivedTopic::Statistics { symbol: "A".parse().unwrap() });
+    let _first = board.join(&topic, &source, 1, now).unwrap();
+    let read = only(board.reads_for_joins());
+    board.answer(read, Some(DerivedAnswer::Statistics(LastDay::default())), now);
+    let mut second = board.join(&topic, &source, 1, now).unwrap();
+    board.set_missing(vec!["core".to_owned()]);
+    assert!(board.reads_for_joins().is_empty());
+    assert_eq!(second.try_recv().unwrap().unwrap().reply, r#"{"updates":0,"missing":["core"]}"#);
+}
+
+#[test]
 fn number_of_topics_is_limited() {
     let (mut board, now) = (Board::new(Epoch::default()), Instant::now());
     let source = topic().1;
