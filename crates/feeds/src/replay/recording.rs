@@ -168,7 +168,8 @@ fn discover_folder(folder: &Path, options: TableOptions<'_>) -> Result<Found, Re
     list_files(folder, DEPTH_MAX, &mut HashSet::new(), &mut files)
         .map_err(|error| RecordingError::Open { path: folder.to_owned(), source: error.into() })?;
     let mut found = Found::default();
-    for file in &files {
+    // Documentation may quote rows of the data.
+    for file in files.iter().filter(|file| !file.extension().is_some_and(|it| it.eq_ignore_ascii_case("md"))) {
         match examine(file, options) {
             Ok(recording) => found.recordings.push(recording),
             Err(RecordingError::Empty { .. }) => {}
@@ -332,7 +333,7 @@ mod tests {
         write("b/c/spot-btcusdt_20240808.jsonl", STREAM);
         write("b/oanda-eurusd-20140508-quote.csv", CSV);
         write("a.csv", &format!("damaged\n{CSV}"));
-        write("README.md", "# Data\n");
+        write("README.md", &format!("# Data\n{CSV}"));
         write("package.json", "{\n  \"name\": \"x\"\n}\n");
         write("symbols.csv", "market,symbol,type\noanda,EURUSD,forex\n");
         write(".hidden.csv", CSV);
