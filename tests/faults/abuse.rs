@@ -17,13 +17,21 @@ use crate::scene::Scene;
 /// Sends the next batch as soon as the last one is acknowledged.
 const FLOOD: Pace = Pace { every: Duration::from_millis(1), batch: 100 };
 
-/// Starts three nodes. The others reach the last one only through a relay, because the node that comes first opens the link.
+/// Starts three nodes, with a relay in front of the last one. That node may open both of its links first, past the relay; then they start again.
 async fn start_with_relay(name: &'static str) -> (Scene, Relay) {
-    let mut plan = Plan::new(3);
-    let Place { mesh, advertised, .. } = &mut plan.places[2].0;
-    *advertised = SocketAddr::new(mesh.ip(), free_port());
-    let relay = Relay::start(*advertised, *mesh).await;
-    (Scene::start(name, plan).await, relay)
+    for _ in 0..20 {
+        let mut plan = Plan::new(3);
+        let Place { mesh, advertised, .. } = &mut plan.places[2].0;
+        *advertised = SocketAddr::new(mesh.ip(), free_port());
+        let relay = Relay::start(*advertised, *mesh).await;
+        // With this one seed, the last node has nobody to dial at first.
+        plan.discovery = vec!["cluster.discovery=static".to_owned(), format!(r#"cluster.seeds=["{advertised}"]"#)];
+        let scene = Scene::start(name, plan).await;
+        if relay.is_connected() {
+            return (scene, relay);
+        }
+    }
+    panic!("expected a link through the relay");
 }
 
 /// The slow node gets fewer updates, and `n` counts the merged ones. The other nodes are not affected.

@@ -56,6 +56,12 @@ impl Relay {
         self.pause.send_replace(pause);
     }
 
+    /// Whether a TCP connection is open.
+    #[must_use]
+    pub fn is_connected(&self) -> bool {
+        self.pause.receiver_count() > 0
+    }
+
     /// The traffic recorded so far.
     #[must_use]
     pub fn recorded(&self) -> Recorded {
