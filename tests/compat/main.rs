@@ -70,7 +70,7 @@ fn released_chart_values_exist() {
 
 #[test]
 fn released_items_of_the_libraries_exist() {
-    let surfaces = libraries::surfaces();
+    let surfaces = &*libraries::SURFACES;
     let differences = surfaces.iter().flat_map(|(library, surface)| {
         differences(&format!("{library}.txt"), &surface.items, |line| surface.has_renamed(line))
     });
@@ -79,7 +79,7 @@ fn released_items_of_the_libraries_exist() {
 
 #[test]
 fn new_types_of_the_libraries_can_grow() {
-    let surfaces = libraries::surfaces();
+    let surfaces = &*libraries::SURFACES;
     let released = surfaces.keys().flat_map(|library| released(&format!("{library}.txt"))).collect();
     let closed: Vec<_> = surfaces.values().flat_map(|surface| surface.new_closed_types(&released)).collect();
     assert!(closed.is_empty(), "mark these new types #[non_exhaustive]: {closed:#?}");

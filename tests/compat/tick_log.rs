@@ -1,9 +1,10 @@
 //! Tick logs of released formats. `tick_log/format-N` was written by the commit that docs/upgrades.md names, and is never edited.
 
-use std::{fs, sync::Arc};
+use std::sync::Arc;
 
 use tickwire_market::{Decimal, Tick, TickKind, TickRecorder as _};
 use tickwire_sinks::log::{LogRead, TickLog, TickLogConfig};
+use tickwire_tests::folders::copy_folder;
 
 use crate::sources;
 
@@ -54,10 +55,7 @@ fn show(tick: &Tick) -> String {
 #[test]
 fn log_of_format_1_is_read_whole_and_continued() {
     let folder = tempfile::tempdir().unwrap();
-    for file in fs::read_dir(sources::root().join("tests/compat/tick_log/format-1")).unwrap().map(Result::unwrap) {
-        // A copy could keep the time of the file, and retention would remove it.
-        fs::write(folder.path().join(file.file_name()), fs::read(file.path()).unwrap()).unwrap();
-    }
+    copy_folder(&sources::root().join("tests/compat/tick_log/format-1"), folder.path());
     let log = TickLog::open(TickLogConfig::new(folder.path()), Arc::default()).unwrap();
     assert_eq!(log.id().to_string(), "49716cfb182e1432");
     let mut reader = log.reader(0);

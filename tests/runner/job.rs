@@ -66,11 +66,12 @@ impl<'a> Job<'a> {
         Ok(Self { step, options, variables: variables(&target, ports(slot, options.jobs))?, log, outcome })
     }
 
-    pub(crate) fn run(mut self, executables: &Executables) -> Result<Outcome> {
+    pub(crate) fn run(mut self, table: &Table, executables: &Executables) -> Result<Outcome> {
         let start = Instant::now();
         for program in &self.step.programs {
             let executable = executables.get(&program.source);
             self.run_program(
+                table,
                 program,
                 executable.with_context(|| format!("{} is not built", program.source.display()))?,
             )?;
@@ -86,9 +87,8 @@ impl<'a> Job<'a> {
         Ok(self.outcome)
     }
 
-    fn run_program(&mut self, program: &Program, executable: &Path) -> Result<()> {
+    fn run_program(&mut self, table: &Table, program: &Program, executable: &Path) -> Result<()> {
         let title = format!("{} of {}", program.name, program.package);
-        let table = Table::read();
         let mut chosen = Vec::new();
         for (test, kind) in kind::tests_of(executable)?.into_iter().filter(|(test, _)| self.options.selects(test)) {
             let id = format!("{title}: {test}");

@@ -49,8 +49,8 @@ fn run() -> Result<bool> {
     let steps = plan::steps(&table, &programs, &words, &options)?;
     let executables = programs::compile(steps.iter().flat_map(|step| step.programs.iter().copied()))?;
     let (alone, together): (Vec<_>, Vec<_>) = steps.iter().partition(|step| step.suite.alone);
-    let mut outcomes = run_steps(&together, options.jobs, &executables, &options)?;
-    outcomes.extend(run_steps(&alone, 1, &executables, &options)?);
+    let mut outcomes = run_steps(&table, &together, options.jobs, &executables, &options)?;
+    outcomes.extend(run_steps(&table, &alone, 1, &executables, &options)?);
     if words == ["without-tools"] && options.only.is_none() && options.package.is_none() {
         report::other_suites(&table);
     }
@@ -58,14 +58,20 @@ fn run() -> Result<bool> {
 }
 
 /// Builds and installs the `needs` of the steps, and runs up to `jobs` steps at a time.
-fn run_steps(steps: &[&Step<'_>], jobs: usize, executables: &Executables, options: &Options) -> Result<Vec<Outcome>> {
+fn run_steps(
+    table: &Table,
+    steps: &[&Step<'_>],
+    jobs: usize,
+    executables: &Executables,
+    options: &Options,
+) -> Result<Vec<Outcome>> {
     programs::make(steps.iter().flat_map(|step| &step.suite.needs))?;
     let next = AtomicUsize::new(0);
     let work = |slot| {
         let mut outcomes = Vec::new();
         while let Some(step) = steps.get(next.fetch_add(1, Ordering::Relaxed)) {
             report::start(step.suite);
-            let outcome = Job::new(step, slot, options).and_then(|job| job.run(executables));
+            let outcome = Job::new(step, slot, options).and_then(|job| job.run(table, executables));
             let outcome = outcome.with_context(|| format!("cannot run the suite {}", step.suite.name))?;
             report::end(step.suite, &outcome, options);
             outcomes.push(outcome);

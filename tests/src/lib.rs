@@ -20,6 +20,7 @@ pub mod data;
 pub mod databases;
 mod eventually;
 pub mod fixtures;
+pub mod folders;
 pub mod load;
 pub mod names;
 pub mod network;

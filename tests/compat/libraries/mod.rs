@@ -12,7 +12,7 @@
 mod modules;
 mod signature;
 
-use std::{collections::BTreeMap, fs};
+use std::{collections::BTreeMap, fs, sync::LazyLock};
 
 use syn::{
     Field, Fields, ImplItem, Item, ItemEnum, ItemStruct, ItemTrait, ItemType, Meta, TraitItem, Type, Visibility,
@@ -68,7 +68,9 @@ fn renamed(signature: &str, names: &BTreeMap<String, String>) -> String {
 }
 
 /// The surface of each library of the workspace, by its name.
-pub(crate) fn surfaces() -> BTreeMap<String, Surface> {
+pub(crate) static SURFACES: LazyLock<BTreeMap<String, Surface>> = LazyLock::new(surfaces);
+
+fn surfaces() -> BTreeMap<String, Surface> {
     let libraries = libraries();
     let modules = Modules::read(&libraries);
     // The commands are an internal part of the program and of the crate `tickwire`. All their items are hidden.

@@ -5,7 +5,6 @@
 #![expect(clippy::print_stdout, reason = "a failure must name its release, and show the log of the site")]
 
 mod coap;
-mod files;
 mod market;
 mod mqtt;
 mod nodes;

@@ -7,10 +7,12 @@ use std::{
 };
 
 use tempfile::TempDir;
-use tickwire_tests::versions::{named, newest_release};
+use tickwire_tests::{
+    folders::copy_folder,
+    versions::{named, newest_release},
+};
 
 use super::{
-    files::copy_folder,
     release::Release,
     store::StoreKind,
     store_contents::{self, Opened},

@@ -12,9 +12,10 @@ use tempfile::TempDir;
 use tickwire_tests::{
     cluster::{Node, Place, free_port},
     eventually,
+    folders::copy_folder,
 };
 
-use super::{files::copy_folder, mqtt::Device, scripts, topics};
+use super::{mqtt::Device, scripts, topics};
 
 const SECRET: &str = "the-secret-of-the-site-in-the-tests";
 const TOPIC: &str = "hall/site/count";

@@ -6,10 +6,10 @@ use serde_json::{Value, json};
 use tickwire_tests::{
     binary,
     cluster::{Cluster, Plan},
+    folders::copy_folder,
 };
 
 use super::{
-    files::copy_folder,
     market::{publish, time_us},
     receiver::Receiver,
     seen,

@@ -2,8 +2,8 @@
 
 use std::{fs, path::Path};
 
-/// The files get the present time, because the retention of segments goes by it.
-pub(super) fn copy_folder(from: &Path, to: &Path) {
+/// Copies a folder. The files get the present time, because the retention of segments goes by it.
+pub fn copy_folder(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let target = to.join(entry.file_name());
