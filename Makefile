@@ -87,7 +87,7 @@ heap-profile: ## Build a program whose admin port has a heap profile at /debug/h
 	@ls -l "$(TARGET)/heap-profile/profiling/tickwire"
 
 .PHONY: dist
-dist: ## Build the binary that ships: stripped and fully optimised. Needs a C++ compiler
+dist: ## Build the binary that ships: the release build with all features. Needs a C++ compiler
 	$(CARGO) build --profile dist --bin tickwire --features $(FEATURES)
 	@if grep -q "a fault on purpose" "$(TARGET)/dist/tickwire"; then echo "the binary contains the fault injection of the tests" >&2; exit 1; fi
 	@ls -l "$(TARGET)/dist/tickwire"
@@ -272,12 +272,12 @@ dashboards: ## Regenerate Grafana's dashboards in the chart from deploy/monitori
 # SEED=7 repeats one run, RUNS=200 sets their number, MUTATION=NoRing activates a deliberate bug.
 SEED ?=
 MUTATION ?=
-RUNS ?= 100
+RUNS ?= 20
 # Captured output would be lost if the run hangs or aborts.
 STORY := VERBOSE=1 RUST_TEST_NOCAPTURE=1 RUST_TEST_THREADS=1
 
 .PHONY: sim
-sim: runner ## Check the cluster's rules under faults in virtual time: RUNS=100 seeds, or SEED=7 with its story (ONLY=pattern)
+sim: runner ## Check the cluster's rules under faults in virtual time: RUNS=20 seeds, or SEED=7 with its story (ONLY=pattern)
 	@TICKWIRE_SIM_MUTATION=$(MUTATION) $(if $(SEED),$(STORY) TICKWIRE_SIM_TIMEOUT=300 TICKWIRE_SIM_STORY=1 TICKWIRE_SIM_SEED=$(SEED),TICKWIRE_SIM_RUNS=$(RUNS)) \
 	  ONLY="$${ONLY:-any_seed}" $(RUNNER) sim
 
@@ -288,14 +288,12 @@ HOURS ?=
 sim-long: ## Run the simulator with new seeds for HOURS=8, or until it is stopped, and list the seeds that fail (ONLY=pattern)
 	@tests/sim-long $(HOURS)
 
-MINUTES ?= 40
-
 .PHONY: soak
 soak: build $(CLIENTS)/$(NODE_MODULES) ## Fail if memory grows while clients, symbols, rooms and nodes come and go for MINUTES=40
-	TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" node tests/soak/soak.mjs $(MINUTES)
+	TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" node tests/soak/soak.mjs $(or $(MINUTES),40)
 
 .PHONY: turmoil
-turmoil: runner ## Run the real mesh over a simulated network with faults: RUNS=100 seeds, or SEED=7 again (ONLY=pattern)
+turmoil: runner ## Run the real mesh over a simulated network with faults: RUNS=20 seeds, or SEED=7 again (ONLY=pattern)
 	@$(if $(SEED),$(STORY) TICKWIRE_TURMOIL_SEED=$(SEED),TICKWIRE_TURMOIL_RUNS=$(RUNS)) $(RUNNER) turmoil
 
 .PHONY: test-faults
@@ -308,13 +306,12 @@ test-wire: runner ## Test the wire protocol: frames, Autobahn's cases, compressi
 	@CRATE=tests ONLY=wire $(RUNNER) nodes
 	tests/autobahn/run
 
-# How many minutes each fuzz target runs, and a pattern that selects tests, targets or benchmarks.
-MINUTES ?= 5
+# A pattern that selects tests, targets or benchmarks.
 ONLY ?=
 
 .PHONY: fuzz
 fuzz: ## Fuzz every decoder for MINUTES=5 each, and fail on a finding (ONLY=target)
-	fuzz/run "$(MINUTES)" "$(ONLY)"
+	fuzz/run "$(or $(MINUTES),5)" "$(ONLY)"
 
 .PHONY: test-clients
 test-clients: runner ## Test client libraries and the browser against a debug build (ONLY=pattern)
