@@ -2,25 +2,25 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tickwire_faults::{AttractionMutation, mutate};
+use tickwire_faults::AttractionMutation;
 use tickwire_market::AttractionConfig;
 use tickwire_pubsub::{Broadcast, MemberState, Members as _, Sink};
 
 use crate::{
     any_seed::try_all,
+    mutations::{Found, check_found},
     node::Node,
-    scenarios::{NAMES, Scenario, any_faults, failure, some_name, start_cluster},
+    scenarios::{NAMES, any_faults, some_name, start_cluster},
     world::{SYMBOLS, World},
 };
 
-/// The scenario that finds a mutation, and a part of the message.
-const FOUND: [(AttractionMutation, Scenario, &str); 6] = [
-    (AttractionMutation::AttractedHandedBack, moving_publisher, "its symbols"),
-    (AttractionMutation::AttractedForGood, moving_publisher, "its symbols"),
-    (AttractionMutation::AttractedNotDrained, moving_publisher, "drains, but keeps"),
-    (AttractionMutation::AttractionUnbounded, small_node, "beyond its bound"),
-    (AttractionMutation::AttractedByAnyQuote, spread_quotes, "left its preferred owner"),
-    (AttractionMutation::MoveUnannounced, followed_everywhere, "does not know its followers"),
+const FOUND: &[Found<AttractionMutation>] = &[
+    (AttractionMutation::AttractedHandedBack, moving_publisher, 0, "its symbols"),
+    (AttractionMutation::AttractedForGood, moving_publisher, 0, "its symbols"),
+    (AttractionMutation::AttractedNotDrained, moving_publisher, 0, "drains, but keeps"),
+    (AttractionMutation::AttractionUnbounded, small_node, 0, "beyond its bound"),
+    (AttractionMutation::AttractedByAnyQuote, spread_quotes, 0, "left its preferred owner"),
+    (AttractionMutation::MoveUnannounced, followed_everywhere, 0, "does not know its followers"),
 ];
 
 /// The simulated publishers are slow, and runs are short.
@@ -47,7 +47,6 @@ async fn finish(world: &mut World) {
 fn moving_publisher(seed: u64) -> u64 {
     World::run(seed, async |world| {
         start(world, &NAMES[..4], config()).await;
-        world.wait_until_formed().await;
         world.start_publishers_and_clients();
         for (name, restarts) in [("a", false), ("b", true), ("c", world.random.bool())] {
             world.publish_at(name);
@@ -80,7 +79,7 @@ async fn keeps_all_symbols(world: &mut World, node: &Node) {
 }
 
 /// Any faults while the symbols follow their publishers. Afterwards, all nodes agree on the newest value.
-fn faults_while_symbols_move(seed: u64) -> u64 {
+pub(crate) fn faults_while_symbols_move(seed: u64) -> u64 {
     World::run(seed, async |world| {
         world.attract_symbols(config());
         start_cluster(world).await;
@@ -188,10 +187,5 @@ fn any_seed_next_owner_knows_the_followers_in_time() {
 
 #[test]
 fn simulator_finds_each_mutation_of_these_rules() {
-    assert_eq!(FOUND.map(|(mutation, ..)| mutation), AttractionMutation::ALL);
-    for (mutation, scenario, reason) in FOUND {
-        let _active = mutate(mutation);
-        let is_found = (0..8).filter_map(|seed| failure(scenario, seed)).any(|failure| failure.contains(reason));
-        assert!(is_found, "no seed finds {mutation:?}");
-    }
+    check_found(FOUND, AttractionMutation::ALL);
 }

@@ -2,13 +2,13 @@
 //! prove that each bug would still be found.
 
 use crate::{
-    attraction::small_node,
+    attraction::{faults_while_symbols_move, small_node},
     scenarios::{
         Scenario, failure, faults_before_the_close, faults_with_saved_values, lost_handover, random_faults,
         removed_symbols, rolling_restart, successive_losses,
     },
     shared_state::{self, conditions},
-    takeover::unreachable_witness,
+    takeover::{quick_restart, unreachable_witness},
 };
 
 fn pass(scenario: Scenario, seeds: &[u64]) {
@@ -165,4 +165,16 @@ fn rolling_restart_begins_with_a_formed_cluster() {
 #[test]
 fn unanswered_handovers_end_at_the_same_time() {
     pass(faults_with_saved_values, &[400_000_010]);
+}
+
+/// A node took a symbol and died before its preferred owner had the claim. That owner and the former one refused all quotes from then on.
+#[test]
+fn symbol_finds_an_owner_although_its_last_claim_reached_only_some_nodes() {
+    pass(faults_while_symbols_move, &[7_000_011, 7_000_577, 7_000_626, 7_000_638]);
+}
+
+/// A quote waited at a restarted node, which then opened its symbol with an empty snapshot.
+#[test]
+fn restarted_node_knows_that_its_symbols_had_an_owner() {
+    pass(quick_restart, &[3, 54, 143, 295, 363, 475]);
 }

@@ -55,6 +55,14 @@ impl Ledger {
         assert_eq!(self.records.lock().unwrap().duplicate, None);
     }
 
+    /// Fails if a symbol was stamped in more than one epoch.
+    pub(crate) fn check_opened_once(&self) {
+        let records = self.records.lock().unwrap();
+        for ((symbol, first), (next, second)) in records.epochs.keys().zip(records.epochs.keys().skip(1)) {
+            assert!(symbol != next, "{symbol} was opened twice: {first:?} {second:?}");
+        }
+    }
+
     /// How often the bars of all nodes together count the trade with this price.
     pub(crate) fn trade_count(&self, symbol: &Symbol, price: u64) -> i64 {
         self.records.lock().unwrap().trades.get(&(symbol.clone(), price.to_string())).copied().unwrap_or_default()

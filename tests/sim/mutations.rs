@@ -1,24 +1,29 @@
 //! Proves that the simulator finds bugs: each known mutation is activated, and a scenario must fail with the expected message.
 
-use tickwire_faults::{Mutation, mutate};
+use std::fmt::Debug;
+
+use tickwire_faults::{Mutation, MutationKind, mutate};
 use tickwire_market::unstable::OwnerMutation;
 
 use crate::{
-    attraction::small_node,
+    attraction::{faults_while_symbols_move, small_node},
     scenarios::{
         Scenario, cold_start, failure, faults_before_the_close, faults_with_saved_values,
         goodbye_with_a_quote_in_flight, interrupted_handover, last_handover, lost_handover, lost_relays, random_faults,
-        removed_symbols, rolling_restart, successive_losses,
+        removed_symbols, rolling_restart, simultaneous_start, successive_losses,
     },
+    seeds::runs,
     shared_state, zones,
 };
 
 /// The number of seeds that are tried for each mutation.
 const SEEDS: u64 = 32;
 
-/// The scenario that finds a mutation, the first seed to try, and a part of the message. If a change of the code makes these seeds miss it, `make sim
-/// MUTATION=NoRing` lists the seeds that find it. Choose a quick one: with a mutation, some seeds keep the nodes busy for minutes.
-const FOUND: &[(Mutation, Scenario, u64, &str)] = &[
+/// A mutation, the scenario that finds it, the first seed to try, and a part of the message. Choose a quick seed: with a mutation, some keep the nodes
+/// busy for minutes.
+pub(crate) type Found<M> = (M, Scenario, u64, &'static str);
+
+const FOUND: &[Found<Mutation>] = &[
     (Mutation::SeqAgain, rolling_restart, 0, "used for two quotes"),
     (Mutation::NoRing, rolling_restart, 3, "lost updates"),
     (Mutation::NoIds, rolling_restart, 0, "was accepted twice"),
@@ -26,21 +31,21 @@ const FOUND: &[(Mutation, Scenario, u64, &str)] = &[
     (Mutation::NoCopies, successive_losses, 0, "is owned by []"),
     (Mutation::OneHeir, zones::successive_losses, 0, "is owned by []"),
     (Mutation::FirstCopyStays, successive_losses, 0, "the last accepted quote was"),
-    (Mutation::ReplicasRemovedEarly, successive_losses, 500_643, "is owned by []"),
+    (Mutation::ReplicasRemovedEarly, successive_losses, 502_891, "is owned by []"),
     (Mutation::SavedValuesKept, cold_start, 14, "is owned by []"),
     (Mutation::ForgottenOnce, removed_symbols, 0, "still has removed symbols"),
     (Mutation::NoDetour, rolling_restart, 33, "out_of_order"),
-    (Mutation::RefusedQuotesOvertaken, faults_before_the_close, 418, "out_of_order"),
-    (Mutation::UnclaimedQuotesOvertaken, lost_relays, 71, "out_of_order"),
-    (Mutation::QuotesOfGoneOwnersOvertaken, goodbye_with_a_quote_in_flight, 0, "out_of_order"),
-    (Mutation::JoinedWithoutOwnerForgotten, faults_before_the_close, 15, "shows the wrong state"),
+    (Mutation::RefusedQuotesOvertaken, faults_before_the_close, 623, "out_of_order"),
+    (Mutation::UnclaimedQuotesOvertaken, lost_relays, 1_567, "out_of_order"),
+    (Mutation::QuotesOfGoneOwnersOvertaken, goodbye_with_a_quote_in_flight, 1 << 32, "out_of_order"),
+    (Mutation::JoinedWithoutOwnerForgotten, faults_before_the_close, 1_211, "shows the wrong state"),
     (Mutation::SnapshotForgotten, faults_before_the_close, 57, "has seen"),
     (Mutation::RelayedUnconfirmed, lost_relays, 37, "shows an old value"),
     (Mutation::SilenceIsRefusal, interrupted_handover, 139, "shows the wrong state"),
-    (Mutation::LastClaimHolds, faults_before_the_close, 111, "wrong owner"),
+    (Mutation::LastClaimHolds, faults_before_the_close, 81, "wrong owner"),
     (Mutation::OwnClaimForgotten, lost_handover, 3, "no quote is accepted"),
     (Mutation::NoDoubt, faults_before_the_close, 20, "shows an old value"),
-    (Mutation::TakenOverInSilence, faults_before_the_close, 15, "shows the wrong state"),
+    (Mutation::TakenOverInSilence, faults_before_the_close, 1_211, "shows the wrong state"),
     (Mutation::DimmedForGood, faults_before_the_close, 27, "shows the wrong state"),
     (Mutation::ClockAlone, faults_before_the_close, 10, "has unfinished work"),
     (Mutation::InterestLost, rolling_restart, 0, "wrong interest"),
@@ -72,17 +77,23 @@ const REPAIRED: &[(Mutation, Scenario)] = &[
 /// Mutations of code that this simulator replaces. `tests/turmoil` finds them.
 const IN_TURMOIL: &[Mutation] = &[Mutation::EndedLinkHeard, Mutation::IndirectLinkStays];
 
+/// Asserts that a seed finds each of the mutations. After a change of the code, `make sim RUNS=5000 ONLY=finds_each VERBOSE=1` prints the new seeds.
+pub(crate) fn check_found<M: MutationKind + Debug + PartialEq>(table: &[Found<M>], mutations: &[M]) {
+    let seeds = runs().unwrap_or(0).max(SEEDS);
+    let is_found = |(mutation, scenario, first, reason): &Found<M>| {
+        let _active = mutate(*mutation);
+        let mut failures = (*first..first + seeds).filter_map(|seed| Some((seed, failure(*scenario, seed)?)));
+        let found = failures.find(|(_, failure)| failure.contains(reason));
+        found.inspect(|(seed, failure)| println!("{mutation:?}, seed {seed}: {failure}")).is_some()
+    };
+    let is_missed = |mutation: &&M| !table.iter().filter(|(listed, ..)| listed == *mutation).any(is_found);
+    let missed: Vec<_> = mutations.iter().filter(is_missed).collect();
+    assert!(missed.is_empty(), "no seed finds {missed:?}");
+}
+
 #[test]
 fn simulator_finds_each_mutation() {
-    let is_found = |(mutation, scenario, first, reason): &&(Mutation, Scenario, u64, &str)| {
-        let _active = mutate(*mutation);
-        (*first..first + SEEDS).filter_map(|seed| Some((seed, failure(*scenario, seed)?))).any(|(seed, failure)| {
-            println!("{mutation:?}, seed {seed}: {failure}");
-            failure.contains(reason)
-        })
-    };
-    let missed: Vec<_> = FOUND.iter().filter(|found| !is_found(found)).map(|(mutation, ..)| mutation).collect();
-    assert!(missed.is_empty(), "no seed finds {missed:?}");
+    check_found(FOUND, &Vec::from_iter(FOUND.iter().map(|(mutation, ..)| *mutation)));
 }
 
 #[test]
@@ -102,14 +113,11 @@ fn every_mutation_is_tried() {
 
 #[test]
 fn simulator_finds_each_mutation_of_owners() {
-    let found: [(_, Scenario, _, _); 2] = [
-        (OwnerMutation::MovingSymbolsUncounted, small_node, 300_000_027, "beyond its bound"),
+    let found: [Found<_>; 4] = [
+        (OwnerMutation::MovingSymbolsUncounted, small_node, 300_000_987, "beyond its bound"),
         (OwnerMutation::HandoverTimeoutsAddUp, faults_with_saved_values, 400_000_010, "is owned by"),
+        (OwnerMutation::OpenedBeforePeersKnow, simultaneous_start, 0, "was opened twice"),
+        (OwnerMutation::ClaimOfDeadOwnerUntold, faults_while_symbols_move, 7_000_011, "no quote is accepted"),
     ];
-    assert_eq!(found.map(|(mutation, ..)| mutation), OwnerMutation::ALL);
-    for (mutation, scenario, first, reason) in found {
-        let _active = mutate(mutation);
-        let mut failures = (first..first + SEEDS).filter_map(|seed| failure(scenario, seed));
-        assert!(failures.any(|failure| failure.contains(reason)), "no seed finds {mutation:?}");
-    }
+    check_found(&found, OwnerMutation::ALL);
 }

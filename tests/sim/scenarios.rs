@@ -30,9 +30,7 @@ pub(crate) fn rolling_restart(seed: u64) -> u64 {
     World::run(seed, async |world| {
         // Nodes that say goodbye must be noticed quickly.
         world.detection_max = Duration::from_secs(1);
-        ["a", "b", "c"].into_iter().for_each(|name| world.start(name));
-        world.wait_until_formed().await;
-        world.start_publishers_and_clients();
+        start_cluster(world).await;
         for _ in 0..12 {
             world.advance(50..4_000).await;
             let name = some_name(world);
@@ -327,13 +325,14 @@ pub(crate) fn removed_symbols(seed: u64) -> u64 {
     })
 }
 
-/// Nodes start at the same time. The first quotes of a symbol reach several nodes that each consider themselves its owner.
+/// Nodes start at the same time. The first quotes of a symbol reach several nodes that each consider themselves its owner. Only one may open it.
 pub(crate) fn simultaneous_start(seed: u64) -> u64 {
     World::run(seed, async |world| {
         ["a", "b", "c"].into_iter().for_each(|name| world.start(name));
         world.publish_to_all(Duration::from_millis(300)).await;
         world.settle().await;
         world.check();
+        world.shared.ledger.check_opened_once();
     })
 }
 

@@ -36,9 +36,13 @@ fn number(name: &str) -> Option<u64> {
     variable(name).map(|text| text.parse().unwrap_or_else(|_| panic!("{name} is {text:?}; set it to a whole number")))
 }
 
+pub(crate) fn runs() -> Option<u64> {
+    number("TICKWIRE_SIM_RUNS")
+}
+
 fn seeds() -> Range<u64> {
     let first = number("TICKWIRE_SIM_SEED");
-    let runs = number("TICKWIRE_SIM_RUNS").unwrap_or(if first.is_some() { 1 } else { SEEDS });
+    let runs = runs().unwrap_or(if first.is_some() { 1 } else { SEEDS });
     assert!(runs > 0, "TICKWIRE_SIM_RUNS is 0; set it to 1 or more");
     let first = first.unwrap_or(0);
     first..first + runs

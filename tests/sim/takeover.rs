@@ -1,18 +1,16 @@
 //! Owners are lost while other nodes have shown newer values than the replicas. No client may go back to an older value.
 
-use tickwire_faults::mutate;
 use tickwire_market::TakeoverMutation;
 
 use crate::{
     any_seed::try_all,
+    mutations::{Found, check_found},
     publisher::quote,
-    scenarios::{Scenario, failure},
     watcher::WITNESS,
     world::World,
 };
 
-/// The scenario that finds a mutation, the first seed to try, and a part of the message.
-const FOUND: [(TakeoverMutation, Scenario, u64, &str); 6] = [
+const FOUND: &[Found<TakeoverMutation>] = &[
     (TakeoverMutation::ReplicaShownAtOnce, crash, 0, "goes back"),
     (TakeoverMutation::ShownValueUnreported, late_updates, 0, "goes back"),
     (TakeoverMutation::FormerOwnerFollowed, late_updates, 0, "goes back"),
@@ -90,7 +88,7 @@ fn crash(seed: u64) -> u64 {
 }
 
 /// An owner starts again at once, and gets its symbols back.
-fn quick_restart(seed: u64) -> u64 {
+pub(crate) fn quick_restart(seed: u64) -> u64 {
     World::run(seed, async |world| {
         let Roles { victim, .. } = start(world).await;
         world.stop_publishing();
@@ -189,14 +187,5 @@ fn any_seed_returning_owner_shows_no_older_value() {
 
 #[test]
 fn simulator_finds_each_mutation_of_these_rules() {
-    assert_eq!(FOUND.map(|(mutation, ..)| mutation), TakeoverMutation::ALL);
-    let is_found = |(mutation, scenario, first, reason): &(TakeoverMutation, Scenario, u64, &str)| {
-        let _active = mutate(*mutation);
-        (*first..first + 32).filter_map(|seed| Some((seed, failure(*scenario, seed)?))).any(|(seed, failure)| {
-            println!("{mutation:?}, seed {seed}: {failure}");
-            failure.contains(reason)
-        })
-    };
-    let missed: Vec<_> = FOUND.iter().filter(|found| !is_found(found)).map(|(mutation, ..)| mutation).collect();
-    assert!(missed.is_empty(), "no seed finds {missed:?}");
+    check_found(FOUND, TakeoverMutation::ALL);
 }

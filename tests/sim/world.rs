@@ -594,17 +594,6 @@ impl World {
         }
     }
 
-    /// Waits until the first nodes know that all of them are ready. Before that, two of them may open the same symbol, as in a split.
-    pub(crate) async fn wait_until_formed(&self) {
-        self.wait_until_ready().await;
-        let sees_all_ready =
-            |node: &Arc<Node>| node.members.view().members().iter().all(|member| member.state == MemberState::Ready);
-        let is_formed = || self.shared.nodes.lock().unwrap().values().all(sees_all_ready);
-        while !is_formed() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    }
-
     /// Repairs all links, checks that quotes are accepted again, stops publishing and waits until the cluster is stable.
     pub(crate) async fn settle(&mut self) {
         tokio::time::sleep(Duration::from_millis(600)).await;

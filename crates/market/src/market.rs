@@ -3,6 +3,7 @@
 mod attraction;
 mod cluster;
 mod derived;
+mod first_claims;
 mod forgotten;
 mod forward;
 mod listing;
@@ -34,7 +35,7 @@ pub use self::saved::{SavedSymbol, UnsavedValues, saved_at, saved_to_json};
 pub use self::trade_readers::{JoinedTrades, TradeJoin, TradeReader};
 pub use self::upstream::Upstream;
 use self::{
-    attraction::Attraction, cluster::PeerState, forgotten::Removals, forward::Forwarding,
+    attraction::Attraction, cluster::PeerState, first_claims::ReadyWait, forgotten::Removals, forward::Forwarding,
     publisher_clocks::PublisherClocks, remote::SnapshotOutcome, trade_readers::TradeReaders,
 };
 use crate::{
@@ -109,6 +110,7 @@ struct Inner {
     forwarding: Forwarding,
     attraction: Attraction,
     peer_state: PeerState,
+    ready_wait: ReadyWait,
     publisher_clocks: PublisherClocks,
     removals: Removals,
     trade_readers: Arc<TradeReaders>,
@@ -139,6 +141,7 @@ impl Market {
         };
         let shards = (0..config.shards.max(1)).map(shard).collect();
         let peer_state = PeerState::new();
+        let ready_wait = ReadyWait::new(&members.view());
         let forwarding = Forwarding::default();
         Self(Arc::new(Inner {
             config,
@@ -149,6 +152,7 @@ impl Market {
             forwarding,
             attraction: Attraction::default(),
             peer_state,
+            ready_wait,
             publisher_clocks: PublisherClocks::default(),
             removals: Removals::default(),
             trade_readers: Arc::default(),

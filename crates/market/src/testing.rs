@@ -5,7 +5,7 @@ use tickwire_quotes::internal::BatchParts;
 
 use crate::{
     Moment, bars,
-    ownership::wire::{Message, decode_message, encode_claims, encode_forgotten, encode_replicas},
+    ownership::wire::{Message, decode_message, encode_claims, encode_forgotten, encode_ready_seen, encode_replicas},
     trades::wire::{decode_pages, encode_pages, encode_queries},
     wire::{self, Request, SnapshotResponse},
 };
@@ -36,6 +36,7 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
     let message = decode_message(bytes, now).ok().map(|message| {
         let again = match &message {
             Message::Claims { claims, complete } => encode_claims(claims, *complete, now),
+            Message::ReadySeen => encode_ready_seen(),
             Message::Replicas(replicas) => encode_replicas(replicas.iter(), now),
             Message::Forgotten(forgotten) => encode_forgotten(forgotten, now),
             Message::Moving { symbols, to } => crate::ownership::wire::encode_moving(symbols.iter(), to),

@@ -9,4 +9,8 @@ tickwire_faults::mutations! {
     MovingSymbolsUncounted,
     /// The time limit of a handover begins only when the handover to the node before has ended.
     HandoverTimeoutsAddUp,
+    /// A new node opens symbols before its peers know that it is ready.
+    OpenedBeforePeersKnow,
+    /// A former owner does not tell a peer that a node which is dead now had taken the symbol.
+    ClaimOfDeadOwnerUntold,
 }

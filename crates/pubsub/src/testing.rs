@@ -79,6 +79,10 @@ type Lanes = BTreeMap<Lane, Queue>;
 /// The factor by which messages from and to a slow node take longer.
 const SLOW_FACTOR: u32 = 50;
 
+/// From this seed on, lanes have independent delays. Below it, a lane has those of the next one, shifted by one message, so some races never happen.
+/// Tests name such seeds for rare faults, and need their runs to stay the same.
+const INDEPENDENT_SEEDS: u64 = 1 << 32;
+
 /// The time until a link is made again after a node has broken it.
 const RECONNECT_DELAY: Duration = Duration::from_millis(20);
 
@@ -177,7 +181,8 @@ impl Network {
             let capacity = |lane| self.conditions.lane_capacity * if lane == Lane::Control { 4 } else { 1 };
             let lanes = Lane::ALL.map(|lane| {
                 network.random = crate::stamp::mix(network.random);
-                (lane, open_lane(from.clone(), lane, Arc::clone(&inbound), capacity(lane), network.random))
+                let random = if self.conditions.seed < INDEPENDENT_SEEDS { network.random } else { !network.random };
+                (lane, open_lane(from.clone(), lane, Arc::clone(&inbound), capacity(lane), random))
             });
             network.links.insert((from.clone(), to.clone()), BTreeMap::from(lanes));
         }

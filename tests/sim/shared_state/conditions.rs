@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::json;
-use tickwire_faults::mutate;
 use tickwire_pubsub::NodeId;
 use tickwire_state::{Clock, Placement, Records, StateMutation};
 
@@ -15,7 +14,7 @@ use super::{
 };
 use crate::{
     any_seed::try_all,
-    scenarios::{Scenario, failure},
+    mutations::{Found, check_found},
 };
 
 /// How often editors act, and how often nodes save.
@@ -304,11 +303,7 @@ fn late_row_of_a_former_home_does_not_return_with_any_seed() {
     try_all(late_row);
 }
 
-/// The number of seeds that are tried for each mutation.
-const SEEDS: u64 = 32;
-
-/// The scenario that finds a mutation, the first seed to try, and a part of the message.
-const FOUND: &[(StateMutation, Scenario, u64, &str)] = &[
+const FOUND: &[Found<StateMutation>] = &[
     (StateMutation::ReplyBeforeEvent, single_failures, 0, "precedes its event"),
     (StateMutation::ConflictBeforeCopy, single_failures, 3, "precedes its event"),
     (StateMutation::ReplyBeforeReading, mistaken_homes, 0, "precedes its event"),
@@ -324,18 +319,7 @@ const FOUND: &[(StateMutation, Scenario, u64, &str)] = &[
 
 #[test]
 fn simulator_finds_each_mutation_of_conditions() {
-    let is_found = |mutation: &&StateMutation| {
-        let Some((_, scenario, first, reason)) = FOUND.iter().find(|(found, ..)| found == *mutation) else {
-            return false;
-        };
-        let _active = mutate(**mutation);
-        (*first..first + SEEDS).filter_map(|seed| Some((seed, failure(*scenario, seed)?))).any(|(seed, failure)| {
-            println!("{mutation:?}, seed {seed}: {failure}");
-            failure.contains(reason)
-        })
-    };
-    let missed: Vec<_> = StateMutation::ALL.iter().filter(|mutation| !is_found(mutation)).collect();
-    assert!(missed.is_empty(), "no seed finds {missed:?}");
+    check_found(FOUND, StateMutation::ALL);
 }
 
 #[test]

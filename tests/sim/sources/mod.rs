@@ -6,7 +6,6 @@ mod topic;
 use std::sync::Arc;
 
 use tickwire_connectors::{ErrorKind, Start};
-use tickwire_faults::{MutationKind, mutate};
 use tickwire_market::{PartitionMutation, PublisherMark, Quote, QuoteFields, Symbol, partition_publisher};
 use tickwire_sources::SourceMutation;
 
@@ -14,14 +13,11 @@ pub(crate) use self::topic::Topic;
 use self::topic::{OLDER, PARTITIONS, PLAIN};
 use crate::{
     any_seed::try_all,
-    scenarios::{Scenario, failure},
+    mutations::{Found, check_found},
     takeover::give_up,
     watcher::WITNESS,
     world::{SYMBOLS, World},
 };
-
-/// The scenario that finds a mutation, the first seed to try, and a part of the message.
-type Found<M> = (M, Scenario, u64, &'static str);
 
 const FOUND_IN_READERS: [Found<SourceMutation>; 10] = [
     (SourceMutation::AllNodesAreReaders, rollout, 0, "are not acknowledged"),
@@ -275,19 +271,6 @@ fn any_seed_random_faults_lose_no_record() {
 #[test]
 fn same_seed_gives_the_same_run() {
     assert_eq!(crash(7), crash(7));
-}
-
-fn check_found<M: MutationKind + std::fmt::Debug + PartialEq>(found: &[Found<M>], all: &[M]) {
-    assert_eq!(found.iter().map(|(mutation, ..)| *mutation).collect::<Vec<_>>(), all);
-    let is_found = |(mutation, scenario, first, reason): &Found<M>| {
-        let _active = mutate(*mutation);
-        (*first..first + 32).filter_map(|seed| Some((seed, failure(*scenario, seed)?))).any(|(seed, failure)| {
-            println!("{mutation:?}, seed {seed}: {failure}");
-            failure.contains(reason)
-        })
-    };
-    let missed: Vec<_> = found.iter().filter(|found| !is_found(found)).map(|(mutation, ..)| mutation).collect();
-    assert!(missed.is_empty(), "no seed finds {missed:?}");
 }
 
 #[test]

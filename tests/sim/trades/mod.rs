@@ -6,29 +6,27 @@ mod split;
 
 use std::time::Duration;
 
-use tickwire_faults::mutate;
 use tickwire_market::{Quote, QuoteFields, Symbol, TradeAction, TradeMutation, TradeTerms, TradesConfig};
 use tickwire_pubsub::Lane;
 
 use self::{clients::Clients, split::split};
 use crate::{
     any_seed::try_all,
+    mutations::{Found, check_found},
     publisher::quote,
-    scenarios::{Scenario, failure},
     world::World,
 };
 
-/// The scenario that finds a mutation, and a part of the message.
-const FOUND: [(TradeMutation, Scenario, &str); 9] = [
-    (TradeMutation::TradesNotHandedOver, rolling_restart, "without a crash"),
-    (TradeMutation::HorizonNotSent, rolling_restart, "counts twice"),
-    (TradeMutation::TradesNotReplicated, crash, "counts twice"),
-    (TradeMutation::EpochContinuedAfterCrash, crash, "hides the crash"),
-    (TradeMutation::MissingTradesSkipped, lost_messages, "leaves out"),
-    (TradeMutation::QuietSymbolUnchecked, lost_messages, "has stopped at"),
-    (TradeMutation::CorrectionSentToOlderNode, older_node, "has got a cancellation"),
-    (TradeMutation::TradesLeftToOlderNode, older_node, "without a crash"),
-    (TradeMutation::OverlapKept, split, "after the split"),
+const FOUND: &[Found<TradeMutation>] = &[
+    (TradeMutation::TradesNotHandedOver, rolling_restart, 0, "without a crash"),
+    (TradeMutation::HorizonNotSent, rolling_restart, 0, "counts twice"),
+    (TradeMutation::TradesNotReplicated, crash, 0, "counts twice"),
+    (TradeMutation::EpochContinuedAfterCrash, crash, 0, "hides the crash"),
+    (TradeMutation::MissingTradesSkipped, lost_messages, 0, "leaves out"),
+    (TradeMutation::QuietSymbolUnchecked, lost_messages, 0, "has stopped at"),
+    (TradeMutation::CorrectionSentToOlderNode, older_node, 0, "has got a cancellation"),
+    (TradeMutation::TradesLeftToOlderNode, older_node, 0, "without a crash"),
+    (TradeMutation::OverlapKept, split, 0, "after the split"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -164,14 +162,5 @@ fn any_seed_older_node_gets_only_plain_trades() {
 
 #[test]
 fn simulator_finds_each_mutation_of_trades() {
-    assert_eq!(FOUND.map(|(mutation, ..)| mutation), TradeMutation::ALL);
-    let is_found = |(mutation, scenario, reason): &(TradeMutation, Scenario, &str)| {
-        let _active = mutate(*mutation);
-        (0..16).filter_map(|seed| Some((seed, failure(*scenario, seed)?))).any(|(seed, failure)| {
-            println!("{mutation:?}, seed {seed}: {failure}");
-            failure.contains(reason)
-        })
-    };
-    let missed: Vec<_> = FOUND.iter().filter(|found| !is_found(found)).map(|(mutation, ..)| mutation).collect();
-    assert!(missed.is_empty(), "no seed finds {missed:?}");
+    check_found(FOUND, TradeMutation::ALL);
 }

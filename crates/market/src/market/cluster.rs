@@ -138,7 +138,15 @@ impl Market {
             self.0.publisher.send_claims(peer, encode_claims(some, false, now));
         }
         self.0.publisher.send_claims(peer, encode_claims(&[], true, now));
+        if self.state_of(peer) == Some(MemberState::Ready) {
+            self.confirm_ready(peer, &self.0.members.view());
+        }
         self.send_recent_removals(peer);
+    }
+
+    /// The state of a node in the last view that was handled.
+    fn state_of(&self, node: &NodeId) -> Option<MemberState> {
+        self.0.peer_state.nodes.lock().iter().find(|(known, ..)| known == node).map(|(_, state, _)| *state)
     }
 
     /// Handles a broken link to a peer. The values of its symbols are marked stale until a claim or an update arrives.
@@ -241,6 +249,7 @@ impl Market {
                             .for_each(|symbol| self.mark_stale(symbol));
                     }
                 }
+                Message::ReadySeen => self.0.ready_wait.seen_by(from),
                 Message::Replicas(replicas) => {
                     // Lanes can overtake each other. A previous owner must apply the claims first. Otherwise it would open a higher epoch
                     // than the new owner's.
@@ -334,15 +343,19 @@ impl Market {
         self.send_reports(newer);
     }
 
-    /// A peer takes this node for the owner of a symbol. Returns a later claim in the name of that peer, which a lost handover has left here. Until the
-    /// peer learns of it, the two nodes take each other for the owner.
+    /// A peer takes this node for the owner of a symbol. Returns a later claim that nobody else would send to it: one in its own name, which a lost
+    /// handover has left here, or that of a dead node. Until the peer learns of it, the two nodes take each other for the owner.
     fn claim_unknown_to(&self, peer: &NodeId, message: &ClaimMessage) -> Option<ClaimMessage> {
         if message.claim.owner != *self.0.members.local() {
             return None;
         }
         let shard = self.shard(&message.symbol).lock();
         let last = shard.last_claim(&message.symbol).filter(|_| shard.stamp_of(&message.symbol).is_none())?;
-        (last.claim.owner == *peer && last.claim.epoch > message.claim.epoch).then_some(last)
+        let is_unknown = match self.0.members.view().is_alive(&last.claim.owner) {
+            true => last.claim.owner == *peer && last.claim.epoch > message.claim.epoch,
+            false => last.claim.order(&message.claim).is_gt() && !mutated(OwnerMutation::ClaimOfDeadOwnerUntold),
+        };
+        is_unknown.then_some(last)
     }
 
     /// Compares a claim with the updates that the clients of this node have seen. If they miss updates, these are requested later.
@@ -479,6 +492,12 @@ impl Market {
         drop(buffer);
         self.send_replicas(lost);
         self.find_new_owners_of_stale();
+        self.check_ready_wait();
+        for peer in view.members().iter().filter(|member| member.linked && member.node != *view.local()) {
+            if peer.state == MemberState::Ready && self.state_of(&peer.node) == Some(MemberState::Joining) {
+                self.confirm_ready(&peer.node, view);
+            }
+        }
         let nodes = view.members().iter().map(|member| (member.node.clone(), member.state, Arc::clone(&member.zone)));
         let nodes: Vec<_> = nodes.collect();
         if std::mem::replace(&mut *self.0.peer_state.nodes.lock(), nodes.clone()) != nodes {
@@ -585,11 +604,18 @@ impl Market {
             quotes.iter().for_each(|quote| report.reject(quote.index, Rejection::Busy));
             return report;
         }
-        let overtaking: Vec<_> = {
+        let mut early: Vec<_> = {
             let refusals = self.0.peer_state.refusals.lock();
             quotes.extract_if(.., |quote| refusals.is_overtaking(from, order, quote.quote.symbol())).collect()
         };
-        overtaking.iter().for_each(|quote| report.reject(quote.index, Rejection::NotOwner));
+        if !self.may_open() {
+            let is_owned = |symbol: &Symbol| {
+                let shard = self.shard(symbol).lock();
+                shard.stamp_of(symbol).is_some() || shard.is_claimed(symbol)
+            };
+            early.extend(quotes.extract_if(.., |quote| !is_owned(quote.quote.symbol())));
+        }
+        early.iter().for_each(|quote| report.reject(quote.index, Rejection::NotOwner));
         let Outcome { report: own, remote, arrivals, .. } =
             self.ingest_local(&quotes, Entrance::Peer(from.fingerprint()));
         self.choose_moves(from, room, &quotes, &arrivals);
@@ -601,7 +627,7 @@ impl Market {
         self.0.peer_state.refusals.lock().refused(
             from,
             order,
-            overtaking.iter().chain(misrouted.iter().copied()).map(|quote| quote.quote.symbol()),
+            early.iter().chain(misrouted.iter().copied()).map(|quote| quote.quote.symbol()),
         );
         self.send_known_claims(from, misrouted.iter().map(|quote| quote.quote.symbol()));
         report

@@ -78,20 +78,26 @@ impl Drop for PendingForward {
 type PartialReport = BoxFuture<'static, IngestReport>;
 
 impl Market {
-    /// Buffers the quotes that must wait behind others of the same symbol. Returns the remaining quotes.
+    /// Buffers the quotes that must wait behind others of the same symbol, or until this node may open it. Returns the remaining quotes.
     pub(super) fn hold_back(&self, quotes: Vec<Indexed>) -> (Vec<Indexed>, Vec<PartialReport>) {
-        if !self.0.forwarding.has_buffered.load(Ordering::Acquire) {
+        let may_open = self.may_open();
+        if may_open && !self.0.forwarding.has_buffered.load(Ordering::Acquire) {
             return (quotes, Vec::new());
         }
         let mut buffer = self.0.forwarding.buffer.lock();
         let now = self.0.publisher.clock.now().instant;
-        Self::hold_back_from(&mut buffer, quotes, now, false)
+        let must_wait = |symbol: &Symbol| !may_open && self.would_open(symbol);
+        let (free, waiting) = Self::hold_back_from(&mut buffer, quotes, now, must_wait);
+        if !may_open && !waiting.is_empty() {
+            self.0.forwarding.wake_for_late_quotes();
+        }
+        (free, waiting)
     }
 
     /// Buffers quotes during whose ingest an owner has changed. They are sent when no earlier quotes of their symbols can come back.
     pub(super) fn hold_back_late(&self, quotes: Vec<Indexed>) -> Vec<PartialReport> {
         let mut buffer = self.forward_buffer();
-        let (_, waiting) = Self::hold_back_from(&mut buffer, quotes, self.0.publisher.clock.now().instant, true);
+        let (_, waiting) = Self::hold_back_from(&mut buffer, quotes, self.0.publisher.clock.now().instant, |_| true);
         self.0.forwarding.wake_for_late_quotes();
         waiting
     }
@@ -100,11 +106,11 @@ impl Market {
         buffer: &mut ForwardBuffer,
         quotes: Vec<Indexed>,
         since: Instant,
-        is_all: bool,
+        must_wait: impl Fn(&Symbol) -> bool,
     ) -> (Vec<Indexed>, Vec<PartialReport>) {
         let mut waiting = Vec::new();
         let (late, free): (Vec<_>, Vec<_>) =
-            quotes.into_iter().partition(|quote| is_all || buffer.is_buffering(quote.quote.symbol()));
+            quotes.into_iter().partition(|it| must_wait(it.quote.symbol()) || buffer.is_buffering(it.quote.symbol()));
         for Indexed { index, quote } in late {
             let (answer, report) = oneshot::channel();
             buffer.push(BufferedQuote { quote, answer, since });
@@ -129,7 +135,7 @@ impl Market {
         for (owner, RemoteQuotes { positions, unclaimed }) in remote {
             let mut group: Vec<_> = positions.iter().map(|&position| quotes[position as usize].clone()).collect();
             if is_late || !buffer.is_empty() {
-                let (free, waiting) = Self::hold_back_from(&mut buffer, group, since, is_late);
+                let (free, waiting) = Self::hold_back_from(&mut buffer, group, since, |_| is_late);
                 group = free;
                 reports.extend(waiting);
             }
@@ -238,11 +244,16 @@ impl Market {
         // The lock is held to the end, so that no newer quotes get between these.
         let mut buffer = self.0.forwarding.buffer.lock();
         let (mut quotes, mut answers) = (Vec::new(), Vec::new());
+        let may_open = self.may_open();
         for BufferedQuote { quote, answer, since } in buffer.take_ready(now) {
             if now.saturating_duration_since(since) >= self.0.config.owner_timeout {
                 let rejection = Rejection::OwnerUnreachable;
                 let _ = answer
                     .send(IngestReport { rejected: vec![Rejected { index: 0, rejection }], ..Default::default() });
+                continue;
+            }
+            if !may_open && self.would_open(quote.symbol()) {
+                buffer.push(BufferedQuote { quote, answer, since });
                 continue;
             }
             quotes.push(Indexed { index: u32::try_from(quotes.len()).unwrap_or(u32::MAX), quote });

@@ -26,6 +26,8 @@ use crate::{
 pub(crate) enum Message {
     /// Claims of other nodes. `complete` means that the sender has now sent all its claims.
     Claims { claims: Vec<ClaimMessage>, complete: bool },
+    /// The sender knows that this node is ready.
+    ReadySeen,
     /// Values that this node may have to continue from, or that are newer than its own.
     Replicas(Vec<SymbolReplica>),
     /// Symbols that were forgotten.
@@ -39,6 +41,11 @@ pub(crate) enum Message {
 pub(crate) fn encode_claims(claims: &[ClaimMessage], complete: bool, now: Moment) -> Bytes {
     let claims = claims.iter().map(|message| claim_to_wire(message, now)).collect();
     encode(pb::market_message::Body::Claims(pb::Claims { claims, complete }))
+}
+
+/// An empty list of claims, which has no effect on nodes up to 0.4.0.
+pub(crate) fn encode_ready_seen() -> Bytes {
+    encode(pb::market_message::Body::Claims(pb::Claims::default()))
 }
 
 pub(crate) fn encode_replicas<'a>(replicas: impl Iterator<Item = &'a SymbolReplica>, now: Moment) -> Bytes {
@@ -75,6 +82,7 @@ fn encode(body: pb::market_message::Body) -> Bytes {
 
 pub(crate) fn decode_message(bytes: &Bytes, now: Moment) -> Result<Message, WireError> {
     Ok(match pb::MarketMessage::decode(bytes.clone())?.body {
+        Some(pb::market_message::Body::Claims(claims)) if claims == pb::Claims::default() => Message::ReadySeen,
         Some(pb::market_message::Body::Claims(pb::Claims { claims, complete })) => {
             let claims = claims.into_iter().map(|claim| claim_from_wire(&claim, now)).collect::<Result<_, _>>()?;
             Message::Claims { claims, complete }
