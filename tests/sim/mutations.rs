@@ -42,7 +42,7 @@ const FOUND: &[Found<Mutation>] = &[
     (Mutation::SnapshotForgotten, faults_before_the_close, 57, "has seen"),
     (Mutation::RelayedUnconfirmed, lost_relays, 37, "shows an old value"),
     (Mutation::SilenceIsRefusal, interrupted_handover, 139, "shows the wrong state"),
-    (Mutation::LastClaimHolds, faults_before_the_close, 81, "wrong owner"),
+    (Mutation::LastClaimHolds, faults_before_the_close, 39, "wrong owner"),
     (Mutation::OwnClaimForgotten, lost_handover, 3, "no quote is accepted"),
     (Mutation::NoDoubt, faults_before_the_close, 20, "shows an old value"),
     (Mutation::TakenOverInSilence, faults_before_the_close, 1_211, "shows the wrong state"),

@@ -185,6 +185,8 @@ pub(crate) struct Outcome {
     pub(crate) arrivals: ArrivalNotes,
     /// The positions of quotes that were not looked at, because an owner has changed since their arrival.
     pub(crate) late: Vec<u32>,
+    /// The positions of the duplicates.
+    pub(crate) duplicates: Vec<u32>,
 }
 
 /// How the quotes of a batch have reached this node, if symbols may move to where their quotes arrive.
@@ -334,6 +336,7 @@ impl Shard {
                 Ok(Ok(Applied::Duplicate)) => {
                     report.accepted += 1;
                     report.duplicates += 1;
+                    outcome.duplicates.push(position);
                     if let Some(ticks) = &mut ticks {
                         log_dropped(quote, now, ticks);
                     }

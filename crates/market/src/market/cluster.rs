@@ -139,7 +139,7 @@ impl Market {
         }
         self.0.publisher.send_claims(peer, encode_claims(&[], true, now));
         if self.state_of(peer) == Some(MemberState::Ready) {
-            self.confirm_ready(peer, &self.0.members.view());
+            self.confirm_ready(peer, &self.0.members.view(), Vec::new());
         }
         self.send_recent_removals(peer);
     }
@@ -301,6 +301,12 @@ impl Market {
         {
             // This lock keeps the order: quotes that were already sent to the old owner come before those for the new one.
             let mut buffer = self.forward_buffer();
+            let view = self.0.members.view();
+            if claims.iter().any(|message| !view.is_alive(&message.claim.owner)) {
+                // This node may become the owner. Other threads must not stamp before it is known which quotes are in flight.
+                self.0.forwarding.wake_for_late_quotes();
+                self.0.forwarding.count_owner_change();
+            }
             for message in claims {
                 let apply = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
                     let effect = aggregator.apply_claim(message, now, out);
@@ -495,7 +501,9 @@ impl Market {
         self.check_ready_wait();
         for peer in view.members().iter().filter(|member| member.linked && member.node != *view.local()) {
             if peer.state == MemberState::Ready && self.state_of(&peer.node) == Some(MemberState::Joining) {
-                self.confirm_ready(&peer.node, view);
+                // A shard may have opened a symbol just now, and not have sent its claim yet.
+                let claims = self.0.shards.iter().flat_map(|shard| shard.lock().claims()).collect();
+                self.confirm_ready(&peer.node, view, claims);
             }
         }
         let nodes = view.members().iter().map(|member| (member.node.clone(), member.state, Arc::clone(&member.zone)));

@@ -14,7 +14,7 @@ use super::{Market, cluster::CLAIMS_PER_MESSAGE};
 use crate::{
     Symbol,
     ownership::{
-        Owner,
+        ClaimMessage, Owner,
         wire::{encode_claims, encode_ready_seen},
     },
     shard::Shard,
@@ -79,12 +79,9 @@ impl Market {
         shard.stamp_of(symbol).is_none() && shard.owner(symbol) == Owner::This
     }
 
-    /// Tells a peer that this node opens none of its symbols any more. The shards must have the view already.
-    pub(super) fn confirm_ready(&self, peer: &NodeId, view: &View) {
-        let mut claims = Vec::new();
+    /// Tells a peer that this node opens none of its symbols any more, after those `claims` that concern it. The shards must have the view already.
+    pub(super) fn confirm_ready(&self, peer: &NodeId, view: &View, mut claims: Vec<ClaimMessage>) {
         for shard in self.0.shards.iter().map(Shard::lock) {
-            // The shard may have opened a symbol just now, and not have sent its claim yet.
-            claims.extend(shard.claims());
             // Without the claims of dead owners, the peer would take their symbols for new ones.
             claims.extend(shard.without_owner(view).iter().filter_map(|symbol| shard.last_claim(symbol)));
         }

@@ -15,7 +15,7 @@ use tickwire_quotes::internal::Indexed;
 use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use super::{Market, count_rejected, partitions::OpenBatches};
+use super::{Market, count_rejected, partitions::OpenBatches, sorted};
 use crate::{
     IngestReport, Rejected, Rejection, Symbol, metrics,
     ownership::{BufferedQuote, Entrance, ForwardBuffer, InFlight},
@@ -25,6 +25,11 @@ use crate::{
 
 /// The pause before quotes are sent again to a node that did not know yet that it owns their symbol.
 const RETRY_PAUSE: Duration = Duration::from_millis(2);
+
+/// The time of the next attempt. The pause grows with the wait, so that many waiting quotes do not keep the buffer locked.
+fn next_attempt(since: Instant, now: Instant) -> Instant {
+    now + (now.saturating_duration_since(since) / 8).max(RETRY_PAUSE)
+}
 
 /// Requests in flight and buffered quotes. Lock order: first the buffer, then a shard.
 #[derive(Debug, Default)]
@@ -45,7 +50,7 @@ impl Forwarding {
     }
 
     /// Wakes the task that sends buffered quotes. The buffer must be locked.
-    fn wake_for_late_quotes(&self) {
+    pub(super) fn wake_for_late_quotes(&self) {
         self.has_buffered.store(true, Ordering::Release);
         self.changed.notify_one();
     }
@@ -253,13 +258,15 @@ impl Market {
                 continue;
             }
             if !may_open && self.would_open(quote.symbol()) {
-                buffer.push(BufferedQuote { quote, answer, since });
+                buffer.postpone(BufferedQuote { quote, answer, since }, next_attempt(since, now));
                 continue;
             }
             quotes.push(Indexed { index: u32::try_from(quotes.len()).unwrap_or(u32::MAX), quote });
             answers.push((answer, since));
         }
-        let Outcome { report, remote, .. } = self.ingest_local(&quotes, Entrance::Here);
+        let Outcome { report, remote, mut duplicates, .. } = self.ingest_local(&quotes, Entrance::Here);
+        let report = sorted(report);
+        duplicates.sort_unstable();
         let mut answers: Vec<_> = answers.into_iter().map(Some).collect();
         let mut in_progress: Vec<BoxFuture<'static, ()>> = Vec::new();
         for (owner, RemoteQuotes { positions, unclaimed }) in remote {
@@ -269,13 +276,17 @@ impl Market {
             let since = waiting.iter().map(|(_, (_, since))| *since).min().unwrap_or(now);
             let report = self.send_forward(&mut buffer, &owner, group, unclaimed, since);
             in_progress.push(Box::pin(async move {
-                let report = report.await;
-                waiting.into_iter().for_each(|(position, (answer, _))| answer_one(answer, position, &report));
+                let report = sorted(report.await);
+                // An owner counts the duplicates, but does not name them.
+                let is_duplicate = report.duplicates == report.accepted;
+                for (position, (answer, _)) in waiting {
+                    answer_one(answer, position, &report, is_duplicate);
+                }
             }));
         }
         for (answer, position) in answers.into_iter().zip(0..) {
             if let Some((answer, _)) = answer {
-                answer_one(answer, position, &report);
+                answer_one(answer, position, &report, duplicates.binary_search(&position).is_ok());
             }
         }
         self.0.forwarding.has_buffered.store(!buffer.is_empty(), Ordering::Release);
@@ -330,7 +341,12 @@ impl PendingForward {
         for Rejected { index: position, .. } in moved {
             let Indexed { index, quote } = quotes[position as usize].clone();
             let (answer, report) = oneshot::channel();
-            buffer.push_refused(&self.in_flight, position, BufferedQuote { quote, answer, since }, now + RETRY_PAUSE);
+            buffer.push_refused(
+                &self.in_flight,
+                position,
+                BufferedQuote { quote, answer, since },
+                next_attempt(since, now),
+            );
             returned.push(with_index(index, report));
         }
         market.forwarding.has_buffered.store(true, Ordering::Release);
@@ -352,9 +368,12 @@ fn with_index(index: u32, report: oneshot::Receiver<IngestReport>) -> PartialRep
     })
 }
 
-/// Extracts the report on the quote at one position.
-fn answer_one(answer: oneshot::Sender<IngestReport>, position: u32, report: &IngestReport) {
-    let rejected: Vec<_> = report.rejected.iter().filter(|rejected| rejected.index == position).cloned().collect();
+/// Extracts the report on the quote at one position from a sorted report.
+fn answer_one(answer: oneshot::Sender<IngestReport>, position: u32, report: &IngestReport, is_duplicate: bool) {
+    let own = match report.rejected.binary_search_by_key(&position, |rejected| rejected.index) {
+        Ok(found) => IngestReport { rejected: vec![report.rejected[found].clone()], ..IngestReport::default() },
+        Err(_) => IngestReport { accepted: 1, duplicates: u64::from(is_duplicate), rejected: Vec::new() },
+    };
     // The receiver may be gone.
-    let _ = answer.send(IngestReport { accepted: u64::from(rejected.is_empty()), duplicates: 0, rejected });
+    let _ = answer.send(own);
 }

@@ -175,6 +175,13 @@ impl ForwardBuffer {
         self.by_symbol.entry(quote.quote.symbol().clone()).or_default().later.push_back(quote);
     }
 
+    /// Puts a quote back that [`take_ready`](Self::take_ready) has returned too early.
+    pub(crate) fn postpone(&mut self, quote: BufferedQuote, not_before: Instant) {
+        let buffer = self.by_symbol.entry(quote.quote.symbol().clone()).or_default();
+        buffer.not_before.get_or_insert(not_before);
+        buffer.later.push_back(quote);
+    }
+
     /// Buffers a quote that a node refused because it does not own the symbol. `not_before` is the time of the next attempt.
     pub(crate) fn push_refused(
         &mut self,

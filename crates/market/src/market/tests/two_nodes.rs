@@ -569,3 +569,25 @@ async fn derived_state_without_a_tap_name_reaches_the_bars() {
     assert!(wire::is_derived_response(response));
     assert_eq!(taps.map(|tap| tap.merged()), [vec![], vec![("A3".to_owned(), "old bars".to_owned())]]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_symbol_waits_one_second_for_a_peer_that_never_confirms() {
+    let network = Network::new();
+    let [a, b] = ["a", "b"].map(|name| NodeId::new(name, 1));
+    network.add_node(&a, Arc::new(StubNode::default()), MemberState::Joining);
+    network.add_node(&b, Arc::new(StubNode::default()), MemberState::Ready);
+    let view = network.endpoint(&a);
+    let (pubsub, clock) = (PubSub::new(view.clone()), Clock::of_runtime(1));
+    let seams = MarketSeams { members: view.clone(), peers: view, pubsub, clock, taps: Vec::new() };
+    let market = Market::new(MarketConfig::default(), seams);
+    network.set_state(&a, MemberState::Ready);
+    market.view_changed(&market.0.members.view());
+
+    let start = tokio::time::Instant::now();
+    let twice = vec![quote_with("A3", 1, |fields| fields.id = Some("1".into())); 2];
+    let report = tokio::select! {
+        report = market.ingest(twice.into()) => report,
+        () = market.clone().run(CancellationToken::new()) => unreachable!("nothing cancels it"),
+    };
+    assert_eq!((report.accepted, report.duplicates, start.elapsed().as_secs()), (2, 1, 1));
+}
