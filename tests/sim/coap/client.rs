@@ -281,6 +281,10 @@ impl Client {
         if first.code != Code::CONTENT {
             state.observations.remove(&filter);
             state.ends.push(first.code);
+            // It also answers a registration whose own response was lost.
+            if let Some(request) = state.request_of(packet) {
+                state.end_exchange(request, packet);
+            }
         } else if !first.has_more() {
             state.take(first.topic, &first.payload);
         } else {

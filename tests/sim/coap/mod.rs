@@ -83,6 +83,12 @@ fn final_checks_wait_for_a_download_that_has_broken_off() {
     scenarios::crashes(300_000_146);
 }
 
+/// The reader repeated a registration that a drain had ended, took a notification for its response, and dropped the message.
+#[test]
+fn end_of_an_observation_also_ends_its_registration() {
+    scenarios::drains(43_099_523_165_447);
+}
+
 /// A failure can only be analysed if its seed reproduces it.
 #[test]
 fn same_seed_gives_the_same_run() {
