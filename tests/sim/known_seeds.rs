@@ -8,7 +8,8 @@ use crate::{
         removed_symbols, rolling_restart, successive_losses,
     },
     shared_state::{self, conditions},
-    takeover::{quick_restart, unreachable_witness},
+    takeover::{crash, quick_restart, unreachable_witness},
+    zones,
 };
 
 fn pass(scenario: Scenario, seeds: &[u64]) {
@@ -177,4 +178,16 @@ fn symbol_finds_an_owner_although_its_last_claim_reached_only_some_nodes() {
 #[test]
 fn restarted_node_knows_that_its_symbols_had_an_owner() {
     pass(quick_restart, &[3, 54, 143, 295, 363, 475]);
+}
+
+/// A last quote was accepted so late that the scenario ended its zone before the next replica was due.
+#[test]
+fn zone_is_lost_only_after_the_last_replicas() {
+    pass(zones::successive_losses, &[205_142_252_810_027, 900_000_000_363, 900_000_000_587]);
+}
+
+/// The check demanded a value that was lost with its node, because the witness had a newer one from the next owner.
+#[test]
+fn join_is_not_compared_with_updates_that_overtook_its_reply() {
+    pass(crash, &[910_000_000_094]);
 }

@@ -76,7 +76,7 @@ async fn finish(world: &mut World) {
 }
 
 /// An owner crashes or loses its power. Its client moves to any node.
-fn crash(seed: u64) -> u64 {
+pub(crate) fn crash(seed: u64) -> u64 {
     World::run(seed, async |world| {
         let Roles { victim, others, .. } = start(world).await;
         world.start_client(1, &[victim, others[0]]);

@@ -72,6 +72,7 @@ impl Watcher {
         let subscription = queue.subscribe(&self.symbol.ticker_topic()).unwrap();
         let since = Since::new(&self.seen.epoch, self.seen.seq).ok().filter(|_| !self.seen.epoch.is_empty());
         let request = JoinRequest { symbol: self.symbol.clone(), since, merge_missed: false };
+        let at_request = self.witness();
         let joined = tokio::select! {
             // The order of the branches must not be random, or the seed would not decide the run.
             biased;
@@ -85,8 +86,9 @@ impl Watcher {
         self.handle_reply(&reply, joined.floor);
         // Without an owner, a node can only offer what its own clients have seen.
         if joined.resume != Resume::OwnerUnreachable {
-            let seen = self.shared.seen.lock().unwrap().get(&(WITNESS, self.symbol.clone())).map(|seen| seen.bid);
-            let least = if self.name == WITNESS { before } else { before.min(seen.unwrap_or_default()) };
+            // The witness may have got later updates of the same epoch while the reply was on its way.
+            let witness = Some(self.witness()).filter(|seen| seen.epoch != self.seen.epoch).unwrap_or(at_request);
+            let least = if self.name == WITNESS { before } else { before.min(witness.bid) };
             self.check_rising(least, &reply["quote"]);
         }
         self.last = joined.floor.unwrap_or_default();
@@ -109,6 +111,11 @@ impl Watcher {
             }
             self.shared.record_seen(self.name, &self.symbol, &self.seen);
         }
+    }
+
+    /// What the witness has seen of this symbol.
+    fn witness(&self) -> Seen {
+        self.shared.seen.lock().unwrap().get(&(WITNESS, self.symbol.clone())).cloned().unwrap_or_default()
     }
 
     /// Adds a presence entry for this client.

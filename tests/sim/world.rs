@@ -594,6 +594,12 @@ impl World {
         }
     }
 
+    /// Waits until the last accepted quotes have had the time to reach their replicas: the interval of 100 ms, and the longest delay of a link.
+    pub(crate) async fn wait_for_replicas(&self) {
+        let last = *self.shared.quoted.lock().unwrap().values().max().expect("a quote was accepted");
+        tokio::time::sleep_until(last + Duration::from_millis(145)).await;
+    }
+
     /// Repairs all links, checks that quotes are accepted again, stops publishing and waits until the cluster is stable.
     pub(crate) async fn settle(&mut self) {
         tokio::time::sleep(Duration::from_millis(600)).await;

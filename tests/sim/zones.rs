@@ -113,6 +113,7 @@ pub(crate) fn successive_losses(seed: u64) -> u64 {
         world.advance(500..1_000).await;
         world.stop_publishing();
         world.advance(200..300).await;
+        world.wait_for_replicas().await;
         for zone in &zones[1..] {
             zone.iter().for_each(|name| world.crash(name));
             // A silent machine is only detected after some seconds. The replicas are assigned to other nodes after that.
