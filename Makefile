@@ -78,7 +78,7 @@ check: ## Format, lint and test one crate, and run the suites that tests/suites.
 
 .PHONY: build
 build: ## Build the release binary
-	@test -e "$(TARGET)/release/tickwire" || echo "building the release binary (usually 15 minutes the first time)"
+	@test -e "$(TARGET)/release/tickwire" || echo "building the release binary (about 28 minutes of processor time the first time)"
 	$(CARGO) build --release --bin tickwire
 
 .PHONY: heap-profile
