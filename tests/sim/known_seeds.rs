@@ -191,3 +191,9 @@ fn zone_is_lost_only_after_the_last_replicas() {
 fn join_is_not_compared_with_updates_that_overtook_its_reply() {
     pass(crash, &[910_000_000_094]);
 }
+
+/// Records came back to their home in the copy of another one. A follower that had missed the first merge never got them.
+#[test]
+fn follower_gets_the_records_of_two_successive_merges() {
+    pass(shared_state::splits, &[205_142_252_810_421]);
+}

@@ -249,8 +249,12 @@ impl Records {
             // With equal versions, one side has only dropped the record because it lost the node of the record's owner.
             let is_theirs_later =
                 |ours: &Record| is_replaced || (theirs.version, theirs.is_live()) > (ours.version, ours.is_live());
+            // If the other side got a record only with a later merge, some of its followers still lack it.
+            let is_known_to_all = |ours: &Record| {
+                ours.version == theirs.version && ours.is_live() == theirs.is_live() && theirs.seq <= ours.seq
+            };
             let kept = match ours {
-                Some(ours) if ours.version == theirs.version && ours.is_live() == theirs.is_live() => None,
+                Some(ours) if is_known_to_all(ours) => None,
                 Some(ours) if !is_theirs_later(ours) => Some(&**ours),
                 _ => Some(&*theirs),
             };
