@@ -33,7 +33,9 @@ impl Watched {
         tickwire_faults::silence_panics();
         // Ten thousand panics can take longer than `stale_after`, and the client must not get a message about stale symbols.
         let own = ["runtime.workers=1", "limits.accepts_per_second=1000000", "market.stale_after=1h"];
-        let sets: Vec<_> = sets.iter().copied().chain(own).collect();
+        // The client sends no heartbeat in that time either.
+        let patient = r#"socket=[{path = "/socket", idle_timeout = "1h"}]"#;
+        let sets: Vec<_> = [patient].into_iter().chain(sets.iter().copied()).chain(own).collect();
         let node = TestNode::start(&sets).await;
         let mut socket = Socket::open(&node, "").await;
         node.publish(json!({"symbol": "WITNESS", "bid": 1})).await;
