@@ -113,7 +113,7 @@ impl Watcher {
         }
     }
 
-    /// What the witness has seen of this symbol.
+    /// The witness's newest value of this symbol.
     fn witness(&self) -> Seen {
         self.shared.seen.lock().unwrap().get(&(WITNESS, self.symbol.clone())).cloned().unwrap_or_default()
     }

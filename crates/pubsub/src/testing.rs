@@ -79,7 +79,7 @@ type Lanes = BTreeMap<Lane, Queue>;
 /// The factor by which messages from and to a slow node take longer.
 const SLOW_FACTOR: u32 = 50;
 
-/// From this seed on, lanes have independent delays. Below it, a lane has those of the next one, shifted by one message, so some races never happen.
+/// From this seed on, lanes have independent delays. Below it, a lane repeats the next lane's delays, shifted by one message, so some races never happen.
 /// Tests name such seeds for rare faults, and need their runs to stay the same.
 const INDEPENDENT_SEEDS: u64 = 1 << 32;
 

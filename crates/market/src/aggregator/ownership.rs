@@ -289,7 +289,7 @@ impl Aggregator {
         let with_trades = gave_up.clone().filter(|own| own.trades.is_some() && own.stamp.epoch != message.claim.epoch);
         let newer = with_trades.or(newer);
         if directory.replica_of(&message.symbol).is_some() && directory.is_orphan(&message.symbol) {
-            // The claim is that of a dead node. If there is no capacity for the symbol now, its next quote tries again.
+            // The claim names a dead node. If there is no capacity for the symbol now, its next quote tries again.
             drop(self.open(&message.symbol, now, out));
         }
         ClaimEffect { outcome, gave_up, previous_owner, newer }

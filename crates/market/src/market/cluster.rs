@@ -350,7 +350,7 @@ impl Market {
     }
 
     /// A peer takes this node for the owner of a symbol. Returns a later claim that nobody else would send to it: one in its own name, which a lost
-    /// handover has left here, or that of a dead node. Until the peer learns of it, the two nodes take each other for the owner.
+    /// handover has left here, or a dead node's claim. Until the peer learns of it, the two nodes take each other for the owner.
     fn claim_unknown_to(&self, peer: &NodeId, message: &ClaimMessage) -> Option<ClaimMessage> {
         if message.claim.owner != *self.0.members.local() {
             return None;

@@ -170,7 +170,7 @@ impl Board {
         }
     }
 
-    /// Answers the new subscribers whose value is known, and returns what the others need.
+    /// Answers the new subscribers whose value is known, and returns the reads for the others.
     pub(super) fn reads_for_joins(&mut self) -> Vec<Read> {
         let (wanted, floor) = (std::mem::take(&mut self.wanted), self.floor());
         let read = |topic| self.topics.get_mut(&topic)?.read_for_joins(&topic, &self.missing, floor);
