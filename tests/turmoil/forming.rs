@@ -27,7 +27,11 @@ fn slow_link_at_the_start(seed: u64) {
     let before = epochs(&sim);
     sim.start("b", "b", &["a", "c"]);
     sim.network.hold("a", "b");
-    sim.run_for(Duration::from_millis(2_500));
+    let end = sim.network.elapsed() + Duration::from_millis(2_500);
+    while sim.network.elapsed() < end {
+        sim.network.step().unwrap();
+        assert!(!sim.is_ready("b") || sim.is_linked("b", "a"), "{} is ready before it reaches its peer", sim.id("b"));
+    }
     sim.heal();
     sim.assert_converges();
     assert_eq!(epochs(&sim), before, "the new node has taken symbols that had an owner");
@@ -79,7 +83,7 @@ type Scenario = fn(u64);
 
 /// The scenario that finds a mutation, and a part of its message.
 const FOUND: &[(MeshMutation, Scenario, &str)] = &[
-    (MeshMutation::LivingPeerNotAwaited, slow_link_at_the_start, "symbols that had an owner"),
+    (MeshMutation::LivingPeerNotAwaited, slow_link_at_the_start, "ready before it reaches"),
     (MeshMutation::EarlierIncarnationRefused, restart_with_an_earlier_clock, "all nodes see all others"),
     (MeshMutation::OnlyLowerNameOpens, wrong_advertised_address, "all nodes see all others"),
 ];

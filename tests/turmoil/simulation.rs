@@ -167,6 +167,11 @@ impl Simulation {
         self.machines[machine].node().is_some()
     }
 
+    pub(crate) fn is_ready(&self, machine: &str) -> bool {
+        let Some(node) = self.machines[machine].node() else { return false };
+        node.cluster.view().member(&node.id).is_some_and(|member| member.state == MemberState::Ready)
+    }
+
     /// Two different machines out of `a`, `b` and `c`.
     pub(crate) fn random_pair(&mut self) -> (&'static str, &'static str) {
         let mut names = ["a", "b", "c"];
