@@ -12,6 +12,7 @@ use tickwire_faults::{Mutation, mutated};
 use crate::{
     change::{Action, Change, Key, Limits, Operation},
     fold::{Accepted, Fold},
+    mutation::StateMutation,
     record::{Content, Json, Record, Version, write_fields, write_text},
 };
 
@@ -251,7 +252,8 @@ impl Records {
                 |ours: &Record| is_replaced || (theirs.version, theirs.is_live()) > (ours.version, ours.is_live());
             // If the other side got a record only with a later merge, some of its followers still lack it.
             let is_known_to_all = |ours: &Record| {
-                ours.version == theirs.version && ours.is_live() == theirs.is_live() && theirs.seq <= ours.seq
+                let came_later = theirs.seq > ours.seq && !mutated(StateMutation::MergeKeepsEarlierPosition);
+                ours.version == theirs.version && ours.is_live() == theirs.is_live() && !came_later
             };
             let kept = match ours {
                 Some(ours) if is_known_to_all(ours) => None,

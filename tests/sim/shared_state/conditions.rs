@@ -9,7 +9,7 @@ use tickwire_state::{Clock, Placement, Records, StateMutation};
 use super::{
     Event, NAMES, World, change,
     editors::Editors,
-    overtaken_request, store_node,
+    overtaken_request, splits, store_node,
     stores::{Saver, Store},
 };
 use crate::{
@@ -315,6 +315,7 @@ const FOUND: &[Found<StateMutation>] = &[
     (StateMutation::StoreBeforeNodes, late_row, 0, "differs from"),
     (StateMutation::LateRequestEndsUpdates, overtaken_request, 0, "differs from"),
     (StateMutation::LateAnswerIgnored, overtaken_request, 0, "differs from"),
+    (StateMutation::MergeKeepsEarlierPosition, splits, 205_142_252_810_421, "differs from"),
 ];
 
 #[test]
