@@ -133,15 +133,20 @@ impl Market {
             claims.extend(shard.claims());
             shard.mark_replicas_due_for(peer);
         }
-        let now = self.0.publisher.clock.now();
-        for some in claims.chunks(CLAIMS_PER_MESSAGE) {
-            self.0.publisher.send_claims(peer, encode_claims(some, false, now));
-        }
-        self.0.publisher.send_claims(peer, encode_claims(&[], true, now));
+        self.send_claims(peer, &claims);
+        self.0.publisher.send_claims(peer, encode_claims(&[], true, self.0.publisher.clock.now()));
         if self.state_of(peer) == Some(MemberState::Ready) {
             self.confirm_ready(peer, &self.0.members.view(), Vec::new());
         }
         self.send_recent_removals(peer);
+    }
+
+    /// Sends claims to a peer, in as many messages as they need.
+    pub(super) fn send_claims(&self, peer: &NodeId, claims: &[ClaimMessage]) {
+        let publisher = &self.0.publisher;
+        for some in claims.chunks(CLAIMS_PER_MESSAGE) {
+            publisher.send_claims(peer, encode_claims(some, false, publisher.clock.now()));
+        }
     }
 
     /// The state of a node in the last view that was handled.
@@ -424,9 +429,7 @@ impl Market {
                 let message = publisher.message(topic, Role::Status, status.to_json(), stamp, now);
                 publisher.pubsub.send_to(&follower, &message);
             }
-            for some in claims.chunks(CLAIMS_PER_MESSAGE) {
-                publisher.send_claims(&follower, encode_claims(some, false, publisher.clock.now()));
-            }
+            self.send_claims(&follower, &claims);
         }
     }
 

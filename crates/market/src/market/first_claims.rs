@@ -10,13 +10,10 @@ use parking_lot::Mutex;
 use tickwire_faults::mutated;
 use tickwire_pubsub::{MemberState, NodeId, View};
 
-use super::{Market, cluster::CLAIMS_PER_MESSAGE};
+use super::Market;
 use crate::{
     Symbol,
-    ownership::{
-        ClaimMessage, Owner,
-        wire::{encode_claims, encode_ready_seen},
-    },
+    ownership::{ClaimMessage, Owner, wire::encode_ready_seen},
     shard::Shard,
     unstable::OwnerMutation,
 };
@@ -86,10 +83,7 @@ impl Market {
             claims.extend(shard.without_owner(view).iter().filter_map(|symbol| shard.last_claim(symbol)));
         }
         claims.retain(|claim| view.preferred_owner(claim.symbol.as_str()) == Some(peer));
-        let publisher = &self.0.publisher;
-        for some in claims.chunks(CLAIMS_PER_MESSAGE) {
-            publisher.send_claims(peer, encode_claims(some, false, publisher.clock.now()));
-        }
-        publisher.send_claims(peer, encode_ready_seen());
+        self.send_claims(peer, &claims);
+        self.0.publisher.send_claims(peer, encode_ready_seen());
     }
 }
