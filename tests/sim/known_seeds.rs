@@ -197,3 +197,9 @@ fn join_is_not_compared_with_updates_that_overtook_its_reply() {
 fn follower_gets_the_records_of_two_successive_merges() {
     pass(shared_state::splits, &[205_142_252_810_421]);
 }
+
+/// A handover overtook the status that ended the staleness of a symbol. The clients of the new owner saw it as stale for good.
+#[test]
+fn clients_of_a_new_owner_get_the_status() {
+    pass(random_faults, &[20_294_096_577_310]);
+}

@@ -113,11 +113,12 @@ fn every_mutation_is_tried() {
 
 #[test]
 fn simulator_finds_each_mutation_of_owners() {
-    let found: [Found<_>; 4] = [
+    let found: &[Found<_>] = &[
         (OwnerMutation::MovingSymbolsUncounted, small_node, 300_000_987, "beyond its bound"),
         (OwnerMutation::HandoverTimeoutsAddUp, faults_with_saved_values, 400_000_010, "is owned by"),
         (OwnerMutation::OpenedBeforePeersKnow, simultaneous_start, 0, "was opened twice"),
         (OwnerMutation::ClaimOfDeadOwnerUntold, faults_while_symbols_move, 7_000_011, "no quote is accepted"),
+        (OwnerMutation::StatusInFlightLost, random_faults, 20_294_096_577_310, "shows the wrong state"),
     ];
-    check_found(&found, OwnerMutation::ALL);
+    check_found(found, OwnerMutation::ALL);
 }

@@ -13,4 +13,6 @@ tickwire_faults::mutations! {
     OpenedBeforePeersKnow,
     /// A former owner does not tell a peer that a node which is dead now had taken the symbol.
     ClaimOfDeadOwnerUntold,
+    /// The clients of a new owner miss a status that the handover has overtaken.
+    StatusInFlightLost,
 }

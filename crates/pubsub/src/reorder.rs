@@ -40,6 +40,8 @@ struct Stream {
     is_published_here: bool,
     /// The stamp of the newest delivered message.
     last: Option<Stamp>,
+    /// The stamp of the newest delivered status. An earlier one can still arrive from a previous owner.
+    last_status: Stamp,
     /// The lowest snapshot that a join received before the first message arrived.
     floor: Option<Stamp>,
     /// The newest delivered value, and the last one of the previous epoch. The next owner may not have received that one.
@@ -264,6 +266,7 @@ impl Stream {
             Role::Snapshot if stamp.epoch > last.epoch => return Arrival::InOrder,
             Role::Snapshot => return Arrival::Stale,
             Role::Update => stamp.seq.saturating_sub(u64::from(covers)),
+            Role::Status if stamp < self.last_status => return Arrival::Stale,
             Role::Status => stamp.seq,
         };
         let has_delivered = self.last.is_some();
@@ -280,7 +283,9 @@ impl Stream {
     }
 
     fn deliver(&mut self, role: Role, stamp: Stamp, message: Arc<Broadcast>, out: &mut Vec<Arc<Broadcast>>) {
-        if role != Role::Status {
+        if role == Role::Status {
+            self.last_status = stamp;
+        } else {
             self.last = Some(stamp);
             self.keep_newest(role, stamp, &message);
         }
@@ -356,6 +361,17 @@ mod tests {
         assert_eq!(receive(&mut streams, Snapshot, 2, 0), []);
         let last = streams.last_before(&Topic::new("t").unwrap(), Epoch { clock: 3, incarnation: 1, node: 1 });
         assert_eq!(last.unwrap().stamp.unwrap().seq, 8);
+    }
+
+    #[test]
+    fn status_is_dropped_only_if_a_later_one_has_overtaken_it() {
+        use Role::{Status, Update};
+        let mut streams = Streams::default();
+        assert_eq!(receive(&mut streams, Update, 1, 6), [(1, 6)]);
+        assert_eq!(receive(&mut streams, Status, 1, 4), [(1, 4)]);
+        assert_eq!(receive(&mut streams, Status, 1, 6), [(1, 6)]);
+        assert_eq!(receive(&mut streams, Status, 1, 5), []);
+        assert_eq!(receive(&mut streams, Status, 1, 6), [(1, 6)], "a value becomes stale without a new stamp");
     }
 
     #[test]

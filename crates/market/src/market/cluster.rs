@@ -682,8 +682,8 @@ impl Market {
         refused
     }
 
-    /// The last updates of the previous owner may still be on their way. The clients of this node get them from the ring, before the first
-    /// update that this node stamps.
+    /// The last updates and the last status of the previous owner may still be on their way. The clients of this node get them from here, before
+    /// the first update that this node stamps.
     fn complete_stream(&self, aggregator: &Aggregator, symbol: &Symbol, now: crate::Moment) {
         let (topic, pubsub) = (symbol.ticker_topic(), &self.0.publisher.pubsub);
         let (Some(at), Some(stamp)) = (pubsub.position(&topic), aggregator.stamp_of(symbol)) else { return };
@@ -691,10 +691,14 @@ impl Market {
             return;
         }
         let message = |role, payload, stamp| self.0.publisher.message(topic.clone(), role, payload, stamp, now);
-        let missing = match aggregator.updates_after(symbol, at) {
+        let snapshot = aggregator.snapshot(symbol, None, now);
+        let mut missing = match aggregator.updates_after(symbol, at) {
             Some(updates) => updates.into_iter().map(|(stamp, update)| message(Role::Update, update, stamp)).collect(),
-            None => vec![message(Role::Snapshot, aggregator.snapshot(symbol, None, now).to_json(), stamp)],
+            None => vec![message(Role::Snapshot, snapshot.to_json(), stamp)],
         };
+        if !mutated(OwnerMutation::StatusInFlightLost) {
+            missing.push(message(Role::Status, snapshot.status.to_json(), stamp));
+        }
         pubsub.fill(&topic, missing, true);
     }
 
