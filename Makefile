@@ -32,6 +32,13 @@ MOSQUITTO := $(DEBIAN) "mosquitto mosquitto_pub mosquitto_sub" "mosquitto mosqui
 VALGRIND := $(DEBIAN) valgrind valgrind "20 s"
 PODMAN := $(DEBIAN) "podman runc" "podman runc iproute2" "30 s" optional
 
+# A proxy of the machine cannot reach the nodes that tests start.
+DIRECT := $(or $(no_proxy),$(NO_PROXY),::1)
+ifneq ($(DIRECT),*)
+export no_proxy := 127.0.0.1,localhost,$(DIRECT)
+export NO_PROXY := $(no_proxy)
+endif
+
 # `make run`, `make cluster` and `make edge` play DATA=path (or TICKWIRE_DATA), FEED=binance, or a simulated market.
 DATA ?= $(TICKWIRE_DATA)
 FEED ?=
@@ -52,7 +59,7 @@ run: ## Start one node with quotes playing. Prints the address of its page
 BALANCER ?=
 
 .PHONY: cluster
-cluster: ## Start three nodes with quotes playing. BALANCER=haproxy puts HAProxy in front, and installs it as root on Debian or Ubuntu
+cluster: ## Start three nodes with quotes playing, from FIRST_PORT=4000. BALANCER=haproxy puts HAProxy in front, and installs it as root on Debian or Ubuntu
 	@case "$(BALANCER)" in "") ;; haproxy) $(HAPROXY) ;; *) echo "BALANCER=$(BALANCER) is not known; use BALANCER=haproxy, or none" >&2; exit 2 ;; esac
 	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
 	$(CARGO) build --profile quick --bin tickwire --bin three-nodes

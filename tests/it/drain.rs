@@ -135,7 +135,7 @@ async fn run_local_replays_recording_and_prints_url() {
     for port in ["HTTP", "GRPC", "ADMIN"] {
         run.env(format!("TICKWIRE_LISTEN__{port}"), "127.0.0.1:0");
     }
-    let mut child = run.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut child = run.process_group(0).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
     let url = loop {
         let line = soon("the address", lines.next_line())
@@ -154,7 +154,9 @@ async fn run_local_replays_recording_and_prints_url() {
     .await;
     assert!(answer.text().await.unwrap().contains("\"bid\":\"1.3"));
     assert!(client.get(&url).send().await.unwrap().status().is_success(), "expected the web page");
-    child.kill().await.unwrap();
+    let group = rustix::process::Pid::from_raw(child.id().unwrap().try_into().unwrap()).unwrap();
+    rustix::process::kill_process_group(group, Signal::HUP).unwrap();
+    assert!(soon("the node ends with its terminal", child.wait()).await.unwrap().success());
 
     for (feed, data, word) in [("nonsense", "", "FEED=nonsense"), ("", "/no/such/path", "DATA=/no/such/path")] {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/run-local");

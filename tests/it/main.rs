@@ -9,6 +9,7 @@ mod drain;
 mod examples;
 mod flows;
 mod layers;
+mod local_cluster;
 mod model;
 mod persistence;
 mod refusals;

@@ -98,6 +98,13 @@ pub struct Cluster {
 impl Cluster {
     /// Starts all nodes at once and waits until they are ready and agree.
     pub async fn start(plan: Plan) -> Self {
+        let mut cluster = Self::stopped(plan).await;
+        cluster.start_all_again().await;
+        cluster
+    }
+
+    /// Starts only the load balancer.
+    pub async fn stopped(plan: Plan) -> Self {
         static PROVIDER: Once = Once::new();
         PROVIDER.call_once(|| {
             let _ = rustls::crypto::ring::default_provider().install_default();
@@ -129,27 +136,24 @@ impl Cluster {
             Self { program, front, nodes: Vec::new(), balancer, sets, expected_errors: Vec::new(), folder };
         let mut sets_of_each = plan.sets_of_each.into_iter();
         for (place, namespace) in plan.places {
-            cluster.add_with(place, namespace, sets_of_each.next().unwrap_or_default());
+            cluster.add_stopped(place, namespace, sets_of_each.next().unwrap_or_default());
         }
-        for index in 0..cluster.nodes.len() {
-            cluster.ready(index).await;
-        }
-        cluster.agree().await;
         cluster
     }
 
     /// Starts another node without waiting for it. Returns its index.
     pub fn add(&mut self, place: Place, namespace: Option<String>) -> usize {
-        self.add_with(place, namespace, Vec::new())
+        let index = self.add_stopped(place, namespace, Vec::new());
+        self.nodes[index].spawn();
+        index
     }
 
-    fn add_with(&mut self, place: Place, namespace: Option<String>, sets: Vec<String>) -> usize {
+    fn add_stopped(&mut self, place: Place, namespace: Option<String>, sets: Vec<String>) -> usize {
         let index = self.nodes.len();
         let name = format!("n{}", index + 1);
         let sets = self.sets.iter().cloned().chain(sets).collect();
         let mut node = Node::new(&name, place, namespace, sets, self.folder.path());
         node.program.clone_from(&self.program);
-        node.spawn();
         self.nodes.push(node);
         index
     }
@@ -157,6 +161,11 @@ impl Cluster {
     /// Waits until a node is ready, and adds it to the load balancer.
     pub async fn ready(&mut self, index: usize) {
         self.nodes[index].ready().await;
+        self.balance(index).await;
+    }
+
+    /// Adds a node to the load balancer, if there is one.
+    pub async fn balance(&mut self, index: usize) {
         if let Some(balancer) = &mut self.balancer {
             balancer.add(&self.nodes[index]).await;
         }

@@ -31,6 +31,8 @@ pub struct Node {
     pub sets: Vec<String>,
     /// Its program: the binary under test, or another version.
     pub program: PathBuf,
+    /// Its `XDG_RUNTIME_DIR`, for development keys. With `None`, it shares them with the user's other nodes.
+    pub runtime_folder: Option<PathBuf>,
     /// The network namespace of the process; `None` for the one of the test.
     namespace: Option<String>,
     folder: PathBuf,
@@ -42,12 +44,13 @@ impl Node {
     /// A node that is not started yet. Its output goes to a file in `folder` that has its name.
     #[must_use]
     pub fn new(name: &str, place: Place, namespace: Option<String>, sets: Vec<String>, folder: &Path) -> Self {
-        let client = reqwest::Client::builder().timeout(TIMEOUT).build().unwrap();
+        let client = reqwest::Client::builder().no_proxy().timeout(TIMEOUT).build().unwrap();
         Self {
             name: name.to_owned(),
             place,
             sets,
             program: binary(),
+            runtime_folder: Some(folder.join(name)),
             namespace,
             folder: folder.to_owned(),
             child: None,
@@ -89,8 +92,7 @@ impl Node {
         } else {
             command(&self.program)
         };
-        // A separate directory for the development key.
-        command.arg("serve").env("XDG_RUNTIME_DIR", self.folder.join(&self.name));
+        command.arg("serve").envs(self.runtime_folder.iter().map(|folder| ("XDG_RUNTIME_DIR", folder)));
         command
     }
 
@@ -99,15 +101,27 @@ impl Node {
     /// # Panics
     /// If the process exits first.
     pub async fn ready(&mut self) {
-        let (url, client) = (self.admin_url("/readyz"), self.client.clone());
         let name = self.name.clone();
         eventually(&format!("{name} is ready"), async || {
             if let Some(status) = self.child.as_mut().expect("it was started").try_wait().unwrap() {
                 panic!("{name} exited with {status} before it was ready");
             }
-            client.get(&url).send().await.ok()?.status().is_success().then_some(())
+            self.readiness().await.ok()
         })
         .await;
+    }
+
+    /// Asks the node whether it is ready.
+    ///
+    /// # Errors
+    /// The checks that fail.
+    pub async fn readiness(&self) -> Result<(), String> {
+        let answer = self.client.get(self.admin_url("/readyz")).send().await.map_err(|_| "it does not answer")?;
+        if answer.status().is_success() {
+            return Ok(());
+        }
+        let checks = answer.text().await.unwrap_or_default();
+        Err(checks.lines().filter_map(|line| line.strip_prefix("[-] ")).collect::<Vec<_>>().join("; "))
     }
 
     /// Whether the process exists. It may be frozen.
