@@ -60,6 +60,8 @@ pub(super) struct Ticker {
     ring: VecDeque<Kept>,
     /// Whether the core takes the value for live.
     is_live_at_core: bool,
+    /// The stamp of the status or snapshot that said so.
+    status_stamp: Stamp,
     /// Whether the present link has sent this position.
     is_confirmed: bool,
     awaits_snapshot: bool,
@@ -123,9 +125,12 @@ impl Ticker {
         }
         let Ok(shown) = serde_json::from_slice::<Shown<'_>>(frame.payload.bytes()) else { return };
         let is_first = frame.role == Role::Snapshot && std::mem::take(&mut self.awaits_snapshot);
-        if is_older && !is_first {
+        // During a handover, updates of the new owner can overtake the last status of the old one.
+        let is_newest_status = frame.role == Role::Status && frame.stamp >= self.status_stamp;
+        if is_older && !is_first && !is_newest_status {
             return;
         }
+        self.status_stamp = frame.stamp;
         self.is_live_at_core = shown.status == State::Ok.as_str();
         if frame.role == Role::Snapshot {
             // The node of this link is behind the one before, for example in a split of the core.
@@ -290,4 +295,25 @@ fn with_n(update: &Bytes, n: u64) -> Bytes {
     let mut out = Vec::new();
     append_members(&mut out, update, |out| out.extend_from_slice(format!("\"n\":{n}").as_bytes()));
     out.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn status_counts_after_a_later_update_but_not_after_a_later_status() {
+        let (mut ticker, topic) = (Ticker::default(), Topic::new("ticker:A").unwrap());
+        let now = Moment { instant: Instant::now(), unix_us: 0 };
+        let mut state_after = |role, seq, json: &'static str| {
+            let (stamp, payload) = (Stamp { seq, ..Stamp::default() }, Payload::Json(json.into()));
+            let frame = Frame { id: 0, role, stamp, covers: 1, age: Duration::ZERO, payload };
+            ticker.receive(&topic, frame, &Events::default(), now, &mut Vec::new());
+            ticker.status(now).state
+        };
+        assert_eq!(state_after(Role::Snapshot, 4, r#"{"quote":{},"status":"stale"}"#), State::Stale);
+        assert_eq!(state_after(Role::Update, 6, "{}"), State::Stale);
+        assert_eq!(state_after(Role::Status, 5, r#"{"state":"ok"}"#), State::Ok);
+        assert_eq!(state_after(Role::Status, 4, r#"{"state":"stale"}"#), State::Ok);
+    }
 }
