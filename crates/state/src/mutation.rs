@@ -27,6 +27,6 @@ tickwire_faults::mutations! {
     LateRequestEndsUpdates,
     /// A follower ignores the changes in the answer to a request that it has replaced.
     LateAnswerIgnored,
-    /// A merge keeps the position of a record that the other side got at a later one.
+    /// A merge keeps the position of a record that the other side has at another one.
     MergeKeepsEarlierPosition,
 }

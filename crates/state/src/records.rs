@@ -250,10 +250,10 @@ impl Records {
             // With equal versions, one side has only dropped the record because it lost the node of the record's owner.
             let is_theirs_later =
                 |ours: &Record| is_replaced || (theirs.version, theirs.is_live()) > (ours.version, ours.is_live());
-            // If the other side got a record only with a later merge, some of its followers still lack it.
+            // If one side got a record only with a later merge, some of its followers still lack it.
             let is_known_to_all = |ours: &Record| {
-                let came_later = theirs.seq > ours.seq && !mutated(StateMutation::MergeKeepsEarlierPosition);
-                ours.version == theirs.version && ours.is_live() == theirs.is_live() && !came_later
+                let has_two_positions = theirs.seq != ours.seq && !mutated(StateMutation::MergeKeepsEarlierPosition);
+                ours.version == theirs.version && ours.is_live() == theirs.is_live() && !has_two_positions
             };
             let kept = match ours {
                 Some(ours) if is_known_to_all(ours) => None,

@@ -263,3 +263,24 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn record_with_two_positions_gets_a_new_one_in_a_merge() {
+    let written = || {
+        let mut records = Records::default();
+        apply(&mut records, 3, &[json!({"put": {"r": {"x": 1}}})]);
+        records
+    };
+    let merged_later = || {
+        let mut records = Records::default();
+        records.merge(written().everything(), 10, Instant::now());
+        records
+    };
+    let sent_after_merge = |mut home: Records, other: Records| {
+        home.merge(other.everything(), 13, Instant::now());
+        changes_since(&home, 12).unwrap()["put"].clone()
+    };
+    assert_eq!(sent_after_merge(written(), merged_later()), json!({"r": {"x": 1}}));
+    assert_eq!(sent_after_merge(merged_later(), written()), json!({"r": {"x": 1}}));
+    assert_eq!(sent_after_merge(written(), written()), json!({}));
+}
