@@ -10,6 +10,7 @@ use futures_util::future::select_all;
 use tickwire_tests::{
     PUBLISH_KEY, Signal,
     cluster::{Cluster, Node, Place, Plan, free_port},
+    eventually_or,
 };
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -133,8 +134,9 @@ async fn drain(cluster: &mut Cluster) {
     for node in cluster.nodes.iter_mut().filter(|node| node.runs()) {
         say!("draining {}", node.name);
         node.signal(Signal::TERM);
-        while node.has_ended().is_none() {
-            sleep(POLL_INTERVAL).await;
+        if !eventually_or(async || node.has_ended().is_some()).await {
+            say!("{} does not end, and is killed", node.name);
+            node.kill().await;
         }
     }
 }

@@ -1,13 +1,31 @@
-//! The program behind `make cluster`. Each test has its own ports, below the range of the other tests.
+//! The program behind `make cluster`.
 
 use std::{net::TcpListener, path::Path, process::Stdio};
 
 use rustix::process::{Pid, kill_process, test_kill_process};
-use tickwire_tests::{Signal, binary, command, soon};
+use tickwire_tests::{Signal, binary, cluster::Place, command, soon};
 use tokio::{
     io::{AsyncBufReadExt as _, BufReader, Lines},
     process::{Child, ChildStdout},
 };
+
+/// 200 ports below the range of the other tests.
+struct Ports {
+    first: u16,
+    /// Keeps other tests away from them. It is the port that the third node tries first.
+    _taken: TcpListener,
+}
+
+impl Ports {
+    fn reserve() -> Self {
+        let reserve = |first: u16| {
+            let taken = TcpListener::bind(("127.0.0.1", first + 20)).ok()?;
+            let is_free = Place::local([first, first + 1, first + 40, first + 100]).is_free();
+            is_free.then_some(Self { first, _taken: taken })
+        };
+        (7_300..9_800).step_by(200).find_map(reserve).expect("free ports")
+    }
+}
 
 struct Launcher {
     child: Child,
@@ -61,14 +79,15 @@ impl Drop for Launcher {
 #[tokio::test]
 async fn nodes_accept_quotes_after_make_run_and_end_with_the_terminal() {
     let folder = tempfile::tempdir().unwrap();
-    let key_of_make_run = folder.path().join("tickwire/dev-7300.key");
+    let ports = Ports::reserve();
+    let key_of_make_run = folder.path().join(format!("tickwire/dev-{}.key", ports.first));
     std::fs::create_dir(key_of_make_run.parent().unwrap()).unwrap();
     std::fs::write(&key_of_make_run, format!("{0}\n{0}\n", "k".repeat(32))).unwrap();
-    let _taken = TcpListener::bind("127.0.0.1:7320");
 
-    let mut launcher = Launcher::start("{kind=\"simulated\"}", 7300, folder.path());
+    let mut launcher = Launcher::start("{kind=\"simulated\"}", ports.first, folder.path());
     launcher.line_with("is in use, so n3 listens on").await;
     let nodes = [launcher.next_node().await, launcher.next_node().await, launcher.next_node().await];
+    assert_eq!(nodes[0].1, format!("http://127.0.0.1:{}/", ports.first));
     let mut publish = command(binary());
     publish.args(["publish", "ACME", "--bid", "12.30"]).env("TICKWIRE_URL", &nodes[0].1);
     let output = publish.env("XDG_RUNTIME_DIR", folder.path()).output().await.unwrap();
@@ -87,6 +106,10 @@ async fn nodes_accept_quotes_after_make_run_and_end_with_the_terminal() {
 async fn folder_without_recordings_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let feed = format!("{{kind=\"replay\", path='{}'}}", folder.path().display());
-    let line = Launcher::start(&feed, 7500, folder.path()).line_with("has no recorded quotes").await;
+    let ports = Ports::reserve();
+    let mut launcher = Launcher::start(&feed, ports.first, folder.path());
+    let line = launcher.line_with("has no recorded quotes").await;
     assert!(line.starts_with("n1 is not ready"), "{line}");
+    launcher.signal(Signal::INT);
+    assert!(soon("the launcher exits", launcher.child.wait()).await.unwrap().success());
 }
