@@ -203,3 +203,9 @@ fn follower_gets_the_records_of_two_successive_merges() {
 fn clients_of_a_new_owner_get_the_status() {
     pass(random_faults, &[20_294_096_577_310]);
 }
+
+/// After a split, a node got a symbol from one owner while it had quotes in flight to the other. They came back too late, and were refused.
+#[test]
+fn quotes_keep_their_order_when_two_owners_meet() {
+    pass(faults_while_symbols_move, &[138_387_545_791_067]);
+}

@@ -119,6 +119,7 @@ fn simulator_finds_each_mutation_of_owners() {
         (OwnerMutation::OpenedBeforePeersKnow, simultaneous_start, 0, "was opened twice"),
         (OwnerMutation::ClaimOfDeadOwnerUntold, faults_while_symbols_move, 7_000_011, "no quote is accepted"),
         (OwnerMutation::StatusInFlightLost, random_faults, 20_294_096_577_310, "shows the wrong state"),
+        (OwnerMutation::QuotesOfSecondOwnerOvertaken, faults_while_symbols_move, 138_387_545_791_067, "no quote is"),
     ];
     check_found(found, OwnerMutation::ALL);
 }

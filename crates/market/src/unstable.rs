@@ -15,4 +15,6 @@ tickwire_faults::mutations! {
     ClaimOfDeadOwnerUntold,
     /// The clients of a new owner miss a status that the handover has overtaken.
     StatusInFlightLost,
+    /// A node that gets a symbol from one owner does not wait for the quotes that it has sent to another one.
+    QuotesOfSecondOwnerOvertaken,
 }

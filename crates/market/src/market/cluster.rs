@@ -672,7 +672,7 @@ impl Market {
                 is_taken
             };
             // This comes before the ownership changes. Otherwise new quotes could be stamped before older ones that are still in flight.
-            self.owner_changed(&mut buffer, &symbol, Some(from), self.0.members.local());
+            self.prepare_to_own(&mut buffer, &symbol, from);
             if self.shard(&symbol).update(&self.0.publisher, accept) != Some(true) {
                 refused.push(position);
             }
@@ -808,7 +808,7 @@ impl Market {
             if state.is_attracted {
                 self.0.attraction.move_failed(to, self.0.publisher.clock.now().instant);
             }
-            self.owner_changed(&mut buffer, &symbol, Some(to), self.0.members.local());
+            self.prepare_to_own(&mut buffer, &symbol, to);
             let cancel_handover = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
                 aggregator.cancel_handover(state, is_refused, now, out);
             };

@@ -18,8 +18,9 @@ use tokio_util::sync::CancellationToken;
 use super::{Market, count_rejected, partitions::OpenBatches, sorted};
 use crate::{
     IngestReport, Rejected, Rejection, Symbol, metrics,
-    ownership::{BufferedQuote, Entrance, ForwardBuffer, InFlight},
+    ownership::{BufferedQuote, Entrance, ForwardBuffer, InFlight, Owner},
     shard::{Outcome, RemoteQuotes},
+    unstable::OwnerMutation,
     wire,
 };
 
@@ -197,6 +198,17 @@ impl Market {
         }
         // A batch that sees the new number must also see the buffer.
         self.0.forwarding.count_owner_change();
+    }
+
+    /// Records that this node is about to get a symbol from a peer. After a split, it may have sent its quotes to another owner than that peer.
+    pub(super) fn prepare_to_own(&self, buffer: &mut ForwardBuffer, symbol: &Symbol, from: &NodeId) {
+        let (known, local) = (self.shard(symbol).lock().owner(symbol), self.0.members.local());
+        self.owner_changed(buffer, symbol, Some(from), local);
+        if let Owner::Other(known) = known
+            && !mutated(OwnerMutation::QuotesOfSecondOwnerOvertaken)
+        {
+            self.owner_changed(buffer, symbol, Some(&known), local);
+        }
     }
 
     /// Records the symbols that have another owner in a new view: those that no node has claimed, and those of nodes that are gone. The latter may still
