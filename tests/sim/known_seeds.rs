@@ -208,4 +208,5 @@ fn clients_of_a_new_owner_get_the_status() {
 #[test]
 fn quotes_keep_their_order_when_two_owners_meet() {
     pass(faults_while_symbols_move, &[138_387_545_791_067]);
+    pass(lost_handover, &[267_945_931_522_887]);
 }

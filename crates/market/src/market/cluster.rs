@@ -313,6 +313,9 @@ impl Market {
                 self.0.forwarding.count_owner_change();
             }
             for message in claims {
+                // After a lost handover, a claim in its own name makes this node the owner.
+                let may_take =
+                    message.claim.owner == *view.local() && self.leave_known_owner(&mut buffer, &message.symbol);
                 let apply = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
                     let effect = aggregator.apply_claim(message, now, out);
                     if let Some(newest) = &effect.gave_up {
@@ -326,6 +329,10 @@ impl Market {
                     effect
                 };
                 let Some(effect) = self.shard(&message.symbol).update(&self.0.publisher, apply) else { continue };
+                if may_take {
+                    // A batch may have found the old owner just now.
+                    self.0.forwarding.count_owner_change();
+                }
                 if let ClaimOutcome::Outranked(known) = effect.outcome {
                     higher.push(known);
                     continue;
@@ -672,7 +679,8 @@ impl Market {
                 is_taken
             };
             // This comes before the ownership changes. Otherwise new quotes could be stamped before older ones that are still in flight.
-            self.prepare_to_own(&mut buffer, &symbol, from);
+            self.owner_changed(&mut buffer, &symbol, Some(from), self.0.members.local());
+            self.leave_known_owner(&mut buffer, &symbol);
             if self.shard(&symbol).update(&self.0.publisher, accept) != Some(true) {
                 refused.push(position);
             }
@@ -808,7 +816,8 @@ impl Market {
             if state.is_attracted {
                 self.0.attraction.move_failed(to, self.0.publisher.clock.now().instant);
             }
-            self.prepare_to_own(&mut buffer, &symbol, to);
+            self.owner_changed(&mut buffer, &symbol, Some(to), self.0.members.local());
+            self.leave_known_owner(&mut buffer, &symbol);
             let cancel_handover = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
                 aggregator.cancel_handover(state, is_refused, now, out);
             };

@@ -200,15 +200,14 @@ impl Market {
         self.0.forwarding.count_owner_change();
     }
 
-    /// Records that this node is about to get a symbol from a peer. After a split, it may have sent its quotes to another owner than that peer.
-    pub(super) fn prepare_to_own(&self, buffer: &mut ForwardBuffer, symbol: &Symbol, from: &NodeId) {
-        let (known, local) = (self.shard(symbol).lock().owner(symbol), self.0.members.local());
-        self.owner_changed(buffer, symbol, Some(from), local);
-        if let Owner::Other(known) = known
-            && !mutated(OwnerMutation::QuotesOfSecondOwnerOvertaken)
-        {
-            self.owner_changed(buffer, symbol, Some(&known), local);
+    /// Records that this node is about to own a symbol. After a split, its quotes can be in flight to another node than the one from which the symbol
+    /// comes. Returns whether it knows another owner.
+    pub(super) fn leave_known_owner(&self, buffer: &mut ForwardBuffer, symbol: &Symbol) -> bool {
+        let Owner::Other(known) = self.shard(symbol).lock().owner(symbol) else { return false };
+        if !mutated(OwnerMutation::QuotesOfSecondOwnerOvertaken) {
+            self.owner_changed(buffer, symbol, Some(&known), self.0.members.local());
         }
+        true
     }
 
     /// Records the symbols that have another owner in a new view: those that no node has claimed, and those of nodes that are gone. The latter may still
