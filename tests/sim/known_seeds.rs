@@ -210,3 +210,9 @@ fn quotes_keep_their_order_when_two_owners_meet() {
     pass(faults_while_symbols_move, &[138_387_545_791_067]);
     pass(lost_handover, &[267_945_931_522_887]);
 }
+
+/// Two homes applied the same change. One took it back, and the next merge then removed the record of the other.
+#[test]
+fn withdrawn_record_removes_no_confirmed_one() {
+    pass(shared_state::splits_while_changes_gather, &[17_803_999_236_669]);
+}

@@ -29,4 +29,6 @@ tickwire_faults::mutations! {
     LateAnswerIgnored,
     /// A merge keeps the position of a record that the other side has at another one.
     MergeKeepsEarlierPosition,
+    /// A record whose creation was taken back counts as dropped at that time, and removes an earlier one of another home.
+    WithdrawnRecordWins,
 }

@@ -272,7 +272,9 @@ impl Records {
             self.set(
                 &key,
                 Arc::new(match is_replaced && record.is_live() {
-                    true => Record::dropped(seq, record.version),
+                    true if mutated(StateMutation::WithdrawnRecordWins) => Record::dropped(seq, record.version),
+                    // Nobody has dropped it, so it must lose against any version that a later merge brings.
+                    true => Record::dropped(seq, Version::default()),
                     false => Record { seq, put_seq: seq, ..(*record).clone() },
                 }),
             );

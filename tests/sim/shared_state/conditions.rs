@@ -9,7 +9,7 @@ use tickwire_state::{Clock, Placement, Records, StateMutation};
 use super::{
     Event, NAMES, World, change,
     editors::Editors,
-    overtaken_request, splits, store_node,
+    overtaken_request, splits, splits_while_changes_gather, store_node,
     stores::{Saver, Store},
 };
 use crate::{
@@ -316,6 +316,7 @@ const FOUND: &[Found<StateMutation>] = &[
     (StateMutation::LateRequestEndsUpdates, overtaken_request, 0, "differs from"),
     (StateMutation::LateAnswerIgnored, overtaken_request, 0, "differs from"),
     (StateMutation::MergeKeepsEarlierPosition, splits, 205_142_252_810_421, "differs from"),
+    (StateMutation::WithdrawnRecordWins, splits_while_changes_gather, 17_803_999_236_669, "lost confirmed"),
 ];
 
 #[test]

@@ -717,6 +717,10 @@ pub(crate) fn splits(seed: u64) -> u64 {
     split_and_heal(World::<Records>::new(seed))
 }
 
+pub(crate) fn splits_while_changes_gather(seed: u64) -> u64 {
+    split_and_heal(World::<Records>::gathering(seed))
+}
+
 /// A node misses more dropped records than the others remember.
 pub(crate) fn long_absence(seed: u64) -> u64 {
     let mut world = World::<Records>::new(seed);
@@ -790,7 +794,7 @@ fn any_seed_gathered_changes_survive_each_failure_of_one_node() {
 
 #[test]
 fn any_seed_sides_of_a_split_end_equal_while_changes_gather() {
-    try_all(|seed| split_and_heal(World::<Records>::gathering(seed)));
+    try_all(splits_while_changes_gather);
 }
 
 #[test]
