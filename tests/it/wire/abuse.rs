@@ -1,6 +1,10 @@
 //! No input crashes the server, makes its memory grow without limit, or affects other clients.
 
-use std::{net::Shutdown, time::Instant};
+use std::{
+    net::Shutdown,
+    thread::ScopedJoinHandle,
+    time::{Duration, Instant},
+};
 
 use serde_json::json;
 
@@ -87,23 +91,23 @@ fn ten_thousand_sockets_with_invalid_input_do_not_affect_others() {
     let demo = Demo::library();
     let mut witness = demo.v2();
     witness.join("1", "room:witness", &json!({}));
-    let started = Instant::now();
-    std::thread::scope(|scope| {
-        for thread in 0..THREADS {
-            let demo = &demo;
-            scope.spawn(move || {
-                let mut random = Random(0x9e37_79b9_7f4a_7c15 ^ thread << 32);
-                for _ in 0..SOCKETS / THREADS {
-                    send_invalid_input(demo, &mut random);
-                }
-            });
+    let send_all = |thread: u64| {
+        let mut random = Random(0x9e37_79b9_7f4a_7c15 ^ thread << 32);
+        for _ in 0..SOCKETS / THREADS {
+            let started = Instant::now();
+            send_invalid_input(&demo, &mut random);
+            assert!(started.elapsed() < PATIENCE, "the server has not closed a socket");
         }
-        for i in 0..100 {
+    };
+    std::thread::scope(|scope| {
+        let senders: Vec<_> = (0..THREADS).map(|thread| scope.spawn(move || send_all(thread))).collect();
+        for i in (0..u32::MAX).take_while(|_| !senders.iter().all(ScopedJoinHandle::is_finished)) {
             witness.send_json(&json!(["1", i, "room:witness", "echo", {"i": i}]));
             witness.expect(&json!(["1", i, "room:witness", "phx_reply", {"status": "ok", "response": {"i": i}}]));
+            #[expect(clippy::disallowed_methods, reason = "this thread has nothing else to do")]
+            std::thread::sleep(Duration::from_millis(50));
         }
     });
-    assert!(started.elapsed() < PATIENCE, "{:?}", started.elapsed());
     eventually("only the witness is connected", || demo.workers().connections() == 1 && demo.workers().joins() == 1);
     witness.expect_nothing();
     assert!(demo.workers().is_healthy());
