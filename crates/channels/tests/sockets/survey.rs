@@ -26,16 +26,17 @@ fn slow_client_comes_first_and_can_be_disconnected() {
         let query = SocketQuery { order, limit, topics: 1, ..SocketQuery::default() };
         server.runtime.block_on(server.workers.sockets(query))
     };
-    let mut seq = 0;
+    let (mut seq, mut all) = (0, Vec::new());
     eventually("a client is blocked", || {
         for _ in 0..2_000 {
             seq += 1;
             server.update("ticker:A", seq);
             fast.text();
         }
-        sockets(SocketOrder::Waiting, 1)[0].merged > 0 || sockets(SocketOrder::Blocked, 1)[0].blocked.is_some()
+        // The kernel can take more bytes at any time, so a second report may show no blocked socket.
+        all = sockets(SocketOrder::Blocked, 10);
+        all.iter().any(|socket| socket.blocked.is_some()) && sockets(SocketOrder::Waiting, 1)[0].waiting_bytes > 0
     });
-    let all = sockets(SocketOrder::Blocked, 10);
     assert_eq!(all.len(), 3);
     assert!(all[0].waiting_bytes > 0 && all[0].joins == 1 && all[1].blocked.is_none(), "{all:#?}");
     let busiest = &sockets(SocketOrder::Joins, 1)[0];
