@@ -17,6 +17,7 @@ use tickwire_tests::{
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader},
     net::TcpStream,
+    signal::unix::{SignalKind, signal},
     task::JoinSet,
 };
 
@@ -135,6 +136,8 @@ async fn run_local_replays_recording_and_prints_url() {
     for port in ["HTTP", "GRPC", "ADMIN"] {
         run.env(format!("TICKWIRE_LISTEN__{port}"), "127.0.0.1:0");
     }
+    // Under `nohup`, the script would inherit that SIGHUP is ignored. It inherits no handler.
+    let _hangup = signal(SignalKind::hangup()).unwrap();
     let mut child = run.process_group(0).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stderr.take().unwrap()).lines();
     let url = loop {
@@ -146,6 +149,7 @@ async fn run_local_replays_recording_and_prints_url() {
             break url.trim().to_owned();
         }
     };
+    let _ = rustls::crypto::ring::default_provider().install_default();
     let client = reqwest::Client::new();
     let answer = eventually("the recording is played", async || {
         let answer = client.get(format!("{url}v1/quotes/EURUSD")).send().await.ok()?;

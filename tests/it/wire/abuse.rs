@@ -101,7 +101,7 @@ fn ten_thousand_sockets_with_invalid_input_do_not_affect_others() {
     };
     std::thread::scope(|scope| {
         let senders: Vec<_> = (0..THREADS).map(|thread| scope.spawn(move || send_all(thread))).collect();
-        for i in (0..u32::MAX).take_while(|_| !senders.iter().all(ScopedJoinHandle::is_finished)) {
+        for i in (0..u32::MAX).take_while(|i| *i < 100 || !senders.iter().all(ScopedJoinHandle::is_finished)) {
             witness.send_json(&json!(["1", i, "room:witness", "echo", {"i": i}]));
             witness.expect(&json!(["1", i, "room:witness", "phx_reply", {"status": "ok", "response": {"i": i}}]));
             #[expect(clippy::disallowed_methods, reason = "this thread has nothing else to do")]
