@@ -23,7 +23,7 @@ pub struct Record {
     pub content: Content,
     /// The position of the newest change.
     pub seq: u64,
-    /// The position at which the record was created, replaced or dropped as a whole.
+    /// The position at which the record was created, replaced or dropped as a whole. 0 if it is gone only because the home lacks it.
     pub put_seq: u64,
     /// Decides between two sides of a split.
     pub version: Version,

@@ -247,13 +247,11 @@ impl Records {
         let mut known_there = HashSet::with_capacity(other.records.len());
         for (key, theirs) in other.records {
             let ours = self.records.get(&key);
-            // With equal versions, one side has only dropped the record because it lost the node of the record's owner.
-            let is_theirs_later =
-                |ours: &Record| is_replaced || (theirs.version, theirs.is_live()) > (ours.version, ours.is_live());
+            let is_theirs_later = |ours: &Record| is_replaced || theirs.rank() > ours.rank();
             // If one side got a record only with a later merge, some of its followers still lack it.
             let is_known_to_all = |ours: &Record| {
                 let has_two_positions = theirs.seq != ours.seq && !mutated(StateMutation::MergeKeepsEarlierPosition);
-                ours.version == theirs.version && ours.is_live() == theirs.is_live() && !has_two_positions
+                ours.rank() == theirs.rank() && !has_two_positions
             };
             let kept = match ours {
                 Some(ours) if is_known_to_all(ours) => None,
@@ -261,7 +259,7 @@ impl Records {
                 _ => Some(&*theirs),
             };
             if let Some(kept) = kept {
-                let kept = Arc::new(Record { seq, put_seq: seq, ..kept.clone() });
+                let kept = Arc::new(kept.merged_at(seq));
                 self.set(&key, kept);
             }
             known_there.insert(key);
@@ -273,9 +271,8 @@ impl Records {
                 &key,
                 Arc::new(match is_replaced && record.is_live() {
                     true if mutated(StateMutation::WithdrawnRecordWins) => Record::dropped(seq, record.version),
-                    // Nobody has dropped it, so it must lose against any version that a later merge brings.
-                    true => Record::dropped(seq, Version::default()),
-                    false => Record { seq, put_seq: seq, ..(*record).clone() },
+                    true => Record::withdrawn(seq, record.version),
+                    false => record.merged_at(seq),
                 }),
             );
         }
@@ -418,7 +415,7 @@ impl Fold for Records {
             self.set(&key, record);
         }
         for (key, version) in missing {
-            self.set(&key, Arc::new(Record::dropped(seq, version)));
+            self.set(&key, Arc::new(Record::withdrawn(seq, version)));
         }
     }
 
@@ -458,6 +455,25 @@ impl Record {
     fn dropped(seq: u64, version: Version) -> Self {
         let content = Content::Dropped;
         Self { content, seq, put_seq: seq, version, owner: None, ends_with_owner: false, expires_us: None }
+    }
+
+    /// Replaces a record that the home does not have, although nobody is known to have dropped it. A store needs the version to delete the row.
+    fn withdrawn(seq: u64, version: Version) -> Self {
+        Self { put_seq: 0, ..Self::dropped(seq, version) }
+    }
+
+    fn is_withdrawn(&self) -> bool {
+        !self.is_live() && self.put_seq == 0
+    }
+
+    /// The higher rank stays in a merge. With equal versions, one side has only dropped the record because it lost the node of the record's owner.
+    fn rank(&self) -> (bool, Version, bool) {
+        (!self.is_withdrawn(), self.version, self.is_live())
+    }
+
+    /// A copy at the position of a merge.
+    fn merged_at(&self, seq: u64) -> Self {
+        Self { seq, put_seq: if self.is_withdrawn() { 0 } else { seq }, ..self.clone() }
     }
 }
 

@@ -164,6 +164,19 @@ fn long_forgotten_records_need_the_whole_state() {
     assert!(changes_since(&copy, 30).is_some());
 }
 
+#[test]
+fn record_that_the_home_lacks_removes_no_earlier_one_in_a_merge() {
+    let (mut copy, mut other_side) = (Records::default(), Records::default());
+    apply(&mut other_side, 1, &[json!({"put": {"a": 1}})]);
+    apply(&mut copy, 2, &[json!({"put": {"a": 2}})]);
+    copy.receive(RecordsPart::default(), true, 3, Instant::now());
+    assert_eq!(state(&copy), json!({}));
+    assert_eq!(copy.everything().records[0].1.version.at_us, 2, "a store ignores the removal of an earlier version");
+    copy.merge(RecordsPart::default(), 4, Instant::now());
+    copy.merge(other_side.everything(), 5, Instant::now());
+    assert_eq!(state(&copy), json!({"a": 1}));
+}
+
 /// A random change of a few keys and fields.
 fn random_change() -> impl Strategy<Value = Value> {
     let fields = |values: std::ops::Range<i32>| {
