@@ -216,3 +216,9 @@ fn quotes_keep_their_order_when_two_owners_meet() {
 fn withdrawn_record_removes_no_confirmed_one() {
     pass(shared_state::splits_while_changes_gather, &[17_803_999_236_669]);
 }
+
+/// A node missed the update that ended the staleness of a symbol, and fetched it without its status.
+#[test]
+fn fetched_updates_bring_their_status() {
+    pass(faults_while_symbols_move, &[119_887_667_285_647]);
+}

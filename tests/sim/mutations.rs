@@ -119,7 +119,8 @@ fn simulator_finds_each_mutation_of_owners() {
         (OwnerMutation::OpenedBeforePeersKnow, simultaneous_start, 0, "was opened twice"),
         (OwnerMutation::ClaimOfDeadOwnerUntold, faults_while_symbols_move, 7_000_011, "no quote is accepted"),
         (OwnerMutation::StatusInFlightLost, random_faults, 20_294_096_577_310, "shows the wrong state"),
-        (OwnerMutation::QuotesOfSecondOwnerOvertaken, faults_while_symbols_move, 138_387_545_791_067, "no quote is"),
+        (OwnerMutation::NewOwnerOvertakesItsQuotes, faults_while_symbols_move, 13, "OutOfOrder"),
+        (OwnerMutation::StatusOfGapLost, faults_while_symbols_move, 119_887_667_285_647, "shows the wrong state"),
     ];
     check_found(found, OwnerMutation::ALL);
 }

@@ -611,6 +611,8 @@ impl World {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         tokio::time::sleep(Duration::from_secs(3)).await;
+        // A publisher that has failed a check has also stopped.
+        self.check_invariants();
         for (symbol, last) in
             self.shared.quoted.lock().unwrap().iter().filter(|_| !self.shared.has_stopped_publishing())
         {

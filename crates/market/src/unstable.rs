@@ -15,6 +15,8 @@ tickwire_faults::mutations! {
     ClaimOfDeadOwnerUntold,
     /// The clients of a new owner miss a status that the handover has overtaken.
     StatusInFlightLost,
-    /// A node that gets a symbol from one owner does not wait for the quotes that it has sent to another one.
-    QuotesOfSecondOwnerOvertaken,
+    /// A node that gets a symbol does not wait for the quotes that it has forwarded before.
+    NewOwnerOvertakesItsQuotes,
+    /// A node fetches missed updates without the status that has followed them.
+    StatusOfGapLost,
 }

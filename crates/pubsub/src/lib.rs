@@ -33,6 +33,8 @@ mod stamp;
 pub mod testing;
 mod topic;
 mod trace;
+#[doc(hidden)]
+pub mod unstable;
 mod wakeups;
 pub mod wire;
 

@@ -162,6 +162,17 @@ impl PubSub {
     }
 }
 
+/// Delivers a fetched status, unless the publisher has sent one for the same or a later update. That one may be newer.
+pub fn fill_status(pubsub: &PubSub, status: Arc<Broadcast>) {
+    let mut ready = Vec::new();
+    let mut streams = pubsub.relay().streams.lock();
+    let Some(generation) = pubsub.generation_of(&status.topic) else { return };
+    if streams.last_status(&status.topic) < status.stamp {
+        streams.receive(generation, status, now(), &mut ready);
+        pubsub.dispatch(&ready);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -181,6 +181,11 @@ impl Streams {
         stream.last.or(stream.floor)
     }
 
+    /// The stamp of the newest delivered status.
+    pub(crate) fn last_status(&self, topic: &Topic) -> Option<Stamp> {
+        self.by_topic.get(topic).map(|stream| stream.last_status)
+    }
+
     /// The last delivered value that was stamped before `epoch`.
     pub(crate) fn last_before(&self, topic: &Topic, epoch: Epoch) -> Option<Arc<Broadcast>> {
         let stream = self.by_topic.get(topic)?;

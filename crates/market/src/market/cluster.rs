@@ -306,16 +306,7 @@ impl Market {
         {
             // This lock keeps the order: quotes that were already sent to the old owner come before those for the new one.
             let mut buffer = self.forward_buffer();
-            let view = self.0.members.view();
-            if claims.iter().any(|message| !view.is_alive(&message.claim.owner)) {
-                // This node may become the owner. Other threads must not stamp before it is known which quotes are in flight.
-                self.0.forwarding.wake_for_late_quotes();
-                self.0.forwarding.count_owner_change();
-            }
             for message in claims {
-                // After a lost handover, a claim in its own name makes this node the owner.
-                let may_take =
-                    message.claim.owner == *view.local() && self.leave_known_owner(&mut buffer, &message.symbol);
                 let apply = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
                     let effect = aggregator.apply_claim(message, now, out);
                     if let Some(newest) = &effect.gave_up {
@@ -328,11 +319,7 @@ impl Market {
                     }
                     effect
                 };
-                let Some(effect) = self.shard(&message.symbol).update(&self.0.publisher, apply) else { continue };
-                if may_take {
-                    // A batch may have found the old owner just now.
-                    self.0.forwarding.count_owner_change();
-                }
+                let Some(effect) = self.reroute(&mut buffer, &message.symbol, apply) else { continue };
                 if let ClaimOutcome::Outranked(known) = effect.outcome {
                     higher.push(known);
                     continue;
@@ -340,9 +327,6 @@ impl Market {
                 higher.extend(self.claim_unknown_to(from, message));
                 let owner = &message.claim.owner;
                 let previous = effect.previous_owner.as_ref();
-                if previous != Some(owner) && (previous.is_some() || buffer.is_unclaimed(&message.symbol)) {
-                    self.owner_changed(&mut buffer, &message.symbol, previous, owner);
-                }
                 if effect.gave_up.is_some() {
                     self.transfer_derived(std::iter::once(message.symbol.clone()));
                 }
@@ -486,10 +470,11 @@ impl Market {
     /// should own.
     pub fn view_changed(&self, view: &Arc<View>) {
         // Quotes must not be sent to the new owners before those in flight to the old ones are answered.
-        let buffer = self.owners_changed(view);
+        let mut buffer = self.forward_buffer();
         let mut lost = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
         for shard in &self.0.shards {
-            shard.update(&self.0.publisher, |aggregator, now, out| {
+            let affected = self.affected_by(view, &buffer, shard);
+            self.reroute_all(&mut buffer, shard, &affected, |aggregator, now, out| {
                 // This covers all dead owners, not only the latest. The node that was told about an earlier death may be dead as well.
                 let symbols = aggregator.without_owner(view);
                 for replica in symbols.iter().filter_map(|symbol| self.shown_before(symbol, Epoch::LAST, now)) {
@@ -505,6 +490,8 @@ impl Market {
                 }
             });
         }
+        // A batch may have looked up its owners, but not sent its quotes yet.
+        self.0.forwarding.count_owner_change();
         drop(buffer);
         self.send_replicas(lost);
         self.find_new_owners_of_stale();
@@ -599,7 +586,7 @@ impl Market {
                     wire::encode_snapshot(None)
                 }
             }
-            Ok(Request::Handover(symbols)) => wire::encode_handover_response(self.accept_handovers(from, symbols)),
+            Ok(Request::Handover(symbols)) => wire::encode_handover_response(self.accept_handovers(symbols)),
             Ok(Request::Derived(symbols)) => {
                 self.accept_derived(symbols);
                 wire::encode_derived_response()
@@ -661,7 +648,7 @@ impl Market {
     }
 
     /// Accepts symbols from their owner. Returns the positions of the refused ones.
-    fn accept_handovers(&self, from: &NodeId, symbols: Vec<HandoverState>) -> Vec<u32> {
+    fn accept_handovers(&self, symbols: Vec<HandoverState>) -> Vec<u32> {
         let mut buffer = self.forward_buffer();
         let mut refused = Vec::new();
         for (state, position) in symbols.into_iter().zip(0..) {
@@ -678,15 +665,10 @@ impl Market {
                 }
                 is_taken
             };
-            // This comes before the ownership changes. Otherwise new quotes could be stamped before older ones that are still in flight.
-            self.owner_changed(&mut buffer, &symbol, Some(from), self.0.members.local());
-            self.leave_known_owner(&mut buffer, &symbol);
-            if self.shard(&symbol).update(&self.0.publisher, accept) != Some(true) {
+            if self.reroute(&mut buffer, &symbol, accept) != Some(true) {
                 refused.push(position);
             }
         }
-        // A batch may have found the old owner of the last symbol, and waits for the buffer to forward its quotes.
-        self.0.forwarding.count_owner_change();
         refused
     }
 
@@ -816,14 +798,11 @@ impl Market {
             if state.is_attracted {
                 self.0.attraction.move_failed(to, self.0.publisher.clock.now().instant);
             }
-            self.owner_changed(&mut buffer, &symbol, Some(to), self.0.members.local());
-            self.leave_known_owner(&mut buffer, &symbol);
             let cancel_handover = |aggregator: &mut Aggregator, now, out: &mut Publications<'_>| {
                 aggregator.cancel_handover(state, is_refused, now, out);
             };
-            self.shard(&symbol).update(&self.0.publisher, cancel_handover);
+            self.reroute(&mut buffer, &symbol, cancel_handover);
         }
-        self.0.forwarding.count_owner_change();
     }
 
     /// Requests the updates of a symbol that this node misses. Resolves to the stamps of this node before and after that.

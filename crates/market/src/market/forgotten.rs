@@ -73,7 +73,7 @@ impl Market {
         let publisher = &self.0.publisher;
         publisher.epochs.observe(removal.epoch);
         self.0.peer_state.moved_symbols.remove(&removal.symbol);
-        let removed = self.shard(&removal.symbol).update(publisher, |aggregator, now, out| {
+        let removed = self.reroute(&mut self.forward_buffer(), &removal.symbol, |aggregator, now, out| {
             let is_owner = aggregator.stamp_of(&removal.symbol).is_some();
             let next = publisher.epochs.open(now.unix_us.unsigned_abs());
             let is_removed = aggregator.forget(removal, next, now, out);

@@ -17,9 +17,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Market, count_rejected, partitions::OpenBatches, sorted};
 use crate::{
-    IngestReport, Rejected, Rejection, Symbol, metrics,
+    IngestReport, Moment, Rejected, Rejection, Symbol,
+    aggregator::Aggregator,
+    metrics,
     ownership::{BufferedQuote, Entrance, ForwardBuffer, InFlight, Owner},
-    shard::{Outcome, RemoteQuotes},
+    publication::Publications,
+    shard::{Outcome, RemoteQuotes, Shard},
     unstable::OwnerMutation,
     wire,
 };
@@ -51,7 +54,7 @@ impl Forwarding {
     }
 
     /// Wakes the task that sends buffered quotes. The buffer must be locked.
-    pub(super) fn wake_for_late_quotes(&self) {
+    fn wake_for_late_quotes(&self) {
         self.has_buffered.store(true, Ordering::Release);
         self.changed.notify_one();
     }
@@ -185,53 +188,52 @@ impl Market {
         })
     }
 
-    /// Records that a symbol has a new owner. Quotes in flight to the old owner may come back, and go before all later ones.
-    pub(super) fn owner_changed(
+    /// Makes a change that may give a symbol another owner. Quotes in flight to the old owner may come back, and go before all later ones.
+    pub(super) fn reroute<T>(
         &self,
         buffer: &mut ForwardBuffer,
         symbol: &Symbol,
-        old: Option<&NodeId>,
-        new: &NodeId,
-    ) {
-        if buffer.owner_changed(symbol, old, new) {
-            self.0.forwarding.has_buffered.store(true, Ordering::Release);
-        }
-        // A batch that sees the new number must also see the buffer.
-        self.0.forwarding.count_owner_change();
+        act: impl FnOnce(&mut Aggregator, Moment, &mut Publications<'_>) -> T,
+    ) -> Option<T> {
+        self.reroute_all(buffer, self.shard(symbol), std::slice::from_ref(symbol), act)
     }
 
-    /// Records that this node is about to own a symbol. After a split, its quotes can be in flight to another node than the one from which the symbol
-    /// comes. Returns whether it knows another owner.
-    pub(super) fn leave_known_owner(&self, buffer: &mut ForwardBuffer, symbol: &Symbol) -> bool {
-        let Owner::Other(known) = self.shard(symbol).lock().owner(symbol) else { return false };
-        if !mutated(OwnerMutation::QuotesOfSecondOwnerOvertaken) {
-            self.owner_changed(buffer, symbol, Some(&known), self.0.members.local());
-        }
-        true
-    }
-
-    /// Records the symbols that have another owner in a new view: those that no node has claimed, and those of nodes that are gone. The latter may still
-    /// send quotes back. The shards must get the view while the returned lock is held.
-    pub(super) fn owners_changed(&self, view: &View) -> parking_lot::MutexGuard<'_, ForwardBuffer> {
-        let mut buffer = self.forward_buffer();
-        let moved = |(symbol, old): (&Symbol, &NodeId)| {
-            let new = view.preferred_owner(symbol.as_str()).filter(|new| *new != old)?;
-            Some((symbol.clone(), new.clone()))
-        };
-        let moved: Vec<_> = buffer.unclaimed().filter_map(moved).collect();
-        moved.iter().for_each(|(symbol, new)| self.owner_changed(&mut buffer, symbol, None, new));
-        let gone: Vec<_> = buffer.busy_owners().filter(|owner| !view.is_alive(owner)).cloned().collect();
-        for old in gone.into_iter().filter(|_| !mutated(Mutation::QuotesOfGoneOwnersOvertaken)) {
-            let owners = BTreeSet::from([old.clone()]);
-            for symbol in self.0.shards.iter().flat_map(|shard| shard.lock().owned_by(&owners)) {
-                if let Some(new) = view.preferred_owner(symbol.as_str()) {
-                    self.owner_changed(&mut buffer, &symbol, Some(&old), new);
+    /// The same for several symbols of one shard.
+    pub(super) fn reroute_all<T>(
+        &self,
+        buffer: &mut ForwardBuffer,
+        shard: &Shard,
+        symbols: &[Symbol],
+        act: impl FnOnce(&mut Aggregator, Moment, &mut Publications<'_>) -> T,
+    ) -> Option<T> {
+        shard.update(&self.0.publisher, |aggregator, now, out| {
+            let before: Vec<_> = symbols.iter().map(|it| (aggregator.owner(it), aggregator.is_claimed(it))).collect();
+            let result = act(aggregator, now, out);
+            for (symbol, (old, was_claimed)) in symbols.iter().zip(before) {
+                let Owner::Other(node) = &old else { continue };
+                let new = aggregator.owner(symbol);
+                // Without the claim, the next view would not find the quotes in flight.
+                let has_changed = new != old || (was_claimed && !aggregator.is_claimed(symbol));
+                if !has_changed || (new == Owner::This && mutated(OwnerMutation::NewOwnerOvertakesItsQuotes)) {
+                    continue;
                 }
+                if buffer.owner_changed(symbol, node) {
+                    self.0.forwarding.has_buffered.store(true, Ordering::Release);
+                }
+                // A batch that sees the new number must also see the buffer.
+                self.0.forwarding.count_owner_change();
             }
-        }
-        // A batch may have looked up its owners, but not sent its quotes yet.
-        self.0.forwarding.count_owner_change();
-        buffer
+            result
+        })
+    }
+
+    /// The symbols of a shard that may have quotes in flight, and another owner in a new view: unclaimed ones, and the symbols of nodes that are gone.
+    pub(super) fn affected_by(&self, view: &View, buffer: &ForwardBuffer, shard: &Shard) -> Vec<Symbol> {
+        let is_gone = |owner: &&NodeId| !view.is_alive(owner) && !mutated(Mutation::QuotesOfGoneOwnersOvertaken);
+        let gone: BTreeSet<_> = buffer.busy_owners().filter(is_gone).cloned().collect();
+        let mut symbols = shard.lock().owned_by(&gone);
+        symbols.extend(buffer.unclaimed().filter(|symbol| std::ptr::eq(self.shard(symbol), shard)).cloned());
+        symbols
     }
 
     /// Locks the buffer. Ownership changes only under this lock.

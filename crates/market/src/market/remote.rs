@@ -3,12 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Part, Role, Stamp};
+use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Part, Role, Stamp, unstable::fill_status};
 
 use super::Market;
 use crate::{
     JoinSnapshot, Resume, Since, State, Status, Symbol, metrics,
     ownership::{Owner, SymbolReplica, wire::encode_replicas},
+    unstable::OwnerMutation,
     wire::{self, SnapshotResponse},
 };
 
@@ -243,6 +244,12 @@ impl Market {
             // Clients that joined while no owner answered may have no value yet.
             (snapshot.resume, snapshot.missed) = (Resume::NotAsked, Vec::new());
             self.send_snapshot_and_status(symbol, &snapshot, now);
+        } else if let Some(floor) = snapshot.floor.filter(|_| !mutated(OwnerMutation::StatusOfGapLost))
+            && at.is_some_and(|at| at.epoch == floor.epoch && at < floor)
+        {
+            // A status may have been lost with the updates.
+            let (publisher, status) = (&self.0.publisher, snapshot.status.to_json());
+            fill_status(pubsub, publisher.message(topic, Role::Status, status, floor, publisher.clock.now()));
         }
     }
 

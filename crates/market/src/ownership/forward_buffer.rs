@@ -82,16 +82,9 @@ impl ForwardBuffer {
         }
     }
 
-    /// Whether such a request with this symbol has no answer yet.
-    pub(crate) fn is_unclaimed(&self, symbol: &Symbol) -> bool {
-        self.unclaimed.contains_key(symbol)
-    }
-
-    /// The symbols of such requests, with the nodes that have not answered yet.
-    pub(crate) fn unclaimed(&self) -> impl Iterator<Item = (&Symbol, &NodeId)> {
-        self.unclaimed
-            .iter()
-            .flat_map(|(symbol, requests)| requests.iter().map(move |request| (symbol, &request.owner)))
+    /// The symbols of such requests that have no answer yet.
+    pub(crate) fn unclaimed(&self) -> impl Iterator<Item = &Symbol> {
+        self.unclaimed.keys()
     }
 
     /// The nodes that have not answered all requests.
@@ -125,19 +118,11 @@ impl ForwardBuffer {
     }
 
     /// Starts to buffer a symbol whose owner has changed, until all requests to the old owner are answered. Returns `false` if there are
-    /// none. `old` is `None` if no node had claimed the symbol.
-    pub(crate) fn owner_changed(&mut self, symbol: &Symbol, old: Option<&NodeId>, new: &NodeId) -> bool {
-        let Self { in_flight, unclaimed, by_symbol, .. } = self;
-        // Before the first claim, this node may have sent quotes to another one.
-        let unclaimed = unclaimed.get(symbol).into_iter().flatten().map(|request| &request.owner);
-        let mut is_waiting = false;
-        for old in old.into_iter().chain(unclaimed).filter(|old| *old != new) {
-            if let Some(&last) = in_flight.get(old).and_then(BTreeSet::last) {
-                by_symbol.entry(symbol.clone()).or_default().waits_for.entry(old.clone()).or_insert(last);
-                is_waiting = true;
-            }
-        }
-        is_waiting
+    /// none.
+    pub(crate) fn owner_changed(&mut self, symbol: &Symbol, old: &NodeId) -> bool {
+        let Some(&last) = self.in_flight.get(old).and_then(BTreeSet::last) else { return false };
+        self.by_symbol.entry(symbol.clone()).or_default().waits_for.entry(old.clone()).or_insert(last);
+        true
     }
 
     /// Whether new quotes of a symbol must be buffered.
@@ -237,11 +222,9 @@ mod tests {
     fn refused_quotes_go_before_later_ones() {
         let (now, old) = (Instant::now(), NodeId::new("a", 1));
         let mut buffer = ForwardBuffer::default();
-        assert!(!buffer.owner_changed(&symbol("X"), Some(&old), &NodeId::new("b", 1)), "no request is in flight");
+        assert!(!buffer.owner_changed(&symbol("X"), &old), "no request is in flight");
         let [first, second] = [(); 2].map(|()| buffer.start_request(&old));
-        assert!(
-            buffer.owner_changed(&symbol("X"), Some(&old), &NodeId::new("b", 1)) && buffer.is_buffering(&symbol("X"))
-        );
+        assert!(buffer.owner_changed(&symbol("X"), &old) && buffer.is_buffering(&symbol("X")));
         buffer.push(held(4, now));
         buffer.push_refused(&second, 0, held(3, now), now);
         buffer.finish_request(&second, &[]);
@@ -259,7 +242,7 @@ mod tests {
         let (now, old) = (Instant::now(), NodeId::new("a", 1));
         let mut buffer = ForwardBuffer::default();
         let first = buffer.start_request(&old);
-        buffer.owner_changed(&symbol("X"), Some(&old), &NodeId::new("b", 1));
+        buffer.owner_changed(&symbol("X"), &old);
         let _later = buffer.start_request(&old);
         buffer.push(held(1, now));
         buffer.finish_request(&first, &[]);
