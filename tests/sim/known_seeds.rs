@@ -222,3 +222,9 @@ fn withdrawn_record_removes_no_confirmed_one() {
 fn fetched_updates_bring_their_status() {
     pass(faults_while_symbols_move, &[119_887_667_285_647]);
 }
+
+/// The late answer of a replaced node had an epoch that no living node knew.
+#[test]
+fn clients_do_not_follow_a_replaced_owner() {
+    pass(random_faults, &[5_560_000_002_423]);
+}

@@ -46,7 +46,7 @@ const FOUND: &[Found<Mutation>] = &[
     (Mutation::OwnClaimForgotten, lost_handover, 3, "no quote is accepted"),
     (Mutation::NoDoubt, faults_before_the_close, 20, "shows an old value"),
     (Mutation::TakenOverInSilence, faults_before_the_close, 1_211, "shows the wrong state"),
-    (Mutation::DimmedForGood, faults_before_the_close, 27, "shows the wrong state"),
+    (Mutation::DimmedForGood, faults_before_the_close, 114, "shows the wrong state"),
     (Mutation::ClockAlone, faults_before_the_close, 10, "has unfinished work"),
     (Mutation::InterestLost, rolling_restart, 0, "wrong interest"),
     (Mutation::NewOwnerUntold, random_faults, 0, "wrong interest"),
@@ -121,6 +121,7 @@ fn simulator_finds_each_mutation_of_owners() {
         (OwnerMutation::StatusInFlightLost, random_faults, 20_294_096_577_310, "shows the wrong state"),
         (OwnerMutation::NewOwnerOvertakesItsQuotes, faults_while_symbols_move, 13, "OutOfOrder"),
         (OwnerMutation::StatusOfGapLost, faults_while_symbols_move, 119_887_667_285_647, "shows the wrong state"),
+        (OwnerMutation::GoneOwnerFollowed, random_faults, 5_560_000_002_423, "shows an old value"),
     ];
     check_found(found, OwnerMutation::ALL);
 }

@@ -19,4 +19,6 @@ tickwire_faults::mutations! {
     NewOwnerOvertakesItsQuotes,
     /// A node fetches missed updates without the status that has followed them.
     StatusOfGapLost,
+    /// A node takes the snapshot of a node that was replaced during the request.
+    GoneOwnerFollowed,
 }

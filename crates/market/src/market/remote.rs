@@ -97,6 +97,11 @@ impl Market {
                             // This node has become the owner in the meantime, and its own snapshot is newer.
                             continue;
                         }
+                        if !self.0.members.view().is_alive(&owner) && !mutated(OwnerMutation::GoneOwnerFollowed) {
+                            // The living owner may never learn of this epoch, and clients would ignore its updates.
+                            tokio::time::sleep(RETRY_PAUSE).await;
+                            continue;
+                        }
                         // An owner that has got the value decides which one is newer.
                         shown = self.shown_newer_than(symbol, &snapshot).filter(|_| !has_reported);
                         if !self.report_later_epoch(symbol, &snapshot, &owner) && shown.is_none() {
