@@ -466,7 +466,8 @@ impl Record {
         !self.is_live() && self.put_seq == 0
     }
 
-    /// The higher rank stays in a merge. With equal versions, one side has only dropped the record because it lost the node of the record's owner.
+    /// The higher rank stays in a merge, so a withdrawn record always loses. With equal versions, one side has only dropped the record because it
+    /// lost the node of the record's owner.
     fn rank(&self) -> (bool, Version, bool) {
         (!self.is_withdrawn(), self.version, self.is_live())
     }

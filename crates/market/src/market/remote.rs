@@ -177,7 +177,7 @@ impl Market {
         }
     }
 
-    /// Requests the updates of a symbol that the clients of this node miss. `with_status` also sends the clients the current status.
+    /// Requests the updates of a symbol that the clients of this node miss. `with_status` sends the current status even if they miss none.
     /// Returns `false` if the owner did not answer.
     pub(super) async fn catch_up(&self, symbol: &Symbol, with_status: bool) -> bool {
         let (topic, pubsub) = (symbol.ticker_topic(), &self.0.publisher.pubsub);
@@ -231,7 +231,7 @@ impl Market {
         }
     }
 
-    /// Gives the clients of this node what they miss after `at`. `with_status` also sends them the value and its status.
+    /// Gives the clients of this node what they miss after `at`. `with_status` sends the value and its status even if they miss nothing.
     fn deliver_missing(&self, symbol: &Symbol, at: Option<Stamp>, mut snapshot: JoinSnapshot, with_status: bool) {
         let (topic, pubsub) = (symbol.ticker_topic(), &self.0.publisher.pubsub);
         let (found, is_healed) = self.missing_messages(symbol, at, &snapshot);
@@ -252,9 +252,20 @@ impl Market {
         } else if let Some(floor) = snapshot.floor.filter(|_| !mutated(OwnerMutation::StatusOfGapLost))
             && at.is_some_and(|at| at.epoch == floor.epoch && at < floor)
         {
-            // A status may have been lost with the updates.
-            let (publisher, status) = (&self.0.publisher, snapshot.status.to_json());
-            fill_status(pubsub, publisher.message(topic, Role::Status, status, floor, publisher.clock.now()));
+            self.deliver_status_of_gap(symbol, snapshot.status, floor);
+        }
+    }
+
+    /// Delivers the status that the owner had at `stamp`, because one may have been lost with the updates before it.
+    fn deliver_status_of_gap(&self, symbol: &Symbol, status: Status, stamp: Stamp) {
+        let (topic, publisher) = (symbol.ticker_topic(), &self.0.publisher);
+        // The link may have broken since the answer. Its symbols are marked under this lock.
+        let _shard = self.shard(symbol).lock();
+        let is_outdated = self.0.peer_state.marked_stale.lock().contains(symbol)
+            || (status.state == State::Stale && publisher.pubsub.position(&topic) > Some(stamp));
+        if !is_outdated {
+            let message = publisher.message(topic, Role::Status, status.to_json(), stamp, publisher.clock.now());
+            fill_status(&publisher.pubsub, message);
         }
     }
 
