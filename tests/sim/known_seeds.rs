@@ -228,3 +228,9 @@ fn fetched_updates_bring_their_status() {
 fn clients_do_not_follow_a_replaced_owner() {
     pass(random_faults, &[5_560_000_002_423]);
 }
+
+/// The status of a returning owner arrived during a join, whose snapshot came from a later owner.
+#[test]
+fn join_is_not_followed_by_the_status_of_an_earlier_epoch() {
+    pass(faults_while_symbols_move, &[212_523_316_303_394]);
+}

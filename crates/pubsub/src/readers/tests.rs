@@ -319,3 +319,15 @@ fn reader_does_not_get_its_own_messages() {
     };
     assert_eq!((count(&mut own), count(&mut other)), (1, 2));
 }
+
+#[tokio::test]
+async fn status_of_an_earlier_epoch_does_not_follow_a_join() {
+    for (joined_epoch, expected) in [(1, vec![(0, 1)]), (2, vec![])] {
+        let pubsub = lone();
+        let mut queue = ReaderQueue::new(&pubsub, 4, None);
+        let subscription = queue.subscribe(&topic(0)).unwrap();
+        pubsub.dispatch(&[latest(&topic(0), Role::Status, stamp(1, 0))]);
+        subscription.start(Some(stamp(joined_epoch, 0)));
+        assert_eq!(take(&mut queue, Waker::noop()), expected);
+    }
+}

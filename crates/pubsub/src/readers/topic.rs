@@ -90,8 +90,7 @@ impl LocalTopic {
             && floor.epoch > self.epoch
         {
             // The snapshot is of a later epoch than all received messages.
-            self.epoch = floor.epoch;
-            self.epoch_number += 1;
+            self.enter_epoch(floor.epoch);
         }
         let is_current = floor.is_some_and(|floor| floor.epoch == self.epoch);
         let epoch_number = self.epoch_number;
@@ -136,9 +135,11 @@ impl LocalTopic {
         true
     }
 
-    /// Notes the epoch of an accepted message.
+    /// Notes the epoch of an accepted message or of a join.
     fn enter_epoch(&mut self, epoch: Epoch) {
         if epoch != self.epoch {
+            // A status of a skipped epoch has the number that this one gets now.
+            self.status.take_if(|status| self.epoch < status.stamp.epoch && status.stamp.epoch < epoch);
             self.epoch = epoch;
             self.epoch_number += 1;
         }
