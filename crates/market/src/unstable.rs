@@ -1,4 +1,4 @@
-//! What only the crates of Tickwire share. It may change in any release.
+//! Items that only the crates of Tickwire use. They may change in any release.
 
 tickwire_faults::mutations! {
     /// A deliberate bug of the owner of a symbol. The simulator must find each of them.

@@ -1,3 +1,3 @@
-//! What only the crates of Tickwire share. It may change in any release.
+//! Items that only the crates of Tickwire use. They may change in any release.
 
 pub use crate::relay::fill_status;

@@ -231,7 +231,7 @@ impl Market {
         }
     }
 
-    /// Gives the clients of this node what they miss after `at`. `with_status` sends the value and its status even if they miss nothing.
+    /// Sends the missed updates after `at` to the clients of this node. `with_status` sends the value and its status even without a gap.
     fn deliver_missing(&self, symbol: &Symbol, at: Option<Stamp>, mut snapshot: JoinSnapshot, with_status: bool) {
         let (topic, pubsub) = (symbol.ticker_topic(), &self.0.publisher.pubsub);
         let (found, is_healed) = self.missing_messages(symbol, at, &snapshot);
