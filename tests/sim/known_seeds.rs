@@ -234,3 +234,9 @@ fn clients_do_not_follow_a_replaced_owner() {
 fn join_is_not_followed_by_the_status_of_an_earlier_epoch() {
     pass(faults_while_symbols_move, &[212_523_316_303_394]);
 }
+
+/// A full lane made a draining node replace a link, and its goodbye was lost.
+#[test]
+fn peer_that_misses_the_goodbye_finds_the_port_closed() {
+    pass(rolling_restart, &[188_562_110_244_915]);
+}

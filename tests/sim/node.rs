@@ -52,6 +52,8 @@ pub(crate) struct SimMembers {
     view: Mutex<Arc<View>>,
     /// Peers whose links were rejected.
     rejected_links: Mutex<BTreeSet<NodeId>>,
+    /// The time when the last link to each peer was made.
+    linked_at: Mutex<BTreeMap<NodeId, Instant>>,
 }
 
 impl SimMembers {
@@ -64,12 +66,18 @@ impl SimMembers {
             view: Mutex::new(Arc::new(observer.view())),
             observer: Mutex::new(observer),
             rejected_links: Mutex::default(),
+            linked_at: Mutex::default(),
         })
     }
 
     /// Takes the peers whose links were rejected.
     pub(crate) fn rejected_links(&self) -> BTreeSet<NodeId> {
         std::mem::take(&mut self.rejected_links.lock().unwrap())
+    }
+
+    /// Whether the link to a peer has held without a break since a time.
+    pub(crate) fn is_linked_since(&self, peer: &NodeId, since: Instant) -> bool {
+        self.is_linked(peer) && self.linked_at.lock().unwrap().get(peer).is_some_and(|&at| at < since)
     }
 
     /// Changes the membership state. Returns the messages for other nodes, and the new view if it has changed.
@@ -148,6 +156,7 @@ impl Inbound for Node {
             self.members.rejected_links.lock().unwrap().insert(peer.clone());
             return;
         }
+        self.members.linked_at.lock().unwrap().insert(peer.clone(), Instant::now());
         self.pubsub.peer_up(peer);
         self.market.linked(peer);
         self.presence.linked(peer);

@@ -349,6 +349,7 @@ impl World {
     pub(crate) async fn drain(&mut self, name: &str) {
         let Some(node) = self.node(name) else { return };
         self.shared.log(&format!("{name} drains"));
+        let mut peers = node.endpoint.nodes();
         node.announce(MemberState::Draining);
         let _ = tokio::time::timeout(Duration::from_secs(5), node.market.hand_over()).await;
         if let Some(sources) = &node.sources {
@@ -358,13 +359,21 @@ impl World {
         self.shared.nodes.lock().unwrap().remove(name);
         tokio::time::sleep(Duration::from_millis(20)).await;
         node.update_members(|observer, _| observer.goodbye());
+        let goodbye_at = Instant::now();
         if self.random.bool() {
             // In some runs, gossip also learns about the goodbye at once.
             self.node_infos.lock().unwrap().remove(&node.id);
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
+        // A link that is replaced can lose the goodbye. That peer connects again, and finds the port closed.
+        peers.extend(node.endpoint.nodes());
+        peers.retain(|peer| !node.members.is_linked_since(peer, goodbye_at));
         self.shared.stop_node(&node);
         self.network.crash(&node.id);
+        let others = self.shared.running_nodes.lock().unwrap().clone();
+        for other in peers.iter().filter_map(|other| others.get(other)) {
+            other.observe(|observer, now| observer.port_closed(now, &node.id));
+        }
         self.shared.log(&format!("{name} has left"));
     }
 
