@@ -139,6 +139,8 @@ url = "${clickhouse.url}/?query=INSERT INTO quotes FORMAT JSONEachRow&insert_ded
   await producer.stop();
 
   const { sent } = producer;
+  const ends = await kafka.admin.fetchTopicOffsets(TOPIC);
+  assert.equal(ends.reduce((sum, { high }) => sum + Number(high), 0), sent, "Kafka has each quote of the producer once");
   await waitFor("all offsets are committed", async () => (await kafka.committed(TOPIC, "tickwire")) === sent);
   await waitFor("the sinks have sent all", async () => (await Promise.all(nodes.map(describe))).every(({ sinks }) => sinks[0].lag_ticks === 0));
   const [table] = await clickhouse.query("SELECT count() AS rows, uniqExact(bid_size) AS quotes, toString(toUInt64(sum(bid) * 1000000)) AS bids FROM quotes FINAL");

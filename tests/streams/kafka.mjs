@@ -65,7 +65,16 @@ super.users=User:ANONYMOUS;User:tickwire
 
   async up() {
     await this.daemon.up();
+    for (const topic of await this.admin.listTopics()) await this.#untilServed(topic);
     await this.producer.connect();
+  }
+
+  /** Partitions start one by one. If one refuses its part of a batch, the client sends the whole batch again. */
+  async #untilServed(topic) {
+    await eventually(async () => {
+      const { topics: [{ partitions }] } = await this.admin.fetchTopicMetadata({ topics: [topic] });
+      return partitions.every(({ leader }) => leader >= 0) && (await this.admin.fetchTopicOffsets(topic)).length === partitions.length;
+    }, { what: `${topic} has leaders`, within: 60_000 });
   }
 
   async kill() {
@@ -78,7 +87,7 @@ super.users=User:ANONYMOUS;User:tickwire
     // Tickwire compresses with LZ4, which the client of the tests cannot read. So the broker unpacks the records.
     const configEntries = [{ name: "compression.type", value: "uncompressed" }];
     await this.admin.createTopics({ topics: [{ topic, numPartitions, configEntries }], waitForLeaders: false });
-    await eventually(() => this.admin.fetchTopicOffsets(topic), { what: `${topic} has leaders` });
+    await this.#untilServed(topic);
     return topic;
   }
 
