@@ -14,6 +14,8 @@ mod recent;
 mod record;
 mod records;
 mod schedule;
+#[doc(hidden)]
+pub mod unstable;
 
 pub use change::{Action, Change, ChangeError, ChangeRequest, Key, KeyRule, Limits, Operation, Patch, Writer};
 pub use document::{

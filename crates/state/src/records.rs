@@ -78,6 +78,8 @@ pub struct Records {
     forgotten: u64,
     /// The position that the store has. `None` without a store.
     saved: Option<u64>,
+    /// The removals of versions that an older one has replaced. A store keeps the later version until it gets the removal.
+    reverted: HashMap<Key, Arc<Record>>,
     live: usize,
     bytes: usize,
 }
@@ -200,6 +202,11 @@ impl Records {
                 if let Some(at) = before.expires_us {
                     self.by_expiry.remove(&(at, Arc::clone(&known)));
                 }
+                let highest = self.reverted.remove(key).map_or(before.version, |removal| removal.version);
+                if record.version < highest {
+                    let seq = record.seq.max(before.seq);
+                    self.reverted.insert(Arc::clone(&known), Arc::new(Record::withdrawn(seq, highest)));
+                }
                 self.live -= usize::from(before.is_live());
                 self.bytes -= cost(&known, before);
                 known
@@ -234,6 +241,7 @@ impl Records {
         {
             if self.records.get(&key).is_some_and(|record| !record.is_live() && record.seq == seq) {
                 self.records.remove(&key);
+                self.reverted.remove(&key);
                 self.by_seq.remove(&(seq, key));
                 self.forgotten = self.forgotten.max(seq);
             }
@@ -476,6 +484,16 @@ impl Record {
     fn merged_at(&self, seq: u64) -> Self {
         Self { seq, put_seq: if self.is_withdrawn() { 0 } else { seq }, ..self.clone() }
     }
+}
+
+/// The changes after a position, in the order in which a store must apply them.
+#[must_use]
+pub fn unsaved_records(records: &Records, after: u64) -> RecordsPart {
+    let mut part = records.since(after).unwrap_or_else(|| records.everything());
+    let removals = part.records.iter().filter_map(|(key, _)| records.reverted.get_key_value(key));
+    let removals: Vec<_> = removals.map(|(key, removal)| (Arc::clone(key), Arc::clone(removal))).collect();
+    part.records.splice(..0, removals);
+    part
 }
 
 fn version_of(accepted: Accepted) -> Version {

@@ -3917,6 +3917,7 @@ pub struct StateRecord {
     pub content: ::core::option::Option<StateContent>,
     #[prost(uint64, tag = "3")]
     pub seq: u64,
+    /// 0 without content: the record was taken back, not dropped, and loses every merge.
     #[prost(uint64, tag = "4")]
     pub put_seq: u64,
     #[prost(int64, tag = "5")]

@@ -26,6 +26,8 @@ pub(super) struct PendingChanges(BTreeMap<Bytes, Pending>);
 
 #[derive(Debug)]
 struct Pending {
+    /// An earlier removal with a higher stamp. Without it, the store could keep its value and ignore the change.
+    removal: Option<Change>,
     change: Change,
     since: Instant,
     retry_at: Instant,
@@ -39,12 +41,15 @@ impl PendingChanges {
         let (Change::Put { key, stamp, .. } | Change::Delete { key, stamp }) = &change;
         match self.0.entry(key.clone()) {
             Entry::Vacant(place) => {
-                place.insert(Pending { change, since: now, retry_at: now, is_held_up: false });
+                place.insert(Pending { removal: None, change, since: now, retry_at: now, is_held_up: false });
             }
             Entry::Occupied(known) => {
                 let known = known.into_mut();
-                if !matches!(&known.change, Change::Put { stamp: newest, .. } if newest > stamp) {
-                    known.change = change;
+                let stamp = *stamp;
+                if !matches!(&known.change, Change::Put { stamp: newest, .. } if *newest > stamp) {
+                    let earlier = std::mem::replace(&mut known.change, change);
+                    let is_higher = |it: &Change| matches!(it, Change::Delete { stamp: higher, .. } if *higher > stamp);
+                    known.removal = known.removal.take().into_iter().chain([earlier]).find(is_higher);
                 }
             }
         }
@@ -53,13 +58,14 @@ impl PendingChanges {
     /// The changes that are due, in batches: all removals, and at most `values_max` values.
     pub(super) fn batches(&self, now: Instant, values_max: usize) -> Vec<Vec<Change>> {
         let mut values = 0;
-        let is_taken = |change: &&Change| {
+        let is_taken = |Pending { change, .. }: &&Pending| {
             values += usize::from(matches!(change, Change::Put { .. }));
             values <= values_max || matches!(change, Change::Delete { .. })
         };
         let due = self.0.values().filter(|pending| pending.retry_at <= now);
-        let due: Vec<_> = due.map(|pending| &pending.change).filter(is_taken).collect();
-        due.chunks(BATCH).map(|batch| batch.iter().copied().cloned().collect()).collect()
+        let due: Vec<_> = due.filter(is_taken).collect();
+        let changes = |pending: &&Pending| pending.removal.clone().into_iter().chain([pending.change.clone()]);
+        due.chunks(BATCH).map(|batch| batch.iter().flat_map(changes).collect()).collect()
     }
 
     /// Removes the changes that were committed, unless newer ones have arrived. The keys in `unsaved` are tried again later.
@@ -69,7 +75,9 @@ impl PendingChanges {
             let Some(pending) = self.0.get_mut(key) else { continue };
             if unsaved.contains(key) {
                 (pending.retry_at, pending.is_held_up) = (now + RETRY_INTERVAL, true);
-            } else if pending.change == *change {
+            } else if pending.removal.as_ref() == Some(change) {
+                pending.removal = None;
+            } else if pending.change == *change && pending.removal.is_none() {
                 self.0.remove(key);
             }
         }
@@ -163,11 +171,17 @@ mod tests {
             stamp: StoreStamp { seq, ..StoreStamp::MAX },
             value: Bytes::new(),
         };
-        let steps = [(put(5), put(5)), (delete(4), put(5)), (put(4), put(5)), (delete(5), delete(5)), (put(1), put(1))];
+        let steps = [(put(5), put(5)), (delete(4), put(5)), (put(4), put(5)), (delete(5), delete(5))];
         for (change, expected) in steps {
             pending.add(change, now);
             assert_eq!(pending.batches(now, usize::MAX), [[expected]]);
         }
+        for change in [put(1), delete(2), put(3)] {
+            pending.add(change.clone(), now);
+            assert_eq!(pending.batches(now, usize::MAX), [[delete(5), change]], "the store may still have 5");
+        }
+        pending.committed(&[delete(5), put(1)], &BTreeSet::new(), now);
+        assert_eq!(pending.batches(now, usize::MAX), [[put(3)]]);
         pending.forget(b"quote/B");
         assert_eq!(pending.len(), 1);
         pending.forget(b"quote/");

@@ -297,3 +297,24 @@ fn record_with_two_positions_gets_a_new_one_in_a_merge() {
     assert_eq!(sent_after_merge(merged_later(), written()), json!({"r": {"x": 1}}));
     assert_eq!(sent_after_merge(written(), written()), json!({}));
 }
+
+#[test]
+fn store_gets_the_removal_of_a_later_version_before_the_older_one() {
+    let written = |seq| {
+        let mut records = Records::default();
+        apply(&mut records, seq, &[json!({"put": {"r": seq}})]);
+        records
+    };
+    let rows = |records: &Records| -> Vec<_> {
+        unsaved_records(records, 2).records.iter().map(|(_, it)| (it.version.at_us, it.is_live())).collect()
+    };
+    let mut replaced = written(2);
+    replaced.replace(written(1).everything(), 3, Instant::now());
+    assert_eq!(rows(&replaced), [(2, false), (1, true)]);
+    let mut merged = written(2);
+    merged.replace(RecordsPart::default(), 3, Instant::now());
+    merged.merge(written(1).everything(), 4, Instant::now());
+    assert_eq!(rows(&merged), [(2, false), (1, true)]);
+    apply(&mut merged, 5, &[json!({"put": {"r": 5}})]);
+    assert_eq!(rows(&merged), [(5, true)]);
+}

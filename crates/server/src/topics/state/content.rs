@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tickwire_state::{Accepted, Change, Fold as _, Key, Record, Records, RecordsPart, Refusal, Version};
+use tickwire_state::{
+    Accepted, Change, Key, Record, Records, RecordsPart, Refusal, Version, unstable::unsaved_records,
+};
 use tickwire_store::StoreStamp;
 
 use super::{sent::SentChanges, wire};
@@ -36,7 +38,7 @@ impl Content for Records {
     const KIND: SharedKind = SharedKind::State;
 
     fn take_unsaved(&mut self, after: u64) -> RecordsPart {
-        self.since(after).unwrap_or_else(|| self.everything())
+        unsaved_records(self, after)
     }
 
     /// Each record has its own version, so that a former home cannot replace later ones.
