@@ -198,6 +198,10 @@ async fn shake_hands(
 
 fn failed(context: &TaskContext, failure: &HandshakeError, address: SocketAddr) -> DialOutcome {
     context.mesh.report_failed_dial(failure, address);
+    outcome_of(failure)
+}
+
+fn outcome_of(failure: &HandshakeError) -> DialOutcome {
     match failure {
         HandshakeError::Refused(Refusal::Oneself) | HandshakeError::RefusedByPeer(Refusal::Oneself) => {
             DialOutcome::ThisNode
@@ -205,6 +209,8 @@ fn failed(context: &TaskContext, failure: &HandshakeError, address: SocketAddr) 
         HandshakeError::RefusedByPeer(Refusal::Name | Refusal::Incarnation) => DialOutcome::NameInUse,
         // The later incarnation may have crashed, which this node notices within seconds.
         HandshakeError::Refused(Refusal::Incarnation) => DialOutcome::Failed,
+        // The goodbye may be lost. One of the next attempts finds the port closed.
+        HandshakeError::RefusedByPeer(Refusal::Leaving) => DialOutcome::Failed,
         HandshakeError::Refused(_) | HandshakeError::RefusedByPeer(_) | HandshakeError::Certificate(_) => {
             DialOutcome::Refused
         }
@@ -316,4 +322,14 @@ fn refused_by_tls(status: &tonic::Status) -> HandshakeError {
         cause = error.source();
     }
     HandshakeError::Broken(status.message().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leaving_peer_is_dialled_again_without_the_pause_of_a_refusal() {
+        assert_eq!(outcome_of(&HandshakeError::RefusedByPeer(Refusal::Leaving)), DialOutcome::Failed);
+    }
 }
