@@ -202,10 +202,11 @@ impl Records {
                 if let Some(at) = before.expires_us {
                     self.by_expiry.remove(&(at, Arc::clone(&known)));
                 }
-                let highest = self.reverted.remove(key).map_or(before.version, |removal| removal.version);
-                if record.version < highest {
-                    let seq = record.seq.max(before.seq);
-                    self.reverted.insert(Arc::clone(&known), Arc::new(Record::withdrawn(seq, highest)));
+                let highest = self.reverted.remove(key);
+                let highest = highest.as_ref().unwrap_or(before);
+                if record.version < highest.version {
+                    let removal = Record::withdrawn(record.seq.max(highest.seq), highest.version);
+                    self.reverted.insert(Arc::clone(&known), Arc::new(removal));
                 }
                 self.live -= usize::from(before.is_live());
                 self.bytes -= cost(&known, before);

@@ -48,7 +48,11 @@ impl PendingChanges {
                 let stamp = *stamp;
                 if !matches!(&known.change, Change::Put { stamp: newest, .. } if *newest > stamp) {
                     let earlier = std::mem::replace(&mut known.change, change);
-                    let is_higher = |it: &Change| matches!(it, Change::Delete { stamp: higher, .. } if *higher > stamp);
+                    // A removal of any value is not kept. It may be repeated, and would then remove the value of a later owner.
+                    let is_higher = |it: &Change| match it {
+                        Change::Delete { stamp: removed, .. } => stamp < *removed && *removed < StoreStamp::MAX,
+                        Change::Put { .. } => false,
+                    };
                     known.removal = known.removal.take().into_iter().chain([earlier]).find(is_higher);
                 }
             }
@@ -182,6 +186,8 @@ mod tests {
         }
         pending.committed(&[delete(5), put(1)], &BTreeSet::new(), now);
         assert_eq!(pending.batches(now, usize::MAX), [[put(3)]]);
+        [delete(u64::MAX), put(4)].into_iter().for_each(|change| pending.add(change, now));
+        assert_eq!(pending.batches(now, usize::MAX), [[put(4)]]);
         pending.forget(b"quote/B");
         assert_eq!(pending.len(), 1);
         pending.forget(b"quote/");
