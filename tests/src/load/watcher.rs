@@ -127,8 +127,11 @@ impl Watcher {
         let client = soon("a connection", Client::connect(options)).await.unwrap();
         let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
         let pulses = Arc::new(Mutex::new(BTreeMap::new()));
-        for symbol in &numbers.symbols {
-            let ticker = soon("a join", Ticker::join(&client, symbol, Follow::default())).await.unwrap();
+        // One by one, each join would wait behind the updates of the earlier ones.
+        let join = |symbol| soon("a join", Ticker::join(&client, symbol, Follow::default()));
+        let tickers =
+            futures_util::future::try_join_all(numbers.symbols.iter().map(String::as_str).map(join)).await.unwrap();
+        for (symbol, ticker) in numbers.symbols.iter().zip(tickers) {
             let reader = Reader {
                 name: name.to_owned(),
                 symbol: symbol.clone(),
