@@ -1,5 +1,6 @@
 //! Exact decimal numbers that keep their digits.
 
+mod integer;
 mod written;
 
 use std::{
@@ -10,6 +11,8 @@ use std::{
     str::FromStr,
 };
 
+use self::integer::write_digits;
+pub use self::integer::write_integer;
 pub(crate) use self::written::Written;
 
 /// A non-negative number with at most 18 digits before the point and 18 after it. `1.10` stays `1.10` but equals `1.1`.
@@ -76,27 +79,23 @@ impl Decimal {
     /// If the text is not a number, the number is below zero or too large, or it is above zero and would be rounded to zero.
     pub fn parse(text: &[u8]) -> Result<Self, DecimalError> {
         match Self::parse_plain(text) {
-            Some(decimal) => Ok(decimal),
-            None => Self::parse_written(text),
+            Some((decimal, [])) => Ok(decimal),
+            _ => Self::parse_written(text),
         }
     }
 
-    /// Parses plain notation, which nearly all publishers use.
-    fn parse_plain(text: &[u8]) -> Option<Self> {
+    /// Parses plain notation, which nearly all publishers use, at the start of a text. Also returns the rest.
+    #[inline]
+    pub(crate) fn parse_plain(text: &[u8]) -> Option<(Self, &[u8])> {
         let (whole, rest) = digits(text)?;
         let whole_digits = text.len() - rest.len();
         if whole_digits == 0 || (text[0] == b'0' && whole_digits > 1) {
             return None;
         }
-        let Some((&point, rest)) = rest.split_first() else {
-            return Some(Self::new(whole, 0, 0));
-        };
+        let [b'.', rest @ ..] = rest else { return Some((Self::new(whole, 0, 0), rest)) };
         let (fraction, tail) = digits(rest)?;
-        if point != b'.' || rest.is_empty() || !tail.is_empty() {
-            return None;
-        }
-        let places = u8::try_from(rest.len()).ok()?;
-        Some(Self::new(whole, fraction, places))
+        let places = u8::try_from(rest.len() - tail.len()).ok().filter(|places| *places > 0)?;
+        Some((Self::new(whole, fraction, places), tail))
     }
 
     #[cold]
@@ -260,18 +259,14 @@ const POWERS: [u64; 19] = {
 const UNIT: u128 = POWERS[18] as u128;
 
 /// Parses the leading digits of a text. Returns the number and the rest of the text. `None` if there are more than 18 digits.
+#[inline(always)]
 fn digits(text: &[u8]) -> Option<(u64, &[u8])> {
-    let mut value = 0_u64;
-    for (place, &byte) in text.iter().enumerate() {
-        if !byte.is_ascii_digit() {
-            return Some((value, &text[place..]));
-        }
-        if place == usize::from(Decimal::DIGITS_MAX) {
-            return None;
-        }
-        value = value * 10 + u64::from(byte - b'0');
+    let (mut value, mut count) = (0_u64, 0);
+    while let Some(digit @ 0..10) = text.get(count).map(|&byte| u64::from(byte).wrapping_sub(b'0'.into())) {
+        value = value.wrapping_mul(10).wrapping_add(digit);
+        count += 1;
     }
-    Some((value, &[]))
+    (count <= usize::from(Decimal::DIGITS_MAX)).then(|| (value, &text[count..]))
 }
 
 /// Parses a whole number as programs write it: `17`, and also `17.0`, `1.7e1` or `1E7`. `None` if it is not a whole number of 64 bits.
@@ -285,38 +280,6 @@ pub fn parse_whole(text: &[u8]) -> Option<u64> {
 fn parse_written_whole(text: &[u8]) -> Option<u64> {
     let written = Written::read(text).filter(|written| !written.is_negative() && !written.continues_after(0))?;
     u64::try_from(written.whole()?).ok()
-}
-
-/// The digits of the numbers from 00 to 99.
-const DIGIT_PAIRS: [[u8; 2]; 100] = {
-    let mut pairs = [[0; 2]; 100];
-    let mut number = 0_u8;
-    while number < 100 {
-        pairs[number as usize] = [b'0' + number / 10, b'0' + number % 10];
-        number += 1;
-    }
-    pairs
-};
-
-/// Appends an integer without an allocation.
-pub fn write_integer(out: &mut Vec<u8>, value: u64) {
-    write_digits(out, value, value.checked_ilog10().unwrap_or(0) as usize + 1);
-}
-
-/// Appends the last digits of a number, at most 20.
-fn write_digits(out: &mut Vec<u8>, mut value: u64, digits: usize) {
-    let start = out.len();
-    // A copy of a fixed length needs no call.
-    out.extend_from_slice(&[0; 20]);
-    out.truncate(start + digits);
-    let (first, pairs) = out[start..].as_rchunks_mut();
-    for pair in pairs.iter_mut().rev() {
-        *pair = DIGIT_PAIRS[(value % 100) as usize];
-        value /= 100;
-    }
-    if let [first] = first {
-        *first = b'0' + (value % 10) as u8;
-    }
 }
 
 impl PartialEq for Decimal {

@@ -22,7 +22,7 @@ use crate::{
 
 /// A record with the original text of each value, so that no number is converted to a float. Unknown keys are ignored. Values that are `null`
 /// are absent, except for bid and ask.
-#[derive(Debug, Default, PartialEq, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 struct Record<'a> {
     #[serde(borrow, deserialize_with = "raw")]
@@ -92,9 +92,8 @@ fn decode_text(text: &str, quotes_max: usize) -> Result<Batch, BodyError> {
     match text.trim_ascii_start().as_bytes().first() {
         Some(b'[') => decode_array(text, quotes_max),
         Some(b'{') => {
-            let mut record = Record::default();
-            if is_plain(text, &mut record) {
-                return Ok(std::iter::once(quote(&record)).collect());
+            if let Some(quote) = plain_record(text) {
+                return Ok(std::iter::once(quote).collect());
             }
             let record: &RawValue = serde_json::from_str(text).map_err(malformed)?;
             Ok(std::iter::once(decode_record(record.get())).collect())
@@ -111,23 +110,30 @@ fn decode_array(text: &str, quotes_max: usize) -> Result<Batch, BodyError> {
     }
 }
 
-/// Decodes an array of plain records. `None` if a part of it is not plain.
+/// Decodes an array whose records are mostly plain. `None` if it is empty or not JSON.
 fn decode_plain_array(text: &str, quotes_max: usize) -> Option<Result<Batch, BodyError>> {
     let mut batch = Batch::with_capacity(quotes_max.min(text.len() / RECORD_BYTES_USUAL + 1));
     let mut rest = trim_start(text).strip_prefix('[')?;
     loop {
-        let mut record = Record::default();
-        let after = plain::read(rest, &mut record)?;
-        if let Err(refused) = push(&mut batch, quotes_max, || quote(&record)) {
+        let quote = plain::read(&mut rest).or_else(|| read_any(&mut rest))?;
+        if let Err(refused) = push(&mut batch, quotes_max, || quote) {
             return Some(Err(refused));
         }
-        let after = trim_start(after);
+        let after = trim_start(rest);
         if let Some(next) = after.strip_prefix(',') {
             rest = next;
         } else {
             return trim_start(after.strip_prefix(']')?).is_empty().then_some(Ok(batch));
         }
     }
+}
+
+/// Reads any value at the start of a text, and moves the text behind it.
+fn read_any(text: &mut &str) -> Option<Result<Quote, Rejection>> {
+    let mut values = serde_json::Deserializer::from_str(text).into_iter::<&RawValue>();
+    let record = values.next()?.ok()?;
+    *text = &text[values.byte_offset()..];
+    Some(decode_any_record(record.get()))
 }
 
 /// Removes JSON white space at the start.
@@ -161,7 +167,7 @@ impl<'de> Visitor<'de> for &mut Records {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
         while let Some(record) = elements.next_element::<&RawValue>()? {
-            if let Err(refused) = push(&mut self.batch, self.quotes_max, || decode_record(record.get())) {
+            if let Err(refused) = push(&mut self.batch, self.quotes_max, || decode_any_record(record.get())) {
                 self.refused = Some(refused);
                 return Err(A::Error::custom("too many quotes"));
             }
@@ -172,13 +178,17 @@ impl<'de> Visitor<'de> for &mut Records {
 
 /// Decodes one quote.
 pub(super) fn decode_record(text: &str) -> Result<Quote, Rejection> {
-    let mut record = Record::default();
-    if is_plain(text, &mut record) { quote(&record) } else { quote(&any_record(text)?) }
+    plain_record(text).unwrap_or_else(|| decode_any_record(text))
 }
 
-/// Whether the whole text is a plain record. If so, `record` has its values.
-fn is_plain<'a>(text: &'a str, record: &mut Record<'a>) -> bool {
-    plain::read(text, record).is_some_and(|rest| trim_start(rest).is_empty())
+/// `None` unless the whole text is a plain record.
+#[inline]
+fn plain_record(mut text: &str) -> Option<Result<Quote, Rejection>> {
+    plain::read(&mut text).filter(|_| trim_start(text).is_empty())
+}
+
+fn decode_any_record(text: &str) -> Result<Quote, Rejection> {
+    quote(&any_record(text)?)
 }
 
 fn any_record(text: &str) -> Result<Record<'_>, Rejection> {
@@ -217,8 +227,18 @@ fn quote(record: &Record<'_>) -> Result<Quote, Rejection> {
         // A publisher that writes a missing side as `null` or `NaN` writes a market without orders like this.
         (fields.bid, fields.ask) = (Some(Decimal::ZERO), Some(Decimal::ZERO));
     }
-    let ts = record.ts.map(unquoted).filter(|ts| !ts.is_empty() && !is_nan(ts.as_bytes()));
-    fields.ts = ts.map(|ts| parse_quote_ts(ts.as_bytes())).transpose()?;
+    fields.ts = ts(record.ts)?;
+    identified(record, fields)
+}
+
+fn ts(value: Option<&str>) -> Result<Option<i64>, Rejection> {
+    let text = value.map(unquoted).filter(|text| !text.is_empty() && !is_nan(text.as_bytes()));
+    text.map(|text| parse_quote_ts(text.as_bytes())).transpose()
+}
+
+/// Adds the ids of a record to its numbers, and validates the result.
+#[inline]
+fn identified(record: &Record<'_>, mut fields: QuoteFields) -> Result<Quote, Rejection> {
     fields.id = record.id.map(|id| string("id", id)).transpose()?.map(|id| id.as_ref().into());
     let publisher = record.publisher.map(|publisher| string("publisher", publisher)).transpose()?;
     fields.mark = mark(publisher.as_deref().map(Into::into), record.pseq.map(pseq).transpose()?)?;
@@ -302,23 +322,18 @@ mod tests {
         let space = "[ \t\r\n]{0,1}";
         let member = (space, key, space, space, value, space)
             .prop_map(|(a, key, b, c, value, d)| format!("{a}\"{key}\"{b}:{c}{value}{d}"));
-        (proptest::collection::vec(member, 0..5), "(\\}|\\}|\\}|\\} |,\\}|\\} x|)")
-            .prop_map(|(members, end)| format!("{{{}{end}", members.join(",")))
-    }
-
-    /// The record if the plain parser accepts the whole text.
-    fn plainly(text: &str) -> Option<Record<'_>> {
-        let mut record = Record::default();
-        is_plain(text, &mut record).then_some(record)
+        let start = "(\"symbol\":\"A\",)?(\"bid\":1,)?";
+        (start, proptest::collection::vec(member, 0..5), "(\\}|\\}|\\}|\\} |,\\}|\\} x|)")
+            .prop_map(|(start, members, end)| format!("{{{start}{}{end}", members.join(",")))
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(1_000))]
+        #![proptest_config(ProptestConfig::with_cases(2_000))]
 
         #[test]
         fn plain_reader_agrees_with_serde_json(text in object()) {
-            if let Some(record) = plainly(&text) {
-                prop_assert_eq!(Ok(record), serde_json::from_str(&text).map_err(|error| error.to_string()));
+            if let Some(quote) = plain_record(&text) {
+                prop_assert_eq!(format!("{quote:?}"), format!("{:?}", decode_any_record(&text)));
             }
         }
 
@@ -339,7 +354,7 @@ mod tests {
             r#"{"symbol":"A","last":1.5,"trade":true,"side":"buy","effect":"volume","action":"new","m":false}"#,
             "{ \"symbol\" : \"A\" ,\r\n\t\"bid\" : 0.5 }",
         ] {
-            assert!(plainly(text).is_some(), "{text}");
+            assert!(plain_record(text).is_some(), "{text}");
         }
         let array = r#" [ {"symbol":"A","bid":1} , {"symbol":"B","bid":2} ] "#;
         assert_eq!(decode_plain_array(array, 2).unwrap().unwrap().len(), 2);

@@ -45,6 +45,7 @@ impl BodyError {
 }
 
 /// Adds a record to a batch with at most `limit` records.
+#[inline]
 fn push(batch: &mut Batch, limit: usize, quote: impl FnOnce() -> Result<Quote, Rejection>) -> Result<(), BodyError> {
     if batch.len() >= limit {
         return Err(BodyError::TooManyQuotes { limit });

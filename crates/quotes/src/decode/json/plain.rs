@@ -1,40 +1,49 @@
 //! A fast parser for plain JSON: flat objects with strings, numbers and booleans, as programs write it. It needs one pass and no allocations.
 //!
-//! It returns `None` for anything else, such as escapes, nesting, exponents, `null`, repeated keys and invalid JSON. The caller then uses
-//! serde_json, which also reports errors. A property test checks that both parsers agree.
+//! It returns `None` for anything else, such as escapes, nesting, exponents, `null`, repeated keys and invalid values. The caller then uses
+//! serde_json for that record, which also reports errors. A property test checks that both parsers agree.
 
-use super::Record;
+use super::{Record, identified, ts};
+use crate::{Decimal, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts};
 
-/// Reads an object at the start of a text into an empty record. Returns the rest of the text, or `None` if the object is not plain.
-pub(super) fn read<'a>(text: &'a str, record: &mut Record<'a>) -> Option<&'a str> {
+/// Reads an object at the start of a text, and moves the text behind it. `None` if the object is not plain.
+pub(super) fn read(text: &mut &str) -> Option<Result<Quote, Rejection>> {
     let mut reader = Reader { text, at: 0 };
+    let (mut texts, mut time) = (Record::default(), None);
+    let [mut bid, mut ask, mut bid_size, mut ask_size, mut last, mut last_size] = [None; 6];
     reader.expect(b'{')?;
     loop {
-        let key = reader.string()?;
-        reader.expect(b':')?;
-        let value = reader.value()?;
-        if !set(record, &key[1..key.len() - 1], value)? {
-            return None;
-        }
+        reader.expect(b'"')?;
+        match () {
+            () if reader.key(b"bid\"") => set(&mut bid, reader.decimal()?),
+            () if reader.key(b"ask\"") => set(&mut ask, reader.decimal()?),
+            () if reader.key(b"symbol\"") => set(&mut texts.symbol, reader.value()?),
+            () if reader.key(b"ts\"") => set(&mut time, reader.time()?),
+            () if reader.key(b"bid_size\"") => set(&mut bid_size, reader.decimal()?),
+            () if reader.key(b"ask_size\"") => set(&mut ask_size, reader.decimal()?),
+            () if reader.key(b"last\"") => set(&mut last, reader.decimal()?),
+            () if reader.key(b"last_size\"") => set(&mut last_size, reader.decimal()?),
+            () => set_text(&mut texts, reader.string_tail()?, reader.value()?),
+        }?;
         match reader.next()? {
             b',' => {}
-            b'}' => return Some(&text[reader.at..]),
+            b'}' => break,
             _ => return None,
         }
     }
+    let symbol = Symbol::new(texts.symbol?.strip_prefix('"')?.strip_suffix('"')?).ok()?;
+    let fields = QuoteFields { bid, ask, bid_size, ask_size, last, last_size, ts: time, ..QuoteFields::new(symbol) };
+    *text = &text[reader.at..];
+    Some(identified(&texts, fields))
 }
 
-/// Stores a value. Returns `false` if the key was already there.
-fn set<'a>(record: &mut Record<'a>, key: &str, value: &'a str) -> Option<bool> {
-    let place = match key {
-        "symbol" => &mut record.symbol,
-        "bid" => &mut record.bid,
-        "ask" => &mut record.ask,
-        "bid_size" => &mut record.bid_size,
-        "ask_size" => &mut record.ask_size,
-        "last" => &mut record.last,
-        "last_size" => &mut record.last_size,
-        "ts" => &mut record.ts,
+/// `None` if the key was already there.
+fn set<T>(place: &mut Option<T>, value: T) -> Option<()> {
+    place.replace(value).is_none().then_some(())
+}
+
+fn set_text<'a>(record: &mut Record<'a>, quoted_key: &str, value: &'a str) -> Option<()> {
+    let place = match &quoted_key[1..quoted_key.len() - 1] {
         "id" => &mut record.id,
         "publisher" => &mut record.publisher,
         "pseq" => &mut record.pseq,
@@ -42,9 +51,9 @@ fn set<'a>(record: &mut Record<'a>, key: &str, value: &'a str) -> Option<bool> {
         "side" => &mut record.side,
         "effect" => &mut record.effect,
         "action" => &mut record.action,
-        _ => return Some(true),
+        _ => return Some(()),
     };
-    Some(place.replace(value).is_none())
+    set(place, value)
 }
 
 /// The position of the first quote, backslash or control character. Eight bytes are checked at once.
@@ -86,17 +95,48 @@ impl<'a> Reader<'a> {
         self.text.as_bytes().get(self.at).copied()
     }
 
+    #[inline]
     fn expect(&mut self, expected: u8) -> Option<()> {
+        if self.peek() == Some(expected) {
+            self.at += 1;
+            return Some(());
+        }
         (self.next()? == expected).then_some(())
     }
 
-    /// A string including its quotes.
-    fn string(&mut self) -> Option<&'a str> {
-        self.expect(b'"')?;
-        self.string_tail()
+    /// Skips the rest of a key, if it is this one.
+    #[inline]
+    fn key<const N: usize>(&mut self, name_and_quote: &[u8; N]) -> bool {
+        let is_next = self.text.as_bytes()[self.at..].first_chunk() == Some(name_and_quote);
+        if is_next {
+            self.at += N;
+        }
+        is_next
     }
 
+    /// A colon and a number, with or without quotes.
+    fn decimal(&mut self) -> Option<Decimal> {
+        self.expect(b':')?;
+        let is_quoted = self.next()? == b'"';
+        let (number, rest) = Decimal::parse_plain(&self.text.as_bytes()[self.at - usize::from(!is_quoted)..])?;
+        let rest = if is_quoted { rest.strip_prefix(b"\"")? } else { rest };
+        self.at = self.text.len() - rest.len();
+        Some(number)
+    }
+
+    /// A colon and a time.
+    fn time(&mut self) -> Option<i64> {
+        let start = self.at;
+        if let Some(whole) = self.decimal().filter(|number| number.scale() == 0) {
+            return quote_ts(whole.mantissa().try_into().ok()?).ok();
+        }
+        self.at = start;
+        ts(self.value()).ok()?
+    }
+
+    /// A colon and the text of any value.
     fn value(&mut self) -> Option<&'a str> {
+        self.expect(b':')?;
         match self.next()? {
             b'"' => self.string_tail(),
             b'0'..=b'9' => self.number_tail(),

@@ -1,0 +1,66 @@
+//! Writes integers, eight digits at a time.
+
+const GROUP: u64 = 100_000_000;
+
+/// Appends an integer without an allocation.
+#[inline]
+pub fn write_integer(out: &mut Vec<u8>, value: u64) {
+    if let Ok(digit @ 0..10) = u8::try_from(value) {
+        out.push(b'0' + digit);
+    } else if value < GROUP {
+        let digits = eight_digits(value);
+        write_group(out, digits, 8 - digits.trailing_zeros() as usize / 8);
+    } else {
+        write_long(out, value, value.ilog10() as usize + 1);
+    }
+}
+
+/// Appends a number with leading zeros, so that it has `count` digits, and at least one.
+#[inline]
+pub(super) fn write_digits(out: &mut Vec<u8>, value: u64, count: usize) {
+    if count <= 8 {
+        write_group(out, eight_digits(value), count);
+    } else {
+        write_long(out, value, count);
+    }
+}
+
+fn write_long(out: &mut Vec<u8>, value: u64, count: usize) {
+    write_digits(out, value / GROUP, count - 8);
+    write_group(out, eight_digits(value % GROUP), 8);
+}
+
+/// One byte for each digit, with the first digit in the lowest byte. Each step halves all parts at once, and divides by a multiplication.
+#[inline]
+fn eight_digits(value: u64) -> u64 {
+    let fours = (value / 10_000) | ((value % 10_000) << 32);
+    let hundreds = ((fours * 5_243) >> 19) & 0x0000_007f_0000_007f;
+    let pairs = hundreds | ((fours - hundreds * 100) << 16);
+    let tens = ((pairs * 103) >> 10) & 0x000f_000f_000f_000f;
+    tens | ((pairs - tens * 10) << 8)
+}
+
+/// Appends the last digits of a group. A copy of a fixed length needs no call.
+#[inline]
+fn write_group(out: &mut Vec<u8>, digits: u64, count: usize) {
+    let text = (digits | u64::from_le_bytes([b'0'; 8])) >> (8 * (8 - count));
+    let end = out.len() + count;
+    out.extend_from_slice(&text.to_le_bytes());
+    out.truncate(end);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_half_of_a_group_and_each_length_is_written_exactly() {
+        let borders = (0..20).flat_map(|power| [10_u64.pow(power) - 1, 10_u64.pow(power)]);
+        for value in (0..10_000).flat_map(|half| [half, half * 10_001]).chain(borders).chain([u64::MAX]) {
+            let mut out = Vec::new();
+            write_integer(&mut out, value);
+            write_digits(&mut out, value, 20);
+            assert_eq!(out, format!("{value}{value:020}").as_bytes());
+        }
+    }
+}
