@@ -4,7 +4,7 @@
 
 use std::{num::NonZeroI64, time::Duration};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
@@ -49,9 +49,14 @@ pub(crate) fn encode_ready_seen() -> Bytes {
 }
 
 pub(crate) fn encode_replicas<'a>(replicas: impl Iterator<Item = &'a SymbolReplica>, now: Moment) -> Bytes {
-    encode(pb::market_message::Body::Copies(pb::Copies {
-        copies: replicas.map(|replica| replica_to_wire(replica, now)).collect(),
-    }))
+    // The names share a buffer, because a busy market sends thousands of replicas a second.
+    const USUAL_NAME_BYTES: usize = 16;
+    let mut names = BytesMut::with_capacity(replicas.size_hint().0 * USUAL_NAME_BYTES);
+    let copy = |replica: &SymbolReplica| {
+        names.extend_from_slice(replica.symbol.as_str().as_bytes());
+        named_replica_to_wire(names.split().freeze(), replica, now)
+    };
+    encode(pb::market_message::Body::Copies(pb::Copies { copies: replicas.map(copy).collect() }))
 }
 
 pub(crate) fn encode_forgotten(symbols: &[Forgotten], now: Moment) -> Bytes {
@@ -143,8 +148,12 @@ fn claim_from_wire(claim: &pb::Claim, now: Moment) -> Result<ClaimMessage, WireE
 }
 
 fn replica_to_wire(replica: &SymbolReplica, now: Moment) -> pb::Copy {
+    named_replica_to_wire(Bytes::copy_from_slice(replica.symbol.as_str().as_bytes()), replica, now)
+}
+
+fn named_replica_to_wire(symbol: Bytes, replica: &SymbolReplica, now: Moment) -> pb::Copy {
     pb::Copy {
-        symbol: Bytes::copy_from_slice(replica.symbol.as_str().as_bytes()),
+        symbol,
         stamp: Some(stamp_to_wire(replica.stamp)),
         value: Some(value_to_wire(&replica.value, replica.accepted, now)),
         marks: replica
