@@ -19,7 +19,7 @@ pub(super) fn market(s: &Section<'_>) -> MarketConfig {
     MarketConfig {
         symbols: symbols(s),
         symbols_max: s.between("symbols_max", default.symbols_max, 1, 100 * million),
-        shards: s.between("shards", default.shards, 1, 1_024),
+        shards: s.auto("shards", 1, 1_024).unwrap_or_else(shards_for_cores),
         ring: s.between("ring", default.ring, 1, million),
         ring_age: s.between("ring_age", default.ring_age, millis(100), DAY),
         ring_bytes: s.between("ring_bytes", Size(default.ring_bytes), Size(64 << 10), Size(1 << 40)).0,
@@ -70,4 +70,10 @@ pub(super) fn delivery(s: &Section<'_>) -> DeliveryConfig {
         conflate_after: s.between("conflate_after", default.conflate_after, Duration::ZERO, secs(60)),
         join_deadline: s.between("join_deadline", default.join_timeout, millis(10), secs(60)),
     }
+}
+
+/// With more shards, publishers wait less for each other, but each batch is cut into smaller parts. Each shard also has only its share
+/// of the rings and of the remembered ids, so more than the default would shorten them for a busy symbol.
+fn shards_for_cores() -> usize {
+    (2 * std::thread::available_parallelism().map_or(1, usize::from)).min(MarketConfig::default().shards)
 }
