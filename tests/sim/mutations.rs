@@ -4,6 +4,7 @@ use std::fmt::Debug;
 
 use tickwire_faults::{Mutation, MutationKind, mutate};
 use tickwire_market::unstable::OwnerMutation;
+use tickwire_pubsub::unstable::BatchMutation;
 
 use crate::{
     attraction::{faults_while_symbols_move, small_node},
@@ -124,4 +125,14 @@ fn simulator_finds_each_mutation_of_owners() {
         (OwnerMutation::GoneOwnerFollowed, random_faults, 5_560_000_002_423, "shows an old value"),
     ];
     check_found(found, OwnerMutation::ALL);
+}
+
+#[test]
+fn simulator_finds_each_mutation_of_batches() {
+    let found: &[Found<_>] = &[
+        (BatchMutation::OldRecipientsKept, rolling_restart, 0, "shows an old value"),
+        (BatchMutation::GapIgnored, rolling_restart, 7, "lost updates"),
+        (BatchMutation::SentToOlderNode, rolling_restart, 4, "shows an old value"),
+    ];
+    check_found(found, BatchMutation::ALL);
 }

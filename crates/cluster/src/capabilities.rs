@@ -27,6 +27,8 @@ pub(crate) struct Capabilities {
     pub(crate) trades: bool,
     /// Keeps the versions of scripts, and hides them from clients.
     pub(crate) logic: bool,
+    /// Reads several updates in one message.
+    pub(crate) batch: bool,
 }
 
 impl Capabilities {
@@ -43,6 +45,7 @@ impl Capabilities {
         sessions: true,
         trades: true,
         logic: true,
+        batch: true,
     };
 
     pub(crate) fn write(self) -> Vec<String> {
@@ -58,6 +61,7 @@ impl Capabilities {
             ("sessions", self.sessions),
             ("trades", self.trades),
             ("logic", self.logic),
+            ("batch", self.batch),
         ];
         named.into_iter().filter(|(_, is_named)| *is_named).map(|(name, _)| name.to_owned()).collect()
     }
@@ -79,6 +83,7 @@ impl Capabilities {
                 "sessions" => capabilities.sessions = true,
                 "trades" => capabilities.trades = true,
                 "logic" => capabilities.logic = true,
+                "batch" => capabilities.batch = true,
                 _ => unknown += 1,
             }
         }

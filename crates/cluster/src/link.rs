@@ -150,6 +150,11 @@ impl Link {
         self.push(lane, QueuedMessage::new(wire::part_number(part), Kind::Message, body))
     }
 
+    pub(crate) fn send_batch(&self, body: Bytes, updates: usize) -> Result<(), SendError> {
+        let message = QueuedMessage::new(wire::part_number(Part::PubSub), Kind::Message, body);
+        self.push(Lane::Publish, QueuedMessage { weight: updates, ..message })
+    }
+
     /// Queues a notice from this node's mesh. If the notice does not fit, the link is broken, because the peer would miss a membership
     /// change.
     pub(crate) fn send_notice(&self, notice: &Notice) {
@@ -184,7 +189,7 @@ impl Link {
             (_, answer) => Kind::Unserved(answer, Unserved::try_from(run.unserved).unwrap_or(Unserved::Unknown)),
         };
         for body in run.messages {
-            let message = QueuedMessage { part: run.part, kind, body, route: Some(Arc::clone(route)) };
+            let message = QueuedMessage { weight: 1, part: run.part, kind, body, route: Some(Arc::clone(route)) };
             let queued = self.outbox(lane == Lane::Bulk).push_forwarded(lane, message);
             queued.inspect_err(|error| count_full(lane, *error))?;
         }

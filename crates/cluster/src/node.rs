@@ -267,6 +267,15 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.logic)
     }
 
+    fn reads_batches(&self, node: &NodeId) -> bool {
+        // A node in between would count a batch as one message, and let too many updates wait.
+        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.batch && link.is_direct())
+    }
+
+    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
+        self.mesh.links.load().get(to).ok_or(SendError::Unknown)?.send_batch(message, updates)
+    }
+
     fn relink(&self, peer: &NodeId) {
         if let Some(link) = self.mesh.links.load().get(peer) {
             link.cancel.cancel();

@@ -39,6 +39,8 @@ pub(crate) struct Outbox {
 #[derive(Debug, Default)]
 struct Queues {
     lanes: [VecDeque<QueuedMessage>; Lane::ALL.len()],
+    /// The sum of the weights in each lane.
+    depths: [usize; Lane::ALL.len()],
     bytes: usize,
     pong: u64,
     /// Whether the writing task waits because all queues were empty.
@@ -52,13 +54,15 @@ pub(crate) struct QueuedMessage {
     pub(crate) part: u32,
     pub(crate) kind: Kind,
     pub(crate) body: Bytes,
+    /// A batch counts as one message for each of its updates.
+    pub(crate) weight: usize,
     /// Only on indirect links.
     pub(crate) route: Option<Arc<Route>>,
 }
 
 impl QueuedMessage {
     pub(crate) const fn new(part: u32, kind: Kind, body: Bytes) -> Self {
-        Self { part, kind, body, route: None }
+        Self { part, kind, body, weight: 1, route: None }
     }
 }
 
@@ -108,11 +112,12 @@ impl Outbox {
             if queues.is_closed {
                 return Err(SendError::Unknown);
             }
-            let queue = &mut queues.lanes[lane as usize];
-            if queue.len() >= messages_max || queues.bytes + length > bytes_max {
+            let depth = &mut queues.depths[lane as usize];
+            if *depth + message.weight > messages_max || queues.bytes + length > bytes_max {
                 return Err(SendError::Full);
             }
-            queue.push_back(message);
+            *depth += message.weight;
+            queues.lanes[lane as usize].push_back(message);
             queues.bytes += length;
             std::mem::take(&mut queues.is_awaited)
         };
@@ -154,11 +159,12 @@ impl Outbox {
 
     /// The number of queued messages in a lane.
     pub(crate) fn depth(&self, lane: Lane) -> usize {
-        self.queues.lock().lanes[lane as usize].len()
+        self.queues.lock().depths[lane as usize]
     }
 
     fn take(&self) -> Option<Packet> {
         let mut queues = self.queues.lock();
+        let queues = &mut *queues;
         let mut packet = Packet { pong: std::mem::take(&mut queues.pong), ..Packet::default() };
         let (mut messages, mut bytes) = (0, 0);
         for lane in Lane::ALL {
@@ -166,6 +172,7 @@ impl Outbox {
             while messages < PACKET_MESSAGES_MAX && bytes < PACKET_BYTES {
                 let Some(message) = queue.pop_front() else { break };
                 messages += 1;
+                queues.depths[lane as usize] -= message.weight;
                 bytes += message.body.len();
                 add(&mut packet.runs, wire::lane_number(lane), message, PACKET_MESSAGES_MAX.min(queue.len() + 1));
             }
@@ -178,7 +185,7 @@ impl Outbox {
 
 /// Adds a message to the last run if it continues that run. Otherwise it starts a new run.
 fn add(runs: &mut Vec<Run>, lane: u32, message: QueuedMessage, expected: usize) {
-    let QueuedMessage { part, kind, body, route } = message;
+    let QueuedMessage { part, kind, body, route, .. } = message;
     if kind == Kind::Message
         && let Some(run) = runs.last_mut()
         && (run.lane, run.part, run.request, run.answer) == (lane, part, 0, 0)

@@ -13,8 +13,7 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashMap;
 use slab::Slab;
-use smallvec::SmallVec;
-use tickwire_pubsub::{Epoch, EpochTag, NodeId, Role, Stamp, Topic};
+use tickwire_pubsub::{Epoch, EpochTag, NodeId, Role, Stamp, Topic, unstable::Recipients};
 
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Since, State,
@@ -87,13 +86,11 @@ impl SymbolBudget {
 /// How much older than the acceptance of a value without `ts` the next quote can be.
 const UNTIMED_US: i64 = 60_000_000;
 
-/// Enough for the JSON of nearly every update.
-const UPDATE_BYTES: usize = 256;
-
 #[derive(Debug)]
 struct SymbolState {
     symbol: Symbol,
     topic: Topic,
+    recipients: Recipients,
     value: Value,
     /// The JSON of the current value, encoded for the first join and reused for the next ones.
     payload: OnceCell<Bytes>,
@@ -173,7 +170,7 @@ impl SymbolState {
 
     /// The JSON of an update in the current epoch.
     fn update_json(&self, seq: u64, value: &Value) -> Bytes {
-        value.to_json(&mut Vec::with_capacity(UPDATE_BYTES), &self.symbol, seq, &self.tag)
+        value.to_json(&self.symbol, seq, &self.tag)
     }
 
     /// The JSON of the current value. `None` until the first quote is accepted.
@@ -233,7 +230,6 @@ pub(crate) struct Aggregator {
     ring_bytes: usize,
     /// The symbol that gives up its oldest update next, if the rings together take too much memory.
     eviction_cursor: usize,
-    scratch: Vec<u8>,
     /// The owners and replicas of symbols of other nodes. `None` without a cluster.
     directory: Option<Directory>,
     /// Symbols that this shard came to own since the last call of [`take_new_claims`](Self::take_new_claims).
@@ -281,7 +277,6 @@ impl Aggregator {
             traded: Vec::new(),
             ring_bytes: 0,
             eviction_cursor: 0,
-            scratch: Vec::new(),
             directory,
             new_claims: Vec::new(),
             replicas_due: Vec::new(),
@@ -295,21 +290,6 @@ impl Aggregator {
         };
         aggregator.remember_trades(TradesConfig::default());
         aggregator
-    }
-
-    /// Brings the state of symbols into the processor's cache. In these short loops it waits for many of them at once. A quote has so many steps that it
-    /// would wait for one after the other.
-    pub(crate) fn prefetch<'a>(&self, symbols: impl Iterator<Item = &'a Symbol>) {
-        /// More would not stay in the cache.
-        const SYMBOLS_MAX: usize = 64;
-        let slots: SmallVec<[u32; SYMBOLS_MAX]> =
-            symbols.take(SYMBOLS_MAX).filter_map(|symbol| self.index.get(symbol).copied()).collect();
-        for slot in slots {
-            let SymbolState { topic, value, stamp, ring, accepted, arrivals, serial, .. } =
-                &self.symbols[slot as usize];
-            let value = (value.sides.bid, value.last, value.ts);
-            std::hint::black_box((topic.len(), value, stamp.seq, ring.bytes(), accepted.unix_us, *arrivals, *serial));
-        }
     }
 
     /// Applies a quote: validates it against the current value, stamps it, stores it, and adds the messages to publish to `out`.
@@ -419,9 +399,8 @@ impl Aggregator {
         }
         state.mark_unsaved(&mut self.unsaved);
         if state.withheld.is_none() {
-            let scratch = &mut self.scratch;
-            out.push(&state.topic, Role::Update, stamp, || {
-                value.to_json(scratch, &state.symbol, stamp.seq, &state.tag)
+            out.push_update(&state.topic, &mut state.recipients, stamp, |out| {
+                value.write_json(out, &state.symbol, stamp.seq, &state.tag);
             });
         }
         self.enforce_ring_limit();
@@ -467,6 +446,7 @@ impl Aggregator {
         let mut state = SymbolState {
             symbol: symbol.clone(),
             topic: symbol.ticker_topic(),
+            recipients: Recipients::default(),
             value: Value::default(),
             payload: OnceCell::new(),
             stamp: Stamp { epoch, seq: 0 },

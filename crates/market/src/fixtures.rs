@@ -2,9 +2,11 @@
 
 use std::sync::Arc;
 
-use tickwire_pubsub::{Epoch, LoneNode, NodeId, PubSub};
+use tickwire_pubsub::{Broadcast, Class, Epoch, LoneNode, NodeId, PubSub, Role, Sink, Stamp};
 
-use crate::{Clock, Market, MarketConfig, MarketSeams, PublisherMark, Quote, QuoteFields, Symbol};
+use crate::{
+    Clock, Market, MarketConfig, MarketSeams, PublisherMark, Quote, QuoteFields, Symbol, publication::Publications,
+};
 
 pub(crate) fn symbol(name: &str) -> Symbol {
     Symbol::new(name).unwrap()
@@ -66,4 +68,41 @@ pub(crate) fn recorded_data() -> Option<std::path::PathBuf> {
     );
     println!("skipped: TICKWIRE_DATA not set");
     None
+}
+
+/// A message that a subscriber got.
+#[derive(Debug)]
+pub(crate) struct Publication {
+    pub(crate) role: Role,
+    pub(crate) payload: bytes::Bytes,
+    pub(crate) stamp: Stamp,
+}
+
+#[derive(Debug, Default)]
+struct Subscriber(parking_lot::Mutex<Vec<Publication>>);
+
+impl Sink for Subscriber {
+    fn deliver(&self, batch: &[Arc<Broadcast>]) {
+        for message in batch {
+            let (Class::Latest(role), Some(stamp)) = (message.class, message.stamp) else { continue };
+            self.0.lock().push(Publication { role, payload: message.payload.bytes().clone(), stamp });
+        }
+    }
+}
+
+/// Changes a shard. Also returns the messages that a subscriber of these symbols gets.
+pub(crate) fn published<T>(symbols: &[&str], act: impl FnOnce(&mut Publications<'_>) -> T) -> (T, Vec<Publication>) {
+    thread_local! {
+        /// A shard keeps its recipients, so it must always have the same hub.
+        static HUB: PubSub = PubSub::new(Arc::new(LoneNode::new(NodeId::new("a", 1))));
+    }
+    let (pubsub, subscriber) = (HUB.with(PubSub::clone), Arc::new(Subscriber::default()));
+    let sink = pubsub.attach(Arc::clone(&subscriber) as _);
+    let subscriptions: Vec<_> = symbols.iter().map(|it| pubsub.subscribe(&symbol(it).ticker_topic(), sink)).collect();
+    let mut out = Publications::new(&pubsub, std::time::Instant::now(), 0);
+    let result = act(&mut out);
+    out.list.publish();
+    drop(subscriptions);
+    pubsub.detach(sink);
+    (result, std::mem::take(&mut subscriber.0.lock()))
 }

@@ -1,62 +1,63 @@
 //! The messages of a shard for topics that have subscribers.
 
+use std::{
+    sync::{Arc, LazyLock},
+    time::Instant,
+};
+
 use bytes::Bytes;
-use tickwire_pubsub::{Role, Stamp, Topic, TraceContext};
+use tickwire_pubsub::{
+    Broadcast, Payload, PubSub, Role, Stamp, Topic, TraceContext,
+    unstable::{PublicationList, Recipients},
+};
 
-/// A message that the caller must publish, in the order of the list.
-#[derive(Debug)]
-pub(crate) struct Publication {
-    pub(crate) topic: Topic,
-    pub(crate) role: Role,
-    pub(crate) payload: Bytes,
-    pub(crate) stamp: Stamp,
-    pub(crate) cause: Option<TraceContext>,
-}
-
-/// The messages to publish. A message without subscribers is left out and not even encoded.
-///
-/// This loses nothing for clients that subscribe later. They subscribe before they take their snapshot, and the snapshot needs the lock of
-/// the shard. So it contains the updates that were left out.
+/// The messages that the caller must publish before it unlocks the shard.
 pub(crate) struct Publications<'a> {
-    wanted: &'a dyn Fn(&Topic) -> bool,
-    messages: Vec<Publication>,
-    expected: usize,
+    pub(crate) list: PublicationList<'a>,
     /// The trace of the quote that is being applied.
     pub(crate) cause: Option<TraceContext>,
 }
 
 impl<'a> Publications<'a> {
-    /// Creates an empty list. `wanted` returns whether a topic has subscribers on any node.
-    pub(crate) fn new(wanted: &'a dyn Fn(&Topic) -> bool) -> Self {
-        Self { wanted, messages: Vec::new(), expected: 0, cause: None }
+    /// Creates an empty list for about this many updates.
+    pub(crate) fn new(pubsub: &'a PubSub, now: Instant, updates: usize) -> Self {
+        Self { list: PublicationList::new(pubsub, now, updates), cause: None }
     }
 
-    /// Adds a message if its topic has subscribers.
+    /// Adds a message of its own if its topic has subscribers.
     pub(crate) fn push(&mut self, topic: &Topic, role: Role, stamp: Stamp, payload: impl FnOnce() -> Bytes) {
-        if (self.wanted)(topic) {
-            self.messages.reserve(std::mem::take(&mut self.expected));
-            let cause = self.cause.take();
-            self.messages.push(Publication { topic: topic.clone(), role, payload: payload(), stamp, cause });
+        let cause = self.cause.take();
+        self.list.push(topic, |now| message(topic.clone(), role, Payload::Json(payload()), stamp, now).traced(cause));
+    }
+
+    /// Adds an update to the batch if its topic has subscribers. A batch has no place for a trace.
+    #[inline]
+    pub(crate) fn push_update(
+        &mut self,
+        topic: &Topic,
+        recipients: &mut Recipients,
+        stamp: Stamp,
+        write: impl FnOnce(&mut Vec<u8>),
+    ) {
+        if self.cause.is_none() {
+            return self.list.push_update(topic, recipients, stamp, write);
         }
+        self.push(topic, Role::Update, stamp, || {
+            let mut payload = Vec::new();
+            write(&mut payload);
+            payload.into()
+        });
     }
+}
 
-    /// Makes room for this many messages, when the first one is added.
-    pub(crate) fn reserve(&mut self, messages: usize) {
-        self.expected = messages;
-    }
-
-    /// The number of messages.
-    pub(crate) fn len(&self) -> usize {
-        self.messages.len()
-    }
-
-    /// Removes all messages after the first `len`.
-    pub(crate) fn truncate(&mut self, len: usize) {
-        self.messages.truncate(len);
-    }
-
-    /// Removes and returns the messages.
-    pub(crate) fn take(&mut self) -> Vec<Publication> {
-        std::mem::take(&mut self.messages)
-    }
+/// A message with the event of its role.
+pub(crate) fn message(topic: Topic, role: Role, payload: Payload, stamp: Stamp, now: Instant) -> Broadcast {
+    static EVENTS: LazyLock<[Arc<str>; 3]> = LazyLock::new(|| ["update", "snapshot", "status"].map(Arc::from));
+    let [update, snapshot, status] = &*EVENTS;
+    let event = match role {
+        Role::Update => update,
+        Role::Snapshot => snapshot,
+        Role::Status => status,
+    };
+    Broadcast::latest(topic, Arc::clone(event), payload, role, stamp, now)
 }

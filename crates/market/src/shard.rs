@@ -14,6 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{
     Broadcast, CrashBudget, EpochClock, Lane, NodeId, Part, Payload, Peers, PubSub, Role, SendError, Stamp, Topic,
+    unstable::Checkpoint,
 };
 use tickwire_quotes::internal::Indexed;
 use tokio::sync::Notify;
@@ -25,8 +26,7 @@ use crate::{
     metrics,
     ownership::{ClaimMessage, Entrance, Hint, wire::encode_claims},
     panic_message::panic_message,
-    partitions::{is_overtaken, log_dropped, log_late_sides},
-    publication::{Publication, Publications},
+    publication::{Publications, message},
 };
 
 /// The most shard crashes in ten minutes before the node stops accepting new clients. After each crash, the clients of all symbols of the
@@ -44,9 +44,6 @@ pub(crate) struct ShardPublisher {
     pub(crate) crashes: CrashBudget,
     /// Wakes the task that ends withheld epochs. Each of them begins with a claim.
     pub(crate) announced: Notify,
-    update: Arc<str>,
-    snapshot: Arc<str>,
-    status: Arc<str>,
 }
 
 impl ShardPublisher {
@@ -58,21 +55,8 @@ impl ShardPublisher {
         taps: Vec<Arc<dyn UpdateTap>>,
         recorder: Option<Arc<dyn TickRecorder>>,
     ) -> Self {
-        let [update, snapshot, status] = ["update", "snapshot", "status"].map(Arc::from);
         let crashes = CrashBudget::new(CRASHES_MAX);
-        Self {
-            pubsub,
-            peers,
-            clock,
-            epochs,
-            taps,
-            recorder,
-            crashes,
-            announced: Notify::new(),
-            update,
-            snapshot,
-            status,
-        }
+        Self { pubsub, peers, clock, epochs, taps, recorder, crashes, announced: Notify::new() }
     }
 
     /// Builds a message for the topic of a symbol.
@@ -84,16 +68,7 @@ impl ShardPublisher {
         stamp: Stamp,
         now: Moment,
     ) -> Arc<Broadcast> {
-        Arc::new(self.broadcast(topic, role, payload, stamp, now))
-    }
-
-    fn broadcast(&self, topic: Topic, role: Role, payload: bytes::Bytes, stamp: Stamp, now: Moment) -> Broadcast {
-        let event = match role {
-            Role::Update => &self.update,
-            Role::Snapshot => &self.snapshot,
-            Role::Status => &self.status,
-        };
-        Broadcast::latest(topic, Arc::clone(event), Payload::Json(payload), role, stamp, now.instant)
+        Arc::new(message(topic, role, Payload::Json(payload), stamp, now.instant))
     }
 
     /// Sends new claims to all other nodes.
@@ -125,25 +100,6 @@ impl ShardPublisher {
         })
     }
 
-    /// Publishes messages. If this panics, returns the panic's message, and it is unknown which subscribers got which messages.
-    fn try_publish(&self, publications: Vec<Publication>, now: Moment) -> Result<(), String> {
-        catch_unwind(AssertUnwindSafe(|| self.publish(publications, now))).map_err(|panic| panic_message(&*panic))
-    }
-
-    fn publish(&self, publications: Vec<Publication>, now: Moment) {
-        if publications.is_empty() {
-            return;
-        }
-        point(Unit::Publish, || publications.first().map(|first| first.topic.to_string()).unwrap_or_default());
-        let broadcasts: Vec<_> = publications
-            .into_iter()
-            .map(|Publication { topic, role, payload, stamp, cause }| {
-                Arc::new(self.broadcast(topic, role, payload, stamp, now).traced(cause))
-            })
-            .collect();
-        self.pubsub.broadcast(&broadcasts);
-    }
-
     /// Starts a new epoch after a crash of a shard, and counts and logs the crash.
     fn reopen(&self, aggregator: &mut Aggregator, now: Moment, panic: &str, publications: &mut Publications<'_>) {
         metrics::shard_restarted();
@@ -167,6 +123,18 @@ impl ShardPublisher {
             }
         }
     }
+}
+
+/// Publishes messages. If this panics, returns the panic's message, and it is unknown which subscribers got which messages.
+fn try_publish(Publications { list, .. }: Publications<'_>) -> Result<(), String> {
+    if list.checkpoint() == Checkpoint::default() {
+        return Ok(());
+    }
+    let publish = || {
+        point(Unit::Publish, || list.first_topic().unwrap_or_default());
+        list.publish();
+    };
+    catch_unwind(AssertUnwindSafe(publish)).map_err(|panic| panic_message(&*panic))
 }
 
 fn offer_with_causes(tap: &dyn UpdateTap, updates: &[TapUpdate], quotes: &[Indexed], positions: &[u32]) {
@@ -233,16 +201,15 @@ impl Shard {
         publisher: &ShardPublisher,
         act: impl FnOnce(&mut Aggregator, Moment, &mut Publications<'_>) -> T,
     ) -> Option<T> {
-        let wanted = |topic: &Topic| publisher.pubsub.wants(topic);
-        let mut publications = Publications::new(&wanted);
         let mut aggregator = self.0.lock();
         let now = publisher.clock.now();
+        let mut publications = Publications::new(&publisher.pubsub, now.instant, 0);
         let done = catch_unwind(AssertUnwindSafe(|| act(&mut aggregator, now, &mut publications)));
         if let Err(panic) = &done {
-            publications.truncate(0);
+            publications.list.truncate(Checkpoint::default());
             publisher.reopen(&mut aggregator, now, &panic_message(&**panic), &mut publications);
         }
-        let claimed = Self::publish(&mut aggregator, publications.take(), publisher, now);
+        let claimed = Self::publish(&mut aggregator, publications, publisher, now);
         drop(aggregator);
         publisher.announce(&claimed, now);
         done.ok()
@@ -251,7 +218,7 @@ impl Shard {
     /// Publishes while the shard is locked. Returns the claims that must be sent to all other nodes.
     fn publish(
         aggregator: &mut Aggregator,
-        publications: Vec<Publication>,
+        publications: Publications<'_>,
         publisher: &ShardPublisher,
         now: Moment,
     ) -> Vec<ClaimMessage> {
@@ -262,12 +229,11 @@ impl Shard {
             publisher.pubsub.end_stream(&topic);
             publisher.pubsub.publisher_changed(&topic);
         }
-        if let Err(panic) = publisher.try_publish(publications, now) {
+        if let Err(panic) = try_publish(publications) {
             // The values are stored. The snapshots of the new epoch bring them to all subscribers that missed one.
-            let wanted = |topic: &Topic| publisher.pubsub.wants(topic);
-            let mut snapshots = Publications::new(&wanted);
+            let mut snapshots = Publications::new(&publisher.pubsub, now.instant, 0);
             publisher.reopen(aggregator, now, &panic, &mut snapshots);
-            if publisher.try_publish(snapshots.take(), now).is_err() {
+            if try_publish(snapshots).is_err() {
                 publisher.crashes.crashed(now.instant);
             }
         }
@@ -286,12 +252,8 @@ impl Shard {
         outcome: &mut Outcome,
     ) {
         let report = &mut outcome.report;
-        let wanted = |topic: &Topic| publisher.pubsub.wants(topic);
-        let mut publications = Publications::new(&wanted);
         let mut tap_updates = Vec::with_capacity(if publisher.taps.is_empty() { 0 } else { positions.len() });
         let mut ticks = publisher.recorder.as_ref().map(|_| Vec::with_capacity(positions.len()));
-        // With this flag, a node without a tick log makes no test for the log on each quote.
-        let has_only_taps = !publisher.taps.is_empty() && ticks.is_none();
         let mut aggregator = self.0.lock();
         if is_late() {
             // A symbol may have come to this node just now. Its earlier quotes are still on their way back from the old owner.
@@ -299,20 +261,20 @@ impl Shard {
         }
         // The clock is read after the lock was taken, so that acceptance times have the order of the stamps.
         let now = publisher.clock.now();
-        if positions.len() > 1 {
-            aggregator.prefetch(positions.iter().map(|&position| quotes[position as usize].quote.symbol()));
-            publications.reserve(positions.len());
-        }
+        let mut publications = Publications::new(&publisher.pubsub, now.instant, positions.len());
         for &position in positions {
             let Indexed { index, quote } = &quotes[position as usize];
             if let Some(lead) = quote.ts().and_then(|ts| clock_lead(ts, now.unix_us)) {
                 outcome.ahead.push((position, lead));
             }
-            let whole = publications.len();
+            let whole = publications.list.checkpoint();
             let applied = catch_unwind(AssertUnwindSafe(|| {
                 point(Unit::Shard, || quote.symbol());
                 aggregator.apply(quote, now, &mut publications)
             }));
+            if let (Some(ticks), Ok(applied)) = (&mut ticks, &applied) {
+                aggregator.add_ticks(quote, applied.as_ref(), now, ticks);
+            }
             match applied {
                 Ok(Ok(ref applied @ (Applied::Stamped(slot) | Applied::Traded(slot)))) => {
                     report.accepted += 1;
@@ -321,15 +283,7 @@ impl Shard {
                         Some(Hint::Switched) => outcome.arrivals.switched += 1,
                         Some(Hint::None) | None => {}
                     }
-                    let is_tapped = has_only_taps
-                        || ticks.as_mut().is_some_and(|ticks| {
-                            aggregator.add_ticks(quote, applied, now, ticks);
-                            if matches!(applied, Applied::Traded(_)) && quote.sides().is_some() {
-                                log_late_sides(quote, now, ticks);
-                            }
-                            !publisher.taps.is_empty()
-                        });
-                    if is_tapped && matches!(applied, Applied::Stamped(_)) {
+                    if !publisher.taps.is_empty() && matches!(applied, Applied::Stamped(_)) {
                         tap_updates.push(aggregator.tap_update(slot));
                     }
                 }
@@ -337,9 +291,6 @@ impl Shard {
                     report.accepted += 1;
                     report.duplicates += 1;
                     outcome.duplicates.push(position);
-                    if let Some(ticks) = &mut ticks {
-                        log_dropped(quote, now, ticks);
-                    }
                 }
                 Ok(Ok(Applied::Remote(owner))) => {
                     let to_owner = outcome.remote.entry(owner).or_default();
@@ -348,15 +299,10 @@ impl Shard {
                         to_owner.unclaimed.push(quote.symbol().clone());
                     }
                 }
-                Ok(Err(rejection)) => {
-                    if let Some(ticks) = ticks.as_mut().filter(|_| is_overtaken(&rejection)) {
-                        log_dropped(quote, now, ticks);
-                    }
-                    report.reject(*index, rejection);
-                }
+                Ok(Err(rejection)) => report.reject(*index, rejection),
                 Err(panic) => {
                     // Messages from before the crash are valid. Those of the crashing quote may be incomplete.
-                    publications.truncate(whole);
+                    publications.list.truncate(whole);
                     publisher.reopen(&mut aggregator, now, &panic_message(&*panic), &mut publications);
                     report.reject(*index, Rejection::Internal);
                 }
@@ -364,7 +310,7 @@ impl Shard {
         }
         let by_trades =
             aggregator.has_traded().then(|| publisher.stamp_traded(&mut aggregator, now, &mut publications));
-        let claimed = Self::publish(&mut aggregator, publications.take(), publisher, now);
+        let claimed = Self::publish(&mut aggregator, publications, publisher, now);
         if let Some(ticks) = ticks
             && let Some(recorder) = publisher.recorder.as_ref().filter(|_| !ticks.is_empty())
         {

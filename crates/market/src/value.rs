@@ -4,10 +4,13 @@ use std::{num::NonZeroI64, time::Duration};
 
 use bytes::Bytes;
 use serde::{Deserialize, de::IgnoredAny};
-use tickwire_pubsub::{EpochTag, json::append_members};
+use tickwire_pubsub::{EpochTag, json::append_members, unstable::tag_bytes};
 use tickwire_quotes::internal::write_integer;
 
 use crate::{Decimal, LastTrade, Quote, Sides, Source, Symbol};
+
+/// Enough for the JSON of nearly every update.
+const UPDATE_BYTES: usize = 256;
 
 /// The current value. Each part comes from the latest quote that had it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -110,17 +113,17 @@ impl Value {
             out.push(b'"');
         }
         out.extend_from_slice(b",\"epoch\":\"");
-        out.extend_from_slice(tag.as_str().as_bytes());
+        out.extend_from_slice(tag_bytes(tag));
         out.extend_from_slice(b"\",\"seq\":");
         write_integer(out, seq);
         out.push(b'}');
     }
 
-    /// The payload of `update` in its own buffer. If updates shared a buffer, one slow reader would keep a whole batch in memory.
-    pub(crate) fn to_json(self, scratch: &mut Vec<u8>, symbol: &Symbol, seq: u64, tag: &EpochTag) -> Bytes {
-        scratch.clear();
-        self.write_json(scratch, symbol, seq, tag);
-        Bytes::copy_from_slice(scratch)
+    /// The payload of `update` in a buffer of its size.
+    pub(crate) fn to_json(self, symbol: &Symbol, seq: u64, tag: &EpochTag) -> Bytes {
+        let mut json = Vec::with_capacity(UPDATE_BYTES);
+        self.write_json(&mut json, symbol, seq, tag);
+        Bytes::copy_from_slice(&json)
     }
 }
 
@@ -142,7 +145,8 @@ struct PayloadFields {
     source: Option<String>,
 }
 
-fn write_decimal(out: &mut Vec<u8>, key_and_quote: &[u8], value: Option<Decimal>) {
+#[inline]
+fn write_decimal<const N: usize>(out: &mut Vec<u8>, key_and_quote: &[u8; N], value: Option<Decimal>) {
     if let Some(value) = value {
         out.extend_from_slice(key_and_quote);
         value.write(out);
@@ -179,7 +183,7 @@ mod tests {
     fn json(value: Value) -> String {
         let stamp = Stamp { epoch: Epoch { clock: 1, incarnation: 2, node: 3 }, seq: 7 };
         let symbol = Symbol::new("EURUSD").unwrap();
-        let text = value.to_json(&mut Vec::new(), &symbol, stamp.seq, &stamp.epoch.tag());
+        let text = value.to_json(&symbol, stamp.seq, &stamp.epoch.tag());
         assert_eq!(Value::from_json(&text), Some((value, Duration::ZERO)), "the JSON must decode to the same value");
         let parsed: serde_json::Value = serde_json::from_slice(&text).unwrap();
         assert_eq!(parsed["epoch"], stamp.epoch.tag().as_str());

@@ -17,16 +17,22 @@ use tickwire_faults::{Mutation, mutated};
 use crate::{
     Broadcast, Class, DroppedTopics, Drops, InterestTable, Lane, NodeId, Part, Peers, Role, SendError, Topic,
     backlog::Backlog,
+    batch::{self, UpdateBatch},
     interest::InterestChange,
     metrics,
+    recipients::Followers,
     relay::now,
     relay_tree::Branch,
     routes::Routes,
+    unstable::BatchMutation,
     wire::{self, BroadcastEncoder, ReceivedBroadcast},
 };
 
 /// The number of interested nodes from which a publisher uses relays. With fewer nodes, the second step takes longer than it saves.
 const RELAYED_FROM: usize = 20;
+
+/// The most updates in one message. This limits how long an urgent message waits behind it.
+const UPDATES_PER_MESSAGE: usize = 256;
 
 /// The way from this node to the subscribers on other nodes.
 pub(crate) struct Fanout {
@@ -88,6 +94,35 @@ impl Fanout {
         self.flush_backlog();
     }
 
+    /// Sends each node its part of a batch. An older node gets single messages, and so does a node with a full lane, where they are merged.
+    pub(crate) fn send_updates<'p>(&self, batch: &UpdateBatch, parts: impl Iterator<Item = (&'p NodeId, &'p [usize])>) {
+        let now = now();
+        // Nodes often follow the same topics, and then share the bytes.
+        let (mut encoded, mut bytes): (&[usize], _) = (&[], Bytes::new());
+        for (node, indexes) in parts {
+            let reads_batches = self.peers.reads_batches(node) || mutated(BatchMutation::SentToOlderNode);
+            for indexes in indexes.chunks(UPDATES_PER_MESSAGE) {
+                if reads_batches && !self.has_backlog(node) {
+                    if indexes != encoded {
+                        (encoded, bytes) = (indexes, batch::wire::encode(batch, indexes, now));
+                    }
+                    if self.peers.send_batch(node, bytes.clone(), indexes.len()).is_ok() {
+                        continue;
+                    }
+                }
+                let mut encoder = BroadcastEncoder::new(indexes.len(), now);
+                for message in indexes.iter().map(|&index| batch.broadcast(index)) {
+                    self.send_to_peer(node, message, encoder.encode(message));
+                }
+            }
+        }
+        self.flush_backlog();
+    }
+
+    fn has_backlog(&self, node: &NodeId) -> bool {
+        self.is_backlogged.load(Ordering::Relaxed) && self.backlog.lock().has_pending(node)
+    }
+
     pub(crate) fn send_to(&self, node: &NodeId, message: &Arc<Broadcast>) {
         self.send_to_peer(node, message, wire::encode_broadcast(message, now()));
     }
@@ -130,7 +165,7 @@ impl Fanout {
     /// A message must not overtake the values that wait for room in the lane.
     fn try_send(&self, node: &NodeId, message: &Arc<Broadcast>, bytes: Bytes) -> Result<(), SendError> {
         let is_latest = message.class != Class::Lossless;
-        if is_latest && self.is_backlogged.load(Ordering::Relaxed) && self.backlog.lock().has_pending(node) {
+        if is_latest && self.has_backlog(node) {
             return Err(SendError::Full);
         }
         self.peers.send(node, Lane::Publish, Part::PubSub, bytes)
@@ -216,6 +251,15 @@ impl Fanout {
     /// The peers that are interested in a topic.
     pub(crate) fn followers(&self, topic: &Topic) -> Vec<NodeId> {
         self.interest.read().nodes_for(topic).to_vec()
+    }
+
+    /// How the updates of a topic reach these peers.
+    pub(crate) fn followers_of(&self, topic: &str) -> Followers {
+        match self.interest.read().nodes_for_name(topic) {
+            [] => Followers::None,
+            nodes if nodes.len() < self.relayed_from.load(Ordering::Relaxed) => Followers::Direct(nodes.into()),
+            _ => Followers::Relayed,
+        }
     }
 
     /// Whether a peer is interested in a topic.

@@ -55,6 +55,10 @@ impl InterestTable {
     /// The peers that are interested in a topic.
     #[must_use]
     pub fn nodes_for(&self, topic: &Topic) -> &[NodeId] {
+        self.nodes_for_name(topic)
+    }
+
+    pub(crate) fn nodes_for_name(&self, topic: &str) -> &[NodeId] {
         self.by_topic.get(topic).map_or(&[], SmallVec::as_slice)
     }
 

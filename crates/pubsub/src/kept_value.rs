@@ -2,7 +2,10 @@
 
 use std::{sync::Arc, time::Instant};
 
-use crate::{Broadcast, Class, Payload, Role, Stamp, Topic};
+use crate::{
+    Broadcast, Class, Payload, Role, Stamp, Topic,
+    batch::{UPDATE, UpdateBatch},
+};
 
 /// Spare bytes that a payload may keep from a longer one before it.
 const SPARE_BYTES_MAX: usize = 256;
@@ -35,12 +38,22 @@ impl KeptValue {
     /// Takes the content of a later message, usually without an allocation.
     pub(crate) fn replace(&mut self, role: Role, stamp: Stamp, message: &Broadcast) {
         (self.role, self.stamp, self.accepted_at) = (role, stamp, message.accepted_at);
-        if !Arc::ptr_eq(&self.event, &message.event) {
-            self.event = Arc::clone(&message.event);
+        self.set_content(&message.event, message.payload.bytes(), matches!(message.payload, Payload::Binary(_)));
+    }
+
+    /// The same for an update of a batch.
+    pub(crate) fn replace_from(&mut self, batch: &UpdateBatch, index: usize) {
+        (self.role, self.stamp, self.accepted_at) = (Role::Update, batch.stamp(index), batch.accepted_at());
+        self.set_content(&UPDATE, batch.payload(index), false);
+    }
+
+    fn set_content(&mut self, event: &Arc<str>, payload: &[u8], is_binary: bool) {
+        if !Arc::ptr_eq(&self.event, event) {
+            self.event = Arc::clone(event);
         }
-        self.is_binary = matches!(message.payload, Payload::Binary(_));
+        self.is_binary = is_binary;
         self.payload.clear();
-        self.payload.extend_from_slice(message.payload.bytes());
+        self.payload.extend_from_slice(payload);
         self.payload.shrink_to(2 * self.payload.len() + SPARE_BYTES_MAX);
     }
 

@@ -8,6 +8,7 @@
 
 mod announcements;
 mod backlog;
+mod batch;
 mod broadcast;
 mod conflate;
 mod crashes;
@@ -22,7 +23,9 @@ mod node;
 mod pattern;
 mod peers;
 mod prefetch;
+mod publications;
 mod readers;
+mod recipients;
 mod registry;
 mod relay;
 mod relay_tree;

@@ -7,7 +7,6 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
-    time::Instant,
 };
 
 use hashbrown::HashMap;
@@ -16,14 +15,27 @@ use smallvec::SmallVec;
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
-    Broadcast, DroppedTopics, NodeId, Peers, Topic, announcements::Announcements, fanout::Fanout,
-    interest::InterestChange, relay::Relay, trace::Tracer, wire,
+    Broadcast, DroppedTopics, NodeId, Peers, Topic,
+    announcements::Announcements,
+    batch::UpdateBatch,
+    fanout::Fanout,
+    interest::InterestChange,
+    recipients::{KeyedUpdate, SubscribedSinks, SubscriptionKey, Versions},
+    relay::Relay,
+    trace::Tracer,
 };
 
 /// Receives the messages of the topics that it is subscribed to.
 pub trait Sink: Send + Sync + fmt::Debug {
     /// Takes messages in order. The publisher holds a lock during the call, so the sink must neither block nor publish.
     fn deliver(&self, batch: &[Arc<Broadcast>]);
+
+    /// Takes some updates of a batch, with the same rules. Only the crates of Tickwire replace this method.
+    #[doc(hidden)]
+    fn deliver_updates(&self, batch: &Arc<UpdateBatch>, updates: &[KeyedUpdate]) {
+        let copies = updates.iter().map(|update| Arc::clone(batch.broadcast(update.index)));
+        self.deliver(&copies.collect::<SmallVec<[_; 8]>>());
+    }
 }
 
 /// Identifies an attached sink.
@@ -63,7 +75,7 @@ const TOPIC_SHARDS: usize = 16;
 
 #[derive(Debug)]
 struct Subscribers {
-    sinks: SmallVec<[SinkId; 4]>,
+    sinks: SubscribedSinks,
     /// Changes when a topic gets subscribers again after it had none.
     generation: u64,
 }
@@ -82,6 +94,7 @@ struct Inner {
     announcements: Announcements,
     relay: Relay,
     generations: AtomicU64,
+    versions: Versions,
     pressure: Arc<Pressure>,
     hasher: hashbrown::DefaultHashBuilder,
     tracer: OnceLock<Arc<dyn Tracer>>,
@@ -111,6 +124,7 @@ impl PubSub {
             announcements: Announcements::default(),
             relay: Relay::default(),
             generations: AtomicU64::new(0),
+            versions: Versions::new(),
             pressure: Arc::default(),
             hasher: hashbrown::DefaultHashBuilder::default(),
             tracer: OnceLock::new(),
@@ -152,20 +166,7 @@ impl PubSub {
     /// Subscribes a sink to a topic. The sink receives every message whose publication begins after this call. It may have only one subscription to a
     /// topic at a time.
     pub fn subscribe(&self, topic: &Topic, sink: SinkId) -> Subscription {
-        let first = {
-            let mut topics = self.shard(topic).write();
-            let subscribers = topics.entry(topic.clone()).or_insert_with(|| Subscribers {
-                sinks: SmallVec::new(),
-                generation: self.0.generations.fetch_add(1, Ordering::Relaxed),
-            });
-            debug_assert!(!subscribers.sinks.contains(&sink), "a sink has one subscription to a topic");
-            subscribers.sinks.push(sink);
-            subscribers.sinks.len() == 1
-        };
-        if first && !mutated(Mutation::InterestLost) {
-            self.followed(topic);
-        }
-        Subscription { pubsub: self.clone(), topic: topic.clone(), sink }
+        subscribe_with_key(self, topic, sink, SubscriptionKey::default())
     }
 
     /// Checks whether all consumers have room for more messages.
@@ -216,12 +217,26 @@ impl PubSub {
         }
     }
 
+    /// Gives each sink its part of a batch.
+    pub(crate) fn dispatch_updates<'u>(
+        &self,
+        batch: &Arc<UpdateBatch>,
+        parts: impl Iterator<Item = (SinkId, &'u [KeyedUpdate])>,
+    ) {
+        let sinks = self.0.sinks.read();
+        for (sink, updates) in parts.filter(|(_, updates)| !updates.is_empty()) {
+            if let Some(sink) = sinks.by_id.get(&sink) {
+                sink.deliver_updates(batch, updates);
+            }
+        }
+    }
+
     /// The sinks for each message, sorted by sink and then by message.
     fn recipients(&self, batch: &[Arc<Broadcast>]) -> SmallVec<[(SinkId, usize); 16]> {
         let mut recipients = SmallVec::new();
         for (index, message) in batch.iter().enumerate() {
             if let Some(subscribers) = self.shard(&message.topic).read().get(&message.topic) {
-                recipients.extend(subscribers.sinks.iter().map(|&sink| (sink, index)));
+                recipients.extend(subscribers.sinks.iter().map(|&(sink, _)| (sink, index)));
             }
         }
         // The subscribers of a single topic are distinct already.
@@ -253,9 +268,18 @@ impl PubSub {
         self.0.fanout.take_drops()
     }
 
-    /// Passes broadcasts of a peer on to the nodes that they name.
-    pub(crate) fn pass_on(&self, from: &NodeId, batch: &mut Vec<wire::ReceivedBroadcast<'_>>, arrived: Instant) {
-        self.0.fanout.pass_on(from, batch, arrived);
+    pub(crate) fn fanout(&self) -> &Fanout {
+        &self.0.fanout
+    }
+
+    #[inline]
+    pub(crate) fn versions(&self) -> &Versions {
+        &self.0.versions
+    }
+
+    /// The generation of the subscriptions to a topic on this node, and their sinks.
+    pub(crate) fn subscribers_of(&self, topic: &str) -> Option<(u64, SubscribedSinks)> {
+        self.shard(topic).read().get(topic).map(|subscribers| (subscribers.generation, subscribers.sinks.clone()))
     }
 
     pub(crate) fn relay(&self) -> &Relay {
@@ -287,11 +311,14 @@ impl PubSub {
         self.generation_of(topic).is_some()
     }
 
-    pub(crate) fn apply_interest(&self, from: &NodeId, change: InterestChange) {
-        let added = change.add.clone();
-        self.0.fanout.apply_interest(from, change);
+    pub(crate) fn apply_interest(&self, from: &NodeId, change: &InterestChange) {
+        self.0.fanout.apply_interest(from, change.clone());
+        if change.reset {
+            self.0.versions.all_changed();
+        }
+        change.add.iter().chain(&change.remove).for_each(|topic| self.0.versions.changed(topic));
         // After that, no update passes the follower by.
-        self.note_new_followers(from, &added);
+        self.note_new_followers(from, &change.add);
     }
 
     /// A link to a peer is up. Sends it the interest of this node.
@@ -303,6 +330,7 @@ impl PubSub {
     /// A peer is gone. Removes its interest.
     pub fn peer_down(&self, peer: &NodeId) {
         self.0.fanout.peer_down(peer);
+        self.0.versions.all_changed();
         self.forget_follower(peer);
     }
 
@@ -310,7 +338,7 @@ impl PubSub {
         let last = {
             let mut topics = self.shard(topic).write();
             let Some(subscribers) = topics.get_mut(topic) else { return };
-            if let Some(index) = subscribers.sinks.iter().position(|&id| id == sink) {
+            if let Some(index) = subscribers.sinks.iter().position(|&(id, _)| id == sink) {
                 subscribers.sinks.swap_remove(index);
             }
             let last = subscribers.sinks.is_empty();
@@ -319,6 +347,7 @@ impl PubSub {
             }
             last
         };
+        self.0.versions.changed(topic);
         if last {
             self.unfollowed(topic);
         }
@@ -342,6 +371,7 @@ impl PubSub {
     #[cfg(feature = "testing")]
     pub fn set_relayed_from(&self, nodes: usize) {
         self.0.fanout.set_relayed_from(nodes);
+        self.0.versions.all_changed();
     }
 
     fn shard(&self, topic: &str) -> &RwLock<HashMap<Topic, Subscribers>> {
@@ -350,6 +380,25 @@ impl PubSub {
         // The map inside the shard uses another hash key, so these bits are independent of its buckets.
         &self.0.topics[usize::from(hash.to_le_bytes()[0]) % TOPIC_SHARDS]
     }
+}
+
+/// Like [`PubSub::subscribe`]. The sink gets the key with each update of a batch.
+pub fn subscribe_with_key(pubsub: &PubSub, topic: &Topic, sink: SinkId, key: SubscriptionKey) -> Subscription {
+    let first = {
+        let mut topics = pubsub.shard(topic).write();
+        let subscribers = topics.entry(topic.clone()).or_insert_with(|| Subscribers {
+            sinks: SmallVec::new(),
+            generation: pubsub.0.generations.fetch_add(1, Ordering::Relaxed),
+        });
+        debug_assert!(subscribers.sinks.iter().all(|(id, _)| *id != sink), "a sink has one subscription to a topic");
+        subscribers.sinks.push((sink, key));
+        subscribers.sinks.len() == 1
+    };
+    pubsub.0.versions.changed(topic);
+    if first && !mutated(Mutation::InterestLost) {
+        pubsub.followed(topic);
+    }
+    Subscription { pubsub: pubsub.clone(), topic: topic.clone(), sink }
 }
 
 impl fmt::Debug for PubSub {

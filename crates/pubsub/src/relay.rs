@@ -9,16 +9,43 @@ use std::{
 };
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use smallvec::SmallVec;
 use tokio::sync::Notify;
 
-use crate::{Broadcast, Epoch, Lane, NodeId, Part, PubSub, Stamp, Topic, metrics, reorder::Streams, wire};
+use crate::{
+    Broadcast, Epoch, HeldWakeups, Lane, NodeId, Part, PubSub, Stamp, Topic,
+    batch::UpdateBatch,
+    metrics,
+    recipients::{UpdatesBySink, bucket_of},
+    reorder::Streams,
+    wire::{self, ReceivedBroadcast},
+};
+
+/// The number of locks for all streams, so that links rarely wait for each other. A batch takes each of them once.
+const SHARDS: usize = 8;
 
 /// The streams of the topics that other nodes publish, and a notification for new gaps.
 #[derive(Debug, Default)]
 pub(crate) struct Relay {
-    streams: Mutex<Streams>,
+    streams: [Mutex<Streams>; SHARDS],
     gap_found: Notify,
+}
+
+impl Relay {
+    fn streams_of(&self, topic: &str) -> MutexGuard<'_, Streams> {
+        self.streams[shard_of(topic)].lock()
+    }
+
+    fn report_gaps(&self, streams: &Streams) {
+        if streams.has_gaps() {
+            self.gap_found.notify_one();
+        }
+    }
+}
+
+fn shard_of(topic: &str) -> usize {
+    bucket_of(topic) % SHARDS
 }
 
 /// The time of the runtime's clock, which tests can pause.
@@ -35,47 +62,83 @@ impl PubSub {
         let skip = |error: wire::WireError| metrics::skipped_message(from, Part::PubSub, &error);
         if lane == Lane::Control {
             for change in batch.iter().filter_map(|bytes| wire::decode_interest(bytes, skip).map_err(skip).ok()) {
-                self.apply_interest(from, change);
+                self.apply_interest(from, &change);
             }
             return Ok(());
         }
         let now = now();
         let mut received = Vec::with_capacity(batch.len());
         for bytes in batch {
-            match wire::ReceivedBroadcast::decode(bytes) {
+            match ReceivedBroadcast::decode(bytes) {
                 Ok(message) => received.push(message),
                 Err(error) => skip(error),
             }
         }
         // Other nodes wait for these messages, and passing them on does not need the lock of the streams.
-        self.pass_on(from, &mut received, now);
-        let mut ready = Vec::with_capacity(batch.len());
-        let mut streams = self.relay().streams.lock();
-        let mut wanted = Vec::with_capacity(batch.len());
-        for received in &received {
-            let Ok(name) = received.topic().map_err(skip) else { continue };
-            // Without subscribers, the message is dropped: the peer does not know yet that the last one has left.
-            wanted.extend(self.find(name).map(|(topic, generation)| (topic, generation, received)));
-        }
-        if wanted.len() > 1 {
-            streams.prefetch(wanted.iter().map(|(topic, ..)| topic));
-        }
-        for (topic, generation, received) in wanted {
-            match received.to_broadcast(topic, now) {
-                Ok(message) => streams.receive(generation, Arc::new(message), now, &mut ready),
-                Err(error) => skip(error),
+        self.fanout().pass_on(from, &mut received, now);
+        let _wakeups = HeldWakeups::begin();
+        for run in received.chunk_by(|one, next| !one.is_batch() && !next.is_batch()) {
+            if !run[0].is_batch() {
+                self.receive_broadcasts(run, now, &skip);
+            } else if let Ok(batch) = run[0].to_batch(now).map_err(skip) {
+                self.receive_batch(&Arc::new(batch), now);
             }
-        }
-        self.dispatch(&ready);
-        if streams.has_gaps() {
-            self.relay().gap_found.notify_one();
         }
         Ok(())
     }
 
+    fn receive_broadcasts(&self, received: &[ReceivedBroadcast<'_>], now: Instant, skip: &impl Fn(wire::WireError)) {
+        let named = received.iter().filter_map(|received| Some((received.topic().map_err(skip).ok()?, received)));
+        let named: SmallVec<[_; 4]> = named.map(|(name, received)| (shard_of(name), name, received)).collect();
+        let mut ready = Vec::new();
+        for run in named.chunk_by(|one, next| one.0 == next.0) {
+            let mut streams = self.relay().streams[run[0].0].lock();
+            for (_, name, received) in run {
+                // Without subscribers, the message is dropped: the peer does not know yet that the last one has left.
+                let Some((topic, generation)) = self.find(name) else { continue };
+                if let Ok(message) = received.to_broadcast(topic, now).map_err(skip) {
+                    streams.receive(generation, Arc::new(message), now, &mut ready);
+                }
+            }
+            self.dispatch(&ready);
+            ready.clear();
+            self.relay().report_gaps(&streams);
+        }
+    }
+
+    fn receive_batch(&self, batch: &Arc<UpdateBatch>, now: Instant) {
+        // The updates of each shard form a linked list, in their order.
+        let (mut firsts, mut links) = ([None; SHARDS], vec![("", None); batch.len()]);
+        for (index, link) in links.iter_mut().enumerate().rev() {
+            let topic = batch.topic(index);
+            *link = (topic, firsts[shard_of(topic)].replace(index));
+        }
+        let mut by_sink = UpdatesBySink::default();
+        let dispatch = |by_sink: &mut UpdatesBySink| {
+            self.dispatch_updates(batch, by_sink.0.iter().map(|(sink, updates)| (*sink, &updates[..])));
+            by_sink.0.iter_mut().for_each(|(_, updates)| updates.clear());
+        };
+        for (streams, first) in self.relay().streams.iter().zip(firsts).filter(|(_, first)| first.is_some()) {
+            let mut streams = streams.lock();
+            for index in std::iter::successors(first, |&index| links[index].1) {
+                let topic = links[index].0;
+                if let Some(recipients) = streams.receive_next(self, topic, batch, index) {
+                    by_sink.add(index, &recipients.sinks, batch.len());
+                } else if let Some((_, generation)) = self.find(topic) {
+                    dispatch(&mut by_sink);
+                    let mut ready = Vec::new();
+                    streams.receive(generation, Arc::clone(batch.broadcast(index)), now, &mut ready);
+                    self.dispatch(&ready);
+                }
+            }
+            dispatch(&mut by_sink);
+            self.relay().report_gaps(&streams);
+        }
+    }
+
     /// A join on this node received a snapshot of a topic that another node publishes. The stream starts at this snapshot.
     pub fn begin_stream(&self, topic: &Topic, floor: Stamp) {
-        let mut streams = self.relay().streams.lock();
+        let mut streams = self.relay().streams_of(topic);
         if let Some(generation) = self.generation_of(topic) {
             streams.set_floor(generation, topic, floor);
         }
@@ -84,7 +147,7 @@ impl PubSub {
     /// Keeps a value of a topic that clients of this node have seen, but that did not arrive as a message from another node: it was in the snapshot of
     /// a join, or this node published it. [`last_before`](Self::last_before) finds it if no other node has the value any more.
     pub fn keep_shown(&self, value: Arc<Broadcast>) {
-        let mut streams = self.relay().streams.lock();
+        let mut streams = self.relay().streams_of(&value.topic);
         if let Some(generation) = self.generation_of(&value.topic) {
             streams.keep_shown(generation, &value);
         }
@@ -93,19 +156,17 @@ impl PubSub {
     /// This node has published a topic up to `at`. Another node publishes it from there.
     pub fn pass_stream(&self, topic: &Topic, at: Stamp) {
         let mut ready = Vec::new();
-        let mut streams = self.relay().streams.lock();
+        let mut streams = self.relay().streams_of(topic);
         // Otherwise the next subscriber would find a stream that still counts as published by this node.
         let Some(generation) = self.generation_of(topic) else { return streams.remove(topic) };
         streams.resume_from(generation, topic, at, now(), &mut ready);
         self.dispatch(&ready);
-        if streams.has_gaps() {
-            self.relay().gap_found.notify_one();
-        }
+        self.relay().report_gaps(&streams);
     }
 
     /// This node publishes the topic itself from now on.
     pub fn end_stream(&self, topic: &Topic) {
-        let mut streams = self.relay().streams.lock();
+        let mut streams = self.relay().streams_of(topic);
         match self.generation_of(topic) {
             Some(generation) => streams.publish_locally(generation, topic),
             None => streams.remove(topic),
@@ -116,21 +177,23 @@ impl PubSub {
     /// here, or nothing has arrived yet.
     #[must_use]
     pub fn position(&self, topic: &Topic) -> Option<Stamp> {
-        self.relay().streams.lock().position(self.generation_of(topic)?, topic)
+        self.relay().streams_of(topic).position(self.generation_of(topic)?, topic)
     }
 
     /// The last value of a topic that subscribers on this node have seen before `epoch` began.
     #[must_use]
     pub fn last_before(&self, topic: &Topic, epoch: Epoch) -> Option<Arc<Broadcast>> {
-        self.relay().streams.lock().last_before(topic, epoch)
+        self.relay().streams_of(topic).last_before(topic, epoch)
     }
 
     /// Waits until messages of some topic have been missing for at least `wait`, and returns these topics. Cancel safe.
     pub async fn missing(&self, wait: Duration) -> Vec<Topic> {
         loop {
             self.relay().gap_found.notified().await;
-            while self.relay().streams.lock().has_gaps() {
-                let overdue = self.relay().streams.lock().overdue(now(), wait);
+            let shards = &self.relay().streams;
+            while shards.iter().any(|streams| streams.lock().has_gaps()) {
+                let mut overdue: Vec<_> = shards.iter().flat_map(|it| it.lock().overdue(now(), wait)).collect();
+                overdue.sort_unstable();
                 if !overdue.is_empty() {
                     self.relay().gap_found.notify_one();
                     return overdue;
@@ -145,7 +208,7 @@ impl PubSub {
     pub fn fill(&self, topic: &Topic, found: Vec<Arc<Broadcast>>, is_all: bool) {
         let now = now();
         let mut ready = Vec::with_capacity(found.len());
-        let mut streams = self.relay().streams.lock();
+        let mut streams = self.relay().streams_of(topic);
         let Some(generation) = self.generation_of(topic) else { return streams.remove(topic) };
         for message in found {
             streams.receive(generation, message, now, &mut ready);
@@ -158,14 +221,16 @@ impl PubSub {
 
     /// Removes streams without subscribers, a part of them with each call. Call it periodically.
     pub fn sweep_streams(&self) {
-        self.relay().streams.lock().sweep(|topic| self.generation_of(topic).is_some());
+        for streams in &self.relay().streams {
+            streams.lock().sweep(|topic| self.generation_of(topic).is_some());
+        }
     }
 }
 
 /// Delivers a fetched status, unless the publisher has sent one for the same or a later update. That one may be newer.
 pub fn fill_status(pubsub: &PubSub, status: Arc<Broadcast>) {
     let mut ready = Vec::new();
-    let mut streams = pubsub.relay().streams.lock();
+    let mut streams = pubsub.relay().streams_of(&status.topic);
     let Some(generation) = pubsub.generation_of(&status.topic) else { return };
     if streams.last_status(&status.topic) < status.stamp {
         streams.receive(generation, status, now(), &mut ready);

@@ -1,4 +1,4 @@
-//! Reorder buffers for the topics that other nodes publish. Pure.
+//! Reorder buffers for the topics that other nodes publish.
 //!
 //! The updates of an epoch are numbered without gaps, whichever node stamps them. While a symbol moves to another owner, its updates arrive on two
 //! links, and a full or broken link loses some. So the sequence number decides: an update that arrives early waits until the missing ones are
@@ -13,7 +13,10 @@ use std::{
 use hashbrown::HashMap;
 use tickwire_faults::{Mutation, mutated};
 
-use crate::{Broadcast, Class, Epoch, Role, Stamp, Topic, kept_value::KeptValue};
+use crate::{
+    Broadcast, Class, Epoch, PubSub, Role, Stamp, Topic, batch::UpdateBatch, kept_value::KeptValue,
+    recipients::Recipients, unstable::BatchMutation,
+};
 
 /// Messages of one topic that may wait for an earlier one. If more are missing, the owner's ring no longer has them.
 const REORDER_BUFFER_MAX: usize = 1024;
@@ -35,6 +38,7 @@ const SWEEPS_PER_ROUND: u64 = 16;
 struct Stream {
     /// The generation of subscriptions that the stream serves. Its position means nothing to later generations.
     generation: u64,
+    recipients: Recipients,
     /// This node publishes the topic itself. Messages from other nodes are buffered until it no longer does: they may have been sent before this node
     /// took the topic over, and may arrive late.
     is_published_here: bool,
@@ -108,11 +112,27 @@ impl Streams {
         }
     }
 
-    /// Brings the streams of topics into the processor's cache.
-    pub(crate) fn prefetch<'a>(&self, topics: impl Iterator<Item = &'a Topic>) {
-        crate::prefetch(&self.by_topic, topics, |stream| {
-            (stream.generation, stream.last.is_some(), stream.newest.as_ref().map(|newest| newest.stamp.seq))
-        });
+    /// Takes an update of a batch that directly follows the last one of its topic, and returns its recipients. `None`: it must go through
+    /// [`receive`](Self::receive).
+    pub(crate) fn receive_next(
+        &mut self,
+        pubsub: &PubSub,
+        topic: &str,
+        batch: &UpdateBatch,
+        index: usize,
+    ) -> Option<&Recipients> {
+        let stream = self.by_topic.get_mut(topic)?;
+        stream.recipients.refresh(pubsub, topic);
+        let (stamp, last) = (batch.stamp(index), stream.last?);
+        let step = stamp.seq.checked_sub(last.seq).filter(|_| stamp.epoch == last.epoch)?;
+        let is_next = (step == 1 || (step > 1 && mutated(BatchMutation::GapIgnored)))
+            && stream.recipients.generation == Some(stream.generation)
+            && !stream.is_published_here
+            && stream.reorder_buffer.is_empty()
+            && stream.shown.is_none();
+        stream.newest.as_mut().filter(|newest| is_next && newest.stamp == last)?.replace_from(batch, index);
+        stream.last = Some(stamp);
+        Some(&stream.recipients)
     }
 
     /// Notes the position of a join's snapshot, if no message of the topic has arrived yet.
@@ -197,10 +217,7 @@ impl Streams {
     /// The topics whose gap is at least as old as `wait`.
     pub(crate) fn overdue(&self, now: Instant, wait: Duration) -> Vec<Topic> {
         let is_due = |since: &Instant| now.saturating_duration_since(*since) >= wait;
-        let mut topics: Vec<_> =
-            self.gaps.iter().filter(|(_, since)| is_due(since)).map(|(topic, _)| topic.clone()).collect();
-        topics.sort_unstable();
-        topics
+        self.gaps.iter().filter(|(_, since)| is_due(since)).map(|(topic, _)| topic.clone()).collect()
     }
 
     /// Whether any topic has missing messages.

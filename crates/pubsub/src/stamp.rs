@@ -76,6 +76,13 @@ impl EpochTag {
     }
 }
 
+/// The text of a tag, without a check for UTF-8.
+#[inline]
+#[must_use]
+pub fn tag_bytes(tag: &EpochTag) -> &[u8; 11] {
+    &tag.0
+}
+
 impl fmt::Display for EpochTag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())

@@ -21,7 +21,11 @@ use tokio::{
 };
 
 #[cfg(feature = "testing")]
-use crate::{Broadcast, wire};
+use crate::{
+    Broadcast,
+    batch::{self, UpdateBatch},
+    wire,
+};
 use crate::{Inbound, Lane, Member, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View};
 
 /// Nodes that are connected by queues, one per direction and lane. With a paused clock, the seed of the [`Conditions`] determines the whole run.
@@ -362,6 +366,22 @@ impl Network {
         Ok(())
     }
 
+    /// A batch needs room for all its updates, and arrives when the last of them would.
+    fn delay_batch(&self, from: &NodeId, to: &NodeId, updates: usize) -> Result<(), SendError> {
+        let mut network = self.state.lock();
+        let factor = if network.slow.contains(from) || network.slow.contains(to) { SLOW_FACTOR } else { 1 };
+        let is_lossy = network.lossy_lanes.contains(&(from.clone(), to.clone(), Lane::Publish));
+        let lanes = network.links.get_mut(&(from.clone(), to.clone())).filter(|_| !is_lossy);
+        let Some(queue) = lanes.and_then(|lanes| lanes.get_mut(&Lane::Publish)) else { return Ok(()) };
+        if queue.sender.capacity() < updates {
+            return Err(SendError::Full);
+        }
+        for _ in 1..updates {
+            queue.last_arrival = queue.last_arrival.max(Instant::now() + self.delay(&mut queue.random) * factor);
+        }
+        Ok(())
+    }
+
     fn delay(&self, random: &mut u64) -> Duration {
         let Range { start, end } = self.conditions.delay;
         *random = crate::stamp::mix(*random);
@@ -473,6 +493,20 @@ impl Peers for Endpoint {
         self.network.upgrade().is_some_and(|network| !(network.state.lock().is_told_all)(node))
     }
 
+    fn reads_batches(&self, node: &NodeId) -> bool {
+        self.confirms_interest(node)
+    }
+
+    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
+        if !self.reads_batches(to) {
+            // An older node finds no topic in it.
+            return Ok(());
+        }
+        let network = self.network.upgrade().ok_or(SendError::Unknown)?;
+        network.delay_batch(&self.node, to, updates)?;
+        self.send(to, Lane::Publish, Part::PubSub, message)
+    }
+
     fn keeps_scripts(&self, node: &NodeId) -> bool {
         self.shares_topics(node)
     }
@@ -536,5 +570,11 @@ pub fn mesh_messages(bytes: &Bytes) -> Vec<(String, String)> {
         let again = wire::decode_interest(&wire::encode_interest(&change), drop);
         (format!("{change:?}"), again.map_or_else(|error| error.to_string(), |again| format!("{again:?}")))
     });
-    broadcast.into_iter().chain(relayed).chain(interest).collect()
+    let decode_batch = |bytes: &Bytes| wire::ReceivedBroadcast::decode(bytes)?.to_batch(now);
+    let all_shown = |batch: &UpdateBatch| (0..batch.len()).map(|index| shown(batch.broadcast(index))).collect();
+    let batch = decode_batch(bytes).ok().filter(|batch| batch.len() > 0).map(|batch| {
+        let again = decode_batch(&batch::wire::encode(&batch, &Vec::from_iter(0..batch.len()), now));
+        (all_shown(&batch), again.map_or_else(|error| error.to_string(), |again| all_shown(&again)))
+    });
+    broadcast.into_iter().chain(batch).chain(relayed).chain(interest).collect()
 }

@@ -1,7 +1,7 @@
 //! The protobuf messages that this crate exchanges with other nodes.
 
 use std::{
-    sync::{Arc, LazyLock},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -12,7 +12,11 @@ use prost::{
 };
 use tickwire_proto::mesh::v1 as pb;
 
-use crate::{Broadcast, Class, Epoch, NodeId, Payload, Role, Stamp, Topic, TraceContext, interest::InterestChange};
+use crate::{
+    Broadcast, Class, Epoch, NodeId, Payload, Role, Stamp, Topic, TraceContext,
+    batch::{self, UPDATE, UpdateBatch},
+    interest::InterestChange,
+};
 
 /// Field numbers of `Broadcast`.
 const TOPIC: u32 = 1;
@@ -21,10 +25,11 @@ const PAYLOAD: u32 = 3;
 const BINARY: u32 = 4;
 const CLASS: u32 = 5;
 const STAMP: u32 = 6;
-const RESIDENCE_US: u32 = 7;
+pub(crate) const RESIDENCE_US: u32 = 7;
 const MORE: u32 = 8;
 const PASS_TO: u32 = 9;
 const TRACE: u32 = 10;
+pub(crate) const UPDATES: u32 = 11;
 
 /// The most bytes of an encoded broadcast without its topic, event and payload.
 const AROUND_BROADCAST: usize = 128;
@@ -100,7 +105,7 @@ impl BroadcastEncoder {
         if let Some(stamp) = message.stamp {
             encoding::message::encode(STAMP, &stamp_to_wire(stamp), out);
         }
-        write_number(out, RESIDENCE_US, residence_us(message, self.now));
+        write_number(out, RESIDENCE_US, residence_us(message.accepted_at, self.now));
         write_number(out, MORE, u64::from(message.covers - 1));
         if let Some(cause) = &message.trace {
             write_bytes(out, TRACE, &cause.to_bytes());
@@ -137,8 +142,8 @@ fn write_number(out: &mut BytesMut, field: u32, number: u64) {
     }
 }
 
-fn residence_us(message: &Broadcast, now: Instant) -> u64 {
-    u64::try_from(now.saturating_duration_since(message.accepted_at).as_micros()).unwrap_or(u64::MAX)
+pub(crate) fn residence_us(accepted_at: Instant, now: Instant) -> u64 {
+    u64::try_from(now.saturating_duration_since(accepted_at).as_micros()).unwrap_or(u64::MAX)
 }
 
 /// The field with the nodes to which the receiver passes a broadcast on. A publisher appends it to the encoded broadcast.
@@ -163,7 +168,7 @@ impl RelayedBroadcast {
     pub(crate) fn encode(&self, now: Instant) -> Bytes {
         let mut encoded = Vec::with_capacity(self.encoded.len() + 11);
         encoded.extend_from_slice(&self.encoded);
-        encoding::uint64::encode(RESIDENCE_US, &residence_us(&self.message, now), &mut encoded);
+        encoding::uint64::encode(RESIDENCE_US, &residence_us(self.message.accepted_at, now), &mut encoded);
         encoded.into()
     }
 }
@@ -175,6 +180,7 @@ pub(crate) struct ReceivedBroadcast<'a> {
     event: &'a [u8],
     payload: &'a [u8],
     trace: &'a [u8],
+    updates: &'a [u8],
     binary: bool,
     class: i32,
     stamp: Option<pb::Stamp>,
@@ -192,6 +198,7 @@ impl<'a> ReceivedBroadcast<'a> {
             event: &[],
             payload: &[],
             trace: &[],
+            updates: &[],
             binary: false,
             class: 0,
             stamp: None,
@@ -212,6 +219,7 @@ impl<'a> ReceivedBroadcast<'a> {
                 EVENT => read.event = read_bytes(kind, rest)?,
                 PAYLOAD => read.payload = read_bytes(kind, rest)?,
                 TRACE => read.trace = read_bytes(kind, rest)?,
+                UPDATES => read.updates = read_bytes(kind, rest)?,
                 BINARY => encoding::bool::merge(kind, &mut read.binary, rest, context)?,
                 CLASS => encoding::int32::merge(kind, &mut read.class, rest, context)?,
                 STAMP => encoding::message::merge(kind, read.stamp.get_or_insert_default(), rest, context)?,
@@ -230,6 +238,20 @@ impl<'a> ReceivedBroadcast<'a> {
         std::str::from_utf8(self.topic).map_err(|_| WireError::Field("topic"))
     }
 
+    /// Whether the message is a batch of updates, which has no topic of its own.
+    pub(crate) fn is_batch(&self) -> bool {
+        !self.updates.is_empty()
+    }
+
+    /// `now` is the time of arrival.
+    pub(crate) fn to_batch(&self, now: Instant) -> Result<UpdateBatch, WireError> {
+        batch::wire::decode(self.encoded.slice_ref(self.updates), self.accepted_at(now))
+    }
+
+    fn accepted_at(&self, arrived: Instant) -> Instant {
+        arrived.checked_sub(Duration::from_micros(self.residence_us)).unwrap_or(arrived)
+    }
+
     /// The message for other nodes, if it has to be passed on. `now` is the time of arrival.
     pub(crate) fn to_relayed(&self, now: Instant) -> Result<Option<RelayedBroadcast>, WireError> {
         let Some(at) = self.pass_to_at else { return Ok(None) };
@@ -246,7 +268,7 @@ impl<'a> ReceivedBroadcast<'a> {
         let payload = self.encoded.slice_ref(self.payload);
         let payload = if self.binary { Payload::Binary(payload) } else { Payload::Json(payload) };
         let stamp = self.stamp.as_ref().map(stamp_from_wire).transpose()?;
-        let accepted_at = now.checked_sub(Duration::from_micros(self.residence_us)).unwrap_or(now);
+        let accepted_at = self.accepted_at(now);
         let role = match pb::Class::try_from(self.class) {
             Ok(pb::Class::Lossless) => {
                 let message = Broadcast::lossless(topic, event, payload, accepted_at);
@@ -290,7 +312,6 @@ pub(crate) fn decode_broadcast(bytes: &Bytes, now: Instant) -> Result<Broadcast,
 
 /// Nearly every message is an update, so its event name is shared.
 fn event_from_wire(bytes: &[u8]) -> Result<Arc<str>, WireError> {
-    static UPDATE: LazyLock<Arc<str>> = LazyLock::new(|| "update".into());
     if bytes == UPDATE.as_bytes() {
         return Ok(Arc::clone(&UPDATE));
     }

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 
 use crate::{
-    close::CloseReason, command::Command, metrics as names, socket::State, sockets::LINGER, timers::TimerKind,
-    turn::EventLoop, worker::Worker,
+    close::CloseReason, command::Command, inbox::Arrivals, metrics as names, socket::State, sockets::LINGER,
+    timers::TimerKind, turn::EventLoop, worker::Worker,
 };
 
 /// Whether a socket is closed because its client violated a rule or a limit. Other reasons are normal or were logged before.
@@ -100,7 +100,7 @@ impl EventLoop {
         }
         worker.shared.pubsub.detach(worker.shared.sink);
         // No more messages arrive. This releases the back-pressure if the inbox was full.
-        worker.shared.inbox.take(&mut Vec::new());
+        worker.shared.inbox.take(&mut Arrivals::default());
     }
 }
 

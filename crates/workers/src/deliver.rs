@@ -3,10 +3,14 @@
 use std::{sync::Arc, time::Instant};
 
 use tickwire_faults::{Unit, point};
-use tickwire_pubsub::{Broadcast, Class, Role, Topic, TracedDelivery};
+use tickwire_pubsub::{
+    Broadcast, Class, Role, TracedDelivery,
+    unstable::{KeyedUpdate, SubscriptionKey, UpdateBatch},
+};
 
 use crate::{
-    close::CloseReason, outbox::BurstId, panics::catch_panic, sockets::Sockets, topics::LocalTopic, worker::Worker,
+    close::CloseReason, inbox::Arrival, outbox::Message, panics::catch_panic, sockets::Sockets, topics::LocalTopic,
+    worker::Worker,
 };
 
 impl Worker {
@@ -14,36 +18,36 @@ impl Worker {
     /// them together. If the worker is late, only the newest update of each topic is kept; otherwise, every socket would have to merge the
     /// updates itself. Omitted updates still have numbers, so `n` stays correct.
     pub(crate) fn drain_inbox(&mut self) {
-        let mut batch = std::mem::take(&mut self.batch);
-        let waiting_since = self.shared.inbox.take(&mut batch);
-        if batch.is_empty() {
-            self.batch = batch;
-            return;
-        }
+        let Some(waiting_since) = self.shared.inbox.take(&mut self.arrivals) else { return };
+        let mut arrivals = std::mem::take(&mut self.arrivals);
         let now = Instant::now();
         // A pause for collecting messages does not count as being late.
         let late_after = self.config.conflate_after + self.pacer.last_pause();
-        let late = waiting_since.is_some_and(|since| now.saturating_duration_since(since) > late_after);
-        let first = self.sockets.bursts.len();
-        if batch.len() > 1 {
-            self.topics.prefetch(batch.iter().map(|message| &message.topic));
-        }
-        for message in batch.drain(..) {
-            if let Err(panic) = catch_panic(|| self.add_to_burst(&message, late, now)) {
-                self.delivery_crashed(&message.topic, &panic);
+        let late = now.saturating_duration_since(waiting_since) > late_after;
+        for arrival in arrivals.list.drain(..) {
+            match arrival {
+                Arrival::Batch(batch, part) => self.add_updates(&batch, &arrivals.updates[part], late, now),
+                Arrival::Single(message) => {
+                    let Some(key) = self.topics.get_mut(&message.topic).map(|topic| topic.key) else { continue };
+                    if message.trace.is_some() {
+                        self.traced.push(Arc::clone(&message));
+                    }
+                    self.with_topic(key, |sockets, topic| add_single(sockets, topic, message, late, now));
+                }
             }
         }
-        self.sockets.prefetch_joins();
-        let mut index = first;
-        while let Some(burst) = self.sockets.bursts.id(index) {
-            if let Err(panic) = catch_panic(|| self.deliver_burst(burst, now))
-                && let Some(topic) = self.sockets.bursts.get(burst).topic().cloned()
-            {
-                self.delivery_crashed(&topic, &panic);
-            }
-            index += 1;
+        for index in 0..self.begun.len() {
+            let (burst, key) = self.begun[index];
+            self.with_topic(key, |sockets, topic| {
+                // A later message of the same topic may have caused its delivery already.
+                if topic.burst == Some(burst) {
+                    deliver_burst(sockets, topic, now);
+                }
+            });
         }
-        self.batch = batch;
+        self.begun.clear();
+        arrivals.updates.clear();
+        self.arrivals = arrivals;
     }
 
     /// Reports the messages that belong to a trace, after they were written to the sockets.
@@ -56,76 +60,100 @@ impl Worker {
         }
     }
 
+    fn add_updates(&mut self, batch: &Arc<UpdateBatch>, updates: &[KeyedUpdate], late: bool, now: Instant) {
+        let place = self.sockets.bursts.add_batch(Arc::clone(batch));
+        for &KeyedUpdate { index, key } in updates {
+            self.with_topic(key, |sockets, topic| {
+                note_arrival(sockets, topic, batch.payload(index), now);
+                if let Some(number) = topic.track.receive(batch.stamp(index)) {
+                    add_to_burst(sockets, topic, Message::Batched { batch: place, index }, number, late, now);
+                }
+            });
+        }
+    }
+
+    /// Runs a step of the delivery, unless the subscription has ended, and notes a burst that it begins.
+    #[inline]
+    fn with_topic(&mut self, key: SubscriptionKey, step: impl FnOnce(&mut Sockets, &mut LocalTopic)) {
+        let Some(topic) = self.topics.by_key(key) else { return };
+        let before = topic.burst;
+        let result = catch_panic(|| step(&mut self.sockets, topic));
+        if let Some(burst) = topic.burst.filter(|_| topic.burst != before) {
+            self.begun.push((burst, key));
+        }
+        if let Err(panic) = result {
+            self.delivery_crashed(key, &panic);
+        }
+    }
+
     /// It is unknown which subscribers received the message. They are disconnected, and resume when they reconnect. Other topics are not
     /// affected.
-    fn delivery_crashed(&mut self, topic: &Topic, panic: &str) {
+    #[cold]
+    fn delivery_crashed(&mut self, key: SubscriptionKey, panic: &str) {
         self.crashed("panic while delivering a message; the sockets of its topic are closed", panic);
-        let subscribers = self.topics.get_mut(topic).map(|topic| topic.subscribers.clone()).unwrap_or_default();
-        for subscriber in subscribers {
+        for subscriber in self.topics.by_key(key).into_iter().flat_map(|topic| &topic.subscribers) {
             self.sockets.schedule_close(subscriber.socket, CloseReason::InternalError);
-        }
-    }
-
-    fn add_to_burst(&mut self, message: &Arc<Broadcast>, late: bool, now: Instant) {
-        point(Unit::Delivery, || &message.topic);
-        let Some(topic) = self.topics.get_mut(&message.topic) else { return };
-        topic.traffic.add(self.sockets.period, 1, message.payload.bytes().len() as u64);
-        topic.last_message_at = Some(now);
-        if message.trace.is_some() {
-            self.traced.push(Arc::clone(message));
-        }
-        let (number, late) = match (message.class, message.stamp) {
-            (Class::Lossless, _) => (0, false),
-            (Class::Latest(Role::Update), Some(stamp)) => match topic.track.receive_merged(stamp, message.covers) {
-                Some(number) => (number, late),
-                None => return,
-            },
-            (Class::Latest(Role::Snapshot), Some(stamp)) => {
-                let Some(number) = topic.track.restart(stamp) else { return };
-                return self.deliver_single(message, number, now);
-            }
-            (Class::Latest(Role::Status), Some(stamp)) if topic.track.follows(stamp.epoch) => {
-                return self.deliver_single(message, 0, now);
-            }
-            (Class::Latest(_), _) => return,
-        };
-        let bursts = &mut self.sockets.bursts;
-        if let Some(burst) = topic.burst
-            && bursts.extend(burst, message, number)
-        {
-            return;
-        }
-        let before = topic.burst.replace(bursts.begin(Arc::clone(message), number, late));
-        self.sockets.expect_delivery(&topic.subscribers);
-        if let Some(before) = before {
-            deliver_to_subscribers(&mut self.sockets, topic, before, now);
-        }
-    }
-
-    /// Offers a message that cannot be part of a burst to each join. It refers to earlier updates and must not overtake them.
-    fn deliver_single(&mut self, message: &Arc<Broadcast>, number: u64, now: Instant) {
-        let Some(topic) = self.topics.get_mut(&message.topic) else { return };
-        if let Some(burst) = topic.burst.take() {
-            deliver_to_subscribers(&mut self.sockets, topic, burst, now);
-        }
-        for subscriber in &topic.subscribers {
-            self.sockets.offer(*subscriber, message, number, message.accepted_at, now);
-        }
-    }
-
-    /// Delivers a burst, unless a later message of the same topic has already caused its delivery.
-    fn deliver_burst(&mut self, burst: BurstId, now: Instant) {
-        let Some(topic) = self.sockets.bursts.get(burst).topic() else { return };
-        let Some(topic) = self.topics.get_mut(topic) else { return };
-        if topic.burst == Some(burst) {
-            topic.burst = None;
-            deliver_to_subscribers(&mut self.sockets, topic, burst, now);
         }
     }
 }
 
-/// Delivers a burst to all joins of its topic.
-fn deliver_to_subscribers(sockets: &mut Sockets, topic: &LocalTopic, burst: BurstId, now: Instant) {
+#[inline]
+fn note_arrival(sockets: &Sockets, topic: &mut LocalTopic, payload: &[u8], now: Instant) {
+    point(Unit::Delivery, || &topic.name);
+    topic.traffic.add(sockets.period, 1, payload.len() as u64);
+    topic.last_message_at = Some(now);
+}
+
+fn add_single(sockets: &mut Sockets, topic: &mut LocalTopic, message: Arc<Broadcast>, late: bool, now: Instant) {
+    note_arrival(sockets, topic, message.payload.bytes(), now);
+    match (message.class, message.stamp) {
+        (Class::Lossless, _) => add_to_burst(sockets, topic, message.into(), 0, false, now),
+        (Class::Latest(Role::Update), Some(stamp)) => {
+            if let Some(number) = topic.track.receive_merged(stamp, message.covers) {
+                add_to_burst(sockets, topic, message.into(), number, late, now);
+            }
+        }
+        (Class::Latest(Role::Snapshot), Some(stamp)) => {
+            if let Some(number) = topic.track.restart(stamp) {
+                offer_to_all(sockets, topic, &message, number, now);
+            }
+        }
+        (Class::Latest(Role::Status), Some(stamp)) if topic.track.follows(stamp.epoch) => {
+            offer_to_all(sockets, topic, &message, 0, now);
+        }
+        (Class::Latest(_), _) => {}
+    }
+}
+
+#[inline]
+fn add_to_burst(
+    sockets: &mut Sockets,
+    topic: &mut LocalTopic,
+    message: Message,
+    number: u64,
+    late: bool,
+    now: Instant,
+) {
+    if let Some(burst) = topic.burst {
+        if sockets.bursts.extend(burst, &message, number) {
+            return;
+        }
+        deliver_burst(sockets, topic, now);
+    }
+    topic.burst = Some(sockets.bursts.begin(message, number, late));
+}
+
+/// Offers a message that cannot be part of a burst to each join. It refers to earlier updates and must not overtake them.
+fn offer_to_all(sockets: &mut Sockets, topic: &mut LocalTopic, message: &Arc<Broadcast>, number: u64, now: Instant) {
+    deliver_burst(sockets, topic, now);
+    for subscriber in &topic.subscribers {
+        sockets.offer(*subscriber, message, number, message.accepted_at, now);
+    }
+}
+
+/// Delivers the current burst of a topic to all its joins.
+fn deliver_burst(sockets: &mut Sockets, topic: &mut LocalTopic, now: Instant) {
+    let Some(burst) = topic.burst.take() else { return };
     for subscriber in &topic.subscribers {
         sockets.deliver(*subscriber, burst, now);
     }

@@ -1,11 +1,21 @@
 //! The queue of messages between the node's pubsub and one worker.
 
-use std::{fmt, sync::Arc, task::Waker, time::Instant};
+use std::{fmt, ops::Range, sync::Arc, task::Waker, time::Instant};
 
 use parking_lot::Mutex;
-use tickwire_pubsub::{Broadcast, Pressure, Sink, wake_sink};
+use tickwire_pubsub::{
+    Broadcast, Pressure, Sink,
+    unstable::{KeyedUpdate, UpdateBatch},
+    wake_sink,
+};
 
 use crate::wakeup::WakeupFlag;
+
+/// A batch also has the updates of other workers. This many bytes of it count as a message, if that gives more than its updates for this one.
+const BYTES_PER_MESSAGE: usize = 1_024;
+
+/// The bytes of a batch count again if its last part is further back than this.
+const SEARCHED_ARRIVALS: usize = 32;
 
 /// The messages that wait for one worker. While the inbox is full, the node accepts no new messages.
 pub(crate) struct Inbox {
@@ -15,9 +25,24 @@ pub(crate) struct Inbox {
     capacity: usize,
 }
 
+/// Messages in the order of their arrival.
+#[derive(Default)]
+pub(crate) struct Arrivals {
+    pub(crate) list: Vec<Arrival>,
+    pub(crate) updates: Vec<KeyedUpdate>,
+}
+
+pub(crate) enum Arrival {
+    Single(Arc<Broadcast>),
+    /// A batch, and its part of [`Arrivals::updates`].
+    Batch(Arc<UpdateBatch>, Range<usize>),
+}
+
 #[derive(Default)]
 struct Queue {
-    messages: Vec<Arc<Broadcast>>,
+    messages: Arrivals,
+    /// Each update of a batch counts as a message.
+    depth: usize,
     oldest_since: Option<Instant>,
     full: bool,
 }
@@ -29,34 +54,61 @@ impl Inbox {
 
     /// The number of messages that wait.
     pub(crate) fn depth(&self) -> usize {
-        self.queue.lock().messages.len()
+        self.queue.lock().depth
     }
 
     /// Moves all messages into `batch`, which must be empty. Returns the time at which the oldest of them arrived.
-    pub(crate) fn take(&self, batch: &mut Vec<Arc<Broadcast>>) -> Option<Instant> {
+    pub(crate) fn take(&self, batch: &mut Arrivals) -> Option<Instant> {
         let mut queue = self.queue.lock();
         std::mem::swap(&mut queue.messages, batch);
+        queue.depth = 0;
         if std::mem::take(&mut queue.full) {
             self.pressure.release();
         }
         queue.oldest_since.take()
     }
-}
 
-impl Sink for Inbox {
-    fn deliver(&self, batch: &[Arc<Broadcast>]) {
+    /// `add` returns the number of messages that it has added.
+    fn push(&self, add: impl FnOnce(&mut Arrivals) -> usize) {
         {
             let mut queue = self.queue.lock();
-            if queue.messages.is_empty() {
+            if queue.oldest_since.is_none() {
                 queue.oldest_since = Some(Instant::now());
             }
-            queue.messages.extend_from_slice(batch);
-            if queue.messages.len() >= self.capacity && !queue.full {
+            queue.depth += add(&mut queue.messages);
+            if queue.depth >= self.capacity && !queue.full {
                 queue.full = true;
                 self.pressure.raise();
             }
         }
         wake_sink(&self.waker);
+    }
+}
+
+impl Sink for Inbox {
+    fn deliver(&self, batch: &[Arc<Broadcast>]) {
+        self.push(|arrivals| {
+            arrivals.list.extend(batch.iter().cloned().map(Arrival::Single));
+            batch.len()
+        });
+    }
+
+    fn deliver_updates(&self, batch: &Arc<UpdateBatch>, updates: &[KeyedUpdate]) {
+        self.push(|arrivals| {
+            let start = arrivals.updates.len();
+            arrivals.updates.extend_from_slice(updates);
+            if let Some(Arrival::Batch(last, part)) = arrivals.list.last_mut()
+                && Arc::ptr_eq(last, batch)
+            {
+                part.end += updates.len();
+                return updates.len();
+            }
+            // A status may stand between two parts of a batch, and so may the parts of other publishers.
+            let is_same = |it: &Arrival| matches!(it, Arrival::Batch(known, _) if Arc::ptr_eq(known, batch));
+            let is_counted = arrivals.list.iter().rev().take(SEARCHED_ARRIVALS).any(is_same);
+            arrivals.list.push(Arrival::Batch(Arc::clone(batch), start..start + updates.len()));
+            if is_counted { updates.len() } else { updates.len().max(batch.size() / BYTES_PER_MESSAGE) }
+        });
     }
 }
 
@@ -85,9 +137,9 @@ mod tests {
             assert!(pubsub.admit().is_ok(), "one message fits");
             inbox.deliver(&[Arc::clone(&message), Arc::clone(&message)]);
             assert!(pubsub.admit().is_err(), "three messages are above the capacity of two");
-            let mut batch = Vec::new();
+            let mut batch = Arrivals::default();
             assert!(inbox.take(&mut batch).is_some());
-            assert_eq!((batch.len(), inbox.depth()), (3, 0));
+            assert_eq!((batch.list.len(), inbox.depth()), (3, 0));
             assert!(pubsub.admit().is_ok(), "the inbox was emptied");
         }
     }

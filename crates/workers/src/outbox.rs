@@ -31,7 +31,7 @@ use self::{
     rewrite::{Rewrite, Rewrites},
 };
 pub(crate) use self::{
-    burst::{BurstId, Bursts},
+    burst::{BurstId, Bursts, Message},
     write::Tally,
 };
 use crate::{encoding::Encoding, socket::ensure_slot};
@@ -52,6 +52,8 @@ const FRONT_NUMBER_START: u64 = 1 << 62;
 /// The data that waits to be written to one socket.
 pub(crate) struct Outbox {
     encoding: &'static Encoding,
+    /// See [`Client::takes_batch_frames`](crate::Client::takes_batch_frames).
+    pub(crate) takes_batch_frames: bool,
     blocked: bool,
     /// The bursts of this turn that the socket must still receive, before all entries.
     pending_bursts: Option<PendingBursts>,
@@ -103,6 +105,7 @@ impl Outbox {
     pub(crate) fn new(encoding: &'static Encoding) -> Self {
         Self {
             encoding,
+            takes_batch_frames: false,
             blocked: false,
             pending_bursts: None,
             entries: VecDeque::new(),
@@ -229,23 +232,18 @@ impl Outbox {
         }
     }
 
-    /// Brings a join into the processor's cache, for [`queue_burst`](Self::queue_burst).
-    #[inline]
-    pub(crate) fn prefetch(&self, slot: u32) {
-        if let Some(Some(join)) = self.joins.get(slot as usize) {
-            std::hint::black_box((self.blocked, join.floor.is_some(), join.cursor, join.update_limit.is_some()));
-        }
-    }
-
     /// Adds a whole burst of a join's topic, to be written before the turn ends. `false`: the caller must [offer](Self::offer) the messages one
     /// by one, because other data waits or the join does not need exactly these messages.
+    #[inline]
     pub(crate) fn queue_burst(&mut self, slot: u32, id: BurstId, bursts: &mut Bursts) -> bool {
         if self.blocked || !self.entries.is_empty() || self.rewrites.get(slot).is_some() {
             return false;
         }
         let Some(Some(join)) = self.joins.get(slot as usize) else { return false };
         let burst = bursts.get(id);
-        if !join.takes_whole(burst) || burst.bytes(self.encoding).is_none() {
+        let has_frames =
+            || (self.takes_batch_frames && burst.is_batched()) || bursts.encoded(id, self.encoding).is_some();
+        if !join.takes_whole(burst) || !has_frames() {
             return false;
         }
         bursts.add_pending(&mut self.pending_bursts, id, slot);
@@ -258,7 +256,7 @@ impl Outbox {
         let pending: SmallVec<[(BurstId, u32); 16]> = bursts.pending(pending_bursts).collect();
         for &(id, slot) in pending.iter().rev() {
             let burst = bursts.get(id);
-            for (message, number) in burst.messages().rev() {
+            for (message, number) in bursts.messages(id).rev() {
                 self.prepend(slot, message, number, burst.oldest_accepted_at());
             }
         }

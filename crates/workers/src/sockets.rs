@@ -24,9 +24,6 @@ use crate::{
 /// starts again.
 pub(crate) const LINGER: Duration = Duration::from_secs(3);
 
-/// The most joins that are read ahead in one turn. More would not stay in the processor's cache.
-const PREFETCHED_MAX: usize = 1_024;
-
 /// All sockets of a worker, and the lists of sockets that need attention.
 pub(crate) struct Sockets {
     pub(crate) slab: Slab<Box<Socket>>,
@@ -46,8 +43,6 @@ pub(crate) struct Sockets {
     dirty: Vec<usize>,
     /// Sockets with data to read.
     ready: Vec<usize>,
-    /// Joins that get a burst in this turn.
-    expected: Vec<Subscriber>,
     outbox_bytes_max: usize,
     write_timeout: Duration,
 }
@@ -65,7 +60,6 @@ impl Sockets {
             written: Vec::new(),
             dirty: Vec::new(),
             ready: Vec::new(),
-            expected: Vec::new(),
             outbox_bytes_max,
             write_timeout,
         }
@@ -75,24 +69,8 @@ impl Sockets {
         self.slab.get_mut(key).map(|socket| &mut **socket)
     }
 
-    /// Notes joins for [`prefetch_joins`](Self::prefetch_joins).
-    pub(crate) fn expect_delivery(&mut self, joins: &[Subscriber]) {
-        let room = PREFETCHED_MAX - self.expected.len();
-        self.expected.extend_from_slice(&joins[..joins.len().min(room)]);
-    }
-
-    /// Brings the noted joins into the processor's cache. In this short loop it waits for many of them at once. A delivery has so many steps that it
-    /// would wait for one after the other.
-    pub(crate) fn prefetch_joins(&mut self) {
-        for join in self.expected.drain(..) {
-            if let Some(socket) = self.slab.get(join.socket) {
-                std::hint::black_box((socket.link.is_custom(), socket.dirty));
-                socket.outbox.prefetch(join.slot);
-            }
-        }
-    }
-
     /// Queues a burst for a join, to be written in this turn. If that is not possible, offers its messages one by one.
+    #[inline]
     pub(crate) fn deliver(&mut self, to: Subscriber, burst: BurstId, now: Instant) {
         let Some(socket) = self.slab.get_mut(to.socket) else { return };
         // Custom links need separate messages.

@@ -3,8 +3,12 @@
 use std::time::Instant;
 
 use hashbrown::HashMap;
+use slab::Slab;
 use smallvec::SmallVec;
-use tickwire_pubsub::{PubSub, SinkId, Subscription, Topic, Track, prefetch};
+use tickwire_pubsub::{
+    PubSub, SinkId, Subscription, Topic, Track,
+    unstable::{SubscriptionKey, subscribe_with_key},
+};
 
 use crate::{outbox::BurstId, traffic::Traffic};
 
@@ -12,10 +16,14 @@ use crate::{outbox::BurstId, traffic::Traffic};
 pub(crate) struct Topics {
     pubsub: PubSub,
     sink: SinkId,
-    topics: HashMap<Topic, LocalTopic>,
+    slots: HashMap<Topic, usize>,
+    topics: Slab<LocalTopic>,
+    serials: u32,
 }
 
 pub(crate) struct LocalTopic {
+    pub(crate) name: Topic,
+    pub(crate) key: SubscriptionKey,
     pub(crate) track: Track,
     pub(crate) subscribers: SmallVec<[Subscriber; 2]>,
     /// The burst to which new messages are added, until it is delivered.
@@ -35,40 +43,48 @@ pub(crate) struct Subscriber {
 
 impl Topics {
     pub(crate) fn new(pubsub: PubSub, sink: SinkId) -> Self {
-        Self { pubsub, sink, topics: HashMap::new() }
+        Self { pubsub, sink, slots: HashMap::new(), topics: Slab::new(), serials: 0 }
     }
 
     pub(crate) fn get_mut(&mut self, topic: &Topic) -> Option<&mut LocalTopic> {
-        self.topics.get_mut(topic)
+        self.topics.get_mut(*self.slots.get(topic)?)
     }
 
-    /// Brings the entries of topics into the processor's cache.
-    pub(crate) fn prefetch<'a>(&self, topics: impl Iterator<Item = &'a Topic>) {
-        prefetch(&self.topics, topics, |local| (local.track.newest(), local.subscribers.len(), local.traffic));
+    /// `None` if the subscription has ended.
+    pub(crate) fn by_key(&mut self, key: SubscriptionKey) -> Option<&mut LocalTopic> {
+        self.topics.get_mut(key.slot as usize).filter(|local| local.key == key)
     }
 
     /// All topics. The order stays the same unless topics are added or removed.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&Topic, &LocalTopic)> {
-        self.topics.iter()
+        self.slots.iter().map(|(name, slot)| (name, &self.topics[*slot]))
     }
 
     /// Adds a join to a topic. Returns its index among the subscribers.
     pub(crate) fn subscribe(&mut self, topic: &Topic, subscriber: Subscriber) -> usize {
-        let local = self.topics.entry_ref(topic).or_insert_with(|| LocalTopic {
-            track: Track::default(),
-            subscribers: SmallVec::new(),
-            burst: None,
-            traffic: Traffic::default(),
-            last_message_at: None,
-            _subscription: self.pubsub.subscribe(topic, self.sink),
+        let slot = *self.slots.entry_ref(topic).or_insert_with(|| {
+            self.serials = self.serials.wrapping_add(1);
+            let slot = u32::try_from(self.topics.vacant_key()).expect("a worker has fewer than 2^32 topics");
+            let key = SubscriptionKey { slot, serial: self.serials };
+            self.topics.insert(LocalTopic {
+                name: topic.clone(),
+                key,
+                track: Track::default(),
+                subscribers: SmallVec::new(),
+                burst: None,
+                traffic: Traffic::default(),
+                last_message_at: None,
+                _subscription: subscribe_with_key(&self.pubsub, topic, self.sink, key),
+            })
         });
+        let local = &mut self.topics[slot];
         local.subscribers.push(subscriber);
         local.subscribers.len() - 1
     }
 
     /// Stops adding messages to the current bursts.
     pub(crate) fn forget_bursts(&mut self) {
-        for local in self.topics.values_mut() {
+        for (_, local) in &mut self.topics {
             local.burst = None;
         }
     }
@@ -76,11 +92,11 @@ impl Topics {
     /// Removes the join at an index. Returns the join that has moved to this index.
     #[must_use]
     pub(crate) fn unsubscribe(&mut self, topic: &Topic, index: usize) -> Option<Subscriber> {
-        let local = self.topics.get_mut(topic)?;
+        let local = self.get_mut(topic)?;
         local.subscribers.swap_remove(index);
         let moved = local.subscribers.get(index).copied();
         if local.subscribers.is_empty() {
-            self.topics.remove(topic);
+            self.topics.remove(self.slots.remove(topic)?);
         }
         moved
     }

@@ -275,7 +275,7 @@ impl Worker {
         self.sockets.recover();
         // Bursts that were not delivered are lost with the turn. The next turn reuses their indices.
         self.topics.forget_bursts();
-        self.batch.clear();
+        self.begun.clear();
         self.shared.wake();
     }
 }

@@ -11,16 +11,18 @@ use bytes::Bytes;
 use metrics::{Counter, Gauge, counter, gauge};
 use mio::Poll;
 use smallvec::SmallVec;
-use tickwire_pubsub::{Broadcast, OriginId, PubSub, Stamp, Topic};
+use tickwire_pubsub::{Broadcast, OriginId, PubSub, Stamp, Topic, unstable::SubscriptionKey};
 
 use crate::{
     client::Client,
     close::CloseReason,
     command::Command,
     config::PoolConfig,
+    inbox::Arrivals,
     link::CustomLink,
     log::{LogBudget, RefusalLog},
     metrics as names,
+    outbox::BurstId,
     pacer::WritePacer,
     shared::Shared,
     socket::{Subscribed, ensure_slot},
@@ -40,8 +42,10 @@ pub struct Worker {
     pub(crate) commands: VecDeque<Command>,
     /// Questions of operators that are not answered yet.
     pub(crate) surveys: VecDeque<Box<Survey>>,
-    /// `batch` is empty between uses. It is kept for its memory.
-    pub(crate) batch: Vec<Arc<Broadcast>>,
+    /// Empty between uses, and kept for its memory.
+    pub(crate) arrivals: Arrivals,
+    /// The bursts that the arrivals have begun, with their topics.
+    pub(crate) begun: Vec<(BurstId, SubscriptionKey)>,
     /// The messages of this turn that belong to a trace.
     pub(crate) traced: Vec<Arc<Broadcast>>,
     pub(crate) next_socket: u64,
@@ -79,7 +83,8 @@ impl Worker {
             pacer: WritePacer::default(),
             commands: VecDeque::new(),
             surveys: VecDeque::new(),
-            batch: Vec::new(),
+            arrivals: Arrivals::default(),
+            begun: Vec::new(),
             traced: Vec::new(),
             next_socket: 0,
             now: Instant::now(),

@@ -81,3 +81,12 @@ async fn waiting_writer_is_woken() {
     let waiting = tokio::join!(outbox.next(), async { outbox.push(Lane::Control, message(2, "x")).unwrap() });
     assert_eq!(bodies(&waiting.0), [(1, 2, vec![&b"x"[..]])]);
 }
+
+#[test]
+fn batch_takes_the_room_of_its_updates() {
+    let outbox = Outbox::default();
+    let push = |weight| outbox.push(Lane::Publish, QueuedMessage { weight, ..message(2, "batch") });
+    assert_eq!([push(capacity(Lane::Publish) - 1), push(2), push(1)], [Ok(()), Err(SendError::Full), Ok(())]);
+    outbox.take().unwrap();
+    assert_eq!(outbox.depth(Lane::Publish), 0);
+}

@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashSet;
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{Epoch, MemberState, NodeId, Stamp, View};
+use tickwire_pubsub::{Epoch, MemberState, NodeId, Stamp, View, unstable::Recipients};
 
 use super::{Aggregator, SymbolState, attraction::Destination};
 use crate::{
@@ -562,6 +562,7 @@ impl Aggregator {
         let ring = ring.into_iter().map(|(accepted, value)| (accepted.instant, value));
         let state = SymbolState {
             topic: symbol.ticker_topic(),
+            recipients: Recipients::default(),
             symbol,
             value: newest.value,
             payload: std::cell::OnceCell::new(),

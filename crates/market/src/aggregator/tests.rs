@@ -7,8 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::{
     Decimal, Symbols,
-    fixtures::{epoch, json_field, mark, quote, quote_with, symbol},
-    publication::Publication,
+    fixtures::{Publication, epoch, json_field, mark, published, quote, quote_with, symbol},
 };
 
 /// An aggregator, the time, and the published messages.
@@ -26,11 +25,15 @@ impl Bench {
         Self { aggregator: Aggregator::new(Arc::new(config), budget, epoch(1), None, now), now, published: Vec::new() }
     }
 
+    fn change<T>(&mut self, act: impl FnOnce(&mut Aggregator, Moment, &mut Publications<'_>) -> T) -> T {
+        let (result, messages) = published(&["A", "B", "C"], |out| act(&mut self.aggregator, self.now, out));
+        self.published.extend(messages);
+        result
+    }
+
     /// Returns `stamped`, `duplicate`, the owner of a remote symbol, or the code of the rejection.
     fn apply(&mut self, quote: &Quote) -> String {
-        let mut out = Publications::new(&|_| true);
-        let applied = self.aggregator.apply(quote, self.now, &mut out);
-        self.published.extend(out.take());
+        let applied = self.change(|aggregator, now, out| aggregator.apply(quote, now, out));
         match applied {
             Ok(Applied::Stamped(_) | Applied::Traded(_)) => "stamped".to_owned(),
             Ok(Applied::Duplicate) => "duplicate".to_owned(),
@@ -41,15 +44,11 @@ impl Bench {
 
     fn wait(&mut self, time: Duration) {
         self.now = self.now.after(time);
-        let mut out = Publications::new(&|_| true);
-        self.aggregator.sweep(self.now, &mut out);
-        self.published.extend(out.take());
+        self.change(|aggregator, now, out| aggregator.sweep(now, out));
     }
 
     fn reopen(&mut self, clock: u64) {
-        let mut out = Publications::new(&|_| true);
-        self.aggregator.reopen(epoch(clock), self.now, &mut out);
-        self.published.extend(out.take());
+        self.change(|aggregator, now, out| aggregator.reopen(epoch(clock), now, out));
     }
 
     /// The messages since the last call: role, `seq` of the stamp, and the bid or the state.
@@ -100,12 +99,11 @@ fn sequence_numbers_are_per_symbol_and_the_first_update_ends_staleness() {
 fn updates_without_subscribers_are_stamped_and_kept_but_not_published() {
     let mut bench = Bench::new(MarketConfig::default());
     for bid in 1..=3 {
-        let wanted = |topic: &Topic| topic.as_str() == "ticker:B" || bid == 3;
-        let mut out = Publications::new(&wanted);
-        for name in ["A", "B"] {
-            bench.aggregator.apply(&quote(name, bid), bench.now, &mut out).unwrap();
-        }
-        bench.published.extend(out.take());
+        let wanted: &[_] = if bid == 3 { &["A", "B"] } else { &["B"] };
+        let (_, messages) = published(wanted, |out| {
+            ["A", "B"].map(|name| bench.aggregator.apply(&quote(name, bid), bench.now, out).unwrap())
+        });
+        bench.published.extend(messages);
     }
     let updates: Vec<_> = bench.published().into_iter().filter(|(role, ..)| *role == Role::Update).collect();
     let update = |seq: u64| (Role::Update, seq, seq.to_string());

@@ -1,17 +1,40 @@
-//! The ticks of an accepted quote or trade.
+//! The ticks of a quote or trade.
 
 use super::{Aggregator, Applied};
-use crate::{Moment, Quote, Tick, TickKind};
+use crate::{
+    Moment, Quote, Rejection, Tick, TickKind,
+    partitions::{is_overtaken, log_dropped, log_late_sides},
+};
 
 impl Aggregator {
     /// Adds the ticks of the quote that was applied last. A trade that has brought bid and ask gives two.
     #[inline(never)]
-    pub(crate) fn add_ticks(&self, quote: &Quote, applied: &Applied, now: Moment, ticks: &mut Vec<Tick>) {
+    pub(crate) fn add_ticks(
+        &self,
+        quote: &Quote,
+        result: Result<&Applied, &Rejection>,
+        now: Moment,
+        ticks: &mut Vec<Tick>,
+    ) {
+        match result {
+            Ok(applied @ (Applied::Stamped(_) | Applied::Traded(_))) => self.add_accepted(quote, applied, now, ticks),
+            Ok(Applied::Duplicate) => log_dropped(quote, now, ticks),
+            Err(rejection) if is_overtaken(rejection) => log_dropped(quote, now, ticks),
+            Ok(Applied::Remote(_)) | Err(_) => {}
+        }
+    }
+
+    fn add_accepted(&self, quote: &Quote, applied: &Applied, now: Moment, ticks: &mut Vec<Tick>) {
         let is_trade = quote.trade().is_some();
         if is_trade {
             ticks.extend(self.trades.get(quote.symbol()).and_then(|ledger| ledger.newest_tick(quote, now.unix_us)));
         }
-        let Applied::Stamped(slot) = applied else { return };
+        let Applied::Stamped(slot) = applied else {
+            if quote.sides().is_some() {
+                log_late_sides(quote, now, ticks);
+            }
+            return;
+        };
         ticks.push(Tick {
             symbol: quote.symbol().clone(),
             stamp: self.symbols[slot.0 as usize].stamp,

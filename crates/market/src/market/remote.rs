@@ -150,7 +150,7 @@ impl Market {
         let (topic, publisher) = (newest.symbol.ticker_topic(), &self.0.publisher);
         let SymbolReplica { symbol, stamp, value, accepted, .. } = newest;
         if value.is_known && publisher.pubsub.is_wanted_here(&topic) {
-            let update = value.to_json(&mut Vec::new(), symbol, stamp.seq, &stamp.epoch.tag());
+            let update = value.to_json(symbol, stamp.seq, &stamp.epoch.tag());
             publisher.pubsub.keep_shown(publisher.message(topic.clone(), Role::Update, update, *stamp, *accepted));
         }
         publisher.pubsub.pass_stream(&topic, *stamp);

@@ -96,7 +96,7 @@ impl HandoverState {
         let SymbolReplica { symbol, stamp, value, accepted, .. } = &self.newest;
         value.is_known.then(|| Latest {
             symbol: symbol.clone(),
-            quote: value.to_json(&mut Vec::new(), symbol, stamp.seq, &stamp.epoch.tag()),
+            quote: value.to_json(symbol, stamp.seq, &stamp.epoch.tag()),
             stamp: *stamp,
             status: self.status,
             age: now.since(*accepted),

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use tickwire_pubsub::{Broadcast, Payload, Role, Topic};
+use tickwire_pubsub::{Payload, Role, Topic};
 
 use super::ShardPublisher;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
     aggregator::Aggregator,
     metrics,
     panic_message::panic_message,
-    publication::Publications,
+    publication::{Publications, message},
     trades::{TradeRun, wire::encode_run},
 };
 
@@ -26,10 +26,10 @@ impl ShardPublisher {
         publications: &mut Publications<'_>,
     ) -> Vec<TapUpdate> {
         let mut updates = Vec::new();
-        let whole = publications.len();
+        let whole = publications.list.checkpoint();
         let tapped = self.taps.iter().any(|tap| !tap.skips_updates_by_trades()).then_some(&mut updates);
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| aggregator.stamp_traded(now, publications, tapped))) {
-            publications.truncate(whole);
+            publications.list.truncate(whole);
             self.reopen(aggregator, now, &panic_message(&*panic), publications);
         }
         updates
@@ -52,8 +52,7 @@ impl ShardPublisher {
         let mut batches = Vec::new();
         let publish = |topic: &Topic, run: TradeRun| {
             let payload = Payload::Binary(encode_run(&run));
-            let event = Arc::clone(&self.update);
-            let mut batch = Broadcast::latest(topic.clone(), event, payload, Role::Update, run.last, now.instant);
+            let mut batch = message(topic.clone(), Role::Update, payload, run.last, now.instant);
             batch.covers = u32::try_from(run.records.len()).unwrap_or(u32::MAX);
             batches.push(Arc::new(batch));
         };

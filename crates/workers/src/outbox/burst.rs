@@ -5,17 +5,24 @@
 //! allocation and no reference count. Sockets that are behind, wait for a join's reply, or have asked for an interval are offered the messages
 //! one by one.
 
+mod message;
+
 use std::{cell::OnceCell, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use smallvec::SmallVec;
-use tickwire_pubsub::{Broadcast, Class, OriginId, Topic};
+use tickwire_pubsub::{Broadcast, OriginId, Stamp, unstable::UpdateBatch};
 
+use self::message::Batches;
+pub(crate) use self::message::Message;
 use super::write::Tally;
 use crate::encoding::{ENCODINGS, Encoding};
 
 /// The maximum number of bytes of several bursts that are combined into one write. They are copied into a buffer that the worker keeps.
-const COMBINED_BYTES_MAX: usize = 64 * 1024;
+const COMBINED_BYTES_MAX: usize = 256 * 1024;
+
+/// A longer burst might not fit into that buffer, and gets its own.
+const BATCHED_MAX: usize = 512;
 
 /// The clock is read once for this many writes. The recorded lag is too high by at most the duration of these writes.
 const WRITES_PER_CLOCK_READ: u32 = 16;
@@ -32,8 +39,11 @@ pub(crate) struct BurstId(u32);
 
 /// Messages of one topic, in order. They are either all lossless, or all updates with consecutive numbers.
 pub(crate) struct Burst {
-    topic: Option<Topic>,
-    messages: SmallVec<[Arc<Broadcast>; 1]>,
+    messages: SmallVec<[Message; 1]>,
+    /// The stamp of the first of these messages.
+    first_stamp: Option<Stamp>,
+    /// Whether the frames can be written as batches have them.
+    is_batched: bool,
     lossless: bool,
     /// The numbers of the oldest and the newest update that the burst covers.
     first: u64,
@@ -71,6 +81,7 @@ pub(crate) struct Bursts {
     /// The first `used` bursts belong to the current turn. The others are kept for their memory.
     bursts: Vec<Burst>,
     used: usize,
+    batches: Vec<Arc<UpdateBatch>>,
     pending: Vec<PendingBurst>,
     turn: u64,
     /// The bursts that were written since the clock was last read.
@@ -90,8 +101,9 @@ struct CombinedBursts {
 impl Burst {
     fn new(now: Instant) -> Self {
         Self {
-            topic: None,
             messages: SmallVec::new(),
+            first_stamp: None,
+            is_batched: false,
             lossless: false,
             first: 0,
             last: 0,
@@ -103,33 +115,40 @@ impl Burst {
         }
     }
 
-    fn begin(&mut self, message: Arc<Broadcast>, number: u64, conflate: bool) {
-        self.topic = Some(message.topic.clone());
-        self.lossless = message.class == Class::Lossless;
-        (self.first, self.last) = (number, number);
-        self.conflate = conflate;
-        self.oldest_accepted_at = message.accepted_at;
-        self.excluded.extend(message.except);
-        self.messages.push(message);
+    #[inline]
+    fn begin(&mut self, message: Message, number: u64, conflate: bool, batches: &Batches) {
+        (self.lossless, self.is_batched, self.conflate) = (message.is_lossless(), true, conflate);
+        (self.first, self.first_stamp) = (number, message.stamp(batches));
+        self.oldest_accepted_at = message.accepted_at(batches);
+        self.push(message, number);
     }
 
     /// Adds a message. `false`: it does not continue this burst.
-    fn extend(&mut self, message: &Arc<Broadcast>, number: u64) -> bool {
-        if self.lossless != (message.class == Class::Lossless) || !(self.lossless || number == self.last + 1) {
+    fn extend(&mut self, message: Message, number: u64, batches: &Batches) -> bool {
+        if self.lossless != message.is_lossless() || !(self.lossless || number == self.last + 1) {
             return false;
         }
-        self.last = number;
-        self.excluded.extend(message.except);
         if self.conflate {
             self.messages.clear();
+            (self.first_stamp, self.is_batched) = (message.stamp(batches), false);
         }
-        self.messages.push(Arc::clone(message));
+        self.is_batched &= self.messages.len() < BATCHED_MAX;
+        self.push(message, number);
         true
     }
 
+    #[inline]
+    fn push(&mut self, message: Message, number: u64) {
+        self.last = number;
+        if let Some(single) = message.single() {
+            self.excluded.extend(single.except);
+            self.is_batched = false;
+        }
+        self.messages.push(message);
+    }
+
     fn clear(&mut self) {
-        let had_own_frames = self.single().is_none();
-        self.topic = None;
+        let had_own_frames = self.only().is_none();
         self.messages.clear();
         if self.messages.capacity() > MESSAGES_KEPT {
             self.messages.shrink_to_fit();
@@ -141,14 +160,17 @@ impl Burst {
         self.sockets_written = 0;
     }
 
-    /// The topic of the messages.
-    pub(crate) fn topic(&self) -> Option<&Topic> {
-        self.topic.as_ref()
+    pub(super) fn first_stamp(&self) -> Option<Stamp> {
+        self.first_stamp
     }
 
-    /// The first message.
-    pub(super) fn oldest(&self) -> Option<&Arc<Broadcast>> {
-        self.messages.first()
+    pub(super) fn is_batched(&self) -> bool {
+        self.is_batched
+    }
+
+    /// The number of messages.
+    pub(super) fn len(&self) -> u64 {
+        self.messages.len() as u64
     }
 
     /// The number of the oldest update that the burst covers. `None` for lossless messages.
@@ -163,7 +185,7 @@ impl Burst {
 
     /// Whether a channel must not receive some of the messages.
     pub(super) fn excludes(&self, origin: OriginId) -> bool {
-        self.excluded.contains(&origin)
+        !self.excluded.is_empty() && self.excluded.contains(&origin)
     }
 
     /// The time at which the oldest update was accepted.
@@ -171,9 +193,9 @@ impl Burst {
         self.oldest_accepted_at
     }
 
-    /// The messages with their numbers.
-    pub(super) fn messages(&self) -> impl DoubleEndedIterator<Item = (&Arc<Broadcast>, u64)> + ExactSizeIterator {
-        self.messages.iter().enumerate().map(|(index, message)| (message, self.number(index)))
+    /// The messages that are in no batch.
+    pub(super) fn singles(&self) -> impl Iterator<Item = &Broadcast> {
+        self.messages.iter().filter_map(Message::single)
     }
 
     /// The number of the message at an index.
@@ -196,26 +218,27 @@ impl Burst {
     }
 
     /// The concatenated frames. `None`: the encoding cannot represent one of the messages.
-    pub(super) fn bytes(&self, encoding: &Encoding) -> Option<&Bytes> {
-        if let Some(message) = self.single() {
-            return encoding.frame(message);
+    #[inline]
+    fn bytes<'a>(&'a self, encoding: &Encoding, batches: &'a Batches) -> Option<&'a Bytes> {
+        if let Some(message) = self.only() {
+            return encoding.frame(message.broadcast(batches));
         }
-        self.frames.get_or_init(Box::default)[encoding.number].get_or_init(|| self.build(encoding)).as_ref()
+        self.frames.get_or_init(Box::default)[encoding.number].get_or_init(|| self.build(encoding, batches)).as_ref()
     }
 
     /// The only message, if it is written as it is.
-    fn single(&self) -> Option<&Broadcast> {
+    fn only(&self) -> Option<&Message> {
         match self.messages.as_slice() {
             [one] if self.n() == 1 => Some(one),
             _ => None,
         }
     }
 
-    fn build(&self, encoding: &Encoding) -> Option<Bytes> {
+    fn build(&self, encoding: &Encoding, batches: &Batches) -> Option<Bytes> {
         match self.messages.as_slice() {
-            [one] => encoding.merged_frame(one, self.n()),
+            [one] => encoding.merged_frame(one.broadcast(batches), self.n()),
             all => {
-                let frames = all.iter().map(|message| encoding.frame(message));
+                let frames = all.iter().map(|message| encoding.frame(message.broadcast(batches)));
                 let frames: Option<SmallVec<[&Bytes; 16]>> = frames.collect();
                 let frames = frames?;
                 let mut bytes = Vec::with_capacity(frames.iter().map(|frame| frame.len()).sum());
@@ -227,44 +250,68 @@ impl Burst {
         }
     }
 
-    /// Counts the deliveries since the last call.
-    fn count(&mut self, now: Instant, tally: &mut Tally) {
+    /// Counts the deliveries since the last call. `lag` gets times of acceptance, each with its number of updates.
+    fn count(&mut self, batches: &Batches, tally: &mut Tally, mut lag: impl FnMut(&mut Tally, Instant, u64)) {
         let sockets = u64::from(std::mem::take(&mut self.sockets_written));
         tally.deliveries += sockets * self.messages.len() as u64;
         if self.lossless {
             return;
         }
         for message in &self.messages {
-            tally.lag.record(now.saturating_duration_since(message.accepted_at), sockets);
+            lag(tally, message.accepted_at(batches), sockets);
         }
         let merged = self.merged();
         if merged > 0 {
             tally.conflated += merged * sockets;
-            tally.lag.record(now.saturating_duration_since(self.oldest_accepted_at), merged * sockets);
+            lag(tally, self.oldest_accepted_at, merged * sockets);
         }
     }
 }
 
+impl CombinedBursts {
+    /// `None`: a frame is missing, or the buffer is full.
+    #[inline]
+    fn append(&mut self, frame: Option<&[u8]>) -> Option<()> {
+        let frame = frame.filter(|frame| self.bytes.len() + frame.len() <= COMBINED_BYTES_MAX)?;
+        self.bytes.extend_from_slice(frame);
+        Some(())
+    }
+}
+
+impl PendingBursts {
+    fn iter(self, arena: &[PendingBurst], turn: u64) -> impl Iterator<Item = (BurstId, u32)> {
+        // A list of an earlier turn, which panicked, is no longer valid.
+        let mut next = (self.turn == turn).then_some(self.head);
+        std::iter::from_fn(move || {
+            let pending = arena[next? as usize];
+            next = pending.next;
+            Some((pending.burst, pending.slot))
+        })
+    }
+}
+
 impl Bursts {
+    /// Keeps a batch until the turn ends, and returns its place for [`Message::Batched`].
+    pub(crate) fn add_batch(&mut self, batch: Arc<UpdateBatch>) -> usize {
+        self.batches.push(batch);
+        self.batches.len() - 1
+    }
+
     /// Starts a burst. With `conflate`, only its newest update is kept.
-    pub(crate) fn begin(&mut self, message: Arc<Broadcast>, number: u64, conflate: bool) -> BurstId {
+    pub(crate) fn begin(&mut self, message: impl Into<Message>, number: u64, conflate: bool) -> BurstId {
+        let message = message.into();
         let id = BurstId(u32::try_from(self.used).unwrap_or(u32::MAX));
         if self.used == self.bursts.len() {
-            self.bursts.push(Burst::new(message.accepted_at));
+            self.bursts.push(Burst::new(message.accepted_at(&self.batches)));
         }
-        self.bursts[self.used].begin(message, number, conflate);
+        self.bursts[self.used].begin(message, number, conflate, &self.batches);
         self.used += 1;
         id
     }
 
     /// Adds a message to a burst of the same topic that no socket has taken yet. `false`: it does not continue the burst.
-    pub(crate) fn extend(&mut self, id: BurstId, message: &Arc<Broadcast>, number: u64) -> bool {
-        self.bursts[id.0 as usize].extend(message, number)
-    }
-
-    /// The number of bursts in this turn.
-    pub(crate) fn len(&self) -> usize {
-        self.used
+    pub(crate) fn extend(&mut self, id: BurstId, message: &(impl Into<Message> + Clone), number: u64) -> bool {
+        self.bursts[id.0 as usize].extend(message.clone().into(), number, &self.batches)
     }
 
     /// The capacity for pending bursts.
@@ -273,11 +320,19 @@ impl Bursts {
         self.pending.capacity()
     }
 
-    /// The burst at an index in this turn.
-    pub(crate) fn id(&self, index: usize) -> Option<BurstId> {
-        (index < self.used).then(|| u32::try_from(index).ok().map(BurstId)).flatten()
+    /// The frames of a burst in any encoding. `None`: the encoding cannot represent one of the messages.
+    #[inline]
+    pub(super) fn encoded(&self, id: BurstId, encoding: &Encoding) -> Option<&Bytes> {
+        self.get(id).bytes(encoding, &self.batches)
     }
 
+    /// The messages of a burst with their numbers.
+    pub(super) fn messages(&self, id: BurstId) -> impl DoubleEndedIterator<Item = (&Arc<Broadcast>, u64)> {
+        let burst = self.get(id);
+        burst.messages.iter().enumerate().map(|(index, it)| (it.broadcast(&self.batches), burst.number(index)))
+    }
+
+    #[inline]
     pub(crate) fn get(&self, id: BurstId) -> &Burst {
         &self.bursts[id.0 as usize]
     }
@@ -285,13 +340,14 @@ impl Bursts {
     /// Returns a message of a burst, its number, and the time at which the oldest update that it stands for was accepted.
     pub(crate) fn message(&self, id: BurstId, index: usize) -> Option<(Arc<Broadcast>, u64, Instant)> {
         let burst = self.get(id);
-        let message = burst.messages.get(index)?;
+        let message = burst.messages.get(index)?.broadcast(&self.batches);
         let number = burst.number(index);
         let oldest_accepted_at = if burst.conflate { burst.oldest_accepted_at } else { message.accepted_at };
         Some((Arc::clone(message), number, oldest_accepted_at))
     }
 
     /// Appends a burst to a socket's list, for the join in `slot`.
+    #[inline]
     pub(super) fn add_pending(&mut self, list: &mut Option<PendingBursts>, burst: BurstId, slot: u32) {
         let index = u32::try_from(self.pending.len()).unwrap_or(u32::MAX);
         self.pending.push(PendingBurst { burst, slot, next: None });
@@ -306,44 +362,54 @@ impl Bursts {
 
     /// The pending bursts of a socket in order, each with the slot of its join.
     pub(super) fn pending(&self, list: PendingBursts) -> impl Iterator<Item = (BurstId, u32)> {
-        // A list of an earlier turn, which panicked, is no longer valid.
-        let head = (list.turn == self.turn).then_some(list.head);
-        let at = |index: u32| self.pending[index as usize];
-        std::iter::successors(head.map(at), move |pending| pending.next.map(at))
-            .map(|pending| (pending.burst, pending.slot))
+        list.iter(&self.pending, self.turn)
     }
 
     /// All pending bursts of a socket in one buffer. `None`: there are no pending bursts, or too many bytes to copy.
-    pub(super) fn bytes(&mut self, list: PendingBursts, encoding: &Encoding) -> Option<&[u8]> {
-        let head = self.pending.get(list.head as usize).filter(|_| list.turn == self.turn)?;
+    pub(super) fn bytes(
+        &mut self,
+        list: PendingBursts,
+        encoding: &Encoding,
+        takes_batch_frames: bool,
+    ) -> Option<&[u8]> {
+        let Self { bursts, batches, combined, pending, turn, .. } = self;
+        let head = pending.get(list.head as usize).filter(|_| list.turn == *turn)?;
         if head.next.is_none() {
-            return self.bursts[head.burst.0 as usize].bytes(encoding).map(|bytes| bytes.as_ref());
+            let burst = &bursts[head.burst.0 as usize];
+            if !(takes_batch_frames && burst.is_batched) {
+                return burst.bytes(encoding, batches).map(|bytes| bytes.as_ref());
+            } else if let Some(message) = burst.only() {
+                return message.frame(batches);
+            }
         }
-        let ids: SmallVec<[BurstId; 32]> = self.pending(list).map(|(burst, _)| burst).collect();
-        let Self { bursts, combined, .. } = self;
-        if combined.encoding != Some(encoding.number) || combined.bursts.as_slice() != ids.as_slice() {
+        let ids = || list.iter(pending, *turn).map(|(id, _)| id);
+        if combined.encoding != Some(encoding.number) || !ids().eq(combined.bursts.iter().copied()) {
             combined.encoding = None;
             combined.bytes.clear();
-            for id in &ids {
-                let bytes = bursts[id.0 as usize].bytes(encoding)?;
-                if combined.bytes.len() + bytes.len() > COMBINED_BYTES_MAX {
-                    return None;
-                }
-                combined.bytes.extend_from_slice(bytes);
-            }
             combined.bursts.clear();
-            combined.bursts.extend_from_slice(&ids);
+            for id in ids() {
+                let burst = &bursts[id.0 as usize];
+                if takes_batch_frames && burst.is_batched {
+                    burst.messages.iter().try_for_each(|message| combined.append(message.frame(batches)))?;
+                } else {
+                    combined.append(burst.bytes(encoding, batches).map(|bytes| bytes.as_ref()))?;
+                }
+                combined.bursts.push(id);
+            }
             combined.encoding = Some(encoding.number);
         }
         Some(&combined.bytes)
     }
 
-    /// Counts one more socket that was written this burst.
-    pub(super) fn count_write(&mut self, id: BurstId) {
-        let burst = &mut self.bursts[id.0 as usize];
-        burst.sockets_written += 1;
-        if burst.sockets_written == 1 {
-            self.uncounted.push(id);
+    /// Counts one more socket that was written these bursts. `written` gets each of them with the slot of its join.
+    pub(super) fn count_written(&mut self, list: PendingBursts, mut written: impl FnMut(&Burst, u32)) {
+        for (id, slot) in list.iter(&self.pending, self.turn) {
+            let burst = &mut self.bursts[id.0 as usize];
+            burst.sockets_written += 1;
+            if burst.sockets_written == 1 {
+                self.uncounted.push(id);
+            }
+            written(burst, slot);
         }
     }
 
@@ -362,14 +428,22 @@ impl Bursts {
             return;
         }
         let now = Instant::now();
+        // The updates of a batch have the same time, and are recorded together.
+        let (mut time, mut count) = (now, 0);
         for id in self.uncounted.drain(..) {
-            self.bursts[id.0 as usize].count(now, tally);
+            self.bursts[id.0 as usize].count(&self.batches, tally, |tally, accepted_at, updates| {
+                if accepted_at != time && count > 0 {
+                    tally.lag.record(now.saturating_duration_since(time), std::mem::take(&mut count));
+                }
+                (time, count) = (accepted_at, count + updates);
+            });
         }
+        tally.lag.record(now.saturating_duration_since(time), count);
     }
 
     /// Ends the turn, after all pending bursts were written or moved to the queues.
     pub(crate) fn end(&mut self, tally: &mut Tally) {
-        if self.used == 0 {
+        if self.used == 0 && self.batches.is_empty() {
             return;
         }
         self.count(tally);
@@ -377,6 +451,7 @@ impl Bursts {
             burst.clear();
         }
         self.used = 0;
+        self.batches.clear();
         if self.pending.len() < self.pending.capacity() / 8 {
             self.pending.shrink_to(PENDING_KEPT);
         }

@@ -45,6 +45,7 @@ impl Join {
 
     /// Whether a burst can be written unchanged: the join needs all its messages now, and its updates directly follow the last one that was
     /// written.
+    #[inline]
     pub(super) fn takes_whole(&self, burst: &Burst) -> bool {
         self.before_reply.is_none()
             && self.update_limit.is_none()
@@ -55,13 +56,14 @@ impl Join {
 
     /// Whether the join's reply already contains a part of a burst. Updates are ordered by their stamps. Lossless messages of several publishers
     /// may not be.
+    #[inline]
     fn reply_contains_part_of(&self, burst: &Burst) -> bool {
         if self.floor.is_none() {
             return false;
         }
         match burst.first_update() {
-            Some(_) => burst.oldest().is_some_and(|oldest| self.reply_contains(oldest)),
-            None => burst.messages().any(|(message, _)| self.reply_contains(message)),
+            Some(_) => burst.first_stamp() <= self.floor,
+            None => burst.singles().any(|message| self.reply_contains(message)),
         }
     }
 

@@ -652,11 +652,11 @@ fn bursts_too_large_to_combine_are_written_in_order() {
     let mut fixture = Fixture::new(None);
     let mut bursts = Bursts::default();
     let mut expected = Vec::new();
-    for number in 1..=3 {
-        let payload = Payload::Json(format!("\"{number}{}\"", "x".repeat(40_000)).into());
+    for number in 1..=5 {
+        let payload = Payload::Json(format!("\"{number}{}\"", "x".repeat(60_000)).into());
         let message = Broadcast::lossless(Topic::new("a").unwrap(), "l".into(), payload, fixture.now);
         let burst = bursts.begin(Arc::new(message), 0, false);
-        expected.extend_from_slice(bursts.get(burst).bytes(&TEXT).unwrap());
+        expected.extend_from_slice(bursts.encoded(burst, &TEXT).unwrap());
         assert!(fixture.outbox.queue_burst(0, burst, &mut bursts));
     }
     let mut pipe = Pipe { room: usize::MAX, ..Pipe::default() };

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 use tickwire_pubsub::{Broadcast, Class, Cursor, Role};
 
-use super::{BurstId, Bursts, Entry, Join, Outbox, burst::PendingBursts};
+use super::{Bursts, Entry, Join, Outbox, burst::PendingBursts};
 use crate::{encoding::Encoding, lag_histogram::LagTally};
 
 /// The maximum number of frames per system call. With more, the copying would take nearly all the time, so larger calls save little.
@@ -111,7 +111,11 @@ impl Outbox {
         tally: &mut Tally,
     ) -> io::Result<bool> {
         let Some(pending_bursts) = self.pending_bursts else { return Ok(false) };
-        let bytes = if self.entries.is_empty() { bursts.bytes(pending_bursts, self.encoding) } else { None };
+        let bytes = if self.entries.is_empty() {
+            bursts.bytes(pending_bursts, self.encoding, self.takes_batch_frames)
+        } else {
+            None
+        };
         let Some(bytes) = bytes else {
             self.flush_to_queue(bursts);
             return Ok(false);
@@ -139,19 +143,15 @@ impl Outbox {
     }
 
     fn pending_bursts_written(&mut self, pending_bursts: PendingBursts, bursts: &mut Bursts) {
-        let mut pending: SmallVec<[(BurstId, u32); 16]> = SmallVec::new();
-        pending.extend(bursts.pending(pending_bursts));
-        for (id, slot) in pending {
-            bursts.count_write(id);
-            let burst = bursts.get(id);
-            self.written += burst.messages().len() as u64;
+        bursts.count_written(pending_bursts, |burst, slot| {
+            self.written += burst.len();
             self.merged += burst.merged();
             if burst.first_update().is_some()
                 && let Some(Some(join)) = self.joins.get_mut(slot as usize)
             {
                 let _ = join.cursor.write(burst.last_number());
             }
-        }
+        });
     }
 
     /// Writes the queue until the socket refuses data.

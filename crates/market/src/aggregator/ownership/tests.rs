@@ -6,7 +6,7 @@ use super::*;
 use crate::{
     MarketConfig, Quote, QuoteFields, TradeTerms,
     aggregator::{Applied, SymbolBudget},
-    fixtures::{epoch, json_field, quote, quote_with, symbol},
+    fixtures::{epoch, json_field, published, quote, quote_with, symbol},
 };
 
 fn node(name: &str) -> NodeId {
@@ -27,7 +27,7 @@ fn shard() -> Aggregator {
 }
 
 fn act<T>(shard: &mut Aggregator, act: impl FnOnce(&mut Aggregator, Moment, &mut Publications<'_>) -> T) -> T {
-    act(shard, Moment::now(), &mut Publications::new(&|_| true))
+    published(&[], |out| act(shard, Moment::now(), out)).0
 }
 
 fn publish(shard: &mut Aggregator, name: &str, bid: u64) -> Stamp {
@@ -103,10 +103,10 @@ fn owner_opens_an_epoch_above_a_later_epoch_whose_owner_is_gone() {
     let mut shard = shard();
     assert!(publish(&mut shard, "A3", 1).epoch < later(far));
     assert_eq!(shard.take_due_replicas().len(), 1);
-    let published = act(&mut shard, |shard, now, out| {
+    let ((), published) = published(&["A3"], |out| {
+        let now = Moment::now();
         shard.merge_replica(replica("A3", 2, far), now, out);
         assert!(shard.reveal(&symbol("A3"), shard.stamp_of(&symbol("A3")).unwrap().epoch, now, out));
-        out.take()
     });
     assert!(shard.stamp_of(&symbol("A3")).unwrap().epoch > later(far));
     let texts: Vec<_> = published.iter().map(|message| String::from_utf8_lossy(&message.payload)).collect();
@@ -175,10 +175,11 @@ fn handover_replaces_an_older_epoch_of_the_same_symbol() {
 fn subscribers_of_a_replaced_epoch_get_a_snapshot_of_the_new_one() {
     let mut shard = shard();
     publish(&mut shard, "A3", 1);
-    let mut out = Publications::new(&|_| true);
-    assert!(shard.accept_handover(state("A3", 2, u64::MAX / 2), Moment::now(), &mut out));
+    let (is_accepted, messages) =
+        published(&["A3"], |out| shard.accept_handover(state("A3", 2, u64::MAX / 2), Moment::now(), out));
+    assert!(is_accepted);
     let messages: Vec<_> =
-        out.take().iter().map(|publication| (publication.role, publication.stamp.epoch.clock)).collect();
+        messages.iter().map(|publication| (publication.role, publication.stamp.epoch.clock)).collect();
     assert_eq!(messages, [(Role::Snapshot, u64::MAX / 2)]);
 }
 
@@ -195,10 +196,7 @@ fn shown(
     shard: &mut Aggregator,
     action: impl FnOnce(&mut Aggregator, Moment, &mut Publications<'_>),
 ) -> Vec<(Role, String)> {
-    let published = act(shard, |shard, now, out| {
-        action(shard, now, out);
-        out.take()
-    });
+    let ((), published) = published(&["A3"], |out| action(shard, Moment::now(), out));
     let bid = |payload: &[u8]| crate::value::Value::from_json(payload).and_then(|(value, _)| value.sides.bid);
     published
         .iter()

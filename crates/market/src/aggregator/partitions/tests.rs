@@ -4,7 +4,7 @@ use super::*;
 use crate::{
     MarketConfig, OutOfOrder, QuoteFields, TradeTerms,
     aggregator::SymbolBudget,
-    fixtures::{epoch, json_field, quote_with, symbol},
+    fixtures::{epoch, json_field, published, quote_with, symbol},
     partition_publisher,
 };
 
@@ -30,7 +30,7 @@ impl Bench {
             fields.ts = self.ago(seconds_ago);
             fields.mark = partition.map(|hash| PublisherMark { publisher: partition_publisher(hash), pseq: bid });
         });
-        matches!(self.shard.apply(&quote, self.now, &mut Publications::new(&|_| true)), Ok(Applied::Stamped(_)))
+        matches!(published(&[], |out| self.shard.apply(&quote, self.now, out)).0, Ok(Applied::Stamped(_)))
     }
 
     fn shown(&self) -> (String, State) {
@@ -52,7 +52,7 @@ fn symbol_is_stale_while_its_quotes_are_a_backlog() {
     assert_eq!(bench.shown(), ("4".into(), State::Stale));
     assert!(bench.stamps(Some(1), 5, 14));
     assert_eq!(bench.shown(), ("5".into(), State::Ok));
-    bench.shard.sweep(bench.now.after(Duration::from_secs(1)), &mut Publications::new(&|_| true));
+    published(&[], |out| bench.shard.sweep(bench.now.after(Duration::from_secs(1)), out));
     assert_eq!(bench.shown(), ("5".into(), State::Stale));
 }
 
@@ -71,9 +71,10 @@ fn symbol_is_stale_while_its_trades_are_a_backlog() {
         let last = Some("1".parse().unwrap());
         let fields = QuoteFields { last, ts: bench.ago(seconds_ago), mark, ..QuoteFields::new(symbol("A")) };
         let trade = Quote::new_trade(fields, None, TradeTerms::default()).unwrap();
-        let mut out = Publications::new(&|_| true);
-        bench.shard.apply(&trade, bench.now, &mut out).unwrap();
-        bench.shard.stamp_traded(bench.now, &mut out, None);
+        published(&[], |out| {
+            bench.shard.apply(&trade, bench.now, out).unwrap();
+            bench.shard.stamp_traded(bench.now, out, None);
+        });
         bench.shard.finish_traded(bench.now, |_| false, |_, _| {}, |_| {});
         assert_eq!(bench.shown().1, state);
     }
