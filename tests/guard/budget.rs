@@ -26,6 +26,8 @@ struct Budget {
     tolerance: Option<f64>,
     /// Overrides [`WRITES_SLACK`], for work that takes so long that the wake-ups of timers matter.
     writes_slack: Option<f64>,
+    /// A fixed limit. No allocation at all means that the guard does not know the allocator, and fails too.
+    allocations_below: Option<f64>,
 }
 
 /// How a cost compares with its budget.
@@ -56,15 +58,19 @@ impl Budgets {
         let slack = (budget.writes * tolerance).max(budget.writes_slack.unwrap_or(WRITES_SLACK));
         let above = cost.instructions > budget.instructions * (1.0 + tolerance) || cost.writes > budget.writes + slack;
         let below = cost.instructions < budget.instructions * (1.0 - tolerance) || cost.writes < budget.writes - slack;
-        let verdict = match (above, below) {
+        let allocates = budget.allocations_below.map(|limit| cost.allocations >= limit || cost.allocations <= 0.0);
+        let verdict = match (above || allocates == Some(true), below) {
             (true, _) => Verdict::Above,
             (_, true) => Verdict::Below,
             _ => Verdict::Within,
         };
         let change = 100.0 * (cost.instructions / budget.instructions - 1.0);
-        let budget = Count { instructions: budget.instructions, writes: budget.writes };
+        let budget = Count { instructions: budget.instructions, writes: budget.writes, ..Count::default() };
         let mut line =
             format!("{name}: {}; budget {} ± {:.0} %, {change:+.1} %", show(cost), show(budget), tolerance * 100.0);
+        if allocates.is_some() {
+            line = format!("{line}; {:.2} allocations", cost.allocations);
+        }
         if verdict == Verdict::Below {
             line.push_str("; cheaper than its budget: make guard REWRITE=1 keeps that");
         }
@@ -76,12 +82,18 @@ impl Budgets {
         let before = self.cost.get(name).copied();
         let tolerance = before.and_then(|before| before.tolerance);
         let writes_slack = before.and_then(|before| before.writes_slack);
+        let allocations_below = before.and_then(|before| before.allocations_below);
         // Rounded to the reliable digits, so that the file only changes when the cost does.
         let (instructions, writes) = (cost.instructions.round(), (cost.writes * 1000.0).round() / 1000.0);
-        self.cost.insert(name.to_owned(), Budget { instructions, writes, tolerance, writes_slack });
+        self.cost.insert(name.to_owned(), Budget { instructions, writes, tolerance, writes_slack, allocations_below });
         let before = before.map_or_else(
             || "no budget before".to_owned(),
-            |before| format!("before: {}", show(Count { instructions: before.instructions, writes: before.writes })),
+            |before| {
+                format!(
+                    "before: {}",
+                    show(Count { instructions: before.instructions, writes: before.writes, ..Count::default() })
+                )
+            },
         );
         format!("{} ({before})", show(cost))
     }
@@ -102,6 +114,9 @@ impl Budgets {
             )?;
             if let Some(tolerance) = budget.tolerance {
                 writeln!(text, "tolerance = {tolerance}")?;
+            }
+            if let Some(limit) = budget.allocations_below {
+                writeln!(text, "allocations_below = {limit}")?;
             }
             if let Some(writes_slack) = budget.writes_slack {
                 writeln!(text, "writes_slack = {writes_slack}")?;
@@ -143,7 +158,8 @@ mod tests {
 
     #[test]
     fn cost_above_budget_and_tolerance_is_above() {
-        let verdict = |name, instructions, writes| budgets().compare(name, Count { instructions, writes }).0;
+        let verdict =
+            |name, instructions, writes| budgets().compare(name, Count { instructions, writes, ..Count::default() }).0;
         assert_eq!(verdict("a", 1049.0, 1.0), Verdict::Within);
         assert_eq!(verdict("a", 1051.0, 1.0), Verdict::Above);
         assert_eq!(verdict("a", 949.0, 1.0), Verdict::Below);
@@ -167,7 +183,7 @@ mod tests {
         let name = scenarios::ALL[0].name;
         let budget = Budget { writes_slack: Some(0.5), ..budgets.cost["b"] };
         budgets.cost = BTreeMap::from([(name.to_owned(), budget), ("gone".to_owned(), budgets.cost["a"])]);
-        let cost = Count { instructions: 12345.6, writes: 0.0625 };
+        let cost = Count { instructions: 12345.6, writes: 0.0625, ..Count::default() };
         assert!(budgets.set(name, cost).contains("12,346 instructions, 0.062 writes (before: 1,000"));
         budgets.save(&path, scenarios::ALL).unwrap();
         let read = Budgets::load(&path).unwrap();

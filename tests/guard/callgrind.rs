@@ -11,22 +11,32 @@ use std::{
 use anyhow::{Context as _, Result};
 
 /// The cost of some work, or of one piece of it.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct Count {
     /// Instructions in user space.
     pub(crate) instructions: f64,
     /// Writing system calls: on sockets, and on descriptors that wake a thread.
     pub(crate) writes: f64,
+    /// Calls of the allocator that return memory.
+    pub(crate) allocations: f64,
 }
 
 impl Count {
     pub(crate) fn per(self, pieces: f64) -> Self {
-        Self { instructions: self.instructions / pieces, writes: self.writes / pieces }
+        Self {
+            instructions: self.instructions / pieces,
+            writes: self.writes / pieces,
+            allocations: self.allocations / pieces,
+        }
     }
 
-    /// The lower instructions and the lower writes of two counts.
+    /// The lower of each figure in two counts.
     pub(crate) fn lowest(self, other: Self) -> Self {
-        Self { instructions: self.instructions.min(other.instructions), writes: self.writes.min(other.writes) }
+        Self {
+            instructions: self.instructions.min(other.instructions),
+            writes: self.writes.min(other.writes),
+            allocations: self.allocations.min(other.allocations),
+        }
     }
 }
 
@@ -34,7 +44,11 @@ impl Add for Count {
     type Output = Self;
 
     fn add(self, more: Self) -> Self {
-        Self { instructions: self.instructions + more.instructions, writes: self.writes + more.writes }
+        Self {
+            instructions: self.instructions + more.instructions,
+            writes: self.writes + more.writes,
+            allocations: self.allocations + more.allocations,
+        }
     }
 }
 
@@ -42,13 +56,19 @@ impl Sub for Count {
     type Output = Self;
 
     fn sub(self, less: Self) -> Self {
-        Self { instructions: self.instructions - less.instructions, writes: self.writes - less.writes }
+        Self {
+            instructions: self.instructions - less.instructions,
+            writes: self.writes - less.writes,
+            allocations: self.allocations - less.allocations,
+        }
     }
 }
 
 /// The functions of the C library that make writing system calls. Calls that bypass the C library are not counted. The writes would then be below the
 /// budget, and the guard reports that.
 const WRITES: [&str; 6] = ["send", "sendto", "sendmsg", "sendmmsg", "write", "writev"];
+
+const ALLOCATIONS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_realloc_aligned"];
 
 /// At startup this function measures the frequency of the processor's counter, in a loop that runs until the result is precise. Its millions of
 /// instructions vary randomly and belong to no piece of work, so they are subtracted.
@@ -73,6 +93,7 @@ pub(crate) enum Span {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Role {
     Write,
+    Allocation,
     Calibration,
     Periodic,
     Other,
@@ -82,6 +103,7 @@ impl Role {
     fn of(name: &str) -> Self {
         match base_name(name) {
             name if WRITES.contains(&name) => Self::Write,
+            name if ALLOCATIONS.contains(&name) => Self::Allocation,
             CALIBRATION => Self::Calibration,
             name if PERIODIC.contains(&name) => Self::Periodic,
             _ => Self::Other,
@@ -100,7 +122,7 @@ pub(crate) fn read(path: &Path, span: Span) -> Result<Count> {
 fn parse(file: impl BufRead, span: Span) -> Result<Count> {
     let mut roles = HashMap::<String, Role>::new();
     let (mut total, mut writes, mut calibration, mut periodic) = (None, 0, None, 0);
-    let mut callee = Role::Other;
+    let (mut callee, mut allocations) = (Role::Other, 0);
     let mut lines = file.lines();
     while let Some(line) = lines.next().transpose()? {
         let number = |text: &str| text.parse::<u64>().with_context(|| format!("no number in {line:?}"));
@@ -117,8 +139,10 @@ fn parse(file: impl BufRead, span: Span) -> Result<Count> {
         } else if let Some(calls) = line.strip_prefix("calls=") {
             let cost = lines.next().context("calls without a cost")??;
             let cost = || number(cost.rsplit(' ').next().unwrap_or_default());
+            let count = || number(calls.split(' ').next().unwrap_or_default());
             match callee {
-                Role::Write => writes += number(calls.split(' ').next().unwrap_or_default())?,
+                Role::Write => writes += count()?,
+                Role::Allocation => allocations += count()?,
                 Role::Calibration => calibration = Some(calibration.unwrap_or(0) + cost()?),
                 Role::Periodic => periodic += cost()?,
                 Role::Other => {}
@@ -129,7 +153,11 @@ fn parse(file: impl BufRead, span: Span) -> Result<Count> {
     let calibration = calibration
         .or((span == Span::Window).then_some(0))
         .with_context(|| format!("no function {CALIBRATION}; find the new name of the calibration at startup"))?;
-    Ok(Count { instructions: (total - calibration - periodic) as f64, writes: writes as f64 })
+    Ok(Count {
+        instructions: (total - calibration - periodic) as f64,
+        writes: writes as f64,
+        allocations: allocations as f64,
+    })
 }
 
 /// Returns `send` for `__libc_send@@GLIBC_2.2.5`. The name depends on whether the symbols of the C library are installed.
@@ -155,7 +183,7 @@ fn=(1) main
 cfn=(2) __send@@GLIBC_2.2.5
 calls=3 50
 16 400
-cfn=(3) recv
+cfn=(3) mi_malloc_aligned
 calls=5 50
 16 400
 
@@ -175,7 +203,10 @@ calls=1 0
 * 66
 totals: 1300
 ";
-        assert_eq!(parse(file.as_bytes(), Span::WholeRun).unwrap(), Count { instructions: 1000.0, writes: 8.0 });
+        assert_eq!(
+            parse(file.as_bytes(), Span::WholeRun).unwrap(),
+            Count { instructions: 1000.0, writes: 8.0, allocations: 5.0 }
+        );
         assert!(parse("fn=(1) main\n".as_bytes(), Span::WholeRun).is_err());
         assert!(parse("totals: 1000\n".as_bytes(), Span::WholeRun).is_err());
     }
@@ -194,12 +225,12 @@ calls=2 0
 0 200
 totals: 1300
 ";
-        assert_eq!(parse(file.as_bytes(), Span::Window).unwrap(), Count { instructions: 1000.0, writes: 0.0 });
+        assert_eq!(parse(file.as_bytes(), Span::Window).unwrap(), Count { instructions: 1000.0, ..Count::default() });
     }
 
     #[test]
     fn cost_per_piece_is_the_difference_divided_by_pieces() {
-        let count = |instructions, writes| Count { instructions, writes };
+        let count = |instructions, writes| Count { instructions, writes, allocations: writes };
         assert_eq!((count(900.0, 30.0) - count(100.0, 10.0)).per(4.0), count(200.0, 5.0));
     }
 }

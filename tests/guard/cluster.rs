@@ -50,9 +50,13 @@ pub(crate) struct Cluster {
     pub(crate) room: String,
 }
 
-/// Measures a cost in a new cluster. Only an error leads to another attempt, never a high cost.
+/// Measures a cost in a new cluster.
 pub(crate) fn with_retries(binary: &Path, measure: fn(&mut Cluster) -> Result<Count>) -> Result<Count> {
-    let attempt = || -> Result<Count> { measure(&mut Cluster::start(binary)?) };
+    retry(|| measure(&mut Cluster::start(binary)?))
+}
+
+/// Only an error leads to another attempt, never a high cost.
+pub(crate) fn retry(attempt: impl Fn() -> Result<Count>) -> Result<Count> {
     for _ in 1..ATTEMPTS {
         match attempt() {
             Ok(cost) => return Ok(cost),
@@ -77,11 +81,12 @@ impl Cluster {
         };
         let owner = start(OWNER, &meshes[0])?;
         let other = start(OTHER, &meshes[1])?;
-        wait_for_peer(&owner)?;
-        wait_for_peer(&other)?;
-        let symbols = owned((0..SYMBOLS).map(symbol)).take(OWNED).collect();
-        let room =
-            owned((0..SYMBOLS).map(|number| format!("room:{number}"))).next().context("no room has this home")?;
+        wait_for_peers(&owner, 1)?;
+        wait_for_peers(&other, 1)?;
+        let symbols = owned(&[OWNER, OTHER], (0..SYMBOLS).map(symbol)).take(OWNED).collect();
+        let room = owned(&[OWNER, OTHER], (0..SYMBOLS).map(|number| format!("room:{number}")))
+            .next()
+            .context("no room has this home")?;
         Ok(Self { owner, other, symbols, room })
     }
 
@@ -98,22 +103,22 @@ impl Cluster {
     }
 }
 
-/// The keys that belong to [`OWNER`].
-fn owned(keys: impl Iterator<Item = String>) -> impl Iterator<Item = String> {
+/// The keys that belong to the first of these nodes.
+pub(crate) fn owned(names: &[&str], keys: impl Iterator<Item = String>) -> impl Iterator<Item = String> {
     let member =
         |name: &str| Member { node: NodeId::new(name, 0), state: MemberState::Ready, zone: "".into(), linked: true };
-    let view = View::new(NodeId::new(OWNER, 0), vec![member(OWNER), member(OTHER)]);
+    let view = View::new(NodeId::new(names[0], 0), names.iter().copied().map(member).collect());
     keys.filter(move |key| view.preferred_owner(key) == Some(view.local()))
 }
 
-fn wait_for_peer(node: &Server) -> Result<()> {
+pub(crate) fn wait_for_peers(node: &Server, count: usize) -> Result<()> {
     let deadline = Instant::now() + PATIENCE;
     loop {
         let members = members(node)?;
-        if members.iter().any(|member| member["state"] == "ready" && member["link"].is_object()) {
+        if members.iter().filter(|member| member["state"] == "ready" && member["link"].is_object()).count() == count {
             return Ok(());
         }
-        ensure!(Instant::now() < deadline, "a node has no ready peer after {PATIENCE:?}: {members:?}");
+        ensure!(Instant::now() < deadline, "a node lacks a ready peer after {PATIENCE:?}: {members:?}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }

@@ -13,6 +13,7 @@ mod callgrind;
 mod cluster;
 mod cores;
 mod device;
+mod market;
 mod publisher;
 mod scenarios;
 mod server;

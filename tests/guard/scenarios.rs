@@ -7,7 +7,7 @@ use tickwire_proto::v1 as pb;
 
 use crate::{
     callgrind::Count,
-    cluster,
+    cluster, market,
     publisher::{Body, GrpcPublisher, HttpPublisher, SYMBOLS, quote, symbol, trade},
     server::Server,
     socket::{Events, Format, Http, Socket},
@@ -196,6 +196,16 @@ pub(crate) const ALL: &[Scenario] = &[
         name: "update_between_nodes",
         what: "a quote in an array of 500 at its owner, and its update to a socket at another node; 10 symbols",
         method: Method::Windows(|binary| cluster::with_retries(binary, windows::updates_between_nodes)),
+    },
+    Scenario {
+        name: "market",
+        what: "a quote in an array of 100 over HTTP, and its update to 3 of 30 sockets; 500 symbols, no bars",
+        method: Method::Windows(|binary| market::quotes(binary, &["a"])),
+    },
+    Scenario {
+        name: "market_cluster",
+        what: "as market, for three nodes with one of these sockets each; no replicas",
+        method: Method::Windows(|binary| cluster::retry(|| market::quotes(binary, &["a", "b", "c"]))),
     },
     Scenario {
         name: "mqtt_qos0",

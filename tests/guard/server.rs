@@ -50,20 +50,28 @@ pub(crate) struct Server {
 impl Server {
     /// Starts a server whose whole run is counted.
     pub(crate) fn start(binary: &Path, sets: &[&str]) -> Result<Self> {
-        Self::spawn(binary, sets, "--instr-atstart=yes")
+        Self::spawn(binary, sets, &["--instr-atstart=yes".to_owned()])
     }
 
     /// Starts a server that is counted from [`begin_counting`](Self::begin_counting) on. It runs faster until then.
     pub(crate) fn start_uncounted(binary: &Path, sets: &[&str]) -> Result<Self> {
-        Self::spawn(binary, sets, "--instr-atstart=no")
+        Self::start_uncounted_without(&[], binary, sets)
     }
 
-    fn spawn(binary: &Path, sets: &[&str], instrumentation: &str) -> Result<Self> {
+    /// The same, but these functions and their callees never count.
+    pub(crate) fn start_uncounted_without(functions: &[&str], binary: &Path, sets: &[&str]) -> Result<Self> {
+        let toggles = functions.iter().map(|name| format!("--toggle-collect={name}"));
+        let options: Vec<_> =
+            toggles.chain(["--collect-atstart=yes", "--instr-atstart=no"].map(String::from)).collect();
+        Self::spawn(binary, sets, &options)
+    }
+
+    fn spawn(binary: &Path, sets: &[&str], options: &[String]) -> Result<Self> {
         let folder = tempfile::tempdir()?;
         let log = File::create(folder.path().join("log"))?;
         let mut command = cores::on_one_core("valgrind")?;
         // Line numbers are not needed.
-        command.args(["--tool=callgrind", "--dump-line=no", instrumentation]).arg(vgdb_prefix(folder.path()));
+        command.args(["--tool=callgrind", "--dump-line=no"]).args(options).arg(vgdb_prefix(folder.path()));
         command.arg(format!("--callgrind-out-file={}", folder.path().join("count").display()));
         command.arg(binary).arg("serve");
         let listen = ["listen.http", "listen.grpc", "listen.admin"].map(|port| format!("{port}=127.0.0.1:0"));

@@ -23,9 +23,9 @@ const WINDOWS: usize = 4;
 
 /// The work in a window. A step is one request, and a piece is one of its quotes or messages.
 #[derive(Debug, Clone, Copy)]
-struct Window {
-    steps: usize,
-    pieces_per_step: usize,
+pub(crate) struct Window {
+    pub(crate) steps: usize,
+    pub(crate) pieces_per_step: usize,
 }
 
 const ONE_BY_ONE: Window = Window { steps: 300, pieces_per_step: 1 };
@@ -92,12 +92,16 @@ fn batch_of(symbols: &[String], number: usize) -> Vec<pb::Quote> {
 }
 
 /// The cost of one piece for all servers together. `step` gets the numbers from 0 on.
-fn cheapest(servers: &mut [&mut Server], window: Window, mut step: impl FnMut(usize) -> Result<()>) -> Result<Count> {
+pub(crate) fn cheapest(
+    servers: &mut [&mut Server],
+    window: Window,
+    mut step: impl FnMut(usize) -> Result<()>,
+) -> Result<Count> {
     servers.iter().try_for_each(|server| server.begin_counting())?;
     // The first step is slow, because valgrind translates its code.
     step(0)?;
     dump(servers)?;
-    let mut lowest = Count { instructions: f64::INFINITY, writes: f64::INFINITY };
+    let mut lowest = Count { instructions: f64::INFINITY, writes: f64::INFINITY, allocations: f64::INFINITY };
     for index in 0..WINDOWS {
         let first = 1 + index * window.steps;
         (first..first + window.steps).try_for_each(&mut step)?;
@@ -107,5 +111,5 @@ fn cheapest(servers: &mut [&mut Server], window: Window, mut step: impl FnMut(us
 }
 
 fn dump(servers: &mut [&mut Server]) -> Result<Count> {
-    servers.iter_mut().try_fold(Count { instructions: 0.0, writes: 0.0 }, |sum, server| Ok(sum + server.dump()?))
+    servers.iter_mut().try_fold(Count::default(), |sum, server| Ok(sum + server.dump()?))
 }
