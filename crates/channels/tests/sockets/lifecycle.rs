@@ -55,6 +55,8 @@ fn sockets_are_disconnected_by_their_properties() {
     let connect = |id: &str| crate::support::Client::connect(server.address, &format!("vsn=2.0.0&id={id}"));
     let (mut first, mut second, mut other) = (connect("x"), connect("x"), connect("y"));
     first.join("room:a", "{}");
+    // The handshake ends before a worker has the socket.
+    second.expect_nothing();
     server.workers.close_where(|info| info.id.as_deref() == Some("x"), CloseReason::Disconnected);
     first.expect_close(1001, "disconnected");
     second.expect_close(1001, "disconnected");
