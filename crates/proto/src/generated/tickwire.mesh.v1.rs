@@ -45,14 +45,20 @@ pub struct Broadcast {
     /// the ids of a trace and of the span that caused the message; usually empty
     #[prost(bytes = "bytes", tag = "10")]
     pub trace: ::prost::bytes::Bytes,
-    /// Updates of several topics, for nodes with the capability `batch`. Of the other fields, only `residence_us` is then set. Each update has the
-    /// clock, incarnation and node of its epoch and its `seq`, in 8 little-endian bytes each, and then its WebSocket frame for Phoenix version 2.
-    #[prost(bytes = "bytes", tag = "11")]
-    pub updates: ::prost::bytes::Bytes,
     /// The nodes to which the receiver passes this message on, by the fingerprints of their names. They get it without this field, so it is
     /// always encoded last. Only nodes with the capability `relay` receive it.
     #[prost(fixed64, repeated, tag = "9")]
     pub pass_to: ::prost::alloc::vec::Vec<u64>,
+}
+/// Updates of several topics. Nodes with the capability `batch` get it in the place of a `Broadcast`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BatchedUpdates {
+    #[prost(uint64, tag = "7")]
+    pub residence_us: u64,
+    /// Each has the clock, incarnation and node of its epoch and its `seq`, in 8 little-endian bytes each, and then its WebSocket frame for Phoenix
+    /// version 2.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub updates: ::prost::bytes::Bytes,
 }
 /// The topics that a node wants to receive. Within a generation, the changes apply in order.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

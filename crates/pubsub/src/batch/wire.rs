@@ -1,4 +1,4 @@
-//! A batch between nodes: the field `updates` of `Broadcast`. Each update is its stamp and its frame.
+//! A batch between nodes: `BatchedUpdates` in `mesh.proto`. Each update is its stamp and its frame.
 
 use std::time::Instant;
 
