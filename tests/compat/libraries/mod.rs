@@ -213,8 +213,6 @@ impl Collector<'_> {
         let mut required = Vec::new();
         for part in &item.items {
             let name = match part {
-                // Like a hidden method of a type. Programs neither call nor implement it.
-                TraitItem::Fn(function) if function.default.is_some() && is_hidden(&function.attrs) => None,
                 TraitItem::Fn(function) => {
                     let signature = self.writer(module, &owner).function(&function.sig);
                     self.line(format!("{path}::{}{signature}", function.sig.ident));
@@ -329,13 +327,6 @@ fn new_type_must_be_able_to_grow_unless_it_is_unstable() {
     );
     assert_eq!(present.new_closed_types(&released), ["tickwire_a::Closed"]);
     assert!(!present.items.iter().any(|line| line.contains("Shared")));
-}
-
-#[test]
-fn hidden_method_of_a_trait_is_listed_only_if_programs_must_implement_it() {
-    let code = "pub trait T { #[doc(hidden)] fn required(); #[doc(hidden)] fn provided() {} }";
-    let items = Collector::surface(&Modules::parse(&[("tickwire_a", code)]), "tickwire-a").items;
-    assert_eq!(["::required", "::provided"].map(|name| items.iter().any(|line| line.contains(name))), [true, false]);
 }
 
 #[test]
