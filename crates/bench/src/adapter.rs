@@ -68,6 +68,23 @@ pub(crate) trait ServerAdapter: fmt::Debug + Send + Sync {
     /// # Errors
     /// If the server cannot be reached or refuses the publisher.
     fn publisher(&self, options: &PublisherOptions) -> Result<Box<dyn Publisher>, BenchError>;
+
+    /// Connects a publisher to another node of the cluster. It must support [`Publisher::wait_for_acks`].
+    ///
+    /// # Errors
+    /// Like [`publisher`](Self::publisher), or if the bench cannot do this for the server.
+    fn publisher_at(
+        &self,
+        _address: SocketAddr,
+        _options: &PublisherOptions,
+    ) -> Result<Box<dyn Publisher>, BenchError> {
+        Err(BenchError::Option("--spread works only for Tickwire and NATS; leave it out".to_owned()))
+    }
+
+    /// Whether its publishers send trades.
+    fn has_trades(&self) -> bool {
+        false
+    }
 }
 
 /// Options of a publisher.
@@ -88,6 +105,8 @@ pub(crate) struct DueQuote {
     pub(crate) seq: u64,
     /// The time when the quote is due, in microseconds since 1970. It becomes the `ts` of the quote.
     pub(crate) due_us: i64,
+    /// Whether this is the trade before the quote with the same fields.
+    pub(crate) is_trade: bool,
 }
 
 /// A connection that publishes. It stays on one thread.
@@ -104,6 +123,15 @@ pub(crate) trait Publisher {
     /// If the connection is lost.
     fn wait_until(&mut self, time: Instant) -> Result<(), BenchError> {
         precise_sleep::sleep_until(time);
+        Ok(())
+    }
+
+    /// Waits until at most `open` batches are unacknowledged. It needs [`PublisherOptions::acknowledged`]. The default suits a publisher
+    /// whose `send` waits for the answer.
+    ///
+    /// # Errors
+    /// If this takes longer than `timeout`, or the connection is lost.
+    fn wait_for_acks(&mut self, _open: usize, _timeout: Duration) -> Result<(), BenchError> {
         Ok(())
     }
 

@@ -244,7 +244,7 @@ mod tests {
 
     #[test]
     fn json_ndjson_and_csv_contain_the_same_quotes() {
-        let batch = [0, 1].map(|symbol| DueQuote { symbol, seq: 7, due_us: 5 });
+        let batch = [0, 1].map(|symbol| DueQuote { symbol, seq: 7, due_us: 5, is_trade: false });
         let body = |via| {
             let mut body = Vec::new();
             write_body(&mut QuoteBuilder::new(200), via, &batch, &mut body);

@@ -8,6 +8,7 @@
 
 mod adapter;
 mod admin;
+mod balancer;
 mod check;
 pub mod coap;
 mod compare;
@@ -35,6 +36,9 @@ mod summary;
 mod system;
 mod tally;
 mod tickwire;
+mod traffic;
+#[doc(hidden)]
+pub mod unstable;
 mod wire;
 
 pub use admin::plain_http_client;

@@ -4,7 +4,7 @@
 //! benchmarks of other servers), prices and sizes get more digits, which the server must keep. If that is not enough, a last trade with its
 //! size is added.
 
-use std::io::Write as _;
+use std::{fmt::Write as _, io::Write as _};
 
 use tickwire_proto::v1::Quote;
 
@@ -37,6 +37,7 @@ pub(crate) fn name(number: usize) -> String {
 #[derive(Debug)]
 pub(crate) struct QuoteBuilder {
     quote: Quote,
+    trade: Quote,
     names: Vec<String>,
 }
 
@@ -61,7 +62,8 @@ impl QuoteBuilder {
             quote.last = price("1.08500", take(PRICE_MORE));
             quote.last_size = size("1000000", take(SIZE_MORE));
         }
-        Self { quote, names: Vec::new() }
+        let trade = Quote { last_size: "100".to_owned(), ..Quote::default() };
+        Self { quote, trade, names: Vec::new() }
     }
 
     /// The quote that is due. Its prices differ from those of the previous quote, so that no server can treat them as equal.
@@ -75,9 +77,23 @@ impl QuoteBuilder {
             self.quote.bid.replace_range(place..=place, digit);
             self.quote.ask.replace_range(place..=place, digit);
         }
+        if due.is_trade {
+            return self.trade(due);
+        }
         self.quote.symbol.clone_from(&self.names[due.symbol]);
         self.quote.ts = due.due_us;
         &self.quote
+    }
+
+    /// A trade at the current bid. Its id contains the time, so that a later run does not repeat it.
+    fn trade(&mut self, due: &DueQuote) -> &Quote {
+        self.trade.symbol.clone_from(&self.names[due.symbol]);
+        self.trade.last.clone_from(&self.quote.bid);
+        self.trade.ts = due.due_us;
+        self.trade.trade.clear();
+        // Writing to a `String` does not fail.
+        let _ = write!(self.trade.trade, "{}", due.due_us.saturating_add_unsigned(due.seq));
+        &self.trade
     }
 
     /// Appends the `update` payload that Tickwire would send, for servers that do not add `epoch` and `seq`.
@@ -117,6 +133,7 @@ pub(crate) fn fields(quote: &Quote, out: &mut Vec<u8>) {
         ("ask_size", &quote.ask_size),
         ("last", &quote.last),
         ("last_size", &quote.last_size),
+        ("trade", &quote.trade),
     ];
     let mut before: &[u8] = b"{\"";
     for (name, value) in texts.into_iter().filter(|(_, value)| !value.is_empty()) {
@@ -144,7 +161,7 @@ mod tests {
 
     #[test]
     fn payload_has_the_requested_size() {
-        let due = DueQuote { symbol: 42, seq: 1234, due_us: 1_763_760_000_000_001 };
+        let due = DueQuote { symbol: 42, seq: 1234, due_us: 1_763_760_000_000_001, is_trade: false };
         for bytes in [155, 156, 160, 180, 199, 200, 201, 233, 250, 280, 320] {
             let mut text = Vec::new();
             QuoteBuilder::new(bytes).update(&due, "0123456789a", &mut text);

@@ -1,7 +1,7 @@
 //! The threads that publish, at a fixed rate or as fast as the server accepts quotes.
 
 use std::{
-    sync::{Arc, mpsc},
+    sync::mpsc,
     thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
@@ -10,7 +10,7 @@ use hdrhistogram::Histogram;
 
 use crate::{
     BenchError,
-    adapter::{DueQuote, PublishOutcome, Publisher, PublisherOptions, ServerAdapter},
+    adapter::{DueQuote, PublishOutcome, Publisher},
     machine, precise_sleep,
     report::{histogram, record},
     schedule::{Schedule, Symbols, unix_us},
@@ -21,7 +21,7 @@ const ONE_BY_ONE: u64 = 2_000;
 const TICK: Duration = Duration::from_millis(1);
 
 /// How long the server may take to acknowledge the last quotes.
-const ACK_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const ACK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The result of publishing.
 #[derive(Debug)]
@@ -82,9 +82,8 @@ impl Publishers {
     /// # Errors
     /// If a publisher cannot connect.
     pub(crate) fn connect(
-        adapter: &Arc<dyn ServerAdapter>,
+        connect: impl Fn() -> Result<Box<dyn Publisher>, BenchError> + Clone + Send + 'static,
         count: usize,
-        options: PublisherOptions,
         batch: usize,
         cpu: Option<usize>,
     ) -> Result<Self, BenchError> {
@@ -92,13 +91,13 @@ impl Publishers {
         for _ in 0..count {
             let (ready, connected) = mpsc::sync_channel(1);
             let (jobs, job) = mpsc::sync_channel(1);
-            let adapter = adapter.clone();
+            let connect = connect.clone();
             let thread = thread::spawn(move || {
                 if let Some(cpu) = cpu {
                     machine::pin_to_core(cpu)?;
                 }
                 precise_sleep::use_precise_timer();
-                let publisher = adapter.publisher(&options)?;
+                let publisher = connect()?;
                 let _ = ready.send(());
                 // No job is sent if another publisher could not connect.
                 let Ok(job) = job.recv() else { return Ok(Published::sum([])) };
@@ -190,6 +189,7 @@ fn flood(
             symbol: symbols.of(number),
             seq: number / symbols.count.max(1) + 1,
             due_us: now_us,
+            is_trade: false,
         }));
         publisher.send(&quotes)?;
         number = end;

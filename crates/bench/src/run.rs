@@ -25,6 +25,7 @@ use crate::{
     system::{self, AcceptQueue},
     tally::Window,
     tickwire::{Tickwire, Via},
+    traffic::Traffic,
 };
 
 /// How long to wait for stable memory before it is read.
@@ -48,11 +49,19 @@ pub struct Target {
     pub(crate) other_nodes: Vec<SocketAddr>,
     /// Whether all quotes of a batch are due at the same time.
     full_batches: bool,
+    pub(crate) traffic: Traffic,
 }
 
 impl Target {
     fn new(adapter: Arc<dyn ServerAdapter>) -> Self {
-        Self { adapter, admin: None, pid: None, other_nodes: Vec::new(), full_batches: false }
+        Self {
+            adapter,
+            admin: None,
+            pid: None,
+            other_nodes: Vec::new(),
+            full_batches: false,
+            traffic: Traffic::default(),
+        }
     }
 
     /// A node of Tickwire: its socket, its gRPC port (such as `http://127.0.0.1:4001`) and the API key for publishing.
@@ -311,6 +320,8 @@ async fn publish(
 pub(crate) struct RunningPublishers {
     publishers: Publishers,
     schedules: Vec<Schedule>,
+    /// See [`Traffic::order`].
+    order: Arc<[usize]>,
     pub(crate) start: Instant,
 }
 
@@ -320,7 +331,13 @@ impl RunningPublishers {
         let shares = Symbols::split(load.symbols as u64, load.publishers as u64);
         let count = if load.rate == Rate::None { 0 } else { shares.len() };
         let options = PublisherOptions { payload: load.payload, acknowledged: load.sockets == 0 };
-        let publishers = Publishers::connect(&target.adapter, count, options, load.batch, load.cpu)?;
+        let order = target.traffic.order(load.symbols);
+        let connect = {
+            let target = target.clone();
+            let order = order.clone();
+            move || target.traffic.publisher(&*target.adapter, &options, order.clone())
+        };
+        let publishers = Publishers::connect(connect, count, load.batch, load.cpu)?;
         let start = Instant::now() + START_DELAY;
         let start_us = unix_us().saturating_add(micros(START_DELAY));
         let together = if target.full_batches { load.batch as u64 } else { 1 };
@@ -349,7 +366,7 @@ impl RunningPublishers {
         } else {
             publishers.start(schedules.iter().map(|schedule| Job::Scheduled { schedule: *schedule, start }));
         }
-        Ok(Self { publishers, schedules, start })
+        Ok(Self { publishers, schedules, order, start })
     }
 
     /// Waits until all quotes are published. Returns `None` if there were none.
@@ -357,7 +374,7 @@ impl RunningPublishers {
         if load.rate == Rate::None {
             return Ok(None);
         }
-        let quotes = (load.rate != Rate::Max).then(|| planned(load, &self.schedules));
+        let quotes = (load.rate != Rate::Max).then(|| planned(&self.order, &self.schedules));
         Ok(Some(PublishSummary { published: self.publishers.finish()?, quotes }))
     }
 }
@@ -370,11 +387,11 @@ fn schedule(load: &Load, rate: u64, together: u64, symbols: Symbols, start_us: i
 }
 
 /// The number of quotes of each symbol.
-fn planned(load: &Load, schedules: &[Schedule]) -> Vec<u64> {
-    let mut quotes = vec![0; load.symbols];
+fn planned(order: &[usize], schedules: &[Schedule]) -> Vec<u64> {
+    let mut quotes = vec![0; order.len()];
     for schedule in schedules {
         for place in 0..schedule.symbols.count {
-            quotes[schedule.symbols.of(place)] = schedule.quotes_of(place);
+            quotes[order[schedule.symbols.of(place)]] = schedule.quotes_of(place);
         }
     }
     quotes

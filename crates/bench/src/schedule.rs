@@ -60,6 +60,7 @@ impl Schedule {
             symbol: self.symbols.of(number),
             seq: number / self.symbols.count.max(1) + 1,
             due_us: self.ts(number),
+            is_trade: false,
         }
     }
 

@@ -91,6 +91,22 @@ impl ServerAdapter for Tickwire {
             }
         })
     }
+
+    fn publisher_at(&self, address: SocketAddr, options: &PublisherOptions) -> Result<Box<dyn Publisher>, BenchError> {
+        let node = Self {
+            options: self.options.clone(),
+            address,
+            host: address.to_string(),
+            grpc: format!("http://{address}"),
+            key: self.key.clone(),
+            via: self.via,
+        };
+        node.publisher(options)
+    }
+
+    fn has_trades(&self) -> bool {
+        self.via != Via::Csv
+    }
 }
 
 /// The request that opens a WebSocket. `path` has no leading slash. `more` contains further header lines, each with a line break.

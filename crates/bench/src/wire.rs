@@ -180,6 +180,18 @@ impl Publisher for GrpcPublisher {
         }
     }
 
+    fn wait_for_acks(&mut self, open: usize, timeout: Duration) -> Result<(), BenchError> {
+        let Some(acknowledged) = &self.acknowledged else { return Ok(()) };
+        let free = u32::try_from(WINDOW.saturating_sub(open)).expect("the window is small");
+        let freed = async { acknowledged.window.acquire_many(free).await.map(drop) };
+        let waited = self.runtime.block_on(async { tokio::time::timeout(timeout, freed).await });
+        match waited {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(_)) => Err(self.lost().unwrap_or_else(|| ended(&self.address))),
+            Err(_) => Err(BenchError::TimedOut(format!("a batch was not acknowledged within {timeout:?}"))),
+        }
+    }
+
     fn finish(mut self: Box<Self>, timeout: Duration) -> Result<PublishOutcome, BenchError> {
         self.requests = None;
         let Some(answers) = self.answers.take() else { return Err(ended(&self.address)) };

@@ -8,6 +8,7 @@ mod suite;
 use std::{
     io::Write as _,
     net::SocketAddr,
+    num::NonZeroU64,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -15,6 +16,7 @@ use std::{
 use tickwire_bench::{
     BenchError, LimitServer, Load, Peer, Rate, Report, Stall, Target, Via,
     plot::{self, Curve},
+    unstable::Traffic,
 };
 use tickwire_client::Options;
 
@@ -110,6 +112,7 @@ enum Scenario {
     #[command(after_help = "Examples:
   tickwire bench ticker
   tickwire bench ticker --symbols 50 --sockets 200 --topics 5 --rate 5000 --json
+  tickwire bench ticker --shuffle --trades 4 --node 127.0.0.1:4010 --spread 127.0.0.1:4011
   tickwire bench ticker --rate 20000 --via json --batch 100 --full-batches --node 127.0.0.1:4010 --node 127.0.0.1:4020")]
     Ticker {
         /// Number of sockets to open
@@ -130,6 +133,16 @@ enum Scenario {
         /// Send only batches of --batch quotes, which are due at the same time
         #[arg(long)]
         full_batches: bool,
+        /// Publish the symbols in a fixed pseudo-random order, so that a batch reaches more sockets
+        #[arg(long)]
+        shuffle: bool,
+        /// The address for publishers at a further node (gRPC, HTTP with --via, or clients of NATS); may be given several times. Batches go
+        /// to the nodes in turn, as behind a load balancer
+        #[arg(long, value_name = "ADDRESS")]
+        spread: Vec<SocketAddr>,
+        /// Add one trade for N quotes; not with --peer or --via csv
+        #[arg(long, value_name = "N")]
+        trades: Option<NonZeroU64>,
         #[command(flatten)]
         common: Common,
     },
@@ -418,6 +431,12 @@ impl Scenario {
             _ => Via::Grpc,
         };
         let full_batches = matches!(self, Self::Ticker { full_batches: true, .. });
+        let traffic = match &self {
+            Self::Ticker { shuffle, spread, trades, .. } => {
+                Traffic { shuffle: *shuffle, spread: spread.clone(), quotes_per_trade: *trades }
+            }
+            _ => Traffic::default(),
+        };
         let (load, common) = match self {
             Self::Fanout { sockets, rate, common, .. } => {
                 (fanout("fanout", sockets, rate).with(&common.measure), common)
@@ -448,6 +467,7 @@ impl Scenario {
             }
         };
         let target = common.server.target(via)?.full_batches(full_batches);
+        let target = traffic.apply(target).map_err(failure)?;
         measure_and_print(&target, &load, &common.measure).await
     }
 }

@@ -85,7 +85,11 @@ impl ServerAdapter for Nats {
     }
 
     fn publisher(&self, options: &PublisherOptions) -> Result<Box<dyn Publisher>, BenchError> {
-        Ok(PingingPublisher::<Protocol>::connect(self.clients, options)?)
+        self.publisher_at(self.clients, options)
+    }
+
+    fn publisher_at(&self, address: SocketAddr, options: &PublisherOptions) -> Result<Box<dyn Publisher>, BenchError> {
+        Ok(PingingPublisher::<Protocol>::connect(address, options)?)
     }
 }
 

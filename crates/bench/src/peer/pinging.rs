@@ -109,16 +109,6 @@ impl<P: Pinging> PingingPublisher<P> {
         self.outgoing.clear();
         Ok(())
     }
-
-    /// Waits until at most `open` pings are unanswered.
-    fn wait_for_acks(&mut self, open: usize, timeout: Duration) -> Result<(), BenchError> {
-        let deadline = Instant::now() + timeout;
-        while self.pending_pings.len() > open {
-            self.link.wait(&mut self.incoming, deadline)?;
-            self.receive()?;
-        }
-        Ok(())
-    }
 }
 
 impl<P: Pinging> Publisher for PingingPublisher<P> {
@@ -136,6 +126,16 @@ impl<P: Pinging> Publisher for PingingPublisher<P> {
         self.link.read_available(&mut self.incoming)?;
         self.receive()?;
         self.wait_for_acks(PENDING_PINGS_MAX, ACK_TIMEOUT)
+    }
+
+    /// Waits until at most `open` pings are unanswered.
+    fn wait_for_acks(&mut self, open: usize, timeout: Duration) -> Result<(), BenchError> {
+        let deadline = Instant::now() + timeout;
+        while self.pending_pings.len() > open {
+            self.link.wait(&mut self.incoming, deadline)?;
+            self.receive()?;
+        }
+        Ok(())
     }
 
     fn finish(mut self: Box<Self>, timeout: Duration) -> Result<PublishOutcome, BenchError> {

@@ -82,6 +82,6 @@ pub(super) fn text(frames: &[u8]) -> String {
 /// The payload of the update with this number.
 pub(super) fn update(symbol: usize, seq: u64) -> String {
     let mut json = Vec::new();
-    QuoteBuilder::new(200).update(&DueQuote { symbol, seq, due_us: 1_999_000 }, EPOCH, &mut json);
+    QuoteBuilder::new(200).update(&DueQuote { symbol, seq, due_us: 1_999_000, is_trade: false }, EPOCH, &mut json);
     String::from_utf8(json).unwrap()
 }
