@@ -11,8 +11,8 @@ use std::{
     str::FromStr,
 };
 
-use self::integer::write_digits;
 pub use self::integer::write_integer;
+use self::integer::{read_digits, write_digits};
 pub(crate) use self::written::Written;
 
 /// A non-negative number with at most 18 digits before the point and 18 after it. `1.10` stays `1.10` but equals `1.1`.
@@ -85,17 +85,16 @@ impl Decimal {
     }
 
     /// Parses plain notation, which nearly all publishers use, at the start of a text. Also returns the rest.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn parse_plain(text: &[u8]) -> Option<(Self, &[u8])> {
-        let (whole, rest) = digits(text)?;
-        let whole_digits = text.len() - rest.len();
-        if whole_digits == 0 || (text[0] == b'0' && whole_digits > 1) {
-            return None;
-        }
+        let (whole, rest) = match text {
+            [digit @ b'0'..=b'9', b'.', ..] => (u64::from(digit - b'0'), &text[1..]),
+            [b'0', b'0'..=b'9', ..] => return None,
+            _ => read_digits(text)?,
+        };
         let [b'.', rest @ ..] = rest else { return Some((Self::new(whole, 0, 0), rest)) };
-        let (fraction, tail) = digits(rest)?;
-        let places = u8::try_from(rest.len() - tail.len()).ok().filter(|places| *places > 0)?;
-        Some((Self::new(whole, fraction, places), tail))
+        let (fraction, tail) = read_digits(rest)?;
+        Some((Self::new(whole, fraction, (rest.len() - tail.len()).try_into().ok()?), tail))
     }
 
     #[cold]
@@ -258,15 +257,18 @@ const POWERS: [u64; 19] = {
 /// One, in units of the last decimal place.
 const UNIT: u128 = POWERS[18] as u128;
 
-/// Parses the leading digits of a text. Returns the number and the rest of the text. `None` if there are more than 18 digits.
-#[inline(always)]
-fn digits(text: &[u8]) -> Option<(u64, &[u8])> {
-    let (mut value, mut count) = (0_u64, 0);
-    while let Some(digit @ 0..10) = text.get(count).map(|&byte| u64::from(byte).wrapping_sub(b'0'.into())) {
-        value = value.wrapping_mul(10).wrapping_add(digit);
-        count += 1;
-    }
-    (count <= usize::from(Decimal::DIGITS_MAX)).then(|| (value, &text[count..]))
+/// The digits before and after the point, each as a number.
+#[inline]
+#[must_use]
+pub fn split_decimal(number: Decimal) -> [u64; 2] {
+    [number.whole(), number.fraction()]
+}
+
+/// The reverse of [`split_decimal`]. `None` if a part has too many digits.
+#[inline]
+#[must_use]
+pub fn join_decimal([whole, fraction]: [u64; 2], scale: u8) -> Option<Decimal> {
+    (whole < POWERS[18] && fraction < *POWERS.get(usize::from(scale))?).then(|| Decimal::new(whole, fraction, scale))
 }
 
 /// Parses a whole number as programs write it: `17`, and also `17.0`, `1.7e1` or `1E7`. `None` if it is not a whole number of 64 bits.

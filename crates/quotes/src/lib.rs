@@ -18,6 +18,8 @@ pub mod text;
 mod timestamp;
 mod trade;
 mod trade_bar;
+#[doc(hidden)]
+pub mod unstable;
 
 pub use amount::Amount;
 pub use bar::{Bar, Interval, IntervalError};

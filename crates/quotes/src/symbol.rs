@@ -42,7 +42,8 @@ impl Symbol {
     /// # Errors
     /// If the text is empty, too long or has a character that is not allowed.
     pub fn new(text: &str) -> Result<Self, SymbolError> {
-        let fits = (1..=Self::MAX_BYTES).contains(&text.len()) && text.bytes().all(is_symbol_byte);
+        let fits =
+            (1..=Self::MAX_BYTES).contains(&text.len()) && text.bytes().all(|byte| IS_SYMBOL_BYTE[usize::from(byte)]);
         if fits { Ok(Self(SmolStr::new(text))) } else { Err(SymbolError::new(text.as_bytes())) }
     }
 
@@ -79,9 +80,15 @@ impl Symbol {
 /// The prefix of ticker topics.
 pub const TICKER_PREFIX: &str = "ticker:";
 
-const fn is_symbol_byte(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'/' | b'-' | b'^' | b'=' | b'&')
-}
+const IS_SYMBOL_BYTE: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], 0_u8);
+    while byte.is_ascii() {
+        table[byte as usize] =
+            byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'/' | b'-' | b'^' | b'=' | b'&');
+        byte += 1;
+    }
+    table
+};
 
 impl FromStr for Symbol {
     type Err = SymbolError;

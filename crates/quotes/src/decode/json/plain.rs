@@ -8,33 +8,39 @@ use crate::{Decimal, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts}
 
 /// Reads an object at the start of a text, and moves the text behind it. `None` if the object is not plain.
 pub(super) fn read(text: &mut &str) -> Option<Result<Quote, Rejection>> {
-    let mut reader = Reader { text, at: 0 };
-    let (mut texts, mut time) = (Record::default(), None);
+    let mut reader = Reader(text.as_bytes());
+    let (mut symbol, mut time, mut texts) = (None, None, None);
     let [mut bid, mut ask, mut bid_size, mut ask_size, mut last, mut last_size] = [None; 6];
     reader.expect(b'{')?;
     loop {
         reader.expect(b'"')?;
-        match () {
-            () if reader.key(b"bid\"") => set(&mut bid, reader.decimal()?),
-            () if reader.key(b"ask\"") => set(&mut ask, reader.decimal()?),
-            () if reader.key(b"symbol\"") => set(&mut texts.symbol, reader.value()?),
-            () if reader.key(b"ts\"") => set(&mut time, reader.time()?),
-            () if reader.key(b"bid_size\"") => set(&mut bid_size, reader.decimal()?),
-            () if reader.key(b"ask_size\"") => set(&mut ask_size, reader.decimal()?),
-            () if reader.key(b"last\"") => set(&mut last, reader.decimal()?),
-            () if reader.key(b"last_size\"") => set(&mut last_size, reader.decimal()?),
-            () => set_text(&mut texts, reader.string_tail()?, reader.value()?),
+        let number = match reader.0.first()? {
+            b'b' if reader.skip(b"bid\"") => Some(&mut bid),
+            b'b' if reader.skip(b"bid_size\"") => Some(&mut bid_size),
+            b'a' if reader.skip(b"ask\"") => Some(&mut ask),
+            b'a' if reader.skip(b"ask_size\"") => Some(&mut ask_size),
+            b'l' if reader.skip(b"last\"") => Some(&mut last),
+            b'l' if reader.skip(b"last_size\"") => Some(&mut last_size),
+            _ => None,
+        };
+        match number {
+            Some(number) => set(number, reader.decimal()?),
+            None if reader.skip(b"symbol\"") => set(&mut symbol, reader.string(text)?),
+            None if reader.skip(b"ts\"") => set(&mut time, reader.time(text)?),
+            None => set_text(texts.get_or_insert_default(), reader.string_tail(text)?, reader.value(text)?),
         }?;
-        match reader.next()? {
-            b',' => {}
-            b'}' => break,
-            _ => return None,
+        if reader.expect(b',').is_none() {
+            break;
         }
     }
-    let symbol = Symbol::new(texts.symbol?.strip_prefix('"')?.strip_suffix('"')?).ok()?;
+    reader.expect(b'}')?;
+    let symbol = Symbol::new(symbol?).ok()?;
     let fields = QuoteFields { bid, ask, bid_size, ask_size, last, last_size, ts: time, ..QuoteFields::new(symbol) };
-    *text = &text[reader.at..];
-    Some(identified(&texts, fields))
+    *text = &text[reader.position_in(text)..];
+    Some(match &texts {
+        None => Quote::new(fields),
+        Some(texts) => identified(texts, fields),
+    })
 }
 
 /// `None` if the key was already there.
@@ -42,8 +48,8 @@ fn set<T>(place: &mut Option<T>, value: T) -> Option<()> {
     place.replace(value).is_none().then_some(())
 }
 
-fn set_text<'a>(record: &mut Record<'a>, quoted_key: &str, value: &'a str) -> Option<()> {
-    let place = match &quoted_key[1..quoted_key.len() - 1] {
+fn set_text<'a>(record: &mut Record<'a>, key: &str, value: &'a str) -> Option<()> {
+    let place = match key {
         "id" => &mut record.id,
         "publisher" => &mut record.publisher,
         "pseq" => &mut record.pseq,
@@ -74,117 +80,102 @@ fn plain_length(text: &[u8]) -> Option<usize> {
     Some(8 * words.len() + in_tail)
 }
 
-struct Reader<'a> {
-    text: &'a str,
-    at: usize,
-}
+/// The unread end of a text. Methods that return a part of it need the whole `text`. All are inlined, so that the reader stays in registers.
+#[derive(Clone, Copy)]
+struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
-    /// The next byte that is not white space.
-    fn next(&mut self) -> Option<u8> {
-        loop {
-            let byte = self.peek()?;
-            self.at += 1;
-            if !matches!(byte, b' ' | b'\t' | b'\r' | b'\n') {
-                return Some(byte);
-            }
+    #[inline(always)]
+    fn position_in(self, text: &str) -> usize {
+        text.len() - self.0.len()
+    }
+
+    /// Skips these bytes, if they are next.
+    #[inline(always)]
+    fn skip<const N: usize>(&mut self, bytes: &[u8; N]) -> bool {
+        self.0.strip_prefix(bytes).map(|rest| self.0 = rest).is_some()
+    }
+
+    #[inline(always)]
+    fn skip_blanks(&mut self) {
+        while let [b' ' | b'\t' | b'\r' | b'\n', rest @ ..] = self.0 {
+            self.0 = rest;
         }
     }
 
-    fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
-    }
-
-    #[inline]
-    fn expect(&mut self, expected: u8) -> Option<()> {
-        if self.peek() == Some(expected) {
-            self.at += 1;
+    /// Skips white space, and then this byte if it is next.
+    #[inline(always)]
+    fn expect(&mut self, byte: u8) -> Option<()> {
+        if self.skip(&[byte]) {
             return Some(());
         }
-        (self.next()? == expected).then_some(())
-    }
-
-    /// Skips the rest of a key, if it is this one.
-    #[inline]
-    fn key<const N: usize>(&mut self, name_and_quote: &[u8; N]) -> bool {
-        let is_next = self.text.as_bytes()[self.at..].first_chunk() == Some(name_and_quote);
-        if is_next {
-            self.at += N;
-        }
-        is_next
+        self.skip_blanks();
+        self.skip(&[byte]).then_some(())
     }
 
     /// A colon and a number, with or without quotes.
+    #[inline(always)]
     fn decimal(&mut self) -> Option<Decimal> {
-        self.expect(b':')?;
-        let is_quoted = self.next()? == b'"';
-        let (number, rest) = Decimal::parse_plain(&self.text.as_bytes()[self.at - usize::from(!is_quoted)..])?;
-        let rest = if is_quoted { rest.strip_prefix(b"\"")? } else { rest };
-        self.at = self.text.len() - rest.len();
-        Some(number)
+        let is_quoted = self.skip(b":\"") || {
+            self.expect(b':')?;
+            self.expect(b'"').is_some()
+        };
+        let number;
+        (number, self.0) = Decimal::parse_plain(self.0)?;
+        (!is_quoted || self.skip(b"\"")).then_some(number)
     }
 
     /// A colon and a time.
-    fn time(&mut self) -> Option<i64> {
-        let start = self.at;
+    #[inline(always)]
+    fn time(&mut self, text: &'a str) -> Option<i64> {
+        let start = *self;
         if let Some(whole) = self.decimal().filter(|number| number.scale() == 0) {
             return quote_ts(whole.mantissa().try_into().ok()?).ok();
         }
-        self.at = start;
-        ts(self.value()).ok()?
+        *self = start;
+        ts(self.value(text)).ok()?
+    }
+
+    /// A colon and a string. Returns its content.
+    #[inline(always)]
+    fn string(&mut self, text: &'a str) -> Option<&'a str> {
+        self.expect(b':')?;
+        self.expect(b'"')?;
+        self.string_tail(text)
+    }
+
+    /// The rest of a string after its opening quote. Returns its content.
+    #[inline(always)]
+    fn string_tail(&mut self, text: &'a str) -> Option<&'a str> {
+        let (start, length) = (self.position_in(text), plain_length(self.0)?);
+        self.0 = self.0[length..].strip_prefix(b"\"")?;
+        text.get(start..start + length)
     }
 
     /// A colon and the text of any value.
-    fn value(&mut self) -> Option<&'a str> {
+    #[inline(always)]
+    fn value(&mut self, text: &'a str) -> Option<&'a str> {
         self.expect(b':')?;
-        match self.next()? {
-            b'"' => self.string_tail(),
-            b'0'..=b'9' => self.number_tail(),
-            _ => self.boolean_tail(),
+        self.skip_blanks();
+        let start = self.position_in(text);
+        if self.skip(b"\"") {
+            self.string_tail(text)?;
+        } else if !self.skip(b"true") && !self.skip(b"false") {
+            self.0 = after_number(self.0)?;
         }
+        text.get(start..self.position_in(text))
     }
+}
 
-    /// The rest of `true` or `false` after its first letter. Returns the whole word.
-    fn boolean_tail(&mut self) -> Option<&'a str> {
-        let rest = &self.text.as_bytes()[self.at - 1..];
-        let word = ["true", "false"].into_iter().find(|word| rest.starts_with(word.as_bytes()))?;
-        self.at += word.len() - 1;
-        Some(word)
-    }
+/// Skips digits, and optionally a point and more digits. An exponent is neither a comma nor the end of the object, so it ends the fast path.
+fn after_number(text: &[u8]) -> Option<&[u8]> {
+    let rest = text.strip_prefix(b"0").or_else(|| after_digits(text))?;
+    rest.strip_prefix(b".").map_or(Some(rest), after_digits)
+}
 
-    /// The rest of a string after its opening quote. Returns the whole string.
-    fn string_tail(&mut self) -> Option<&'a str> {
-        let start = self.at - 1;
-        let rest = &self.text.as_bytes()[self.at..];
-        let length = plain_length(rest)?;
-        self.at += length + 1;
-        (rest[length] == b'"').then(|| &self.text[start..self.at])
-    }
-
-    /// The rest of a number after its first digit. Returns the whole number: digits, and optionally a point and more digits.
-    fn number_tail(&mut self) -> Option<&'a str> {
-        let start = self.at - 1;
-        let leading_zero = self.text.as_bytes()[start] == b'0';
-        if self.digits() > 0 && leading_zero {
-            return None;
-        }
-        if self.peek() == Some(b'.') {
-            self.at += 1;
-            if self.digits() == 0 {
-                return None;
-            }
-        }
-        // The caller checks the next byte. An exponent is neither a comma nor the end of the object, so it ends the fast path.
-        Some(&self.text[start..self.at])
-    }
-
-    fn digits(&mut self) -> usize {
-        let start = self.at;
-        while self.peek().is_some_and(|byte| byte.is_ascii_digit()) {
-            self.at += 1;
-        }
-        self.at - start
-    }
+fn after_digits(text: &[u8]) -> Option<&[u8]> {
+    let count = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    (count > 0).then(|| &text[count..])
 }
 
 #[cfg(test)]
