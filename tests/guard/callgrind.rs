@@ -75,7 +75,7 @@ const ALLOCATIONS: [&str; 3] = ["mi_malloc_aligned", "mi_zalloc_aligned", "mi_re
 const CALIBRATION: &str = "quanta::Calibration::calibrate";
 
 /// The server calls these functions on a timer. How often depends on the speed of the machine, so they are subtracted too.
-const PERIODIC: [&str; 3] = [
+pub(crate) const PERIODIC: [&str; 3] = [
     "metrics_exporter_prometheus::recorder::PrometheusHandle::render",
     "tickwire_server::events::Watch::count",
     "chitchat::server::Server::run::{{closure}}",
@@ -123,7 +123,7 @@ fn parse(file: impl BufRead, span: Span) -> Result<Count> {
     let mut roles = HashMap::<String, Role>::new();
     let (mut total, mut writes, mut calibration, mut periodic) = (None, 0, None, 0);
     let (mut callee, mut allocations) = (Role::Other, 0);
-    let mut lines = file.lines();
+    let (mut lines, mut last_instruction) = (file.lines(), String::new());
     while let Some(line) = lines.next().transpose()? {
         let number = |text: &str| text.parse::<u64>().with_context(|| format!("no number in {line:?}"));
         if let Some(sum) = line.strip_prefix("totals: ") {
@@ -138,15 +138,22 @@ fn parse(file: impl BufRead, span: Span) -> Result<Count> {
             }
         } else if let Some(calls) = line.strip_prefix("calls=") {
             let cost = lines.next().context("calls without a cost")??;
+            let caller = cost.split_inclusive(' ').next().filter(|position| position.starts_with("0x"));
             let cost = || number(cost.rsplit(' ').next().unwrap_or_default());
             let count = || number(calls.split(' ').next().unwrap_or_default());
             match callee {
                 Role::Write => writes += count()?,
+                // Callgrind also counts the calls within functions that are left out, but not their instructions.
+                Role::Allocation if let Some(caller) = caller => {
+                    allocations += last_instruction.strip_prefix(caller).map_or(Ok(0), number)?;
+                }
                 Role::Allocation => allocations += count()?,
                 Role::Calibration => calibration = Some(calibration.unwrap_or(0) + cost()?),
                 Role::Periodic => periodic += cost()?,
                 Role::Other => {}
             }
+        } else if line.starts_with("0x") {
+            last_instruction = line;
         }
     }
     let total = total.context("no line with totals; the server has not exited properly")?;
@@ -209,6 +216,22 @@ totals: 1300
         );
         assert!(parse("fn=(1) main\n".as_bytes(), Span::WholeRun).is_err());
         assert!(parse("totals: 1000\n".as_bytes(), Span::WholeRun).is_err());
+    }
+
+    #[test]
+    fn allocations_count_as_often_as_their_call_instruction() {
+        let file = "\
+0x10 3
+cfn=(1) mi_malloc_aligned
+calls=9 0x90
+0x10 60
+cfn=(1)
+calls=5 0x90
+0x1 0
+totals: 63
+";
+        let expected = Count { instructions: 63.0, writes: 0.0, allocations: 3.0 };
+        assert_eq!(parse(file.as_bytes(), Span::Window).unwrap(), expected);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The whole way of a quote in the rows `batches` and `batches-cluster` of `deploy/bench-peers`, without bars and replicas.
+//! The whole way of a quote in the rows `batches` and `batches-cluster` of `deploy/bench-peers`, without bars and timers.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use anyhow::Result;
 use tickwire_tests::cluster::free_port;
 
 use crate::{
-    callgrind::Count,
+    callgrind::{Count, PERIODIC},
     cluster::{owned, wait_for_peers},
     publisher::{Body, HttpPublisher, SYMBOLS, quote},
     server::Server,
@@ -19,11 +19,15 @@ const BATCH: usize = 100;
 const FOLLOWED: usize = 50;
 const FOLLOWERS: usize = 3;
 
-/// The shards of two cores. Short rings are full before the count begins.
-const SETS: [&str; 3] = ["market.shards=4", "market.ring=4", r#"bars.price={"*"="trade"}"#];
+/// Short rings are full before the count begins.
+const SETS: [&str; 1] = ["market.ring=4"];
 
-/// Replicas are sent on a timer. Under valgrind, nearly each quote would cause one.
-const REPLICATION: [&str; 3] = ["*::take_due_replicas", "*::send_replicas", "tickwire_market::*Market>::receive"];
+/// The thread of the bars, and the timers of the market. Under valgrind, nearly each quote would cause a replica.
+const LEFT_OUT: [&str; 3] = [
+    "tickwire_market::bars::worker::inputs::apply_updates",
+    "tickwire_market::*Market>::run::{{closure}}",
+    "tickwire_market::*Market>::receive",
+];
 
 /// The cost of a quote on all these nodes. The first one owns the symbols.
 pub(crate) fn quotes(binary: &Path, names: &[&str]) -> Result<Count> {
@@ -52,15 +56,16 @@ pub(crate) fn quotes(binary: &Path, names: &[&str]) -> Result<Count> {
 }
 
 fn start(binary: &Path, names: &[&str]) -> Result<Vec<Server>> {
+    let left_out = [&LEFT_OUT[..], &PERIODIC].concat();
     if names.len() == 1 {
-        return Ok(vec![Server::start_uncounted(binary, &SETS)?]);
+        return Ok(vec![Server::start_uncounted_without(&left_out, binary, &SETS)?]);
     }
     let meshes: Vec<_> = names.iter().map(|_| format!("127.0.0.1:{}", free_port())).collect();
     let seeds = format!("cluster.seeds={}", meshes.join(","));
     let start = |(name, mesh)| {
         let (id, listen) = (format!("node.id={name}"), format!("listen.mesh={mesh}"));
         let sets = [&["cluster.discovery=static", &id, &listen, &seeds][..], &SETS].concat();
-        Server::start_uncounted_without(&REPLICATION, binary, &sets)
+        Server::start_uncounted_without(&left_out, binary, &sets)
     };
     let nodes = names.iter().zip(&meshes).map(start).collect::<Result<Vec<_>>>()?;
     nodes.iter().try_for_each(|node| wait_for_peers(node, names.len() - 1))?;

@@ -55,14 +55,16 @@ impl Server {
 
     /// Starts a server that is counted from [`begin_counting`](Self::begin_counting) on. It runs faster until then.
     pub(crate) fn start_uncounted(binary: &Path, sets: &[&str]) -> Result<Self> {
-        Self::start_uncounted_without(&[], binary, sets)
+        Self::spawn(binary, sets, &["--instr-atstart=no".to_owned()])
     }
 
     /// The same, but these functions and their callees never count.
     pub(crate) fn start_uncounted_without(functions: &[&str], binary: &Path, sets: &[&str]) -> Result<Self> {
+        // The cost of each instruction shows which allocations belong to these functions.
+        const OPTIONS: [&str; 4] =
+            ["--collect-atstart=yes", "--instr-atstart=no", "--dump-instr=yes", "--compress-pos=no"];
         let toggles = functions.iter().map(|name| format!("--toggle-collect={name}"));
-        let options: Vec<_> =
-            toggles.chain(["--collect-atstart=yes", "--instr-atstart=no"].map(String::from)).collect();
+        let options: Vec<_> = toggles.chain(OPTIONS.map(String::from)).collect();
         Self::spawn(binary, sets, &options)
     }
 
