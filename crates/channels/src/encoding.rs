@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use tickwire_pubsub::{Broadcast, FrameSlot, RARE_FRAME_SLOTS};
-use tickwire_workers::{ENCODINGS, Encoding};
+use tickwire_workers::{ENCODINGS, Encoding, unstable::BATCH_ENCODING};
 
 use crate::{
     deflate::Window,
@@ -28,6 +28,11 @@ static ALL: [Encoding; COUNT] = {
 /// The encoding of sockets with this format and compression.
 pub(crate) fn encoding(wire: Wire) -> &'static Encoding {
     &ALL[wire.format.index() * PER_FORMAT + wire.deflate.map_or(0, |window| 1 + window.index())]
+}
+
+/// Tells the workers which sockets can be written the frames of a batch.
+pub(crate) fn register_batch_encoding() {
+    BATCH_ENCODING.get_or_init(|| encoding(Wire { format: WireFormat::V2, deflate: None }));
 }
 
 fn wire(number: usize) -> Wire {
@@ -72,7 +77,7 @@ mod tests {
 
     use tickwire_pubsub::{
         Epoch, LoneNode, NodeId, Payload, PubSub, Role, Sink, Stamp, Topic,
-        unstable::{KeyedUpdate, PublicationList, Recipients, UpdateBatch},
+        unstable::{BatchSink, KeyedUpdate, PublicationList, Recipients, UpdateBatch, attach_batch_sink},
     };
 
     use super::*;
@@ -82,7 +87,9 @@ mod tests {
 
     impl Sink for FirstBatch {
         fn deliver(&self, _: &[Arc<Broadcast>]) {}
+    }
 
+    impl BatchSink for FirstBatch {
         fn deliver_updates(&self, batch: &Arc<UpdateBatch>, _: &[KeyedUpdate]) {
             self.0.get_or_init(|| Arc::clone(batch));
         }
@@ -93,7 +100,7 @@ mod tests {
     fn batch_has_the_frames_of_the_serializer() {
         let pubsub = PubSub::new(Arc::new(LoneNode::new(NodeId::new("a", 1))));
         let (topic, sink) = (Topic::new("ticker:Az9._:/^=&-").unwrap(), Arc::new(FirstBatch::default()));
-        let _subscription = pubsub.subscribe(&topic, pubsub.attach(Arc::clone(&sink) as _));
+        let _subscription = pubsub.subscribe(&topic, attach_batch_sink(&pubsub, Arc::clone(&sink) as _));
         let mut list = PublicationList::new(&pubsub, Instant::now(), 0);
         for len in 1..=300 {
             list.push_update(&topic, &mut Recipients::default(), Stamp::default(), |out| out.extend(vec![b'1'; len]));

@@ -124,10 +124,6 @@ impl Client for SocketInfo {
         encoding(self.wire())
     }
 
-    fn takes_batch_frames(&self) -> bool {
-        self.wire() == Wire { format: WireFormat::V2, deflate: None }
-    }
-
     fn idle_timeout(&self) -> Duration {
         self.limits.idle_timeout
     }

@@ -27,7 +27,7 @@ pub(crate) struct Capabilities {
     pub(crate) trades: bool,
     /// Keeps the versions of scripts, and hides them from clients.
     pub(crate) logic: bool,
-    /// Reads several updates in one message.
+    /// Reads several updates in one message, and packed replicas.
     pub(crate) batch: bool,
 }
 

@@ -6,11 +6,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tickwire_proto::mesh::v1::{Refusal, link_client::LinkClient};
 use tickwire_pubsub::NodeId;
-use tokio::{
-    sync::{SemaphorePermit, mpsc},
-    time::Instant,
-};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::{sync::SemaphorePermit, time::Instant};
 use tonic::transport::Endpoint;
 use tower::service_fn;
 
@@ -21,6 +17,7 @@ use crate::{
     mesh::{DialReservation, Executor, TaskContext},
     network::Duplex,
     proof::Role,
+    sending::Outgoing,
     tls,
     wire::PACKET_BYTES_MAX,
 };
@@ -305,9 +302,9 @@ async fn open_stream(context: &TaskContext, stream: Box<dyn Duplex>) -> Result<P
     let endpoint = Endpoint::from_static("http://mesh").executor(executor).max_frame_size(FRAME_BYTES);
     let end = cancel.drop_guard();
     let channel = endpoint.connect_with_connector(connector).await.map_err(broken)?;
-    let (outgoing, packets) = mpsc::channel(1);
+    let (outgoing, packets) = Outgoing::new();
     let mut client = LinkClient::new(channel.clone()).max_decoding_message_size(PACKET_BYTES_MAX);
-    let answered = client.carry(ReceiverStream::new(packets)).await;
+    let answered = client.carry(packets).await;
     let incoming = answered.map_err(|status| refused_by_tls(&status))?.into_inner();
     Ok(PeerStream { incoming, outgoing, connection: Connection { _end: end, _channel: Some(channel) } })
 }

@@ -5,7 +5,6 @@ use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use tickwire_proto::mesh::v1::{Packet, Refusal};
-use tokio::sync::mpsc;
 use tokio_util::sync::DropGuard;
 use tonic::{Streaming, transport::Channel};
 
@@ -13,6 +12,7 @@ use crate::{
     membership::NodeInfo,
     mesh::Mesh,
     proof::{Role, Transcript, transcript},
+    sending::Outgoing,
     wire,
 };
 
@@ -23,7 +23,7 @@ pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(crate) struct PeerStream {
     pub(crate) incoming: Streaming<Packet>,
-    pub(crate) outgoing: mpsc::Sender<Packet>,
+    pub(crate) outgoing: Outgoing,
     pub(crate) connection: Connection,
 }
 
@@ -84,7 +84,11 @@ impl HandshakeError {
 
 impl PeerStream {
     pub(crate) async fn send(&self, packet: Packet) -> Result<(), HandshakeError> {
-        self.outgoing.send(packet).await.map_err(|_| HandshakeError::Broken("the connection is closed".to_owned()))
+        self.outgoing
+            .handshake
+            .send(packet)
+            .await
+            .map_err(|_| HandshakeError::Broken("the connection is closed".to_owned()))
     }
 
     /// Waits for the next packet. A refusal is an error.

@@ -32,6 +32,7 @@ mod outbox;
 mod proof;
 mod report;
 mod secrets;
+mod sending;
 pub mod singleton;
 mod start_wait;
 #[cfg(feature = "testing")]

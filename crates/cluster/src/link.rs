@@ -16,29 +16,23 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tickwire_proto::mesh::v1::{Notice, Packet, Route, RouteStep, Run, Unserved};
 use tickwire_pubsub::{Lane, NodeId, Part, RequestError, SendError};
-use tokio::{
-    sync::{mpsc, oneshot},
-    task::JoinSet,
-    time::Instant,
-};
+use tokio::{sync::oneshot, task::JoinSet, time::Instant};
 use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 
 use crate::{
     LinkReport, forwarding,
     handshake::{AuthenticatedPeer, PeerStream},
-    heartbeat::{HeartbeatSchedule, SilenceDetector},
+    heartbeat::SilenceDetector,
     indirect,
     membership::NodeInfo,
     membership_task::Event,
     mesh::TaskContext,
     metrics,
     outbox::{Kind, Outbox, QueuedMessage},
+    sending::{LinkStream, stalled},
     wire,
 };
-
-/// A peer that has not read anything for this long will not catch up.
-const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Requests of one peer that are served at the same time.
 const REQUESTS_MAX: usize = 16_384;
@@ -138,7 +132,7 @@ impl Link {
     }
 
     /// The queues of a stream. Those of an indirect link belong to the link to the third node.
-    fn outbox(&self, is_bulk: bool) -> &Outbox {
+    pub(crate) fn outbox(&self, is_bulk: bool) -> &Outbox {
         match &self.path {
             Path::Direct { bulk, .. } if is_bulk => bulk,
             Path::Direct { urgent, .. } => urgent,
@@ -276,7 +270,12 @@ impl Link {
         self.requests.lock().clear();
     }
 
-    fn elapsed_us(&self) -> u64 {
+    pub(crate) fn count_sent(&self, packet: &Packet) {
+        let bytes: usize = packet.runs.iter().flat_map(|run| &run.messages).map(Bytes::len).sum();
+        self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn elapsed_us(&self) -> u64 {
         u64::try_from(self.established.elapsed().as_micros()).unwrap_or(u64::MAX).max(1)
     }
 }
@@ -314,68 +313,28 @@ pub(crate) async fn run(
     }
     let mut tasks = JoinSet::new();
     let mut connections = Vec::new();
+    let started = context.mesh.started;
     for (stream, is_bulk) in [(urgent, false), (bulk, true)] {
         let PeerStream { incoming, outgoing, connection } = stream;
         connections.push(connection);
-        tasks.spawn(write(Arc::clone(&link), context.mesh.started, is_bulk, outgoing));
+        if !outgoing.continue_with(LinkStream { link: Arc::clone(&link), is_bulk, started }) {
+            tasks.spawn(async { LinkEnd::Peer("the connection is closed".to_owned()) });
+        }
         tasks.spawn(Reader { context: context.clone(), link: Arc::clone(&link), is_bulk }.run(incoming));
     }
-    let first = tasks.join_next().await;
-    let end = if context.cancel.is_cancelled() {
-        LinkEnd::Local
-    } else {
-        first.map_or(LinkEnd::Local, |end| end.unwrap_or(LinkEnd::Panic))
+    let end = tokio::select! {
+        biased;
+        () = context.cancel.cancelled() => LinkEnd::Local,
+        Some(end) = tasks.join_next() => end.unwrap_or(LinkEnd::Panic),
+        () = link.cancel.cancelled() => LinkEnd::Local,
+        () = stalled([link.outbox(false), link.outbox(true)], started) => LinkEnd::SendTimeout,
     };
     link.close();
-    while tasks.join_next().await.is_some() {}
+    tasks.shutdown().await;
     drop(connections);
     // This fails only if the membership task has ended, and then nothing needs to know.
     let _ = context.events.send(Event::LinkDown { link, end: end.clone() }).await;
     end
-}
-
-/// Sends queued messages and heartbeats. `started` is the start of this node.
-async fn write(link: Arc<Link>, started: Instant, is_bulk: bool, outgoing: mpsc::Sender<Packet>) -> LinkEnd {
-    let now = Instant::now();
-    let outbox = link.outbox(is_bulk);
-    let mut heartbeats = match is_bulk {
-        true => HeartbeatSchedule::bulk(started, now, link.peer.capabilities.rest),
-        false => HeartbeatSchedule::urgent(started, now),
-    };
-    let mut timer = std::pin::pin!(tokio::time::sleep_until(heartbeats.next()));
-    let writing = async {
-        loop {
-            let packet = tokio::select! {
-                biased;
-                () = &mut timer => heartbeats.heartbeat(Instant::now(), link.elapsed_us()),
-                packet = outbox.next() => {
-                    heartbeats.sent(Instant::now());
-                    Some(packet)
-                }
-            };
-            // The timer may fire too early, because it costs less than one that follows each packet.
-            if timer.is_elapsed() || timer.deadline() > heartbeats.next() {
-                timer.as_mut().reset(heartbeats.next());
-            }
-            let Some(packet) = packet else { continue };
-            let bytes: usize = packet.runs.iter().flat_map(|run| &run.messages).map(Bytes::len).sum();
-            link.sent.fetch_add(bytes as u64, Ordering::Relaxed);
-            match outgoing.try_send(packet) {
-                Ok(()) => {}
-                Err(mpsc::error::TrySendError::Closed(_)) => {
-                    return LinkEnd::Peer("the connection is closed".to_owned());
-                }
-                Err(mpsc::error::TrySendError::Full(packet)) => {
-                    match tokio::time::timeout(SEND_TIMEOUT, outgoing.send(packet)).await {
-                        Ok(Ok(())) => {}
-                        Ok(Err(_)) => return LinkEnd::Peer("the connection is closed".to_owned()),
-                        Err(_) => return LinkEnd::SendTimeout,
-                    }
-                }
-            }
-        }
-    };
-    link.cancel.run_until_cancelled(writing).await.unwrap_or(LinkEnd::Local)
 }
 
 /// Receives the messages of one stream.
@@ -390,35 +349,32 @@ impl Reader {
         let mut silence = SilenceDetector::default();
         let mut began = Instant::now();
         let mut timer = std::pin::pin!(tokio::time::sleep_until(began + silence.wait()));
-        let reading = async {
-            loop {
-                let due = began + silence.wait();
-                // The timer may fire too early, because it costs less than one that follows each packet.
-                if timer.is_elapsed() || timer.deadline() > due {
-                    timer.as_mut().reset(due);
-                }
-                let received = tokio::select! {
-                    biased;
-                    received = incoming.message() => Some(received),
-                    () = &mut timer => None,
-                };
-                match received {
-                    None if timer.deadline() < due => continue,
-                    None if silence.waited(began.elapsed()) => return LinkEnd::HeartbeatTimeout,
-                    None => {}
-                    Some(Err(status)) => return LinkEnd::Peer(status.message().to_owned()),
-                    Some(Ok(None)) => return LinkEnd::Peer("the peer has closed the connection".to_owned()),
-                    Some(Ok(Some(packet))) => {
-                        silence.heard(&packet);
-                        if let Err(end) = self.receive(packet).await {
-                            return end;
-                        }
+        loop {
+            let due = began + silence.wait();
+            // The timer may fire too early, because it costs less than one that follows each packet.
+            if timer.is_elapsed() || timer.deadline() > due {
+                timer.as_mut().reset(due);
+            }
+            let received = tokio::select! {
+                biased;
+                received = incoming.message() => Some(received),
+                () = &mut timer => None,
+            };
+            match received {
+                None if timer.deadline() < due => continue,
+                None if silence.waited(began.elapsed()) => return LinkEnd::HeartbeatTimeout,
+                None => {}
+                Some(Err(status)) => return LinkEnd::Peer(status.message().to_owned()),
+                Some(Ok(None)) => return LinkEnd::Peer("the peer has closed the connection".to_owned()),
+                Some(Ok(Some(packet))) => {
+                    silence.heard(&packet);
+                    if let Err(end) = self.receive(packet).await {
+                        return end;
                     }
                 }
-                began = Instant::now();
             }
-        };
-        self.link.cancel.run_until_cancelled(reading).await.unwrap_or(LinkEnd::Local)
+            began = Instant::now();
+        }
     }
 
     async fn receive(&self, packet: Packet) -> Result<(), LinkEnd> {

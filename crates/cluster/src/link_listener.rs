@@ -25,8 +25,7 @@ use tickwire_proto::mesh::v1::{
     Packet, Refusal,
     link_server::{Link, LinkServer},
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 use tower::ServiceExt as _;
@@ -38,6 +37,7 @@ use crate::{
     mesh::{Executor, TaskContext},
     network::{Duplex, Listener},
     proof::{Role, Transcript},
+    sending::Outgoing,
     wire::PACKET_BYTES_MAX,
 };
 
@@ -182,11 +182,11 @@ impl Link for LinkService {
         if self.accepted.has_stream.swap(true, Ordering::Relaxed) {
             return Err(Status::resource_exhausted("only one stream per connection"));
         }
-        let (outgoing, packets) = mpsc::channel(1);
+        let (outgoing, packets) = Outgoing::new();
         let connection = Connection { _end: self.accepted.cancel.clone().drop_guard(), _channel: None };
         let stream = PeerStream { incoming: request.into_inner(), outgoing, connection };
         self.context.tasks.spawn(handle_stream(self.context.clone(), stream, Arc::clone(&self.accepted)));
-        Ok(Response::new(Box::pin(ReceiverStream::new(packets).map(Ok))))
+        Ok(Response::new(Box::pin(packets.map(Ok))))
     }
 }
 

@@ -7,7 +7,9 @@ use futures_util::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
 use prost::Message as _;
 use tickwire_proto::mesh::v1::Notice;
-use tickwire_pubsub::{Inbound, Lane, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View};
+use tickwire_pubsub::{
+    Inbound, Lane, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View, unstable::BatchPeers,
+};
 use tokio::sync::mpsc;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -207,6 +209,17 @@ impl Members for Cluster {
     }
 }
 
+impl BatchPeers for Cluster {
+    fn reads_batches(&self, node: &NodeId) -> bool {
+        // A node in between would count a batch as one message, and let too many updates wait.
+        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.batch && link.is_direct())
+    }
+
+    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
+        self.mesh.links.load().get(to).ok_or(SendError::Unknown)?.send_batch(message, updates)
+    }
+}
+
 impl Peers for Cluster {
     fn nodes(&self) -> Vec<NodeId> {
         self.mesh.links.load().keys().cloned().collect()
@@ -265,15 +278,6 @@ impl Peers for Cluster {
 
     fn keeps_scripts(&self, node: &NodeId) -> bool {
         self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.logic)
-    }
-
-    fn reads_batches(&self, node: &NodeId) -> bool {
-        // A node in between would count a batch as one message, and let too many updates wait.
-        self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.batch && link.is_direct())
-    }
-
-    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
-        self.mesh.links.load().get(to).ok_or(SendError::Unknown)?.send_batch(message, updates)
     }
 
     fn relink(&self, peer: &NodeId) {

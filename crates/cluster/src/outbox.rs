@@ -1,12 +1,16 @@
 //! The messages that wait to be sent to one peer. Each lane has a queue, and urgent lanes are sent first.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::VecDeque,
+    sync::Arc,
+    task::{Context, Poll},
+};
 
 use bytes::Bytes;
+use futures_util::task::AtomicWaker;
 use parking_lot::Mutex;
 use tickwire_proto::mesh::v1::{Packet, Route, Run, Unserved};
 use tickwire_pubsub::{Lane, SendError};
-use tokio::sync::Notify;
 
 use crate::wire;
 
@@ -32,8 +36,8 @@ pub(crate) const fn capacity(lane: Lane) -> usize {
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     queues: Mutex<Queues>,
-    /// Wakes the task that writes to the stream.
-    wakeup: Notify,
+    /// Set while the connection waits for a packet.
+    connection: AtomicWaker,
 }
 
 #[derive(Debug, Default)]
@@ -43,8 +47,7 @@ struct Queues {
     depths: [usize; Lane::ALL.len()],
     bytes: usize,
     pong: u64,
-    /// Whether the writing task waits because all queues were empty.
-    is_awaited: bool,
+    stalled_checks: u32,
     is_closed: bool,
 }
 
@@ -106,7 +109,7 @@ impl Outbox {
         bytes_max: usize,
     ) -> Result<(), SendError> {
         let length = message.body.len();
-        let is_awaited = {
+        {
             let mut queues = self.queues.lock();
             let queues = &mut *queues;
             if queues.is_closed {
@@ -119,34 +122,40 @@ impl Outbox {
             *depth += message.weight;
             queues.lanes[lane as usize].push_back(message);
             queues.bytes += length;
-            std::mem::take(&mut queues.is_awaited)
-        };
-        if is_awaited {
-            self.wakeup.notify_one();
         }
+        self.connection.wake();
         Ok(())
     }
 
     /// Answers a heartbeat, before all queued messages.
     pub(crate) fn pong(&self, ping: u64) {
         self.queues.lock().pong = ping;
-        self.wakeup.notify_one();
+        self.connection.wake();
     }
 
-    /// Waits for the next packet. Safe to cancel: messages leave their queue only when this returns.
-    pub(crate) async fn next(&self) -> Packet {
-        loop {
-            if let Some(packet) = self.take() {
-                return packet;
-            }
-            self.wakeup.notified().await;
+    /// The next packet. `None` once the outbox is closed.
+    pub(crate) fn poll_next(&self, context: &Context<'_>) -> Poll<Option<Packet>> {
+        let mut queues = self.queues.lock();
+        let packet = queues.take();
+        if packet.is_none() && !queues.is_closed {
+            self.connection.register(context.waker());
+            return Poll::Pending;
         }
+        Poll::Ready(packet)
+    }
+
+    /// Returns how many calls have found something waiting since the last packet has left.
+    pub(crate) fn check_progress(&self) -> u32 {
+        let mut queues = self.queues.lock();
+        queues.stalled_checks += u32::from(!queues.is_empty());
+        queues.stalled_checks
     }
 
     /// Rejects further messages and drops all queued ones.
     pub(crate) fn close(&self) {
         let waiting = std::mem::replace(&mut *self.queues.lock(), Queues { is_closed: true, ..Queues::default() });
         drop(waiting);
+        self.connection.wake();
     }
 
     /// Releases memory that the queues needed for a burst.
@@ -161,25 +170,32 @@ impl Outbox {
     pub(crate) fn depth(&self, lane: Lane) -> usize {
         self.queues.lock().depths[lane as usize]
     }
+}
 
-    fn take(&self) -> Option<Packet> {
-        let mut queues = self.queues.lock();
-        let queues = &mut *queues;
-        let mut packet = Packet { pong: std::mem::take(&mut queues.pong), ..Packet::default() };
+impl Queues {
+    fn is_empty(&self) -> bool {
+        self.pong == 0 && self.lanes.iter().all(VecDeque::is_empty)
+    }
+
+    fn take(&mut self) -> Option<Packet> {
+        if self.is_empty() {
+            return None;
+        }
+        let mut packet = Packet { pong: std::mem::take(&mut self.pong), ..Packet::default() };
         let (mut messages, mut bytes) = (0, 0);
         for lane in Lane::ALL {
-            let queue = &mut queues.lanes[lane as usize];
+            let queue = &mut self.lanes[lane as usize];
             while messages < PACKET_MESSAGES_MAX && bytes < PACKET_BYTES {
                 let Some(message) = queue.pop_front() else { break };
                 messages += 1;
-                queues.depths[lane as usize] -= message.weight;
+                self.depths[lane as usize] -= message.weight;
                 bytes += message.body.len();
                 add(&mut packet.runs, wire::lane_number(lane), message, PACKET_MESSAGES_MAX.min(queue.len() + 1));
             }
         }
-        queues.bytes -= bytes;
-        queues.is_awaited = messages == 0 && packet.pong == 0;
-        (!queues.is_awaited).then_some(packet)
+        self.bytes -= bytes;
+        self.stalled_checks = 0;
+        Some(packet)
     }
 }
 

@@ -8,11 +8,13 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use hashbrown::HashMap;
 use slab::Slab;
+use smallvec::SmallVec;
 use tickwire_pubsub::{Epoch, EpochTag, NodeId, Role, Stamp, Topic, unstable::Recipients};
 
 use crate::{
@@ -292,11 +294,31 @@ impl Aggregator {
         aggregator
     }
 
+    /// The slot of each symbol that this shard has. The slots are valid until a symbol is removed.
+    ///
+    /// Rings are far larger than the processor's cache. In short loops, it waits for many of them at once.
+    pub(crate) fn find_all<'s>(&self, symbols: impl Iterator<Item = &'s Symbol>) -> SmallVec<[Option<Slot>; 8]> {
+        let slots: SmallVec<_> = symbols.map(|symbol| self.index.get(symbol).copied().map(Slot)).collect();
+        slots.iter().flatten().for_each(|slot: &Slot| self.symbols[slot.0 as usize].ring.load_end());
+        slots
+    }
+
+    #[cfg(test)]
+    pub(crate) fn apply(
+        &mut self,
+        quote: &Quote,
+        now: Moment,
+        out: &mut Publications<'_>,
+    ) -> Result<Applied, Rejection> {
+        self.apply_to(None, quote, now, out)
+    }
+
     /// Applies a quote: validates it against the current value, stamps it, stores it, and adds the messages to publish to `out`.
     ///
     /// The update is published before the status `ok` that ends staleness. So clients never see an old price marked as live.
-    pub(crate) fn apply(
+    pub(crate) fn apply_to(
         &mut self,
+        found: Option<Slot>,
         quote: &Quote,
         now: Moment,
         out: &mut Publications<'_>,
@@ -306,8 +328,8 @@ impl Aggregator {
             let problem = "is too far ahead of the node's clock (market.ts_ahead_max)";
             return Err(Rejection::ts(problem, ts.to_string().as_bytes()));
         }
-        let slot = match self.index.get(quote.symbol()) {
-            Some(&slot) => slot,
+        let slot = match found.map(|slot| slot.0).or_else(|| self.index.get(quote.symbol()).copied()) {
+            Some(slot) => slot,
             None => match self.owner_of(quote.symbol())? {
                 Some(owner) => return Ok(Applied::Remote(owner)),
                 None => self.open(quote.symbol(), now, out)?,
@@ -624,9 +646,13 @@ impl Aggregator {
         self.ring_bytes
     }
 
-    /// The number of symbols that are not stale.
-    pub(crate) fn live(&self) -> usize {
-        self.symbols.iter().filter(|(_, state)| state.status.state == State::Ok).count()
+    /// One item for each symbol that is not stale: how old its quote was at the acceptance, if it has a time and is from the last second.
+    pub(crate) fn live_lags(&self, now: Moment) -> impl Iterator<Item = Option<Duration>> {
+        self.symbols.iter().filter(|(_, state)| state.status.state == State::Ok).map(move |(_, state)| {
+            let ts = state.value.ts.max(state.value.last_ts())?;
+            let lag = Duration::from_micros(state.accepted.unix_us.saturating_sub(ts).try_into().unwrap_or(0));
+            (now.since(state.accepted) <= Duration::from_secs(1)).then_some(lag)
+        })
     }
 
     fn state(&self, symbol: &Symbol) -> Option<&SymbolState> {

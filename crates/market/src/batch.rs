@@ -1,41 +1,8 @@
-//! The division of a batch among the shards, and the report on it.
+//! The report on a batch.
 
 use futures_util::future::BoxFuture;
-use smallvec::{SmallVec, smallvec};
 
 use crate::{Rejected, Rejection};
-
-/// The quotes of a batch, grouped by shard with a counting sort that keeps their order.
-pub(crate) struct ShardBatches {
-    /// The positions of the quotes, shard by shard.
-    positions: SmallVec<[u32; 8]>,
-    /// The end of each shard's part.
-    ends: SmallVec<[usize; 8]>,
-}
-
-impl ShardBatches {
-    /// `shards` has the shard of each quote.
-    pub(crate) fn new(shards: impl Iterator<Item = usize>) -> Self {
-        let shards: SmallVec<[usize; 8]> = shards.collect();
-        let mut ends: SmallVec<[usize; 8]> = smallvec![0; shards.iter().max().map_or(0, |last| last + 1)];
-        shards.iter().for_each(|&shard| ends[shard] += 1);
-        // Each end begins as the start of its part, and moves on with every quote.
-        ends.iter_mut().fold(0, |start, count| start + std::mem::replace(count, start));
-        let mut positions: SmallVec<[u32; 8]> = smallvec![0; shards.len()];
-        for (&shard, position) in shards.iter().zip(0..) {
-            positions[ends[shard]] = position;
-            ends[shard] += 1;
-        }
-        Self { positions, ends }
-    }
-
-    /// The positions of the quotes for each shard that gets any.
-    pub(crate) fn by_shard(&self) -> impl Iterator<Item = (usize, &[u32])> {
-        let starts = std::iter::once(&0).chain(&self.ends);
-        let parts = starts.zip(&self.ends).map(|(&start, &end)| &self.positions[start..end]);
-        parts.enumerate().filter(|(_, positions)| !positions.is_empty())
-    }
-}
 
 /// The result of a batch, after the owners of all its symbols have answered.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -27,7 +27,7 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub};
+use tickwire_pubsub::{EpochClock, HeldWakeups, Members, Peers, PubSub, unstable::ShardBatches};
 use tickwire_quotes::internal::{BatchParts, Indexed};
 
 pub use self::partitions::Receivers;
@@ -42,7 +42,6 @@ use crate::{
     Answer, Batch, Clock, IngestReport, JoinSnapshot, Latest, MarketConfig, Rejected, Rejection, Since, Symbol,
     TickRecorder, UpdateTap,
     aggregator::{Aggregator, SymbolBudget},
-    batch::ShardBatches,
     metrics,
     older_nodes::{OlderNodeError, SymbolCheck, knows},
     ownership::{Directory, Entrance, Owner},
@@ -215,6 +214,10 @@ impl Market {
 
     fn reject_for_older_nodes(&self, quotes: &mut Vec<Indexed>, rejected: &mut Vec<Rejected>) {
         let symbols = SymbolCheck::new(&*self.0.publisher.peers);
+        // For many quotes, it is quicker to ask the nodes than to read the symbols.
+        if quotes.len() > 16 && symbols.older_node().is_none() {
+            return;
+        }
         quotes.retain(|Indexed { index, quote }| {
             let Err(error) = symbols.check(quote.symbol()) else { return true };
             rejected.push(Rejected { index: *index, rejection: error.into() });
@@ -243,7 +246,8 @@ impl Market {
 
     /// The same, except for the shards that are locked only when `is_late` is true.
     fn ingest_unless(&self, quotes: &[Indexed], entrance: Entrance, is_late: &dyn Fn() -> bool) -> Outcome {
-        let shard_batches = ShardBatches::new(quotes.iter().map(|quote| self.shard_of(quote.quote.symbol())));
+        let shard_batches =
+            ShardBatches::new(self.0.shards.len(), quotes.iter().map(|quote| self.shard_of(quote.quote.symbol())));
         let way = self.0.attraction.way(entrance);
         let mut outcome = Outcome::default();
         let wakeups = (quotes.len() <= WOKEN_ONCE_MAX).then(HeldWakeups::begin);

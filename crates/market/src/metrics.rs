@@ -14,6 +14,8 @@ pub const QUOTES_DUPLICATE: &str = "tickwire_quotes_duplicate_total";
 pub const QUOTES_AHEAD: &str = "tickwire_quotes_ahead_total";
 /// Quotes that were forwarded to the owners of their symbols.
 pub const QUOTES_FORWARDED: &str = "tickwire_quotes_forwarded_total";
+/// The longest time from the `ts` of a symbol's newest quote to its acceptance, in the last second.
+const INGEST_LAG: &str = "tickwire_ingest_lag_seconds";
 /// Symbols that this node owns.
 pub const SYMBOLS: &str = "tickwire_symbols";
 /// Symbols of this node whose values are live.
@@ -63,6 +65,7 @@ pub fn describe() {
     describe_counter!(QUOTES_DUPLICATE, Unit::Count, "Duplicate quotes, which changed nothing");
     describe_counter!(QUOTES_AHEAD, Unit::Count, "Quotes whose time is ahead of this node's clock, by publisher");
     describe_counter!(QUOTES_FORWARDED, Unit::Count, "Quotes forwarded to the owners of their symbols");
+    describe_gauge!(INGEST_LAG, Unit::Seconds, "Longest time from the ts of a new quote to its acceptance");
     describe_gauge!(SYMBOLS, Unit::Count, "Symbols that this node owns");
     describe_gauge!(SYMBOLS_LIVE, Unit::Count, "Symbols of this node whose values are live");
     describe_gauge!(
@@ -112,6 +115,10 @@ pub(crate) fn ingested(stamped: u64, duplicates: u64) {
     if duplicates > 0 {
         counter!(QUOTES_DUPLICATE).increment(duplicates);
     }
+}
+
+pub(crate) fn ingest_lag(lag: std::time::Duration) {
+    gauge!(INGEST_LAG).set(lag);
 }
 
 pub(crate) fn rejected(rejected: &[Rejected]) {

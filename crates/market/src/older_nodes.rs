@@ -51,9 +51,12 @@ impl<'a> SymbolCheck<'a> {
         if !is_extended(symbol.as_str().as_bytes()) {
             return Ok(());
         }
+        self.older_node().map_or(Ok(()), |node| Err(OlderNodeError { symbol: symbol.clone(), node: node.clone() }))
+    }
+
+    pub(crate) fn older_node(&self) -> Option<&NodeId> {
         let find = || self.peers.nodes().into_iter().find(|node| !self.peers.knows_extended_symbols(node));
-        let older_node = self.older_node.get_or_init(find).clone();
-        older_node.map_or(Ok(()), |node| Err(OlderNodeError { symbol: symbol.clone(), node }))
+        self.older_node.get_or_init(find).as_ref()
     }
 }
 

@@ -262,7 +262,8 @@ impl Shard {
         // The clock is read after the lock was taken, so that acceptance times have the order of the stamps.
         let now = publisher.clock.now();
         let mut publications = Publications::new(&publisher.pubsub, now.instant, positions.len());
-        for &position in positions {
+        let slots = aggregator.find_all(positions.iter().map(|&position| quotes[position as usize].quote.symbol()));
+        for (&position, &slot) in positions.iter().zip(&slots) {
             let Indexed { index, quote } = &quotes[position as usize];
             if let Some(lead) = quote.ts().and_then(|ts| clock_lead(ts, now.unix_us)) {
                 outcome.ahead.push((position, lead));
@@ -270,7 +271,7 @@ impl Shard {
             let whole = publications.list.checkpoint();
             let applied = catch_unwind(AssertUnwindSafe(|| {
                 point(Unit::Shard, || quote.symbol());
-                aggregator.apply(quote, now, &mut publications)
+                aggregator.apply_to(slot, quote, now, &mut publications)
             }));
             if let (Some(ticks), Ok(applied)) = (&mut ticks, &applied) {
                 aggregator.add_ticks(quote, applied.as_ref(), now, ticks);

@@ -59,7 +59,7 @@ fn show_request(bytes: Bytes, now: Moment) -> Option<(String, Option<Bytes>)> {
         Request::Forward { batch, order, room } => {
             // Rejected quotes leave gaps in the indexes, so the indexes are left out.
             let shown = format!("{:?}", batch.quotes().collect::<Vec<_>>());
-            (shown, Some(wire::encode_forward(BatchParts::from(batch).quotes.iter(), order, room, now)))
+            (shown, Some(wire::EncodedForward::new(BatchParts::from(batch).quotes.iter(), now).finish(order, room)))
         }
         Request::Snapshot { symbol, since } => {
             (format!("{symbol} {since:?}"), Some(wire::encode_snapshot_request(&symbol, since.as_ref())))

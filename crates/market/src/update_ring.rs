@@ -46,6 +46,11 @@ impl Ring {
         self.entries.push_back(Entry { accepted, value });
     }
 
+    /// Reads the memory beside the place of the next update.
+    pub(crate) fn load_end(&self) {
+        std::hint::black_box(self.entries.back().map(|entry| entry.value.is_known));
+    }
+
     /// Restores the ring of an epoch that continues here. `kept` has the last updates, oldest first, and `last_seq` is the number of the
     /// newest.
     pub(crate) fn resumed(last_seq: u64, kept: impl Iterator<Item = (Instant, Value)>, count: usize) -> Self {

@@ -52,16 +52,26 @@ pub(crate) struct DerivedState {
     pub(crate) state: Bytes,
 }
 
-/// `now` is the time at which the quotes arrived.
-pub(crate) fn encode_forward<'a>(
-    quotes: impl Iterator<Item = &'a Indexed>,
-    order: ForwardOrder,
-    room: u32,
-    now: Moment,
-) -> Bytes {
-    let quotes = quotes.map(|indexed| quote_to_wire(&indexed.quote, now)).collect();
-    let ForwardOrder { number, first_unanswered } = order;
-    encode_request(pb::request::Body::Forward(pb::ForwardRequest { quotes, number, first_unanswered, room }))
+/// A request with quotes that lacks its place in the order. So the quotes are encoded without the lock of that order.
+pub(crate) struct EncodedForward(Vec<u8>);
+
+impl EncodedForward {
+    /// `now` is the time at which the quotes arrived.
+    pub(crate) fn new<'a>(quotes: impl Iterator<Item = &'a Indexed>, now: Moment) -> Self {
+        const ORDER_BYTES_MAX: usize = 32;
+        let quotes = quotes.map(|indexed| quote_to_wire(&indexed.quote, now)).collect();
+        let body = pb::request::Body::Forward(pb::ForwardRequest { quotes, ..pb::ForwardRequest::default() });
+        let mut bytes = Vec::with_capacity(body.encoded_len() + ORDER_BYTES_MAX);
+        body.encode(&mut bytes);
+        Self(bytes)
+    }
+
+    /// Protobuf merges two messages in the same field.
+    pub(crate) fn finish(mut self, ForwardOrder { number, first_unanswered }: ForwardOrder, room: u32) -> Bytes {
+        let order = pb::ForwardRequest { quotes: Vec::new(), number, first_unanswered, room };
+        pb::request::Body::Forward(order).encode(&mut self.0);
+        self.0.into()
+    }
 }
 
 pub(crate) fn encode_snapshot_request(symbol: &Symbol, since: Option<&Since>) -> Bytes {
@@ -370,7 +380,7 @@ mod tests {
         fields.source = Some(Source::Simulated);
         let sent = Indexed { index: 9, quote: Quote::new(fields).unwrap() };
         let order = ForwardOrder { number: 7, first_unanswered: 5 };
-        let encoded = encode_forward([&sent].into_iter(), order, 3, Moment::now());
+        let encoded = EncodedForward::new([&sent].into_iter(), Moment::now()).finish(order, 3);
         let Request::Forward { batch, order: decoded, room } = decode_request(encoded, Moment::now()).unwrap() else {
             panic!("a forwarded batch");
         };

@@ -78,8 +78,12 @@ impl UpdateBatch {
         &self.bytes[self.updates[index].frame.payload()]
     }
 
+    pub(crate) fn topic_bytes(&self, index: usize) -> &[u8] {
+        &self.bytes[self.updates[index].frame.topic()]
+    }
+
     pub(crate) fn topic(&self, index: usize) -> &str {
-        std::str::from_utf8(&self.bytes[self.updates[index].frame.topic()]).expect("topics of a batch are ASCII")
+        std::str::from_utf8(self.topic_bytes(index)).expect("topics of a batch are ASCII")
     }
 
     /// An update as a message with its own memory. All callers share it.

@@ -28,8 +28,13 @@ pub struct Track {
 
 impl Track {
     /// Takes an update and returns its number. `None` if the update is of an older epoch or a duplicate, and must be dropped.
+    #[inline]
     #[must_use]
     pub fn receive(&mut self, stamp: Stamp) -> Option<u64> {
+        if self.detects_loss && stamp.epoch == self.epoch && stamp.seq.checked_sub(1) == Some(self.last_seq) {
+            (self.last_seq, self.received, self.awaits_start) = (stamp.seq, self.received + 1, false);
+            return Some(self.received);
+        }
         self.receive_merged(stamp, 1)
     }
 

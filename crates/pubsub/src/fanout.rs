@@ -20,6 +20,7 @@ use crate::{
     batch::{self, UpdateBatch},
     interest::InterestChange,
     metrics,
+    peers::BatchPeers,
     recipients::Followers,
     relay::now,
     relay_tree::Branch,
@@ -37,6 +38,7 @@ const UPDATES_PER_MESSAGE: usize = 256;
 /// The way from this node to the subscribers on other nodes.
 pub(crate) struct Fanout {
     peers: Arc<dyn Peers>,
+    batch_peers: Option<Arc<dyn BatchPeers>>,
     interest: RwLock<InterestTable>,
     /// The linked nodes, by the fingerprints of their names.
     links: RwLock<HashMap<u64, NodeId>>,
@@ -48,7 +50,7 @@ pub(crate) struct Fanout {
 }
 
 impl Fanout {
-    pub(crate) fn new(peers: Arc<dyn Peers>) -> Self {
+    pub(crate) fn new(peers: Arc<dyn Peers>, batch_peers: Option<Arc<dyn BatchPeers>>) -> Self {
         Self {
             interest: RwLock::default(),
             links: RwLock::default(),
@@ -58,6 +60,7 @@ impl Fanout {
             is_backlogged: AtomicBool::new(false),
             drops: Mutex::default(),
             peers,
+            batch_peers,
         }
     }
 
@@ -100,13 +103,13 @@ impl Fanout {
         // Nodes often follow the same topics, and then share the bytes.
         let (mut encoded, mut bytes): (&[usize], _) = (&[], Bytes::new());
         for (node, indexes) in parts {
-            let reads_batches = self.peers.reads_batches(node) || mutated(BatchMutation::SentToOlderNode);
+            let reads_batches = self.reads_batches(node) || mutated(BatchMutation::SentToOlderNode);
             for indexes in indexes.chunks(UPDATES_PER_MESSAGE) {
-                if reads_batches && !self.has_backlog(node) {
+                if let Some(peers) = self.batch_peers.as_ref().filter(|_| reads_batches && !self.has_backlog(node)) {
                     if indexes != encoded {
                         (encoded, bytes) = (indexes, batch::wire::encode(batch, indexes, now));
                     }
-                    if self.peers.send_batch(node, bytes.clone(), indexes.len()).is_ok() {
+                    if peers.send_batch(node, bytes.clone(), indexes.len()).is_ok() {
                         continue;
                     }
                 }
@@ -117,6 +120,10 @@ impl Fanout {
             }
         }
         self.flush_backlog();
+    }
+
+    pub(crate) fn reads_batches(&self, node: &NodeId) -> bool {
+        self.batch_peers.as_ref().is_some_and(|peers| peers.reads_batches(node))
     }
 
     fn has_backlog(&self, node: &NodeId) -> bool {

@@ -32,6 +32,7 @@ mod relay_tree;
 mod reorder;
 pub mod requests;
 mod routes;
+mod shard_batches;
 mod stamp;
 pub mod testing;
 mod topic;

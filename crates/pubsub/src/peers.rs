@@ -160,26 +160,21 @@ pub trait Peers: Send + Sync + Debug {
         false
     }
 
-    /// Whether a linked node reads several updates in one message.
-    #[doc(hidden)]
-    fn reads_batches(&self, node: &NodeId) -> bool {
-        let _ = node;
-        false
-    }
-
-    /// Queues such a message. It takes as much room in its lane as its updates would take one by one.
-    ///
-    /// # Errors
-    /// As for [`send`](Self::send).
-    #[doc(hidden)]
-    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
-        let _ = updates;
-        self.send(to, Lane::Publish, Part::PubSub, message)
-    }
-
     /// Breaks the link to a node soon and reconnects. Call it if a message that must not be lost did not fit into a lane: the complete state is sent
     /// again on the new link.
     fn relink(&self, peer: &NodeId);
+}
+
+/// Sends several updates in one message.
+pub trait BatchPeers: Send + Sync {
+    /// Whether a linked node reads such messages, and packed replicas.
+    fn reads_batches(&self, node: &NodeId) -> bool;
+
+    /// Queues a batch in [`Lane::Publish`]. It takes as much room as its updates would take one by one.
+    ///
+    /// # Errors
+    /// As for [`Peers::send`].
+    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError>;
 }
 
 /// A message from a peer after which nothing can be trusted, so the link is broken and made again.

@@ -88,8 +88,9 @@ impl<'a> PublicationList<'a> {
             Followers::Direct(nodes) => nodes,
         };
         for node in nodes {
-            // Incarnations nearly always differ, and are quicker to compare than names.
-            let place = self.by_peer.iter().position(|(it, _)| it.incarnation == node.incarnation && it == node);
+            // Incarnations nearly always differ, and equal names nearly always share their memory.
+            let has_name = |it: &NodeId| Arc::ptr_eq(&it.name, &node.name) || it.name == node.name;
+            let place = self.by_peer.iter().position(|(it, _)| it.incarnation == node.incarnation && has_name(it));
             let place = place.unwrap_or_else(|| {
                 self.by_peer.push((node.clone(), Vec::with_capacity(self.expected)));
                 self.by_peer.len() - 1

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use smallvec::SmallVec;
 use tickwire_faults::mutated;
 
-use crate::{NodeId, PubSub, SinkId, members::fingerprint, unstable::BatchMutation};
+use crate::{NodeId, PubSub, SinkId, Topic, members::fingerprint, unstable::BatchMutation};
 
 /// A join makes the recipients of one in so many topics out of date.
 const BUCKETS: usize = 1_024;
@@ -82,7 +82,7 @@ pub(crate) enum Followers {
 impl Recipients {
     /// Brings them up to date. The topic must always be the same.
     #[inline]
-    pub(crate) fn refresh(&mut self, pubsub: &PubSub, topic: &str) {
+    pub(crate) fn refresh(&mut self, pubsub: &PubSub, topic: &Topic) {
         if pubsub.versions().0[self.bucket].load(Ordering::Acquire) != self.version {
             *self = Self::look_up(pubsub, topic);
         }

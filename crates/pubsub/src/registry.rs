@@ -4,11 +4,12 @@ use std::{
     collections::BTreeMap,
     fmt,
     sync::{
-        Arc, OnceLock,
+        Arc, OnceLock, PoisonError,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
 };
 
+use crossbeam_utils::sync::{ShardedLock, ShardedLockReadGuard};
 use hashbrown::HashMap;
 use parking_lot::RwLock;
 use smallvec::SmallVec;
@@ -20,6 +21,7 @@ use crate::{
     batch::UpdateBatch,
     fanout::Fanout,
     interest::InterestChange,
+    peers::BatchPeers,
     recipients::{KeyedUpdate, SubscribedSinks, SubscriptionKey, Versions},
     relay::Relay,
     trace::Tracer,
@@ -29,9 +31,25 @@ use crate::{
 pub trait Sink: Send + Sync + fmt::Debug {
     /// Takes messages in order. The publisher holds a lock during the call, so the sink must neither block nor publish.
     fn deliver(&self, batch: &[Arc<Broadcast>]);
+}
 
-    /// Takes some updates of a batch, with the same rules. Only the crates of Tickwire replace this method.
-    #[doc(hidden)]
+/// A sink that needs no copies of the updates in a batch.
+pub trait BatchSink: Sink {
+    /// Takes some updates of a batch, with the rules of [`Sink::deliver`].
+    fn deliver_updates(&self, batch: &Arc<UpdateBatch>, updates: &[KeyedUpdate]);
+}
+
+/// Gives any other sink copies.
+#[derive(Debug)]
+struct CopyingSink(Arc<dyn Sink>);
+
+impl Sink for CopyingSink {
+    fn deliver(&self, batch: &[Arc<Broadcast>]) {
+        self.0.deliver(batch);
+    }
+}
+
+impl BatchSink for CopyingSink {
     fn deliver_updates(&self, batch: &Arc<UpdateBatch>, updates: &[KeyedUpdate]) {
         let copies = updates.iter().map(|update| Arc::clone(batch.broadcast(update.index)));
         self.deliver(&copies.collect::<SmallVec<[_; 8]>>());
@@ -82,13 +100,14 @@ struct Subscribers {
 
 #[derive(Debug, Default)]
 struct Sinks {
-    by_id: HashMap<SinkId, Arc<dyn Sink>>,
+    by_id: HashMap<SinkId, Arc<dyn BatchSink>>,
     next: u32,
 }
 
 struct Inner {
     topics: [RwLock<HashMap<Topic, Subscribers>>; TOPIC_SHARDS],
-    sinks: RwLock<Sinks>,
+    /// Threads read it through different locks.
+    sinks: ShardedLock<Sinks>,
     fanout: Fanout,
     peers: Arc<dyn Peers>,
     announcements: Announcements,
@@ -116,13 +135,17 @@ impl PubSub {
     /// A hub that reaches other nodes through `peers`.
     #[must_use]
     pub fn new(peers: Arc<dyn Peers>) -> Self {
+        Self::build(peers, None, 1)
+    }
+
+    fn build(peers: Arc<dyn Peers>, batch_peers: Option<Arc<dyn BatchPeers>>, shards: usize) -> Self {
         Self(Arc::new(Inner {
             topics: std::array::from_fn(|_| RwLock::default()),
-            sinks: RwLock::default(),
-            fanout: Fanout::new(Arc::clone(&peers)),
+            sinks: ShardedLock::default(),
+            fanout: Fanout::new(Arc::clone(&peers), batch_peers),
             peers,
             announcements: Announcements::default(),
-            relay: Relay::default(),
+            relay: Relay::new(shards),
             generations: AtomicU64::new(0),
             versions: Versions::new(),
             pressure: Arc::default(),
@@ -145,16 +168,12 @@ impl PubSub {
 
     /// Adds a sink. It receives nothing until it [subscribes](Self::subscribe).
     pub fn attach(&self, sink: Arc<dyn Sink>) -> SinkId {
-        let mut sinks = self.0.sinks.write();
-        let id = SinkId(sinks.next);
-        sinks.next += 1;
-        sinks.by_id.insert(id, sink);
-        id
+        attach_batch_sink(self, Arc::new(CopyingSink(sink)))
     }
 
     /// Removes a sink. Its subscriptions must be dropped before.
     pub fn detach(&self, sink: SinkId) {
-        self.0.sinks.write().by_id.remove(&sink);
+        self.0.sinks.write().unwrap_or_else(PoisonError::into_inner).by_id.remove(&sink);
     }
 
     /// The node's pressure gauge, for sinks that can be full.
@@ -207,7 +226,7 @@ impl PubSub {
         if recipients.is_empty() {
             return;
         }
-        let sinks = self.0.sinks.read();
+        let sinks = self.sinks();
         let mut messages: SmallVec<[Arc<Broadcast>; 8]> = SmallVec::new();
         for group in recipients.chunk_by(|left, right| left.0 == right.0) {
             let Some(sink) = sinks.by_id.get(&group[0].0) else { continue };
@@ -223,7 +242,7 @@ impl PubSub {
         batch: &Arc<UpdateBatch>,
         parts: impl Iterator<Item = (SinkId, &'u [KeyedUpdate])>,
     ) {
-        let sinks = self.0.sinks.read();
+        let sinks = self.sinks();
         for (sink, updates) in parts.filter(|(_, updates)| !updates.is_empty()) {
             if let Some(sink) = sinks.by_id.get(&sink) {
                 sink.deliver_updates(batch, updates);
@@ -374,12 +393,37 @@ impl PubSub {
         self.0.versions.all_changed();
     }
 
+    fn sinks(&self) -> ShardedLockReadGuard<'_, Sinks> {
+        self.0.sinks.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn shard(&self, topic: &str) -> &RwLock<HashMap<Topic, Subscribers>> {
         use std::hash::BuildHasher as _;
         let hash = self.0.hasher.hash_one(topic);
         // The map inside the shard uses another hash key, so these bits are independent of its buckets.
         &self.0.topics[usize::from(hash.to_le_bytes()[0]) % TOPIC_SHARDS]
     }
+}
+
+/// Like [`PubSub::new`], for a hub that sends batches. It divides the topics of other nodes among so many locks.
+#[must_use]
+pub fn pubsub_with_batches(peers: Arc<impl Peers + BatchPeers + 'static>, shards: usize) -> PubSub {
+    PubSub::build(Arc::clone(&peers) as _, Some(peers), shards)
+}
+
+/// See [`BatchPeers::reads_batches`].
+#[must_use]
+pub fn reads_batches(pubsub: &PubSub, node: &NodeId) -> bool {
+    pubsub.0.fanout.reads_batches(node)
+}
+
+/// Like [`PubSub::attach`].
+pub fn attach_batch_sink(pubsub: &PubSub, sink: Arc<dyn BatchSink>) -> SinkId {
+    let mut sinks = pubsub.0.sinks.write().unwrap_or_else(PoisonError::into_inner);
+    let id = SinkId(sinks.next);
+    sinks.next += 1;
+    sinks.by_id.insert(id, sink);
+    id
 }
 
 /// Like [`PubSub::subscribe`]. The sink gets the key with each update of a batch.
@@ -403,7 +447,7 @@ pub fn subscribe_with_key(pubsub: &PubSub, topic: &Topic, sink: SinkId, key: Sub
 
 impl fmt::Debug for PubSub {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PubSub").field("sinks", &self.0.sinks.read().by_id.len()).finish_non_exhaustive()
+        f.debug_struct("PubSub").field("sinks", &self.sinks().by_id.len()).finish_non_exhaustive()
     }
 }
 

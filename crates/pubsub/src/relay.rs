@@ -19,22 +19,29 @@ use crate::{
     metrics,
     recipients::{UpdatesBySink, bucket_of},
     reorder::Streams,
+    shard_batches::ShardBatches,
     wire::{self, ReceivedBroadcast},
 };
 
-/// The number of locks for all streams, so that links rarely wait for each other. A batch takes each of them once.
-const SHARDS: usize = 8;
-
 /// The streams of the topics that other nodes publish, and a notification for new gaps.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Relay {
-    streams: [Mutex<Streams>; SHARDS],
+    /// With several locks, links rarely wait for each other. A batch takes each of them once.
+    streams: Box<[Mutex<Streams>]>,
     gap_found: Notify,
 }
 
 impl Relay {
+    pub(crate) fn new(shards: usize) -> Self {
+        Self { streams: (0..shards.max(1)).map(|_| Mutex::default()).collect(), gap_found: Notify::new() }
+    }
+
+    fn shard_of(&self, topic: &str) -> usize {
+        bucket_of(topic) % self.streams.len()
+    }
+
     fn streams_of(&self, topic: &str) -> MutexGuard<'_, Streams> {
-        self.streams[shard_of(topic)].lock()
+        self.streams[self.shard_of(topic)].lock()
     }
 
     fn report_gaps(&self, streams: &Streams) {
@@ -42,10 +49,6 @@ impl Relay {
             self.gap_found.notify_one();
         }
     }
-}
-
-fn shard_of(topic: &str) -> usize {
-    bucket_of(topic) % SHARDS
 }
 
 /// The time of the runtime's clock, which tests can pause.
@@ -89,7 +92,8 @@ impl PubSub {
 
     fn receive_broadcasts(&self, received: &[ReceivedBroadcast<'_>], now: Instant, skip: &impl Fn(wire::WireError)) {
         let named = received.iter().filter_map(|received| Some((received.topic().map_err(skip).ok()?, received)));
-        let named: SmallVec<[_; 4]> = named.map(|(name, received)| (shard_of(name), name, received)).collect();
+        let named: SmallVec<[_; 4]> =
+            named.map(|(name, received)| (self.relay().shard_of(name), name, received)).collect();
         let mut ready = Vec::new();
         for run in named.chunk_by(|one, next| one.0 == next.0) {
             let mut streams = self.relay().streams[run[0].0].lock();
@@ -107,24 +111,23 @@ impl PubSub {
     }
 
     fn receive_batch(&self, batch: &Arc<UpdateBatch>, now: Instant) {
-        // The updates of each shard form a linked list, in their order.
-        let (mut firsts, mut links) = ([None; SHARDS], vec![("", None); batch.len()]);
-        for (index, link) in links.iter_mut().enumerate().rev() {
-            let topic = batch.topic(index);
-            *link = (topic, firsts[shard_of(topic)].replace(index));
-        }
+        let relay = self.relay();
+        let shards = (0..batch.len()).map(|index| relay.shard_of(batch.topic(index)));
         let mut by_sink = UpdatesBySink::default();
         let dispatch = |by_sink: &mut UpdatesBySink| {
             self.dispatch_updates(batch, by_sink.0.iter().map(|(sink, updates)| (*sink, &updates[..])));
             by_sink.0.iter_mut().for_each(|(_, updates)| updates.clear());
         };
-        for (streams, first) in self.relay().streams.iter().zip(firsts).filter(|(_, first)| first.is_some()) {
-            let mut streams = streams.lock();
-            for index in std::iter::successors(first, |&index| links[index].1) {
-                let topic = links[index].0;
-                if let Some(recipients) = streams.receive_next(self, topic, batch, index) {
+        for (shard, indexes) in ShardBatches::new(relay.streams.len(), shards).by_shard() {
+            let mut streams = relay.streams[shard].lock();
+            let indexes = indexes.iter().map(|&index| index as usize);
+            // In a short loop, the processor waits for the memory of many streams at once.
+            let places: SmallVec<[_; 4]> =
+                indexes.clone().map(|index| streams.place_of(batch.topic_bytes(index))).collect();
+            for (index, &place) in indexes.zip(&places) {
+                if let Some(recipients) = place.and_then(|place| streams.receive_next(self, place, batch, index)) {
                     by_sink.add(index, &recipients.sinks, batch.len());
-                } else if let Some((_, generation)) = self.find(topic) {
+                } else if let Some((_, generation)) = self.find(batch.topic(index)) {
                     dispatch(&mut by_sink);
                     let mut ready = Vec::new();
                     streams.receive(generation, Arc::clone(batch.broadcast(index)), now, &mut ready);

@@ -5,12 +5,15 @@
 //! fetched. If they cannot be fetched, the gap is passed on to the clients, which can detect it.
 
 use std::{
+    borrow::Borrow,
     collections::BTreeMap,
+    hash::{Hash, Hasher},
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use hashbrown::HashMap;
+use hashbrown::{DefaultHashBuilder, HashMap};
+use indexmap::IndexMap;
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
@@ -24,10 +27,26 @@ const REORDER_BUFFER_MAX: usize = 1024;
 /// The topics that other nodes publish and that have subscribers on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Streams {
-    by_topic: HashMap<Topic, Stream>,
+    by_topic: IndexMap<Name, Stream, DefaultHashBuilder>,
     /// Topics with missing messages, and the time when the gap was found.
     gaps: HashMap<Topic, Instant>,
     sweeps: u64,
+}
+
+/// A topic that is found by its bytes, so that the names in a batch need no check for UTF-8.
+#[derive(Debug, PartialEq, Eq)]
+struct Name(Topic);
+
+impl Borrow<[u8]> for Name {
+    fn borrow(&self) -> &[u8] {
+        self.0.as_bytes()
+    }
+}
+
+impl Hash for Name {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.as_bytes().hash(state);
+    }
 }
 
 /// The number of sweeps that check every topic once. All links wait during a sweep, and checking 100,000 topics at once would delay updates for too
@@ -82,9 +101,9 @@ impl Streams {
             out.push(message);
             return;
         };
-        let stream = match self.by_topic.get_mut(&message.topic) {
+        let stream = match self.by_topic.get_mut(message.topic.as_bytes()) {
             Some(stream) => stream,
-            None => self.by_topic.entry(message.topic.clone()).or_default(),
+            None => self.by_topic.entry(Name(message.topic.clone())).or_default(),
         };
         stream.enter_generation(generation);
         if stream.is_published_here {
@@ -112,16 +131,21 @@ impl Streams {
         }
     }
 
+    /// The place of a stream. It is valid until any stream is removed.
+    pub(crate) fn place_of(&self, topic: &[u8]) -> Option<usize> {
+        self.by_topic.get_index_of(topic)
+    }
+
     /// Takes an update of a batch that directly follows the last one of its topic, and returns its recipients. `None`: it must go through
     /// [`receive`](Self::receive).
     pub(crate) fn receive_next(
         &mut self,
         pubsub: &PubSub,
-        topic: &str,
+        place: usize,
         batch: &UpdateBatch,
         index: usize,
     ) -> Option<&Recipients> {
-        let stream = self.by_topic.get_mut(topic)?;
+        let (Name(topic), stream) = self.by_topic.get_index_mut(place)?;
         stream.recipients.refresh(pubsub, topic);
         let (stamp, last) = (batch.stamp(index), stream.last?);
         let step = stamp.seq.checked_sub(last.seq).filter(|_| stamp.epoch == last.epoch)?;
@@ -137,7 +161,7 @@ impl Streams {
 
     /// Notes the position of a join's snapshot, if no message of the topic has arrived yet.
     pub(crate) fn set_floor(&mut self, generation: u64, topic: &Topic, floor: Stamp) {
-        let stream = self.by_topic.entry(topic.clone()).or_default();
+        let stream = self.by_topic.entry(Name(topic.clone())).or_default();
         stream.enter_generation(generation);
         let is_lower =
             |known: Stamp| known.epoch > floor.epoch || (known.epoch == floor.epoch && known.seq <= floor.seq);
@@ -148,7 +172,7 @@ impl Streams {
 
     /// Keeps a value that clients of this node have seen, but that did not arrive as a message of the stream.
     pub(crate) fn keep_shown(&mut self, generation: u64, value: &Broadcast) {
-        let stream = self.by_topic.entry(value.topic.clone()).or_default();
+        let stream = self.by_topic.entry(Name(value.topic.clone())).or_default();
         stream.enter_generation(generation);
         let mut known = stream.newest.iter().chain(stream.shown.as_deref());
         if !known.any(|known| Some(known.stamp) >= value.stamp) && !mutated(Mutation::SnapshotForgotten) {
@@ -165,7 +189,7 @@ impl Streams {
         now: Instant,
         out: &mut Vec<Arc<Broadcast>>,
     ) {
-        let stream = self.by_topic.entry(topic.clone()).or_default();
+        let stream = self.by_topic.entry(Name(topic.clone())).or_default();
         stream.enter_generation(generation);
         stream.is_published_here = false;
         stream.last = stream.last.max(Some(at));
@@ -180,7 +204,7 @@ impl Streams {
     /// This node publishes the topic from now on.
     pub(crate) fn publish_locally(&mut self, generation: u64, topic: &Topic) {
         self.gaps.remove(topic);
-        let stream = self.by_topic.entry(topic.clone()).or_default();
+        let stream = self.by_topic.entry(Name(topic.clone())).or_default();
         stream.enter_generation(generation);
         if !stream.is_published_here {
             // Subscribers may have followed a later epoch already, if this node takes the topic back. They never go back to an earlier one.
@@ -191,24 +215,24 @@ impl Streams {
 
     /// The topic has no subscribers on this node any more.
     pub(crate) fn remove(&mut self, topic: &Topic) {
-        self.by_topic.remove(topic);
+        self.by_topic.swap_remove(topic.as_bytes());
         self.gaps.remove(topic);
     }
 
     /// The stamp of the newest delivered message. Before the first one, the lowest snapshot that a join received.
     pub(crate) fn position(&self, generation: u64, topic: &Topic) -> Option<Stamp> {
-        let stream = self.by_topic.get(topic).filter(|stream| stream.generation == generation)?;
+        let stream = self.by_topic.get(topic.as_bytes()).filter(|stream| stream.generation == generation)?;
         stream.last.or(stream.floor)
     }
 
     /// The stamp of the newest delivered status.
     pub(crate) fn last_status(&self, topic: &Topic) -> Option<Stamp> {
-        self.by_topic.get(topic).map(|stream| stream.last_status)
+        self.by_topic.get(topic.as_bytes()).map(|stream| stream.last_status)
     }
 
     /// The last delivered value that was stamped before `epoch`.
     pub(crate) fn last_before(&self, topic: &Topic, epoch: Epoch) -> Option<Arc<Broadcast>> {
-        let stream = self.by_topic.get(topic)?;
+        let stream = self.by_topic.get(topic.as_bytes())?;
         let values = [stream.newest.as_ref(), stream.shown.as_deref(), stream.last_of_previous_epoch.as_deref()];
         let before = values.into_iter().flatten().filter(|value| value.stamp.epoch < epoch);
         Some(Arc::new(before.max_by_key(|value| value.stamp)?.to_broadcast(topic)))
@@ -231,7 +255,7 @@ impl Streams {
     /// such a snapshot stay in the buffer.
     pub(crate) fn skip_gaps(&mut self, topic: &Topic, now: Instant, out: &mut Vec<Arc<Broadcast>>) -> u64 {
         self.gaps.remove(topic);
-        let Some(stream) = self.by_topic.get_mut(topic) else { return 0 };
+        let Some(stream) = self.by_topic.get_mut(topic.as_bytes()) else { return 0 };
         let mut lost = 0;
         while let Some((key, message)) = stream.reorder_buffer.pop_first() {
             let (Class::Latest(role), Some(stamp)) = (message.class, message.stamp) else { continue };
@@ -255,9 +279,9 @@ impl Streams {
     pub(crate) fn sweep(&mut self, is_wanted: impl Fn(&Topic) -> bool) {
         self.sweeps += 1;
         let part = self.sweeps % SWEEPS_PER_ROUND;
-        self.by_topic.retain(|topic, stream| stream.generation % SWEEPS_PER_ROUND != part || is_wanted(topic));
+        self.by_topic.retain(|Name(topic), stream| stream.generation % SWEEPS_PER_ROUND != part || is_wanted(topic));
         let Self { by_topic, gaps, .. } = self;
-        gaps.retain(|topic, _| by_topic.contains_key(topic));
+        gaps.retain(|topic, _| by_topic.contains_key(topic.as_bytes()));
     }
 }
 
@@ -467,7 +491,7 @@ mod tests {
             streams.set_floor(generation, &Topic::new(&format!("t{generation}")).unwrap(), Stamp::default());
         }
         (0..SWEEPS_PER_ROUND).for_each(|_| streams.sweep(|topic| topic.as_str() == "t7"));
-        assert_eq!(streams.by_topic.keys().map(Topic::as_str).collect::<Vec<_>>(), ["t7"]);
+        assert_eq!(streams.by_topic.keys().map(|name| name.0.as_str()).collect::<Vec<_>>(), ["t7"]);
     }
 
     proptest! {

@@ -26,7 +26,9 @@ use crate::{
     batch::{self, UpdateBatch},
     wire,
 };
-use crate::{Inbound, Lane, Member, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View};
+use crate::{
+    Inbound, Lane, Member, MemberState, Members, NodeId, Part, Peers, RequestError, SendError, View, peers::BatchPeers,
+};
 
 /// Nodes that are connected by queues, one per direction and lane. With a paused clock, the seed of the [`Conditions`] determines the whole run.
 pub struct Network {
@@ -440,6 +442,22 @@ impl Members for Endpoint {
     }
 }
 
+impl BatchPeers for Endpoint {
+    fn reads_batches(&self, node: &NodeId) -> bool {
+        self.confirms_interest(node)
+    }
+
+    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
+        if !self.reads_batches(to) {
+            // An older node finds no topic in it.
+            return Ok(());
+        }
+        let network = self.network.upgrade().ok_or(SendError::Unknown)?;
+        network.delay_batch(&self.node, to, updates)?;
+        self.send(to, Lane::Publish, Part::PubSub, message)
+    }
+}
+
 impl Peers for Endpoint {
     fn nodes(&self) -> Vec<NodeId> {
         let Some(network) = self.network.upgrade() else { return Vec::new() };
@@ -491,20 +509,6 @@ impl Peers for Endpoint {
 
     fn confirms_interest(&self, node: &NodeId) -> bool {
         self.network.upgrade().is_some_and(|network| !(network.state.lock().is_told_all)(node))
-    }
-
-    fn reads_batches(&self, node: &NodeId) -> bool {
-        self.confirms_interest(node)
-    }
-
-    fn send_batch(&self, to: &NodeId, message: Bytes, updates: usize) -> Result<(), SendError> {
-        if !self.reads_batches(to) {
-            // An older node finds no topic in it.
-            return Ok(());
-        }
-        let network = self.network.upgrade().ok_or(SendError::Unknown)?;
-        network.delay_batch(&self.node, to, updates)?;
-        self.send(to, Lane::Publish, Part::PubSub, message)
     }
 
     fn keeps_scripts(&self, node: &NodeId) -> bool {

@@ -2,10 +2,12 @@
 
 pub use crate::{
     batch::UpdateBatch,
+    peers::BatchPeers,
     publications::{Checkpoint, PublicationList},
     recipients::{KeyedUpdate, Recipients, SubscriptionKey},
-    registry::subscribe_with_key,
+    registry::{BatchSink, attach_batch_sink, pubsub_with_batches, reads_batches, subscribe_with_key},
     relay::fill_status,
+    shard_batches::ShardBatches,
     stamp::tag_bytes,
 };
 

@@ -29,12 +29,6 @@ pub trait Client: Any + Send + Sync {
     /// How it receives published messages.
     fn encoding(&self) -> &'static Encoding;
 
-    /// Whether its encoding gives the same frames as a batch of updates has.
-    #[doc(hidden)]
-    fn takes_batch_frames(&self) -> bool {
-        false
-    }
-
     /// A client that sends nothing for this long is closed.
     fn idle_timeout(&self) -> Duration;
 

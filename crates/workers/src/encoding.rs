@@ -1,10 +1,15 @@
 //! How published messages become bytes for sockets.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use tickwire_pubsub::Broadcast;
 
 /// The number of encodings of all protocols together.
 pub const ENCODINGS: usize = 10;
+
+/// The encoding that gives the same frames as a batch of updates has. Its protocol sets this before the first socket opens.
+pub static BATCH_ENCODING: OnceLock<&'static Encoding> = OnceLock::new();
 
 /// Converts published messages for the sockets of one protocol version. All sockets with the same encoding share the bytes.
 #[derive(Debug)]

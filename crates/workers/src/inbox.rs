@@ -5,7 +5,7 @@ use std::{fmt, ops::Range, sync::Arc, task::Waker, time::Instant};
 use parking_lot::Mutex;
 use tickwire_pubsub::{
     Broadcast, Pressure, Sink,
-    unstable::{KeyedUpdate, UpdateBatch},
+    unstable::{BatchSink, KeyedUpdate, UpdateBatch},
     wake_sink,
 };
 
@@ -92,7 +92,9 @@ impl Sink for Inbox {
             batch.len()
         });
     }
+}
 
+impl BatchSink for Inbox {
     fn deliver_updates(&self, batch: &Arc<UpdateBatch>, updates: &[KeyedUpdate]) {
         self.push(|arrivals| {
             let start = arrivals.updates.len();
@@ -123,6 +125,18 @@ mod tests {
     use tickwire_pubsub::{LoneNode, NodeId, Payload, PubSub, Topic};
 
     use super::*;
+
+    #[test]
+    fn bytes_of_a_batch_count_once() {
+        let poll = mio::Poll::new().unwrap();
+        let waker = mio::Waker::new(poll.registry(), mio::Token(0)).unwrap();
+        let inbox = Inbox::new(Arc::new(WakeupFlag::new(waker)), Arc::default(), 100);
+        let [large, small] = [1_000, 1].map(|count| crate::fixtures::batch("a", vec![Default::default(); count]));
+        for batch in [&large, &small, &large] {
+            inbox.deliver_updates(batch, &[KeyedUpdate { index: 0, key: Default::default() }]);
+        }
+        assert_eq!((large.size(), inbox.depth()), (36_000, 35 + 1 + 1));
+    }
 
     #[test]
     fn full_inbox_raises_back_pressure_until_it_is_emptied() {

@@ -16,6 +16,8 @@ mod command;
 mod config;
 mod deliver;
 mod encoding;
+#[cfg(test)]
+mod fixtures;
 mod inbox;
 mod lag_histogram;
 mod link;
@@ -42,6 +44,8 @@ mod topics;
 mod traffic;
 mod transport;
 mod turn;
+#[doc(hidden)]
+pub mod unstable;
 mod wakeup;
 mod worker;
 

@@ -27,14 +27,17 @@ use tickwire_pubsub::{Broadcast, Class, Cursor, Epoch, OriginId, Role, Stamp};
 
 use self::{
     burst::PendingBursts,
-    join::{BeforeReply, Join, Numbered, UpdateLimit},
+    join::{BeforeReply, Join, JoinDetails, Numbered, UpdateLimit},
     rewrite::{Rewrite, Rewrites},
 };
 pub(crate) use self::{
     burst::{BurstId, Bursts, Message},
     write::Tally,
 };
-use crate::{encoding::Encoding, socket::ensure_slot};
+use crate::{
+    encoding::{BATCH_ENCODING, Encoding},
+    socket::ensure_slot,
+};
 
 /// The maximum number of messages that may wait for the reply of one join, without messages that may be conflated.
 const BEFORE_REPLY_MAX: usize = 1_024;
@@ -52,8 +55,8 @@ const FRONT_NUMBER_START: u64 = 1 << 62;
 /// The data that waits to be written to one socket.
 pub(crate) struct Outbox {
     encoding: &'static Encoding,
-    /// See [`Client::takes_batch_frames`](crate::Client::takes_batch_frames).
-    pub(crate) takes_batch_frames: bool,
+    /// Whether this is the [`BATCH_ENCODING`].
+    takes_batch_frames: bool,
     blocked: bool,
     /// The bursts of this turn that the socket must still receive, before all entries.
     pending_bursts: Option<PendingBursts>,
@@ -68,7 +71,7 @@ pub(crate) struct Outbox {
     written: u64,
     /// The number of updates that were replaced by newer ones before they were written.
     merged: u64,
-    joins: Vec<Option<Box<Join>>>,
+    joins: Vec<Option<Join>>,
     rewrites: Rewrites,
 }
 
@@ -100,12 +103,12 @@ pub(crate) enum OfferResult {
 
 impl Outbox {
     /// The memory of a join.
-    pub(crate) const JOIN_BYTES: usize = size_of::<Join>() + size_of::<Option<Box<Join>>>();
+    pub(crate) const JOIN_BYTES: usize = size_of::<Option<Join>>() + size_of::<JoinDetails>();
 
     pub(crate) fn new(encoding: &'static Encoding) -> Self {
         Self {
             encoding,
-            takes_batch_frames: false,
+            takes_batch_frames: BATCH_ENCODING.get().is_some_and(|it| std::ptr::eq(*it, encoding)),
             blocked: false,
             pending_bursts: None,
             entries: VecDeque::new(),
@@ -179,7 +182,7 @@ impl Outbox {
     pub(crate) fn open_join(&mut self, slot: u32, origin: OriginId) {
         let slot = slot as usize;
         ensure_slot(&mut self.joins, slot);
-        self.joins[slot] = Some(Box::new(Join::new(origin)));
+        self.joins[slot] = Some(Join::new(origin));
     }
 
     /// Changes each frame of a join before it is written.
@@ -198,10 +201,10 @@ impl Outbox {
         now: Instant,
     ) -> OfferResult {
         let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return OfferResult::Accepted };
-        let Some(before_reply) = join.before_reply.take() else { return OfferResult::Accepted };
+        let Some(before_reply) = join.details.before_reply.take() else { return OfferResult::Accepted };
         join.cursor = cursor;
-        join.floor = floor;
-        join.update_limit = min_interval.map(|min_interval| Box::new(UpdateLimit::new(min_interval, now)));
+        join.details.floor = floor;
+        join.details.update_limit = min_interval.map(|min_interval| Box::new(UpdateLimit::new(min_interval, now)));
         let mut result = OfferResult::Accepted;
         let BeforeReply { latest, lossless } = *before_reply;
         for (message, number) in latest.into_iter().flatten().chain(lossless.into_iter().map(|message| (message, 0))) {
@@ -215,7 +218,7 @@ impl Outbox {
     /// Removes joins and their messages that may be conflated. Frames that were queued for them stay, and so do changes in front of
     /// a frame.
     pub(crate) fn close_joins(&mut self, slots: &[u32], bursts: &Bursts) {
-        let is_open = |joins: &[Option<Box<Join>>], slot: u32| matches!(joins.get(slot as usize), Some(Some(_)));
+        let is_open = |joins: &[Option<Join>], slot: u32| matches!(joins.get(slot as usize), Some(Some(_)));
         if !slots.iter().any(|slot| is_open(&self.joins, *slot)) {
             return;
         }
@@ -239,7 +242,7 @@ impl Outbox {
         if self.blocked || !self.entries.is_empty() || self.rewrites.get(slot).is_some() {
             return false;
         }
-        let Some(Some(join)) = self.joins.get(slot as usize) else { return false };
+        let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return false };
         let burst = bursts.get(id);
         let has_frames =
             || (self.takes_batch_frames && burst.is_batched()) || bursts.encoded(id, self.encoding).is_some();
@@ -270,8 +273,8 @@ impl Outbox {
             Entry::Lossless(frame.clone())
         } else {
             // Existing entries come later in the queue and are newer.
-            join.newest_update.get_or_insert(self.front_number);
-            join.oldest_accepted_at = Some(oldest_accepted_at);
+            join.details.newest_update.get_or_insert(self.front_number);
+            join.details.oldest_accepted_at = Some(oldest_accepted_at);
             Entry::Latest { message: Arc::clone(message), slot, number }
         };
         self.bytes += entry.len(self.encoding);
@@ -289,10 +292,10 @@ impl Outbox {
         now: Instant,
     ) -> OfferResult {
         let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return OfferResult::Accepted };
-        if message.except == Some(join.origin) || join.reply_contains(message) {
+        if message.except == Some(join.details.origin) || join.details.reply_contains(message) {
             return OfferResult::Accepted;
         }
-        if let Some(before_reply) = &mut join.before_reply {
+        if let Some(before_reply) = &mut join.details.before_reply {
             return before_reply.keep(message, number);
         }
         match message.class {
@@ -305,9 +308,9 @@ impl Outbox {
             }
             Class::Latest(role) => {
                 if role == Role::Update {
-                    join.oldest_accepted_at.get_or_insert(oldest_accepted_at);
+                    join.details.oldest_accepted_at.get_or_insert(oldest_accepted_at);
                 }
-                if let Some(limit) = &mut join.update_limit
+                if let Some(limit) = &mut join.details.update_limit
                     && let Some(held) = limit.hold(role, message, number, now)
                 {
                     return held;
@@ -321,7 +324,7 @@ impl Outbox {
     /// Queues the messages that waited for the join's interval.
     pub(crate) fn release_held(&mut self, slot: u32, now: Instant) {
         let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
-        let Some(limit) = &mut join.update_limit else { return };
+        let Some(limit) = &mut join.details.update_limit else { return };
         let (update, status) = limit.release(now);
         self.queue_released(slot, update, status);
     }
@@ -329,7 +332,7 @@ impl Outbox {
     /// Queues the held update of a join at once if it [merges](Broadcast::merges) changes, because a reply that follows may refer to them.
     pub(crate) fn release_changes(&mut self, slot: u32) {
         let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
-        let Some(limit) = &mut join.update_limit else { return };
+        let Some(limit) = &mut join.details.update_limit else { return };
         let (update, status) = limit.release_changes();
         self.queue_released(slot, update, status);
     }
@@ -348,14 +351,15 @@ impl Outbox {
         let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
         let entry = Entry::Latest { message: Arc::clone(message), slot, number };
         if role == Role::Snapshot {
-            let newest = [join.newest_update.take(), join.newest_status.take()];
+            let newest = [join.details.newest_update.take(), join.details.newest_status.take()];
             if self.blocked {
                 self.remove_before_snapshot(slot, newest);
             }
             return self.append(entry);
         }
         let next_number = self.front_number + self.entries.len() as u64;
-        let newest = if role == Role::Update { &mut join.newest_update } else { &mut join.newest_status };
+        let newest =
+            if role == Role::Update { &mut join.details.newest_update } else { &mut join.details.newest_status };
         if self.blocked
             && let Some(entry_number) = *newest
             && let Some(old) = self.entries.get_mut(index_of(entry_number, self.front_number))
@@ -385,8 +389,8 @@ impl Outbox {
             let Entry::Latest { message, slot, .. } = entry else { continue };
             let Some(Some(join)) = joins.get(*slot as usize) else { continue };
             let newest = match message.class {
-                Class::Latest(Role::Update) => join.newest_update,
-                Class::Latest(Role::Status) => join.newest_status,
+                Class::Latest(Role::Update) => join.details.newest_update,
+                Class::Latest(Role::Status) => join.details.newest_status,
                 _ => continue,
             };
             if newest.is_some_and(|entry_number| index_of(entry_number, *front_number) > index) {
@@ -402,12 +406,14 @@ impl Outbox {
         for index in 0..entries.len() {
             let Some((slot, epoch)) = entries[index].changes() else { continue };
             let Some(Some(join)) = joins.get_mut(slot as usize) else { continue };
-            let Some(newest) = join.newest_update.map(|number| index_of(number, *front_number)) else { continue };
+            let Some(newest) = join.details.newest_update.map(|number| index_of(number, *front_number)) else {
+                continue;
+            };
             if newest < index {
                 *bytes -= entries[index].remove(encoding);
             } else if entries.get(newest).and_then(Entry::changes) == Some((slot, epoch)) {
                 entries.swap(index, newest);
-                join.newest_update = Some(*front_number + index as u64);
+                join.details.newest_update = Some(*front_number + index as u64);
             }
         }
     }

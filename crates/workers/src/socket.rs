@@ -101,7 +101,6 @@ impl Socket {
         now: Instant,
     ) -> Self {
         let mut outbox = Outbox::new(client.encoding());
-        outbox.takes_batch_frames = client.takes_batch_frames();
         if link.as_custom().is_some() {
             // It accepts no data yet.
             outbox.block();

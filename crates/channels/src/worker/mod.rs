@@ -84,6 +84,7 @@ impl Workers {
         let (pool, config, router) = (config.pool(), Arc::new(config), Arc::new(router));
         gauge!(QUEUE_CAPACITY, "queue" => "polls").set(shared::POLL_REQUESTS_MAX as f64);
         let mut workers = Vec::new();
+        crate::encoding::register_batch_encoding();
         let pool = Pool::start(pool, pubsub, runtime, tasks, |handle| {
             let shared = Arc::new(Shared::new(handle.clone(), Arc::clone(&node)));
             workers.push(Arc::clone(&shared));

@@ -1,5 +1,15 @@
 use super::*;
 
+impl Outbox {
+    fn take(&self) -> Option<Packet> {
+        self.queues.lock().take()
+    }
+
+    async fn next(&self) -> Packet {
+        std::future::poll_fn(|context| self.poll_next(context)).await.unwrap()
+    }
+}
+
 fn message(part: u32, body: &'static str) -> QueuedMessage {
     QueuedMessage::new(part, Kind::Message, body.into())
 }
@@ -89,4 +99,19 @@ fn batch_takes_the_room_of_its_updates() {
     assert_eq!([push(capacity(Lane::Publish) - 1), push(2), push(1)], [Ok(()), Err(SendError::Full), Ok(())]);
     outbox.take().unwrap();
     assert_eq!(outbox.depth(Lane::Publish), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn peer_is_stalled_only_if_messages_wait_and_none_leaves() {
+    let (urgent, bulk, started) = (Outbox::default(), Outbox::default(), tokio::time::Instant::now());
+    let slow_peer = async {
+        tokio::time::sleep(std::time::Duration::from_secs(60)).await;
+        for _ in 0..3 {
+            tokio::time::sleep(std::time::Duration::from_secs(9)).await;
+            bulk.take();
+            bulk.push(Lane::Bulk, message(2, "x")).unwrap();
+        }
+    };
+    tokio::join!(crate::sending::stalled([&urgent, &bulk], started), slow_peer);
+    assert_eq!(started.elapsed().as_secs(), 98, "the last packet has left after 87 s");
 }

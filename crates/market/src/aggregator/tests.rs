@@ -145,6 +145,19 @@ fn quote_from_the_far_future_is_rejected() {
 }
 
 #[test]
+fn lag_is_the_age_of_a_new_quote_at_its_acceptance() {
+    let mut bench = Bench::new(MarketConfig::default());
+    let now = bench.now.unix_us;
+    for (name, ts) in [("A", Some(now - 3_000_000)), ("B", Some(now + 5)), ("C", None)] {
+        bench.apply(&quote_with(name, 1, |fields| fields.ts = ts));
+    }
+    for lags in [[Some(Duration::from_secs(3)), Some(Duration::ZERO), None], [None; 3]] {
+        bench.wait(Duration::from_millis(600));
+        assert_eq!(Vec::from_iter(bench.aggregator.live_lags(bench.now)), lags);
+    }
+}
+
+#[test]
 fn publisher_whose_clock_is_ahead_does_not_block_the_others() {
     let mut bench = Bench::new(MarketConfig::default());
     let at = |ts: i64| quote_with("A", 1, |fields| fields.ts = Some(ts));
@@ -214,7 +227,7 @@ fn silent_symbol_turns_stale_and_the_next_update_precedes_status_ok() {
     assert_eq!(bench.published(), [(Role::Status, 1, "stale".to_owned())]);
     let snapshot = bench.aggregator.snapshot(&symbol("A"), None, bench.now);
     assert_eq!(snapshot.status, Status { state: State::Stale, since_us: accepted });
-    assert_eq!((snapshot.age, bench.aggregator.live()), (Some(Duration::from_secs(10)), 0));
+    assert_eq!((snapshot.age, bench.aggregator.live_lags(bench.now).count()), (Some(Duration::from_secs(10)), 0));
     bench.wait(Duration::from_secs(1));
     assert_eq!(bench.published(), [], "the status is published once");
     bench.apply(&quote("A", 2));

@@ -1,6 +1,7 @@
 //! Finds the bars of a symbol, and touches little memory for a quote and none for a symbol without quotes.
 
-use hashbrown::HashMap;
+use hashbrown::DefaultHashBuilder;
+use indexmap::IndexMap;
 
 use super::{
     Bar, BarPrice, SeriesBar, TradeBar,
@@ -19,7 +20,7 @@ use crate::Symbol;
 /// and the time of the next save. Everything else is behind a pointer.
 #[derive(Debug)]
 pub(super) struct SymbolTable<B: SeriesBar = Bar> {
-    entries: HashMap<Symbol, SymbolEntry<B>>,
+    entries: IndexMap<Symbol, SymbolEntry<B>, DefaultHashBuilder>,
     /// No entry has an earlier [`save_at`](SymbolEntry::save_at).
     save_at: i64,
     /// The result of [`memory`](Self::memory). `None` if it may have changed.
@@ -62,7 +63,7 @@ impl SymbolTable<TradeBar> {
 
 impl<B: SeriesBar> Default for SymbolTable<B> {
     fn default() -> Self {
-        Self { entries: HashMap::new(), save_at: 0, memory: None }
+        Self { entries: IndexMap::default(), save_at: 0, memory: None }
     }
 }
 
@@ -113,12 +114,12 @@ impl<B: SeriesBar> SymbolTable<B> {
     ) -> &mut SymbolBars<B> {
         self.note_change();
         let entry = || SymbolEntry { second: None, spreads: None, save_at: i64::MIN, bars: Box::new(new()) };
-        self.entries.entry_ref(symbol).or_insert_with(entry).bars_mut()
+        self.entries.entry(symbol.clone()).or_insert_with(entry).bars_mut()
     }
 
     pub(super) fn remove(&mut self, symbol: &Symbol) -> Option<SymbolBars<B>> {
         self.note_change();
-        let mut entry = self.entries.remove(symbol)?;
+        let mut entry = self.entries.swap_remove(symbol)?;
         entry.return_second();
         Some(*entry.bars)
     }

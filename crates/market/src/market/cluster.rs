@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{
     Epoch, Lane, MemberState, NodeId, Part, RequestError, Role, SendError, Stamp, Topic, View,
-    metrics::skipped_message, wire::WireError,
+    metrics::skipped_message, unstable::reads_batches, wire::WireError,
 };
 use tickwire_quotes::internal::BatchParts;
 use tokio::sync::Notify;
@@ -26,7 +26,7 @@ use crate::{
     aggregator::Aggregator,
     metrics,
     ownership::{
-        ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Owner, Refusals, SymbolReplica,
+        ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Owner, Refusals, SymbolReplica, packed,
         wire::{Message, decode_message, encode_claims, encode_replicas},
     },
     publication::Publications,
@@ -457,7 +457,9 @@ impl Market {
                 };
                 let (some, later) = rest.split_at(rest.iter().take_while(has_room).count());
                 rest = later;
-                if self.0.publisher.send(&node, Lane::Bulk, encode_replicas(some.iter(), now)) == Err(SendError::Full) {
+                let packed = reads_batches(&self.0.publisher.pubsub, &node).then(|| packed::encode(some, now));
+                let message = packed.flatten().unwrap_or_else(|| encode_replicas(some.iter(), now));
+                if self.0.publisher.send(&node, Lane::Bulk, message) == Err(SendError::Full) {
                     // This node's own symbols are sent again with the next replicas.
                     some.iter()
                         .for_each(|replica| self.shard(&replica.symbol).lock().mark_replica_due(&replica.symbol));

@@ -24,7 +24,7 @@ use crate::{
     publication::Publications,
     shard::{Outcome, RemoteQuotes, Shard},
     unstable::OwnerMutation,
-    wire,
+    wire::{self, EncodedForward},
 };
 
 /// The pause before quotes are sent again to a node that did not know yet that it owns their symbol.
@@ -83,6 +83,20 @@ impl Drop for PendingForward {
     }
 }
 
+/// Quotes for one owner. If some of them are removed, the others are encoded again.
+struct Group {
+    quotes: Vec<Indexed>,
+    encoded: EncodedForward,
+    encoded_quotes: usize,
+}
+
+impl Group {
+    fn new(batch: &[Indexed], positions: &[u32], now: Moment) -> Self {
+        let quotes: Vec<_> = positions.iter().map(|&position| batch[position as usize].clone()).collect();
+        Self { encoded: EncodedForward::new(quotes.iter(), now), encoded_quotes: quotes.len(), quotes }
+    }
+}
+
 /// The report on a part of a batch.
 type PartialReport = BoxFuture<'static, IngestReport>;
 
@@ -135,20 +149,23 @@ impl Market {
         remote: BTreeMap<NodeId, RemoteQuotes>,
         owner_changes: u64,
     ) -> Vec<PartialReport> {
+        let now = self.0.publisher.clock.now();
+        let encode =
+            |(owner, RemoteQuotes { positions, unclaimed })| (owner, Group::new(quotes, &positions, now), unclaimed);
+        let groups: Vec<_> = remote.into_iter().map(encode).collect();
         let forwarding = &self.0.forwarding;
         let mut buffer = forwarding.buffer.lock();
         // An owner has changed since the lookup. The old owner would refuse these quotes, and later ones would reach the new owner first.
         let is_late = forwarding.owner_changes() != owner_changes;
-        let since = self.0.publisher.clock.now().instant;
-        let mut reports = Vec::with_capacity(remote.len());
-        for (owner, RemoteQuotes { positions, unclaimed }) in remote {
-            let mut group: Vec<_> = positions.iter().map(|&position| quotes[position as usize].clone()).collect();
+        let since = now.instant;
+        let mut reports = Vec::with_capacity(groups.len());
+        for (owner, mut group, unclaimed) in groups {
             if is_late || !buffer.is_empty() {
-                let (free, waiting) = Self::hold_back_from(&mut buffer, group, since, |_| is_late);
-                group = free;
+                let (free, waiting) = Self::hold_back_from(&mut buffer, group.quotes, since, |_| is_late);
+                group.quotes = free;
                 reports.extend(waiting);
             }
-            if !group.is_empty() {
+            if !group.quotes.is_empty() {
                 reports.push(self.send_forward(&mut buffer, &owner, group, unclaimed, since));
             }
         }
@@ -163,14 +180,15 @@ impl Market {
         &self,
         buffer: &mut ForwardBuffer,
         owner: &NodeId,
-        mut quotes: Vec<Indexed>,
+        Group { mut quotes, encoded, encoded_quotes }: Group,
         unclaimed: Vec<Symbol>,
         since: Instant,
     ) -> PartialReport {
         let unsupported = self.reject_for_older_owner(owner, &mut quotes);
         let in_flight = buffer.start_request(owner);
         let now = self.0.publisher.clock.now();
-        let request = wire::encode_forward(quotes.iter(), buffer.order_of(&in_flight), self.room(now.instant), now);
+        let encoded = if quotes.len() == encoded_quotes { encoded } else { EncodedForward::new(quotes.iter(), now) };
+        let request = encoded.finish(buffer.order_of(&in_flight), self.room(now.instant));
         let answer =
             self.0.publisher.peers.request(owner, Lane::Ingest, Part::Market, request, self.0.config.owner_timeout);
         metrics::forwarded(quotes.len());
@@ -283,7 +301,7 @@ impl Market {
         let mut answers: Vec<_> = answers.into_iter().map(Some).collect();
         let mut in_progress: Vec<BoxFuture<'static, ()>> = Vec::new();
         for (owner, RemoteQuotes { positions, unclaimed }) in remote {
-            let group: Vec<_> = positions.iter().map(|&position| quotes[position as usize].clone()).collect();
+            let group = Group::new(&quotes, &positions, self.0.publisher.clock.now());
             let waiting: Vec<_> =
                 positions.iter().filter_map(|&position| Some((position, answers[position as usize].take()?))).collect();
             let since = waiting.iter().map(|(_, (_, since))| *since).min().unwrap_or(now);

@@ -43,7 +43,7 @@ const CATCH_UPS_MAX: usize = 64;
 impl Market {
     /// Marks silent symbols stale, removes expired data and updates the gauges. [`run`](Self::run) calls it regularly.
     pub fn sweep(&self) {
-        let (mut live, mut ring_bytes) = (0, 0);
+        let (mut live, mut ring_bytes, mut lag_max) = (0, 0, None);
         let mut trade_bytes = self.limit_trade_readers();
         for shard in &self.0.shards {
             shard.sweep(&self.0.publisher);
@@ -56,10 +56,13 @@ impl Market {
             let (bytes, evicted) = state.take_trade_usage();
             trade_bytes += bytes;
             metrics::trades_evicted(evicted);
-            live += state.live();
+            for lag in state.live_lags(self.0.publisher.clock.now()) {
+                (live, lag_max) = (live + 1, lag.max(lag_max));
+            }
             ring_bytes += state.ring_bytes();
         }
         metrics::symbols(self.symbols(), live, self.unreachable(), ring_bytes);
+        metrics::ingest_lag(lag_max.unwrap_or_default());
         metrics::trade_bytes(trade_bytes);
         self.0.peer_state.moved_symbols.expire(self.0.publisher.clock.now());
         self.sweep_attracted();

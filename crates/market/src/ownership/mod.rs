@@ -10,6 +10,7 @@ mod directory;
 mod forgotten;
 mod forward_buffer;
 mod mutation;
+pub(crate) mod packed;
 mod refusals;
 mod replica;
 pub(crate) mod wire;

@@ -12,7 +12,7 @@ use tickwire_pubsub::{
     wire::{WireError, epoch_from_wire, epoch_to_wire, stamp_from_wire, stamp_to_wire},
 };
 
-use super::{Claim, ClaimMessage, Forgotten, Freshness, HandoverState, SymbolReplica};
+use super::{Claim, ClaimMessage, Forgotten, Freshness, HandoverState, SymbolReplica, packed};
 use crate::{
     LastTrade, Moment, PublisherMark, Sides, Source, State, Status, Symbol,
     dedupe::PublisherMarks,
@@ -112,7 +112,10 @@ pub(crate) fn decode_message(bytes: &Bytes, now: Moment) -> Result<Message, Wire
                 to: node_from_wire(to.as_ref()).ok_or(WireError::Field("moving.to"))?,
             }
         }
-        None => Message::Unknown,
+        None => match packed::decode(bytes.clone(), now)? {
+            replicas if replicas.is_empty() => Message::Unknown,
+            replicas => Message::Replicas(replicas),
+        },
     })
 }
 
@@ -270,7 +273,7 @@ pub(crate) fn handover_from_wire(state: pb::Handed, now: Moment) -> Result<Hando
     })
 }
 
-fn age(accepted: Moment, now: Moment) -> u64 {
+pub(super) fn age(accepted: Moment, now: Moment) -> u64 {
     micros(now.since(accepted))
 }
 

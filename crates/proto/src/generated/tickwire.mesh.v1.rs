@@ -484,6 +484,18 @@ pub mod market_message {
         Moving(super::Moving),
     }
 }
+/// Copies without trades. Nodes with the capability `batch` get it in the place of a `MarketMessage`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PackedCopies {
+    /// A number has 8 little-endian bytes. A text is its length in 2 such bytes, and UTF-8. Each copy has:
+    /// - the symbol and the source as texts;
+    /// - the numbers clock, incarnation, node, seq, age_us, ts and last_ts;
+    /// - one byte each for has_ts, known and the count of marks;
+    /// - bid, ask, bid_size, ask_size, last and last_size: the byte 255 if absent, or else the scale in one byte and the numbers before and after the point;
+    /// - the publisher and pseq of each mark.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub copies: ::prost::bytes::Bytes,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Bar {
     /// microseconds

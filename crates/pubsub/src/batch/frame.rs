@@ -41,7 +41,7 @@ impl FramePosition {
 /// Appends a frame. A short one leaves two unused bytes in front of it.
 #[inline]
 pub(crate) fn write(out: &mut Vec<u8>, topic: &str, payload: impl FnOnce(&mut Vec<u8>)) -> FramePosition {
-    debug_assert!(topic.bytes().all(is_plain), "JSON needs an escape for {topic:?}");
+    debug_assert!(topic.bytes().all(|byte| IS_PLAIN[usize::from(byte)]), "JSON needs an escape for {topic:?}");
     out.extend_from_slice(&[TEXT, LONG, 0, 0]);
     let text = out.len();
     out.extend_from_slice(BEFORE_TOPIC);
@@ -69,11 +69,17 @@ pub(crate) fn read(bytes: &[u8], start: usize) -> Option<FramePosition> {
     };
     let text = start + usize::from(header_len);
     let rest = bytes.get(text..text + usize::from(text_len))?.strip_prefix(BEFORE_TOPIC)?;
-    let topic_len = rest.iter().position(|&byte| !is_plain(byte))?;
+    let topic_len = rest.iter().position(|&byte| !IS_PLAIN[usize::from(byte)])?;
     rest[topic_len..].strip_prefix(BEFORE_PAYLOAD)?.strip_suffix(b"]")?;
     Some(FramePosition { text, text_len, header_len, topic_len: topic_len.try_into().ok()? })
 }
 
-const fn is_plain(byte: u8) -> bool {
-    matches!(byte, b'#'..=b'~') && byte != b'\\'
-}
+/// The bytes that a topic may have.
+const IS_PLAIN: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], b'#');
+    while byte <= b'~' {
+        table[byte as usize] = byte != b'\\';
+        byte += 1;
+    }
+    table
+};

@@ -66,6 +66,15 @@ fn frames_have_the_shortest_header_at_both_ends_of_a_link() {
 }
 
 #[test]
+fn batch_is_the_message_of_the_schema() {
+    use prost::Message as _;
+    let batch = batch(&[("t", 9, 1)]);
+    let updates = [[0, 0, 0, 9].map(u64::to_le_bytes).as_flattened(), batch.frame(0)].concat().into();
+    let expected = tickwire_proto::mesh::v1::BatchedUpdates { residence_us: 7, updates }.encode_to_vec();
+    assert_eq!(wire::encode(&batch, &[0], batch.accepted_at() + std::time::Duration::from_micros(7)), expected);
+}
+
+#[test]
 fn copy_keeps_no_batch_alive() {
     let batch = batch(&[("t", 1, 5)]);
     let (bytes, copy) = (batch.bytes.clone(), Arc::clone(batch.broadcast(0)));

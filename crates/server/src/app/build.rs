@@ -162,9 +162,11 @@ impl App {
             tls: node.tls.clone(),
             timeouts: HttpTimeouts { header: limits.header_timeout, keep_alive: limits.keep_alive_timeout },
         };
+        let state = node.http_state();
+        let router = crate::http::router(Arc::clone(&state), node.lifecycle.frontend.clone());
         let port = |kind, Bound { listener, .. }, router| Port::new(kind, listener, router, &parts);
         let mut ports = vec![
-            port(PortKind::Http, http, node.http_router()).with_sockets(node.sockets.upgrades()),
+            port(PortKind::Http, http, router).with_quotes(state).with_sockets(node.sockets.upgrades()),
             port(PortKind::Grpc, grpc, node.grpc_router()),
             port(PortKind::Admin, admin, node.admin_router()),
         ];
@@ -207,7 +209,7 @@ impl Node {
         layout.report(io_threads);
         let peers = PeerClient::new(mode.members(), mode.peers());
         let session_tokens = session_tokens(&config, &peers).ok_or(BuildError::Randomness)?;
-        let pubsub = PubSub::new(mode.peers());
+        let pubsub = mode.pubsub(config.market.shards);
         let traces = Traces::start(&config.otel, peers.local())?;
         if let Some(traces) = &traces {
             pubsub.set_tracer(Arc::clone(traces) as Arc<dyn Tracer>);

@@ -22,7 +22,7 @@ use crate::{
     feeds::RunningFeeds,
     gateways::{coap::CoapGateway, mqtt::Gateway},
     grpc::{self, GrpcState},
-    http::{self, HttpState, SocketGateway, longpoll::RemotePolls},
+    http::{HttpState, SocketGateway, longpoll::RemotePolls},
     idempotency::IdempotencyKeys,
     lifecycle::Lifecycle,
     live::LiveSettings,
@@ -93,8 +93,8 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    pub(crate) fn http_router(&self) -> Router {
-        let state = HttpState {
+    pub(crate) fn http_state(&self) -> Arc<HttpState> {
+        Arc::new(HttpState {
             live: self.live.clone(),
             market: self.market.clone(),
             pubsub: self.pubsub.clone(),
@@ -118,8 +118,7 @@ impl Node {
             sockets: Arc::clone(&self.sockets),
             mqtt: Arc::clone(&self.mqtt),
             traces: self.traces.clone(),
-        };
-        http::router(Arc::new(state), self.lifecycle.frontend.clone())
+        })
     }
 
     pub(crate) fn grpc_router(&self) -> Router {

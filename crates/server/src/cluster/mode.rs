@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use tickwire_cluster::{Cluster, ClusterConfig, ClusterReport, LinkReport, MemberReport, Secrets, StartError};
-use tickwire_pubsub::{Inbound, LoneNode, MemberState, Members, NodeId, Peers};
+use tickwire_pubsub::{Inbound, LoneNode, MemberState, Members, NodeId, Peers, PubSub, unstable::pubsub_with_batches};
 use tokio_util::sync::CancellationToken;
 
 use super::{ClusterHealth, SimulatedNode};
@@ -57,6 +57,15 @@ impl ClusterMode {
             Self::SingleNode(node) => Arc::clone(node) as _,
             Self::Cluster(cluster) => Arc::clone(cluster) as _,
             Self::Simulated(node) => Arc::clone(&node.seat) as _,
+        }
+    }
+
+    /// A new hub that reaches these peers.
+    pub(crate) fn pubsub(&self, shards: usize) -> PubSub {
+        match self {
+            Self::SingleNode(_) => PubSub::new(self.peers()),
+            Self::Cluster(cluster) => pubsub_with_batches(Arc::clone(cluster), shards),
+            Self::Simulated(node) => pubsub_with_batches(Arc::clone(&node.seat), shards),
         }
     }
 

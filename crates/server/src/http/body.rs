@@ -6,7 +6,7 @@ use axum::{
     body::{Body, HttpBody as _},
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
 };
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use flate2::bufread::MultiGzDecoder;
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use tickwire_market::text::{to_utf8, without_padding};
@@ -29,8 +29,8 @@ pub(crate) async fn read(headers: &HeaderMap, body: Body, limit: usize) -> Resul
     if body.size_hint().lower() > limit as u64 {
         return Err(HttpProblem::body_too_large(limit));
     }
-    let body = match tokio::time::timeout(BODY_TIMEOUT, Limited::new(body, limit).collect()).await {
-        Ok(Ok(body)) => body.to_bytes(),
+    let body = match tokio::time::timeout(BODY_TIMEOUT, collect(Limited::new(body, limit))).await {
+        Ok(Ok(body)) => body,
         Ok(Err(error)) if error.is::<LengthLimitError>() => return Err(HttpProblem::body_too_large(limit)),
         Ok(Err(error)) => {
             return Err(HttpProblem::bad_request("body_incomplete", format!("The body ended too early: {error}.")));
@@ -53,6 +53,16 @@ pub(crate) async fn read(headers: &HeaderMap, body: Body, limit: usize) -> Resul
             HttpProblem::bad_request("invalid_gzip", format!("Content-Encoding is gzip, but {error}."))
         }
     })
+}
+
+/// Most bodies arrive in one part. Waiting for their end would take another turn of the connection, and a timer.
+async fn collect(mut body: Limited<Body>) -> Result<Bytes, axum::BoxError> {
+    let first = body.frame().await.transpose()?.and_then(|frame| frame.into_data().ok()).unwrap_or_default();
+    if body.is_end_stream() {
+        return Ok(first);
+    }
+    let mut whole = first.chain(body.collect().await?.aggregate());
+    Ok(whole.copy_to_bytes(whole.remaining()))
 }
 
 /// How a body is packed.

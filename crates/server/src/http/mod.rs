@@ -7,6 +7,7 @@ mod browser;
 mod control;
 mod demo;
 mod devices;
+pub(crate) mod direct;
 mod gateway;
 mod large_body;
 pub(crate) mod longpoll;
@@ -171,7 +172,7 @@ async fn serve(State(entrance): State<Entrance>, request: Request, next: Next) -
     let request = unread::discard_rest(request, &tasks);
     let read = PageRead::of(&state.live, &request);
     let (method, uri) = (request.method().clone(), request.uri().clone());
-    let response = observed(&method, &uri, async {
+    let response = observed(&method, uri.path(), async {
         match read.as_ref().and_then(|read| read.answer_preflight(request.headers())) {
             Some(response) => response,
             None => path::serve(&state, tidied, request, next).await,
@@ -182,10 +183,10 @@ async fn serve(State(entrance): State<Entrance>, request: Request, next: Next) -
 }
 
 /// Answers a request, counts and times it, and turns a panic into a 500.
-async fn observed(method: &Method, uri: &Uri, answer: impl Future<Output = Response>) -> Response {
+async fn observed(method: &Method, path: &str, answer: impl Future<Output = Response>) -> Response {
     let began = Instant::now();
     let answered = AssertUnwindSafe(async {
-        point(Unit::Request, || uri.path());
+        point(Unit::Request, || path);
         answer.await
     });
     // The panic hook has logged the cause.

@@ -3,7 +3,7 @@
 use axum::{
     Router,
     body::Body,
-    http::{Method, Request, Uri},
+    http::{Method, Request},
 };
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
@@ -51,7 +51,7 @@ async fn post(router: &Router, path: &str, body: Value) -> (u16, Option<String>,
 #[tokio::test]
 async fn overloaded_node_lists_rejected_quotes_and_retry_time() {
     let app = app().await;
-    let router = app.node().http_router();
+    let router = super::router(app.node().http_state(), app.node().lifecycle.frontend.clone());
     let pressure = app.node().pubsub.pressure();
     pressure.raise();
     let quotes = json!([{"symbol": "A", "bid": "1"}, {"symbol": "A", "bid": "x"}]);
@@ -74,7 +74,7 @@ async fn overloaded_node_lists_rejected_quotes_and_retry_time() {
 #[tokio::test]
 async fn broadcast_refused_for_overload_can_be_repeated_with_its_key() {
     let app = app().await;
-    let router = app.node().http_router();
+    let router = super::router(app.node().http_state(), app.node().lifecycle.frontend.clone());
     let send = async || {
         let request = Request::post("/v1/topics/room:a/broadcast")
             .header("authorization", format!("Bearer {KEY}"))
@@ -95,7 +95,7 @@ async fn broadcast_refused_for_overload_can_be_repeated_with_its_key() {
 #[tokio::test]
 async fn malformed_requests_are_refused_with_a_code() {
     let app = app().await;
-    let router = app.node().http_router();
+    let router = super::router(app.node().http_state(), app.node().lifecycle.frontend.clone());
     let post = |name: &'static str, value: &str| {
         Request::post("/v1/quotes")
             .header("authorization", format!("Bearer {KEY}"))
@@ -144,7 +144,7 @@ impl axum::body::HttpBody for Announced {
 
 #[tokio::test]
 async fn panic_in_a_handler_becomes_a_500() {
-    let answer = super::observed(&Method::GET, &Uri::default(), async { panic!("on purpose") }).await;
+    let answer = super::observed(&Method::GET, "/", async { panic!("on purpose") }).await;
     assert_eq!(
         (answer.status().as_u16(), &answer.headers()["content-type"]),
         (500, &"application/problem+json".parse().unwrap())
@@ -155,7 +155,7 @@ async fn panic_in_a_handler_becomes_a_500() {
 async fn symbol_beyond_the_memory_for_bars_is_answered_with_the_limit() {
     // The limit for bars is at its minimum if the market has few symbols.
     let app = app_with(&["market.symbols_max=10"]).await;
-    let router = app.node().http_router();
+    let router = super::router(app.node().http_state(), app.node().lifecycle.frontend.clone());
     let bars = &app.node().quotes.bars;
     let [late, trades] = ["LATE", "TRADES"].map(|name| Symbol::new(name).unwrap());
     for number in (0..).take_while(|_| !(bars.is_full_for(&late) && bars.is_full_for(&trades))) {

@@ -52,7 +52,7 @@ impl SocketGateway {
                 socket = decided.socket;
                 decided.response
             };
-            let response = observed(&head.method, &head.uri, answer).await;
+            let response = observed(&head.method, head.uri.path(), answer).await;
             UpgradeDecision { response, socket }
         };
         Some(PendingUpgrade { decision: Box::pin(decision), is_costly })

@@ -37,6 +37,7 @@ pub(crate) use self::{
 use crate::{
     admission::{ConnectionLimiter, LimitExceeded},
     gateways::{coap::CoapGateway, mqtt::Gateway},
+    http::HttpState,
     lifecycle::Tasks,
     own::OwnPort,
     problem::HttpProblem,
@@ -156,6 +157,7 @@ pub(crate) struct Port {
     kind: PortKind,
     listener: TcpListener,
     router: Router,
+    quotes: Option<Arc<HttpState>>,
     /// `None` on ports that are not public.
     limiter: Option<Arc<ConnectionLimiter>>,
     /// `None` if the port does not use TLS.
@@ -196,6 +198,7 @@ impl Port {
             kind,
             listener,
             router,
+            quotes: None,
             limiter: kind.is_public().then(|| Arc::clone(&parts.limiter)),
             tls: parts.tls.clone().filter(|_| kind.has_tls()),
             timeouts: parts.timeouts,
@@ -211,6 +214,11 @@ impl Port {
     /// handles them.
     pub(crate) fn with_sockets(self, sockets: SocketUpgrades) -> Self {
         Self { sockets: Some(sockets).filter(|_| self.tls.is_none()), ..self }
+    }
+
+    /// Takes quotes [without the router](crate::http::direct).
+    pub(crate) fn with_quotes(self, state: Arc<HttpState>) -> Self {
+        Self { quotes: Some(state), ..self }
     }
 
     /// Serves MQTT instead of HTTP.

@@ -55,6 +55,7 @@ use crate::{
         coap::CoapGateway,
         mqtt::{Gateway, IntoTransport as _},
     },
+    http::{HttpState, direct},
     lifecycle::Tasks,
     metrics::{self, Counted},
     own::OwnPort,
@@ -65,6 +66,7 @@ use crate::{
 pub(super) struct Server {
     kind: PortKind,
     router: Router,
+    quotes: Option<Arc<HttpState>>,
     limiter: Option<Arc<ConnectionLimiter>>,
     tls: Option<Arc<Tls>>,
     limits: TimeoutLimits,
@@ -109,6 +111,7 @@ impl Server {
         Self {
             kind: port.kind,
             router: port.router.clone(),
+            quotes: port.quotes.clone(),
             limiter: port.limiter.clone(),
             tls: port.tls.clone(),
             limits,
@@ -607,11 +610,16 @@ impl Server {
             None => Ok(connection.clone()),
         };
         let (mut router, kind, own) = (self.router.clone(), self.kind, connection.clone());
+        let quotes = self.quotes.as_ref().filter(|_| direct::accepts(&request)).cloned();
         async move {
             match admitted {
                 Ok(connection) => {
                     request.extensions_mut().insert(connection.clone());
-                    Ok((router.call(request.map(Body::new)).await?, connection))
+                    let response = match quotes {
+                        Some(state) => Box::pin(direct::serve(state, request.map(Body::new))).await,
+                        None => router.call(request.map(Body::new)).await?,
+                    };
+                    Ok((response, connection))
                 }
                 Err((peer, exceeded)) => {
                     exceeded.report(peer);

@@ -13,10 +13,17 @@ use super::{BEFORE_REPLY_MAX, OfferResult, burst::Burst};
 /// A message and its number on its topic; 0 if it is not an update.
 pub(super) type Numbered = (Arc<Broadcast>, u64);
 
+/// The joins of a socket lie side by side. While it keeps up, updates do not touch their details.
 pub(super) struct Join {
+    pub(super) cursor: Cursor,
+    /// Whether the join has its reply and no limit, and the updates of its topic have passed its floor.
+    is_streaming: bool,
+    pub(super) details: Box<JoinDetails>,
+}
+
+pub(super) struct JoinDetails {
     /// The channel's identity. Broadcasts that exclude it are not sent to this client.
     pub(super) origin: OriginId,
-    pub(super) cursor: Cursor,
     /// The client has everything up to this stamp.
     pub(super) floor: Option<Stamp>,
     /// The entry numbers of the newest update and the newest status that wait to be written.
@@ -31,25 +38,38 @@ pub(super) struct Join {
 
 impl Join {
     pub(super) fn new(origin: OriginId) -> Self {
-        Self {
+        let details = JoinDetails {
             origin,
-            cursor: Cursor::default(),
             floor: None,
             newest_update: None,
             newest_status: None,
             oldest_accepted_at: None,
             before_reply: Some(Box::default()),
             update_limit: None,
-        }
+        };
+        Self { cursor: Cursor::default(), is_streaming: false, details: Box::new(details) }
     }
 
     /// Whether a burst can be written unchanged: the join needs all its messages now, and its updates directly follow the last one that was
     /// written.
     #[inline]
-    pub(super) fn takes_whole(&self, burst: &Burst) -> bool {
+    pub(super) fn takes_whole(&mut self, burst: &Burst) -> bool {
+        // The updates of a batch exclude nobody.
+        if !(self.is_streaming && burst.is_batched()) {
+            if !self.details.needs_all_now(burst) {
+                return false;
+            }
+            self.is_streaming |= burst.is_batched();
+        }
+        burst.first_update().is_none_or(|first| self.cursor.precedes(first))
+    }
+}
+
+impl JoinDetails {
+    #[inline]
+    fn needs_all_now(&self, burst: &Burst) -> bool {
         self.before_reply.is_none()
             && self.update_limit.is_none()
-            && burst.first_update().is_none_or(|first| self.cursor.precedes(first))
             && !burst.excludes(self.origin)
             && !self.reply_contains_part_of(burst)
     }

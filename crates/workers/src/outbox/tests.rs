@@ -4,7 +4,7 @@ use proptest::prelude::*;
 use tickwire_pubsub::{MergedUpdates, Payload, Topic, Track};
 
 use super::*;
-use crate::lag_histogram::LagHistogram;
+use crate::{fixtures::batch, lag_histogram::LagHistogram};
 
 /// Short text frames that name the topic, the event and the payload.
 static TEXT: Encoding = Encoding {
@@ -500,10 +500,10 @@ proptest! {
     /// With any sequence of slow writes, each join accounts for every received update exactly once and in order, all replies arrive in order,
     /// and the byte count is correct.
     #[test]
-    fn n_adds_up_to_the_received_updates(steps in prop::collection::vec(step(), 1..400)) {
+    fn n_adds_up_to_the_received_updates(steps in prop::collection::vec(step(), 1..400), is_batched: bool, takes_batch_frames: bool) {
         let topics = ["a", "b", "c"];
         let now = Instant::now();
-        let mut outbox = Outbox::new(&TEXT);
+        let mut outbox = Outbox { takes_batch_frames, ..Outbox::new(&TEXT) };
         let mut tracks = [Track::default(); 3];
         for slot in 0..3 {
             outbox.open_join(slot, OriginId(1));
@@ -546,7 +546,11 @@ proptest! {
                         (seqs[index], received[index]) = (seqs[index] + 1, received[index] + 1);
                         arrived[index] = seqs[index];
                         let stamp = stamp(1, seqs[index]);
-                        let (number, message) = (tracks[index].receive(stamp).unwrap(), message(topics[index], Role::Update, stamp));
+                        let number = tracks[index].receive(stamp).unwrap();
+                        let message = match is_batched {
+                            true => Message::Batched { batch: bursts.add_batch(batch(topics[index], [stamp])), index: 0 },
+                            false => message(topics[index], Role::Update, stamp).into(),
+                        };
                         match burst {
                             None => burst = Some(bursts.begin(message, number, late)),
                             Some(burst) => prop_assert!(bursts.extend(burst, &message, number)),
@@ -612,7 +616,7 @@ proptest! {
                 received_lossless[index] += 1;
                 prop_assert_eq!(seq, received_lossless[index], "lossless messages arrive exactly once and in order");
             }
-            if event != "u" {
+            if event != "u" && event != "update" {
                 continue;
             }
             prop_assert!(seq > last[index], "updates arrive in order");
@@ -662,6 +666,25 @@ fn bursts_too_large_to_combine_are_written_in_order() {
     let mut pipe = Pipe { room: usize::MAX, ..Pipe::default() };
     fixture.outbox.write(&mut pipe, &mut bursts, &mut Tally::default()).unwrap();
     assert!(pipe.taken == expected && fixture.outbox.is_empty() && fixture.outbox.bytes() == 0);
+}
+
+#[test]
+fn slow_reader_keeps_no_batch_alive() {
+    let (Fixture { mut outbox, mut track, .. }, mut bursts) = (Fixture::new(None), Bursts::default());
+    outbox.takes_batch_frames = true;
+    let batch = batch("a", [stamp(1, 1), stamp(1, 2)]);
+    let place = bursts.add_batch(Arc::clone(&batch));
+    let [first, second] = [0, 1].map(|index| Message::Batched { batch: place, index });
+    let burst = bursts.begin(first, track.receive(stamp(1, 1)).unwrap(), false);
+    assert!(bursts.extend(burst, &second, track.receive(stamp(1, 2)).unwrap()));
+    assert!(outbox.queue_burst(0, burst, &mut bursts));
+    let (mut pipe, mut tally) = (Pipe { room: 5, ..Pipe::default() }, Tally::default());
+    outbox.write(&mut pipe, &mut bursts, &mut tally).unwrap();
+    bursts.end(&mut tally);
+    assert!(outbox.is_blocked() && Arc::into_inner(batch).is_some());
+    pipe.room = usize::MAX;
+    outbox.write(&mut pipe, &mut bursts, &mut tally).unwrap();
+    assert_eq!(pipe.texts(), [text("a", "update", 1, 1), text("a", "update", 2, 1)]);
 }
 
 /// The first call offers all pending bursts, the second one the rest.

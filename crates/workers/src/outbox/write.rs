@@ -258,7 +258,7 @@ impl Outbox {
         self.written += deliveries;
         let Entry::Latest { message, slot, .. } = entry else { return };
         let Some(Some(join)) = self.joins.get_mut(slot as usize) else { return };
-        for newest in [&mut join.newest_update, &mut join.newest_status] {
+        for newest in [&mut join.details.newest_update, &mut join.details.newest_status] {
             if *newest == Some(entry_number) {
                 *newest = None;
             }
@@ -285,7 +285,7 @@ impl Outbox {
 fn piece_of<'a>(
     entry: &'a Entry,
     encoding: &Encoding,
-    joins: &mut [Option<Box<Join>>],
+    joins: &mut [Option<Join>],
 ) -> (Piece<'a>, Option<CursorUpdate>) {
     static NOTHING: Bytes = Bytes::new();
     let (message, slot, number) = match entry {
@@ -342,10 +342,10 @@ fn split_written(pieces: &[Piece<'_>], mut written: usize) -> io::Result<(usize,
 /// Records the lag of an update. Merged updates count with the lag of the oldest one. Joins with an interval do not count, because they asked
 /// for delayed updates.
 fn count_lag(join: &mut Join, message: &Broadcast, n: u64, now: Instant, tally: &mut Tally) {
-    let oldest = join.oldest_accepted_at.take();
+    let oldest = join.details.oldest_accepted_at.take();
     // The updates that still wait are newer than this one. Their exact times are not stored.
-    join.oldest_accepted_at = join.newest_update.map(|_| message.accepted_at);
-    if join.update_limit.is_some() {
+    join.details.oldest_accepted_at = join.details.newest_update.map(|_| message.accepted_at);
+    if join.details.update_limit.is_some() {
         return;
     }
     tally.lag.record(now.saturating_duration_since(message.accepted_at), 1);

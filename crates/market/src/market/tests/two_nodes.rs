@@ -8,7 +8,10 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tickwire_pubsub::{Epoch, Inbound, Lane, MemberState, Part, ProtocolViolation, Stamp, View, testing::Network};
+use tickwire_pubsub::{
+    Epoch, Inbound, Lane, MemberState, Part, ProtocolViolation, Stamp, View, testing::Network,
+    unstable::pubsub_with_batches,
+};
 
 use super::*;
 use crate::{
@@ -87,7 +90,7 @@ fn start(network: &Arc<Network>, id: &NodeId) -> Arc<Node> {
 
 fn start_with(network: &Arc<Network>, id: &NodeId, taps: Vec<Arc<dyn UpdateTap>>) -> Arc<Node> {
     let view = network.endpoint(id);
-    let pubsub = PubSub::new(view.clone());
+    let pubsub = pubsub_with_batches(view.clone(), 2);
     let seams =
         MarketSeams { members: view.clone(), peers: view, pubsub: pubsub.clone(), clock: Clock::system(), taps };
     let node = Arc::new(Node { pubsub, market: Market::new(MarketConfig::default(), seams) });
@@ -311,7 +314,7 @@ async fn forwarded_quote_is_not_forwarded_again() {
     let (_network, a, _b) = pair();
     let sent = [Indexed { index: 0, quote: quote("B3", 1) }];
     let order = ForwardOrder { number: 1, first_unanswered: 1 };
-    let request = wire::encode_forward(sent.iter(), order, 0, crate::Moment::now());
+    let request = wire::EncodedForward::new(sent.iter(), crate::Moment::now()).finish(order, 0);
     let answer = a.market.handle_request(&NodeId::new("b", 1), request).await;
     let report = wire::decode_report(answer, 1).unwrap();
     assert_eq!((report.accepted, codes(&report)), (0, vec![(0, "not_owner")]));

@@ -75,5 +75,5 @@ pub(super) fn delivery(s: &Section<'_>) -> DeliveryConfig {
 /// With more shards, publishers wait less for each other, but each batch is cut into smaller parts. Each shard also has only its share
 /// of the rings and of the remembered ids, so more than the default would shorten them for a busy symbol.
 fn shards_for_cores() -> usize {
-    (2 * std::thread::available_parallelism().map_or(1, usize::from)).min(MarketConfig::default().shards)
+    std::thread::available_parallelism().map_or(1, usize::from).min(MarketConfig::default().shards)
 }
