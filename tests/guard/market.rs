@@ -25,7 +25,7 @@ const SETS: [&str; 1] = ["market.ring=4"];
 /// The thread of the bars, and the timers of the market. Under valgrind, nearly each quote would cause a replica.
 const LEFT_OUT: [&str; 3] = [
     "tickwire_market::bars::worker::inputs::apply_updates",
-    "tickwire_market::*Market>::run::{{closure}}",
+    "tickwire_market::*Market>::run::{{closure}}::{{closure}}",
     "tickwire_market::*Market>::receive",
 ];
 

@@ -12,10 +12,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use hashbrown::HashMap;
 use slab::Slab;
 use smallvec::SmallVec;
-use tickwire_pubsub::{Epoch, EpochTag, NodeId, Role, Stamp, Topic, unstable::Recipients};
+use tickwire_pubsub::{
+    Epoch, EpochTag, NodeId, Role, Stamp, Topic,
+    unstable::{DenseMap, Recipients, places_of},
+};
 
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Since, State,
@@ -219,7 +221,7 @@ pub(crate) struct Aggregator {
     opened: Moment,
     /// Whether the shard had another epoch before. Clients that joined a symbol before its first quote may have been given that epoch.
     reopened: bool,
-    index: HashMap<Symbol, u32>,
+    index: DenseMap<Symbol, u32>,
     /// The same index in the order of the names. With it, a page of the list costs as much as the page holds, not as much as the shard
     /// holds. Any client may request pages.
     names: BTreeMap<Symbol, u32>,
@@ -270,7 +272,7 @@ impl Aggregator {
             tag: epoch.tag(),
             opened: now,
             reopened: false,
-            index: HashMap::new(),
+            index: DenseMap::default(),
             names: BTreeMap::new(),
             symbols: Slab::new(),
             serials: 0,
@@ -295,11 +297,16 @@ impl Aggregator {
     }
 
     /// The slot of each symbol that this shard has. The slots are valid until a symbol is removed.
-    ///
-    /// Rings are far larger than the processor's cache. In short loops, it waits for many of them at once.
-    pub(crate) fn find_all<'s>(&self, symbols: impl Iterator<Item = &'s Symbol>) -> SmallVec<[Option<Slot>; 8]> {
-        let slots: SmallVec<_> = symbols.map(|symbol| self.index.get(symbol).copied().map(Slot)).collect();
-        slots.iter().flatten().for_each(|slot: &Slot| self.symbols[slot.0 as usize].ring.load_end());
+    pub(crate) fn find_all<'s>(
+        &self,
+        symbols: impl Iterator<Item = &'s Symbol> + Clone,
+    ) -> SmallVec<[Option<Slot>; 8]> {
+        let places = places_of(&self.index, symbols, |&slot| {
+            let SymbolState { value, stamp, topic, accepted, ring, status, .. } = &self.symbols[slot as usize];
+            (value.is_known, stamp.seq, topic.len(), accepted.unix_us, status.state, ring.bytes())
+        });
+        let slots: SmallVec<_> = places.iter().map(|place| Some(Slot(self.index[(*place)?]))).collect();
+        slots.iter().flatten().for_each(|slot: &Slot| self.symbols[slot.0 as usize].ring.load_next());
         slots
     }
 

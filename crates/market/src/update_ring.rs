@@ -46,9 +46,13 @@ impl Ring {
         self.entries.push_back(Entry { accepted, value });
     }
 
-    /// Reads the memory beside the place of the next update.
-    pub(crate) fn load_end(&self) {
-        std::hint::black_box(self.entries.back().map(|entry| entry.value.is_known));
+    /// Brings the place of the next update into the processor's cache. In a full ring, the oldest update is there.
+    pub(crate) fn load_next(&self) {
+        let is_full = self.entries.len() == self.entries.capacity();
+        let nearest = if is_full { self.entries.front() } else { self.entries.back() };
+        if let Some(Entry { accepted, value }) = nearest {
+            std::hint::black_box((*accepted, value.ts.is_some(), value.sides.ask.is_some()));
+        }
     }
 
     /// Restores the ring of an epoch that continues here. `kept` has the last updates, oldest first, and `last_seq` is the number of the

@@ -47,6 +47,11 @@ impl KeptValue {
         self.set_content(&UPDATE, batch.payload(index), false);
     }
 
+    /// Brings the payload into the processor's cache.
+    pub(crate) fn load(&self) -> [Option<u8>; 2] {
+        [self.payload.first().copied(), self.payload.last().copied()]
+    }
+
     fn set_content(&mut self, event: &Arc<str>, payload: &[u8], is_binary: bool) {
         if !Arc::ptr_eq(&self.event, event) {
             self.event = Arc::clone(event);

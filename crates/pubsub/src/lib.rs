@@ -12,6 +12,7 @@ mod batch;
 mod broadcast;
 mod conflate;
 mod crashes;
+mod dense_map;
 mod drops;
 mod fanout;
 mod interest;

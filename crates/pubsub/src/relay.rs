@@ -121,9 +121,7 @@ impl PubSub {
         for (shard, indexes) in ShardBatches::new(relay.streams.len(), shards).by_shard() {
             let mut streams = relay.streams[shard].lock();
             let indexes = indexes.iter().map(|&index| index as usize);
-            // In a short loop, the processor waits for the memory of many streams at once.
-            let places: SmallVec<[_; 4]> =
-                indexes.clone().map(|index| streams.place_of(batch.topic_bytes(index))).collect();
+            let places = streams.places_of(indexes.clone().map(|index| batch.topic_bytes(index)));
             for (index, &place) in indexes.zip(&places) {
                 if let Some(recipients) = place.and_then(|place| streams.receive_next(self, place, batch, index)) {
                     by_sink.add(index, &recipients.sinks, batch.len());

@@ -12,13 +12,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use hashbrown::{DefaultHashBuilder, HashMap};
-use indexmap::IndexMap;
+use hashbrown::HashMap;
+use smallvec::SmallVec;
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
-    Broadcast, Class, Epoch, PubSub, Role, Stamp, Topic, batch::UpdateBatch, kept_value::KeptValue,
-    recipients::Recipients, unstable::BatchMutation,
+    Broadcast, Class, Epoch, PubSub, Role, Stamp, Topic,
+    batch::UpdateBatch,
+    dense_map::{DenseMap, places_of},
+    kept_value::KeptValue,
+    recipients::Recipients,
+    unstable::BatchMutation,
 };
 
 /// Messages of one topic that may wait for an earlier one. If more are missing, the owner's ring no longer has them.
@@ -27,7 +31,7 @@ const REORDER_BUFFER_MAX: usize = 1024;
 /// The topics that other nodes publish and that have subscribers on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Streams {
-    by_topic: IndexMap<Name, Stream, DefaultHashBuilder>,
+    by_topic: DenseMap<Name, Stream>,
     /// Topics with missing messages, and the time when the gap was found.
     gaps: HashMap<Topic, Instant>,
     sweeps: u64,
@@ -131,9 +135,17 @@ impl Streams {
         }
     }
 
-    /// The place of a stream. It is valid until any stream is removed.
-    pub(crate) fn place_of(&self, topic: &[u8]) -> Option<usize> {
-        self.by_topic.get_index_of(topic)
+    /// The place of each stream. It is valid until any stream is removed.
+    pub(crate) fn places_of<'t>(&self, topics: impl Iterator<Item = &'t [u8]> + Clone) -> SmallVec<[Option<usize>; 4]> {
+        places_of(&self.by_topic, topics, |Stream { generation, recipients, last, newest, .. }| {
+            (
+                *generation,
+                recipients.generation,
+                recipients.sinks.len(),
+                last.is_some(),
+                newest.as_ref().map(KeptValue::load),
+            )
+        })
     }
 
     /// Takes an update of a batch that directly follows the last one of its topic, and returns its recipients. `None`: it must go through

@@ -2,6 +2,7 @@
 
 pub use crate::{
     batch::UpdateBatch,
+    dense_map::{DenseMap, places_of},
     peers::BatchPeers,
     publications::{Checkpoint, PublicationList},
     recipients::{KeyedUpdate, Recipients, SubscriptionKey},

@@ -616,7 +616,7 @@ impl Aggregator {
     /// Removes a symbol but keeps its capacity, which the caller uses at once.
     fn remove_keeping_budget(&mut self, slot: u32) -> SymbolState {
         let state = self.symbols.remove(slot as usize);
-        self.index.remove(&state.symbol);
+        self.index.swap_remove(&state.symbol);
         self.names.remove(&state.symbol);
         self.withheld.remove(&state.symbol);
         self.ring_bytes -= state.ring.bytes();

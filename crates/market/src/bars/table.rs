@@ -1,7 +1,6 @@
 //! Finds the bars of a symbol, and touches little memory for a quote and none for a symbol without quotes.
 
-use hashbrown::DefaultHashBuilder;
-use indexmap::IndexMap;
+use tickwire_pubsub::unstable::DenseMap;
 
 use super::{
     Bar, BarPrice, SeriesBar, TradeBar,
@@ -20,7 +19,7 @@ use crate::Symbol;
 /// and the time of the next save. Everything else is behind a pointer.
 #[derive(Debug)]
 pub(super) struct SymbolTable<B: SeriesBar = Bar> {
-    entries: IndexMap<Symbol, SymbolEntry<B>, DefaultHashBuilder>,
+    entries: DenseMap<Symbol, SymbolEntry<B>>,
     /// No entry has an earlier [`save_at`](SymbolEntry::save_at).
     save_at: i64,
     /// The result of [`memory`](Self::memory). `None` if it may have changed.
@@ -63,7 +62,7 @@ impl SymbolTable<TradeBar> {
 
 impl<B: SeriesBar> Default for SymbolTable<B> {
     fn default() -> Self {
-        Self { entries: IndexMap::default(), save_at: 0, memory: None }
+        Self { entries: DenseMap::default(), save_at: 0, memory: None }
     }
 }
 
