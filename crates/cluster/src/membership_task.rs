@@ -13,11 +13,11 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_proto::mesh::v1::{Notice, Refusal};
-use tickwire_pubsub::{Lane, MemberState, NodeId, View, metrics::QUEUE_DEPTH};
+use tickwire_pubsub::{Lane, MemberState, NodeId, View, metrics::QUEUE_DEPTH, unstable::ticks_every};
 use tickwire_timing::PauseDetector;
 use tokio::{
     sync::{mpsc, oneshot, watch},
-    time::{Instant, MissedTickBehavior},
+    time::Instant,
 };
 
 use crate::{
@@ -106,9 +106,7 @@ impl MembershipTask {
     ) {
         let mut state = self.context.mesh.state.subscribe();
         state.mark_changed();
-        let [mut ticks, mut pause_checks] = [Duration::from_secs(1), start_wait::TICK].map(tokio::time::interval);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        pause_checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let [mut ticks, mut pause_checks] = [Duration::from_secs(1), start_wait::TICK].map(ticks_every);
         let cancel = self.context.cancel.clone();
         while !cancel.is_cancelled() {
             let (next_dial, next_report) = (self.schedule.next_dial(), self.reports.next());

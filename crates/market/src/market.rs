@@ -114,6 +114,7 @@ struct Inner {
     removals: Removals,
     trade_readers: Arc<TradeReaders>,
     upstream: OnceLock<Arc<dyn Upstream>>,
+    ingested: OnceLock<::metrics::Counter>,
     hasher: hashbrown::DefaultHashBuilder,
 }
 
@@ -156,6 +157,7 @@ impl Market {
             removals: Removals::default(),
             trade_readers: Arc::default(),
             upstream: OnceLock::new(),
+            ingested: OnceLock::new(),
             hasher: hashbrown::DefaultHashBuilder::default(),
         }))
     }
@@ -256,7 +258,7 @@ impl Market {
         }
         drop(wakeups);
         let IngestReport { accepted, duplicates, rejected } = &outcome.report;
-        metrics::ingested(accepted - duplicates, *duplicates);
+        metrics::ingested(&self.0.ingested, accepted - duplicates, *duplicates);
         count_rejected(rejected);
         outcome
     }

@@ -1,6 +1,8 @@
 //! The metrics of the market.
 
-use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
+use std::{sync::OnceLock, time::Duration};
+
+use metrics::{Counter, Unit, counter, describe_counter, describe_gauge, gauge};
 
 use crate::{Rejected, Resume};
 
@@ -108,16 +110,17 @@ pub fn describe() {
     }
 }
 
-pub(crate) fn ingested(stamped: u64, duplicates: u64) {
+/// `handle` saves a look-up for each request.
+pub(crate) fn ingested(handle: &OnceLock<Counter>, stamped: u64, duplicates: u64) {
     if stamped > 0 {
-        counter!(QUOTES_INGESTED).increment(stamped);
+        handle.get_or_init(|| counter!(QUOTES_INGESTED)).increment(stamped);
     }
     if duplicates > 0 {
         counter!(QUOTES_DUPLICATE).increment(duplicates);
     }
 }
 
-pub(crate) fn ingest_lag(lag: std::time::Duration) {
+pub(crate) fn ingest_lag(lag: Duration) {
     gauge!(INGEST_LAG).set(lag);
 }
 

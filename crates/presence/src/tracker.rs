@@ -15,7 +15,7 @@ use bytes::Bytes;
 use hashbrown::{DefaultHashBuilder, HashMap, hash_map::EntryRef};
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
-use tickwire_pubsub::{Broadcast, Lane, Members, NodeId, Part, Payload, Peers, PubSub, Topic};
+use tickwire_pubsub::{Broadcast, Lane, Members, NodeId, Part, Payload, Peers, PubSub, Topic, unstable::ticks_every};
 use tokio::{sync::Notify, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -228,8 +228,7 @@ impl Presence {
 
     /// Sends changes to subscribers and peers until cancelled.
     pub async fn run(self, cancel: CancellationToken) {
-        let mut upkeep = tokio::time::interval(UPKEEP_EVERY);
-        upkeep.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut upkeep = ticks_every(UPKEEP_EVERY);
         let mut upkeeps = 0_u32;
         loop {
             tokio::select! {

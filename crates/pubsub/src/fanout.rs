@@ -12,6 +12,7 @@ use std::{
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
+use smallvec::SmallVec;
 use tickwire_faults::{Mutation, mutated};
 
 use crate::{
@@ -42,6 +43,8 @@ pub(crate) struct Fanout {
     interest: RwLock<InterestTable>,
     /// The linked nodes, by the fingerprints of their names.
     links: RwLock<HashMap<u64, NodeId>>,
+    /// Most topics have the same followers, and share this list.
+    last_followers: Mutex<Arc<[NodeId]>>,
     relayed_from: AtomicUsize,
     routes: Mutex<Routes>,
     backlog: Mutex<Backlog>,
@@ -54,6 +57,7 @@ impl Fanout {
         Self {
             interest: RwLock::default(),
             links: RwLock::default(),
+            last_followers: Mutex::default(),
             relayed_from: AtomicUsize::new(RELAYED_FROM),
             routes: Mutex::new(Routes::new(peers.relay_seed())),
             backlog: Mutex::default(),
@@ -211,7 +215,12 @@ impl Fanout {
     }
 
     /// Passes the messages of a publisher on to the nodes that they name. Those that cannot be decoded are counted and removed from the batch.
-    pub(crate) fn pass_on(&self, publisher: &NodeId, batch: &mut Vec<ReceivedBroadcast<'_>>, arrived: Instant) {
+    pub(crate) fn pass_on(
+        &self,
+        publisher: &NodeId,
+        batch: &mut SmallVec<[ReceivedBroadcast<'_>; 1]>,
+        arrived: Instant,
+    ) {
         let mut unreachable = Vec::new();
         let mut relayed = 0;
         batch.retain(|received| {
@@ -264,7 +273,15 @@ impl Fanout {
     pub(crate) fn followers_of(&self, topic: &str) -> Followers {
         match self.interest.read().nodes_for_name(topic) {
             [] => Followers::None,
-            nodes if nodes.len() < self.relayed_from.load(Ordering::Relaxed) => Followers::Direct(nodes.into()),
+            nodes if nodes.len() < self.relayed_from.load(Ordering::Relaxed) => {
+                let mut nodes = nodes.to_vec();
+                nodes.sort_unstable();
+                let mut last = self.last_followers.lock();
+                if **last != *nodes {
+                    *last = nodes.into();
+                }
+                Followers::Direct(Arc::clone(&last))
+            }
             _ => Followers::Relayed,
         }
     }

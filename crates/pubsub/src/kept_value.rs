@@ -2,6 +2,8 @@
 
 use std::{sync::Arc, time::Instant};
 
+use smallvec::SmallVec;
+
 use crate::{
     Broadcast, Class, Payload, Role, Stamp, Topic,
     batch::{UPDATE, UpdateBatch},
@@ -16,7 +18,8 @@ pub(crate) struct KeptValue {
     pub(crate) stamp: Stamp,
     role: Role,
     event: Arc<str>,
-    payload: Vec<u8>,
+    /// Nearly every update fits in without a pointer.
+    payload: SmallVec<[u8; 256]>,
     is_binary: bool,
     accepted_at: Instant,
 }
@@ -29,7 +32,7 @@ impl KeptValue {
             stamp,
             role,
             event: Arc::clone(&message.event),
-            payload: message.payload.bytes().to_vec(),
+            payload: SmallVec::from_slice(message.payload.bytes()),
             is_binary: matches!(message.payload, Payload::Binary(_)),
             accepted_at: message.accepted_at,
         })
@@ -47,11 +50,6 @@ impl KeptValue {
         self.set_content(&UPDATE, batch.payload(index), false);
     }
 
-    /// Brings the payload into the processor's cache.
-    pub(crate) fn load(&self) -> [Option<u8>; 2] {
-        [self.payload.first().copied(), self.payload.last().copied()]
-    }
-
     fn set_content(&mut self, event: &Arc<str>, payload: &[u8], is_binary: bool) {
         if !Arc::ptr_eq(&self.event, event) {
             self.event = Arc::clone(event);
@@ -59,11 +57,13 @@ impl KeptValue {
         self.is_binary = is_binary;
         self.payload.clear();
         self.payload.extend_from_slice(payload);
-        self.payload.shrink_to(2 * self.payload.len() + SPARE_BYTES_MAX);
+        if self.payload.capacity() > 2 * payload.len() + SPARE_BYTES_MAX {
+            self.payload.shrink_to_fit();
+        }
     }
 
     pub(crate) fn to_broadcast(&self, topic: &Topic) -> Broadcast {
-        let payload = self.payload.clone().into();
+        let payload = self.payload.to_vec().into();
         let payload = if self.is_binary { Payload::Binary(payload) } else { Payload::Json(payload) };
         Broadcast::latest(topic.clone(), Arc::clone(&self.event), payload, self.role, self.stamp, self.accepted_at)
     }

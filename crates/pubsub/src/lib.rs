@@ -36,6 +36,7 @@ mod routes;
 mod shard_batches;
 mod stamp;
 pub mod testing;
+mod ticks;
 mod topic;
 mod trace;
 #[doc(hidden)]

@@ -87,7 +87,7 @@ impl<'a> PublicationList<'a> {
             Followers::Relayed => return self.relayed.push(index),
             Followers::Direct(nodes) => nodes,
         };
-        for node in nodes {
+        for node in nodes.iter() {
             // Incarnations nearly always differ, and equal names nearly always share their memory.
             let has_name = |it: &NodeId| Arc::ptr_eq(&it.name, &node.name) || it.name == node.name;
             let place = self.by_peer.iter().position(|(it, _)| it.incarnation == node.incarnation && has_name(it));

@@ -1,6 +1,9 @@
 //! The sinks and nodes that get the updates of a topic. They are looked up only after a change.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use smallvec::SmallVec;
 use tickwire_faults::mutated;
@@ -12,22 +15,27 @@ const BUCKETS: usize = 1_024;
 
 /// Counts the changes of recipients. Each change is counted after it is made, and before its join takes a snapshot. So the snapshot has every
 /// update that went to the earlier recipients.
-pub(crate) struct Versions([AtomicU64; BUCKETS]);
+pub(crate) struct Versions {
+    buckets: [AtomicU64; BUCKETS],
+    /// Rises after any bucket. Unlike the buckets, it stays in the processor's cache during a batch.
+    total: AtomicU64,
+}
 
 impl Versions {
     /// Version 0 belongs to recipients that were never looked up.
     pub(crate) fn new() -> Self {
-        Self([const { AtomicU64::new(1) }; BUCKETS])
+        Self { buckets: [const { AtomicU64::new(1) }; BUCKETS], total: AtomicU64::new(1) }
     }
 
     pub(crate) fn changed(&self, topic: &str) {
         if !mutated(BatchMutation::OldRecipientsKept) {
-            self.0[bucket_of(topic)].fetch_add(1, Ordering::Release);
+            self.buckets[bucket_of(topic)].fetch_add(1, Ordering::Release);
+            self.total.fetch_add(1, Ordering::Release);
         }
     }
 
     pub(crate) fn all_changed(&self) {
-        for version in &self.0 {
+        for version in self.buckets.iter().chain([&self.total]) {
             version.fetch_add(1, Ordering::Release);
         }
     }
@@ -63,6 +71,8 @@ pub(crate) type SubscribedSinks = SmallVec<[(SinkId, SubscriptionKey); 2]>;
 pub struct Recipients {
     bucket: usize,
     version: u64,
+    /// The total of the versions at the last check.
+    checked_at: u64,
     /// The generation of the subscriptions on this node.
     pub(crate) generation: Option<u64>,
     pub(crate) sinks: SubscribedSinks,
@@ -74,7 +84,7 @@ pub struct Recipients {
 pub(crate) enum Followers {
     #[default]
     None,
-    Direct(SmallVec<[NodeId; 2]>),
+    Direct(Arc<[NodeId]>),
     /// So many that relays pass the updates on.
     Relayed,
 }
@@ -83,8 +93,12 @@ impl Recipients {
     /// Brings them up to date. The topic must always be the same.
     #[inline]
     pub(crate) fn refresh(&mut self, pubsub: &PubSub, topic: &Topic) {
-        if pubsub.versions().0[self.bucket].load(Ordering::Acquire) != self.version {
-            *self = Self::look_up(pubsub, topic);
+        let total = pubsub.versions().total.load(Ordering::Acquire);
+        if total != self.checked_at {
+            if pubsub.versions().buckets[self.bucket].load(Ordering::Acquire) != self.version {
+                *self = Self::look_up(pubsub, topic);
+            }
+            self.checked_at = total;
         }
     }
 
@@ -92,10 +106,10 @@ impl Recipients {
     fn look_up(pubsub: &PubSub, topic: &str) -> Self {
         let bucket = bucket_of(topic);
         // A change during the look-up leaves a higher version.
-        let version = pubsub.versions().0[bucket].load(Ordering::Acquire);
+        let version = pubsub.versions().buckets[bucket].load(Ordering::Acquire);
         let (generation, sinks) = pubsub.subscribers_of(topic).unzip();
         let followers = pubsub.fanout().followers_of(topic);
-        Self { bucket, version, generation, sinks: sinks.unwrap_or_default(), followers }
+        Self { bucket, version, checked_at: 0, generation, sinks: sinks.unwrap_or_default(), followers }
     }
 
     #[inline]

@@ -70,7 +70,7 @@ impl PubSub {
             return Ok(());
         }
         let now = now();
-        let mut received = Vec::with_capacity(batch.len());
+        let mut received = SmallVec::with_capacity(batch.len());
         for bytes in batch {
             match ReceivedBroadcast::decode(bytes) {
                 Ok(message) => received.push(message),

@@ -138,13 +138,8 @@ impl Streams {
     /// The place of each stream. It is valid until any stream is removed.
     pub(crate) fn places_of<'t>(&self, topics: impl Iterator<Item = &'t [u8]> + Clone) -> SmallVec<[Option<usize>; 4]> {
         places_of(&self.by_topic, topics, |Stream { generation, recipients, last, newest, .. }| {
-            (
-                *generation,
-                recipients.generation,
-                recipients.sinks.len(),
-                last.is_some(),
-                newest.as_ref().map(KeptValue::load),
-            )
+            let sink = recipients.sinks.first().map(|(sink, _)| *sink);
+            (*generation, recipients.generation, sink, last.is_some(), newest.as_ref().map(|it| it.stamp.seq))
         })
     }
 

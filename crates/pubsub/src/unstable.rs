@@ -10,6 +10,7 @@ pub use crate::{
     relay::fill_status,
     shard_batches::ShardBatches,
     stamp::tag_bytes,
+    ticks::{align_ticks, ticks_every},
 };
 
 tickwire_faults::mutations! {

@@ -18,10 +18,9 @@ use tickwire_broker::rooms::RoomEntry;
 use tickwire_channels::{Workers, metrics as channels};
 use tickwire_faults::{Unit, point};
 use tickwire_market::{Moment, feed::metrics as feeds};
-use tickwire_pubsub::{Member, MemberState, NodeId, Payload, Topic};
+use tickwire_pubsub::{Member, MemberState, NodeId, Payload, Topic, unstable::ticks_every};
 use tickwire_sinks::sink::metrics as sinks;
 use tickwire_workers::survey::ClosedSocket;
-use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -115,8 +114,7 @@ async fn publish_until_panic(mode: &ClusterMode, workers: &Workers, rooms: &Arc<
     let topic = Topic::new(CLUSTER_EVENTS).expect("the topic is valid");
     // The node keeps a copy of the recent events as long as it runs.
     let _guard = rooms.subscribe(HISTORY, &topic, Instant::now());
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = ticks_every(INTERVAL);
     let mut watch = Watch::new(mode.members().local().name.to_string());
     let (mut unsent, mut looks) = (VecDeque::new(), 0_u32);
     while cancel.run_until_cancelled(ticks.tick()).await.is_some() {

@@ -68,6 +68,11 @@ impl Layout {
         self.workers
     }
 
+    /// Whether one worker shares one core with the runtime.
+    pub(crate) fn is_single_core(&self) -> bool {
+        self.cores == 1 && self.workers == 1
+    }
+
     /// The number of compute threads.
     pub(crate) fn compute_threads(&self) -> usize {
         self.compute_threads

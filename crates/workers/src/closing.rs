@@ -75,7 +75,7 @@ impl EventLoop {
     fn remove(&mut self, key: usize) {
         let Self { worker, protocols, .. } = self;
         let Some(mut socket) = worker.sockets.slab.try_remove(key) else { return };
-        socket.link.deregister(worker.poll.registry());
+        socket.link.deregister(&worker.registry);
         protocols[usize::from(socket.protocol.0)].removed(key);
         worker.meters.connections.decrement(1.0);
         worker.release_connection();

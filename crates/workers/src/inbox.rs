@@ -9,7 +9,7 @@ use tickwire_pubsub::{
     wake_sink,
 };
 
-use crate::wakeup::WakeupFlag;
+use crate::wakeup::{BatchWakeup, WakeupFlag};
 
 /// A batch also has the updates of other workers. This many bytes of it count as a message, if that gives more than its updates for this one.
 const BYTES_PER_MESSAGE: usize = 1_024;
@@ -20,6 +20,7 @@ const SEARCHED_ARRIVALS: usize = 32;
 /// The messages that wait for one worker. While the inbox is full, the node accepts no new messages.
 pub(crate) struct Inbox {
     waker: Waker,
+    batch_waker: Waker,
     queue: Mutex<Queue>,
     pressure: Arc<Pressure>,
     capacity: usize,
@@ -49,7 +50,8 @@ struct Queue {
 
 impl Inbox {
     pub(crate) fn new(wakeup: Arc<WakeupFlag>, pressure: Arc<Pressure>, capacity: usize) -> Self {
-        Self { waker: wakeup.into(), queue: Mutex::default(), pressure, capacity }
+        let batch_waker = Arc::new(BatchWakeup(Arc::clone(&wakeup))).into();
+        Self { waker: wakeup.into(), batch_waker, queue: Mutex::default(), pressure, capacity }
     }
 
     /// The number of messages that wait.
@@ -69,7 +71,7 @@ impl Inbox {
     }
 
     /// `add` returns the number of messages that it has added.
-    fn push(&self, add: impl FnOnce(&mut Arrivals) -> usize) {
+    fn push(&self, waker: &Waker, add: impl FnOnce(&mut Arrivals) -> usize) {
         {
             let mut queue = self.queue.lock();
             if queue.oldest_since.is_none() {
@@ -81,13 +83,13 @@ impl Inbox {
                 self.pressure.raise();
             }
         }
-        wake_sink(&self.waker);
+        wake_sink(waker);
     }
 }
 
 impl Sink for Inbox {
     fn deliver(&self, batch: &[Arc<Broadcast>]) {
-        self.push(|arrivals| {
+        self.push(&self.waker, |arrivals| {
             arrivals.list.extend(batch.iter().cloned().map(Arrival::Single));
             batch.len()
         });
@@ -96,7 +98,7 @@ impl Sink for Inbox {
 
 impl BatchSink for Inbox {
     fn deliver_updates(&self, batch: &Arc<UpdateBatch>, updates: &[KeyedUpdate]) {
-        self.push(|arrivals| {
+        self.push(&self.batch_waker, |arrivals| {
             let start = arrivals.updates.len();
             arrivals.updates.extend_from_slice(updates);
             if let Some(Arrival::Batch(last, part)) = arrivals.list.last_mut()

@@ -32,6 +32,7 @@ mod protocol;
 mod read;
 mod retiring;
 mod shared;
+mod shortcut;
 mod socket;
 mod sockets;
 pub mod survey;

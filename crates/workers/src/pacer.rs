@@ -65,7 +65,9 @@ impl WritePacer {
         let took = pass.ended.saturating_duration_since(pass.began);
         let since = self.last.replace(pass.ended).map_or(DECAY_TIME, |last| pass.ended.saturating_duration_since(last));
         let per_call = ratio(pass.deliveries, pass.calls);
-        let decay = (-since.as_secs_f64() / DECAY_TIME.as_secs_f64()).exp();
+        // The start of the series of `exp` is exact enough, and needs no table from memory.
+        let age = since.div_duration_f64(DECAY_TIME);
+        let decay = 1.0 / (1.0 + age * (1.0 + age * (0.5 + age / 6.0)));
         self.wanted = self.wanted * decay + took.as_secs_f64() * per_call;
         self.elapsed = self.elapsed * decay + since.as_secs_f64();
         if self.until.is_some() {

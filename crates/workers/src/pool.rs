@@ -2,7 +2,7 @@
 
 use std::{
     fmt, io,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, Weak, atomic::Ordering},
     thread::JoinHandle,
     time::{Duration, Instant},
 };
@@ -24,6 +24,7 @@ use crate::{
     node::NodeState,
     protocol::Protocol,
     shared::{Shared, WorkerHandle},
+    shortcut::SharedLoop,
     turn::{self, EventLoop},
     wakeup::WakeupFlag,
     worker::Worker,
@@ -35,6 +36,7 @@ pub struct Pool(pub(crate) Arc<Inner>);
 
 pub(crate) struct Inner {
     pub(crate) workers: Vec<Arc<Shared>>,
+    pub(crate) event_loops: Vec<Weak<SharedLoop>>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     pub(crate) node: Arc<NodeState>,
     pub(crate) adopting_max: usize,
@@ -59,7 +61,7 @@ impl Pool {
             0 => std::thread::available_parallelism().map_or(1, usize::from),
             count => count,
         };
-        let (mut workers, mut threads) = (Vec::with_capacity(count), Vec::with_capacity(count));
+        let (mut workers, mut event_loops, mut threads) = (Vec::new(), Vec::new(), Vec::new());
         gauge!(QUEUE_CAPACITY, "queue" => "worker_inbox").set(config.inbox_capacity as f64);
         for (index, number) in (0..count).zip(0_u16..) {
             let poll = mio::Poll::new()?;
@@ -69,19 +71,24 @@ impl Pool {
                 Shared::new(wakeup, Arc::new(inbox), pubsub.clone(), runtime.clone(), tasks.clone(), Arc::clone(&node));
             let shared = Arc::new(shared);
             let handle = WorkerHandle { index: number, shared: Arc::clone(&shared) };
-            let event_loop =
-                EventLoop::new(Worker::new(poll, Arc::clone(&shared), Arc::clone(&config)), protocols(&handle));
+            let event_loop = EventLoop::new(
+                Worker::new(poll.registry().try_clone()?, Arc::clone(&shared), Arc::clone(&config)),
+                protocols(&handle),
+            );
+            let event_loop = Arc::new(Mutex::new(Some(event_loop)));
+            event_loops.push(Arc::downgrade(&event_loop));
             let on_start = config.on_thread_start.clone();
             let thread = std::thread::Builder::new().name(format!("worker-{index}")).spawn(move || {
                 if let Some(on_start) = on_start {
                     on_start(index);
                 }
-                event_loop.run();
+                EventLoop::run(&event_loop, poll);
             })?;
             workers.push(shared);
             threads.push(thread);
         }
-        let inner = Inner { workers, threads: Mutex::new(threads), node, adopting_max: config.adopting_max };
+        let inner =
+            Inner { workers, event_loops, threads: Mutex::new(threads), node, adopting_max: config.adopting_max };
         Ok(Self(Arc::new(inner)))
     }
 

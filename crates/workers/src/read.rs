@@ -22,7 +22,7 @@ impl EventLoop {
         }
         let entry = worker.sockets.slab.vacant_entry();
         let key = entry.key();
-        if let Err(error) = link.register(worker.poll.registry(), Token(key)) {
+        if let Err(error) = link.register(&worker.registry, Token(key)) {
             tracing::warn!(%error, "cannot register a connection with the event poll; it is closed");
             return worker.release_connection();
         }

@@ -19,7 +19,7 @@ use crate::{
 
 /// A worker, as other threads see it.
 pub(crate) struct Shared {
-    wakeup: Arc<WakeupFlag>,
+    pub(crate) wakeup: Arc<WakeupFlag>,
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) sink: SinkId,
     pub(crate) pubsub: PubSub,

@@ -25,7 +25,7 @@ pub(crate) struct LocalTopic {
     pub(crate) name: Topic,
     pub(crate) key: SubscriptionKey,
     pub(crate) track: Track,
-    pub(crate) subscribers: SmallVec<[Subscriber; 4]>,
+    pub(crate) subscribers: SmallVec<[Subscriber; 3]>,
     /// The burst to which new messages are added, until it is delivered.
     pub(crate) burst: Option<BurstId>,
     /// What was published.
@@ -58,7 +58,12 @@ impl Topics {
     /// Brings topics into the processor's cache. In such a short loop, it waits for many at once.
     pub(crate) fn load(&self, keys: impl Iterator<Item = SubscriptionKey>) {
         for topic in keys.filter_map(|key| self.topics.get(key.slot as usize)) {
-            std::hint::black_box((topic.key, topic.track.newest(), topic.subscribers.first().map(|it| it.slot)));
+            std::hint::black_box((
+                topic.key,
+                topic.track.newest(),
+                topic.burst,
+                topic.subscribers.last().map(|it| it.slot),
+            ));
         }
     }
 

@@ -5,7 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mio::{Events, Token};
+use mio::{Events, Poll, Token};
+use parking_lot::MutexGuard;
 use tickwire_faults::{Unit, point};
 
 use crate::{
@@ -14,6 +15,7 @@ use crate::{
     pacer::WritePass,
     panics::catch_panic,
     protocol::Protocol,
+    shortcut::SharedLoop,
     timers::{Timer, TimerKind},
     traffic::Period,
     worker::Worker,
@@ -41,41 +43,45 @@ impl EventLoop {
     }
 
     /// Runs until the worker receives [`Command::Exit`].
-    pub(crate) fn run(mut self) {
+    pub(crate) fn run(shared: &SharedLoop, mut poll: Poll) {
         let mut events = Events::with_capacity(1024);
         let mut crashes_in_a_row = 0;
-        loop {
-            match catch_panic(|| self.turn(&mut events)) {
-                Ok(Ok(true)) => crashes_in_a_row = 0,
-                Ok(Ok(false)) => break,
-                Ok(Err(error)) => {
-                    tracing::error!(%error, "a worker's event poll failed; the worker stops and its sockets are closed");
-                    break;
-                }
+        let mut locked = shared.lock();
+        while let Some(timeout) = locked.as_ref().map(|this| this.worker.timeout(Instant::now())) {
+            if let Err(error) = MutexGuard::unlocked(&mut locked, || poll.poll(&mut events, timeout))
+                && error.kind() != io::ErrorKind::Interrupted
+            {
+                tracing::error!(%error, "a worker's event poll failed; the worker stops and its sockets are closed");
+                break;
+            }
+            let Some(this) = locked.as_mut() else { break };
+            match catch_panic(|| this.turn(&events)) {
+                Ok(true) => crashes_in_a_row = 0,
+                Ok(false) => break,
                 Err(panic) => {
-                    self.worker.recover(&panic);
+                    this.worker.recover(&panic);
                     // Repeated panics must not use a whole core. The pause is short enough that other threads hardly notice it.
                     crashes_in_a_row += 1;
                     std::thread::park_timeout(CRASH_PAUSE * u32::min(crashes_in_a_row - 1, 100));
                 }
             }
         }
-        self.exit();
+        if let Some(this) = locked.take() {
+            this.exit();
+        }
     }
 
     /// Handles all pending input, then writes. `false`: the worker must exit.
-    fn turn(&mut self, events: &mut Events) -> io::Result<bool> {
+    fn turn(&mut self, events: &Events) -> bool {
         let worker = &mut self.worker;
-        worker.wait(events)?;
-        worker.now = Instant::now();
-        worker.sockets.period = Period::at(worker.now, worker.started_at);
+        worker.begin_turn(Instant::now());
         for event in events.iter().filter(|event| event.token() != WAKER) {
             worker.sockets.handle_poll_event(event);
         }
         point(Unit::Turn, || "start");
         // Clients are read from even while published messages are being collected.
         if !worker.pacer.is_paused(worker.now) && !self.process_commands() {
-            return Ok(false);
+            return false;
         }
         self.read_ready();
         self.worker.fire_timers();
@@ -87,7 +93,7 @@ impl EventLoop {
         self.worker.report_traced();
         point(Unit::Turn, || "end");
         self.worker.report_counters();
-        Ok(true)
+        true
     }
 
     /// Handles the inbox and all commands. `false`: the worker must exit.
@@ -170,24 +176,27 @@ impl EventLoop {
 }
 
 impl Worker {
-    fn wait(&mut self, events: &mut Events) -> io::Result<()> {
-        let sockets = &self.sockets;
-        let busy = sockets.has_ready()
-            || sockets.has_dirty()
-            || !sockets.scheduled_closes.is_empty()
+    pub(crate) fn begin_turn(&mut self, now: Instant) {
+        self.now = now;
+        self.sockets.period = Period::at(now, self.started_at);
+    }
+
+    pub(crate) fn is_busy(&self) -> bool {
+        self.sockets.has_ready()
+            || self.sockets.dirty_count() > 0
+            || !self.sockets.scheduled_closes.is_empty()
             || !self.commands.is_empty()
-            || !self.surveys.is_empty();
-        let now = Instant::now();
+            || !self.surveys.is_empty()
+    }
+
+    /// How long the worker may wait for events.
+    pub(crate) fn timeout(&self, now: Instant) -> Option<Duration> {
         let timers = self.sockets.timers.until_next(now);
-        let timeout = match (busy, self.pacer.remaining_pause(now)) {
+        match (self.is_busy(), self.pacer.remaining_pause(now)) {
             (true, _) => Some(Duration::ZERO),
             // Wake-ups are suppressed during a pause.
             (false, Some(pause)) => Some(timers.map_or(pause, |timers| timers.min(pause))),
             (false, None) => timers,
-        };
-        match self.poll.poll(events, timeout) {
-            Err(error) if error.kind() != io::ErrorKind::Interrupted => Err(error),
-            _ => Ok(()),
         }
     }
 
@@ -196,7 +205,7 @@ impl Worker {
         self.sockets.slab.iter().find(|(_, socket)| socket.id == number).map(|(key, _)| key)
     }
 
-    fn write_dirty(&mut self) {
+    pub(crate) fn write_dirty(&mut self) {
         let (began, tally) = (Instant::now(), &self.sockets.tally);
         let (deliveries, calls, bytes) = (tally.deliveries, tally.calls, tally.bytes);
         self.sockets.write_dirty();
@@ -253,7 +262,7 @@ impl Worker {
     }
 
     /// Reports the counters of this turn.
-    fn report_counters(&mut self) {
+    pub(crate) fn report_counters(&mut self) {
         let tally = &mut self.sockets.tally;
         let (deliveries, calls) = (std::mem::take(&mut tally.deliveries), std::mem::take(&mut tally.calls));
         tally.bytes = 0;
@@ -270,7 +279,7 @@ impl Worker {
 
     /// Continues after a panic that no single socket has caused. The rest of the turn was lost, so the next turn checks every socket and all
     /// commands.
-    fn recover(&mut self, panic: &str) {
+    pub(crate) fn recover(&mut self, panic: &str) {
         self.crashed("panic in a worker; it continues with its next turn", panic);
         self.sockets.recover();
         // Bursts that were not delivered are lost with the turn. The next turn reuses their indices.

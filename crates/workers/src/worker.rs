@@ -9,7 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use metrics::{Counter, Gauge, counter, gauge};
-use mio::Poll;
+use mio::Registry;
 use smallvec::SmallVec;
 use tickwire_pubsub::{Broadcast, OriginId, PubSub, Stamp, Topic, unstable::SubscriptionKey};
 
@@ -33,7 +33,7 @@ use crate::{
 
 /// The sockets of one worker thread.
 pub struct Worker {
-    pub(crate) poll: Poll,
+    pub(crate) registry: Registry,
     pub(crate) shared: Arc<Shared>,
     pub(crate) config: Arc<PoolConfig>,
     pub(crate) sockets: Sockets,
@@ -65,7 +65,7 @@ pub(crate) struct Meters {
 }
 
 impl Worker {
-    pub(crate) fn new(poll: Poll, shared: Arc<Shared>, config: Arc<PoolConfig>) -> Self {
+    pub(crate) fn new(registry: Registry, shared: Arc<Shared>, config: Arc<PoolConfig>) -> Self {
         let topics = Topics::new(shared.pubsub.clone(), shared.sink);
         let sockets = Sockets::new(config.outbox_bytes_max, config.write_timeout);
         let meters = Meters {
@@ -75,7 +75,7 @@ impl Worker {
             conflated: counter!(tickwire_pubsub::metrics::CONFLATED),
         };
         Self {
-            poll,
+            registry,
             shared,
             config,
             sockets,

@@ -8,7 +8,7 @@ use tickwire_pubsub::{Broadcast, Topic};
 use crate::support::{Client, Frame, Server, eventually, status, update};
 
 /// Returns `seq` and `n` of an update.
-fn seq_and_n(text: &str) -> (u64, u64) {
+pub(crate) fn seq_and_n(text: &str) -> (u64, u64) {
     let message: serde_json::Value = serde_json::from_str(text).unwrap();
     assert_eq!(message[3], "update", "{text}");
     (message[4]["seq"].as_u64().unwrap(), message[4]["n"].as_u64().unwrap_or(1))

@@ -9,5 +9,6 @@ mod model;
 mod polling;
 mod protocol;
 mod renewal;
+mod shortcut;
 mod support;
 mod survey;

@@ -33,7 +33,7 @@ struct State<T> {
 }
 
 /// How long updates are collected before the worker takes them. Bars are delayed by up to this time.
-const BATCH_DELAY: Duration = Duration::from_millis(20);
+const BATCH_DELAY: Duration = Duration::from_millis(50);
 
 /// The capacity that a buffer keeps after a burst.
 const BUFFER_KEPT: usize = 4096;

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use futures_util::{StreamExt as _, future::join, stream};
 use tickwire_faults::{Unit, point};
-use tickwire_pubsub::NodeId;
+use tickwire_pubsub::{NodeId, unstable::ticks_every};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
@@ -94,8 +94,7 @@ impl Market {
     }
 
     async fn run_sweeps(&self, cancel: &CancellationToken) {
-        let mut ticks = tokio::time::interval(SWEEP_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = ticks_every(SWEEP_INTERVAL);
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
             point(Unit::Upkeep, || "market sweep");
             self.sweep();
@@ -109,8 +108,7 @@ impl Market {
 
     /// Sends new values to the replica nodes. Also sends the values that waited for room in a queue, and confirms updates that may be lost.
     async fn run_replication(&self, cancel: &CancellationToken) {
-        let mut ticks = tokio::time::interval(REPLICA_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = ticks_every(REPLICA_INTERVAL);
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
             let mut replicas = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();
             for shard in &self.0.shards {

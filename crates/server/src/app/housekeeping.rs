@@ -5,16 +5,19 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::FutureExt as _;
 use tickwire_faults::{Unit, point};
-use tickwire_pubsub::Topic;
-use tokio::time::MissedTickBehavior;
+use tickwire_pubsub::{Topic, unstable::ticks_every};
+use tickwire_workers::unstable::deliver_on_runtime;
 use tokio_util::sync::CancellationToken;
 
 use super::Node;
 use crate::{
     auth::update_token_keys,
     cluster::{ClusterHealthMonitor, HealthChange},
-    events, metrics, telemetry,
+    events,
+    layout::Layout,
+    metrics, telemetry,
 };
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -64,6 +67,12 @@ impl Node {
             let live = live.clone();
             update_token_keys(move || Arc::clone(&live.load().auth), cancel)
         });
+        if Layout::of(&self.live.load().config.runtime).is_single_core() {
+            let pool = self.workers.pool().clone();
+            self.supervise("delivery", move |cancel| {
+                cancel.run_until_cancelled_owned(deliver_on_runtime(pool.clone())).map(drop)
+            });
+        }
         let node = Arc::clone(self);
         self.supervise("housekeeping", move |cancel| Arc::clone(&node).sweep_periodically(cancel));
         if let Some(tls) = self.tls.clone() {
@@ -72,8 +81,7 @@ impl Node {
     }
 
     async fn sweep_periodically(self: Arc<Self>, cancel: CancellationToken) {
-        let mut ticks = tokio::time::interval(INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = ticks_every(INTERVAL);
         let mut monitor = ClusterHealthMonitor::default();
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
             point(Unit::Upkeep, || "housekeeping");
@@ -107,11 +115,9 @@ fn log_change(change: Option<HealthChange>) {
 async fn measure_delay(cancel: CancellationToken) {
     const EVERY: Duration = Duration::from_millis(100);
     let delay = ::metrics::histogram!(metrics::HEARTBEAT_DELAY);
-    loop {
-        let due = tokio::time::Instant::now() + EVERY;
-        if cancel.run_until_cancelled(tokio::time::sleep_until(due)).await.is_none() {
-            return;
-        }
+    let mut ticks = ticks_every(EVERY);
+    ticks.tick().await;
+    while let Some(due) = cancel.run_until_cancelled(ticks.tick()).await {
         delay.record(due.elapsed());
     }
 }

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use tickwire_broker::{Address, Subscribed};
 use tickwire_market::{Symbol, TICKER_PREFIX};
 use tickwire_mqtt::Filter;
-use tickwire_pubsub::NodeId;
-use tokio::{sync::Notify, time::MissedTickBehavior};
+use tickwire_pubsub::{NodeId, unstable::ticks_every};
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -79,8 +79,7 @@ impl AllTickers {
 
     /// Looks for new symbols until cancelled, while any client wants to know them.
     pub(crate) async fn run(&self, hub: &Hub, cancel: &CancellationToken) {
-        let mut ticks = tokio::time::interval(INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = ticks_every(INTERVAL);
         let due = async |ticks: &mut tokio::time::Interval| {
             tokio::select! {
                 _ = ticks.tick() => {}

@@ -27,11 +27,8 @@ use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::{Mutex, MutexGuard};
 use tickwire_faults::{Unit, point};
 use tickwire_market::Moment;
-use tickwire_pubsub::{EpochClock, NodeId, PubSub, Topic};
-use tokio::{
-    sync::{Notify, oneshot},
-    time::MissedTickBehavior,
-};
+use tickwire_pubsub::{EpochClock, NodeId, PubSub, Topic, unstable::ticks_every};
+use tokio::sync::{Notify, oneshot};
 use tokio_util::sync::CancellationToken;
 
 use self::{
@@ -120,8 +117,7 @@ impl DerivedTopics {
     /// Reads and publishes until cancelled.
     pub(crate) async fn run(self: Arc<Self>, source: Arc<DerivedSource>, cancel: CancellationToken) {
         self.board.lock().forget_reads();
-        let mut ticks = tokio::time::interval(TICK);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticks = ticks_every(TICK);
         let mut answers = FuturesUnordered::new();
         loop {
             let is_idle = self.board.lock().is_empty();

@@ -10,7 +10,7 @@ use tickwire_broker::rooms::{
     self as rules, MaybeReady, PublishError, RoomBounds, RoomGuard, RoomMessage, SavedIn, TICK,
 };
 use tickwire_market::{Answer, Moment};
-use tickwire_pubsub::{OriginId, PubSub, Topic, requests::PeerClient};
+use tickwire_pubsub::{OriginId, PubSub, Topic, requests::PeerClient, unstable::ticks_every};
 use tokio_util::sync::CancellationToken;
 
 use super::host::{ReadSaved, RoomHost, to_now};
@@ -51,9 +51,9 @@ impl Rooms {
 
     /// Delivers the messages of other nodes and keeps the histories complete, until cancelled.
     pub(crate) async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        let ticks = stream::unfold((), async |()| {
-            tokio::time::sleep(TICK).await;
-            Some(((), ()))
+        let ticks = stream::unfold(ticks_every(TICK), async |mut ticks| {
+            ticks.tick().await;
+            Some(((), ticks))
         });
         cancel.run_until_cancelled(self.rules.run(ticks)).await;
     }

@@ -7,7 +7,7 @@ use std::{
 
 use ::metrics::gauge;
 use tickwire_market::Moment;
-use tickwire_pubsub::{Stamp, Topic};
+use tickwire_pubsub::{Stamp, Topic, unstable::ticks_every};
 
 use super::{Content, News as _, SharedTopic, SharedTopics, saved::unsaved_part, topic::TopicState};
 use crate::metrics;
@@ -26,8 +26,7 @@ impl<C: Content> SharedTopics<C> {
         self.tasks.spawn("shared topics", async move { this.notice_pauses().await });
         let mut refreshed_at = Instant::now();
         let mut next = Vec::new();
-        let mut ticks = tokio::time::interval(UPKEEP);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = ticks_every(UPKEEP);
         let mut pauses = 0;
         while self.tasks.cancelled().run_until_cancelled(ticks.tick()).await.is_some() {
             let was_paused = std::mem::replace(&mut pauses, self.pauses.lock().check(Instant::now())) != pauses;
@@ -66,8 +65,7 @@ impl<C: Content> SharedTopics<C> {
 
     /// Has a task of its own, because the other work can take long.
     async fn notice_pauses(&self) {
-        let mut ticks = tokio::time::interval(UPKEEP);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = ticks_every(UPKEEP);
         while self.tasks.cancelled().run_until_cancelled(ticks.tick()).await.is_some() {
             let first_topic = self.first_topic.notified();
             if !self.tick_pauses() {

@@ -1,0 +1,80 @@
+//! Delivers updates on the thread of the runtime while the worker sleeps.
+//!
+//! On one core, the worker cannot run beside the runtime, and waking it costs as much as several writes. Long passes, reads, timers and all calls of
+//! protocols stay on its own thread.
+
+use std::{
+    future::poll_fn,
+    sync::{Arc, Weak},
+    task::Poll,
+    time::Instant,
+};
+
+use parking_lot::Mutex;
+
+use crate::{Pool, panics::catch_panic, turn::EventLoop, wakeup::WakeupFlag, worker::Worker};
+
+/// More writes would delay requests and links for too long.
+const SOCKETS_MAX: usize = 64;
+
+/// A worker that its thread unlocks while it waits for events. `None` after its exit.
+pub(crate) type SharedLoop = Mutex<Option<EventLoop>>;
+
+/// Delivers the batches of the first worker until this future is dropped.
+pub async fn deliver_on_runtime(pool: Pool) {
+    let shortcut =
+        Shortcut { event_loop: Weak::clone(&pool.0.event_loops[0]), wakeup: Arc::clone(&pool.0.workers[0].wakeup) };
+    poll_fn(|context| {
+        shortcut.wakeup.shortcut.register(context.waker());
+        if shortcut.deliver().is_none() {
+            shortcut.wakeup.wake_despite_pause();
+        }
+        Poll::<()>::Pending
+    })
+    .await;
+}
+
+struct Shortcut {
+    event_loop: Weak<SharedLoop>,
+    wakeup: Arc<WakeupFlag>,
+}
+
+impl Shortcut {
+    /// `None` if the worker's thread has work left.
+    fn deliver(&self) -> Option<()> {
+        let event_loop = self.event_loop.upgrade()?;
+        let mut event_loop = event_loop.try_lock()?;
+        let worker = &mut event_loop.as_mut()?.worker;
+        catch_panic(|| worker.deliver_briefly()).unwrap_or_else(|panic| {
+            worker.recover(&panic);
+            None
+        })
+    }
+}
+
+impl Drop for Shortcut {
+    /// A batch may have woken only this task.
+    fn drop(&mut self) {
+        self.wakeup.shortcut.take();
+        self.wakeup.wake_despite_pause();
+    }
+}
+
+impl Worker {
+    fn deliver_briefly(&mut self) -> Option<()> {
+        let now = Instant::now();
+        if self.is_busy() || self.pacer.remaining_pause(now).is_some() {
+            return None;
+        }
+        self.begin_turn(now);
+        let timeout = self.timeout(now);
+        self.drain_inbox();
+        if self.sockets.dirty_count() > SOCKETS_MAX {
+            return None;
+        }
+        self.write_dirty();
+        self.report_traced();
+        self.report_counters();
+        (self.timeout(now) == timeout && self.sockets.written.is_empty() && !self.pacer.is_paused(now)).then_some(())
+    }
+}
