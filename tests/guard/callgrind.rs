@@ -78,7 +78,7 @@ const CALIBRATION: &str = "quanta::Calibration::calibrate";
 pub(crate) const PERIODIC: [&str; 3] = [
     "metrics_exporter_prometheus::recorder::PrometheusHandle::render",
     "tickwire_server::events::Watch::count",
-    "chitchat::server::Server::run::{{closure}}",
+    "chitchat::server::spawn_chitchat::{{closure}}::{{closure}}",
 ];
 
 /// The part of a run that a file of callgrind covers.
@@ -238,12 +238,12 @@ totals: 63
     fn window_needs_no_calibration_and_leaves_gossip_out() {
         let file = "\
 fn=(1) task
-cfn=(2) chitchat::server::Server::run::{{closure}}
+cfn=(2) chitchat::server::spawn_chitchat::{{closure}}::{{closure}}
 calls=2 0
 0 300
 
 fn=(2)
-cfn=(3) chitchat::server::Server::run::{{closure}}::{{closure}}
+cfn=(3) chitchat::server::spawn_chitchat::{{closure}}::{{closure}}::{{closure}}
 calls=2 0
 0 200
 totals: 1300

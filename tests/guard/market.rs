@@ -22,11 +22,11 @@ const FOLLOWERS: usize = 3;
 /// Short rings are full before the count begins.
 const SETS: [&str; 1] = ["market.ring=4"];
 
-/// The thread of the bars, and the timers of the market. Under valgrind, nearly each quote would cause a replica.
+/// The thread of the bars, and the timers of the market. Under valgrind, nearly each quote would cause a replica. Callgrind misses names with wildcards.
 const LEFT_OUT: [&str; 3] = [
     "tickwire_market::bars::worker::inputs::apply_updates",
-    "tickwire_market::*Market>::run::{{closure}}::{{closure}}",
-    "tickwire_market::*Market>::receive",
+    "tickwire_market::market::maintenance::<impl tickwire_market::market::Market>::run::{{closure}}::{{closure}}",
+    "tickwire_market::market::cluster::<impl tickwire_market::market::Market>::receive",
 ];
 
 /// The cost of a quote on all these nodes. The first one owns the symbols.
