@@ -380,6 +380,12 @@ guard: guard-binary guard-program tools-guard ## Compare instructions per delive
 	@"$(TARGET)/debug/tickwire-guard" $(if $(REWRITE),--write) $(if $(REPEAT),--repeat $(REPEAT)) $(if $(ONLY),--only '$(ONLY)') \
 	  "$(TARGET)/guard/tickwire" tests/budget/instructions.toml
 
+.PHONY: hot-functions
+hot-functions: ## Profile a release, and list the functions that the next one links side by side. Needs two cores
+	@$(DEBIAN) perf linux-perf "20 s"
+	CARGO_PROFILE_RELEASE_STRIP=debuginfo $(CARGO) build --release --bin tickwire
+	python3 deploy/hot_functions.py "$(TARGET)/release/tickwire"
+
 .PHONY: bench-peers
 bench-peers: dist ## Compare with NATS, Centrifugo and Socket.IO under the same load, as ratios (an hour)
 	deploy/install-peers "$(PEERS)"

@@ -1,0 +1,59 @@
+"""Writes crates/cli/hot-functions.txt from a profile of the benchmarks: hot_functions.py TICKWIRE. The binary must have its symbols."""
+
+import os
+import re
+import subprocess
+import sys
+import tempfile
+from collections import Counter
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+LOADS = {"ROWS": "ticker-cluster batches-cluster", "SERVERS": "tickwire tickwire-http", "RUNS": "1", "SECONDS_EACH": "6", "PIN": "1"}
+SAMPLES_MIN = 4
+# A generic function counts with all its instances, because only their hashes differ.
+BYTES_MAX = 1_500_000
+
+
+def without_hash(symbol: str) -> str:
+    """The start of a symbol that stays the same from build to build."""
+    return re.sub(r"(?<=17h)[0-9a-f]{16}E.*|\.(llvm|part|isra|constprop|cold)\b.*", "", symbol)
+
+
+def output_fields(*command: str) -> list[list[str]]:
+    return [line.split() for line in subprocess.check_output(command, text=True).splitlines()]
+
+
+def sizes_of(binary: str) -> Counter[str]:
+    sizes: Counter[str] = Counter()
+    for fields in output_fields("nm", "--print-size", binary):
+        if len(fields) == 4 and fields[2] in "tTW":
+            sizes[without_hash(fields[3])] += int(fields[1], 16)
+    return sizes
+
+
+def samples_of(binary: str) -> Counter[str]:
+    """The nodes run on core 0, and the bench on another one."""
+    with tempfile.TemporaryDirectory() as folder:
+        profile = f"{folder}/profile"
+        record = ["perf", "record", "--quiet", "--no-buildid-cache", "--sample-cpu", "--freq=10000", f"--output={profile}"]
+        subprocess.run([*record, ROOT / "deploy/bench-peers", binary, folder, folder], env=os.environ | LOADS, check=True)
+        samples = output_fields("perf", "script", f"--input={profile}", "--cpu=0", "--no-demangle", "--fields=ip,sym")
+    return Counter(without_hash(fields[1]) for fields in samples if len(fields) == 2)
+
+
+def main(binary: str) -> None:
+    sizes = sizes_of(binary)
+    if not sizes:
+        sys.exit(f"{binary} has no symbols; build it with CARGO_PROFILE_RELEASE_STRIP=debuginfo")
+    density = {name: count / sizes[name] for name, count in samples_of(binary).items() if count >= SAMPLES_MIN and sizes[name]}
+    lines, total = ["# Written by `make hot-functions`, in the order of their samples per byte."], 0
+    for name in sorted(density, key=lambda name: -density[name]):
+        total += sizes[name]
+        if total <= BYTES_MAX:
+            lines.append(name)
+    (ROOT / "crates/cli/hot-functions.txt").write_text("\n".join(lines) + "\n")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1])
