@@ -133,6 +133,7 @@ fn simulator_finds_each_mutation_of_batches() {
         (BatchMutation::OldRecipientsKept, rolling_restart, 0, "shows an old value"),
         (BatchMutation::GapIgnored, rolling_restart, 7, "lost updates"),
         (BatchMutation::SentToOlderNode, rolling_restart, 4, "shows an old value"),
+        (BatchMutation::PackedForOlderNode, successive_losses, 4, "is owned by []"),
     ];
     check_found(found, BatchMutation::ALL);
 }

@@ -69,7 +69,7 @@ pub fn run(args: Args, program: Program) -> Outcome {
 }
 
 async fn serve(config: Config, sources: Sources, program: Program) -> Outcome {
-    tickwire_pubsub::unstable::align_ticks();
+    tickwire_server::unstable::align_ticks();
     let tls = config.listen.tls.is_some();
     let ports = ports::Ports::of(&config);
     let built = App::build_program(config, program, None).await;

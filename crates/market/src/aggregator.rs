@@ -121,6 +121,8 @@ struct SymbolState {
     /// Whether the symbol was found in two partitions.
     is_interleaved: bool,
     accepted: Moment,
+    /// The `ts` of the quote that has caused the newest update here. The times of the value can be from earlier records.
+    quote_ts: Option<i64>,
     status: Status,
     arrivals: Arrivals,
     /// The node that gets the symbol next, because its quotes arrive there.
@@ -302,8 +304,18 @@ impl Aggregator {
         symbols: impl Iterator<Item = &'s Symbol> + Clone,
     ) -> SmallVec<[Option<Slot>; 8]> {
         let places = places_of(&self.index, symbols, |&slot| {
-            let SymbolState { value, stamp, topic, accepted, ring, status, .. } = &self.symbols[slot as usize];
-            (value.is_known, stamp.seq, topic.len(), accepted.unix_us, status.state, ring.bytes())
+            let SymbolState { value, stamp, topic, accepted, ring, status, withheld, .. } =
+                &self.symbols[slot as usize];
+            (
+                value.is_known,
+                value.ts.is_some(),
+                withheld.is_some(),
+                stamp.seq,
+                topic.len(),
+                accepted.unix_us,
+                status.state,
+                ring.bytes(),
+            )
         });
         let slots: SmallVec<_> = places.iter().map(|place| Some(Slot(self.index[(*place)?]))).collect();
         slots.iter().flatten().for_each(|slot: &Slot| self.symbols[slot.0 as usize].ring.load_next());
@@ -394,6 +406,7 @@ impl Aggregator {
         // The number of a trade must not make a later quote of its publisher a duplicate.
         let mark = quote.filter(|quote| quote.trade().is_none()).and_then(Quote::mark);
         self.stamp(slot, value, mark, now, out);
+        self.symbols[slot as usize].quote_ts = quote.and_then(Quote::ts);
         self.set_live(slot, now, out);
         if let Some(quote) = quote.filter(|_| is_withheld) {
             self.note_withheld_quote(slot, quote, now, out);
@@ -418,6 +431,7 @@ impl Aggregator {
         #[cfg(test)]
         assert!(self.crash_on.as_ref() != Some(&state.symbol), "intended crash");
         (state.value, state.stamp, state.accepted) = (value, stamp, now);
+        state.quote_ts = None;
         state.payload.take();
         if let Some(mark) = mark {
             state.marks.note(mark);
@@ -492,6 +506,7 @@ impl Aggregator {
             has_partition_trades: false,
             is_interleaved: false,
             accepted: now,
+            quote_ts: None,
             status: Status { state: State::Stale, since_us: self.opened.unix_us },
             arrivals: Arrivals::Unknown,
             promised_to: None,
@@ -656,7 +671,7 @@ impl Aggregator {
     /// One item for each symbol that is not stale: how old its quote was at the acceptance, if it has a time and is from the last second.
     pub(crate) fn live_lags(&self, now: Moment) -> impl Iterator<Item = Option<Duration>> {
         self.symbols.iter().filter(|(_, state)| state.status.state == State::Ok).map(move |(_, state)| {
-            let ts = state.value.ts.max(state.value.last_ts())?;
+            let ts = state.quote_ts?;
             let lag = Duration::from_micros(state.accepted.unix_us.saturating_sub(ts).try_into().unwrap_or(0));
             (now.since(state.accepted) <= Duration::from_secs(1)).then_some(lag)
         })

@@ -11,7 +11,7 @@ use std::{
 
 use hashbrown::DefaultHashBuilder;
 use indexmap::{IndexMap, map::RawEntryApiV1 as _};
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 
 /// A map whose entries lie side by side.
 pub type DenseMap<K, V> = IndexMap<K, V, DefaultHashBuilder>;
@@ -23,9 +23,12 @@ pub fn places_of<'k, K: Borrow<Q>, Q: Hash + Eq + ?Sized + 'k, V, F>(
     keys: impl Iterator<Item = &'k Q> + Clone,
     load: impl Fn(&V) -> F,
 ) -> SmallVec<[Option<usize>; 4]> {
-    // Comparing the keys would have to wait for the entries. So this is a guess by a part of the hash.
-    let guess = |key| map.raw_entry_v1().index_from_hash(map.hasher().hash_one(key), |_| true);
-    let mut places: SmallVec<[_; 4]> = keys.clone().map(guess).collect();
+    let hashes: SmallVec<[_; 128]> = keys.clone().map(|key| map.hasher().hash_one(key)).collect();
+    let mut places: SmallVec<[_; 4]> = smallvec![None; hashes.len()];
+    for (place, &hash) in places.iter_mut().zip(&hashes) {
+        // Comparing the keys would have to wait for the entries. So this is a guess by a part of the hash.
+        *place = map.raw_entry_v1().index_from_hash(hash, |_| true);
+    }
     for (key, value) in places.iter().filter_map(|place| map.get_index((*place)?)) {
         black_box((key.borrow(), load(value)));
     }

@@ -25,6 +25,7 @@ use crate::{
     recipients::{KeyedUpdate, SubscribedSinks, SubscriptionKey, Versions},
     relay::Relay,
     trace::Tracer,
+    unstable::BatchMutation,
 };
 
 /// Receives the messages of the topics that it is subscribed to.
@@ -413,8 +414,8 @@ pub fn pubsub_with_batches(peers: Arc<impl Peers + BatchPeers + 'static>, shards
 
 /// See [`BatchPeers::reads_batches`].
 #[must_use]
-pub fn reads_batches(pubsub: &PubSub, node: &NodeId) -> bool {
-    pubsub.0.fanout.reads_batches(node)
+pub fn reads_packed_replicas(pubsub: &PubSub, node: &NodeId) -> bool {
+    pubsub.0.fanout.reads_batches(node) || mutated(BatchMutation::PackedForOlderNode)
 }
 
 /// Like [`PubSub::attach`].

@@ -286,7 +286,18 @@ impl Streams {
     pub(crate) fn sweep(&mut self, is_wanted: impl Fn(&Topic) -> bool) {
         self.sweeps += 1;
         let part = self.sweeps % SWEEPS_PER_ROUND;
-        self.by_topic.retain(|Name(topic), stream| stream.generation % SWEEPS_PER_ROUND != part || is_wanted(topic));
+        // `retain` would move all later streams.
+        for place in (0..self.by_topic.len()).rev() {
+            if let Some((Name(topic), stream)) = self.by_topic.get_index(place)
+                && stream.generation % SWEEPS_PER_ROUND == part
+                && !is_wanted(topic)
+            {
+                self.by_topic.swap_remove_index(place);
+            }
+        }
+        if self.by_topic.len() < self.by_topic.capacity() / 4 {
+            self.by_topic.shrink_to_fit();
+        }
         let Self { by_topic, gaps, .. } = self;
         gaps.retain(|topic, _| by_topic.contains_key(topic.as_bytes()));
     }

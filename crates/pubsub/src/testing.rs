@@ -15,6 +15,8 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
+use prost::Message as _;
+use tickwire_proto::mesh::v1::PackedCopies;
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
@@ -467,6 +469,11 @@ impl Peers for Endpoint {
 
     fn send(&self, to: &NodeId, lane: Lane, part: Part, message: Bytes) -> Result<(), SendError> {
         let network = self.network.upgrade().ok_or(SendError::Unknown)?;
+        let is_packed = || PackedCopies::decode(message.clone()).is_ok_and(|packed| !packed.copies.is_empty());
+        if part == Part::Market && !self.reads_batches(to) && is_packed() {
+            // An older node finds no body in it.
+            return Ok(());
+        }
         network.send(&self.node, to, lane, Envelope::Message(part, message))
     }
 

@@ -6,7 +6,7 @@ pub use crate::{
     peers::BatchPeers,
     publications::{Checkpoint, PublicationList},
     recipients::{KeyedUpdate, Recipients, SubscriptionKey},
-    registry::{BatchSink, attach_batch_sink, pubsub_with_batches, reads_batches, subscribe_with_key},
+    registry::{BatchSink, attach_batch_sink, pubsub_with_batches, reads_packed_replicas, subscribe_with_key},
     relay::fill_status,
     shard_batches::ShardBatches,
     stamp::tag_bytes,
@@ -24,4 +24,6 @@ tickwire_faults::mutations! {
     GapIgnored,
     /// A node that cannot read batches gets them.
     SentToOlderNode,
+    /// Such a node gets packed replicas.
+    PackedForOlderNode,
 }

@@ -55,6 +55,8 @@ mod tls;
 mod topic_names;
 mod topics;
 mod traces;
+#[doc(hidden)]
+pub mod unstable;
 
 pub use app::{Addresses, App, BuildError};
 pub use certificates::IdentityError;

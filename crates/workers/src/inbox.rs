@@ -59,6 +59,12 @@ impl Inbox {
         self.queue.lock().depth
     }
 
+    /// Shows the waiting updates of batches. `None` if they are more than `max`, or if other messages wait too.
+    pub(crate) fn peek_updates<T>(&self, max: usize, read: impl FnOnce(&[KeyedUpdate]) -> T) -> Option<T> {
+        let Arrivals { list, updates } = &self.queue.lock().messages;
+        (updates.len() <= max && list.iter().all(|it| matches!(it, Arrival::Batch(..)))).then(|| read(updates))
+    }
+
     /// Moves all messages into `batch`, which must be empty. Returns the time at which the oldest of them arrived.
     pub(crate) fn take(&self, batch: &mut Arrivals) -> Option<Instant> {
         let mut queue = self.queue.lock();

@@ -1,7 +1,7 @@
 //! Delivers updates on the thread of the runtime while the worker sleeps.
 //!
-//! On one core, the worker cannot run beside the runtime, and waking it costs as much as several writes. Long passes, reads, timers and all calls of
-//! protocols stay on its own thread.
+//! On one core, the worker cannot run beside the runtime, and waking it costs as much as several writes. Long passes, reads, timers and the methods
+//! of [`Protocol`](crate::Protocol) stay on its own thread. Encodings and the writes of custom links run here too.
 
 use std::{
     future::poll_fn,
@@ -11,11 +11,13 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tickwire_pubsub::unstable::KeyedUpdate;
 
 use crate::{Pool, panics::catch_panic, turn::EventLoop, wakeup::WakeupFlag, worker::Worker};
 
-/// More writes would delay requests and links for too long.
-const SOCKETS_MAX: usize = 64;
+/// More writes or deliveries would delay requests and links for too long.
+const WRITES_MAX: usize = 64;
+const DELIVERIES_MAX: usize = 2_048;
 
 /// A worker that its thread unlocks while it waits for events. `None` after its exit.
 pub(crate) type SharedLoop = Mutex<Option<EventLoop>>;
@@ -61,17 +63,20 @@ impl Drop for Shortcut {
 }
 
 impl Worker {
+    fn has_few_deliveries(&self) -> bool {
+        let joins = |updates: &[KeyedUpdate]| updates.iter().map(|update| self.topics.joins_of(update.key)).sum();
+        let max = if self.sockets.slab.len() <= WRITES_MAX { DELIVERIES_MAX } else { WRITES_MAX };
+        self.shared.inbox.peek_updates(max, joins).is_some_and(|deliveries: usize| deliveries <= max)
+    }
+
     fn deliver_briefly(&mut self) -> Option<()> {
         let now = Instant::now();
-        if self.is_busy() || self.pacer.remaining_pause(now).is_some() {
+        if self.is_busy() || self.pacer.remaining_pause(now).is_some() || !self.has_few_deliveries() {
             return None;
         }
         self.begin_turn(now);
         let timeout = self.timeout(now);
         self.drain_inbox();
-        if self.sockets.dirty_count() > SOCKETS_MAX {
-            return None;
-        }
         self.write_dirty();
         self.report_traced();
         self.report_counters();

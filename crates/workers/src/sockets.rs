@@ -211,9 +211,9 @@ impl Sockets {
         !self.ready.is_empty()
     }
 
-    /// The number of sockets with new data since the last write. Sockets that were closed after it have a close frame to write.
-    pub(crate) fn dirty_count(&self) -> usize {
-        self.dirty.len()
+    /// Whether sockets have new data since the last write. Sockets that were closed after it have a close frame to write.
+    pub(crate) fn has_dirty(&self) -> bool {
+        !self.dirty.is_empty()
     }
 
     /// Whether a socket may be read from. Clients that do not accept their replies are not read from, because they could request any number of

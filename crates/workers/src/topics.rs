@@ -55,6 +55,10 @@ impl Topics {
         self.topics.get_mut(key.slot as usize).filter(|local| local.key == key)
     }
 
+    pub(crate) fn joins_of(&self, key: SubscriptionKey) -> usize {
+        self.topics.get(key.slot as usize).map_or(0, |topic| topic.subscribers.len())
+    }
+
     /// Brings topics into the processor's cache. In such a short loop, it waits for many at once.
     pub(crate) fn load(&self, keys: impl Iterator<Item = SubscriptionKey>) {
         for topic in keys.filter_map(|key| self.topics.get(key.slot as usize)) {

@@ -183,7 +183,7 @@ impl Worker {
 
     pub(crate) fn is_busy(&self) -> bool {
         self.sockets.has_ready()
-            || self.sockets.dirty_count() > 0
+            || self.sockets.has_dirty()
             || !self.sockets.scheduled_closes.is_empty()
             || !self.commands.is_empty()
             || !self.surveys.is_empty()

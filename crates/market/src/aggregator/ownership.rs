@@ -579,6 +579,7 @@ impl Aggregator {
             marks: newest.marks,
             has_partition_trades: false,
             is_interleaved: false,
+            quote_ts: None,
             accepted: newest.accepted,
             status,
             arrivals: if is_attracted { Arrivals::Attracted(now.instant) } else { Arrivals::Unknown },

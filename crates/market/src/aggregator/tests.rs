@@ -148,7 +148,7 @@ fn quote_from_the_far_future_is_rejected() {
 fn lag_is_the_age_of_a_new_quote_at_its_acceptance() {
     let mut bench = Bench::new(MarketConfig::default());
     let now = bench.now.unix_us;
-    for (name, ts) in [("A", Some(now - 3_000_000)), ("B", Some(now + 5)), ("C", None)] {
+    for (name, ts) in [("A", Some(now - 3_000_000)), ("B", Some(now + 5)), ("C", Some(now - 9)), ("C", None)] {
         bench.apply(&quote_with(name, 1, |fields| fields.ts = ts));
     }
     for lags in [[Some(Duration::from_secs(3)), Some(Duration::ZERO), None], [None; 3]] {

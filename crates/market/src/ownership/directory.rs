@@ -6,9 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use hashbrown::{HashMap, HashSet};
+use hashbrown::HashSet;
 use tickwire_faults::{Mutation, mutated};
-use tickwire_pubsub::{Epoch, EpochClock, MemberState, NodeId, View};
+use tickwire_pubsub::{Epoch, EpochClock, MemberState, NodeId, View, unstable::DenseMap};
 
 use super::{Claim, ClaimMessage, Forgotten, SymbolReplica};
 use crate::{Moment, Symbol};
@@ -42,8 +42,8 @@ pub(crate) enum ClaimOutcome {
 pub(crate) struct Directory {
     view: Arc<View>,
     epochs: Arc<EpochClock>,
-    claims: HashMap<Symbol, Claim>,
-    replicas: HashMap<Symbol, SymbolReplica>,
+    claims: DenseMap<Symbol, Claim>,
+    replicas: DenseMap<Symbol, SymbolReplica>,
     /// Symbols whose replicas were loaded from the disk of this node. Their next owner may not have them.
     to_offer: HashSet<Symbol>,
     /// The replicas that other nodes kept at the last check, and the time of the next one.
@@ -56,8 +56,8 @@ impl Directory {
         Self {
             view,
             epochs,
-            claims: HashMap::new(),
-            replicas: HashMap::new(),
+            claims: DenseMap::default(),
+            replicas: DenseMap::default(),
             to_offer: HashSet::new(),
             unneeded: HashSet::new(),
             next_check: None,
@@ -208,12 +208,12 @@ impl Directory {
     pub(crate) fn forget(&mut self, forgotten: &Forgotten) -> bool {
         let symbol = &forgotten.symbol;
         if self.claims.get(symbol).is_some_and(|claim| claim.epoch < forgotten.epoch) {
-            self.claims.remove(symbol);
+            self.claims.swap_remove(symbol);
         }
         let is_outdated =
             self.replicas.get(symbol).is_some_and(|replica| forgotten.covers(replica.stamp, replica.accepted));
         if is_outdated {
-            self.replicas.remove(symbol);
+            self.replicas.swap_remove(symbol);
             self.to_offer.remove(symbol);
         }
         is_outdated
@@ -226,7 +226,7 @@ impl Directory {
 
     /// Removes and returns a replica, to continue from it.
     pub(crate) fn take_replica(&mut self, symbol: &Symbol) -> Option<SymbolReplica> {
-        self.replicas.remove(symbol)
+        self.replicas.swap_remove(symbol)
     }
 
     /// The symbols that lost their owner, have a replica here and should be taken over by this node, in the order of their names.

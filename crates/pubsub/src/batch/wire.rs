@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use prost::encoding::{self, WireType};
 
 use super::{Update, UpdateBatch, frame};
@@ -16,13 +16,18 @@ const STAMP_BYTES: usize = 32;
 /// The most bytes of the keys, the residence time and the length.
 const HEAD_BYTES_MAX: usize = 22;
 
+/// Unused bytes in front of a message. The link copies it to a few bytes behind the start of a page. From the start of another page, that takes 16 times
+/// as long on some processors of AMD.
+const LEAD_BYTES: usize = 128;
+
 /// A low estimate for the size of an update.
 const UPDATE_BYTES_USUAL: usize = 160;
 
 /// Encodes some updates of a batch. `now` is the time of sending.
 pub(crate) fn encode(batch: &UpdateBatch, indexes: &[usize], now: Instant) -> Bytes {
     let len: usize = indexes.iter().map(|&index| STAMP_BYTES + batch.frame(index).len()).sum();
-    let mut out = Vec::with_capacity(HEAD_BYTES_MAX + len);
+    let mut out = Vec::with_capacity(LEAD_BYTES + HEAD_BYTES_MAX + len);
+    out.resize(LEAD_BYTES, 0);
     encoding::uint64::encode(RESIDENCE_US, &residence_us(batch.accepted_at, now), &mut out);
     encoding::encode_key(UPDATES, WireType::LengthDelimited, &mut out);
     encoding::encode_varint(len as u64, &mut out);
@@ -31,7 +36,9 @@ pub(crate) fn encode(batch: &UpdateBatch, indexes: &[usize], now: Instant) -> By
         out.extend_from_slice([clock, incarnation, node, seq].map(u64::to_le_bytes).as_flattened());
         out.extend_from_slice(batch.frame(index));
     }
-    out.into()
+    let mut out = Bytes::from(out);
+    out.advance(LEAD_BYTES);
+    out
 }
 
 /// Decodes the content of the field without a copy.
