@@ -199,12 +199,12 @@ pub(crate) const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "market",
-        what: "a quote in an array of 100 over HTTP, and its update to 3 of 30 sockets; 500 symbols, no bars",
+        what: "a quote in an array of 100 over HTTP, and its update to 3 of 30 sockets; 500 symbols, without bars and timers",
         method: Method::Windows(|binary| market::quotes(binary, &["a"])),
     },
     Scenario {
         name: "market_cluster",
-        what: "as market, for three nodes with one of these sockets each; no replicas",
+        what: "as market, for three nodes with one of these sockets each",
         method: Method::Windows(|binary| cluster::retry(|| market::quotes(binary, &["a", "b", "c"]))),
     },
     Scenario {
