@@ -15,8 +15,6 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use prost::Message as _;
-use tickwire_proto::mesh::v1::PackedCopies;
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
@@ -469,8 +467,7 @@ impl Peers for Endpoint {
 
     fn send(&self, to: &NodeId, lane: Lane, part: Part, message: Bytes) -> Result<(), SendError> {
         let network = self.network.upgrade().ok_or(SendError::Unknown)?;
-        let is_packed = || PackedCopies::decode(message.clone()).is_ok_and(|packed| !packed.copies.is_empty());
-        if part == Part::Market && !self.reads_batches(to) && is_packed() {
+        if part == Part::Market && !self.reads_batches(to) && crate::wire::has_packed_replicas(&message) {
             // An older node finds no body in it.
             return Ok(());
         }

@@ -26,7 +26,7 @@ use crate::{
     aggregator::Aggregator,
     metrics,
     ownership::{
-        ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Owner, Refusals, SymbolReplica, packed,
+        ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Owner, Refusals, SymbolReplica, packed_wire,
         wire::{Message, decode_message, encode_claims, encode_replicas},
     },
     publication::Publications,
@@ -457,7 +457,8 @@ impl Market {
                 };
                 let (some, later) = rest.split_at(rest.iter().take_while(has_room).count());
                 rest = later;
-                let packed = reads_packed_replicas(&self.0.publisher.pubsub, &node).then(|| packed::encode(some, now));
+                let packed =
+                    reads_packed_replicas(&self.0.publisher.pubsub, &node).then(|| packed_wire::encode(some, now));
                 let message = packed.flatten().unwrap_or_else(|| encode_replicas(some.iter(), now));
                 if self.0.publisher.send(&node, Lane::Bulk, message) == Err(SendError::Full) {
                     // This node's own symbols are sent again with the next replicas.

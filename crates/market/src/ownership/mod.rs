@@ -10,7 +10,7 @@ mod directory;
 mod forgotten;
 mod forward_buffer;
 mod mutation;
-pub(crate) mod packed;
+pub(crate) mod packed_wire;
 mod refusals;
 mod replica;
 pub(crate) mod wire;

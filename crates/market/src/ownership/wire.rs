@@ -12,7 +12,7 @@ use tickwire_pubsub::{
     wire::{WireError, epoch_from_wire, epoch_to_wire, stamp_from_wire, stamp_to_wire},
 };
 
-use super::{Claim, ClaimMessage, Forgotten, Freshness, HandoverState, SymbolReplica, packed};
+use super::{Claim, ClaimMessage, Forgotten, Freshness, HandoverState, SymbolReplica, packed_wire};
 use crate::{
     LastTrade, Moment, PublisherMark, Sides, Source, State, Status, Symbol,
     dedupe::PublisherMarks,
@@ -112,7 +112,7 @@ pub(crate) fn decode_message(bytes: &Bytes, now: Moment) -> Result<Message, Wire
                 to: node_from_wire(to.as_ref()).ok_or(WireError::Field("moving.to"))?,
             }
         }
-        None => match packed::decode(bytes.clone(), now)? {
+        None => match packed_wire::decode(bytes.clone(), now)? {
             replicas if replicas.is_empty() => Message::Unknown,
             replicas => Message::Replicas(replicas),
         },

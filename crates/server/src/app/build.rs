@@ -166,7 +166,7 @@ impl App {
         let router = crate::http::router(Arc::clone(&state), node.lifecycle.frontend.clone());
         let port = |kind, Bound { listener, .. }, router| Port::new(kind, listener, router, &parts);
         let mut ports = vec![
-            port(PortKind::Http, http, router).with_quotes(state).with_sockets(node.sockets.upgrades()),
+            port(PortKind::Http, http, router).with_direct(state).with_sockets(node.sockets.upgrades()),
             port(PortKind::Grpc, grpc, node.grpc_router()),
             port(PortKind::Admin, admin, node.admin_router()),
         ];

@@ -7,7 +7,7 @@ mod browser;
 mod control;
 mod demo;
 mod devices;
-pub(crate) mod direct;
+mod direct;
 mod gateway;
 mod large_body;
 pub(crate) mod longpoll;

@@ -5,6 +5,7 @@
 
 mod accept_queue;
 mod bind;
+mod direct;
 mod endless;
 mod prefixed;
 mod proxy_protocol;
@@ -30,6 +31,7 @@ use self::accept_queue::AcceptQueue;
 pub use self::bind::BindError;
 pub(crate) use self::{
     bind::{Bound, bind, bind_datagrams},
+    direct::DirectRoute,
     endless::EndlessBody,
     serve::into_transport,
     upgrade::{PendingUpgrade, SocketUpgrades, UpgradeDecision, adopt},
@@ -37,7 +39,6 @@ pub(crate) use self::{
 use crate::{
     admission::{ConnectionLimiter, LimitExceeded},
     gateways::{coap::CoapGateway, mqtt::Gateway},
-    http::HttpState,
     lifecycle::Tasks,
     own::OwnPort,
     problem::HttpProblem,
@@ -157,7 +158,7 @@ pub(crate) struct Port {
     kind: PortKind,
     listener: TcpListener,
     router: Router,
-    quotes: Option<Arc<HttpState>>,
+    direct: Option<Arc<dyn DirectRoute>>,
     /// `None` on ports that are not public.
     limiter: Option<Arc<ConnectionLimiter>>,
     /// `None` if the port does not use TLS.
@@ -198,7 +199,7 @@ impl Port {
             kind,
             listener,
             router,
-            quotes: None,
+            direct: None,
             limiter: kind.is_public().then(|| Arc::clone(&parts.limiter)),
             tls: parts.tls.clone().filter(|_| kind.has_tls()),
             timeouts: parts.timeouts,
@@ -216,9 +217,9 @@ impl Port {
         Self { sockets: Some(sockets).filter(|_| self.tls.is_none()), ..self }
     }
 
-    /// Takes quotes [without the router](crate::http::direct).
-    pub(crate) fn with_quotes(self, state: Arc<HttpState>) -> Self {
-        Self { quotes: Some(state), ..self }
+    /// Serves a route before the router.
+    pub(crate) fn with_direct(self, route: Arc<dyn DirectRoute>) -> Self {
+        Self { direct: Some(route), ..self }
     }
 
     /// Serves MQTT instead of HTTP.

@@ -40,7 +40,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor, server::TlsStream};
 use tower::Service as _;
 
 use super::{
-    Port, PortKind,
+    DirectRoute, Port, PortKind,
     endless::{EndlessResponse, Handover, SendError},
     prefixed::PrefixedStream,
     proxy_protocol::{self, ProxyHeader},
@@ -55,7 +55,6 @@ use crate::{
         coap::CoapGateway,
         mqtt::{Gateway, IntoTransport as _},
     },
-    http::{HttpState, direct},
     lifecycle::Tasks,
     metrics::{self, Counted},
     own::OwnPort,
@@ -66,7 +65,7 @@ use crate::{
 pub(super) struct Server {
     kind: PortKind,
     router: Router,
-    quotes: Option<Arc<HttpState>>,
+    direct: Option<Arc<dyn DirectRoute>>,
     limiter: Option<Arc<ConnectionLimiter>>,
     tls: Option<Arc<Tls>>,
     limits: TimeoutLimits,
@@ -111,7 +110,7 @@ impl Server {
         Self {
             kind: port.kind,
             router: port.router.clone(),
-            quotes: port.quotes.clone(),
+            direct: port.direct.clone(),
             limiter: port.limiter.clone(),
             tls: port.tls.clone(),
             limits,
@@ -610,13 +609,13 @@ impl Server {
             None => Ok(connection.clone()),
         };
         let (mut router, kind, own) = (self.router.clone(), self.kind, connection.clone());
-        let quotes = self.quotes.as_ref().filter(|_| direct::accepts(&request)).cloned();
+        let direct = self.direct.as_ref().filter(|route| route.accepts(&request)).cloned();
         async move {
             match admitted {
                 Ok(connection) => {
                     request.extensions_mut().insert(connection.clone());
-                    let response = match quotes {
-                        Some(state) => Box::pin(direct::serve(state, request.map(Body::new))).await,
+                    let response = match direct {
+                        Some(route) => route.serve(request.map(Body::new)).await,
                         None => router.call(request.map(Body::new)).await?,
                     };
                     Ok((response, connection))
