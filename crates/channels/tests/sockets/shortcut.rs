@@ -25,7 +25,13 @@ struct Fixture {
 
 impl Fixture {
     fn new(write_timeout: Duration) -> Self {
-        let config = WorkersConfig { workers: 1, send_buffer: Some(4_096), write_timeout, ..WorkersConfig::default() };
+        let config = WorkersConfig {
+            workers: 1,
+            send_buffer: Some(4_096),
+            write_timeout,
+            conflate_after: NEVER,
+            ..WorkersConfig::default()
+        };
         let server = Server::with(config, MountLimits::default());
         let mut fixture = Self { shortcut: Box::pin(deliver_on_runtime(server.workers.pool().clone())), server };
         fixture.poll();
