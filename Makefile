@@ -364,7 +364,7 @@ chart: ## Regenerate the schema of the chart's `config`, its README and the snap
 	"$(TARGET)/tools/helm-unittest" --strict --update-snapshot --file='tests/*_test.yaml' $(CHART)
 
 .PHONY: bench
-bench: dist ## Measure the figures of docs/performance.md on this machine: half an hour (ONLY=fan-out, RUNS=5)
+bench: dist ## Measure fan-out, ingest and links on this machine: half an hour (ONLY=fan-out, RUNS=5)
 	deploy/bench-local "$(TARGET)/dist/tickwire" "$(TARGET)/bench"
 
 .PHONY: bench-micro

@@ -1,4 +1,4 @@
-"""Measures scripts: bench_logic.py TICKWIRE. docs/performance.md explains the method.
+"""Measures scripts: bench_logic.py TICKWIRE. Runs with and without the code take turns.
 
 RUNS=5 is the number of runs, ONLY=ticker, guard, loop, ingest or push selects one part, and LOAD has the flags of `tickwire bench ticker`.
 """

@@ -1,4 +1,4 @@
-"""Measures own code: bench_own.py TICKWIRE EXAMPLE. docs/performance.md explains the method.
+"""Measures own code: bench_own.py TICKWIRE EXAMPLE. Runs with and without the code take turns.
 
 RUNS=5 is the number of runs, ONLY=ticker, calls or idle selects one part, and LOAD has the flags of `tickwire bench ticker`.
 """

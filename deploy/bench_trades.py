@@ -1,4 +1,4 @@
-"""Measures the topic of trades: bench_trades.py TICKWIRE. docs/performance.md explains the method.
+"""Measures the topic of trades: bench_trades.py TICKWIRE. The latency includes the time of the clients, which are Python.
 
 RUNS=5 is the number of runs, and ONLY=latency or stall selects one part.
 """
