@@ -16,7 +16,7 @@ pub const QUOTES_DUPLICATE: &str = "tickwire_quotes_duplicate_total";
 pub const QUOTES_AHEAD: &str = "tickwire_quotes_ahead_total";
 /// Quotes that were forwarded to the owners of their symbols.
 pub const QUOTES_FORWARDED: &str = "tickwire_quotes_forwarded_total";
-/// The longest time from the `ts` of a symbol's newest quote to its acceptance, in the last second.
+/// The longest delay between the time of a symbol's newest quote and its acceptance, in the last second.
 const INGEST_LAG: &str = "tickwire_ingest_lag_seconds";
 /// Symbols that this node owns.
 pub const SYMBOLS: &str = "tickwire_symbols";

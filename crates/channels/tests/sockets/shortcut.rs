@@ -100,8 +100,12 @@ fn slow_and_limited_readers_get_the_last_update() {
 fn socket_that_never_reads_is_closed() {
     let mut fixture = Fixture::new(Duration::from_millis(100));
     let _client = fixture.join(FROM_START);
-    (1..=20_000).for_each(|seq| fixture.deliver(seq));
-    eventually("the socket is closed", || fixture.server.workers.pool().connections() == 0);
+    // Updates merge whenever the socket is blocked, so no fixed number of them fills the client's buffer.
+    let mut seqs = 1..;
+    eventually("the socket is closed", || {
+        seqs.by_ref().take(100).for_each(|seq| fixture.deliver(seq));
+        fixture.server.workers.pool().connections() == 0
+    });
 }
 
 #[test]
