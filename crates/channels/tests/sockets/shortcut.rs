@@ -20,6 +20,8 @@ use crate::{
 
 struct Fixture {
     server: Server,
+    /// Blanks in each payload.
+    padding: String,
     shortcut: Pin<Box<dyn Future<Output = ()>>>,
 }
 
@@ -33,7 +35,11 @@ impl Fixture {
             ..WorkersConfig::default()
         };
         let server = Server::with(config, MountLimits::default());
-        let mut fixture = Self { shortcut: Box::pin(deliver_on_runtime(server.workers.pool().clone())), server };
+        let mut fixture = Self {
+            shortcut: Box::pin(deliver_on_runtime(server.workers.pool().clone())),
+            server,
+            padding: String::new(),
+        };
         fixture.poll();
         fixture
     }
@@ -46,7 +52,7 @@ impl Fixture {
 
     fn publish(&self, seq: u64) {
         let mut list = PublicationList::new(&self.server.pubsub, Instant::now(), 1);
-        let payload = |out: &mut Vec<u8>| out.extend(format!("{{\"seq\":{seq}}}").bytes());
+        let payload = |out: &mut Vec<u8>| out.extend(format!("{{\"seq\":{seq}{}}}", self.padding).bytes());
         list.push_update(&Topic::new("ticker:A").unwrap(), &mut Recipients::default(), stamp(seq), payload);
         list.publish();
     }
@@ -100,10 +106,11 @@ fn slow_and_limited_readers_get_the_last_update() {
 fn socket_that_never_reads_is_closed() {
     let mut fixture = Fixture::new(Duration::from_millis(100));
     let _client = fixture.join(FROM_START);
+    fixture.padding = " ".repeat(60_000);
     // Updates merge whenever the socket is blocked, so no fixed number of them fills the client's buffer.
     let mut seqs = 1..;
     eventually("the socket is closed", || {
-        seqs.by_ref().take(100).for_each(|seq| fixture.deliver(seq));
+        seqs.by_ref().take(2).for_each(|seq| fixture.deliver(seq));
         fixture.server.workers.pool().connections() == 0
     });
 }
