@@ -123,7 +123,8 @@ fn parse(file: impl BufRead, span: Span) -> Result<Count> {
     let mut roles = HashMap::<String, Role>::new();
     let (mut total, mut writes, mut calibration, mut periodic) = (None, 0, None, 0);
     let (mut callee, mut allocations) = (Role::Other, 0);
-    let (mut lines, mut last_instruction) = (file.lines(), String::new());
+    let mut lines = file.lines();
+    let mut last_instruction = String::new();
     while let Some(line) = lines.next().transpose()? {
         let number = |text: &str| text.parse::<u64>().with_context(|| format!("no number in {line:?}"));
         if let Some(sum) = line.strip_prefix("totals: ") {

@@ -1,4 +1,4 @@
-//! Makes the scheduled quotes more like those of a market: shuffled, mixed with trades, and sent to several nodes.
+//! Shuffles the scheduled quotes, mixes them with trades, and spreads them over several nodes.
 
 use std::{
     net::SocketAddr,
@@ -6,6 +6,8 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+
+use tickwire_pubsub::unstable::mix;
 
 use crate::{
     BenchError, Target,
@@ -97,13 +99,6 @@ impl Publisher for TrafficPublisher {
         // The report counts quotes. A rejected trade shows as a rejected quote.
         Ok(PublishOutcome { accepted: outcome.accepted.saturating_sub(self.trades), ..outcome })
     }
-}
-
-/// The output function of `SplitMix64`. Unlike the standard hasher, it is the same in every build.
-fn mix(number: u64) -> u64 {
-    let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    number ^ (number >> 31)
 }
 
 #[cfg(test)]

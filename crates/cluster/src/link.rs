@@ -327,7 +327,7 @@ pub(crate) async fn run(
         () = context.cancel.cancelled() => LinkEnd::Local,
         Some(end) = tasks.join_next() => end.unwrap_or(LinkEnd::Panic),
         () = link.cancel.cancelled() => LinkEnd::Local,
-        () = stalled([link.outbox(false), link.outbox(true)], started) => LinkEnd::SendTimeout,
+        () = stalled([link.outbox(false), link.outbox(true)]) => LinkEnd::SendTimeout,
     };
     link.close();
     tasks.shutdown().await;

@@ -11,9 +11,10 @@ use futures_util::{
     stream::{self, Stream},
 };
 use tickwire_proto::mesh::v1::Packet;
+use tickwire_pubsub::unstable::ticks_every;
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, MissedTickBehavior},
+    time::Instant,
 };
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -42,7 +43,8 @@ pub(crate) struct LinkStream {
 impl Outgoing {
     /// Also returns the packets for the connection.
     pub(crate) fn new() -> (Self, impl Stream<Item = Packet> + Send + 'static) {
-        let ((handshake, first), (link, linked)) = (mpsc::channel(1), oneshot::channel());
+        let (handshake, first) = mpsc::channel(1);
+        let (link, linked) = oneshot::channel();
         let later = stream::once(linked).flat_map(stream::iter).flat_map(LinkStream::packets);
         let mut packets = ReceiverStream::new(first).chain(later).boxed();
         // Without the closure, the compiler cannot prove that tonic's futures are `Send`.
@@ -87,10 +89,9 @@ impl LinkStream {
     }
 }
 
-/// Returns when messages have waited in an outbox for too long, while none has left it. The checks of all links of a node fall together.
-pub(crate) async fn stalled(outboxes: [&Outbox; 2], started: Instant) {
-    let mut checks = tokio::time::interval_at(started, CHECK_INTERVAL);
-    checks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+/// Returns when messages have waited in an outbox for too long, while none has left it.
+pub(crate) async fn stalled(outboxes: [&Outbox; 2]) {
+    let mut checks = ticks_every(CHECK_INTERVAL);
     loop {
         checks.tick().await;
         if outboxes.iter().any(|outbox| outbox.check_progress() > STALLED_CHECKS_MAX) {

@@ -9,7 +9,7 @@ pub use crate::{
     registry::{BatchSink, attach_batch_sink, pubsub_with_batches, reads_packed_replicas, subscribe_with_key},
     relay::fill_status,
     shard_batches::ShardBatches,
-    stamp::tag_bytes,
+    stamp::{mix, tag_bytes},
     ticks::{align_ticks, ticks_every},
 };
 

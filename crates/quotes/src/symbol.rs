@@ -81,7 +81,8 @@ impl Symbol {
 pub const TICKER_PREFIX: &str = "ticker:";
 
 const IS_SYMBOL_BYTE: [bool; 256] = {
-    let (mut table, mut byte) = ([false; 256], 0_u8);
+    let mut table = [false; 256];
+    let mut byte = 0_u8;
     while byte.is_ascii() {
         table[byte as usize] =
             byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b':' | b'/' | b'-' | b'^' | b'=' | b'&');

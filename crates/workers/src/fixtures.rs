@@ -26,9 +26,11 @@ impl BatchSink for FirstBatch {
 /// Updates with the payload `{"q":SEQ}`.
 pub(crate) fn batch(topic: &str, stamps: impl IntoIterator<Item = Stamp>) -> Arc<UpdateBatch> {
     let pubsub = PubSub::new(Arc::new(LoneNode::new(NodeId::new("a", 1))));
-    let (topic, sink) = (Topic::new(topic).unwrap(), Arc::new(FirstBatch::default()));
+    let topic = Topic::new(topic).unwrap();
+    let sink = Arc::new(FirstBatch::default());
     let _subscription = pubsub.subscribe(&topic, attach_batch_sink(&pubsub, Arc::clone(&sink) as _));
-    let (mut list, mut recipients) = (PublicationList::new(&pubsub, Instant::now(), 0), Recipients::default());
+    let mut list = PublicationList::new(&pubsub, Instant::now(), 0);
+    let mut recipients = Recipients::default();
     for stamp in stamps {
         list.push_update(&topic, &mut recipients, stamp, |out| out.extend(format!("{{\"q\":{}}}", stamp.seq).bytes()));
     }

@@ -61,7 +61,9 @@ impl Pool {
             0 => std::thread::available_parallelism().map_or(1, usize::from),
             count => count,
         };
-        let (mut workers, mut event_loops, mut threads) = (Vec::new(), Vec::new(), Vec::new());
+        let mut workers = Vec::new();
+        let mut event_loops = Vec::new();
+        let mut threads = Vec::new();
         gauge!(QUEUE_CAPACITY, "queue" => "worker_inbox").set(config.inbox_capacity as f64);
         for (index, number) in (0..count).zip(0_u16..) {
             let poll = mio::Poll::new()?;

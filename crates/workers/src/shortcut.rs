@@ -1,6 +1,6 @@
 //! Delivers updates on the thread of the runtime while the worker sleeps.
 //!
-//! On one core, the worker cannot run beside the runtime, and waking it costs as much as several writes. Long passes, reads, timers and the methods
+//! On one core, the worker and the runtime take turns, and waking the worker costs as much as several writes. Long passes, reads, timers and the methods
 //! of [`Protocol`](crate::Protocol) stay on its own thread. Encodings and the writes of custom links run here too.
 
 use std::{

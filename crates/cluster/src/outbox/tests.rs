@@ -103,7 +103,9 @@ fn batch_takes_the_room_of_its_updates() {
 
 #[tokio::test(start_paused = true)]
 async fn peer_is_stalled_only_if_messages_wait_and_none_leaves() {
-    let (urgent, bulk, started) = (Outbox::default(), Outbox::default(), tokio::time::Instant::now());
+    let urgent = Outbox::default();
+    let bulk = Outbox::default();
+    let started = tokio::time::Instant::now();
     let slow_peer = async {
         tokio::time::sleep(std::time::Duration::from_secs(60)).await;
         for _ in 0..3 {
@@ -112,6 +114,6 @@ async fn peer_is_stalled_only_if_messages_wait_and_none_leaves() {
             bulk.push(Lane::Bulk, message(2, "x")).unwrap();
         }
     };
-    tokio::join!(crate::sending::stalled([&urgent, &bulk], started), slow_peer);
+    tokio::join!(crate::sending::stalled([&urgent, &bulk]), slow_peer);
     assert_eq!(started.elapsed().as_secs(), 98, "the last packet has left after 87 s");
 }

@@ -43,7 +43,9 @@ const CATCH_UPS_MAX: usize = 64;
 impl Market {
     /// Marks silent symbols stale, removes expired data and updates the gauges. [`run`](Self::run) calls it regularly.
     pub fn sweep(&self) {
-        let (mut live, mut ring_bytes, mut lag_max) = (0, 0, None);
+        let mut live = 0;
+        let mut ring_bytes = 0;
+        let mut lag_max = None;
         let mut trade_bytes = self.limit_trade_readers();
         for shard in &self.0.shards {
             shard.sweep(&self.0.publisher);

@@ -69,7 +69,8 @@ struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
     fn replica(&mut self, now: Moment) -> Option<SymbolReplica> {
-        let (symbol, source) = (Symbol::new(self.text()?).ok()?, Source::named(self.text()?));
+        let symbol = Symbol::new(self.text()?).ok()?;
+        let source = Source::named(self.text()?);
         let [clock, incarnation, node, seq, age_us, ts, last_ts] = self.numbers()?;
         let [has_ts, is_known, mark_count] = self.bytes()?;
         let [bid, ask, bid_size, ask_size, last, size] = self.decimals()?;

@@ -76,7 +76,8 @@ pub(crate) fn read(bytes: &[u8], start: usize) -> Option<FramePosition> {
 
 /// The bytes that a topic may have.
 const IS_PLAIN: [bool; 256] = {
-    let (mut table, mut byte) = ([false; 256], b'#');
+    let mut table = [false; 256];
+    let mut byte = b'#';
     while byte <= b'~' {
         table[byte as usize] = byte != b'\\';
         byte += 1;

@@ -7,7 +7,8 @@ const GROUP: u64 = 100_000_000;
 /// Parses 1 to 18 digits at the start of a text. Also returns the rest.
 #[inline(always)]
 pub(super) fn read_digits(text: &[u8]) -> Option<(u64, &[u8])> {
-    let (mut value, mut count) = (0, 0);
+    let mut value = 0;
+    let mut count = 0;
     if let Some(word) = text.first_chunk() {
         (value, count) = read_group(*word)?;
         if count < 8 {

@@ -670,7 +670,8 @@ fn bursts_too_large_to_combine_are_written_in_order() {
 
 #[test]
 fn slow_reader_keeps_no_batch_alive() {
-    let (Fixture { mut outbox, mut track, .. }, mut bursts) = (Fixture::new(None), Bursts::default());
+    let Fixture { mut outbox, mut track, .. } = Fixture::new(None);
+    let mut bursts = Bursts::default();
     outbox.takes_batch_frames = true;
     let batch = batch("a", [stamp(1, 1), stamp(1, 2)]);
     let place = bursts.add_batch(Arc::clone(&batch));
@@ -678,7 +679,8 @@ fn slow_reader_keeps_no_batch_alive() {
     let burst = bursts.begin(first, track.receive(stamp(1, 1)).unwrap(), false);
     assert!(bursts.extend(burst, &second, track.receive(stamp(1, 2)).unwrap()));
     assert!(outbox.queue_burst(0, burst, &mut bursts));
-    let (mut pipe, mut tally) = (Pipe { room: 5, ..Pipe::default() }, Tally::default());
+    let mut pipe = Pipe { room: 5, ..Pipe::default() };
+    let mut tally = Tally::default();
     outbox.write(&mut pipe, &mut bursts, &mut tally).unwrap();
     bursts.end(&mut tally);
     assert!(outbox.is_blocked() && Arc::into_inner(batch).is_some());

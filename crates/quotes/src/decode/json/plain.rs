@@ -9,7 +9,9 @@ use crate::{Decimal, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts}
 /// Reads an object at the start of a text, and moves the text behind it. `None` if the object is not plain.
 pub(super) fn read(text: &mut &str) -> Option<Result<Quote, Rejection>> {
     let mut reader = Reader(text.as_bytes());
-    let (mut symbol, mut time, mut texts) = (None, None, None);
+    let mut symbol = None;
+    let mut time = None;
+    let mut texts = None;
     let [mut bid, mut ask, mut bid_size, mut ask_size, mut last, mut last_size] = [None; 6];
     reader.expect(b'{')?;
     loop {
@@ -147,7 +149,8 @@ impl<'a> Reader<'a> {
     /// The rest of a string after its opening quote. Returns its content.
     #[inline(always)]
     fn string_tail(&mut self, text: &'a str) -> Option<&'a str> {
-        let (start, length) = (self.position_in(text), plain_length(self.0)?);
+        let start = self.position_in(text);
+        let length = plain_length(self.0)?;
         self.0 = self.0[length..].strip_prefix(b"\"")?;
         text.get(start..start + length)
     }
