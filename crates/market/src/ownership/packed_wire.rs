@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
             last_ts: NonZeroI64::new(last_ts.cast_signed()),
             ts: (has_ts != 0).then_some(ts.cast_signed()),
             source,
-            is_known: is_known != 0,
+            is_known: is_known != 0 || bid.or(ask).or(last).is_some(),
         };
         let stamp = Stamp { epoch: Epoch { clock, incarnation, node }, seq };
         let accepted = now.before(Duration::from_micros(age_us));
@@ -127,7 +127,7 @@ mod tests {
         ownership::wire::{decode_message, encode_replicas},
     };
 
-    fn replicas(now: Moment) -> [SymbolReplica; 2] {
+    fn replicas(now: Moment) -> [SymbolReplica; 3] {
         let quote = quote_with("^A", 3, |fields| {
             fields.last = "999999999999999999.000000000000000010".parse().ok();
             (fields.last_size, fields.bid_size) = ("0.0".parse().ok(), "7".parse().ok());
@@ -144,7 +144,9 @@ mod tests {
         let mut full = empty.clone();
         full.value = Value { last_ts: NonZeroI64::new(5), ..Value::default().with(&quote) };
         [mark("p", 9), mark("Zürich", 1)].iter().for_each(|mark| full.marks.note(mark));
-        [full, empty]
+        let mut unflagged = full.clone();
+        unflagged.value.is_known = false;
+        [full, empty, unflagged]
     }
 
     #[test]
