@@ -50,6 +50,12 @@ impl KeptValue {
         self.set_content(&UPDATE, batch.payload(index), false);
     }
 
+    /// Reads from each cache line that the next update will write.
+    #[inline]
+    pub(crate) fn load(&self) -> (u64, [u8; 4]) {
+        (self.stamp.seq, [0, 64, 128, 192].map(|place| self.payload.get(place).copied().unwrap_or_default()))
+    }
+
     fn set_content(&mut self, event: &Arc<str>, payload: &[u8], is_binary: bool) {
         if !Arc::ptr_eq(&self.event, event) {
             self.event = Arc::clone(event);

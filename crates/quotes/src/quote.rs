@@ -165,6 +165,7 @@ impl Quote {
     ///
     /// # Errors
     /// If a price is zero and its size is not, a size above zero has no price, there is no price at all, or a time or a mark is out of range.
+    #[inline(always)]
     pub fn new(fields: QuoteFields) -> Result<Self, Rejection> {
         let QuoteFields { symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, mark, source } = fields;
         let sides = sides_of(Level::new(Field::Bid, bid, bid_size)?, Level::new(Field::Ask, ask, ask_size)?);

@@ -62,7 +62,7 @@ impl Worker {
 
     fn add_updates(&mut self, batch: &Arc<UpdateBatch>, updates: &[KeyedUpdate], late: bool, now: Instant) {
         let place = self.sockets.bursts.add_batch(Arc::clone(batch));
-        self.topics.load(updates.iter().map(|update| update.key));
+        self.topics.load(updates);
         for &KeyedUpdate { index, key } in updates {
             self.with_topic(key, |sockets, topic| {
                 note_arrival(sockets, topic, batch.payload(index), now);

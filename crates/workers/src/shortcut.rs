@@ -64,7 +64,7 @@ impl Drop for Shortcut {
 
 impl Worker {
     fn has_few_deliveries(&self) -> bool {
-        let joins = |updates: &[KeyedUpdate]| updates.iter().map(|update| self.topics.joins_of(update.key)).sum();
+        let joins = |updates: &[KeyedUpdate]| self.topics.load(updates);
         let max = if self.sockets.slab.len() <= WRITES_MAX { DELIVERIES_MAX } else { WRITES_MAX };
         self.shared.inbox.peek_updates(max, joins).is_some_and(|deliveries: usize| deliveries <= max)
     }

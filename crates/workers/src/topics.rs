@@ -7,7 +7,7 @@ use slab::Slab;
 use smallvec::SmallVec;
 use tickwire_pubsub::{
     PubSub, SinkId, Subscription, Topic, Track,
-    unstable::{SubscriptionKey, subscribe_with_key},
+    unstable::{KeyedUpdate, SubscriptionKey, subscribe_with_key},
 };
 
 use crate::{outbox::BurstId, traffic::Traffic};
@@ -55,20 +55,14 @@ impl Topics {
         self.topics.get_mut(key.slot as usize).filter(|local| local.key == key)
     }
 
-    pub(crate) fn joins_of(&self, key: SubscriptionKey) -> usize {
-        self.topics.get(key.slot as usize).map_or(0, |topic| topic.subscribers.len())
-    }
-
-    /// Brings topics into the processor's cache. In such a short loop, it waits for many at once.
-    pub(crate) fn load(&self, keys: impl Iterator<Item = SubscriptionKey>) {
-        for topic in keys.filter_map(|key| self.topics.get(key.slot as usize)) {
-            std::hint::black_box((
-                topic.key,
-                topic.track.newest(),
-                topic.burst,
-                topic.subscribers.last().map(|it| it.slot),
-            ));
-        }
+    /// Brings topics into the processor's cache, and counts their joins. In such a short loop, it waits for many at once.
+    pub(crate) fn load(&self, updates: &[KeyedUpdate]) -> usize {
+        let load = |LocalTopic { key, track, burst, subscribers, traffic, last_message_at, .. }: &LocalTopic| {
+            let slot = subscribers.last().map(|it| it.slot);
+            std::hint::black_box((*key, track.newest(), *burst, slot, *traffic, *last_message_at));
+            subscribers.len()
+        };
+        updates.iter().filter_map(|update| self.topics.get(update.key.slot as usize)).map(load).sum()
     }
 
     /// All topics. The order stays the same unless topics are added or removed.
