@@ -25,7 +25,7 @@ const ERROR_CHARS_MAX: usize = 200;
 /// Reads a whole body and unpacks it. The limit applies before and after unpacking. If the announced length exceeds it, the body is refused before
 /// it is sent.
 pub(crate) async fn read(headers: &HeaderMap, body: Body, limit: usize) -> Result<Bytes, HttpProblem> {
-    let encoding = Encoding::of(headers).map_err(|seen| unsupported_encoding(&seen))?;
+    Encoding::of(headers).map_err(|seen| unsupported_encoding(&seen))?;
     if body.size_hint().lower() > limit as u64 {
         return Err(HttpProblem::body_too_large(limit));
     }
@@ -46,6 +46,11 @@ pub(crate) async fn read(headers: &HeaderMap, body: Body, limit: usize) -> Resul
             ));
         }
     };
+    unpack(headers, body, limit)
+}
+
+pub(super) fn unpack(headers: &HeaderMap, body: Bytes, limit: usize) -> Result<Bytes, HttpProblem> {
+    let encoding = Encoding::of(headers).map_err(|seen| unsupported_encoding(&seen))?;
     encoding.unpack(body, limit).map_err(|error| match error {
         UnpackError::TooLarge => HttpProblem::body_too_large(limit),
         UnpackError::Malformed(_) => {

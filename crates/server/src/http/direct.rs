@@ -1,38 +1,49 @@
-//! Serves `POST /v1/quotes` without the router, which costs more than a single quote.
+//! `POST /v1/quotes` on a connection that needs no HTTP server.
 
-use std::sync::Arc;
+use std::{net::IpAddr, panic::AssertUnwindSafe, time::Instant};
 
 use axum::{
-    extract::{FromRequestParts as _, Request, State},
-    http::{Method, Version},
-    response::{IntoResponse as _, Response},
+    http::{HeaderMap, Method, StatusCode},
+    response::IntoResponse as _,
 };
-use futures_util::future::BoxFuture;
-use hyper::body::Incoming;
+use bytes::Bytes;
+use futures_util::{FutureExt as _, future::BoxFuture};
+use tickwire_faults::{Unit, point};
 
-use super::{HttpState, Writer, observed, quotes};
-use crate::listener::DirectRoute;
-
-const PATH: &str = "/v1/quotes";
+use super::{HttpState, body, count_response, quotes};
+use crate::{
+    listener::{DirectAnswer, DirectRoute},
+    problem::HttpProblem,
+};
 
 impl DirectRoute for HttpState {
-    /// Whether the router would do nothing for a request but call the handler. With HTTP/2, it also discards unread bodies.
-    fn accepts(&self, request: &Request<Incoming>) -> bool {
-        request.method() == Method::POST && request.version() == Version::HTTP_11 && request.uri().path() == PATH
+    fn path(&self) -> &'static str {
+        "/v1/quotes"
     }
 
-    fn serve(self: Arc<Self>, request: Request) -> BoxFuture<'static, Response> {
-        Box::pin(serve(self, request))
+    fn body_bytes_max(&self) -> usize {
+        self.live.load().config.limits.body_bytes
     }
-}
 
-async fn serve(state: Arc<HttpState>, request: Request) -> Response {
-    let answer = async {
-        let (mut parts, body) = request.into_parts();
-        match Writer::from_request_parts(&mut parts, &state).await {
-            Ok(writer) => quotes::publish(State(state), writer, Request::from_parts(parts, body)).await.into_response(),
-            Err(problem) => problem.into_response(),
-        }
-    };
-    observed(&Method::POST, PATH, std::pin::pin!(answer)).await
+    /// Requests of web pages have an `Origin`, and do not come here.
+    fn serve<'a>(&'a self, headers: &'a HeaderMap, client: IpAddr, body: Bytes) -> BoxFuture<'a, DirectAnswer> {
+        let began = Instant::now();
+        let answer = AssertUnwindSafe(async move {
+            point(Unit::Request, || self.path());
+            let principal = self.live.load().identify_request(headers, Some(client)).await?;
+            let body = async { body::unpack(headers, body, self.body_bytes_max()) };
+            quotes::ingest(self, &principal, headers, body).await
+        });
+        Box::pin(answer.catch_unwind().map(move |answer| {
+            // The panic hook has logged the cause.
+            let answer = answer.unwrap_or_else(|_| Err(HttpProblem::internal()));
+            let answer = answer.map_err(|problem| Box::new(problem.into_response()));
+            count_response(
+                &Method::POST,
+                answer.as_ref().map_or_else(|it| it.status(), |_| StatusCode::ACCEPTED),
+                began,
+            );
+            answer
+        }))
+    }
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 use axum::{
     body::Body,
     extract::{Query, Request, State},
-    http::{HeaderValue, StatusCode, header, request::Parts},
+    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
     response::Response,
 };
 use bytes::Bytes;
@@ -44,25 +44,38 @@ pub(super) async fn publish(
     writer: Writer,
     request: Request,
 ) -> Result<Response, HttpProblem> {
-    super::needs_core(&state, "take quotes")?;
-    writer.principal.may_publish()?;
     let (Parts { headers, .. }, body) = request.into_parts();
-    let media_type = body::media_type(&headers);
+    let body = body::read(&headers, body, state.live.load().config.limits.body_bytes);
+    let mut response = json_answer(ingest(&state, &writer.principal, &headers, body).await?);
+    *response.status_mut() = StatusCode::ACCEPTED;
+    Ok(response)
+}
+
+/// Returns the JSON of the report. The body is read only if the request is allowed.
+pub(super) async fn ingest(
+    state: &HttpState,
+    principal: &Principal,
+    headers: &HeaderMap,
+    body: impl Future<Output = Result<Bytes, HttpProblem>>,
+) -> Result<String, HttpProblem> {
+    super::needs_core(state, "take quotes")?;
+    principal.may_publish()?;
+    let media_type = body::media_type(headers);
     let decode: fn(&[u8], usize) -> Result<Batch, BodyError> = match media_type.as_str() {
         "application/json" => decode_json,
         "application/x-ndjson" | "application/ndjson" | "application/jsonl" => decode_ndjson,
         "text/csv" => decode_csv,
         seen => return Err(body::unsupported(seen, ACCEPTED_TYPES)),
     };
-    let body = body::read(&headers, body, state.live.load().config.limits.body_bytes).await?;
+    let body = body.await?;
     let mut batch = decode(&body, state.market.config().batch_max).map_err(refused_body)?;
     batch = rename_reserved_publishers(batch);
-    if let Some(name) = writer.principal.name() {
+    if let Some(name) = principal.name() {
         batch = batch.published_by(name);
     }
     // The owners of the symbols may take a while, so the memory of the body is freed now.
     drop(body);
-    let traced = state.traces.as_ref().and_then(|traces| traces.request("publish", &headers, &writer.principal));
+    let traced = state.traces.as_ref().and_then(|traces| traces.request("publish", headers, principal));
     let report = traces::ingest(&state.market, batch, traced).await;
     if report.is_busy() {
         let detail =
@@ -74,9 +87,7 @@ pub(super) async fn publish(
             .with("rejected", rejected)
             .with("rejected_total", total));
     }
-    let mut response = json_answer(accepted_answer(&report));
-    *response.status_mut() = StatusCode::ACCEPTED;
-    Ok(response)
+    Ok(accepted_answer(&report))
 }
 
 fn accepted_answer(report: &IngestReport) -> String {

@@ -31,7 +31,7 @@ use self::accept_queue::AcceptQueue;
 pub use self::bind::BindError;
 pub(crate) use self::{
     bind::{Bound, bind, bind_datagrams},
-    direct::DirectRoute,
+    direct::{DirectAnswer, DirectRoute},
     endless::EndlessBody,
     serve::into_transport,
     upgrade::{PendingUpgrade, SocketUpgrades, UpgradeDecision, adopt},

@@ -32,6 +32,10 @@ impl<T: AsyncRead + Unpin> RewindStream<T> {
         (self.unread, self.inner)
     }
 
+    pub(super) fn has_unread(&self, start: &[u8]) -> bool {
+        self.unread.starts_with(start)
+    }
+
     /// Whether these bytes come next. It waits only until the first byte differs, and consumes nothing.
     pub(super) async fn starts_with(&mut self, expected: &[u8]) -> io::Result<bool> {
         let mut bytes = vec![0_u8; expected.len()];

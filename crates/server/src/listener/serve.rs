@@ -18,7 +18,7 @@ use axum::{
     http::{HeaderValue, header},
     response::Response,
 };
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures_util::future::{Either, poll_immediate, ready};
 use hyper::{
     Request, StatusCode, Version,
@@ -41,6 +41,7 @@ use tower::Service as _;
 
 use super::{
     DirectRoute, Port, PortKind,
+    direct::DirectConnection,
     endless::{EndlessResponse, Handover, SendError},
     prefixed::PrefixedStream,
     proxy_protocol::{self, ProxyHeader},
@@ -446,6 +447,15 @@ impl Server {
         let mut stream = RewindStream::new(stream);
         // The boxes are freed before an endless response is sent.
         let Some(version) = Box::pin(self.read_version(&mut stream, &http, started)).await else { return };
+        if let Some(route) = self.direct.as_deref().filter(|_| first_answer.is_none() && stream.has_unread(b"POST")) {
+            match Box::pin(self.serve_direct(route, &mut stream, &http)).await {
+                Ok(unanswered) => stream.rewind(&unanswered),
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                    return self.report_timeout(TimeoutKind::Write, peer);
+                }
+                Err(error) => return log_end(&error),
+            }
+        }
         loop {
             let served = Box::pin(self.serve_requests(stream, version, &http, first_answer.take())).await;
             let Some((returned, response)) = served else { return };
@@ -458,6 +468,29 @@ impl Server {
                 Err(SendError::Ended(error)) => return log_end(&error),
             }
         }
+    }
+
+    /// Serves requests without the HTTP server, until the connection may have to end.
+    async fn serve_direct(
+        &self,
+        route: &dyn DirectRoute,
+        stream: impl AsyncRead + AsyncWrite + Unpin,
+        ServedConnection { connection, timeouts, retires_at }: &ServedConnection,
+    ) -> io::Result<BytesMut> {
+        let until = async {
+            let is_over = |now| timeouts.expired(self.limits, now).is_some() || retires_at.is_some_and(|at| at <= now);
+            while !is_over(Instant::now()) {
+                let next = Instant::now() + self.limits.check_interval();
+                tokio::select! {
+                    () = tokio::time::sleep_until(retires_at.map_or(next, |at| at.min(next))) => {}
+                    () = timeouts.close_asked() => {}
+                    () = self.tasks.cancelled().cancelled() => return,
+                }
+            }
+        };
+        let limiter = self.limiter.as_deref();
+        let direct = DirectConnection { route, connection, limiter, timeouts, write_timeout: self.limits.write };
+        direct.serve(&mut TimedStream::new(stream, timeouts.clone()), until).await
     }
 
     /// Whether a connection begins with HTTP/2, or else with HTTP/1. `None` if it fails, times out or has to close before that is known.
@@ -527,7 +560,7 @@ impl Server {
         } else {
             Either::Left(self.http1.serve_connection(stream, service).with_upgrades())
         };
-        let mut checks = tokio::time::interval(self.limits.header.min(self.limits.keep_alive) / 4);
+        let mut checks = tokio::time::interval(self.limits.check_interval());
         checks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut should_close = pin!(self.should_close(timeouts, retires_at));
         let mut closing_since: Option<Instant> = None;
@@ -609,16 +642,11 @@ impl Server {
             None => Ok(connection.clone()),
         };
         let (mut router, kind, own) = (self.router.clone(), self.kind, connection.clone());
-        let direct = self.direct.as_ref().filter(|route| route.accepts(&request)).cloned();
         async move {
             match admitted {
                 Ok(connection) => {
                     request.extensions_mut().insert(connection.clone());
-                    let response = match direct {
-                        Some(route) => route.serve(request.map(Body::new)).await,
-                        None => router.call(request.map(Body::new)).await?,
-                    };
-                    Ok((response, connection))
+                    Ok((router.call(request.map(Body::new)).await?, connection))
                 }
                 Err((peer, exceeded)) => {
                     exceeded.report(peer);

@@ -33,6 +33,12 @@ pub(super) struct TimeoutLimits {
     pub(super) write: Duration,
 }
 
+impl TimeoutLimits {
+    pub(super) fn check_interval(self) -> Duration {
+        self.header.min(self.keep_alive) / 4
+    }
+}
+
 /// Why a connection is closed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TimeoutKind {

@@ -15,6 +15,7 @@ mod mqtt;
 mod node;
 mod observe;
 mod origins;
+mod publishers;
 mod room_limits;
 mod sockets;
 mod stock_clients;
