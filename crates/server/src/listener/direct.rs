@@ -14,9 +14,12 @@ use std::{
 use axum::response::Response;
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use httpdate::HttpDate;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    time::Instant,
+};
 
 use self::head::{HeadParser, Parsed};
 use super::{timeouts::ConnectionTimeouts, upgrade::encode_head};
@@ -24,6 +27,9 @@ use crate::admission::{Connection, ConnectionLimiter};
 
 /// The buffer stays with its connection, and longer bodies gain nothing.
 const BODY_BYTES_MAX: usize = 128 << 10;
+
+/// A slower body goes to the HTTP server, which checks the key and the limits before it reads on.
+const BODY_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// The least room for a read.
 const READ_BYTES: usize = 4 << 10;
@@ -63,6 +69,7 @@ impl DirectConnection<'_> {
         let mut parser = HeadParser::new(self.route.path());
         let mut read = BytesMut::new();
         let mut response = Vec::new();
+        let mut body_due = None;
         loop {
             match parser.parse(&read) {
                 Parsed::Other => return Ok(read),
@@ -74,21 +81,33 @@ impl DirectConnection<'_> {
                     let _open = self.timeouts.begin_request(false);
                     read.advance(head);
                     let answer = self.route.serve(parser.headers(), client, read.split_to(body).freeze()).await;
+                    let status = answer.as_ref().err().map(|response| response.status());
                     encode(answer, &mut response).await?;
                     let write = async {
                         stream.write_all(&response).await?;
                         stream.flush().await
                     };
                     tokio::time::timeout(self.write_timeout, write).await??;
-                    // A next request of this size needs one read.
-                    read.reserve(head + body + READ_BYTES);
+                    if matches!(status, Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN)) {
+                        // Only publishers may keep a large buffer.
+                        return Ok(read);
+                    }
+                    body_due = None;
+                    if read.is_empty() {
+                        // A next request of this size needs one read.
+                        read.reserve(head + body + READ_BYTES);
+                    }
                 }
-                Parsed::Post { .. } | Parsed::Incomplete => {
+                part @ (Parsed::Post { .. } | Parsed::Incomplete) => {
+                    let is_slow = async {
+                        tokio::time::sleep_until(*body_due.get_or_insert_with(|| Instant::now() + BODY_TIME_MAX)).await;
+                    };
                     read.reserve(READ_BYTES);
                     tokio::select! {
                         biased;
                         _ = until.next() => return Ok(read),
                         count = stream.read_buf(&mut read) => if count? == 0 { return Ok(read) },
+                        () = is_slow, if matches!(part, Parsed::Post { .. }) => return Ok(read),
                     }
                 }
             }

@@ -450,7 +450,8 @@ impl Server {
         if let Some(route) = self.direct.as_deref().filter(|_| first_answer.is_none() && stream.has_unread(b"POST")) {
             match Box::pin(self.serve_direct(route, &mut stream, &http)).await {
                 Ok(unanswered) => stream.rewind(&unanswered),
-                Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                // A timeout of the kernel means a dead client, not a slow one.
+                Err(error) if error.kind() == io::ErrorKind::TimedOut && error.raw_os_error().is_none() => {
                     return self.report_timeout(TimeoutKind::Write, peer);
                 }
                 Err(error) => return log_end(&error),
