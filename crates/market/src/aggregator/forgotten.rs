@@ -33,6 +33,12 @@ impl Aggregator {
         if is_covered || (had_replica && self.state(&forgotten.symbol).is_none()) {
             self.trades.remove(&forgotten.symbol);
         }
+        if self.directory.is_none() {
+            // Without a cluster, the next quote of the symbol continues the epoch of the shard. The removal must not cover that epoch.
+            self.epoch = next;
+            self.tag = next.tag();
+            self.reopened = true;
+        }
         let Some(&slot) = self.index.get(&forgotten.symbol).filter(|_| is_covered) else { return had_replica };
         let state = &mut self.symbols[slot as usize];
         (state.value, state.marks) = (Value::default(), PublisherMarks::default());
@@ -40,10 +46,6 @@ impl Aggregator {
         state.withheld = None;
         self.continue_in(next, slot, now, out);
         self.remove(slot);
-        if self.directory.is_none() {
-            // Without a cluster, the next quote of the symbol continues the epoch of the shard. It must not be earlier than the one of the snapshot.
-            (self.epoch, self.tag, self.reopened) = (next, next.tag(), true);
-        }
         true
     }
 

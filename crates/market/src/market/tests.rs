@@ -136,6 +136,17 @@ fn symbol_without_quotes_is_removed_and_its_place_is_free() {
 }
 
 #[test]
+fn removal_of_an_unknown_symbol_leaves_its_later_quotes() {
+    let (market, _, clock) = lone_market(MarketConfig::default());
+    assert_eq!(market.forget(vec![symbol("A")]), 0);
+    clock.advance(Duration::from_millis(1));
+    take(&market, vec![quote("A", 1)]);
+    clock.advance(Duration::from_secs(6));
+    market.sweep();
+    assert!(snapshot_of(&market, "A", None).quote.is_some());
+}
+
+#[test]
 fn latest_values_are_listed_in_pages() {
     let (market, _, clock) = lone_market(MarketConfig::default());
     take(&market, ["D", "A", "C", "B"].map(|name| quote(name, 1)).into());
