@@ -27,6 +27,7 @@ const FOUND: &[Found<TradeMutation>] = &[
     (TradeMutation::CorrectionSentToOlderNode, older_node, 0, "has got a cancellation"),
     (TradeMutation::TradesLeftToOlderNode, older_node, 0, "without a crash"),
     (TradeMutation::OverlapKept, split, 0, "after the split"),
+    (TradeMutation::EarlierTradesNotReplicated, crash_after_rolling_restart, 0, "cannot be cancelled"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -109,6 +110,34 @@ fn crash(seed: u64) -> u64 {
     })
 }
 
+/// All nodes are replaced while no trades arrive. Then one crashes.
+fn crash_after_rolling_restart(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        NAMES.iter().for_each(|name| start(world, name, 2_000));
+        world.wait_until_ready().await;
+        world.advance(1_500..1_600).await;
+        let symbols: Vec<_> = (0..6).map(|number| Symbol::new(&format!("T{number}")).unwrap()).collect();
+        for symbol in &symbols {
+            let trades: Vec<_> = (1..=300).map(|id| clients::trade(symbol, id)).collect();
+            assert_eq!(world.node("a").unwrap().market.ingest(trades.into()).await.accepted, 300);
+        }
+        for name in NAMES {
+            world.drain(name).await;
+            world.advance(100..300).await;
+            start(world, name, 2_000);
+            world.wait_until_ready().await;
+            world.advance(300..600).await;
+        }
+        world.advance(3_000..3_100).await;
+        let owner = world.node("a").unwrap().market.owner_elsewhere(&symbols[0]);
+        world.crash(owner.as_ref().map_or("a", |owner| &owner.name));
+        tokio::time::sleep(world.detection_max + Duration::from_secs(1)).await;
+        let survivor = world.node(if owner.is_some() { "a" } else { "b" }).unwrap();
+        let report = survivor.market.ingest(Vec::from_iter(symbols.iter().map(|it| cancellation(it, 1))).into()).await;
+        assert!(report.rejected.is_empty(), "the first trade cannot be cancelled: {:?}", report.rejected);
+    })
+}
+
 /// A node of version 0.3.0 joins.
 fn older_node(seed: u64) -> u64 {
     with_clients(seed, 2_000, async |world, clients| {
@@ -153,6 +182,11 @@ fn any_seed_lost_trades_are_fetched() {
 #[test]
 fn any_seed_crash_is_visible_in_the_trades() {
     try_all(crash);
+}
+
+#[test]
+fn any_seed_new_replica_nodes_get_the_earlier_trades() {
+    try_all(crash_after_rolling_restart);
 }
 
 #[test]

@@ -27,6 +27,12 @@ use crate::{
 const HANDOVER_SYMBOLS_MAX: usize = 256;
 const HANDOVER_UPDATES_MAX: usize = 4_096;
 
+/// After this many earlier trades of all shards for new replica nodes, further symbols wait for the next round.
+const COPIED_TRADES_MAX: usize = 10_000;
+
+/// The rounds without such trades after a link was full.
+const COPY_PAUSE_ROUNDS: u32 = 20;
+
 /// The effects of a claim by another node.
 #[derive(Debug)]
 pub(crate) struct ClaimEffect {
@@ -117,6 +123,8 @@ impl Aggregator {
     pub(crate) fn take_due_replicas(&mut self) -> Vec<(NodeId, SymbolReplica)> {
         let mut replicas = Vec::with_capacity(self.replicas_due.len());
         let mut due = std::mem::take(&mut self.replicas_due);
+        self.trades.copy_pause = self.trades.copy_pause.saturating_sub(1);
+        let mut budget = if self.trades.copy_pause > 0 { 0 } else { COPIED_TRADES_MAX / self.config.shards.max(1) };
         for symbol in due.drain(..) {
             let Some(&slot) = self.index.get(&symbol) else { continue };
             let mut trades = self.take_unreplicated(slot);
@@ -125,17 +133,34 @@ impl Aggregator {
             let Some(directory) = self.directory.as_ref().filter(|_| !mutated(Mutation::NoCopies)) else { continue };
             let mut nodes =
                 directory.replica_nodes(&symbol).take(if mutated(Mutation::OneHeir) { 1 } else { 2 }).peekable();
+            let mut ledger = trades.as_ref().and_then(|_| self.trades.get_mut(&symbol));
+            if let Some(ledger) = &mut ledger {
+                ledger.copied_to.retain(|node| directory.replica_nodes(&symbol).any(|other| other == node));
+            }
             while let Some(node) = nodes.next() {
-                let trades = if nodes.peek().is_some() { trades.clone() } else { trades.take() };
+                let mut trades = if nodes.peek().is_some() { trades.clone() } else { trades.take() };
+                if let (Some(ledger), Some(run)) = (&mut ledger, &mut trades) {
+                    state.replica_due |= !ledger.complete_copy(node, run, &mut budget);
+                }
                 replicas.push((node.clone(), SymbolReplica { trades, ..state.replica() }));
             }
+            if state.replica_due {
+                self.replicas_due.push(symbol.clone());
+            }
         }
+        due.append(&mut self.replicas_due);
         self.replicas_due = due;
         replicas
     }
 
     /// Schedules another replica of this symbol, because a replica node did not receive the last one.
-    pub(crate) fn mark_replica_due(&mut self, symbol: &Symbol) {
+    pub(crate) fn mark_replica_lost(&mut self, symbol: &Symbol, replica_node: &NodeId) {
+        self.trades.copy_again(symbol, replica_node);
+        self.trades.copy_pause = COPY_PAUSE_ROUNDS;
+        self.mark_replica_due(symbol);
+    }
+
+    fn mark_replica_due(&mut self, symbol: &Symbol) {
         if let Some(&slot) = self.index.get(symbol) {
             let state = &mut self.symbols[slot as usize];
             if !std::mem::replace(&mut state.replica_due, true) {
@@ -148,6 +173,7 @@ impl Aggregator {
     pub(crate) fn mark_replicas_due_for(&mut self, replica_node: &NodeId) {
         let Some(directory) = &self.directory else { return };
         for (_, state) in &mut self.symbols {
+            self.trades.copy_again(&state.symbol, replica_node);
             if !state.replica_due && directory.replica_nodes(&state.symbol).any(|other| other == replica_node) {
                 state.replica_due = true;
                 self.replicas_due.push(state.symbol.clone());

@@ -123,6 +123,15 @@ impl PeerState {
     }
 }
 
+/// Replaces the waiting replica of a symbol. The trades of both stay.
+fn keep_early(early: &mut BTreeMap<Symbol, SymbolReplica>, mut replica: SymbolReplica) {
+    let earlier = early.remove(&replica.symbol).and_then(|earlier| earlier.trades);
+    if let (Some(trades), Some(earlier)) = (&mut replica.trades, earlier) {
+        trades.prepend(*earlier);
+    }
+    early.insert(replica.symbol.clone(), replica);
+}
+
 impl Market {
     /// Handles a new link to a peer: sends it all claims of this node.
     pub fn linked(&self, peer: &NodeId) {
@@ -259,7 +268,7 @@ impl Market {
                     // Lanes can overtake each other. A previous owner must apply the claims first. Otherwise it would open a higher epoch
                     // than the new owner's.
                     if let Some(early) = self.0.peer_state.awaiting_claims.lock().get_mut(from) {
-                        early.extend(replicas.into_iter().map(|replica| (replica.symbol.clone(), replica)));
+                        replicas.into_iter().for_each(|replica| keep_early(early, replica));
                     } else {
                         self.merge_replicas(replicas);
                     }
@@ -462,8 +471,9 @@ impl Market {
                 let message = packed.flatten().unwrap_or_else(|| encode_replicas(some.iter(), now));
                 if self.0.publisher.send(&node, Lane::Bulk, message) == Err(SendError::Full) {
                     // This node's own symbols are sent again with the next replicas.
-                    some.iter()
-                        .for_each(|replica| self.shard(&replica.symbol).lock().mark_replica_due(&replica.symbol));
+                    some.iter().for_each(|replica| {
+                        self.shard(&replica.symbol).lock().mark_replica_lost(&replica.symbol, &node)
+                    });
                 }
             }
         }

@@ -9,7 +9,7 @@ use std::{
 
 use hashbrown::{DefaultHashBuilder, HashTable};
 use tickwire_faults::mutated;
-use tickwire_pubsub::{Epoch, Stamp};
+use tickwire_pubsub::{Epoch, NodeId, Stamp};
 
 use super::{
     Horizon, ReadOrder, TradeMutation, TradePage, TradeQuery, TradeRecord, TradeRun, TradesConfig, page::is_before_all,
@@ -21,6 +21,9 @@ const TAIL_MAX: u64 = 16;
 
 /// A new owner sends its replica nodes this many trades again. They may not have got the last ones of the former owner.
 const RESENT_MAX: u64 = 256;
+
+/// The most earlier trades of a symbol that a new replica node gets. They take about 1 MiB.
+const COPIED_MAX: u64 = 20_000;
 
 /// The memory for a record and its place in the index, plus a half for unused capacity.
 const RECORD_BYTES: usize = (size_of::<TradeRecord>() + size_of::<u64>()) * 3 / 2;
@@ -86,6 +89,8 @@ pub(crate) struct Ledger {
     newest_ts: Option<i64>,
     /// The number of the last record that the replica nodes were sent.
     replicated: u64,
+    /// The replica nodes that were also sent all earlier records.
+    pub(crate) copied_to: Vec<NodeId>,
 }
 
 impl Ledger {
@@ -96,6 +101,7 @@ impl Ledger {
             return false;
         }
         self.replicated = self.last.seq;
+        self.copied_to.clear();
         if self.last.seq == 0 || !mutated(TradeMutation::EpochContinuedAfterCrash) {
             // The epoch of the symbol continues if an older node had it in between, so the handovers tell the two periods apart.
             self.last.epoch = Epoch { node: tenure.epoch.node.wrapping_add(tenure.handovers.into()), ..tenure.epoch };
@@ -250,7 +256,7 @@ impl Ledger {
     }
 
     /// The newest record of a trade.
-    fn find(&self, id: &str) -> Option<&TradeRecord> {
+    pub(super) fn find(&self, id: &str) -> Option<&TradeRecord> {
         let has_id = |seq: &u64| self.get(*seq).is_some_and(|record| record.id == id);
         self.get(*self.index.find(self.hasher.hash_one(id), has_id)?)
     }
@@ -375,6 +381,23 @@ impl Ledger {
         self.end_after(after)
     }
 
+    /// Extends the run for a new replica node by the earlier records, and takes their number from `budget`. Returns `false` if that is used up.
+    pub(crate) fn complete_copy(&mut self, node: &NodeId, run: &mut TradeRun, budget: &mut usize) -> bool {
+        if self.copied_to.contains(node) || mutated(TradeMutation::EarlierTradesNotReplicated) {
+            return true;
+        }
+        let after = self.last.seq.saturating_sub(COPIED_MAX).max(self.before());
+        if run.before() > after {
+            if *budget == 0 {
+                return false;
+            }
+            *run = if after == self.before() { self.all() } else { self.end_after(after) };
+            *budget = budget.saturating_sub(run.records.len());
+        }
+        self.copied_to.push(node.clone());
+        true
+    }
+
     /// The records after a number, and at least the tail.
     fn end_after(&self, after: u64) -> TradeRun {
         let tail = self.records.iter().rev().take(position(TAIL_MAX));
@@ -399,6 +422,10 @@ impl Ledger {
     pub(crate) fn merge(&mut self, run: TradeRun, tenure: Option<Tenure>) -> bool {
         let is_in_use = tenure.is_some() && self.tenure == tenure;
         let is_same_epoch = run.last.epoch == self.last.epoch;
+        if !is_in_use && is_same_epoch && run.last >= self.last && run.before() < self.before() {
+            self.replace(run);
+            return false;
+        }
         if is_in_use || run.last <= self.last {
             let before = self.forgotten;
             if !is_same_epoch {

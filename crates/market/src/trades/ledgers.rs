@@ -2,7 +2,7 @@
 
 use hashbrown::HashMap;
 use slab::Slab;
-use tickwire_pubsub::Topic;
+use tickwire_pubsub::{NodeId, Topic};
 
 use super::{Ledger, TradeRun, TradesConfig, internal_topic};
 use crate::{Symbol, ownership::SymbolReplica};
@@ -37,6 +37,8 @@ pub(crate) struct Ledgers {
     pub(crate) gaps: Vec<Symbol>,
     /// The last values and all trades of epochs that another owner has replaced, until they are compared with its trades.
     pub(crate) given_up: Vec<(SymbolReplica, TradeRun)>,
+    /// The rounds of replication until earlier trades are copied again.
+    pub(crate) copy_pause: u32,
     index: HashMap<Symbol, usize>,
     /// The key that each slot of the shard had last, which saves a look-up in the index.
     keys_of_slots: Vec<usize>,
@@ -51,6 +53,17 @@ pub(crate) struct Ledgers {
 impl Ledgers {
     pub(crate) fn get(&self, symbol: &Symbol) -> Option<&Ledger> {
         self.key_of(symbol).map(|key| &self.all[key].ledger)
+    }
+
+    pub(crate) fn get_mut(&mut self, symbol: &Symbol) -> Option<&mut Ledger> {
+        self.key_of(symbol).map(|key| &mut self.all[key].ledger)
+    }
+
+    /// A replica node may have missed trades of a symbol, so it gets all again.
+    pub(crate) fn copy_again(&mut self, symbol: &Symbol, node: &NodeId) {
+        if let Some(ledger) = self.get_mut(symbol) {
+            ledger.copied_to.retain(|other| other != node);
+        }
     }
 
     pub(crate) fn key_of(&self, symbol: &Symbol) -> Option<usize> {

@@ -23,4 +23,6 @@ tickwire_faults::mutations! {
     TradesLeftToOlderNode,
     /// After a split, the bars of both sides are added up with their common trades.
     OverlapKept,
+    /// A new replica node gets only the newest trades.
+    EarlierTradesNotReplicated,
 }

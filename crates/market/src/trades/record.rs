@@ -96,6 +96,17 @@ impl TradeRun {
         Self { last: Stamp { epoch, seq: 0 }, horizon: Horizon { until: Some(ts), ahead: None }, ..Self::default() }
     }
 
+    /// Puts the records of an earlier run first, if this run continues it.
+    pub(crate) fn prepend(&mut self, mut earlier: Self) {
+        let overlap = earlier.last.seq.checked_sub(self.before()).and_then(|overlap| usize::try_from(overlap).ok());
+        let added = overlap.and_then(|overlap| earlier.records.len().checked_sub(overlap));
+        let Some(added) = added.filter(|_| earlier.last.epoch == self.last.epoch) else { return };
+        earlier.records.truncate(added);
+        earlier.records.append(&mut self.records);
+        self.records = earlier.records;
+        self.horizon = earlier.horizon;
+    }
+
     /// The number before the first record.
     pub(super) fn before(&self) -> u64 {
         self.last.seq - self.records.len() as u64
