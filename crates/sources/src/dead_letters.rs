@@ -58,6 +58,18 @@ impl DeadLetters {
         }
     }
 
+    /// Fails if the topic for the letters does not exist.
+    pub(crate) async fn check(&self, connection: &dyn Connection) -> Result<(), BrokerError> {
+        let Self::Topic(topic) = self else { return Ok(()) };
+        match connection.check_destination(topic).await {
+            Err(cause) if cause.kind == ErrorKind::NotFound => {
+                Err(BrokerError::new(cause.kind, StoreError::Topic { topic: topic.clone(), cause }))
+            }
+            // Sending can need fewer rights than this question.
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
     /// Resolves when the letters would survive a crash.
     pub(crate) async fn store(
         &self,

@@ -123,6 +123,10 @@ impl PartitionReader {
     }
 
     async fn open(&self) -> Result<OpenPartition, BrokerError> {
+        if !self.partition.has_offsets {
+            // A queue drops messages at its delivery limit, so a reader that would be blocked must not take them.
+            self.feed.dead_letters.check(&*self.connection).await?;
+        }
         let (open, committed) = self.open_at_commit().await?;
         let Partition { topic, index, .. } = &self.partition;
         let feed = &self.feed.config.name;

@@ -438,3 +438,50 @@ async fn queue_is_acknowledged_at_once_and_its_message_ids_drop_repetitions() {
     }
     assert_eq!((bench.stamped(), bench.committed()), (vec![1, 2], Some(3)));
 }
+
+#[tokio::test(start_paused = true)]
+async fn partition_is_read_from_its_start_if_it_was_added_while_the_feed_was_down() {
+    use tickwire_connectors::Connection as _;
+    for has_run in [false, true] {
+        let mut bench = Bench::new();
+        bench.config.start = Start::Newest;
+        bench.broker.create_topic(TOPIC, 2);
+        if has_run {
+            let first = &bench.broker.partitions(TOPIC).await.unwrap()[0];
+            let open = bench.broker.open(first, SourceConfig::GROUP, Start::Newest).await.unwrap();
+            open.progress.commit(0).await.unwrap();
+        }
+        bench.broker.push(TOPIC, 1, Record { value: r#"{"symbol":"B","bid":7}"#.into(), ..Record::default() });
+        bench.apply().await;
+        pass(10 * SECOND).await;
+        assert_eq!(bench.stamped(), Vec::from_iter(has_run.then_some(7)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn queue_is_not_read_until_the_place_for_its_dead_letters_exists() {
+    let mut bench = Bench::new();
+    bench.broker.create_queue(TOPIC);
+    bench.config.dead_letters = DeadLetterPlace::Topic("dead".to_owned());
+    bench.push_bids(1..=2);
+    bench.apply().await;
+    pass(3 * SECOND).await;
+    assert_eq!((bench.stamped(), bench.status().state), (vec![], SourceState::Failing));
+    assert!(bench.status().last_error.unwrap().contains("dead letters"));
+    bench.broker.create_topic("dead", 1);
+    bench.until(|bench| bench.stamped() == [1, 2]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn repeats_of_a_trade_and_its_correction_are_logged_with_the_time_of_the_trade() {
+    let bench = Bench::new();
+    bench.apply().await;
+    let trade = r#"{"symbol":"A","last":3,"trade":7}"#;
+    let correction = r#"{"symbol":"A","last":4,"trade":7,"action":"correct"}"#;
+    for (record, offset) in [trade, trade, correction, correction].into_iter().zip(1..) {
+        bench.push(record);
+        bench.until_committed(offset).await;
+    }
+    let times: Vec<_> = bench.log.ticks.lock().iter().map(|tick| tick.ts).collect();
+    assert_eq!(times, [times[0]; 4]);
+}

@@ -18,9 +18,18 @@ impl Aggregator {
     ) {
         match result {
             Ok(applied @ (Applied::Stamped(_) | Applied::Traded(_))) => self.add_accepted(quote, applied, now, ticks),
-            Ok(Applied::Duplicate) => log_dropped(quote, now, ticks),
+            Ok(Applied::Duplicate) => self.add_repeated(quote, now, ticks),
             Err(rejection) if is_overtaken(rejection) => log_dropped(quote, now, ticks),
             Ok(Applied::Remote(_)) | Err(_) => {}
+        }
+    }
+
+    /// Tables identify a trade by its id and its time, so a repeat gets the time of the first tick.
+    fn add_repeated(&self, quote: &Quote, now: Moment, ticks: &mut Vec<Tick>) {
+        let first = ticks.len();
+        log_dropped(quote, now, ticks);
+        if let Some(tick) = ticks.get_mut(first).filter(|_| quote.trade().is_some()) {
+            tick.ts = self.trades.get(quote.symbol()).and_then(|ledger| ledger.time_of(quote)).or(tick.ts);
         }
     }
 

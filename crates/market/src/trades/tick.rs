@@ -4,6 +4,11 @@ use super::Ledger;
 use crate::{Quote, Tick, TickKind, TradeTick};
 
 impl Ledger {
+    /// The time of the trade that a record repeats or changes.
+    pub(crate) fn time_of(&self, record: &Quote) -> Option<i64> {
+        Some(self.find(record.id()?)?.ts)
+    }
+
     /// The newest record, which `cause` has added.
     pub(crate) fn newest_tick(&self, cause: &Quote, accepted_us: i64) -> Option<Tick> {
         let mut run = self.run(self.seq().checked_sub(1)?, self.seq());

@@ -24,7 +24,7 @@ const LIST_INTERVAL: Duration = Duration::from_secs(10);
 /// The same while a topic or a partition fails.
 const LIST_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-/// For each topic, the hashes of the partitions that it had when the broker first answered about it.
+/// For each topic, the hashes of the partitions that it had when the group began to read it.
 pub(super) type KnownPartitions = BTreeMap<String, BTreeSet<u64>>;
 
 /// A partition that exists.
@@ -211,7 +211,7 @@ async fn list(
     let mut listed = Vec::new();
     let mut missing = None;
     for topic in &feed.config.topics {
-        let partitions = match connection.partitions(topic).await {
+        let partitions = match list_topic(feed, connection, topic, known).await {
             Ok(partitions) => partitions,
             Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
             Err(error) => {
@@ -222,10 +222,9 @@ async fn list(
                 continue;
             }
         };
-        let key = |partition: &Partition| PartitionKey::new(&feed.config.group, partition);
-        let first = known.entry(topic.clone()).or_insert_with(|| partitions.iter().map(|it| key(it).hash).collect());
+        let first = &known[topic];
         for partition in partitions {
-            let key = key(&partition);
+            let key = PartitionKey::new(&feed.config.group, &partition);
             // All records of a partition that was created since then are new.
             let is_new = feed.config.start == Start::Newest && !first.contains(&key.hash);
             listed.push(Listed { partition, key, start: if is_new { Start::Oldest } else { feed.config.start } });
@@ -235,4 +234,68 @@ async fn list(
         Some(error) if listed.is_empty() => Err(error),
         missing => Ok((listed, missing)),
     }
+}
+
+/// The partitions of a topic, which is in `known` afterwards.
+async fn list_topic(
+    feed: &Feed,
+    connection: &dyn Connection,
+    topic: &str,
+    known: &mut KnownPartitions,
+) -> Result<Vec<Partition>, BrokerError> {
+    let partitions = connection.partitions(topic).await?;
+    if !known.contains_key(topic) {
+        let original = original_partitions(feed, connection, &partitions).await?;
+        known.insert(
+            topic.to_owned(),
+            original.iter().map(|it| PartitionKey::new(&feed.config.group, it).hash).collect(),
+        );
+    }
+    Ok(partitions)
+}
+
+/// Leaves out the partitions that were added while no node of the group ran. A new group commits its last partition first, so these are the ones
+/// after the last partition with a commit.
+async fn original_partitions<'a>(
+    feed: &Feed,
+    connection: &dyn Connection,
+    partitions: &'a [Partition],
+) -> Result<&'a [Partition], BrokerError> {
+    let group = &feed.config.group;
+    let [_, .., last] = partitions else { return Ok(partitions) };
+    if feed.config.start != Start::Newest || connection.committed(last, group).await?.is_some() {
+        return Ok(partitions);
+    }
+    // Another node may begin at this moment, so the last partition is asked last.
+    let mut count = 0;
+    for (partition, number) in partitions.iter().zip(1..) {
+        if connection.committed(partition, group).await?.is_some() {
+            count = number;
+        }
+    }
+    if count == 0 {
+        commit_start(connection, last, group, Start::Newest).await?;
+        return Ok(partitions);
+    }
+    // In this order, no other node takes one of them for an original partition.
+    for added in &partitions[count..] {
+        commit_start(connection, added, group, Start::Oldest).await?;
+    }
+    Ok(&partitions[..count])
+}
+
+async fn commit_start(
+    connection: &dyn Connection,
+    partition: &Partition,
+    group: &str,
+    start: Start,
+) -> Result<(), BrokerError> {
+    // A partition without a leader must not stop the others. Its reader reports the error.
+    if let Ok(open) = connection.open(partition, group, start).await
+        && let Some(first) = open.first
+        && connection.committed(partition, group).await?.is_none()
+    {
+        open.progress.commit(first).await?;
+    }
+    Ok(())
 }
