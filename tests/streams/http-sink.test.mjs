@@ -141,6 +141,7 @@ test("a kill repeats the batch on its way, a drain keeps unsent rows, and a dama
   await publish(node, [4]);
   await until(node, (status) => status.lag_ticks === 3);
   await node.down("SIGKILL");
+  node.args.push("--set", "drain.deadline=10s");
   db.answer = () => [200];
   await node.up();
   await until(node, (status) => status.cursor === 4);

@@ -41,3 +41,23 @@ test("a stream of RabbitMQ reports its lag and its removed messages, and gives t
   const slow = await startNode(t, () => `${feed.replace("short", "slow")}rate = 1`);
   await eventually(async () => (await metric(slow, "tickwire_feed_lag_records")) > 0, { what: "a lag", detail: () => slow.log });
 });
+
+test("a sink continues after the rows that a full queue has taken", async (t) => {
+  await rabbit.channel.assertQueue("bounded", { durable: true, arguments: { "x-max-length": 50, "x-overflow": "reject-publish" } });
+  const node = await startNode(t, (data) => `[tick_log]\npath = "${data}/ticks"\n[[sink]]\n${openConnection(rabbit)}\ntopic = "bounded"`);
+  await node.publish(...Array.from({ length: 200 }, (_, index) => ({ symbol: "A", bid: index + 1 })));
+  await eventually(async () => (await metric(node, "tickwire_sink_rows_total")) === 50, { what: "a full queue", detail: () => node.log });
+  const bids = [];
+  await rabbit.channel.consume("bounded", ({ content }) => bids.push(Number(JSON.parse(content).bid)), { noAck: true });
+  await eventually(() => new Set(bids).size === 200, { what: "all rows", within: 60_000, detail: () => node.log });
+  assert.equal(bids.filter((bid) => bid <= 50).length, 50);
+});
+
+test("a dead letter waits until a queue is bound to its routing key", async (t) => {
+  await rabbit.create("faulty");
+  await rabbit.send("faulty", [{ key: "A", value: "no JSON" }]);
+  const node = await startNode(t, () => `[[feed]]\n${openConnection(rabbit)}\ntopics = ["faulty"]\nstart = "oldest"\ndead_letters = "amq.topic/unbound.{symbol}"`);
+  await eventually(async () => (await feedsOf(node))[0].last_error?.includes("no queue is bound"), { what: "the cause", detail: () => node.log });
+  await rabbit.create("unbound");
+  assert.deepEqual(await rabbit.read("unbound", 1), ["no JSON"]);
+});

@@ -33,6 +33,18 @@ pub trait Connection: Send + Sync {
     /// Sends records in their order, and waits until the broker has stored all. After an error, any of them may have been stored.
     async fn send(&self, topic: &str, records: &[OutgoingRecord]) -> Result<(), BrokerError>;
 
+    /// The same for the rows of a sink, of which the broker's bindings may choose some. After an error, `confirmed` is the number of records from the
+    /// start that the broker is known to have.
+    async fn send_rows(
+        &self,
+        topic: &str,
+        records: &[OutgoingRecord],
+        confirmed: &mut usize,
+    ) -> Result<(), BrokerError> {
+        *confirmed = 0;
+        self.send(topic, records).await
+    }
+
     /// Checks that [`send`](Self::send) would find its topic. Sends nothing.
     async fn check_destination(&self, topic: &str) -> Result<(), BrokerError>;
 }

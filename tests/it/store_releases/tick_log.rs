@@ -24,7 +24,15 @@ async fn start(program: &Path, log: &Path, sinks: &[Value]) -> Cluster {
     let path = format!("tick_log.path={}", log.display());
     let sinks = format!("sink={}", json!(sinks));
     let plan = Plan { program: program.to_owned(), ..Plan::new(1) };
-    Cluster::start(plan.with(&[&path, &sinks, "tick_log.keep=3660d", "drain.delay=0s"])).await
+    Cluster::start(plan.with(&[
+        &path,
+        &sinks,
+        "tick_log.keep=3660d",
+        "drain.delay=0s",
+        "drain.spread=1s",
+        "drain.deadline=10s",
+    ]))
+    .await
 }
 
 fn quote(number: i64) -> Value {

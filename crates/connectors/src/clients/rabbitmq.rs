@@ -52,6 +52,14 @@ impl RabbitConnection {
         self.connection.create_channel().await.map_err(classify)
     }
 
+    async fn take_publisher(&self) -> Result<Publisher, BrokerError> {
+        let idle = self.publisher.lock().take();
+        match idle {
+            Some(publisher) => Ok(publisher),
+            None => Publisher::new(self.channel().await?).await,
+        }
+    }
+
     async fn offset_log(&self, partition: &Partition, group: &str) -> Result<OffsetLog, BrokerError> {
         OffsetLog::open(self.channel().await?, partition, group).await
     }
@@ -116,12 +124,21 @@ impl Connection for RabbitConnection {
     }
 
     async fn send(&self, topic: &str, records: &[OutgoingRecord]) -> Result<(), BrokerError> {
-        let idle = self.publisher.lock().take();
-        let publisher = match idle {
-            Some(publisher) => publisher,
-            None => Publisher::new(self.channel().await?).await?,
-        };
+        let publisher = self.take_publisher().await?;
         publisher.send(Destination::of(topic), records).await?;
+        *self.publisher.lock() = Some(publisher);
+        Ok(())
+    }
+
+    async fn send_rows(
+        &self,
+        topic: &str,
+        records: &[OutgoingRecord],
+        confirmed: &mut usize,
+    ) -> Result<(), BrokerError> {
+        *confirmed = 0;
+        let mut publisher = self.take_publisher().await?;
+        publisher.send_rows(Destination::of(topic), records, confirmed).await?;
         *self.publisher.lock() = Some(publisher);
         Ok(())
     }

@@ -36,6 +36,15 @@ impl Connection for Timed<dyn Connection> {
         within_timeout(self.0.send(topic, records)).await
     }
 
+    async fn send_rows(
+        &self,
+        topic: &str,
+        records: &[OutgoingRecord],
+        confirmed: &mut usize,
+    ) -> Result<(), BrokerError> {
+        within_timeout(self.0.send_rows(topic, records, confirmed)).await
+    }
+
     async fn check_destination(&self, topic: &str) -> Result<(), BrokerError> {
         within_timeout(self.0.check_destination(topic)).await
     }

@@ -35,9 +35,6 @@ const RETRY: Backoff = Backoff { first: Duration::from_millis(100), cap: Duratio
 /// After this many messages without a confirmation, the state of a symbol stays here.
 const UNCONFIRMED_MAX: u32 = 20;
 
-/// How long a node that shuts down waits until its derived state is sent.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// Symbols whose derived state must be sent to their next owners.
 #[derive(Debug, Default)]
 pub(super) struct DerivedTransfer {
@@ -278,15 +275,12 @@ impl Market {
         tokio::time::timeout(REQUEST_TIMEOUT, ask()).await.unwrap_or(false)
     }
 
-    /// Resolves when all handovers are finished and all derived state is sent, or after a timeout.
+    /// Resolves when all handovers are finished and all derived state is sent, or when no peer is left. The drain has the deadline.
     pub(super) async fn derived_sent(&self) {
         const POLL_INTERVAL: Duration = Duration::from_millis(5);
-        let done = async {
-            while !self.0.peer_state.derived_transfer.is_idle() {
-                tokio::time::sleep(POLL_INTERVAL).await;
-            }
-        };
-        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, done).await;
+        while !self.0.peer_state.derived_transfer.is_idle() && !self.0.publisher.peers.nodes().is_empty() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 }
 

@@ -41,6 +41,7 @@ impl Node {
     async fn drain_in_order(&self, DrainConfig { delay, spread, deadline }: DrainConfig) {
         /// How much longer than the sockets open requests may take. A client that stops reading must not block the end.
         const LAST_REQUESTS: Duration = Duration::from_secs(10);
+        let began = tokio::time::Instant::now();
         // During the delay load balancers notice that the node is no longer ready.
         tokio::time::sleep(delay).await;
         if self.mode.is_in_cluster() {
@@ -60,7 +61,8 @@ impl Node {
         tokio::join!(self.hand_over_states(deadline / 4), self.rooms.hand_over(deadline / 4));
         self.feeds.end().await;
         self.leave_cluster().await;
-        self.sinks.drain(deadline / 4).await;
+        // The store needs the rest for its last changes.
+        self.sinks.drain(deadline.saturating_sub(began.elapsed()) * 3 / 4).await;
         self.lifecycle.backend.end().await;
         if let Some(traces) = self.traces.clone() {
             traces.stop().await;
@@ -73,7 +75,7 @@ impl Node {
         if tokio::time::timeout(timeout, self.market.hand_over()).await.is_err() {
             tracing::warn!(
                 ?timeout,
-                "not all symbols were handed over in time; their next owners continue from replicas"
+                "not all symbols and bars were handed over in time; their next owners continue from replicas"
             );
         }
     }

@@ -25,7 +25,7 @@ impl BrokerReceiver {
         Ok(Self { connection, topic: topic.to_owned(), format: format.clone() })
     }
 
-    pub(super) async fn send(&self, batch: &Batch, rows: Range<usize>) -> Result<(), Failure> {
+    pub(super) async fn send(&self, batch: &Batch, rows: Range<usize>, confirmed: &mut usize) -> Result<(), Failure> {
         let record = |row| OutgoingRecord {
             key: Some(Bytes::copy_from_slice(batch.key(row).symbol.as_str().as_bytes())),
             value: batch.message(&self.format, row),
@@ -33,7 +33,7 @@ impl BrokerReceiver {
             ..OutgoingRecord::default()
         };
         let records: Vec<_> = rows.map(record).collect();
-        Ok(self.connection.send(&self.topic, &records).await?)
+        Ok(self.connection.send_rows(&self.topic, &records, confirmed).await?)
     }
 }
 

@@ -61,6 +61,14 @@ impl Delivery {
         Vec::new()
     }
 
+    /// The same if it has accepted only the first rows of the request.
+    pub(super) fn accept_first(&mut self, count: usize) -> Vec<RefusedRow> {
+        if let Some(rows) = self.requests.pop() {
+            self.requests.extend([rows.start + count..rows.end, rows.start..rows.start + count]);
+        }
+        self.accept()
+    }
+
     /// The receiver has refused the request. Returns the rows to give up. After an error, the batch ends.
     pub(super) fn refuse(&mut self, reason: String) -> Result<Vec<RefusedRow>, NoRowAccepted> {
         let Some(rows) = self.requests.pop() else { return Ok(Vec::new()) };

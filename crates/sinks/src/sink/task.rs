@@ -26,7 +26,7 @@ use crate::log::Position;
 
 const PAUSES: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(10) };
 
-/// A drain gives up after this many failures in a row, so that a dead receiver does not delay a rollout.
+/// A drain gives up after this many failures in a row, unless rows wait and the receiver may return.
 const DRAIN_ATTEMPTS: u32 = 3;
 
 const GAUGES_EVERY: Duration = Duration::from_secs(1);
@@ -61,6 +61,10 @@ struct Sender {
     receiver: Option<Receiver>,
     /// A batch of the log that is sent again as it is.
     held: Option<(Batch, Delivery)>,
+    /// Whether the last round has left rows of its batch.
+    has_unsent: bool,
+    /// Whether the receiver took any rows in that round.
+    has_progress: bool,
 }
 
 enum Receiver {
@@ -101,7 +105,7 @@ impl SinkTask {
                 }
             }
         };
-        let mut sender = Sender { source, receiver: None, held: None };
+        let mut sender = Sender { source, receiver: None, held: None, has_unsent: false, has_progress: false };
         let mut failures = 0;
         while !self.abort.is_cancelled() {
             if self.phase.has_changed().unwrap_or(false) {
@@ -124,10 +128,17 @@ impl SinkTask {
                 Err(_) if self.abort.is_cancelled() => return,
                 Err(failure) => {
                     self.progress.fail(&failure);
+                    if std::mem::take(&mut sender.has_progress) {
+                        failures = 0;
+                    }
                     let pause = PAUSES.steady_delay_at(failures, fastrand::f64());
                     failures = failures.saturating_add(1);
                     if phase == Phase::Draining && failures >= DRAIN_ATTEMPTS {
-                        return;
+                        if !sender.has_unsent || failure.code != FailureCode::Unavailable {
+                            return;
+                        }
+                        // Longer pauses would waste the time that is left.
+                        failures = DRAIN_ATTEMPTS;
                     }
                     self.pause_until(Instant::now() + pause.max(failure.retry_after.unwrap_or_default())).await;
                 }
@@ -183,9 +194,14 @@ impl SinkTask {
                 (batch, delivery)
             }
         };
+        let done_before = delivery.done();
         let delivered = self.deliver(&mut sender.receiver, &batch, &mut delivery).await;
+        sender.has_unsent = delivery.done() < batch.rows();
+        sender.has_progress = delivery.done() > done_before;
+        // A broker knows rows and not batches, so the cursor can move past the rows that it has.
+        let is_split = sender.has_progress && matches!(self.config.destination, Destination::Broker { .. });
         // If all rows are refused, the next batch begins with them and has newer ones too. Values from the memory are always read again.
-        let is_held = |failure: &Failure| failure.code != FailureCode::AllRowsRefused;
+        let is_held = |failure: &Failure| failure.code != FailureCode::AllRowsRefused && !is_split;
         if batch.rows() > 0 && self.config.what.reads_log() && delivered.as_ref().is_err_and(is_held) {
             sender.held = Some((batch, delivery));
             return delivered.map(|()| true);
@@ -221,7 +237,9 @@ impl SinkTask {
             self.progress.succeed(0);
         }
         while let Some(rows) = delivery.next_request() {
-            let given_up = match self.unless_aborted(receiver.send(batch, rows.clone())).await {
+            let mut confirmed = 0;
+            let sent = self.unless_aborted(receiver.send(batch, rows.clone(), &mut confirmed)).await;
+            let given_up = match sent {
                 Ok(()) => {
                     self.progress.succeed(rows.len());
                     delivery.accept()
@@ -231,6 +249,11 @@ impl SinkTask {
                         let message = format!("the receiver refuses all rows; check its schema: {reason}");
                         Failure::new(FailureCode::AllRowsRefused, message)
                     })?
+                }
+                Err(failure) if (1..rows.len()).contains(&confirmed) => {
+                    self.progress.succeed(confirmed);
+                    self.set_aside(batch, &delivery.accept_first(confirmed)).await;
+                    return Err(failure);
                 }
                 Err(failure) => return Err(failure),
             };
@@ -291,10 +314,11 @@ impl Receiver {
         }
     }
 
-    async fn send(&self, batch: &Batch, rows: Range<usize>) -> Result<(), Failure> {
+    /// After a failure, `confirmed` is the number of rows from the start that the receiver is known to have.
+    async fn send(&self, batch: &Batch, rows: Range<usize>, confirmed: &mut usize) -> Result<(), Failure> {
         match self {
             Self::Http(http) => http.send(batch, rows).await,
-            Self::Broker(broker) => broker.send(batch, rows).await,
+            Self::Broker(broker) => broker.send(batch, rows, confirmed).await,
         }
     }
 }

@@ -11,20 +11,56 @@ use crate::{BrokerError, ErrorKind, OutgoingRecord};
 /// The delivery mode of messages that survive a restart of the broker.
 const PERSISTENT: u8 = 2;
 
+/// A full queue can take later messages after it has refused one, and these are sent again. So a new channel begins with this many at once.
+const WINDOW_MIN: usize = 16;
+
 /// A channel whose messages the broker confirms.
-pub(super) struct Publisher(Channel);
+pub(super) struct Publisher {
+    channel: Channel,
+    /// The number of rows that may be unconfirmed. It grows with each confirmation.
+    window: usize,
+}
 
 impl Publisher {
     pub(super) async fn new(channel: Channel) -> Result<Self, BrokerError> {
         channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(classify)?;
-        Ok(Self(channel))
+        Ok(Self { channel, window: WINDOW_MIN })
     }
 
+    /// Fails if a message reaches no queue.
     pub(super) async fn send(&self, to: Destination<'_>, records: &[OutgoingRecord]) -> Result<(), BrokerError> {
+        self.send_at_once(to, true, records, &mut 0).await
+    }
+
+    /// Counts the confirmed rows in `confirmed`.
+    pub(super) async fn send_rows(
+        &mut self,
+        to: Destination<'_>,
+        mut rows: &[OutgoingRecord],
+        confirmed: &mut usize,
+    ) -> Result<(), BrokerError> {
+        while !rows.is_empty() {
+            let (some, later) = rows.split_at(self.window.min(rows.len()));
+            // An exchange may have bindings for only some symbols. But a message for a missing queue would be lost.
+            self.send_at_once(to, to.exchange.is_empty(), some, confirmed).await?;
+            self.window = self.window.saturating_add(some.len());
+            rows = later;
+        }
+        Ok(())
+    }
+
+    async fn send_at_once(
+        &self,
+        to: Destination<'_>,
+        mandatory: bool,
+        records: &[OutgoingRecord],
+        confirmed: &mut usize,
+    ) -> Result<(), BrokerError> {
+        let confirmed_before = *confirmed;
         let mut confirmations = Vec::with_capacity(records.len());
         let mut result = Ok(());
         for record in records {
-            match self.publish(to, record).await {
+            match self.publish(to, mandatory, record).await {
                 Ok(confirmation) => confirmations.push(confirmation),
                 Err(error) => {
                     result = Err(error);
@@ -35,12 +71,15 @@ impl Publisher {
         // If the broker has closed the channel, the confirmations have its reason.
         for confirmation in confirmations {
             match confirmation.await.map_err(send_failure)? {
-                Confirmation::Ack(None) => {}
+                Confirmation::Ack(None) => *confirmed += 1,
                 Confirmation::Ack(Some(_)) => {
-                    return Err(BrokerError::new(
-                        ErrorKind::NotFound,
-                        format!("the queue {:?} does not exist", to.route),
-                    ));
+                    // A returned message has no number, so it can be any of these.
+                    *confirmed = confirmed_before;
+                    let cause = match to {
+                        Destination { exchange: "", route } => format!("the queue {route:?} does not exist"),
+                        Destination { exchange, route } => format!("no queue is bound to {route:?} at {exchange:?}"),
+                    };
+                    return Err(BrokerError::new(ErrorKind::NotFound, cause));
                 }
                 Confirmation::Nack(_) | Confirmation::NotRequested => {
                     return Err(BrokerError::new(
@@ -53,11 +92,15 @@ impl Publisher {
         result
     }
 
-    async fn publish(&self, to: Destination<'_>, record: &OutgoingRecord) -> Result<PublisherConfirm, BrokerError> {
+    async fn publish(
+        &self,
+        to: Destination<'_>,
+        mandatory: bool,
+        record: &OutgoingRecord,
+    ) -> Result<PublisherConfirm, BrokerError> {
         let route = short(with_key(to.route, record.key.as_deref()))?;
-        // An exchange may have bindings for only some symbols. But a message for a missing queue would be lost.
-        let options = BasicPublishOptions { mandatory: to.exchange.is_empty(), ..BasicPublishOptions::default() };
-        self.0
+        let options = BasicPublishOptions { mandatory, ..BasicPublishOptions::default() };
+        self.channel
             .basic_publish(name(to.exchange)?, route, options, &record.value, properties_of(record)?)
             .await
             .map_err(send_failure)

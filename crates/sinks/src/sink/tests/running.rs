@@ -125,9 +125,22 @@ async fn drain_sends_unsynced_ticks_without_waiting_for_the_interval() {
 }
 
 #[tokio::test]
-async fn drain_gives_up_on_a_dead_broker_and_keeps_the_rows() {
+async fn drain_waits_for_a_broker_that_returns() {
     let node = Node::new();
     node.broker.fail(Some(ErrorKind::Unavailable));
+    node.log.append(quotes(0..5)).await;
+    node.sinks.replace(&[config(What::Quotes)]).await;
+    tokio::join!(node.sinks.drain(PATIENCE), async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        node.broker.fail(None);
+    });
+    assert_eq!(node.received(), [0, 1, 2, 3, 4]);
+}
+
+#[tokio::test]
+async fn drain_gives_up_on_a_wrong_password_and_keeps_the_rows() {
+    let node = Node::new();
+    node.broker.fail(Some(ErrorKind::Denied));
     node.log.append(quotes(0..5)).await;
     node.sinks.replace(&[config(What::Quotes)]).await;
     tokio::time::timeout(PATIENCE, node.sinks.drain(Duration::from_hours(1))).await.unwrap();
