@@ -432,5 +432,7 @@ test:
   url: ""
   # -- Symbol that `helm test` joins, without publishing it. Set it at a site whose key does not allow `ticker:TICKWIRE.CHECK`.
   symbol: ""
+  # -- Annotations of the test pod, for example to turn off the sidecar of a service mesh.
+  annotations: {}
   # -- Additional environment variables of the test, such as `TICKWIRE_TOKEN` if joins need a token.
   extraEnv: []

@@ -146,8 +146,20 @@ store.kind=%s needs a Secret with the address of the database. Create one and se
 {{- $files = append $files .name }}
 {{- end }}
 {{- range $config := list ($values.config | default dict) ($values.canary.config | default dict) }}
-{{- if and (or $config.sink $config.tick_log) (not ($values.tickLog).enabled) }}
-{{- fail "config.sink and config.tick_log need a volume for the tick log. Set tickLog.enabled=true." }}
+{{- $needsLog := $config.tick_log }}
+{{- range $config.sink }}
+{{- if not (has (.what | default "quotes" | lower) (list "bars" "latest")) }}{{ $needsLog = true }}{{ end }}
+{{- end }}
+{{- $whenFull := ($config.tick_log).when_full | default (($values.config).tick_log).when_full | default "drop" }}
+{{- /* The environment can set it too. */}}
+{{- $mayWait := or (eq (lower $whenFull) "wait") (contains "WHEN_FULL" (toJson $values)) }}
+{{- range $config.feed }}
+{{- if and (eq (.ack | default "") "logged") (not $mayWait) }}
+{{- fail "A feed with ack=logged needs a log that drops nothing. Set config.tick_log.when_full=wait." }}
+{{- end }}
+{{- end }}
+{{- if and $needsLog (not ($values.tickLog).enabled) }}
+{{- fail "config.tick_log and sinks of quotes or trades need a volume for the tick log. Set tickLog.enabled=true." }}
 {{- end }}
 {{- range $key, $advice := fromYaml (include "tickwire.elsewhere" $) }}
 {{- $parts := splitList "." $key }}

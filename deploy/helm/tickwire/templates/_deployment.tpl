@@ -35,7 +35,9 @@ spec:
   # These fields cannot be changed later, so they contain no labels with a version.
   volumeClaimTemplates:
     {{- range $volumes }}
-    - metadata: {name: {{ .name }}}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata: {name: {{ .name }}}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .claim.storageClass }}

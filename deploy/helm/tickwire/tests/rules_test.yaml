@@ -142,7 +142,9 @@ tests:
       - equal:
           path: spec.volumeClaimTemplates
           value:
-            - metadata: {name: state}
+            - apiVersion: v1
+              kind: PersistentVolumeClaim
+              metadata: {name: state}
               spec: {accessModes: [ReadWriteOnce], storageClassName: fast, resources: {requests: {storage: 5Gi}}}
       - contains: {path: "spec.template.spec.containers[0].volumeMounts", content: {name: state, mountPath: /var/lib/tickwire}}
       - contains: {path: "spec.template.spec.containers[0].env", content: {name: TICKWIRE_STORE__PATH, value: /var/lib/tickwire}}
@@ -179,7 +181,7 @@ tests:
       - equal: {path: "spec.volumeClaimTemplates[0].metadata.name", value: state}
       - equal:
           path: spec.volumeClaimTemplates[1]
-          value: {metadata: {name: ticks}, spec: {accessModes: [ReadWriteOnce], storageClassName: fast, resources: {requests: {storage: 50Gi}}}}
+          value: {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: ticks}, spec: {accessModes: [ReadWriteOnce], storageClassName: fast, resources: {requests: {storage: 50Gi}}}}
       - contains: {path: "spec.template.spec.containers[0].volumeMounts", content: {name: ticks, mountPath: /var/lib/ticks}}
   - it: keeps the tick log smaller than its volume
     template: nodes.yaml
@@ -192,6 +194,16 @@ tests:
     set: {config.sink: [{kind: http, url: "http://clickhouse:8123/"}]}
     asserts:
       - failedTemplate: {errorPattern: Set tickLog.enabled=true}
+  - it: needs no volume for a sink of bars
+    template: nodes.yaml
+    set: {config.sink: [{kind: http, what: bars, url: "http://clickhouse:8123/"}]}
+    asserts:
+      - notFailedTemplate: {}
+  - it: refuses a feed that waits for a log that drops ticks
+    template: nodes.yaml
+    set: {tickLog.enabled: true, config.feed: [{kind: kafka, servers: ["kafka:9092"], topics: [quotes], ack: logged}]}
+    asserts:
+      - failedTemplate: {errorPattern: when_full=wait}
   - it: refuses two secret files with one name
     template: nodes.yaml
     set: {secretFiles: [{name: kafka, existingSecret: a, secretKey: b}, {name: kafka, existingSecret: c, secretKey: d}]}

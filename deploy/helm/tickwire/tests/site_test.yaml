@@ -76,7 +76,7 @@ tests:
       - equal: {path: spec.serviceName, value: paris-tickwire}
       - equal:
           path: spec.volumeClaimTemplates
-          value: [{metadata: {name: edge}, spec: {accessModes: [ReadWriteOnce], storageClassName: fast, resources: {requests: {storage: 10Gi}}}}]
+          value: [{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: edge}, spec: {accessModes: [ReadWriteOnce], storageClassName: fast, resources: {requests: {storage: 10Gi}}}}]
       - contains: {path: "spec.template.spec.containers[0].volumeMounts", content: {name: edge, mountPath: /var/lib/edge}}
 
   - it: gives the queue four fifths of the volume

@@ -26,6 +26,9 @@ metadata:
     helm.sh/hook: test
     # Helm 3 reads the log after the test has finished, so the pod must still exist.
     helm.sh/hook-delete-policy: before-hook-creation
+    {{- with omit ($values.test.annotations | default dict) "helm.sh/hook" "helm.sh/hook-delete-policy" }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
 spec:
   {{- with include "tickwire.pullSecrets" . }}
   {{- . | trim | nindent 2 }}
