@@ -119,6 +119,7 @@ impl Observer {
             // Those that are kept for clients that resume.
             ("updates", counted(tickwire_market::metrics::RING_BYTES)),
             ("bars", (self.bars.memory() + self.trade_bars.memory()) as u64),
+            ("trades", counted(tickwire_market::metrics::TRADES_BYTES)),
             ("rooms", self.rooms.rules.memory() as u64),
             ("states", self.states.memory() as u64),
             ("documents", self.documents.memory() as u64),
