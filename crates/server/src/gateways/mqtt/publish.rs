@@ -36,7 +36,8 @@ pub(super) struct SentTopic {
 pub(super) struct PendingAck {
     packet_id: u16,
     kind: write::AckKind,
-    is_retained: bool,
+    /// Whether it needs room only in the queue of one user.
+    is_for_one_user: bool,
     /// `None` until the message was published.
     verdict: Option<Verdict>,
 }
@@ -51,8 +52,9 @@ struct Verdict {
 
 impl Verdict {
     /// Whether the node could not take the message. A user with a full queue loses only the own copy, so the sender's next messages must not wait.
-    fn needs_repeat(self, is_retained: bool) -> bool {
-        self.refusal.is_some_and(|refusal| refusal != Refusal::Guard && (refusal != Refusal::NoRoom || is_retained))
+    fn needs_repeat(self, is_for_one_user: bool) -> bool {
+        self.refusal
+            .is_some_and(|refusal| refusal != Refusal::Guard && (refusal != Refusal::NoRoom || !is_for_one_user))
     }
 }
 
@@ -100,7 +102,8 @@ impl Turn<'_> {
                 return self.close(key, Reason::ReceiveMaximumExceeded);
             }
             let kind = if is_exactly_once { write::AckKind::PubRec } else { write::AckKind::PubAck };
-            socket.acks.push_back(PendingAck { packet_id, kind, is_retained: publish.retain, verdict: None });
+            let is_for_one_user = !publish.retain && topic.starts_with("user/");
+            socket.acks.push_back(PendingAck { packet_id, kind, is_for_one_user, verdict: None });
         }
         COUNTERS.published.increment(1);
         let properties = match publish.forwarded() {
@@ -229,9 +232,9 @@ impl Turn<'_> {
             }
         }
         let client = &socket.client;
-        while let Some(&PendingAck { packet_id, kind, is_retained, verdict: Some(verdict) }) = socket.acks.front() {
+        while let Some(&PendingAck { packet_id, kind, is_for_one_user, verdict: Some(verdict) }) = socket.acks.front() {
             socket.acks.pop_front();
-            if client.version == Version::V3 && verdict.needs_repeat(is_retained) {
+            if client.version == Version::V3 && verdict.needs_repeat(is_for_one_user) {
                 // Version 3.1.1 knows no other way to tell the client that it must send the message again.
                 return self.close(key, verdict.reason);
             }
