@@ -21,6 +21,12 @@ const DIAL_INTERVAL: Duration = Duration::from_millis(400);
 /// The longest time between two attempts to get a second uplink. A load balancer may lead to the same node again and again.
 const STANDBY_INTERVAL_MAX: Duration = Duration::from_secs(16);
 
+/// The most handshakes at the same time. Each takes some kilobytes, and on a narrow line they delay each other until all fail.
+const HANDSHAKES_MAX: usize = 2;
+
+/// A handshake that takes longer may hang, and no longer counts.
+const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(8);
+
 /// The pause after the core has refused the key.
 const REFUSED_PAUSE: Duration = Duration::from_secs(2);
 
@@ -50,6 +56,8 @@ pub struct Uplinks {
     dialed: u64,
     active: Option<Link>,
     standby: Option<Link>,
+    /// The attempts that have a connection and no heartbeat yet, with the start of the connection.
+    handshakes: Vec<(u64, Instant)>,
     next_dial: Instant,
     /// The pause after the next attempt to get a second uplink.
     standby_interval: Duration,
@@ -74,6 +82,7 @@ impl Uplinks {
             dialed: 0,
             active: None,
             standby: None,
+            handshakes: Vec::new(),
             next_dial: now,
             standby_interval: DIAL_INTERVAL,
             round_trip: Duration::ZERO,
@@ -97,6 +106,11 @@ impl Uplinks {
         self.round_trip = round_trip;
     }
 
+    /// An attempt has its TCP connection.
+    pub fn connected(&mut self, link: u64, now: Instant) {
+        self.handshakes.push((link, now));
+    }
+
     /// The core has refused the key.
     pub fn refused(&mut self, now: Instant) {
         self.next_dial = self.next_dial.max(now + REFUSED_PAUSE);
@@ -117,6 +131,7 @@ impl Uplinks {
     pub fn heartbeat(&mut self, number: u64, heartbeat: &CoreHeartbeat, now: Instant) -> Vec<Action> {
         let CoreHeartbeat { ref node, nodes, is_draining, .. } = *heartbeat;
         let link = Link { number, node: node.clone(), nodes, is_draining, heard_at: now };
+        self.handshakes.retain(|(link, _)| *link != number);
         let is_other_node = self.active.as_ref().is_none_or(|active| active.node != link.node);
         let has_room = self.standby.is_none() && is_other_node;
         match self.find(number) {
@@ -130,12 +145,33 @@ impl Uplinks {
             None if has_room => self.standby = Some(link),
             None => return vec![Action::Close(number)],
         }
+        if self.active.as_ref().is_some_and(|active| active.nodes < 2 && !active.is_draining) {
+            return self.leave_lone_node(number, now);
+        }
         self.choose(false, now)
+    }
+
+    /// Prefers a node with peers. Only a new heartbeat of the second uplink counts, because its node may be the peer that has died.
+    fn leave_lone_node(&mut self, heard: u64, now: Instant) -> Vec<Action> {
+        match self.standby.take_if(|standby| standby.number == heard) {
+            Some(standby) if standby.nodes >= 2 && !standby.is_draining => self.activate(standby, now),
+            // The next attempt may find a better node.
+            Some(_) => vec![Action::Close(heard)],
+            None => Vec::new(),
+        }
+    }
+
+    fn activate(&mut self, link: Link, now: Instant) -> Vec<Action> {
+        let activation = Action::Activate(link.number);
+        self.dial_soon(now);
+        self.active.replace(link).map(|former| Action::Close(former.number)).into_iter().chain([activation]).collect()
     }
 
     /// A link has ended.
     pub fn closed(&mut self, number: u64, now: Instant) -> Vec<Action> {
         let was_active = self.active.take_if(|link| link.number == number).is_some();
+        // Attempts for a second uplink can hang on a frozen node, and must not delay the first one.
+        self.handshakes.retain(|(link, _)| *link != number && !was_active);
         if was_active || self.standby.take_if(|link| link.number == number).is_some() {
             self.dial_soon(now);
         }
@@ -170,21 +206,19 @@ impl Uplinks {
         };
         let mut actions = Vec::from_iter(self.standby.take_if(is_useless).map(|link| Action::Close(link.number)));
         if let Some(standby) = self.standby.take_if(|_| is_needed) {
-            let number = standby.number;
-            actions.extend(self.active.replace(standby).map(|link| Action::Close(link.number)));
-            actions.push(Action::Activate(number));
-            self.dial_soon(now);
+            actions.extend(self.activate(standby, now));
         }
         actions.extend((has_lost_active && self.active.is_none()).then_some(Action::Cut));
         actions
     }
 
     fn dial(&mut self, now: Instant) -> Option<Action> {
-        if now < self.next_dial || self.standby.is_some() {
+        self.handshakes.retain(|(_, began)| now < *began + HANDSHAKE_TIME_MAX);
+        if now < self.next_dial || self.standby.is_some() || self.handshakes.len() >= HANDSHAKES_MAX {
             return None;
         }
         let pause = match &self.active {
-            Some(active) if active.nodes < 2 => return None,
+            Some(active) if active.nodes < 2 && self.addresses == 1 => return None,
             Some(active) if !active.is_draining => {
                 let pause = self.standby_interval;
                 self.standby_interval = (2 * pause).min(STANDBY_INTERVAL_MAX);
@@ -196,5 +230,49 @@ impl Uplinks {
         let address = usize::try_from(self.dialed % self.addresses as u64).unwrap_or_default();
         self.dialed += 1;
         Some(Action::Dial { link: self.dialed, address })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn heartbeat(node: &str, nodes: u32) -> CoreHeartbeat {
+        CoreHeartbeat { node: node.to_owned(), nodes, ..CoreHeartbeat::default() }
+    }
+
+    #[test]
+    fn site_leaves_a_lone_node_for_one_with_peers() {
+        let now = Instant::now();
+        let mut uplinks = Uplinks::new(3, now);
+        uplinks.tick(now);
+        assert_eq!(uplinks.heartbeat(1, &heartbeat("a", 1), now), [Action::Activate(1)]);
+        assert_eq!(uplinks.tick(now), [Action::Dial { link: 2, address: 1 }]);
+        assert_eq!(uplinks.heartbeat(2, &heartbeat("b", 1), now), [Action::Close(2)]);
+        assert_eq!(uplinks.tick(now + DIAL_INTERVAL), [Action::Dial { link: 3, address: 2 }]);
+        assert_eq!(uplinks.heartbeat(3, &heartbeat("c", 2), now), [Action::Close(1), Action::Activate(3)]);
+    }
+
+    #[test]
+    fn site_stays_with_a_node_whose_only_peer_has_died() {
+        let now = Instant::now();
+        let mut uplinks = Uplinks::new(2, now);
+        uplinks.heartbeat(1, &heartbeat("a", 2), now);
+        uplinks.heartbeat(2, &heartbeat("b", 2), now);
+        assert_eq!(uplinks.heartbeat(1, &heartbeat("a", 1), now), []);
+    }
+
+    #[test]
+    fn only_attempts_with_a_connection_delay_further_ones() {
+        for (connects, expected) in [(false, 25), (true, 4)] {
+            let start = Instant::now();
+            let mut uplinks = Uplinks::new(1, start);
+            for now in (0..25).map(|step| start + step * DIAL_INTERVAL) {
+                if let ([Action::Dial { link, .. }], true) = (&uplinks.tick(now)[..], connects) {
+                    uplinks.connected(*link, now);
+                }
+            }
+            assert_eq!(uplinks.dialed, expected);
+        }
     }
 }
