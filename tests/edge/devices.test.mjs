@@ -1,6 +1,8 @@
 // MQTT and CoAP devices at sites: their messages within the site, the queue for the core, and commands from the core.
 import assert from "node:assert/strict";
+import { cpSync, rmSync } from "node:fs";
 import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { OPERATOR_KEY, command as commandOnce } from "../coap/nodes.mjs";
 import { formCluster, until } from "../logic/nodes.mjs";
 import { hasUplinks, metric, siteKey, startCore } from "./nodes.mjs";
@@ -63,7 +65,7 @@ const large = (number) => String(number).padEnd(32 << 10);
 
 describe("devices at sites", { concurrency: true }, () => {
   test("with a core that keeps running", { concurrency: true }, async (t) => {
-    const core = await startCoreFor(t, "alone", "cut40", "cut500", "kill40", "kill500", "rights", "commands", "refuse", "drop");
+    const core = await startCoreFor(t, "alone", "cut40", "cut500", "kill40", "kill500", "rights", "commands", "refuse", "drop", "restored", "late");
     const tests = [];
     const add = (name, body) => tests.push(t.test(name, body));
 
@@ -135,6 +137,38 @@ describe("devices at sites", { concurrency: true }, () => {
       });
     }
 
+    add("a site with a restored folder sends its new messages, and no old one twice", async (t) => {
+      const topic = "plant/restored/count";
+      const edge = await startPlant(t, core, "restored");
+      const subscriber = await mqttAt(t, core[1], { filters: [topic] });
+      const connect = () => mqttAt(t, edge, { name: "restored-counter" });
+      edge.line.cut();
+      await sendAll(await connect(), topic, numbers(0, 5));
+      await edge.down("SIGKILL");
+      cpSync(edge.path, `${edge.path}.copy`, { recursive: true });
+      edge.line.mend();
+      await edge.up();
+      await sendAll(await connect(), topic, numbers(5, 50));
+      await hasSentAll(edge);
+      await edge.down("SIGKILL");
+      rmSync(edge.path, { recursive: true });
+      cpSync(`${edge.path}.copy`, edge.path, { recursive: true });
+      await edge.up();
+      await sendAll(await connect(), topic, numbers(50, 60));
+      await assertArrivedOnce(edge, await connect(), subscriber, topic, numbers(0, 60));
+    });
+
+    add("a command that expires on the line does not reach its device", async (t) => {
+      const edge = await startPlant(t, core, "late");
+      const valve = await mqttDevice(t, edge, "late-valve");
+      await replyTo(core[0], "late-valve", "before");
+      edge.line.cut();
+      await Promise.all([commandOnce(core[0], "late-valve", "late", "deadline=100ms"), sleep(3_000)]);
+      edge.line.mend();
+      await replyTo(core[0], "late-valve", "after");
+      assert.deepEqual(valve.received.map(({ payload }) => payload), ["before", "after"]);
+    });
+
     add("the core refuses topics outside of publish, and does not reach devices outside of devices", async (t) => {
       const edge = await startPlant(t, core, "rights", { edge: 'send = ["plant/*", "device/*"]' });
       const subscriber = await mqttAt(t, core[2], { filters: ["plant/elsewhere/#", "plant/rights/#", "device/stranger/#", "device/rights-1/heat"] });
@@ -195,6 +229,9 @@ describe("devices at sites", { concurrency: true }, () => {
       assert.equal(await (await coapDevice(t, edge, "refuse-meter")).post(topic, "over CoAP"), "5.03");
       assert.deepEqual([await counted(edge, "refused"), await counted(edge, "dropped")], [41 - accepted, 0]);
       await send(counter, "hall/refuse", "other topics still work");
+      const older = await mqttAt(t, edge, { name: "refuse-older", protocolVersion: 4 });
+      const closed = new Promise((resolve) => older.connection.once("close", () => resolve("closed")));
+      assert.equal(await Promise.race([closed, send(older, topic, "MQTT 3.1.1").then(() => "acknowledged", () => closed)]), "closed");
 
       edge.line.mend();
       await hasSentAll(edge);
@@ -224,6 +261,21 @@ describe("devices at sites", { concurrency: true }, () => {
     await Promise.all(tests);
     const repeats = await Promise.all(core.map((node) => metric(node, "tickwire_site_messages_total", 'outcome="repeated"')));
     assert.ok(repeats.some((count) => count > 0), "no test has caused a repeat");
+  });
+
+  test("a site keeps its queue until all nodes of the core have started", async (t) => {
+    const topic = "plant/early/count";
+    const core = await startCore(t, 3, SETTINGS + keyOf("early"), { mqtt: true, args: ["--set", "cluster.expect=3", "--set", "cluster.join_timeout=1s"] });
+    const edge = await startPlant(t, core, "early");
+    const counter = await mqttAt(t, edge, { name: "early-counter" });
+    await Promise.all(core.map((node) => node.down("SIGKILL")));
+    await sendAll(counter, topic, numbers(0, 100));
+    await core[0].up();
+    await until("a refused link", () => core[0].log.includes("waits for the other nodes"), [core[0], edge]);
+    await core[1].up();
+    const subscriber = await mqttAt(t, core[1], { filters: [topic] });
+    await core[2].up();
+    await assertArrivedOnce(edge, counter, subscriber, topic, numbers(0, 100));
   });
 
   test("messages of sites with 40 ms and 500 ms arrive once and in order across a rolling restart of the core", async (t) => {

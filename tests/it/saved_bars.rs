@@ -1,6 +1,9 @@
 //! Bars of a cluster after crashes, with folders and with a shared database.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::{
+    path::Path,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use serde_json::{Value, json};
 use tickwire_tests::{
@@ -90,15 +93,37 @@ async fn minutes(node: &Node, index: usize) -> Vec<Value> {
     answer["bars"].as_array().cloned().unwrap_or_default()
 }
 
+fn with_folders(folder: &Path) -> Plan {
+    let store = |node: usize| {
+        let path = folder.join(node.to_string());
+        vec!["store.kind=embedded".to_owned(), format!("store.path={}", path.display())]
+    };
+    Plan { sets_of_each: (0..3).map(store).collect(), ..Plan::new(3) }
+}
+
+#[tokio::test]
+async fn node_that_returns_with_an_empty_folder_stays_missing() {
+    let folder = tempfile::tempdir().unwrap();
+    let Scene { mut cluster, .. } = Scene::start(with_folders(folder.path())).await;
+    // Peers copy the mark of a folder within a second.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    cluster.nodes[1].kill().await;
+    std::fs::remove_dir_all(folder.path().join("1")).unwrap();
+    cluster.start_again(1).await;
+    cluster.agree().await;
+    for node in &cluster.nodes {
+        eventually("the mark", async || {
+            let answer = node.get(&format!("/v1/bars/{}?interval=1m", symbol(0))).await.unwrap_or_default();
+            (answer["missing"] == json!([cluster.nodes[1].name])).then_some(())
+        })
+        .await;
+    }
+}
+
 #[tokio::test]
 async fn bars_in_folders_survive_the_loss_of_all_nodes() {
     let folder = tempfile::tempdir().unwrap();
-    let store = |node: usize| {
-        let path = folder.path().join(node.to_string());
-        vec!["store.kind=embedded".to_owned(), format!("store.path={}", path.display())]
-    };
-    let plan = Plan { sets_of_each: (0..3).map(store).collect(), ..Plan::new(3) };
-    let mut scene = Scene::start(plan).await;
+    let mut scene = Scene::start(with_folders(folder.path())).await;
     for node in &mut scene.cluster.nodes {
         node.kill().await;
     }

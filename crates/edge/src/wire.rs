@@ -293,13 +293,14 @@ impl QueuedMessage {
     #[must_use]
     pub fn encode(self) -> Vec<u8> {
         let Self { topic, payload, properties, qos, retain, expires_us } = self;
-        pb::SiteMessage { topic, payload, properties, qos, retain, expires_us: expires_us.unwrap_or(0) }.encode_to_vec()
+        pb::SiteMessage { topic, payload, properties, qos, retain, expires_us: expires_us.unwrap_or(0), run: 0 }
+            .encode_to_vec()
     }
 
     /// `None` if the bytes are malformed.
     #[must_use]
     pub fn decode(bytes: Bytes) -> Option<Self> {
-        let pb::SiteMessage { topic, payload, properties, qos, retain, expires_us } =
+        let pb::SiteMessage { topic, payload, properties, qos, retain, expires_us, .. } =
             pb::SiteMessage::decode(bytes).ok()?;
         Some(Self { topic, payload, properties, qos, retain, expires_us: (expires_us != 0).then_some(expires_us) })
     }

@@ -38,6 +38,8 @@ pub(crate) struct BarHistory {
     pub(crate) day: Option<DayRange>,
     /// Nodes that did not answer. Bars that only they have are missing.
     pub(crate) missing: BTreeSet<String>,
+    /// Nodes that have lost bars of this time for good. Asking again does not help.
+    pub(crate) lost: Vec<String>,
 }
 
 /// Reads the bars of the whole cluster.
@@ -73,7 +75,9 @@ impl BarReader {
                 let history = reader?.series_history(&symbol, query, price).await.ok()?;
                 let mut bars = series_of(history.price, history.bars.iter_any());
                 bars.prices.day = history.day;
-                Some((bars, history.missing.into_iter().collect()))
+                // An unknown symbol has lost nothing.
+                let lost = history.lost.into_iter().filter(|_| history.day.is_some() || !history.bars.is_empty());
+                Some((bars, history.missing.into_iter().chain(lost).collect()))
             }
         });
     }
@@ -89,7 +93,13 @@ impl BarReader {
             }
             Err(error) => (kept.read(&request).ok_or(error)?, BTreeSet::from([core.to_string()])),
         };
-        Ok(BarHistory { price: bars.price(), bars: bars.bars().collect(), day: bars.prices.day, missing })
+        Ok(BarHistory {
+            price: bars.price(),
+            bars: bars.bars().collect(),
+            day: bars.prices.day,
+            missing,
+            lost: Vec::new(),
+        })
     }
 
     /// The [history](Self::series_history) of the mid price.
@@ -130,15 +140,17 @@ impl BarReader {
         // A part of the oldest bar can be in a store.
         let end = oldest.map_or(to, |oldest| to.min(oldest.saturating_add(1)));
         let mut missing = BTreeSet::new();
+        let mut lost = Vec::new();
         let mut parts = Vec::new();
         if bars.len() < query.limit && from < end && self.persistence.is_configured() {
+            lost = self.persistence.nodes_with_losses(query.from);
             let limit = query.limit - bars.len() + 1;
             let query = BarsQuery { to: Some(end), limit, ..query };
             parts =
                 self.stored_bars(ReadBars { symbol: symbol.clone(), query, price: Some(price) }, &mut missing).await;
         }
         parts.push(recent.bars().collect());
-        Ok(BarHistory { price, bars: CompactBars::unite(parts, from..to, query.limit), day, missing })
+        Ok(BarHistory { price, bars: CompactBars::unite(parts, from..to, query.limit), day, missing, lost })
     }
 
     /// The bars in the store that all nodes share, or in the stores of all nodes.

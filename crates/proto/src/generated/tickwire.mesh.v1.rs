@@ -1188,6 +1188,9 @@ pub struct SiteMessage {
     /// since the Unix epoch; 0: never
     #[prost(sint64, tag = "6")]
     pub expires_us: i64,
+    /// random for each start of the edge node. Unless it is 0, it is the `queue` of the message
+    #[prost(fixed64, tag = "7")]
+    pub run: u64,
 }
 /// The core needs no message before this position again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2251,7 +2254,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -2308,13 +2311,17 @@ pub mod server_request {
         /// only from edge nodes
         #[prost(message, tag = "24")]
         BarHistory(super::ServerBarsRequest),
+        #[prost(message, tag = "25")]
+        Progress(super::ServerProgressRequest),
+        #[prost(message, tag = "26")]
+        Folder(super::ServerFolderRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -2369,6 +2376,10 @@ pub mod server_response {
         Site(super::ServerSiteAnswer),
         #[prost(message, tag = "23")]
         BarHistory(super::ServerBarHistory),
+        #[prost(message, tag = "24")]
+        Progress(super::ServerProgress),
+        #[prost(message, tag = "25")]
+        Folder(super::ServerFolder),
     }
 }
 /// A message to one node that needs no answer.
@@ -3634,6 +3645,9 @@ pub mod server_site_request {
         pub wants_reply: bool,
         #[prost(uint64, tag = "4")]
         pub deadline_ms: u64,
+        /// to an edge node: by the clock in its heartbeats
+        #[prost(uint64, optional, tag = "5")]
+        pub expires_ms: ::core::option::Option<u64>,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Body {
@@ -3669,6 +3683,49 @@ pub struct ServerBarHistory {
     /// the nodes that did not answer
     #[prost(string, repeated, tag = "2")]
     pub missing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerProgressRequest {}
+/// How far a node is with its start.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerProgress {
+    /// it has loaded its data, and serves clients
+    #[prost(bool, tag = "1")]
+    pub started: bool,
+    /// it no longer waits for other nodes
+    #[prost(bool, tag = "2")]
+    pub formed: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerFolderRequest {}
+/// The marks in the folder of a node. Each start and each hour writes a higher one. All are 0 until this start has written its first.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerFolder {
+    /// the last one before this start
+    #[prost(uint64, tag = "1")]
+    pub found: u64,
+    /// of this start
+    #[prost(uint64, tag = "2")]
+    pub first: u64,
+    #[prost(uint64, tag = "3")]
+    pub newest: u64,
+    /// the newest known mark of the node that asks
+    #[prost(uint64, tag = "4")]
+    pub yours: u64,
+    #[prost(message, repeated, tag = "5")]
+    pub losses: ::prost::alloc::vec::Vec<server_folder::Loss>,
+}
+/// Nested message and enum types in `ServerFolder`.
+pub mod server_folder {
+    /// A node has returned with an empty or an older folder.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Loss {
+        #[prost(string, tag = "1")]
+        pub node: ::prost::alloc::string::String,
+        /// since the Unix epoch
+        #[prost(uint64, tag = "2")]
+        pub noticed_s: u64,
+    }
 }
 /// Whether a node has the messages that another node has named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

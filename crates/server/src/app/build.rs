@@ -28,7 +28,7 @@ use crate::{
     admission::ConnectionLimiter,
     bar_history::BarReader,
     certificates::IdentityError,
-    cluster::{ClusterMode, SimulatedCluster, SimulatedNode, secrets},
+    cluster::{ClusterMode, Formation, SimulatedCluster, SimulatedNode, secrets},
     compute::Compute,
     config::{Config, DevKey},
     disconnect::Disconnects,
@@ -388,7 +388,9 @@ impl Node {
         let disconnects = Disconnects::new(peers.clone(), workers.clone(), move |selector| hub.disconnect(selector));
         let disconnects = Arc::new(disconnects);
         let derived_source = Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone(), absent_nodes));
+        let formation = Arc::new(Formation::new(peers.clone(), lifecycle.health.clone()));
         let site_links = SiteLinks::new(LinkParts {
+            formation: Arc::clone(&formation),
             hub: Arc::clone(&mqtt.hub),
             bars: Arc::clone(&bar_reader),
             derived: Arc::clone(&derived_source),
@@ -468,6 +470,7 @@ impl Node {
             logic,
             site,
             site_links,
+            formation,
             lifecycle,
         })
     }

@@ -43,6 +43,7 @@ impl PeerMessageHandler {
         node.feeds.sources.register(&mut handlers);
         node.singletons.register(&mut handlers);
         node.logic.register(&mut handlers);
+        node.formation.register(&mut handlers);
         node.site_links.register(&mut handlers);
         own::register(node.own.as_ref(), &mut handlers);
         Self { pubsub: node.pubsub.clone(), market: node.market.clone(), presence: node.presence.clone(), handlers }

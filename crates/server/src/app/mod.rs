@@ -161,6 +161,7 @@ impl App {
             start_reloads(&node, &development_key, sources);
         }
         node.lifecycle.health.set_started();
+        node.watch_formation();
         let took = node.lifecycle.started_at.elapsed();
         tracing::info!(node = %node.peers.local(), http = %addresses.http, grpc = %addresses.grpc, admin = %addresses.admin, mesh = addresses.mesh.map(tracing::field::display), mqtt = addresses.mqtt.map(tracing::field::display), mqtts = addresses.mqtts.map(tracing::field::display), coap = coap_address.map(tracing::field::display), coaps = coaps_address.map(tracing::field::display), ?took, "ready");
         stop.drain_requested().await;

@@ -16,7 +16,7 @@ use crate::{
     admin::{self, AdminState},
     admission::ConnectionLimiter,
     bar_history::BarReader,
-    cluster::ClusterMode,
+    cluster::{ClusterMode, Formation},
     disconnect::Disconnects,
     edge::{Site, SiteLinks},
     feeds::RunningFeeds,
@@ -87,6 +87,7 @@ pub(crate) struct Node {
     /// `None` without `[edge]`.
     pub(super) site: Option<Arc<Site>>,
     pub(super) site_links: Arc<SiteLinks>,
+    pub(super) formation: Arc<Formation>,
     pub(crate) lifecycle: Lifecycle,
     /// The threads of the bars. The drain takes and joins them.
     pub(super) bars_workers: Mutex<Option<[BarsWorkers; 2]>>,

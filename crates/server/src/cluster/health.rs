@@ -24,7 +24,7 @@ pub(crate) struct ClusterHealth {
     /// Live nodes with a link to this one, direct or through another node.
     pub(crate) linked: u32,
     /// Addresses from discovery at which no node is seen.
-    unseen_addresses: usize,
+    pub(crate) unseen_addresses: usize,
     /// Why discovery failed.
     discovery_error: Option<String>,
     /// For each address without a link: the address, the cause and the fix.

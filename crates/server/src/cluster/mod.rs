@@ -3,16 +3,19 @@
 //! [`ClusterMode`] joins the cluster, and [`ClusterHealth`] says whether expected nodes are missing. Each subsystem defines its own requests to other
 //! nodes with [`tickwire_pubsub::requests`], and `app` registers them.
 
+mod formation;
 mod health;
 mod mode;
 mod simulated;
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) mod wire;
 
 use tickwire_pubsub::{NodeId, requests::PeerClient};
 
 pub use self::simulated::SimulatedCluster;
 pub(crate) use self::{
+    formation::{ExpectedNodes, Formation},
     health::{ClusterHealth, ClusterHealthMonitor, HealthChange},
     mode::{ClusterMode, secrets},
     simulated::SimulatedNode,

@@ -1,4 +1,4 @@
-//! The requests about the devices at sites, in protobuf.
+//! The requests about the devices at sites, and the runs of queued messages, in protobuf.
 
 use std::time::Duration;
 
@@ -26,6 +26,8 @@ pub(crate) enum SiteRequest {
         payload: Bytes,
         wants_reply: bool,
         deadline: Duration,
+        /// To an edge node: by the clock in its heartbeats.
+        expires_at: Option<Duration>,
     },
     List,
 }
@@ -66,9 +68,13 @@ impl Request for SiteRequest {
     fn encode(&self, body: &mut BytesMut) {
         let request = match self.clone() {
             Self::Find(device) => Body::Find(device),
-            Self::Command { device, payload, wants_reply, deadline } => {
-                Body::Command(Command { device, payload, wants_reply, deadline_ms: millis(deadline) })
-            }
+            Self::Command { device, payload, wants_reply, deadline, expires_at } => Body::Command(Command {
+                device,
+                payload,
+                wants_reply,
+                deadline_ms: millis(deadline),
+                expires_ms: expires_at.map(millis),
+            }),
             Self::List => Body::List(true),
         };
         write_message(&pb::ServerSiteRequest { body: Some(request) }, body);
@@ -77,9 +83,15 @@ impl Request for SiteRequest {
     fn decode(body: Bytes) -> Option<Self> {
         Some(match pb::ServerSiteRequest::decode(body).ok()?.body? {
             Body::Find(device) => Self::Find(device),
-            Body::Command(Command { device, payload, wants_reply, deadline_ms }) => {
+            Body::Command(Command { device, payload, wants_reply, deadline_ms, expires_ms }) => {
                 let deadline = Duration::from_millis(deadline_ms).min(COMMAND_DEADLINE_MAX);
-                Self::Command { device, payload, wants_reply, deadline }
+                Self::Command {
+                    device,
+                    payload,
+                    wants_reply,
+                    deadline,
+                    expires_at: expires_ms.map(Duration::from_millis),
+                }
             }
             Body::List(_) => Self::List,
         })
@@ -101,4 +113,15 @@ impl Request for SiteRequest {
         let outcome = if outcome == REPLIED { Some(CommandOutcome::Replied(reply)) } else { known };
         Some(SiteAnswer { linked_for: linked_ms.map(Duration::from_millis), outcome, devices })
     }
+}
+
+/// Adds the run of the edge node to an encoded message.
+pub(super) fn with_run(mut message: Vec<u8>, run: u64) -> Vec<u8> {
+    message.extend(pb::SiteMessage { run, ..pb::SiteMessage::default() }.encode_to_vec());
+    message
+}
+
+/// `None` for a message that version 0.4.0 has queued.
+pub(super) fn run_of(message: &Bytes) -> Option<u64> {
+    Some(pb::SiteMessage::decode(message.clone()).ok()?.run).filter(|run| *run != 0)
 }

@@ -92,6 +92,7 @@ pub(super) async fn read(
         let detail = format!("{symbol} has no bars yet; they begin with its first {first} while its market is open.");
         return Err(HttpProblem::not_found("unknown_symbol", detail));
     }
+    history.missing.extend(std::mem::take(&mut history.lost));
     if params.fill {
         let hours = state.live.load().config.bars.hours(&symbol);
         history.bars = history.bars.fill(query.interval, query.limit, hours.as_deref());
@@ -183,7 +184,7 @@ async fn records(
     Ok(response)
 }
 
-fn json_body(symbol: &Symbol, interval: Interval, BarHistory { price, bars, day, missing }: &BarHistory) -> String {
+fn json_body(symbol: &Symbol, interval: Interval, BarHistory { price, bars, day, missing, .. }: &BarHistory) -> String {
     let day = day.map(
         |day| json!({"start": day.start, "high": day.high.to_string(), "low": day.low.to_string(), "gap": day.gap}),
     );

@@ -5,13 +5,18 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tickwire_pubsub::requests::{Handlers, NodeAnswer};
 
-use super::{Persistence, wire::AwaitSaved};
+use super::{
+    Persistence,
+    wire::{AwaitSaved, ReadFolder},
+};
 
 impl Persistence {
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let persistence = Arc::clone(self);
         handlers.serve(move |_, AwaitSaved| persistence.saved_here());
+        let persistence = Arc::clone(self);
+        handlers.serve(move |from, ReadFolder| std::future::ready(persistence.folder_report(from)));
     }
 
     /// Waits until each node has all its earlier changes in its store. The deadline applies to each node.

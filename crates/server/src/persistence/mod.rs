@@ -7,6 +7,7 @@ mod bar_history;
 mod bars;
 mod cache;
 mod cluster;
+mod folders;
 mod free_space;
 mod nodes;
 mod pending;
@@ -37,6 +38,7 @@ use self::{
     background::Background,
     bars::NewestTradeRows,
     cache::QuoteCache,
+    folders::Folders,
     nodes::SeenNodes,
     pending::{PendingChanges, quote_change},
 };
@@ -117,6 +119,7 @@ struct State {
     is_outdated: bool,
     restored_at: Option<Instant>,
     nodes: SeenNodes,
+    folders: Folders,
     /// Symbols that were removed and still have rows.
     removed: VecDeque<Symbol>,
     /// Whether the store has reached `store.bytes`.

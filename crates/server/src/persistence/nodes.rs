@@ -15,22 +15,22 @@ use super::Persistence;
 const NODES: &[u8] = b"node/";
 
 /// How often the time at which a node was seen is saved.
-const SEEN_INTERVAL: Duration = Duration::from_hours(1);
+pub(super) const SEEN_INTERVAL: Duration = Duration::from_hours(1);
 
 /// The names of nodes, and when they were seen, in seconds since the Unix epoch.
 pub(super) type SeenNodes = BTreeMap<String, u64>;
 
 impl Persistence {
-    fn has_folder(&self) -> bool {
+    pub(super) fn has_folder(&self) -> bool {
         self.settings.place.as_ref().is_some_and(|place| !place.is_shared())
     }
 
     /// Reads which nodes were in the cluster.
     pub(super) async fn load_nodes(&self, store: &dyn Store) -> Result<(), StoreError> {
         if self.has_folder() {
-            let rows = store.scan(NODES).try_concat().await?;
-            let name = |key: &[u8]| String::from_utf8_lossy(&key[NODES.len()..]).into_owned();
-            self.state.lock().nodes.extend(rows.into_iter().map(|row| (name(&row.key), row.stamp.clock)));
+            let nodes = read_times(store, NODES).await?;
+            self.state.lock().nodes.extend(nodes);
+            self.load_folders(store).await?;
         }
         Ok(())
     }
@@ -50,11 +50,7 @@ impl Persistence {
         if due.is_empty() {
             return Ok(());
         }
-        let stamp = StoreStamp { clock: now, ..StoreStamp::default() };
-        let key = |name: &str| [NODES, name.as_bytes()].concat().into();
-        store
-            .commit(due.iter().map(|name| Change::Put { key: key(name), stamp, value: Default::default() }).collect())
-            .await?;
+        store.commit(due.iter().map(|name| time_row(NODES, name, now)).collect()).await?;
         self.state.lock().nodes.extend(due.into_iter().map(|name| (name.to_owned(), now)));
         Ok(())
     }
@@ -76,6 +72,19 @@ impl Persistence {
     }
 }
 
-fn unix_seconds() -> u64 {
+/// The names after a prefix, with their times.
+pub(super) async fn read_times(store: &dyn Store, prefix: &'static [u8]) -> Result<SeenNodes, StoreError> {
+    let rows = store.scan(prefix).try_concat().await?;
+    let name = |key: &[u8]| String::from_utf8_lossy(&key[prefix.len()..]).into_owned();
+    Ok(rows.into_iter().map(|row| (name(&row.key), row.stamp.clock)).collect())
+}
+
+/// The time is the stamp, so the later one stays.
+pub(super) fn time_row(prefix: &[u8], name: &str, seconds: u64) -> Change {
+    let stamp = StoreStamp { clock: seconds, ..StoreStamp::default() };
+    Change::Put { key: [prefix, name.as_bytes()].concat().into(), stamp, value: Default::default() }
+}
+
+pub(super) fn unix_seconds() -> u64 {
     SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).as_ref().map_or(0, Duration::as_secs)
 }

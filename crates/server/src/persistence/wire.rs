@@ -66,3 +66,54 @@ impl Request for ReadBarRows {
         Some((!failed).then_some(rows))
     }
 }
+
+/// Asks for the marks in the folder of a node.
+#[derive(Debug)]
+pub(crate) struct ReadFolder;
+
+/// All are 0 until the node has written its first mark.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct FolderMarks {
+    /// The last mark before this start of the node.
+    pub(super) found: u64,
+    /// The first mark of this start.
+    pub(super) first: u64,
+    pub(super) newest: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct FolderReport {
+    pub(super) marks: FolderMarks,
+    /// The newest known mark of the node that asks.
+    pub(super) yours: u64,
+    /// The names of nodes that have lost data, and when this was noticed.
+    pub(super) losses: Vec<(String, u64)>,
+}
+
+impl Request for ReadFolder {
+    type Answer = FolderReport;
+    const NUMBER: u32 = 26;
+    const ANSWER_NUMBER: u32 = 25;
+
+    fn lane(&self) -> Lane {
+        Lane::Control
+    }
+
+    fn encode(&self, _: &mut BytesMut) {}
+
+    fn decode(_: Bytes) -> Option<Self> {
+        Some(Self)
+    }
+
+    fn encode_answer(answer: &FolderReport, body: &mut BytesMut) {
+        let FolderMarks { found, first, newest } = answer.marks;
+        let losses = answer.losses.iter().cloned().map(|(node, noticed_s)| pb::server_folder::Loss { node, noticed_s });
+        write_message(&pb::ServerFolder { found, first, newest, yours: answer.yours, losses: losses.collect() }, body);
+    }
+
+    fn decode_answer(body: Bytes) -> Option<FolderReport> {
+        let pb::ServerFolder { found, first, newest, yours, losses } = pb::ServerFolder::decode(body).ok()?;
+        let losses = losses.into_iter().map(|loss| (loss.node, loss.noticed_s)).collect();
+        Some(FolderReport { marks: FolderMarks { found, first, newest }, yours, losses })
+    }
+}

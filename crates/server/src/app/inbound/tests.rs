@@ -23,7 +23,7 @@ use tickwire_pubsub::{
 use super::*;
 use crate::{
     bar_history::wire::ReadHistory,
-    cluster::tests::TestCluster,
+    cluster::{tests::TestCluster, wire::ReadProgress},
     disconnect::SocketSelector,
     edge::wire::SiteRequest,
     http::longpoll::wire::{Poll, PollLeft, PollPublish},
@@ -31,7 +31,7 @@ use crate::{
     logic::wire::ScriptRequest,
     observe::{ViewQuery, wire::ReadLoad},
     own::calls::CallRequest,
-    persistence::wire::{AwaitSaved, ReadBarRows},
+    persistence::wire::{AwaitSaved, ReadBarRows, ReadFolder},
     quotes::wire::{ListQuotes, ReadBars, Refresh},
     singletons::wire::AskForSingleton,
     topics::{derived::wire::ReadDerived, shared::wire::SharedRequest},
@@ -245,7 +245,8 @@ fn site_exchanges() -> Vec<Exchange> {
     let site = |lane, body, answer| {
         Exchange(lane, Asked::Site(pb::ServerSiteRequest { body: Some(body) }), Answered::Site(answer))
     };
-    let command = Command { device: "a".into(), payload: "x".into(), wants_reply: true, deadline_ms: 5 };
+    let command =
+        Command { device: "a".into(), payload: "x".into(), wants_reply: true, deadline_ms: 5, expires_ms: Some(9) };
     let replied = pb::ServerSiteAnswer { outcome: "replied".into(), reply: "y".into(), ..Default::default() };
     vec![
         site(Lane::Ingest, Body::Find("a".into()), pb::ServerSiteAnswer { linked_ms: Some(0), ..Default::default() }),
@@ -254,10 +255,29 @@ fn site_exchanges() -> Vec<Exchange> {
     ]
 }
 
+fn start_exchanges() -> Vec<Exchange> {
+    let progress = pb::ServerProgress { started: true, formed: false };
+    let losses = vec![pb::server_folder::Loss { node: "a".into(), noticed_s: 5 }];
+    let folder = pb::ServerFolder { found: 1, first: 2, newest: 3, yours: 4, losses };
+    vec![
+        Exchange(Lane::Control, Asked::Progress(pb::ServerProgressRequest {}), Answered::Progress(progress)),
+        Exchange(Lane::Control, Asked::Folder(pb::ServerFolderRequest {}), Answered::Folder(folder)),
+    ]
+}
+
 fn exchanges() -> impl Iterator<Item = Exchange> {
-    [control_exchanges, room_exchanges, ingest_exchanges, poll_exchanges, read_exchanges, own_exchanges, site_exchanges]
-        .into_iter()
-        .flat_map(|exchanges| exchanges())
+    [
+        control_exchanges,
+        room_exchanges,
+        ingest_exchanges,
+        poll_exchanges,
+        read_exchanges,
+        own_exchanges,
+        site_exchanges,
+        start_exchanges,
+    ]
+    .into_iter()
+    .flat_map(|exchanges| exchanges())
 }
 
 /// A new field in `server.proto` does not compile until it is listed here.
@@ -285,6 +305,8 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Call(_) => exchange.check::<CallRequest>(),
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),
             Asked::Site(_) => exchange.check::<SiteRequest>(),
+            Asked::Progress(_) => exchange.check::<ReadProgress>(),
+            Asked::Folder(_) => exchange.check::<ReadFolder>(),
             Asked::BarHistory(_) => exchange.check::<ReadHistory>(),
             Asked::Script(_) => exchange.check::<ScriptRequest>(),
             // The crate `sources` has these types, and compares their bytes.

@@ -52,6 +52,7 @@ impl SiteLinks {
             SiteRequest::Command { device, deadline, .. } => {
                 answer.outcome = Some(CommandOutcome::Unreachable);
                 for link in self.links_of(Some(device)) {
+                    let request = expiring(request.clone(), &link);
                     let outcome = link.ask(&request, *deadline + LINE_GRACE).await.and_then(|answer| answer.outcome);
                     let limit = self.parts.hub.limits.packet_bytes;
                     let outcome = outcome.filter(|outcome| match outcome {
@@ -116,6 +117,17 @@ impl SiteLinks {
     }
 }
 
+/// Adds the end of a command by the clock of the edge node, because the line can hold it for any time.
+fn expiring(mut command: SiteRequest, link: &Link) -> SiteRequest {
+    if let SiteRequest::Command { deadline, expires_at, .. } = &mut command {
+        // The heartbeat has taken one half of the round trip, and the command takes the other one.
+        *expires_at = link.heartbeat.lock().map(|(heartbeat, arrived)| {
+            heartbeat.sent.saturating_add(arrived.elapsed() + heartbeat.round_trip.min(LINE_GRACE) + *deadline)
+        });
+    }
+    command
+}
+
 impl SiteDevices for SiteLinks {
     fn command(
         self: Arc<Self>,
@@ -124,7 +136,7 @@ impl SiteDevices for SiteLinks {
         wants_reply: bool,
         deadline: Duration,
     ) -> BoxFuture<'static, CommandOutcome> {
-        let command = SiteRequest::Command { device: device.clone(), payload, wants_reply, deadline };
+        let command = SiteRequest::Command { device: device.clone(), payload, wants_reply, deadline, expires_at: None };
         Box::pin(self.send_command(device, command, deadline))
     }
 

@@ -168,6 +168,10 @@ impl SiteLinks {
         if !health.is_started() || health.is_draining() {
             return Err(LinkEnd::Draining);
         }
+        if !self.parts.formation.is_formed() {
+            return Err(LinkEnd::Unavailable("the node waits for the other nodes of the core"))
+                .inspect_err(|end| end.report(&site, address));
+        }
         let frontend = &self.parts.lifecycle.frontend;
         let first = frontend.cancelled().run_until_cancelled(tokio::time::timeout(SILENCE_MAX, incoming.next())).await;
         let Some(Ok(Some(Ok(Some(FromSite::Hello(mut hello)))))) = first else {

@@ -32,8 +32,8 @@ use crate::{
 /// The messages of one batch. An edge node sends up to 128 KiB.
 pub(super) const BATCH_MAX: usize = 50_000;
 
-/// The queues of one site. Each volume has its own.
-const QUEUES_MAX: usize = 1_000;
+/// The receipts of one site. Each start of its node needs one, and only the last few have unconfirmed messages.
+const RECEIPTS_MAX: usize = 32;
 
 /// How long the link waits for a full broker or for the receipt. Then it ends, and the site sends the batch again.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -99,6 +99,22 @@ impl ReceiptRecord<'_> {
     /// Returns `false` if the receipt may have changed since it was read.
     async fn write(&self, read: &Read, receipt: Receipt) -> bool {
         let json = json!({"put": {&self.key: receipt}, "if": {&self.key: read.seq}, "epoch": read.epoch});
+        self.submit(json).await
+    }
+
+    /// Removes the oldest receipts of a site, so that there is room for this one. After a failure, the next new receipt does it.
+    async fn make_room(&self, site: &str) {
+        let all = self.state.read(|state| state.log.content().everything()).records;
+        let of_site = all.iter().filter(|(key, record)| key.starts_with(site) && record.is_live());
+        let mut receipts: Vec<_> = of_site.map(|(key, record)| (record.seq, key.to_string())).collect();
+        receipts.sort_unstable();
+        let oldest: Vec<_> = receipts.into_iter().rev().skip(RECEIPTS_MAX - 1).map(|(_, key)| key).collect();
+        if !oldest.is_empty() {
+            self.submit(json!({"drop": oldest})).await;
+        }
+    }
+
+    async fn submit(&self, json: serde_json::Value) -> bool {
         let Ok((change, id)) = read_change(&json.to_string().into(), &RECEIPTS, None) else { return false };
         self.state.topics().submit(self.state.topic(), change, id).wait().await.is_ok()
     }
@@ -172,12 +188,7 @@ impl SiteLinks {
         let site = format!("{:016x}/", tickwire_broker::fingerprint(&[link.site.as_bytes()]));
         let record = ReceiptRecord { state, key: format!("{site}{queue:016x}") };
         if record.read().epoch.is_none() {
-            let all = state.read(|state| state.log.content().everything()).records;
-            if all.iter().filter(|(key, record)| key.starts_with(&site) && record.is_live()).count() >= QUEUES_MAX {
-                return Err(LinkEnd::Limit(
-                    "the site has used 1,000 queues in 90 days; give its node a lasting volume",
-                ));
-            }
+            record.make_room(&site).await;
         }
         let positions = record.claim(link, first..end).await?;
         count_site_messages("repeated", positions.start - first);

@@ -20,6 +20,7 @@ pub(crate) use self::link::LinkEnd;
 pub(super) use self::messages::may_cross_line;
 use crate::{
     bar_history::BarReader,
+    cluster::Formation,
     config::{ChannelKind, edge::is_listed},
     disconnect::Disconnects,
     lifecycle::Lifecycle,
@@ -41,6 +42,7 @@ pub(crate) struct LinkParts {
     pub(crate) states: Arc<States>,
     pub(crate) logic: Arc<Logic>,
     pub(crate) disconnects: Arc<Disconnects>,
+    pub(crate) formation: Arc<Formation>,
     pub(crate) lifecycle: Lifecycle,
 }
 

@@ -3,6 +3,7 @@
 use std::{error::Error, time::Duration};
 
 use futures_util::{StreamExt as _, stream};
+use hyper_util::client::legacy::connect::HttpConnector;
 use tickwire_auth::files::read_key_file;
 use tickwire_edge::{FromCore, Parts, SitePacket};
 use tickwire_proto::mesh::v1::edge_client::EdgeClient;
@@ -11,6 +12,7 @@ use tonic::{
     Code, Request, Status,
     transport::{Certificate, ClientTlsConfig, Endpoint},
 };
+use tower::ServiceExt as _;
 
 use crate::config::edge::EdgeConfig;
 
@@ -20,6 +22,8 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// What happens on a link.
 #[derive(Debug)]
 pub(super) enum LinkEvent {
+    /// TCP has connected, and the handshakes begin.
+    Connected,
     /// `None` for a part of a message.
     Received(Option<FromCore>),
     Ended(Failure),
@@ -67,7 +71,9 @@ pub(super) async fn run(
 ) {
     let url = config.core[address].clone();
     let carried = async {
-        let opened = tokio::time::timeout(OPEN_TIMEOUT, open(config, &url, outgoing)).await;
+        let reports = events.clone();
+        let on_connect = move || drop(reports.try_send((link, LinkEvent::Connected)));
+        let opened = tokio::time::timeout(OPEN_TIMEOUT, open(config, &url, outgoing, on_connect)).await;
         let mut incoming = opened.map_err(|_| Failure::from("no answer".to_owned()))??;
         let mut parts = Parts::default();
         while let Some(packet) = incoming.message().await? {
@@ -88,6 +94,8 @@ fn hint(cause: &str) -> &'static str {
     let has = |texts: &[&str]| texts.iter().any(|text| cause.contains(text));
     if has(&["invalid peer certificate"]) {
         "the certificate is not accepted; check edge.ca and the host name: "
+    } else if has(&["502 Bad Gateway", "503 Service Unavailable", "504 Gateway Timeout"]) {
+        "a proxy answers, and does not reach the core: "
     } else if has(&["invalid compression flag"]) {
         "this is no gRPC port; name the core's listen.grpc: "
     } else if has(&["HandshakeFailure", "corrupt message", "h2 protocol error", "transport error"]) {
@@ -102,10 +110,11 @@ async fn open(
     config: EdgeConfig,
     url: &str,
     mut outgoing: mpsc::Receiver<SitePacket>,
+    on_connect: impl Fn() + Clone + Send + 'static,
 ) -> Result<tonic::Streaming<tickwire_edge::CorePacket>, Failure> {
     let url = url.to_owned();
     let prepare = move || {
-        let mut endpoint = Endpoint::from_shared(url).map_err(|error| Failure::of(&error))?.tcp_nodelay(true);
+        let mut endpoint = Endpoint::from_shared(url).map_err(|error| Failure::of(&error))?;
         if endpoint.uri().scheme_str() == Some("https") {
             let tls = match &config.ca {
                 Some(ca) => ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read_key_file(ca)?)),
@@ -116,7 +125,14 @@ async fn open(
         Ok::<_, Failure>((endpoint, config.read_key()?))
     };
     let (endpoint, key) = tokio::task::spawn_blocking(prepare).await.map_err(|error| Failure::of(&error))??;
-    let channel = endpoint.connect().await.map_err(|error| Failure::of(&error))?;
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    let connector = tcp.map_response(move |stream| {
+        on_connect();
+        stream
+    });
+    let channel = endpoint.connect_with_connector(connector).await.map_err(|error| Failure::of(&error))?;
     let packets = stream::poll_fn(move |context| outgoing.poll_recv(context));
     let mut request = Request::new(packets.flat_map(|packet| stream::iter(Parts::of_site(packet))));
     let bearer = format!("Bearer {key}").parse().map_err(|_| "edge.key_file has more than one line".to_owned())?;

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use super::queue::DiskQueue;
 use crate::{
     config::edge::is_listed,
-    edge::{links::may_cross_line, metrics},
+    edge::{links::may_cross_line, metrics, wire::with_run},
     messages::name_of,
     telemetry,
 };
@@ -59,6 +59,6 @@ impl CoreQueue for Outgoing {
             expires_us: expires_in.map(|left| Moment::now().after(left).unix_us),
         };
         metrics::count_messages("queued", 1);
-        queue.append(&queued.encode())
+        queue.append(&with_run(queued.encode(), queue.run))
     }
 }

@@ -19,7 +19,10 @@ use tickwire_edge::{Batch, FromSite, SitePacket};
 use tickwire_store::segments::{Block, BlockRead, BlockReader, LogError, Retention, SegmentWriter};
 use tokio::sync::{mpsc, watch};
 
-use crate::{edge::metrics, telemetry};
+use crate::{
+    edge::{metrics, wire::run_of},
+    telemetry,
+};
 
 /// A block or a batch of this size gets no further message.
 const BATCH_BYTES: usize = 64 << 10;
@@ -39,6 +42,8 @@ const CONFIRMED: &str = "confirmed";
 pub(super) struct DiskQueue {
     folder: PathBuf,
     id: u64,
+    /// Random for each start. A restored folder uses positions again, so the core knows a message by its run and its position.
+    pub(super) run: u64,
     bytes_max: u64,
     drops_oldest: bool,
     state: Mutex<State>,
@@ -73,6 +78,7 @@ impl DiskQueue {
         let queue = Arc::new(Self {
             folder: folder.to_owned(),
             id: writer.id(),
+            run: fastrand::u64(1..),
             bytes_max,
             drops_oldest,
             state: Mutex::new(State { first, next, ..State::default() }),
@@ -217,6 +223,19 @@ impl DiskQueue {
         Ok(())
     }
 
+    /// One batch for each run.
+    fn batches(&self, first: u64, messages: Vec<Bytes>) -> Vec<Batch> {
+        let mut batches = Vec::<Batch>::new();
+        for (message, position) in messages.into_iter().zip(first..) {
+            let queue = run_of(&message).unwrap_or(self.id);
+            match batches.last_mut().filter(|batch| batch.queue == queue) {
+                Some(batch) => batch.messages.push(message),
+                None => batches.push(Batch { queue, first: position, messages: vec![message] }),
+            }
+        }
+        batches
+    }
+
     /// Sends all waiting messages and later ones over a link. `confirmed` has the position that the core has confirmed on it.
     pub(super) async fn send(self: Arc<Self>, link: mpsc::Sender<SitePacket>, mut confirmed: watch::Receiver<u64>) {
         let (mut synced, mut next, mut in_flight) = (self.synced.subscribe(), 0, VecDeque::new());
@@ -228,18 +247,15 @@ impl DiskQueue {
             let read = tokio::task::spawn_blocking(move || read_batch(&mut reading.lock(), next, end)).await;
             match read.map_err(|error| error.to_string()).and_then(|read| read.map_err(|error| error.to_string())) {
                 Ok(Read::Messages(messages)) => {
-                    let first = next;
-                    next += messages.len() as u64;
-                    in_flight.push_back(next);
-                    if link
-                        .send(FromSite::Messages(Batch { queue: self.id, first, messages }).into_packet())
-                        .await
-                        .is_err()
-                    {
-                        return;
-                    }
-                    if let Some(oldest) = (in_flight.len() >= WINDOW).then(|| in_flight.pop_front()).flatten() {
-                        let _ = confirmed.wait_for(|confirmed| *confirmed >= oldest).await;
+                    for batch in self.batches(next, messages) {
+                        next += batch.messages.len() as u64;
+                        in_flight.push_back(next);
+                        if link.send(FromSite::Messages(batch).into_packet()).await.is_err() {
+                            return;
+                        }
+                        if let Some(oldest) = (in_flight.len() >= WINDOW).then(|| in_flight.pop_front()).flatten() {
+                            let _ = confirmed.wait_for(|confirmed| *confirmed >= oldest).await;
+                        }
                     }
                 }
                 Ok(Read::Gap(end)) => {

@@ -76,15 +76,16 @@ impl Site {
     /// Keeps the links to the core until cancelled.
     pub(crate) async fn run(self: Arc<Self>, parts: SiteParts, cancel: CancellationToken) {
         let (events, mut received) = mpsc::channel(EVENTS_MAX);
+        let started_at = Instant::now();
         let mut task = Task {
-            handlers: received::handlers(&parts),
+            handlers: received::handlers(&parts, started_at),
             uplinks: Uplinks::new(self.config.core.len(), Instant::now()),
             site: Arc::clone(&self),
             parts,
             links: HashMap::new(),
             active: None,
             events,
-            started_at: Instant::now(),
+            started_at,
             failure_log: Throttle::new(Duration::from_secs(30)),
             clock_log: Throttle::new(Duration::from_secs(600)),
         };
@@ -249,6 +250,10 @@ impl Task {
                 }
             }
             LinkEvent::Received(_) => Vec::new(),
+            LinkEvent::Connected => {
+                self.uplinks.connected(number, now);
+                Vec::new()
+            }
             LinkEvent::Ended(Failure { cause, is_refusal }) => {
                 self.links.remove(&number);
                 let actions = self.uplinks.closed(number, now);

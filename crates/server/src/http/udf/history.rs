@@ -81,7 +81,7 @@ async fn read(
     price: Option<BarPrice>,
 ) -> Result<Vec<AnyBar>, HttpProblem> {
     let history = read_history(state, symbol, query, price).await?;
-    let BarHistory { price, bars, day, missing } = history;
+    let BarHistory { price, bars, day, missing, .. } = history;
     // Charts take an empty answer for the end of the history. So it must not come from a present node whose store fails.
     let view = state.peers.view();
     if bars.is_empty() && view.members().iter().any(|member| missing.contains(&*member.node.name)) {

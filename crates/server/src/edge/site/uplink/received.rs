@@ -1,8 +1,12 @@
 //! Handles the messages of the active link.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
+use tickwire_broker::CommandOutcome;
 use tickwire_edge::{Call, Confirmation, FromCore, FromSite, Malformed, SymbolChanges};
 use tickwire_market::{Moment, Upstream as _, symbol_of_internal_topic};
 use tickwire_pubsub::{Role, Topic, requests::Handlers};
@@ -18,8 +22,8 @@ use crate::{
     topics::shared::decode_update,
 };
 
-/// The requests that the core can send.
-pub(super) fn handlers(parts: &SiteParts) -> Handlers {
+/// The requests that the core can send. The clock of the heartbeats counts from `started_at`.
+pub(super) fn handlers(parts: &SiteParts, started_at: Instant) -> Handlers {
     let mut handlers = Handlers::default();
     parts.disconnects.register(&mut handlers);
     let broker = Arc::clone(&parts.broker);
@@ -27,8 +31,11 @@ pub(super) fn handlers(parts: &SiteParts) -> Handlers {
         let broker = Arc::clone(&broker);
         async move {
             match request {
-                SiteRequest::Command { device, payload, wants_reply, deadline } => {
-                    let outcome = broker.send_command(&device, payload, wants_reply, deadline).await;
+                SiteRequest::Command { device, payload, wants_reply, deadline, expires_at } => {
+                    let outcome = match expires_at.map_or(Duration::MAX, |at| at.saturating_sub(started_at.elapsed())) {
+                        Duration::ZERO => CommandOutcome::Timeout,
+                        left => broker.send_command(&device, payload, wants_reply, deadline.min(left)).await,
+                    };
                     SiteAnswer { outcome: Some(outcome), ..SiteAnswer::default() }
                 }
                 SiteRequest::List => SiteAnswer { devices: broker.all_devices().await, ..SiteAnswer::default() },
