@@ -56,6 +56,8 @@ impl Core {
             let operator = json!({"name": "tests", "secret": PUBLISH_KEY, "scopes": ["publish", "admin"]});
             plan.sets.push(format!("auth.key={}", json!([operator, site::key(), coap::key()])));
             plan.sets.push(format!("listen.coap={coap}"));
+            // Otherwise the site would wait for the former node that the folder names.
+            plan.sets.push("cluster.expect=1".to_owned());
         }
         plan.sets.extend(features.has_scripts.then(|| scripts::LONG_CALL_TIME.to_owned()));
         Self { cluster: Cluster::start(plan).await, mqtt, coap }
