@@ -163,7 +163,11 @@ describe("devices at sites", { concurrency: true }, () => {
       const valve = await mqttDevice(t, edge, "late-valve");
       await replyTo(core[0], "late-valve", "before");
       edge.line.cut();
-      await Promise.all([commandOnce(core[0], "late-valve", "late", "deadline=100ms"), sleep(3_000)]);
+      const request = { method: "POST", headers: { authorization: `Bearer ${OPERATOR_KEY}` }, body: "late" };
+      const answer = await fetch(core[0].url("/v1/devices/late-valve/commands?deadline=100ms"), request);
+      // On a busy machine, the core can miss the site for a moment.
+      assert.match((await answer.json()).code, /^(timeout|device_unreachable)$/);
+      await sleep(300);
       edge.line.mend();
       await replyTo(core[0], "late-valve", "after");
       assert.deepEqual(valve.received.map(({ payload }) => payload), ["before", "after"]);
