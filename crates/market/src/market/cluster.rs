@@ -123,9 +123,11 @@ impl PeerState {
     }
 }
 
-/// Replaces the waiting replica of a symbol. The trades of both stay.
+/// Replaces the waiting replica of a symbol. The trades of both stay, up to a limit. Beyond it, repeats of the earlier ones get `too_late`.
 fn keep_early(early: &mut BTreeMap<Symbol, SymbolReplica>, mut replica: SymbolReplica) {
+    const TRADES_MAX: usize = 40_000;
     let earlier = early.remove(&replica.symbol).and_then(|earlier| earlier.trades);
+    let earlier = earlier.filter(|earlier| earlier.records.len() < TRADES_MAX);
     if let (Some(trades), Some(earlier)) = (&mut replica.trades, earlier) {
         trades.prepend(*earlier);
     }
