@@ -12,6 +12,8 @@ mod reader;
 mod recovery;
 #[cfg(test)]
 mod tests;
+#[doc(hidden)]
+pub mod unstable;
 mod writer;
 
 use std::{

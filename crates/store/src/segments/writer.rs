@@ -16,6 +16,7 @@ use super::{
     frame::{Frame, FramePositions, write_segment_header},
     head::{HEAD_NAME, Head},
     recovery::recover,
+    unstable::Removal,
 };
 
 const SEGMENT_BYTES_MAX: u64 = 256 << 20;
@@ -23,6 +24,9 @@ const SEGMENT_AGE_MAX: Duration = Duration::from_secs(3600);
 
 /// Retention removes whole segments, so a small log needs small ones.
 const SEGMENTS_MIN: u32 = 8;
+
+/// A smaller log is not what fills a disk, so it stays.
+const SMALL_LOG_BYTES: u64 = 128 << 10;
 
 /// How much of a log is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,6 +56,8 @@ pub struct SegmentWriter {
     folder: PathBuf,
     retention: Retention,
     segment_bytes_max: u64,
+    /// The size of the log at the last removal, if the disk has ever been full. Segments are then a part of this size.
+    room: Option<u64>,
     head: Head,
     /// It also holds the lock of the folder.
     head_file: File,
@@ -99,6 +105,7 @@ impl SegmentWriter {
             folder: folder.to_owned(),
             retention,
             segment_bytes_max,
+            room: None,
             head,
             head_file,
             first_at_open,
@@ -148,7 +155,8 @@ impl SegmentWriter {
     }
 
     fn close_segment_if_due(&mut self, now: SystemTime) {
-        let bytes_max = self.segment_bytes_max;
+        let part = self.room.map_or(u64::MAX, |room| SMALL_LOG_BYTES.max(room / u64::from(SEGMENTS_MIN)));
+        let bytes_max = self.segment_bytes_max.min(part);
         let age_max = SEGMENT_AGE_MAX.min(self.retention.age / SEGMENTS_MIN);
         self.segment.take_if(|segment| {
             let is_old = now.duration_since(segment.created).is_ok_and(|age| age >= age_max);
@@ -211,6 +219,10 @@ impl SegmentWriter {
     /// # Errors
     /// If the folder cannot be read, or a segment cannot be removed.
     pub fn remove_old(&mut self, now: SystemTime) -> Result<Retained, LogError> {
+        self.remove(Removal::default(), now)
+    }
+
+    pub(super) fn remove(&mut self, removal: Removal, now: SystemTime) -> Result<Retained, LogError> {
         let mut segments = Vec::new();
         for start in segment_starts(&self.folder)? {
             let path = segment_path(&self.folder, start);
@@ -219,12 +231,19 @@ impl SegmentWriter {
         }
         let bytes = segments.iter().map(|(.., metadata)| metadata.len()).sum();
         let mut retained = Retained { first: self.head.end, bytes, ..Retained::default() };
+        if removal.is_disk_full || self.room.is_some() {
+            self.room = Some(bytes);
+        }
+        let needs_room = removal.is_disk_full && bytes > SMALL_LOG_BYTES;
         for (index, (start, path, metadata)) in segments.iter().enumerate() {
             let age = metadata.modified().ok().and_then(|written| now.duration_since(written).ok());
             let is_last = index + 1 == segments.len();
-            if age.is_some_and(|age| age >= self.retention.age) {
+            let end = segments.get(index + 1).map_or(self.head.end, |(next, ..)| *next);
+            let is_needed = removal.needed.is_some_and(|needed| needed < end);
+            let is_excess = retained.bytes > self.retention.bytes && !is_last && !(is_needed && removal.keeps_excess);
+            if !is_needed && age.is_some_and(|age| age >= self.retention.age) {
                 retained.removed_by_age += 1;
-            } else if retained.bytes > self.retention.bytes && !is_last {
+            } else if is_excess || (needs_room && index == 0 && !is_needed) {
                 retained.removed_by_size += 1;
             } else {
                 retained.first = *start;
