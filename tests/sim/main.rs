@@ -31,6 +31,7 @@ mod scripts;
 mod seeds;
 mod shared_state;
 mod singletons;
+mod sinks;
 mod site_queue;
 mod sources;
 mod takeover;

@@ -3,8 +3,10 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { eventually } from "../clients/eventually.mjs";
+import { openConnection, tickLog } from "./behaviours.mjs";
 import { startClickHouse } from "./clickhouse.mjs";
-import { metric, startNode, startNodes } from "./nodes.mjs";
+import { Nats } from "./nats.mjs";
+import { metric, rewind, startNode, startNodes } from "./nodes.mjs";
 import { PYTHON, TICKWIRE, run, temporaryFolder } from "./programs.mjs";
 
 const PAGE = readFileSync(new URL("../../docs/analytics.md", import.meta.url), "utf8");
@@ -46,6 +48,16 @@ const EXPECTED = [
   [{ trade: "a", from_mid: 1 }, { trade: "b", from_mid: -3 }, { trade: AWKWARD, from_mid: 2 }],
 ];
 const withoutMinutes = (results) => JSON.parse(JSON.stringify(results, (key, value) => (key === "minute" ? undefined : value)));
+
+/** Exports the logs of the nodes, and returns the results of the queries among the statements. */
+async function askDuckDb(nodes, sql) {
+  const cwd = temporaryFolder();
+  await run(TICKWIRE, ["export", ...nodes.map((node) => `${node.data}/ticks`), "--to", cwd]);
+  const script = `import duckdb, json, sys
+results = [duckdb.sql(sql).to_arrow_table().to_pylist() if sql.startswith("SELECT") else duckdb.execute(sql) for sql in sys.argv[1:]]
+print(json.dumps([result for result in results if isinstance(result, list)], default=str))`;
+  return JSON.parse((await run(PYTHON, ["-c", script, ...sql], { cwd })).stdout);
+}
 
 test("the tables have each row once after a move and an outage, and the queries of the page work", async (t) => {
   const clickhouse = await startClickHouse(t);
@@ -105,14 +117,29 @@ test("the tables have each row once after a move and an outage, and the queries 
   });
 
   await t.test("DuckDB", async () => {
-    const cwd = temporaryFolder();
-    await run(TICKWIRE, ["export", ...nodes.map((node) => `${node.data}/ticks`), "--to", cwd]);
-    const script = `import duckdb, json, sys
-results = [duckdb.sql(sql).to_arrow_table().to_pylist() if sql.startswith("SELECT") else duckdb.execute(sql) for sql in sys.argv[1:]]
-print(json.dumps([result for result in results if isinstance(result, list)], default=str))`;
-    const { stdout } = await run(PYTHON, ["-c", script, ...statements("DuckDB")], { cwd });
-    assert.deepEqual(withoutMinutes(JSON.parse(stdout)), EXPECTED);
+    assert.deepEqual(withoutMinutes(await askDuckDb(nodes, statements("DuckDB"))), EXPECTED);
   });
+});
+
+test("the same tables count each quote and trade once, from brokers and from other publishers", async (t) => {
+  const clickhouse = await startClickHouse(t);
+  for (const sql of statements("ClickHouse").filter((sql) => sql.startsWith("CREATE"))) await clickhouse.query(sql);
+  const nats = await Nats.start();
+  await nats.create("in");
+  const records = (symbol) => [1, 2, 3].flatMap((bid) => [{ symbol, bid, ts: at(0) }, trade(bid, 0, "1", "1", { symbol })]);
+  const twice = { symbol: "A", bid: 4, ts: at(1), id: "sent-twice" };
+  const correction = trade(1, 5, "1", "10", { symbol: "A", action: "correct" });
+  await nats.send("in", [...records("A"), twice, twice, correction, correction].map((record) => ({ key: "A", value: JSON.stringify(record) })));
+  const sinks = blocks("ClickHouse", "toml").replaceAll("http://clickhouse:8123", clickhouse.url);
+  const node = await startNode(t, (data) => `${tickLog(data)}${sinks}\n[[feed]]\n${openConnection(nats)}\ntopics = ["in"]\nstart = "oldest"`);
+  await node.publish(...records("B"));
+  await eventually(async () => (await metric(node, "tickwire_tick_log_ticks_total")) === 16);
+  await rewind(node, "feed", "nats", "oldest");
+  await eventually(async () => (await metric(node, "tickwire_tick_log_ticks_total")) === 26);
+  await node.down();
+  const sums = (quotes) => `SELECT (SELECT sum(bid) FROM ${quotes})::INT AS bids, (SELECT sum(size) FROM valid_trades)::INT AS volume`;
+  assert.deepEqual(await clickhouse.query(sums("quotes FINAL")), [{ bids: 16, volume: 15 }]);
+  assert.deepEqual((await askDuckDb([node], [...statements("DuckDB"), sums("quotes")])).at(-1), [{ bids: 16, volume: 15 }]);
 });
 
 test("a row that breaks a constraint of ClickHouse is set aside, and the others arrive", async (t) => {

@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { eventually } from "../clients/eventually.mjs";
 import { PUBLISH_KEY } from "../clients/server.mjs";
-import { describe, feedsOf, metric, startNode, startNodes } from "./nodes.mjs";
+import { describe, feedsOf, metric, rewind, startNode, startNodes } from "./nodes.mjs";
 import { TICKWIRE, run } from "./programs.mjs";
+import { receiver } from "./receiver.mjs";
 import { FILES, PASSWORD, protectedConnection } from "./secrets.mjs";
 
 const SYMBOLS = ["EURUSD", "GBPUSD", "USDJPY", "BTCUSDT", "ETHUSDT", "AAPL"];
@@ -132,6 +133,43 @@ export async function survivesOutageAndCrash(t, broker, topics) {
   await expectNewest(others[0], quotes(61, 120));
   const partitions = topics.reduce((sum, [, count]) => sum + (Number(count) || 1), 0);
   await eventually(async () => (await partitionsRead(others)) === partitions, { what: "each partition has one reader" });
+}
+
+/** A node that reads a topic from its newest record on, and sends the rows to `db`. `expect` waits for exactly these further bids. */
+export async function startRelay(t, broker, topic, sink = "") {
+  const db = await (await receiver(t)).up();
+  const node = await startNode(t, (data) => `${tickLog(data)}[[feed]]\n${openConnection(broker)}\ntopics = ["${topic}"]
+[[sink]]\nkind = "http"\nevery = "20ms"\nurl = "${db.url}"\n${sink}`);
+  await eventually(() => node.log.includes("feed reads a partition"), { within: 60_000, detail: () => node.log });
+  let seen = 0;
+  const expect = async (messages) => {
+    await eventually(() => db.accepted.length >= seen + messages.length, { what: "the rows", within: 60_000, detail: () => node.log });
+    assert.deepEqual(bidsOf(db.accepted.slice(seen)).sort(ascending), bidsOf(messages.map(({ value }) => value)));
+    seen += messages.length;
+  };
+  return { node, db, expect };
+}
+
+export async function readsReplacedTopicAndRewinds(t, broker) {
+  await broker.create("replaced");
+  const { node, db, expect } = await startRelay(t, broker, "replaced");
+  await broker.send("replaced", quotes(1, 20));
+  await expect(quotes(1, 20));
+  await node.down();
+  await broker.remove("replaced");
+  await broker.create("replaced");
+  await broker.send("replaced", quotes(21, 70));
+  await node.up();
+  await expect(quotes(21, 70));
+  await expectNewest(node, quotes(21, 70));
+  assert.equal(await metric(node, "tickwire_feed_replaced_total"), 1);
+  await eventually(() => rewind(node, "feed", broker.kind, "oldest"));
+  await expect(quotes(21, 70));
+  await broker.remove("replaced");
+  await broker.create("replaced");
+  await broker.send("replaced", quotes(71, 150));
+  await expect(quotes(71, 150));
+  assert.equal(new Set(db.rows().map(({ publisher, pseq }) => `${publisher}/${pseq}`)).size, 150, "each record has one identity");
 }
 
 export async function partitionsRead(nodes) {

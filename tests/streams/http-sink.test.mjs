@@ -1,40 +1,16 @@
 // An HTTP sink of a real node, with a receiver that fails on command.
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { once } from "node:events";
 import { readFileSync, readdirSync, writeFileSync } from "node:fs";
-import { createServer } from "node:http";
-import { createServer as createTlsServer } from "node:https";
 import { join } from "node:path";
-import { text } from "node:stream/consumers";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { eventually } from "../clients/eventually.mjs";
-import { PUBLISH_KEY, freePorts } from "../clients/server.mjs";
-import { metric, startNode } from "./nodes.mjs";
+import { PUBLISH_KEY } from "../clients/server.mjs";
+import { metric, rewind, startNode, startNodes } from "./nodes.mjs";
 import { TICKWIRE, run, temporaryFolder } from "./programs.mjs";
+import { receiver } from "./receiver.mjs";
 import { FILES } from "./secrets.mjs";
-
-/** `answer(request)` returns `[status, body, headers]`, or nothing to leave the request open. `accepted` has the lines that got 2xx. */
-async function receiver(t, tls) {
-  const [port] = await freePorts(1);
-  const server = (tls ? createTlsServer : createServer)(tls ?? {}, async (request, response) => {
-    const seen = { url: request.url, headers: request.headers, at: Date.now(), lines: (await text(request).catch(() => "")).split("\n").slice(0, -1) };
-    self.requests.push(seen);
-    const [status, body, headers] = self.answer(seen) ?? [];
-    if (status < 300) self.accepted.push(...seen.lines);
-    if (status) response.writeHead(status, headers).end(body);
-  });
-  const self = {
-    url: `${tls ? "https" : "http"}://127.0.0.1:${port}`,
-    requests: [],
-    accepted: [],
-    answer: () => [204],
-    bids: () => self.accepted.map((line) => Number(JSON.parse(line).bid)),
-    up: () => once(server.listen(port, "127.0.0.1"), "listening").then(() => self),
-  };
-  t.after(() => server.close().closeAllConnections());
-  return self;
-}
 
 const sink = (settings) => `[[sink]]\nkind = "http"\nevery = "20ms"\n${settings}\n`;
 const withLog = (sinks, more = "") => (data) => `[tick_log]\npath = "${data}/ticks"\n${more}\n${sinks}`;
@@ -276,4 +252,76 @@ test("a client that publishes under the name of a partition gets another name, a
   await node.publish(...[1, 1, 2].map((pseq) => ({ symbol: "EURUSD", bid: pseq, publisher, pseq })));
   await until(node, (status) => status.cursor >= 2);
   assert.deepEqual(db.accepted.map((line) => JSON.parse(line).publisher), [`client/${publisher}`, `client/${publisher}`]);
+});
+
+const withStore = (sinks) => (data) => `[store]\nkind = "embedded"\npath = "${data}/store"\n${sinks}`;
+/** One record for each minute, from a midnight last week on. */
+const minutes = (from, to, fields) => range(from, to).map((minute) => ({ symbol: "A", ts: WEEK_AGO + 60 * minute, ...fields(minute) }));
+const WEEK_AGO = (Math.floor(Date.now() / 86_400_000) - 7) * 86_400;
+const barsOf = (db, symbol) => new Set(db.rows().filter((row) => row.symbol === symbol).map(({ start }) => start)).size;
+
+test("bars that leave the memory before they are sent come from the store, also after a rewind", async (t) => {
+  const db = await (await receiver(t)).up();
+  // Only a reload starts a round.
+  const node = await startNode(t, withStore(sink(`url = "${db.url}"\nwhat = "bars"`).replace("20ms", "1h")));
+  await node.publish(...minutes(0, 0, () => ({ symbol: "KNOWN", bid: 1, ask: 2 })));
+  const sent = (counts) => eventually(async () => {
+    await reload(node, String);
+    return assert.deepEqual(["KNOWN", "A", "TRADED"].map((symbol) => barsOf(db, symbol)), counts) ?? true;
+  });
+  await sent([1, 0, 0]);
+  await node.publish(...minutes(1, 999, () => ({ symbol: "KNOWN", bid: 1, ask: 2 })));
+  await node.publish(...minutes(0, 4_999, () => ({ bid: 1, ask: 2 })));
+  await node.publish(...minutes(0, 1_999, (trade) => ({ symbol: "TRADED", trade, last: 1, last_size: 1 })));
+  // The memory keeps bars until the second save. A slower node makes the test easier, and does not break it.
+  await sleep(3_000);
+  await sent([1_000, 5_000, 2_000]);
+  assert.equal(await metric(node, "tickwire_sink_lost_total"), 0);
+  db.accepted.length = 0;
+  await rewind(node, "sink", "bars", new Date((WEEK_AGO + 6_000) * 1_000).toISOString());
+  await sent([900, 4_900, 1_900]);
+});
+
+test("without a store, bars that leave the memory are counted, and the first bar after a restart has a gap", async (t) => {
+  const db = await (await receiver(t)).up();
+  const node = await startNode(t, () => sink(`url = "${db.url}"\nwhat = "bars"`));
+  await until(node, ({ state }) => state === "ok");
+  await node.publish(...minutes(0, 1_439, () => ({ bid: 1, ask: 2 })));
+  await until(node, ({ lost }) => lost + barsOf(db, "A") >= 1_436 && lost <= 720);
+  await node.restart("SIGKILL");
+  await node.publish(...minutes(0, 1, (trade) => ({ trade, last: 1, last_size: 10 })));
+  const gaps = () => db.rows().filter(({ series }) => series === "trade").map(({ gap }) => gap);
+  await eventually(() => gaps().length === 2);
+  assert.deepEqual(gaps(), [true, false]);
+});
+
+test("a rewind moves the cursors of all nodes", async (t) => {
+  const db = await (await receiver(t)).up();
+  const [node] = await startNodes(t, 2, withLog(sink(`url = "${db.url}"`)));
+  const arrive = async (bids) => {
+    await eventually(() => db.accepted.length >= 20 * bids.length);
+    assert.deepEqual(db.bids().sort(), bids.flatMap((bid) => Array(20).fill(bid)));
+    return db.accepted.splice(0);
+  };
+  let second;
+  for (const bid of [1, 2]) {
+    await node.publish(...range(1, 20).map((number) => ({ symbol: `S${number}`, bid })));
+    second = Math.min(...(await arrive([bid])).map((line) => JSON.parse(line).accepted_us));
+  }
+  assert.match((await rewind(node, "sink", "quotes", new Date(second / 1_000).toISOString())).stdout, /n1 +ok.*\nn2 +ok/);
+  await arrive([2]);
+  await rewind(node, "sink", "quotes", "oldest");
+  await arrive([1, 2]);
+  await assert.rejects(rewind(node, "sink", "other", "oldest"), { code: 1, stdout: /not_rewound.*no sink/ });
+  await assert.rejects(rewind(node, "sink", "quotes", "100"), { stderr: /time zone/ });
+});
+
+test("points beyond the retention of InfluxDB are counted, and block nothing", async (t) => {
+  const db = await (await receiver(t)).up();
+  db.answer = ({ lines }) => [400, `{"error":"partial write: points beyond retention policy dropped=${lines.length}"}`];
+  const node = await startNode(t, () => sink(`url = "${db.url}"\nwhat = "bars"\nformat = "line"`));
+  await node.publish(...minutes(0, 149, () => ({ bid: 1, ask: 2 })));
+  const { rows, last_error } = await until(node, ({ state, refused }) => state === "ok" && refused === 150);
+  assert.equal(rows, 0);
+  assert.match(last_error.message, /older than its retention/);
 });

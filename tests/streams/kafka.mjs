@@ -41,7 +41,9 @@ ssl.keystore.location=${FILES.serverBundle}
 ssl.truststore.type=PEM
 ssl.truststore.location=${FILES.ca}
 listener.name.sasl_ssl.ssl.client.auth=required
-sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
+sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512,OAUTHBEARER
+listener.name.sasl_ssl.oauthbearer.sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required \\
+  unsecuredLoginStringClaim_sub="broker";
 listener.name.sasl_ssl.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \\
   user_tickwire="${PASSWORD}" user_visitor="${PASSWORD}";
 listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
@@ -83,12 +85,23 @@ super.users=User:ANONYMOUS;User:tickwire
   }
 
   /** Creates a topic, and returns the `topic` of a sink that writes to it. */
-  async create(topic, numPartitions = 1) {
+  async create(topic, numPartitions = 1, compression = "uncompressed") {
     // Tickwire compresses with LZ4, which the client of the tests cannot read. So the broker unpacks the records.
-    const configEntries = [{ name: "compression.type", value: "uncompressed" }];
+    const configEntries = [{ name: "compression.type", value: compression }];
     await this.admin.createTopics({ topics: [{ topic, numPartitions, configEntries }], waitForLeaders: false });
     await this.#untilServed(topic);
     return topic;
+  }
+
+  async remove(topic) {
+    await this.admin.deleteTopics({ topics: [topic] });
+    await eventually(async () => !(await this.admin.listTopics()).includes(topic));
+  }
+
+  /** Changes the password of SCRAM-SHA-256. */
+  async setPassword(password) {
+    const program = new URL("java/SetPassword.java", import.meta.url).pathname;
+    await run("java", [...JAVA_OPTIONS, "-cp", join(TOOLS, "kafka/*"), program, this.server, password]);
   }
 
   /** @param {{ key: string, value: string }[]} messages */

@@ -2,7 +2,7 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
-import { connect } from "@nats-io/transport-node";
+import { connect, credsAuthenticator, nkeys } from "@nats-io/transport-node";
 import { eventually } from "../clients/eventually.mjs";
 import { freePorts } from "../clients/server.mjs";
 import { Daemon, TOOLS, temporaryFolder } from "./programs.mjs";
@@ -11,7 +11,23 @@ import { FILES, PASSWORD } from "./secrets.mjs";
 function daemon(address, settings = "") {
   const folder = temporaryFolder();
   writeFileSync(join(folder, "nats.conf"), `listen: "${address}"\njetstream { store_dir: "${folder}" }\n${settings}`);
-  return new Daemon(join(TOOLS, "nats-server"), ["-c", join(folder, "nats.conf")], ({ log }) => log.includes("Server is ready"));
+  return Object.assign(new Daemon(join(TOOLS, "nats-server"), ["-c", join(folder, "nats.conf")], ({ log }) => log.includes("Server is ready")), { folder });
+}
+
+/** A JWT in which the key `issuer` describes the key `subject`. */
+function claim(issuer, subject, nats) {
+  const parts = [{ typ: "JWT", alg: "ed25519-nkey" }, { iss: issuer.getPublicKey(), sub: subject.getPublicKey(), nats: { ...nats, version: 2 } }];
+  const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  return `${signed}.${Buffer.from(issuer.sign(Buffer.from(signed))).toString("base64url")}`;
+}
+
+const UNLIMITED = { subs: -1, data: -1, payload: -1 };
+
+/** The content of a creds file. Without an account, no server knows the user. */
+export function creds(account = nkeys.createAccount()) {
+  const user = nkeys.createUser();
+  const block = (title, text) => `-----BEGIN ${title}-----\n${text}\n------END ${title}------\n\n`;
+  return block("NATS USER JWT", claim(account, user, { type: "user", ...UNLIMITED })) + block("USER NKEY SEED", Buffer.from(user.getSeed()));
 }
 
 export class Nats {
@@ -32,6 +48,23 @@ authorization { users: [
     return nats;
   }
 
+  /** A server that takes only the users of its `account`. */
+  static async startWithOperator() {
+    const server = `127.0.0.1:${await freePorts(1)}`;
+    const operator = nkeys.createOperator();
+    const system = nkeys.createAccount();
+    const account = nkeys.createAccount();
+    const known = (key, limits) => `${key.getPublicKey()}: "${claim(operator, key, { type: "account", limits: { ...UNLIMITED, conn: -1, ...limits } })}"`;
+    const settings = `operator: "${claim(operator, operator, { type: "operator" })}"
+system_account: ${system.getPublicKey()}
+resolver: MEMORY
+resolver_preload: { ${known(system)}, ${known(account, { mem_storage: -1, disk_storage: -1, streams: -1, consumer: -1 })} }`;
+    const login = { authenticator: credsAuthenticator(Buffer.from(creds(account))) };
+    const nats = Object.assign(new Nats(), { server, account, login, daemon: daemon(server, settings) });
+    await nats.up();
+    return nats;
+  }
+
   async up() {
     await this.daemon.up();
     this.client = await connect({ servers: this.server, reconnect: false, ...this.login });
@@ -47,6 +80,10 @@ authorization { users: [
   async create(name, settings = {}) {
     await this.streams.add({ name, subjects: [`${name}.>`], ...settings });
     return `${name}.{symbol}`;
+  }
+
+  async remove(name) {
+    await this.streams.delete(name);
   }
 
   /** @param {{ key: string, value: string }[]} messages */

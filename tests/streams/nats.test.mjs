@@ -1,11 +1,14 @@
 // Feeds and sinks with a real NATS server.
 import assert from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
+import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import { eventually } from "../clients/eventually.mjs";
-import { expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, survivesOutageAndCrash, usesTlsAndPasswords } from "./behaviours.mjs";
-import { Nats } from "./nats.mjs";
-import { feedsOf, metric, startNode } from "./nodes.mjs";
+import {
+  expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, startRelay, survivesOutageAndCrash, tickLog, usesTlsAndPasswords,
+} from "./behaviours.mjs";
+import { Nats, creds } from "./nats.mjs";
+import { feedsOf, metric, rewind, startNode } from "./nodes.mjs";
+import { temporaryFolder } from "./programs.mjs";
 
 const nats = await Nats.start();
 
@@ -47,4 +50,62 @@ test("messages that NATS removes while a slow feed reads are counted", async (t)
   await expectNewest(node, quotes(2_995, 3_000));
   const counts = () => Promise.all(["quotes", "expired"].map((name) => metric(node, `tickwire_feed_${name}_total`)));
   await eventually(() => counts().then(([read, expired]) => expired > 0 && read + expired === 3_000), { what: "each message is read or counted" });
+});
+
+test("a stream of NATS that was created again is read from its start, and again after a rewind", (t) => readsReplacedTopicAndRewinds(t, nats));
+
+test("new messages are read once after NATS was restored from a copy", async (t) => {
+  const own = await Nats.start();
+  const copy = temporaryFolder();
+  await own.create("restored");
+  const { node, db, expect } = await startRelay(t, own, "restored");
+  const pass = (messages) => own.send("restored", messages).then(() => expect(messages));
+  await pass(quotes(1, 10));
+  cpSync(own.daemon.folder, copy, { recursive: true });
+  await pass(quotes(11, 50));
+  await own.kill();
+  rmSync(own.daemon.folder, { recursive: true });
+  cpSync(copy, own.daemon.folder, { recursive: true });
+  await own.up();
+  await pass(quotes(51, 80));
+  await expectNewest(node, quotes(51, 80));
+  assert.equal(new Set(db.rows().map(({ publisher, pseq }) => `${publisher}/${pseq}`)).size, 80);
+  assert.equal(await metric(node, "tickwire_feed_replaced_total"), 1);
+});
+
+test("a feed and a sink log in with a creds file that was replaced, and a filter leaves records out", async (t) => {
+  const own = await Nats.startWithOperator();
+  const file = `${temporaryFolder()}/user.creds`;
+  writeFileSync(file, creds());
+  await own.create("in");
+  const out = await own.create("out");
+  await own.send("in", [{ key: "A", value: '{"e":"depthUpdate"}' }, ...quotes(1, 6)]);
+  const connection = `${openConnection(own)}\ncreds_file = "${file}"`;
+  const node = await startNode(t, (data) => `${tickLog(data)}[[sink]]\n${connection}\ntopic = "${out}"
+[[feed]]\n${connection}\ntopics = ["in"]\nstart = "oldest"\nfilter = { symbol = "*USDT|AAPL" }`);
+  await eventually(async () => /authorization violation/.test((await feedsOf(node))[0].last_error), { detail: () => node.log });
+  writeFileSync(file, creds(own.account));
+  assert.deepEqual((await own.read("out", 3)).map((row) => JSON.parse(row).symbol).sort(), ["AAPL", "BTCUSDT", "ETHUSDT"]);
+  assert.deepEqual([await metric(node, "tickwire_feed_filtered_total"), await metric(node, "tickwire_feed_dead_letters_total")], [4, 0]);
+});
+
+test("a sink of bars continues after the rows that a full stream has taken", async (t) => {
+  const topic = await nats.create("bounded", { max_msgs: 50, discard: "new" });
+  const node = await startNode(t, () => `[[sink]]\n${openConnection(nats)}\ntopic = "${topic}"\nwhat = "bars"\nevery = "20ms"`);
+  const bids = Array.from({ length: 120 }, (_, index) => index + 1);
+  await node.publish(...bids.map((bid) => ({ symbol: "A", bid, ask: bid, ts: 1_700_000_000 + 60 * bid })));
+  await eventually(() => /sink_unavailable/.test(node.log));
+  await nats.streams.update("bounded", { max_msgs: -1 });
+  await eventually(async () => (await metric(node, "tickwire_sink_rows_total")) >= 120);
+  assert.deepEqual((await nats.read("bounded", 120)).map((row) => Number(JSON.parse(row).close)), bids);
+});
+
+test("a point of the line protocol has the time of its quote, and a repeat has the same time and key", async (t) => {
+  await nats.create("points");
+  const { node, db } = await startRelay(t, nats, "points", 'format = "line"\ntime = "ts"');
+  await nats.send("points", Array.from({ length: 100 }, () => ({ key: "A", value: '{"bid":1,"ts":1700000000123}' })));
+  await eventually(() => db.accepted.length === 100);
+  await rewind(node, "feed", "nats", "oldest");
+  await eventually(() => db.accepted.length === 200);
+  for (const identity of [/key=\S+/, / 1700000000123\d{6}$/]) assert.equal(new Set(db.accepted.map((line) => line.match(identity)[0])).size, 100);
 });

@@ -1,7 +1,7 @@
 // Starts nodes and clusters for a test, and reads their metrics.
 import { PUBLISH_KEY, Server, freePorts } from "../clients/server.mjs";
 import { eventually } from "../clients/eventually.mjs";
-import { killAtExit, temporaryFolder } from "./programs.mjs";
+import { TICKWIRE, killAtExit, run, temporaryFolder } from "./programs.mjs";
 
 /**
  * Starts `count` nodes as one cluster, and stops them after the test `t`. Each is a `Server` with `data`, a folder that survives its restarts.
@@ -47,4 +47,8 @@ export async function describe(node) {
 
 export async function feedsOf(node) {
   return (await describe(node)).feeds;
+}
+
+export function rewind(node, kind, name, to) {
+  return run(TICKWIRE, ["rewind", kind, name, "--to", to, "--admin", `http://127.0.0.1:${node.admin}`]);
 }

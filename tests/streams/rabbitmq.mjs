@@ -87,6 +87,10 @@ export class RabbitMq {
     return `amq.topic/${queue}.{symbol}`;
   }
 
+  async remove(queue) {
+    await this.channel.deleteQueue(queue);
+  }
+
   /** @param {{ key: string, value: string, id?: string }[]} messages */
   async send(queue, messages) {
     for (const { key, value, id } of messages) this.channel.publish("amq.topic", `${queue}.${key}`, Buffer.from(value), { persistent: true, messageId: id });

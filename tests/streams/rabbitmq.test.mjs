@@ -2,7 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../clients/eventually.mjs";
-import { expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, survivesOutageAndCrash, usesTlsAndPasswords } from "./behaviours.mjs";
+import {
+  expectNewest, keepsContract, openConnection, passesQuotesOn, quotes, readsReplacedTopicAndRewinds, survivesOutageAndCrash, usesTlsAndPasswords,
+} from "./behaviours.mjs";
 import { feedsOf, metric, startNode } from "./nodes.mjs";
 import { RabbitMq } from "./rabbitmq.mjs";
 
@@ -50,7 +52,7 @@ test("a sink continues after the rows that a full queue has taken", async (t) =>
   const bids = [];
   await rabbit.channel.consume("bounded", ({ content }) => bids.push(Number(JSON.parse(content).bid)), { noAck: true });
   await eventually(() => new Set(bids).size === 200, { what: "all rows", within: 60_000, detail: () => node.log });
-  assert.equal(bids.filter((bid) => bid <= 50).length, 50);
+  assert.equal(bids.length, 200);
 });
 
 test("a dead letter waits until a queue is bound to its routing key", async (t) => {
@@ -60,4 +62,22 @@ test("a dead letter waits until a queue is bound to its routing key", async (t) 
   await eventually(async () => (await feedsOf(node))[0].last_error?.includes("no queue is bound"), { what: "the cause", detail: () => node.log });
   await rabbit.create("unbound");
   assert.deepEqual(await rabbit.read("unbound", 1), ["no JSON"]);
+});
+
+test("a stream of RabbitMQ that was created again is read from its start, and again after a rewind", (t) => readsReplacedTopicAndRewinds(t, rabbit));
+
+test("restarts of a blocked feed do not use up the delivery limit of later messages", async (t) => {
+  await rabbit.channel.assertQueue("limited", { durable: true, arguments: { "x-queue-type": "quorum", "x-delivery-limit": 2 } });
+  await rabbit.channel.bindQueue("limited", "amq.topic", "limited.*");
+  // The second bad message blocks the feed after the queue has dropped the first one.
+  const bad = { key: "A", value: "no JSON" };
+  await rabbit.send("limited", [...quotes(1, 1), bad, bad, ...quotes(2, 301)]);
+  const node = await startNode(t, () => `[[feed]]\n${openConnection(rabbit)}\ntopics = ["limited"]\ndead_letters = "amq.topic/letters.{symbol}"`);
+  for (let restarts = 0; restarts < 3; restarts++) {
+    await eventually(async () => (await feedsOf(node))[0].state === "blocked", { detail: () => node.log });
+    await node.restart("SIGKILL");
+  }
+  await rabbit.create("letters");
+  await eventually(async () => (await metric(node, "tickwire_feed_quotes_total")) === 300, { detail: () => node.log });
+  assert.match(node.log, /x-delivery-limit/);
 });

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { appendFileSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { appendFileSync, readFileSync, readdirSync, rmSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import { eventually } from "../clients/eventually.mjs";
@@ -10,6 +10,7 @@ import { PUBLISH_KEY } from "../clients/server.mjs";
 import { exportLogs, query, report } from "./exported.mjs";
 import { metric, startNode, startNodes } from "./nodes.mjs";
 import { TICKWIRE, killAtExit, run, temporaryFolder } from "./programs.mjs";
+import { receiver } from "./receiver.mjs";
 
 const logIn = (folder, more = "") => `[tick_log]\npath = "${folder}/ticks"\n${more}\n`;
 const segments = (node) => readdirSync(`${node.data}/ticks`).filter((name) => name.endsWith(".ticks")).toSorted().map((name) => `${node.data}/ticks/${name}`);
@@ -136,7 +137,7 @@ test("retention removes segments by size and by age, and a later export reports 
   const node = await startNode(t, (data) => logIn(data, 'bytes = "1MiB"'));
   await publishSynced(node, quotes(1, 10));
   const { target } = await exportLogs(`${node.data}/ticks`);
-  for (let first = 11; first < 20_000; first += 1_000) await node.publish(...bulky(first, 1_000));
+  for (let first = 11; first < 20_000; first += 2_000) await publishSynced(node, bulky(first, 2_000));
   await reaches(node, "ticks_total", 20_010);
   await eventually(() => segments(node).reduce((sum, path) => sum + statSync(path).size, 0) <= 1 << 20, { what: "the log fits" });
   const exported = await report("export", `${node.data}/ticks`, "--to", target);
@@ -182,4 +183,37 @@ test("the logs of three nodes have each quote once, also of symbols that have mo
   const copy = await startNode(t, (data) => logIn(data));
   const played = await report("replay", ...folders, "--to", copy.url(""), "--key", PUBLISH_KEY, "--speed", "max", "--keep-times");
   assert.deepEqual([played.code, played.accepted], [0, rounds * symbols.length]);
+});
+
+const sinkTo = (db) => `[[sink]]\nkind = "http"\nevery = "20ms"\nurl = "${db.url}"`;
+const readiness = async (node) => (await fetch(`http://127.0.0.1:${node.admin}/readyz`)).text();
+
+test("with wait, unsent ticks outlast their age and their size, and publishers wait for the sink", async (t) => {
+  const db = await receiver(t);
+  const node = await startNode(t, (data) => logIn(data, 'bytes = "1MiB"\nwhen_full = "wait"') + sinkTo(db));
+  for (let first = 1; first < 15_000; first += 3_000) await publishSynced(node, bulky(first, 3_000));
+  await publishSynced(node, bulky(15_001, 5_000));
+  await eventually(async () => /tick log: .*sink quotes has not sent/.test(await readiness(node)));
+  await node.down("SIGKILL");
+  for (const segment of segments(node)) utimesSync(segment, 0, 0);
+  await node.up();
+  await reaches(node, "failing", 1);
+  await assert.rejects(node.publish(...quotes(1, 1)), /429.*busy/);
+  await db.up();
+  await eventually(() => segments(node).length === 0, { what: "sent ticks expire", within: 60_000 });
+  await reaches(node, "failing", 0);
+  await node.publish(...quotes(20_001, 1));
+  await eventually(() => db.accepted.length > 20_000);
+  assert.deepEqual(db.bids(), range(1, 20_001));
+});
+
+test("a disk that is smaller than the log gives up sent ticks", async (t) => {
+  const disk = await smallDisk(t);
+  if (!disk) return;
+  const db = await (await receiver(t)).up();
+  const node = await startNode(t, () => logIn(disk, 'when_full = "wait"') + sinkTo(db));
+  for (let first = 1; first < 36_000; first += 4_000) await publishSynced(node, bulky(first, 4_000));
+  await eventually(() => db.accepted.length >= 36_000);
+  assert.deepEqual(db.bids(), range(1, 36_000));
+  await logs(node, /less room than tick_log.bytes/);
 });

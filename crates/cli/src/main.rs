@@ -8,6 +8,7 @@ mod logic;
 mod observe;
 mod publish;
 mod replay;
+mod rewind;
 mod sink;
 mod watch;
 mod wire;
@@ -44,6 +45,7 @@ enum Command {
     Serve(serve::Args),
     Replay(replay::Args),
     Export(export::Args),
+    Rewind(rewind::Args),
     Publish(publish::Args),
     Watch(watch::Args),
     Check(check::Args),
@@ -66,6 +68,7 @@ impl Command {
             Self::Serve(args) => serve::run(args, Program::default()),
             Self::Replay(args) => run_async(replay::run(args)),
             Self::Export(args) => export::run(args),
+            Self::Rewind(args) => run_async(rewind::run(args)),
             Self::Publish(args) => run_async(publish::run(args)),
             Self::Watch(args) => run_async(watch::run(args)),
             Self::Check(args) => run_async(check::run(args)),

@@ -17,19 +17,23 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 
 use self::timeout::{Timed, within_timeout};
+use crate::unstable::ConnectionOptions;
 use crate::{BrokerError, BrokerKind, Connection, ConnectionSettings};
 
 /// The name of the connection in the broker's lists and logs.
 const CLIENT_NAME: &str = "tickwire";
 
-pub(crate) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Connection>, BrokerError> {
+pub(crate) async fn connect(
+    settings: &ConnectionSettings,
+    options: &ConnectionOptions,
+) -> Result<Arc<dyn Connection>, BrokerError> {
     let attempt: BoxFuture<'_, Result<Arc<dyn Connection>, BrokerError>> = match settings.kind {
         #[cfg(feature = "kafka")]
-        BrokerKind::Kafka => Box::pin(kafka::connect(settings)),
+        BrokerKind::Kafka => Box::pin(kafka::connect(settings, options)),
         #[cfg(feature = "nats")]
-        BrokerKind::Nats => Box::pin(nats::connect(settings)),
+        BrokerKind::Nats => Box::pin(nats::connect(settings, options)),
         #[cfg(feature = "rabbitmq")]
-        BrokerKind::RabbitMq => Box::pin(rabbitmq::connect(settings)),
+        BrokerKind::RabbitMq => Box::pin(rabbitmq::connect(settings, options)),
         #[cfg(not(all(feature = "kafka", feature = "nats", feature = "rabbitmq")))]
         other => return Err(other.not_built()),
     };
@@ -40,4 +44,11 @@ pub(crate) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Con
         )
     })?;
     Ok(Arc::new(Timed(connection)))
+}
+
+#[cfg(any(feature = "kafka", feature = "nats"))]
+impl crate::Partition {
+    fn created_again(&self) -> BrokerError {
+        BrokerError::new(crate::ErrorKind::Unavailable, format!("{:?} was created again", self.topic))
+    }
 }

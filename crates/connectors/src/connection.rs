@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
+use crate::unstable::{self, ConnectionOptions};
 use crate::{Batch, BrokerError, ConnectionSettings, OutgoingRecord, Partition, Start};
 
 /// The longest time of a call, except for [`Reader::read`].
@@ -33,16 +34,15 @@ pub trait Connection: Send + Sync {
     /// Sends records in their order, and waits until the broker has stored all. After an error, any of them may have been stored.
     async fn send(&self, topic: &str, records: &[OutgoingRecord]) -> Result<(), BrokerError>;
 
-    /// The same for the rows of a sink, of which the broker's bindings may choose some. After an error, `confirmed` is the number of records from the
-    /// start that the broker is known to have.
+    /// The same for the rows of a sink, of which the broker's bindings may choose some. `confirmed` has a place for each record, and gets a
+    /// mark for those that the broker is known to have, also after an error.
     async fn send_rows(
         &self,
         topic: &str,
         records: &[OutgoingRecord],
-        confirmed: &mut usize,
+        confirmed: &mut [bool],
     ) -> Result<(), BrokerError> {
-        *confirmed = 0;
-        self.send(topic, records).await
+        self.send(topic, records).await.map(|()| confirmed.fill(true))
     }
 
     /// Checks that [`send`](Self::send) would find its topic. Sends nothing.
@@ -86,18 +86,21 @@ pub trait Progress: Send + Sync {
 
 /// The connector for these settings. Does no I/O, and fails only if this build has no client for the broker.
 pub fn connector(settings: &ConnectionSettings) -> Result<Arc<dyn Connector>, BrokerError> {
-    settings.kind.check_built()?;
-    Ok(Arc::new(SettingsConnector(settings.clone())))
+    unstable::connector(settings, &ConnectionOptions::default())
 }
 
 #[derive(Debug)]
-struct SettingsConnector(ConnectionSettings);
+#[cfg_attr(
+    not(any(feature = "kafka", feature = "nats", feature = "rabbitmq")),
+    expect(dead_code, reason = "no client reads the options")
+)]
+pub(crate) struct SettingsConnector(pub(crate) ConnectionSettings, pub(crate) ConnectionOptions);
 
 #[async_trait]
 impl Connector for SettingsConnector {
     async fn connect(&self) -> Result<Arc<dyn Connection>, BrokerError> {
         #[cfg(any(feature = "kafka", feature = "nats", feature = "rabbitmq"))]
-        return crate::clients::connect(&self.0).await;
+        return crate::clients::connect(&self.0, &self.1).await;
         #[cfg(not(any(feature = "kafka", feature = "nats", feature = "rabbitmq")))]
         Err(self.0.kind.not_built())
     }

@@ -12,6 +12,8 @@ mod error;
 pub mod memory;
 mod record;
 mod settings;
+#[doc(hidden)]
+pub mod unstable;
 
 pub use connection::{CALL_TIMEOUT, Connection, Connector, OpenPartition, Progress, Reader, check, connector};
 pub use error::{BrokerError, ErrorKind};

@@ -73,6 +73,13 @@ impl MemoryBroker {
         });
     }
 
+    pub(crate) fn truncate(&self, topic: &str, partition: u32, records: usize) {
+        self.change(|content| {
+            let topic = content.topics.get_mut(topic).expect("the test has created the topic");
+            topic.partitions[partition as usize].records.truncate(records);
+        });
+    }
+
     /// All records of a partition that exists.
     pub fn records(&self, topic: &str, partition: u32) -> Vec<Record> {
         self.content.lock().topics[topic].partitions[partition as usize].records.clone()

@@ -44,7 +44,7 @@ impl RunningFeeds {
     /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
     pub(crate) async fn replace(&self, config: &Config) {
         self.replace_local(&config.feeds).await;
-        self.sources.replace(&config.sources(), tickwire_connectors::connector).await;
+        tickwire_sources::unstable::replace(&self.sources, &config.sources()).await;
     }
 
     /// The feeds that each node runs for itself.

@@ -14,6 +14,7 @@ mod queue;
 mod reader;
 #[cfg(test)]
 mod tests;
+mod unsent;
 mod writer;
 
 use std::{
@@ -36,7 +37,7 @@ pub use self::{
     folder::LogFolder,
     reader::{Gap, LogRead, LogReader},
 };
-use self::{queue::TickQueue, writer::Writer};
+use self::{queue::TickQueue, unsent::Unsent, writer::Writer};
 
 const CURSORS_FOLDER: &str = "cursors";
 
@@ -68,7 +69,7 @@ pub struct LogStatus {
     pub bytes: u64,
     /// The number of ticks that were dropped since the start of the node.
     pub dropped: u64,
-    /// The error of the last write, if it has failed.
+    /// The error of the last write if it has failed, or the sink whose unsent ticks fill the log.
     pub error: Option<String>,
 }
 
@@ -80,6 +81,7 @@ pub struct TickLog(Arc<OpenLog>);
 struct OpenLog {
     config: TickLogConfig,
     queue: Arc<TickQueue>,
+    unsent: Arc<Unsent>,
     status: watch::Receiver<LogStatus>,
     writer: Mutex<Option<JoinHandle<()>>>,
 }
@@ -97,10 +99,11 @@ impl TickLog {
         std::fs::create_dir_all(&cursors).map_err(LogError::at(&cursors))?;
         writer::report_repairs(&config.path, repairs);
         let queue = Arc::new(TickQueue::new(segments.next_position(), config.when_full, pressure));
-        let (writer, status) = Writer::new(segments, Arc::clone(&queue), config.when_full);
+        let unsent = Arc::new(Unsent::of_cursors(&cursors).map_err(LogError::at(&cursors))?);
+        let (writer, status) = Writer::new(segments, Arc::clone(&queue), Arc::clone(&unsent), &config);
         let thread = std::thread::Builder::new().name("tick-log".to_owned()).spawn(move || writer.run());
         let writer = Mutex::new(Some(thread.map_err(LogError::at(&config.path))?));
-        Ok(Self(Arc::new(OpenLog { config, queue, status, writer })))
+        Ok(Self(Arc::new(OpenLog { config, queue, unsent, status, writer })))
     }
 
     /// The id of the log.
@@ -137,6 +140,28 @@ impl TickLog {
     #[must_use]
     pub fn cursors_folder(&self) -> PathBuf {
         self.folder().join(CURSORS_FOLDER)
+    }
+
+    pub(crate) fn unsent(&self) -> &Unsent {
+        &self.0.unsent
+    }
+
+    /// The position of the first tick that was accepted at or after a time. This blocks on the file system.
+    pub(crate) fn position_at(&self, time_us: i64) -> Result<Position, LogError> {
+        let mut range = self.first()..self.end();
+        while !range.is_empty() {
+            let middle = range.start.midpoint(range.end);
+            let mut reader = self.reader(middle);
+            let is_earlier = loop {
+                match reader.read(1, range.end)? {
+                    LogRead::Ticks { ticks, .. } => break ticks.iter().all(|tick| tick.accepted_us < time_us),
+                    LogRead::Gap(_) => {}
+                    LogRead::End => break false,
+                }
+            };
+            range = if is_earlier { reader.position()..range.end } else { range.start..middle };
+        }
+        Ok(range.start)
     }
 
     /// Creates a reader that starts at a position.

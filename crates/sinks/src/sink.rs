@@ -3,16 +3,18 @@
 //! [`Sinks`] runs one task for each [`SinkConfig`]. A task reads a batch of rows, delivers it, and confirms it to its source:
 //!
 //! - `ticks` reads quotes and trades from the tick log, from a `cursor` on the disk. `latest` and `bars` look at the market at intervals.
+//! - `bar_backlog` reads the bars that have left the memory before they were sent.
 //! - `rows` names the columns, and `format` writes them.
 //! - `delivery` (pure) finds the rows that a receiver refuses, and `refused` keeps them in a file.
 //! - `http` and `broker` talk to the receiver.
 
+mod bar_backlog;
 mod bars;
 mod batch;
 mod broker;
 mod config;
 mod cursor;
-mod delivery;
+pub(crate) mod delivery;
 mod failure;
 #[cfg(test)]
 mod fixtures;

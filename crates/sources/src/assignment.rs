@@ -119,6 +119,11 @@ impl Assignment {
         self.own.version += u64::from(self.own.partitions.remove(&partition));
     }
 
+    /// Sends the announcement again, for the bookmarks that travel with it.
+    pub(crate) fn repeat(&mut self) {
+        self.own.version += 1;
+    }
+
     /// The nodes that must get the announcement now. Call [`answered`](Self::answered) for each.
     pub(crate) fn due(&mut self, view: &View) -> Vec<NodeId> {
         self.peers.retain(|node, _| view.is_alive(node));

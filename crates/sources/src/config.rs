@@ -4,7 +4,7 @@ use std::{num::NonZeroU32, path::PathBuf};
 
 use tickwire_connectors::{ConnectionSettings, Start};
 
-use crate::Fields;
+use crate::{Fields, unstable::SourceOptions};
 
 /// One feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +28,7 @@ pub struct SourceConfig {
     pub dead_letters: DeadLetterPlace,
     /// The most quotes per second on this node. It changes without a new connection.
     pub rate: Option<NonZeroU32>,
+    pub(crate) options: SourceOptions,
 }
 
 impl SourceConfig {
@@ -47,6 +48,7 @@ impl SourceConfig {
             start: Start::Newest,
             dead_letters: DeadLetterPlace::Log,
             rate: None,
+            options: SourceOptions::default(),
         }
     }
 

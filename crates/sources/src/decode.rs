@@ -13,7 +13,7 @@ use tickwire_quotes::{
     text::{split_lines, to_utf8, without_padding},
 };
 
-use crate::{Fields, Format};
+use crate::{Fields, Format, filter::Filter};
 
 /// `pseq` has the offset of the record in its upper bits, and the place of the quote in these lower ones.
 const PLACE_BITS: u32 = 16;
@@ -53,6 +53,7 @@ fn short(message: &impl ToString) -> String {
 #[derive(Debug)]
 pub(crate) struct Decoder {
     pub(crate) format: Format,
+    pub(crate) filter: Filter,
     pub(crate) topic: String,
     pub(crate) publisher: SmolStr,
     /// Without offsets, only the id of a message shows that it is delivered again.
@@ -117,6 +118,12 @@ impl Decoder {
         let limit = self.quotes_max.min(1 << PLACE_BITS);
         let framed = without_schema_id(&record.value);
         let body = framed.unwrap_or(&record.value);
+        let chosen = match self.format {
+            _ if self.filter.is_empty() => Some(body.into()),
+            Format::Ndjson(_) => self.filter.of_lines(body).map(Cow::Owned),
+            _ => self.filter.of_json(body),
+        };
+        let Some(body) = chosen.as_deref() else { return Ok(std::iter::empty::<Quote>().collect()) };
         match &self.format {
             Format::Json(fields) => with_names(
                 fields,

@@ -1,5 +1,6 @@
 //! One feed: its connection to the broker, its rate and its status. It waits for the broker for as long as it takes.
 
+pub(crate) mod rewind;
 mod session;
 
 use std::{
@@ -10,16 +11,24 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tickwire_connectors::{BrokerError, Connector, ErrorKind, Partition};
+use tickwire_connectors::{BrokerError, Connector, ErrorKind, Partition, Record, unstable::DELIVERY_COUNT};
 use tickwire_timing::{Backoff, RateLimit};
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
-use self::session::{KnownPartitions, Session};
+use self::{
+    rewind::Rewind,
+    session::{KnownPartitions, Session},
+};
 use crate::{
     Ack, PartitionStatus, SourceConfig, SourceState, SourceStatus,
+    bookmarks::Bookmark,
     dead_letters::{DeadLetter, DeadLetters},
     metrics::FeedMetrics,
+    names::{PartitionKey, lasting_name},
     node::Node,
 };
 
@@ -41,6 +50,8 @@ pub(crate) struct Feed {
     pub(crate) dead_letters: DeadLetters,
     /// A partition has failed, so the connection may be dead.
     pub(crate) suspects_connection: Notify,
+    /// By the hashes of the partitions.
+    pub(crate) rewinds: watch::Sender<BTreeMap<u64, Rewind>>,
     began: Instant,
     pace: Mutex<Pace>,
     facts: Mutex<Facts>,
@@ -66,6 +77,7 @@ struct Facts {
     error_logged: Duration,
     letter_logged: Duration,
     expiry_logged: Duration,
+    redelivery_logged: Duration,
     /// The hashes of the partitions that this node cannot open.
     declined: BTreeSet<u64>,
     /// By the hashes of the partitions.
@@ -78,6 +90,7 @@ impl Feed {
             metrics: FeedMetrics::new(&config.name),
             dead_letters: DeadLetters::new(&config.dead_letters, &config.name),
             suspects_connection: Notify::new(),
+            rewinds: watch::Sender::default(),
             began: Instant::now(),
             pace: Mutex::new(Pace { rate: config.rate, used_until: Instant::now() }),
             facts: Mutex::default(),
@@ -209,6 +222,38 @@ impl Feed {
                 "the broker has removed records before they were read"
             );
         }
+    }
+
+    /// Reports that the offsets of a partition stand for other records than before.
+    pub(crate) fn report_replaced(&self, Partition { topic, index, .. }: &Partition) {
+        let message = "the partition was created again or has lost its end; records that were not read before are lost";
+        self.metrics.replaced.increment(1);
+        self.facts.lock().last_error = Some(format!("{topic}, partition {index}: {message}"));
+        tracing::error!(feed = self.config.name, topic, partition = index, "{message}");
+    }
+
+    /// Reports the messages that a quorum queue has delivered before. It tells nobody when it drops one.
+    pub(crate) fn report_redelivered(&self, Partition { topic, .. }: &Partition, records: &[Record]) {
+        let headers = records.iter().flat_map(|record| &record.headers);
+        let messages = headers.filter(|(name, count)| name == DELIVERY_COUNT && count != "0").count();
+        self.metrics.redelivered.increment(messages as u64);
+        if messages > 0 && self.may_log(&mut self.facts.lock().redelivery_logged) {
+            let feed = &self.config.name;
+            tracing::warn!(feed, topic, messages, "messages come again; the queue drops them at its x-delivery-limit");
+        }
+    }
+
+    /// The bookmark of a partition that the group has not read yet.
+    pub(crate) fn first_bookmark(&self, partition: &Partition) -> Bookmark {
+        let name = lasting_name(&self.config, partition);
+        let first =
+            Bookmark { partition: PartitionKey::new(&self.config.group, partition).hash, name, ..Bookmark::default() };
+        Bookmark { restarts: self.node.bookmarks.lock().has_predecessor(&first), ..first }
+    }
+
+    /// The number of partitions that this node reads.
+    pub(crate) fn partitions(&self) -> usize {
+        self.facts.lock().partitions.len()
     }
 
     fn may_log(&self, logged_until: &mut Duration) -> bool {

@@ -54,12 +54,8 @@ impl Fields {
         if let Some(unknown) = paths.keys().find(|name| !NAMES.contains(&name.as_str())) {
             return Err(FieldError::Name(unknown.clone()));
         }
-        let has_index =
-            |path: &str| path.split('[').skip(1).any(|rest| rest.starts_with(|it: char| it.is_ascii_digit()));
-        match paths.values().find(|path| path.starts_with("$.") || path.starts_with('/') || has_index(path)) {
-            Some(path) => Err(FieldError::Path(path.clone())),
-            None => Ok(Self(paths)),
-        }
+        check_paths(paths.values())?;
+        Ok(Self(paths))
     }
 
     /// The fields that have a path, each with that path.
@@ -126,9 +122,15 @@ impl Fields {
     }
 }
 
+pub(crate) fn check_paths<'a>(mut paths: impl Iterator<Item = &'a String>) -> Result<(), FieldError> {
+    let has_index = |path: &str| path.split('[').skip(1).any(|rest| rest.starts_with(|it: char| it.is_ascii_digit()));
+    let foreign = paths.find(|path| path.starts_with("$.") || path.starts_with('/') || has_index(path));
+    foreign.map_or(Ok(()), |path| Err(FieldError::Path(path.clone())))
+}
+
 /// The members of an object with their original texts, so that no number becomes a float.
 #[derive(Debug)]
-struct Object<'a>(Vec<(Key<'a>, &'a RawValue)>);
+pub(crate) struct Object<'a>(Vec<(Key<'a>, &'a RawValue)>);
 
 #[derive(Debug, Deserialize)]
 struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
@@ -148,10 +150,10 @@ impl<'a> Object<'a> {
 
 /// The inner objects of a record that were parsed so far, by their paths. Most paths of a record begin in the same way.
 #[derive(Debug, Default)]
-struct Nested<'a>(Vec<(&'a str, Object<'a>)>);
+pub(crate) struct Nested<'a>(Vec<(&'a str, Object<'a>)>);
 
 impl<'a> Nested<'a> {
-    fn find(&mut self, root: &Object<'a>, path: &'a str) -> Option<&'a str> {
+    pub(crate) fn find(&mut self, root: &Object<'a>, path: &'a str) -> Option<&'a str> {
         // A key can contain dots.
         if let Some(value) = root.get(path) {
             return Some(value);

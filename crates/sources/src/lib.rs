@@ -5,11 +5,13 @@
 //! permits.
 
 mod assignment;
+mod bookmarks;
 mod config;
 mod dead_letters;
 mod decode;
 mod feed;
 mod fields;
+mod filter;
 pub mod metrics;
 mod mutation;
 mod names;
@@ -20,6 +22,8 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod unacknowledged;
+#[doc(hidden)]
+pub mod unstable;
 mod wire;
 
 pub use config::{Ack, DeadLetterPlace, Format, SourceConfig};

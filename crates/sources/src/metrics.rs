@@ -21,6 +21,9 @@ pub const DEAD_LETTERS: &str = "tickwire_feed_dead_letters_total";
 pub const REPEATED: &str = "tickwire_feed_repeated_total";
 /// Offsets that the broker had removed before they were read.
 pub const EXPIRED: &str = "tickwire_feed_expired_total";
+const FILTERED: &str = "tickwire_feed_filtered_total";
+const REPLACED: &str = "tickwire_feed_replaced_total";
+const REDELIVERED: &str = "tickwire_feed_redelivered_total";
 
 /// Registers the descriptions of the metrics. Call it once at start.
 pub fn describe() {
@@ -31,6 +34,9 @@ pub fn describe() {
     describe_gauge!(UNACKNOWLEDGED, Unit::Bytes, "Size of the records that wait for a tick log");
     describe_counter!(DEAD_LETTERS, Unit::Count, "Bad records of a feed, by code");
     describe_counter!(REPEATED, Unit::Count, "Quotes that were handled again to get them into a tick log, by reason");
+    describe_counter!(FILTERED, Unit::Count, "Records that the filter of a feed has left out");
+    describe_counter!(REPLACED, Unit::Count, "Times that a partition was created again or had lost its end");
+    describe_counter!(REDELIVERED, Unit::Count, "Messages that a quorum queue had delivered before");
     describe_counter!(EXPIRED, Unit::Count, "Offsets that the broker had removed before they were read");
 }
 
@@ -42,6 +48,9 @@ pub(crate) struct FeedMetrics {
     pub(crate) rejected: Counter,
     pub(crate) busy: Counter,
     pub(crate) expired: Counter,
+    pub(crate) filtered: Counter,
+    pub(crate) replaced: Counter,
+    pub(crate) redelivered: Counter,
     pub(crate) repeated_for_lost_owner: Counter,
     pub(crate) repeated_for_missing_log: Counter,
     up: Gauge,
@@ -65,6 +74,9 @@ impl FeedMetrics {
             rejected: counter(all_feeds::REJECTED),
             busy: counter(all_feeds::BUSY),
             expired: counter(EXPIRED),
+            filtered: counter(FILTERED),
+            replaced: counter(REPLACED),
+            redelivered: counter(REDELIVERED),
             repeated_for_lost_owner: repeated("owner_lost"),
             repeated_for_missing_log: repeated("owner_without_log"),
             up: gauge(all_feeds::UP),

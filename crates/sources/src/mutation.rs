@@ -25,4 +25,6 @@ tickwire_faults::mutations! {
     OwnerWithoutLogTrusted,
     /// A node that cannot open a partition does not leave it to the others.
     UnreadablePartitionKept,
+    /// The next reader of a partition does not learn which record the former one has read last.
+    BookmarksNotShared,
 }

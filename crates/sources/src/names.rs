@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use smol_str::{SmolStr, format_smolstr};
-use tickwire_connectors::Partition;
+use tickwire_connectors::{Partition, Record};
 use tickwire_market::partition_publisher;
 use tickwire_quotes::{
     Batch, PublisherMark, Quote,
     internal::{BatchParts, identify},
 };
+
+use crate::SourceConfig;
 
 /// A partition as a group reads it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,9 +32,27 @@ impl PartitionKey {
 }
 
 /// The publisher of the quotes of a partition. `reading` identifies one period of reading. It only counts if the offsets start again with each.
-pub(crate) fn publisher(partition: &Partition, reading: &str) -> SmolStr {
-    let reading = if partition.has_offsets { "" } else { reading };
+/// Otherwise `generation` tells the records apart that have had the same offset.
+pub(crate) fn publisher(partition: &Partition, reading: &str, generation: u32) -> SmolStr {
+    let generation = if generation == 0 { String::new() } else { generation.to_string() };
+    let reading = if partition.has_offsets { &generation } else { reading };
     partition_publisher(hash(&[&partition.topic_id, &partition.index.to_string(), reading]))
+}
+
+/// Stands for a partition and for those that have had its name before.
+pub(crate) fn lasting_name(config: &SourceConfig, partition: &Partition) -> u64 {
+    let mut servers = config.connection.servers.clone();
+    servers.sort();
+    let host = &config.connection.virtual_host;
+    hash(&[&config.group, &servers.join(","), host, &partition.topic, &partition.index.to_string()])
+}
+
+/// Tells two records with the same offset apart.
+pub(crate) fn checksum(record: &Record) -> u64 {
+    /// Records can be large, and their starts differ.
+    const BYTES_MAX: usize = 1_024;
+    let time = record.timestamp_us.unwrap_or_default().to_le_bytes();
+    fnv(time.iter().chain(record.key.iter().flatten()).chain(&record.value).copied().take(BYTES_MAX))
 }
 
 /// Puts `client/` before each `publisher` that looks like a partition's name. Otherwise a client could make the quotes of a broker look like repeats.
@@ -65,9 +85,13 @@ fn renamed(batch: Batch) -> Batch {
     }
 }
 
-/// FNV-1a. A zero byte ends each part.
+/// A zero byte ends each part.
 fn hash(parts: &[&str]) -> u64 {
-    let bytes = parts.iter().flat_map(|part| part.bytes().chain([0]));
+    fnv(parts.iter().flat_map(|part| part.bytes().chain([0])))
+}
+
+/// FNV-1a.
+fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
@@ -79,9 +103,9 @@ mod tests {
     #[test]
     fn publisher_depends_only_on_the_topic_and_the_partition() {
         let partition = Partition { topic: "quotes".into(), index: 7, topic_id: "c/t".into(), has_offsets: true };
-        assert_eq!([publisher(&partition, "a"), publisher(&partition, "b")], ["stream/a6b06fa851e94bf4"; 2]);
+        assert_eq!([publisher(&partition, "a", 0), publisher(&partition, "b", 0)], ["stream/a6b06fa851e94bf4"; 2]);
         let queue = Partition { has_offsets: false, ..partition };
-        assert_ne!(publisher(&queue, "a"), publisher(&queue, "b"));
+        assert_ne!(publisher(&queue, "a", 0), publisher(&queue, "b", 0));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::{future::ready, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
+use tickwire_faults::mutated;
 use tickwire_market::{Clock, Market};
 use tickwire_pubsub::{
     NodeId,
@@ -12,8 +13,10 @@ use tickwire_pubsub::{
 use tokio::sync::Notify;
 
 use crate::{
+    SourceMutation,
     assignment::{Announcement, Assignment},
-    wire::SyncLog,
+    bookmarks::{Bookmark, Bookmarks},
+    wire::{FeedNews, SyncLog},
 };
 
 /// How often the members of the cluster are compared with the partitions and the announcements.
@@ -30,6 +33,7 @@ pub(crate) struct Node {
     pub(crate) peers: PeerClient,
     pub(crate) clock: Clock,
     pub(crate) assignment: Mutex<Assignment>,
+    pub(crate) bookmarks: Mutex<Bookmarks>,
     /// Wakes the task that sends the announcement.
     pub(crate) announcement_changed: Notify,
 }
@@ -37,10 +41,11 @@ pub(crate) struct Node {
 impl Node {
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let node = Arc::clone(self);
-        handlers.serve(move |from, announcement: Announcement| {
+        handlers.serve(move |from, news: FeedNews| {
+            let announcement = node.take_bookmarks(news);
             let mut assignment = node.assignment.lock();
             assignment.heard(from, announcement);
-            ready(assignment.own().clone())
+            ready(node.news(assignment.own()))
         });
         let node = Arc::clone(self);
         handlers.serve(move |_, SyncLog| {
@@ -50,6 +55,27 @@ impl Node {
         // Without feeds, nothing else wakes the task that forgets dead nodes.
         let node = Arc::clone(self);
         handlers.on_view_changed(move |_| node.announcement_changed.notify_one());
+    }
+
+    fn news(&self, announcement: &Announcement) -> FeedNews {
+        FeedNews { announcement: announcement.clone(), bookmarks: self.bookmarks.lock().all() }
+    }
+
+    fn take_bookmarks(&self, news: FeedNews) -> Announcement {
+        if !mutated(SourceMutation::BookmarksNotShared) {
+            self.bookmarks.lock().merge(news.bookmarks);
+        }
+        news.announcement
+    }
+
+    /// Keeps a bookmark. The other nodes get it at once if it changes where they would start.
+    pub(crate) fn note(&self, bookmark: Bookmark) {
+        let before = self.bookmarks.lock().get(bookmark.partition).unwrap_or_default();
+        self.bookmarks.lock().merge([bookmark]);
+        if before.restarts != bookmark.restarts {
+            self.assignment.lock().repeat();
+            self.announcement_changed.notify_one();
+        }
     }
 
     /// Whether this node has a tick log that never drops a tick.
@@ -84,9 +110,9 @@ impl Node {
             };
             let version = own.version;
             for node in due {
-                let answer = self.peers.ask(&node, &own, ANNOUNCE_TIMEOUT);
+                let answer = self.peers.ask(&node, &self.news(&own), ANNOUNCE_TIMEOUT);
                 answers.push(async move {
-                    let answer = answer.await;
+                    let answer = answer.await.map(|news| self.take_bookmarks(news));
                     if answer.is_err() {
                         tokio::time::sleep(TICK).await;
                     }

@@ -2,6 +2,7 @@
 
 mod confirm;
 mod offer;
+mod start;
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,7 +15,10 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::{PartitionStatus, SourceMutation, decode::Decoder, feed::Feed, names, unacknowledged::Unacknowledged};
+use crate::{
+    PartitionStatus, SourceMutation, bookmarks::Bookmark, decode::Decoder, feed::Feed, names,
+    unacknowledged::Unacknowledged,
+};
 
 /// The most records of one batch.
 const RECORDS_MAX: usize = 1_000;
@@ -52,6 +56,8 @@ pub(crate) struct PartitionReader {
     /// Where to start without a committed offset.
     pub(crate) start: Start,
     pub(crate) stop: CancellationToken,
+    /// When it last followed a reset of its offset.
+    pub(crate) reset_at: Mutex<Option<Instant>>,
 }
 
 /// The partition while it is open. Its parts run in one task.
@@ -59,6 +65,7 @@ struct Reading<'a> {
     reader: &'a PartitionReader,
     progress: Arc<dyn Progress>,
     decoder: Decoder,
+    bookmark: Bookmark,
     unacknowledged: Mutex<Unacknowledged>,
     /// The offset that may be committed.
     done: watch::Sender<Option<u64>>,
@@ -85,10 +92,14 @@ impl PartitionReader {
         let mut closed_since = Instant::now();
         while let Some(opened) = self.stop.run_until_cancelled(self.open()).await {
             let ended = match opened {
-                Ok(open) => self.read(open).await.inspect_err(|_| closed_since = Instant::now()),
+                Ok((open, bookmark)) => {
+                    let ended = self.read(open, bookmark).await;
+                    closed_since = Instant::now();
+                    ended
+                }
                 Err(error) => Err(error),
             };
-            let Err(error) = ended else { break };
+            let Err(error) = ended else { continue };
             if !self.fail(&error) {
                 failures = 0;
             }
@@ -114,32 +125,13 @@ impl PartitionReader {
         self.stop.run_until_cancelled(attempts).await;
     }
 
-    /// Also returns the committed offset.
-    async fn open_at_commit(&self) -> Result<(OpenPartition, Option<u64>), BrokerError> {
-        let group = &self.feed.config.group;
-        let committed = self.connection.committed(&self.partition, group).await?;
-        let open = self.connection.open(&self.partition, group, committed.map_or(self.start, Start::Offset)).await?;
-        Ok((open, committed))
-    }
-
-    async fn open(&self) -> Result<OpenPartition, BrokerError> {
-        if !self.partition.has_offsets {
-            // A queue drops messages at its delivery limit, so a reader that would be blocked must not take them.
-            self.feed.dead_letters.check(&*self.connection).await?;
-        }
-        let (open, committed) = self.open_at_commit().await?;
-        let Partition { topic, index, .. } = &self.partition;
-        let feed = &self.feed.config.name;
-        tracing::info!(feed, topic, partition = index, offset = open.first, "feed reads a partition");
-        if let Some((committed, first)) = committed.zip(open.first) {
-            self.feed.report_expired(&self.partition, first.saturating_sub(committed));
-        }
-        self.update(|status| (status.position, status.committed) = (open.first, committed));
-        Ok(open)
-    }
-
-    async fn read(&self, OpenPartition { first, reader, progress }: OpenPartition) -> Result<(), BrokerError> {
-        let reading = Reading::new(self, progress);
+    /// Ends without an error after a stop or a rewind.
+    async fn read(
+        &self,
+        OpenPartition { first, reader, progress }: OpenPartition,
+        bookmark: Bookmark,
+    ) -> Result<(), BrokerError> {
+        let reading = Reading::new(self, progress, bookmark);
         if let Some(first) = first {
             reading.commit_start(first).await?;
         }
@@ -152,13 +144,14 @@ impl PartitionReader {
         let ended = tokio::select! {
             biased;
             () = give_up => Ok(()),
+            () = self.until_rewound() => Ok(()),
             never = reading.confirm_repeatedly() => match never {},
             error = reading.commit_repeatedly() => Err(error),
             error = reading.measure_lag() => Err(error),
             ended = reading.read_all(&mut *reader) => ended,
         };
         let done = *reading.done.borrow();
-        if let Some(done) = done.filter(|_| done != self.committed()) {
+        if let Some(done) = done.filter(|_| done != self.committed() && !self.is_rewound()) {
             // If this fails, the next reader repeats some records.
             let _ = tokio::time::timeout(FINISH_TIMEOUT, reading.commit(done)).await;
         }
@@ -181,13 +174,14 @@ impl PartitionReader {
 }
 
 impl<'a> Reading<'a> {
-    fn new(reader: &'a PartitionReader, progress: Arc<dyn Progress>) -> Self {
+    fn new(reader: &'a PartitionReader, progress: Arc<dyn Progress>, bookmark: Bookmark) -> Self {
         let node = &reader.feed.node;
         let this_reading = format!("{} {}", node.peers.local(), node.clock.now().unix_us);
         let decoder = Decoder {
             format: reader.feed.config.format.clone(),
+            filter: reader.feed.config.options.filter.clone(),
             topic: reader.partition.topic.clone(),
-            publisher: names::publisher(&reader.partition, &this_reading),
+            publisher: names::publisher(&reader.partition, &this_reading, bookmark.generation),
             uses_message_ids: !reader.partition.has_offsets,
             quotes_max: node.market.config().batch_max,
         };
@@ -196,6 +190,7 @@ impl<'a> Reading<'a> {
             reader,
             progress,
             decoder,
+            bookmark,
             unacknowledged: Mutex::default(),
             done: watch::Sender::new(None),
             pushed: Notify::new(),
@@ -213,7 +208,8 @@ impl<'a> Reading<'a> {
             if is_stopping && self.unacknowledged.lock().is_empty() {
                 return Ok(());
             }
-            let may_read = !is_stopping && self.unacknowledged.lock().has_room();
+            let partitions = self.reader.feed.partitions();
+            let may_read = !is_stopping && self.unacknowledged.lock().has_room(partitions);
             self.head.lock().is_idle = may_read;
             let batch = tokio::select! {
                 biased;
@@ -224,6 +220,7 @@ impl<'a> Reading<'a> {
             if let Some(records @ [first, ..]) = batch.as_ref().map(|batch| &batch.records[..]) {
                 let removed = records.iter().map(|record| record.removed_before).sum();
                 self.reader.feed.report_expired(&self.reader.partition, removed);
+                self.reader.feed.report_redelivered(&self.reader.partition, records);
                 if std::mem::take(&mut is_first) {
                     self.report_doubts(records);
                 }
@@ -255,6 +252,9 @@ impl<'a> Reading<'a> {
     }
 
     async fn commit(&self, next: u64) -> Result<(), BrokerError> {
+        if self.reader.follows_reset().await? {
+            return Ok(());
+        }
         self.progress.commit(next).await?;
         self.reader.update(|status| (status.committed, status.is_failing) = (Some(next), false));
         Ok(())
@@ -271,7 +271,10 @@ impl<'a> Reading<'a> {
             let Some(next) = next.or_else(|| self.reader.committed().filter(|_| has_offsets)) else { continue };
             match self.commit(next).await {
                 Err(error) if !has_offsets => return error,
-                Err(error) => drop(self.reader.fail(&error)),
+                Err(error) => {
+                    self.reader.fail(&error);
+                    self.reader.feed.suspects_connection.notify_one();
+                }
                 Ok(()) => {}
             }
             // A queue sends no more records until earlier ones are acknowledged.

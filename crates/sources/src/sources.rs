@@ -1,8 +1,8 @@
 //! The feeds from brokers that run on one node.
 
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use parking_lot::Mutex;
 use tickwire_connectors::{BrokerError, ConnectionSettings, Connector};
 use tickwire_market::{Clock, Market};
@@ -10,7 +10,10 @@ use tickwire_pubsub::requests::{Handlers, PeerClient};
 use tokio::sync::Notify;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{SourceConfig, SourceStatus, feed::Feed, node::Node};
+use crate::{SourceConfig, SourceStatus, bookmarks::file::BookmarkFile, feed::Feed, node::Node};
+
+/// As often as offsets are committed.
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The services that the feeds depend on.
 #[derive(Debug)]
@@ -36,6 +39,7 @@ pub struct Sources {
     /// The parent of the tokens that stop feeds. After the drain, a reload starts nothing.
     stop: CancellationToken,
     running: Mutex<Vec<Running>>,
+    bookmarks: Option<Arc<Mutex<BookmarkFile>>>,
 }
 
 #[derive(Debug, Clone)]
@@ -49,8 +53,40 @@ impl Sources {
     /// No feeds yet.
     #[must_use]
     pub fn new(SourceSeams { market, peers, clock, tasks, cancel }: SourceSeams) -> Self {
-        let node = Node { market, peers, clock, assignment: Mutex::default(), announcement_changed: Notify::new() };
-        Self { node: Arc::new(node), tasks, cancel, stop: CancellationToken::new(), running: Mutex::default() }
+        let node = Node {
+            market,
+            peers,
+            clock,
+            assignment: Mutex::default(),
+            bookmarks: Mutex::default(),
+            announcement_changed: Notify::new(),
+        };
+        Self {
+            node: Arc::new(node),
+            tasks,
+            cancel,
+            stop: CancellationToken::new(),
+            running: Mutex::default(),
+            bookmarks: None,
+        }
+    }
+
+    pub(crate) fn with_bookmarks(self, file: Option<PathBuf>) -> Self {
+        let Some((file, saved)) = file.map(BookmarkFile::open) else { return self };
+        self.node.bookmarks.lock().merge(saved);
+        Self { bookmarks: Some(Arc::new(Mutex::new(file))), ..self }
+    }
+
+    async fn save_bookmarks(&self) {
+        let bookmarks = self.node.bookmarks.lock().all();
+        if let Some(file) = self.bookmarks.clone().filter(|_| !bookmarks.is_empty()) {
+            // A panic was logged by its hook.
+            let _ = tokio::task::spawn_blocking(move || file.lock().save(bookmarks)).await;
+        }
+    }
+
+    pub(crate) fn feed(&self, name: &str) -> Option<Arc<Feed>> {
+        self.running.lock().iter().map(|running| &running.feed).find(|feed| feed.config.name == name).cloned()
     }
 
     /// Answers the feeds of other nodes.
@@ -60,7 +96,13 @@ impl Sources {
 
     /// Announces the partitions of this node to the others, until the node ends.
     pub async fn run(self: Arc<Self>) {
-        self.cancel.run_until_cancelled(self.node.announce()).await;
+        let save = async {
+            while self.bookmarks.is_some() {
+                tokio::time::sleep(SAVE_INTERVAL).await;
+                self.save_bookmarks().await;
+            }
+        };
+        self.cancel.run_until_cancelled(join(self.node.announce(), save)).await;
     }
 
     /// Runs exactly these feeds. A feed continues if nothing but its rate has changed. The others commit and stop before new ones start.
@@ -70,12 +112,20 @@ impl Sources {
         configs: &[SourceConfig],
         connector: impl Fn(&ConnectionSettings) -> Result<Arc<dyn Connector>, BrokerError>,
     ) {
+        self.run_only(configs, move |config| connector(&config.connection)).await;
+    }
+
+    pub(crate) async fn run_only(
+        &self,
+        configs: &[SourceConfig],
+        connector: impl Fn(&SourceConfig) -> Result<Arc<dyn Connector>, BrokerError>,
+    ) {
         let before = self.running.lock().clone();
         let is_ending = |running: &&Running| !configs.iter().any(|config| running.feed.config.can_become(config));
         join_all(before.iter().filter(is_ending).map(Running::end)).await;
         let keep_or_start = |config: &SourceConfig| {
             let kept = before.iter().find(|running| running.feed.config.can_become(config)).cloned();
-            let running = kept.unwrap_or_else(|| self.start(config, connector(&config.connection)));
+            let running = kept.unwrap_or_else(|| self.start(config, connector(config)));
             running.feed.set_rate(config.rate);
             running
         };
@@ -105,6 +155,7 @@ impl Sources {
         self.stop.cancel();
         let running = self.running.lock().clone();
         join_all(running.iter().map(Running::end)).await;
+        self.save_bookmarks().await;
     }
 
     /// The status of all feeds, in the order of the configuration.

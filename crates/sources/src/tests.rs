@@ -421,9 +421,13 @@ async fn offset_of_a_quiet_partition_is_committed_again() {
     bench.until_committed(2).await;
     let partition = bench.broker.partitions(TOPIC).await.unwrap().remove(0);
     let other = bench.broker.open(&partition, SourceConfig::GROUP, Start::Oldest).await.unwrap();
-    other.progress.commit(0).await.unwrap();
-    pass(12 * SECOND).await;
-    assert_eq!(bench.committed(), Some(2));
+    // The first lower offset counts as a reset, and one soon after it as the commit of a second reader.
+    for _ in 0..2 {
+        other.progress.commit(0).await.unwrap();
+        pass(12 * SECOND).await;
+        assert_eq!(bench.committed(), Some(2));
+        assert_eq!((bench.log.recorded(), bench.stamped()), (4, vec![1, 2]));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -484,4 +488,27 @@ async fn repeats_of_a_trade_and_its_correction_are_logged_with_the_time_of_the_t
     }
     let times: Vec<_> = bench.log.ticks.lock().iter().map(|tick| tick.ts).collect();
     assert_eq!(times, [times[0]; 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn records_after_a_lost_end_are_read_once_and_get_new_identities() {
+    for (kept, last) in [(5, 12), (5, 30), (0, 20), (9, 10)] {
+        let bench = Bench::new();
+        bench.push_bids(1..=10);
+        bench.apply().await;
+        bench.until_committed(10).await;
+        bench.broker.fail(Some(ErrorKind::Unavailable));
+        pass(SECOND).await;
+        tickwire_connectors::unstable::lose_end(&bench.broker, TOPIC, 0, kept);
+        bench.push_bids(11..=last);
+        bench.broker.fail(None);
+        pass(20 * SECOND).await;
+        bench.push_bids(last + 1..=40);
+        bench.until_committed(kept as u64 + 30).await;
+        assert_eq!(bench.stamped(), Vec::from_iter(1..=40));
+        let marks: std::collections::BTreeSet<_> =
+            bench.log.ticks.lock().iter().map(|tick| format!("{:?}", tick.mark)).collect();
+        assert_eq!((marks.len(), bench.log.recorded()), (40, 40));
+        assert!(bench.status().last_error.unwrap().contains("has lost its end"));
+    }
 }

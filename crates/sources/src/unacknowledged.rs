@@ -12,7 +12,7 @@ use tickwire_pubsub::{NodeId, View};
 
 use crate::SourceMutation;
 
-/// Reading pauses above this size. It is about a second of a partition at full speed, and a log is synced ten times a second.
+/// The partitions of a feed share this size, and pause above it. It is about a second at full speed, and a log is synced ten times a second.
 const BYTES_MAX: usize = 32 << 20;
 
 /// Records that follow each other, and the nodes that have their quotes in memory.
@@ -83,9 +83,9 @@ impl Unacknowledged {
         self.bytes
     }
 
-    /// Whether more records may be read.
-    pub(crate) fn has_room(&self) -> bool {
-        self.bytes < BYTES_MAX
+    /// Whether more records may be read while the node reads this many partitions.
+    pub(crate) fn has_room(&self, partitions: usize) -> bool {
+        self.bytes < BYTES_MAX / partitions.max(1)
     }
 
     /// `None` if nothing waits.
@@ -107,6 +107,11 @@ impl Unacknowledged {
         if !self.waiting.iter().any(|waiting| waiting.span.receivers.contains_key(node)) {
             self.receivers.remove(node);
         }
+    }
+
+    /// The last record that [`take_done`](Self::take_done) would remove.
+    pub(crate) fn last_done(&self) -> Option<&Record> {
+        self.waiting.iter().take_while(|waiting| waiting.span.receivers.is_empty()).last()?.span.records.last()
     }
 
     /// Removes the oldest spans that are done. Returns the offset after them.
@@ -185,8 +190,8 @@ mod tests {
         let mut large = span(0, &["a"]);
         large.records[0].value = vec![0; BYTES_MAX].into();
         waiting.push(large);
-        assert!(!waiting.has_room());
+        assert!(!waiting.has_room(1));
         waiting.confirm(&node("a"), 1);
-        assert_eq!((waiting.take_done(), waiting.has_room()), (Some(1), true));
+        assert_eq!((waiting.take_done(), waiting.has_room(1)), (Some(1), true));
     }
 }

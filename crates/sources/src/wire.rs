@@ -8,9 +8,16 @@ use tickwire_pubsub::{
     requests::{Request, write_message},
 };
 
-use crate::assignment::Announcement;
+use crate::{assignment::Announcement, bookmarks::Bookmark};
 
-impl Request for Announcement {
+/// The bookmarks come with each announcement, so a node has them before it takes a partition that another one has released.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct FeedNews {
+    pub(crate) announcement: Announcement,
+    pub(crate) bookmarks: Vec<Bookmark>,
+}
+
+impl Request for FeedNews {
     type Answer = Self;
     const NUMBER: u32 = 20;
     const ANSWER_NUMBER: u32 = 19;
@@ -20,14 +27,27 @@ impl Request for Announcement {
     }
 
     fn encode(&self, body: &mut BytesMut) {
-        let topics = self.topics.iter().copied().collect();
-        let partitions = self.partitions.iter().copied().collect();
-        write_message(&pb::ServerFeeds { version: self.version, topics, partitions }, body);
+        let topics = self.announcement.topics.iter().copied().collect();
+        let partitions = self.announcement.partitions.iter().copied().collect();
+        let bookmark = |&Bookmark { partition, name, generation, restarts, noted_us, time_us, next, checksum }| {
+            pb::ServerBookmark { partition, name, generation, restarts, noted_us, time_us, next, checksum }
+        };
+        let bookmarks = self.bookmarks.iter().map(bookmark).collect();
+        write_message(&pb::ServerFeeds { version: self.announcement.version, topics, partitions, bookmarks }, body);
     }
 
     fn decode(body: Bytes) -> Option<Self> {
-        let pb::ServerFeeds { version, topics, partitions } = pb::ServerFeeds::decode(body).ok()?;
-        Some(Self { version, topics: topics.into_iter().collect(), partitions: partitions.into_iter().collect() })
+        let pb::ServerFeeds { version, topics, partitions, bookmarks } = pb::ServerFeeds::decode(body).ok()?;
+        let announcement = Announcement {
+            version,
+            topics: topics.into_iter().collect(),
+            partitions: partitions.into_iter().collect(),
+        };
+        let bookmark =
+            |pb::ServerBookmark { partition, name, generation, restarts, noted_us, time_us, next, checksum }| {
+                Bookmark { partition, name, generation, restarts, noted_us, time_us, next, checksum }
+            };
+        Some(Self { announcement, bookmarks: bookmarks.into_iter().map(bookmark).collect() })
     }
 
     fn encode_answer(answer: &Self, body: &mut BytesMut) {
@@ -85,8 +105,10 @@ mod tests {
 
     #[test]
     fn messages_have_the_bytes_of_the_generated_types() {
-        let own = Announcement { version: 3, topics: [1, 2].into(), partitions: [u64::MAX].into() };
-        let feeds = pb::ServerFeeds { version: 3, topics: vec![1, 2], partitions: vec![u64::MAX] };
+        let announcement = Announcement { version: 3, topics: [1, 2].into(), partitions: [u64::MAX].into() };
+        let own = FeedNews { announcement, bookmarks: vec![Bookmark { next: 7, ..Bookmark::default() }] };
+        let bookmarks = vec![pb::ServerBookmark { next: 7, ..Default::default() }];
+        let feeds = pb::ServerFeeds { version: 3, topics: vec![1, 2], partitions: vec![u64::MAX], bookmarks };
         check((own.clone(), own), Asked::Feeds(feeds.clone()), Answered::Feeds(feeds));
         for is_logged in [false, true] {
             let answered = Answered::LogSynced(pb::ServerLogSynced { is_logged });

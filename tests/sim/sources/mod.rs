@@ -19,7 +19,7 @@ use crate::{
     world::{SYMBOLS, World},
 };
 
-const FOUND_IN_READERS: [Found<SourceMutation>; 10] = [
+const FOUND_IN_READERS: [Found<SourceMutation>; 11] = [
     (SourceMutation::AllNodesAreReaders, rollout, 0, "are not acknowledged"),
     (SourceMutation::FormerReaderNotAwaited, new_node, 0, "read twice"),
     (SourceMutation::StartsUnannounced, new_node, 0, "read twice"),
@@ -30,6 +30,7 @@ const FOUND_IN_READERS: [Found<SourceMutation>; 10] = [
     (SourceMutation::LostQuotesNotRepeated, crash, 0, "in no log"),
     (SourceMutation::OwnerWithoutLogTrusted, rollout, 0, "in no log"),
     (SourceMutation::UnreadablePartitionKept, unreadable_partition, 0, "are not acknowledged"),
+    (SourceMutation::BookmarksNotShared, lost_end, 0, "in no log"),
 ];
 
 const FOUND_IN_OWNERS: [Found<PartitionMutation>; 4] = [
@@ -190,6 +191,24 @@ fn unreadable_partition(seed: u64) -> u64 {
     })
 }
 
+/// The broker returns without its last records, and has new ones at their offsets. A reader has died in the meantime.
+fn lost_end(seed: u64) -> u64 {
+    with_topic(seed, Start::Oldest, async |world, topic| {
+        start(world, &NAMES).await;
+        produce(world, topic, 20..40).await;
+        wait_until_acknowledged(world, topic).await;
+        topic.broker.fail(Some(ErrorKind::Unavailable));
+        world.advance(5_000..6_000).await;
+        let victim = NAMES[world.random.usize(..NAMES.len())];
+        world.crash(victim);
+        topic.lose_ends(world.random.usize(1..4));
+        let last = produce(world, topic, 20..40).await;
+        topic.broker.fail(None);
+        wait_until_acknowledged(world, topic).await;
+        topic.check_logged_up_to(last);
+    })
+}
+
 /// Some owners have no feed and no log, and one of them is replaced.
 fn rollout(seed: u64) -> u64 {
     with_topic(seed, Start::Oldest, async |world, topic| {
@@ -256,6 +275,11 @@ fn any_seed_new_node_reads_no_record_twice() {
 #[test]
 fn any_seed_other_node_reads_a_partition_that_one_cannot_open() {
     try_all(unreadable_partition);
+}
+
+#[test]
+fn any_seed_records_after_a_lost_end_are_read() {
+    try_all(lost_end);
 }
 
 #[test]

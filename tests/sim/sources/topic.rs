@@ -4,13 +4,13 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use futures_util::future::BoxFuture;
-use tickwire_connectors::{BrokerKind, ConnectionSettings, Record, Start, memory::MemoryBroker};
+use tickwire_connectors::{BrokerKind, ConnectionSettings, Record, Start, memory::MemoryBroker, unstable::lose_end};
 use tickwire_market::{Clock, Market, PublisherMark, Tick, TickKind, TickRecorder};
 use tickwire_pubsub::requests::PeerClient;
 use tickwire_sources::{Ack, SourceConfig, SourceSeams, Sources};
@@ -39,6 +39,8 @@ pub(crate) struct Topic {
     start: Start,
     /// The numbers of the records in each partition.
     pushed: Mutex<[Vec<u64>; PARTITIONS as usize]>,
+    /// The number of records that the broker has lost.
+    lost: AtomicUsize,
     /// For each number, the marks of its copies on all disks.
     logged: Mutex<BTreeMap<u64, Vec<PublisherMark>>>,
 }
@@ -53,6 +55,7 @@ impl Topic {
             is_configured: CancellationToken::new(),
             start,
             pushed: Mutex::default(),
+            lost: AtomicUsize::default(),
             logged: Mutex::default(),
         })
     }
@@ -60,15 +63,30 @@ impl Topic {
     /// Appends the next record, and returns its number. Ten quotes of each symbol have the same time.
     pub(crate) fn push(&self) -> u64 {
         let mut pushed = self.pushed.lock().unwrap();
-        let count: usize = pushed.iter().map(Vec::len).sum();
+        let lost = self.lost.load(Ordering::Relaxed);
+        let count = lost + pushed.iter().map(Vec::len).sum::<usize>();
         let number = count as u64 + 1;
         let partition = count % pushed.len();
         pushed[partition].push(number);
         drop(pushed);
         let value = format!(r#"{{"symbol":"SYM{}","bid":{number}}}"#, count % SYMBOLS).into();
-        let timestamp_us = Some((count / (10 * SYMBOLS)).try_into().unwrap());
+        let timestamp_us = Some((count / (10 * SYMBOLS) + lost * 10_000).try_into().unwrap());
         self.broker.push(NAME, partition.try_into().unwrap(), Record { value, timestamp_us, ..Record::default() });
         number
+    }
+
+    /// Each partition loses its last records. The next ones get their offsets, and a later time.
+    pub(crate) fn lose_ends(&self, records: usize) {
+        for (numbers, partition) in self.pushed.lock().unwrap().iter_mut().zip(0..) {
+            numbers.truncate(numbers.len() - records);
+            lose_end(&self.broker, NAME, partition, numbers.len());
+            self.lost.fetch_add(records, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn check_logged_up_to(&self, last: u64) {
+        let logged = self.logged.lock().unwrap();
+        assert_eq!((1..=last).find(|number| !logged.contains_key(number)), None, "a record is in no log");
     }
 
     pub(crate) fn open_log(

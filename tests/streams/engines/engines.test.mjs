@@ -36,7 +36,7 @@ async function startQuestDb(t) {
 test("QuestDB has each quote once, also if two sinks send it", async (t) => {
   const { address, query } = await startQuestDb(t);
   await query(statements("DEDUP UPSERT KEYS"));
-  const sink = (name) => `[[sink]]\nname = "${name}"\nkind = "http"\nformat = "line"\nurl = "http://${address}/write"\n`;
+  const sink = (name) => `[[sink]]\nname = "${name}"\nkind = "http"\nformat = "line"\ntime = "ts"\nurl = "http://${address}/write"\n`;
   const node = await startNode(t, (data) => tickLog(data) + sink("first") + sink("second"));
   await node.publish(...Array.from({ length: 500 }, (_, index) => ({ symbol: index % 2 ? "BRK.B" : "EURUSD", bid: `${index + 1}.5`, ask: "1000" })));
   await eventually(async () => (await metric(node, "tickwire_sink_rows_total")) === 1_000, { within: 60_000, detail: () => node.log });

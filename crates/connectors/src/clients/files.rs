@@ -23,7 +23,10 @@ pub(super) async fn read(file: &Path) -> Result<Vec<u8>, BrokerError> {
 }
 
 pub(super) async fn password(credentials: &Credentials) -> Result<String, BrokerError> {
-    let file = &credentials.password_file;
+    secret(&credentials.password_file).await
+}
+
+pub(super) async fn secret(file: &Path) -> Result<String, BrokerError> {
     let text = String::from_utf8(read(file).await?).map_err(|_| unusable(file, "it is not UTF-8"))?;
     Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\n', '\r']).to_owned())
 }

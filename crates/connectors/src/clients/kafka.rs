@@ -1,6 +1,7 @@
 //! Kafka, without a consumer group: the caller chooses the partitions, and only the offsets are stored under the name of a group.
 
 mod fetch;
+mod login;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -10,21 +11,21 @@ use async_trait::async_trait;
 use futures_util::FutureExt as _;
 use krafka::admin::{
     AdminClient, AlterConsumerGroupOffsetsOptions, DescribeTopicsOptions, ListConsumerGroupOffsetsOptions,
-    ListOffsetsOptions, OffsetSpec, TopicPartition,
+    ListOffsetsOptions, OffsetSpec, TopicDescription, TopicPartition,
 };
-use krafka::auth::{AuthConfig, TlsConfig};
+use krafka::auth::AuthConfig;
 use krafka::error::ErrorCode;
 use krafka::producer::Producer;
-use krafka::{Compression, Kafka, KrafkaError, ProtocolErrorKind};
+use krafka::{Kafka, KrafkaError, ProtocolErrorKind};
 use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, watch};
 
 use self::fetch::{Fetcher, Skipped};
+use super::CLIENT_NAME;
 use super::stream_reader::reader;
-use super::{CLIENT_NAME, files};
+use crate::unstable::{Compression, ConnectionOptions};
 use crate::{
-    BrokerError, Connection, ConnectionSettings, ErrorKind, Mechanism, OpenPartition, OutgoingRecord, Partition,
-    Progress, Start, TlsSettings,
+    BrokerError, Connection, ConnectionSettings, ErrorKind, OpenPartition, OutgoingRecord, Partition, Progress, Start,
 };
 
 /// The time for one request, and for the repeats of a request about topics or offsets.
@@ -39,18 +40,35 @@ const SEND_BATCH_BYTES: usize = 256 << 10;
 struct KafkaConnection {
     servers: String,
     security: AuthConfig,
+    settings: ConnectionSettings,
+    options: ConnectionOptions,
+    /// The contents of the files from which `security` was made.
+    secrets: Vec<Option<Vec<u8>>>,
     kafka: Kafka,
     admin: Arc<AdminClient>,
     /// Created by the first send, because a user that only reads may lack the right to have one.
     producer: OnceCell<Producer>,
 }
 
-pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Connection>, BrokerError> {
+pub(super) async fn connect(
+    settings: &ConnectionSettings,
+    options: &ConnectionOptions,
+) -> Result<Arc<dyn Connection>, BrokerError> {
     let servers = settings.servers.join(",");
-    let security = security(settings).await?;
+    let secrets = login::secrets(settings, options.oauth.as_ref()).await;
+    let security = login::security(settings, options.oauth.as_ref()).await?;
     let kafka = dial(&servers, &security).await?;
     let admin = Arc::new(kafka.admin().default_api_timeout(REQUEST_TIMEOUT));
-    Ok(Arc::new(KafkaConnection { servers, security, kafka, admin, producer: OnceCell::new() }))
+    Ok(Arc::new(KafkaConnection {
+        servers,
+        security,
+        settings: settings.clone(),
+        options: options.clone(),
+        secrets,
+        kafka,
+        admin,
+        producer: OnceCell::new(),
+    }))
 }
 
 async fn dial(servers: &str, security: &AuthConfig) -> Result<Kafka, BrokerError> {
@@ -60,39 +78,12 @@ async fn dial(servers: &str, security: &AuthConfig) -> Result<Kafka, BrokerError
         .map_err(classify)
 }
 
-async fn security(settings: &ConnectionSettings) -> Result<AuthConfig, BrokerError> {
-    let login = match &settings.credentials {
-        None => AuthConfig::plaintext(),
-        Some(credentials) => {
-            let password = files::password(credentials).await?;
-            match credentials.mechanism {
-                Mechanism::Plain => AuthConfig::sasl_plain(&credentials.username, password),
-                Mechanism::ScramSha256 => AuthConfig::sasl_scram_sha256(&credentials.username, password),
-                Mechanism::ScramSha512 => AuthConfig::sasl_scram_sha512(&credentials.username, password),
-            }
-        }
-    };
-    let Some(TlsSettings { ca, client }) = &settings.tls else { return Ok(login) };
-    let mut tls = match ca {
-        Some(ca) => TlsConfig::new().with_ca_cert_pem(files::read(ca).await?),
-        None => TlsConfig::new().with_native_roots(),
-    };
-    if let Some(client) = client {
-        tls = tls.with_client_cert_pem(files::read(&client.cert).await?, files::read(&client.key).await?);
-    }
-    Ok(login.with_tls(tls))
-}
-
 #[async_trait]
 impl Connection for KafkaConnection {
     async fn partitions(&self, topic: &str) -> Result<Vec<Partition>, BrokerError> {
-        let described = only_answer(self.admin.describe_topics([topic], DescribeTopicsOptions::default()).await);
-        let described = described.map_err(|error| about(topic, error))?;
-        // The id is random, so it also tells clusters apart. Brokers before version 2.8 have none.
-        let topic_id = match u128::from_be_bytes(described.topic_id) {
-            0 => format!("kafka/{}/{topic}", self.servers),
-            id => format!("kafka/{id:032x}"),
-        };
+        self.check_secrets().await?;
+        let described = describe(&self.admin, topic).await?;
+        let topic_id = id_of(described.topic_id).unwrap_or_else(|| format!("kafka/{}/{topic}", self.servers));
         let partition =
             |index| Partition { topic: topic.to_owned(), index, topic_id: topic_id.clone(), has_offsets: true };
         Ok(described.partitions.iter().map(|it| partition(it.partition.cast_unsigned())).collect())
@@ -105,13 +96,19 @@ impl Connection for KafkaConnection {
     }
 
     async fn open(&self, partition: &Partition, group: &str, start: Start) -> Result<OpenPartition, BrokerError> {
+        check_same_topic(&self.admin, partition).await?;
         // A broker answers the requests of a socket in their order. On a shared socket, a quiet partition would delay all others.
         let kafka = dial(&self.servers, &self.security).await?;
         let place = place_of(partition);
         let fetcher =
-            Fetcher::open(&kafka, place.clone(), start).await.map_err(|error| about(&partition.topic, error))?;
-        let progress =
-            KafkaProgress { admin: self.admin.clone(), place, group: group.to_owned(), skipped: fetcher.skipped() };
+            Fetcher::open(kafka, partition.clone(), start).await.map_err(|error| about(&partition.topic, error))?;
+        let progress = KafkaProgress {
+            admin: self.admin.clone(),
+            partition: partition.clone(),
+            place,
+            group: group.to_owned(),
+            skipped: fetcher.skipped(),
+        };
         Ok(OpenPartition {
             first: Some(fetcher.next()),
             reader: reader(fetcher.records()),
@@ -120,6 +117,15 @@ impl Connection for KafkaConnection {
     }
 
     async fn send(&self, topic: &str, records: &[OutgoingRecord]) -> Result<(), BrokerError> {
+        self.send_rows(topic, records, &mut vec![false; records.len()]).await
+    }
+
+    async fn send_rows(
+        &self,
+        topic: &str,
+        records: &[OutgoingRecord],
+        confirmed: &mut [bool],
+    ) -> Result<(), BrokerError> {
         let producer = self.producer.get_or_try_init(|| self.start_producer()).await?;
         let mut deliveries = Vec::with_capacity(records.len());
         let mut result = Ok(());
@@ -132,8 +138,8 @@ impl Connection for KafkaConnection {
                 }
             }
         }
-        for delivery in deliveries {
-            result = result.and(delivery.await.map(drop));
+        for (delivery, is_confirmed) in deliveries.into_iter().zip(confirmed) {
+            result = result.and(delivery.await.map(|_| *is_confirmed = true));
         }
         result.map_err(|error| about(topic, classify(error)))
     }
@@ -144,10 +150,30 @@ impl Connection for KafkaConnection {
 }
 
 impl KafkaConnection {
+    /// The library opens further sockets with the secrets of the first one. So the connection ends as soon as the broker takes newer ones.
+    async fn check_secrets(&self) -> Result<(), BrokerError> {
+        let oauth = self.options.oauth.as_ref();
+        if login::secrets(&self.settings, oauth).await != self.secrets
+            && let Ok(security) = login::security(&self.settings, oauth).await
+            && dial(&self.servers, &security).await.is_ok()
+        {
+            return Err(BrokerError::new(
+                ErrorKind::Unavailable,
+                "a password, a token or a certificate was replaced; connecting again",
+            ));
+        }
+        Ok(())
+    }
+
     /// By default, the producer is idempotent and waits for all replicas. So its own repeats keep the order.
     async fn start_producer(&self) -> Result<Producer, BrokerError> {
-        let builder =
-            self.kafka.producer().metrics_push(false).compression(Compression::Lz4).batch_size(SEND_BATCH_BYTES);
+        let compression = match self.options.compression {
+            Compression::Lz4 => krafka::Compression::Lz4,
+            Compression::Gzip => krafka::Compression::Gzip,
+            Compression::Snappy => krafka::Compression::Snappy,
+            Compression::None => krafka::Compression::None,
+        };
+        let builder = self.kafka.producer().metrics_push(false).compression(compression).batch_size(SEND_BATCH_BYTES);
         builder.delivery_timeout(DELIVERY_TIMEOUT).max_block(TOPIC_TIMEOUT).build().await.map_err(classify)
     }
 }
@@ -163,6 +189,7 @@ impl Drop for KafkaConnection {
 
 struct KafkaProgress {
     admin: Arc<AdminClient>,
+    partition: Partition,
     place: TopicPartition,
     group: String,
     skipped: watch::Receiver<Skipped>,
@@ -171,6 +198,7 @@ struct KafkaProgress {
 #[async_trait]
 impl Progress for KafkaProgress {
     async fn commit(&self, next: u64) -> Result<(), BrokerError> {
+        check_same_topic(&self.admin, &self.partition).await?;
         let offsets = [(self.place.clone(), self.skipped.borrow().pass(next).cast_signed())];
         let options = AlterConsumerGroupOffsetsOptions::default();
         only_answer(self.admin.alter_consumer_group_offsets(&self.group, offsets, options).await)
@@ -180,6 +208,24 @@ impl Progress for KafkaProgress {
         let end = list_offset(&self.admin, &self.place, OffsetSpec::Latest).await?;
         Ok(Some(end.saturating_sub(self.skipped.borrow().pass(next))))
     }
+}
+
+async fn describe(admin: &AdminClient, topic: &str) -> Result<TopicDescription, BrokerError> {
+    only_answer(admin.describe_topics([topic], DescribeTopicsOptions::default()).await)
+        .map_err(|error| about(topic, error))
+}
+
+/// The id is random, so it also tells clusters apart. Brokers before version 2.8 have none.
+fn id_of(id: [u8; 16]) -> Option<String> {
+    Some(u128::from_be_bytes(id)).filter(|id| *id != 0).map(|id| format!("kafka/{id:032x}"))
+}
+
+/// Requests name a topic, so an offset of the former topic would make the group skip records of the new one.
+async fn check_same_topic(admin: &AdminClient, partition: &Partition) -> Result<(), BrokerError> {
+    if id_of(describe(admin, &partition.topic).await?.topic_id).is_some_and(|id| id != partition.topic_id) {
+        return Err(partition.created_again());
+    }
+    Ok(())
 }
 
 fn place_of(partition: &Partition) -> TopicPartition {
@@ -235,6 +281,9 @@ fn classify(error: KrafkaError) -> BrokerError {
             | ErrorCode::RecordListTooLarge
             | ErrorCode::InvalidRecord
             | ErrorCode::InvalidTimestamp => ErrorKind::Refused,
+            ErrorCode::UnsupportedCompressionType | ErrorCode::UnsupportedForMessageFormat => {
+                return BrokerError::new(ErrorKind::Unsupported, format!("{error}; try compression = \"none\""));
+            }
             // A broker refuses commits from outside while a group has members.
             ErrorCode::UnknownMemberId => {
                 return BrokerError::new(

@@ -2,6 +2,8 @@
 //!
 //! A durable consumer would repeat old messages after newer ones, and the market would drop those as duplicates.
 
+mod creds;
+
 use std::error::Error;
 use std::future::ready;
 use std::io;
@@ -11,7 +13,9 @@ use std::sync::{Arc, OnceLock};
 use async_nats::header::NATS_MESSAGE_ID;
 use async_nats::jetstream::consumer::DeliverPolicy;
 use async_nats::jetstream::consumer::pull::OrderedConfig;
-use async_nats::jetstream::context::{GetStreamByNameErrorKind, GetStreamErrorKind, PublishError, PublishErrorKind};
+use async_nats::jetstream::context::{
+    GetStreamByNameErrorKind, GetStreamErrorKind, PublishAckFuture, PublishError, PublishErrorKind,
+};
 use async_nats::jetstream::stream::{self, DiscardPolicy, RetentionPolicy, Stream};
 use async_nats::jetstream::{self, ErrorCode, kv};
 use async_nats::{
@@ -19,11 +23,13 @@ use async_nats::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _};
+use futures_util::TryStreamExt as _;
 
+use self::creds::Creds;
 use super::routing::{PLACEHOLDER, escape, key_of, with_key};
 use super::stream_reader::reader;
 use super::{CLIENT_NAME, files};
+use crate::unstable::ConnectionOptions;
 use crate::{
     BrokerError, Connection, ConnectionSettings, ErrorKind, OpenPartition, OutgoingRecord, Partition, Progress, Record,
     Start,
@@ -43,21 +49,29 @@ struct NatsConnection {
     violation: Arc<OnceLock<String>>,
 }
 
-pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Connection>, BrokerError> {
+pub(super) async fn connect(
+    settings: &ConnectionSettings,
+    options: &ConnectionOptions,
+) -> Result<Arc<dyn Connection>, BrokerError> {
     let mut login = Auth::new();
     if let Some(credentials) = &settings.credentials {
         login.username = Some(credentials.username.clone());
         login.password = Some(files::password(credentials).await?);
     }
+    let creds = match &options.creds_file {
+        Some(file) => Some(Creds::read(file).await?),
+        None => None,
+    };
+    let has_login = creds.is_some() || settings.credentials.is_some();
     // The library must not reconnect automatically. It would send the end of a batch whose start was lost, and the stream would have them in the
     // wrong order. It has no option for that, so later logins fail.
     let was_connected = Arc::new(AtomicBool::new(false));
     let is_repeat = was_connected.clone();
-    let options = ConnectOptions::with_auth_callback(move |_| {
+    let options = ConnectOptions::with_auth_callback(move |challenge| {
         ready(if is_repeat.load(Ordering::Relaxed) {
             Err(AuthError::new("the connection was lost"))
         } else {
-            Ok(login.clone())
+            creds.as_ref().map_or_else(|| Ok(login.clone()), |creds| creds.answer(&challenge))
         })
     });
     let violation = Arc::new(OnceLock::new());
@@ -84,19 +98,19 @@ pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Con
                 error.kind(),
                 ConnectErrorKind::Authentication | ConnectErrorKind::AuthorizationViolation | ConnectErrorKind::Tls
             );
-        BrokerError::new(if is_denied { ErrorKind::Denied } else { ErrorKind::Unavailable }, explain(&error, settings))
+        BrokerError::new(if is_denied { ErrorKind::Denied } else { ErrorKind::Unavailable }, explain(&error, has_login))
     })?;
     was_connected.store(true, Ordering::Relaxed);
     Ok(Arc::new(NatsConnection { context: jetstream::new(client), violation }))
 }
 
 /// The messages of the library name its own functions instead of the settings.
-fn explain(error: &ConnectError, settings: &ConnectionSettings) -> String {
+fn explain(error: &ConnectError, has_login: bool) -> String {
     let message = error.to_string();
     if message.contains("require_tls") {
         "the server does not use TLS; remove the settings of `tls`".to_owned()
-    } else if error.kind() == ConnectErrorKind::AuthorizationViolation && settings.credentials.is_none() {
-        "authorization violation; set `username` and `password_file`".to_owned()
+    } else if error.kind() == ConnectErrorKind::AuthorizationViolation && !has_login {
+        "authorization violation; set `username` and `password_file`, or `creds_file`".to_owned()
     } else {
         message
     }
@@ -113,8 +127,7 @@ impl Connection for NatsConnection {
             );
             return Err(BrokerError::new(ErrorKind::Unsupported, message));
         }
-        let topic_id = format!("nats/{topic}/{}", info.created.unix_timestamp_nanos());
-        Ok(vec![Partition { topic: topic.to_owned(), index: 0, topic_id, has_offsets: true }])
+        Ok(vec![Partition { topic: topic.to_owned(), index: 0, topic_id: id_of(&stream), has_offsets: true }])
     }
 
     async fn committed(&self, partition: &Partition, group: &str) -> Result<Option<u64>, BrokerError> {
@@ -128,7 +141,7 @@ impl Connection for NatsConnection {
     }
 
     async fn open(&self, partition: &Partition, group: &str, start: Start) -> Result<OpenPartition, BrokerError> {
-        let stream = self.stream(&partition.topic).await?;
+        let stream = self.same_stream(partition).await?;
         let bucket = self.bucket(&stream).await?;
         let end = stream.cached_info().state.last_sequence + 1;
         let deliver_policy = match start {
@@ -145,9 +158,25 @@ impl Connection for NatsConnection {
         let config = OrderedConfig { deliver_policy, ..OrderedConfig::default() };
         let consumer = stream.create_consumer(config).await.map_err(|error| self.failure(error))?;
         let first = consumer.cached_info().delivered.stream_sequence + 1;
+        let mut checked = consumer.cached_info().name.clone();
         let messages = consumer.messages().await.map_err(|error| self.failure(error))?;
         let connection = self.clone();
-        let records = messages.map(move |message| incoming(message.map_err(|error| connection.failure(error))?));
+        let messages = messages.map_err(move |error| connection.failure(error));
+        let origin = (self.clone(), partition.clone());
+        let records = messages.and_then(move |message| {
+            // The library replaces a lost consumer at the old sequence, also in a stream that was created again.
+            let replaced = message.info().ok().filter(|info| info.consumer != checked);
+            let unchecked = replaced.map(|info| {
+                info.consumer.clone_into(&mut checked);
+                origin.clone()
+            });
+            async move {
+                if let Some((connection, partition)) = unchecked {
+                    Box::pin(connection.same_stream(&partition)).await?;
+                }
+                incoming(message)
+            }
+        });
         // If the library replaces a consumer that has delivered nothing yet, the new one starts with the oldest message.
         let records = records.try_filter(move |record| ready(record.offset >= first));
         // Sequences have no gaps, so each missing one was removed.
@@ -166,19 +195,33 @@ impl Connection for NatsConnection {
     }
 
     async fn send(&self, topic: &str, records: &[OutgoingRecord]) -> Result<(), BrokerError> {
-        for part in records.chunks(UNCONFIRMED_MAX) {
+        self.send_rows(topic, records, &mut vec![false; records.len()]).await
+    }
+
+    async fn send_rows(
+        &self,
+        topic: &str,
+        records: &[OutgoingRecord],
+        confirmed: &mut [bool],
+    ) -> Result<(), BrokerError> {
+        for (part, confirmed) in records.chunks(UNCONFIRMED_MAX).zip(confirmed.chunks_mut(UNCONFIRMED_MAX)) {
             let mut confirmations = Vec::with_capacity(part.len());
+            let mut result = Ok(());
             for record in part {
-                let subject = with_key(topic, record.key.as_deref());
-                if subject.len() > SUBJECT_BYTES_MAX {
-                    return Err(BrokerError::new(ErrorKind::Refused, "the key is too long for a subject"));
+                result = self.publish(topic, record).await.map(|confirmation| confirmations.push(confirmation));
+                if result.is_err() {
+                    break;
                 }
-                let sent = self.context.publish_with_headers(subject, headers_of(record), record.value.clone()).await;
-                confirmations.push(sent.map_err(|error| self.send_failure(topic, error))?);
             }
-            for confirmation in confirmations {
-                confirmation.await.map_err(|error| self.send_failure(topic, error))?;
+            for (confirmation, is_confirmed) in confirmations.into_iter().zip(confirmed) {
+                match confirmation.await {
+                    Ok(_) => *is_confirmed = true,
+                    // Each further one would take as long.
+                    Err(error) if error.kind() == PublishErrorKind::TimedOut => return Err(self.failure(error)),
+                    Err(error) => result = result.and(Err(self.send_failure(topic, error))),
+                }
             }
+            result?;
         }
         Ok(())
     }
@@ -205,6 +248,20 @@ impl NatsConnection {
                 format!("the stream {name:?} does not exist; name a stream in its exact case, not a subject"),
             ),
         })
+    }
+
+    async fn same_stream(&self, partition: &Partition) -> Result<Stream, BrokerError> {
+        let stream = self.stream(&partition.topic).await?;
+        if id_of(&stream) == partition.topic_id { Ok(stream) } else { Err(partition.created_again()) }
+    }
+
+    async fn publish(&self, topic: &str, record: &OutgoingRecord) -> Result<PublishAckFuture, BrokerError> {
+        let subject = with_key(topic, record.key.as_deref());
+        if subject.len() > SUBJECT_BYTES_MAX {
+            return Err(BrokerError::new(ErrorKind::Refused, "the key is too long for a subject"));
+        }
+        let sent = self.context.publish_with_headers(subject, headers_of(record), record.value.clone()).await;
+        sent.map_err(|error| self.send_failure(topic, error))
     }
 
     /// Opens the bucket of the offsets. A new one gets as many replicas as the stream.
@@ -260,10 +317,15 @@ impl Progress for NatsProgress {
     }
 
     async fn lag(&self, next: u64) -> Result<Option<u64>, BrokerError> {
-        let stream = self.connection.stream(&self.partition.topic).await?;
+        let stream = self.connection.same_stream(&self.partition).await?;
         let state = &stream.cached_info().state;
         Ok(Some((state.last_sequence + 1).saturating_sub(next.max(state.first_sequence).max(1))))
     }
+}
+
+fn id_of(stream: &Stream) -> String {
+    let info = stream.cached_info();
+    format!("nats/{}/{}", info.config.name, info.created.unix_timestamp_nanos())
 }
 
 fn no_stream_for(subject: &str) -> BrokerError {

@@ -8,11 +8,10 @@ mod publish;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::UNIX_EPOCH;
 
 use async_trait::async_trait;
-use lapin::options::{BasicAckOptions, ExchangeDeclareOptions, QueueDeclareOptions};
+use lapin::options::{ExchangeDeclareOptions, QueueDeclareOptions};
 use lapin::protocol::{AMQPErrorKind, AMQPHardError, AMQPSoftError};
 use lapin::types::{FieldTable, ShortString};
 use lapin::{Channel, ExchangeKind, Queue};
@@ -24,6 +23,7 @@ use self::offsets::{OffsetLog, Position};
 use self::publish::Publisher;
 use super::routing::PLACEHOLDER;
 use super::stream_reader::reader;
+use crate::unstable::ConnectionOptions;
 use crate::{
     BrokerError, Connection, ConnectionSettings, ErrorKind, OpenPartition, OutgoingRecord, Partition, Progress, Start,
 };
@@ -32,18 +32,28 @@ struct RabbitConnection {
     connection: Arc<lapin::Connection>,
     /// AMQP has no id for a cluster or a queue, so the addresses and the virtual host replace it.
     cluster_id: String,
+    starts_slowly: bool,
     /// Whether a queue is a stream. Asking leaves an error in the broker's log, so it is done once.
     is_stream: Mutex<HashMap<String, bool>>,
     /// The channel of the last send, unless that has failed or a send is using it.
     publisher: Mutex<Option<Publisher>>,
 }
 
-pub(super) async fn connect(settings: &ConnectionSettings) -> Result<Arc<dyn Connection>, BrokerError> {
+pub(super) async fn connect(
+    settings: &ConnectionSettings,
+    options: &ConnectionOptions,
+) -> Result<Arc<dyn Connection>, BrokerError> {
     let connection = Arc::new(dial::dial(settings).await?);
     let mut servers = settings.servers.clone();
     servers.sort();
     let cluster_id = format!("rabbitmq/{}/{}", servers.join(","), settings.virtual_host);
-    Ok(Arc::new(RabbitConnection { connection, cluster_id, is_stream: Mutex::default(), publisher: Mutex::default() }))
+    Ok(Arc::new(RabbitConnection {
+        connection,
+        cluster_id,
+        starts_slowly: options.starts_slowly,
+        is_stream: Mutex::default(),
+        publisher: Mutex::default(),
+    }))
 }
 
 impl RabbitConnection {
@@ -109,16 +119,20 @@ impl Connection for RabbitConnection {
         let channel = self.channel().await?;
         let queue = partition.topic.clone();
         if !partition.has_offsets {
-            let consumer = QueueConsumer::start(channel, &queue).await?;
-            let reader = reader(consumer.clone().records());
-            let progress = QueueProgress { consumer, queue, acknowledged: AtomicU64::new(0) };
+            let (consumer, records) = QueueConsumer::start(channel, &queue, self.starts_slowly).await?;
+            let reader = reader(records);
+            let progress = QueueProgress { consumer, queue };
             return Ok(OpenPartition { first: None, reader, progress: Arc::new(progress) });
         }
-        let start = if start == Start::Newest { self.newest(partition, group).await? } else { start };
+        let ends = StreamEnds { connection: Arc::clone(&self.connection), queue: queue.clone() };
+        let start = match start {
+            Start::Newest => self.newest(partition, group).await?,
+            Start::Offset(offset) => Start::Offset(ends.within(offset).await?),
+            other => other,
+        };
         let offsets = self.offset_log(partition, group).await?;
         let records = consume::stream(&channel, &queue, start).await?;
         let first = if let Start::Offset(offset) = start { Some(offset) } else { None };
-        let ends = StreamEnds { connection: Arc::clone(&self.connection), queue };
         let reader = reader(ends.clone().count_removed(records, first));
         Ok(OpenPartition { first, reader, progress: Arc::new(StreamProgress { _channel: channel, ends, offsets }) })
     }
@@ -134,10 +148,9 @@ impl Connection for RabbitConnection {
         &self,
         topic: &str,
         records: &[OutgoingRecord],
-        confirmed: &mut usize,
+        confirmed: &mut [bool],
     ) -> Result<(), BrokerError> {
-        *confirmed = 0;
-        let mut publisher = self.take_publisher().await?;
+        let publisher = self.take_publisher().await?;
         publisher.send_rows(Destination::of(topic), records, confirmed).await?;
         *self.publisher.lock() = Some(publisher);
         Ok(())
@@ -178,18 +191,12 @@ impl<'a> Destination<'a> {
 struct QueueProgress {
     consumer: Arc<QueueConsumer>,
     queue: String,
-    /// The broker closes a channel that acknowledges a message twice.
-    acknowledged: AtomicU64,
 }
 
 #[async_trait]
 impl Progress for QueueProgress {
     async fn commit(&self, next: u64) -> Result<(), BrokerError> {
-        let last = next.saturating_sub(1);
-        if self.acknowledged.fetch_max(last, Ordering::Relaxed) >= last {
-            return Ok(());
-        }
-        self.consumer.channel.basic_ack(last, BasicAckOptions { multiple: true }).await.map_err(classify)
+        self.consumer.acknowledge(next.saturating_sub(1)).await
     }
 
     async fn lag(&self, _next: u64) -> Result<Option<u64>, BrokerError> {

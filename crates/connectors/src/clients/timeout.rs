@@ -40,7 +40,7 @@ impl Connection for Timed<dyn Connection> {
         &self,
         topic: &str,
         records: &[OutgoingRecord],
-        confirmed: &mut usize,
+        confirmed: &mut [bool],
     ) -> Result<(), BrokerError> {
         within_timeout(self.0.send_rows(topic, records, confirmed)).await
     }

@@ -2254,7 +2254,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 22, 23, 24, 25, 26"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -2304,6 +2304,8 @@ pub mod server_request {
         Feeds(super::ServerFeeds),
         #[prost(message, tag = "21")]
         LogSync(super::ServerLogSyncRequest),
+        #[prost(message, tag = "32")]
+        Rewind(super::ServerRewind),
         #[prost(message, tag = "22")]
         Script(super::ServerScriptRequest),
         #[prost(message, tag = "23")]
@@ -2321,7 +2323,7 @@ pub mod server_request {
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 21, 22, 23, 24, 25"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -2370,6 +2372,8 @@ pub mod server_response {
         Feeds(super::ServerFeeds),
         #[prost(message, tag = "20")]
         LogSynced(super::ServerLogSynced),
+        #[prost(message, tag = "32")]
+        Rewound(super::ServerRewound),
         #[prost(message, tag = "21")]
         Script(super::ServerScriptChecked),
         #[prost(message, tag = "22")]
@@ -2559,7 +2563,7 @@ pub mod server_singleton {
     }
 }
 /// The feeds from message brokers that a node can read. The receiver answers with its own ones.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerFeeds {
     /// rises with each change during one run of the node
     #[prost(uint64, tag = "1")]
@@ -2570,6 +2574,52 @@ pub struct ServerFeeds {
     /// hashes of the partitions that it reads now
     #[prost(fixed64, repeated, tag = "3")]
     pub partitions: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "4")]
+    pub bookmarks: ::prost::alloc::vec::Vec<ServerBookmark>,
+}
+/// Tells the records of a partition from others with the same offsets.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerBookmark {
+    #[prost(fixed64, tag = "1")]
+    pub partition: u64,
+    /// the hash of the group, the broker, the name of the topic and the number of the partition
+    #[prost(fixed64, tag = "2")]
+    pub name: u64,
+    /// the committed offset belongs to former records
+    #[prost(bool, tag = "3")]
+    pub restarts: bool,
+    /// how often the broker has used offsets again
+    #[prost(uint32, tag = "4")]
+    pub generation: u32,
+    #[prost(int64, tag = "5")]
+    pub noted_us: i64,
+    /// new records are not earlier
+    #[prost(int64, tag = "6")]
+    pub time_us: i64,
+    /// the offset after the last record that is done; 0 without one
+    #[prost(uint64, tag = "7")]
+    pub next: u64,
+    /// of that record
+    #[prost(fixed64, tag = "8")]
+    pub checksum: u64,
+}
+/// An operator moves a feed or a sink.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerRewind {
+    #[prost(bool, tag = "1")]
+    pub is_sink: bool,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// the lowest number is the oldest record, and the highest is the next one
+    #[prost(int64, tag = "3")]
+    pub time_us: i64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerRewound {
+    #[prost(bool, tag = "1")]
+    pub is_moved: bool,
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
 }
 /// Asks for an answer as soon as all earlier ticks are on the disk of the node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

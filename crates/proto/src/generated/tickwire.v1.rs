@@ -636,6 +636,8 @@ pub struct QuoteRow {
     pub publisher: ::prost::alloc::string::String,
     #[prost(uint64, tag = "23")]
     pub pseq: u64,
+    #[prost(string, tag = "24")]
+    pub id: ::prost::alloc::string::String,
 }
 /// A row of a sink with `what = "trades"`: a trade, or the correction or cancellation of one.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -6,6 +6,7 @@ mod heap;
 mod logic;
 mod messages;
 mod observe;
+mod rewind;
 
 use std::{collections::BTreeMap, fmt::Write as _, net::IpAddr, sync::Arc, time::Duration};
 
@@ -88,6 +89,7 @@ fn routes() -> Router<Arc<AdminState>> {
         .route("/observe/messages", get(messages::follow))
         .route("/observe/{view}", get(observe::show))
         .route("/observe/sockets/{node}/{socket}", delete(observe::disconnect))
+        .route("/rewind", post(rewind::run))
         .route("/calls/{name}", post(calls::run))
         .route("/logic", get(logic::list))
         .route("/logic/{name}", post(logic::push).delete(logic::remove))

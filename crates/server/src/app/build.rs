@@ -377,10 +377,12 @@ impl Node {
             trade_rows,
             persistence: Arc::clone(&persistence),
         });
+        crate::sink_bars::connect(&sinks, &bar_reader);
+        let bookmarks = tick_log.as_ref().map(|log| log.folder().join("bookmarks.json"));
         let feeds = RunningFeeds::new(
             part_settings::MarketSink { market: market.clone(), traces: traces.clone() },
             SavedMarket { live: live.clone(), quotes: Arc::clone(&quotes), bars: Arc::clone(&bar_reader) },
-            sources(&market, &peers, &lifecycle.backend),
+            tickwire_sources::unstable::with_bookmarks(sources(&market, &peers, &lifecycle.backend), bookmarks),
             lifecycle.backend.branch(),
         );
         let feeds = Arc::new(feeds);

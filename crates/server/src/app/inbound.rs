@@ -41,6 +41,7 @@ impl PeerMessageHandler {
         node.remote_polls.register(&node.workers, &mut handlers);
         node.observer.register(&mut handlers);
         node.feeds.sources.register(&mut handlers);
+        crate::rewind::register(&node.feeds.sources, &node.sinks, &mut handlers);
         node.singletons.register(&mut handlers);
         node.logic.register(&mut handlers);
         node.formation.register(&mut handlers);

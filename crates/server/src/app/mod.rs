@@ -130,7 +130,7 @@ impl App {
         node.start_site(development_key.key().cloned()).await;
         // Before the first quote, which a new sink must not skip.
         let sinks = node.live.load().config.sinks();
-        node.sinks.replace(&sinks).await;
+        tickwire_sinks::unstable::replace(&node.sinks, &sinks).await;
         serve(&node, public, &admin_tasks);
         node.start_housekeeping();
         let has_joined = tokio::select! {

@@ -91,6 +91,10 @@ impl fmt::Display for Setting<'_> {
             entry.and_then(|entry| entry.value.as_deref()).unwrap_or("unset")
         }
         let key = self.new.or(self.old).map_or("", |entry| &entry.key);
+        // The address of a relay can have a key.
+        if key.starts_with("feed[") && key.ends_with("].url") {
+            return write!(f, "{key}: changed");
+        }
         write!(f, "{key}: {} -> {}", value(self.old), value(self.new))
     }
 }
@@ -159,7 +163,7 @@ impl Reloader {
         // A channel keeps the rules of its join.
         self.workers.interrupt_where(move |topic| snapshot.needs_new_join(&before, topic));
         apply_own();
-        self.sinks.replace(&sinks).await;
+        tickwire_sinks::unstable::replace(&self.sinks, &sinks).await;
         self.feeds.replace(&self.live.load().config).await;
         report(&applied, &waiting);
         Ok(())

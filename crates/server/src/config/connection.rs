@@ -1,10 +1,22 @@
 //! Returns the connection of a `[[feed]]` or a `[[sink]]` from the recorded settings, as `added` does for other settings.
 
+use tickwire_connectors::unstable::{Compression, ConnectionOptions, OAuth, TokenSource};
 use tickwire_connectors::{BrokerKind, ClientCertificate, ConnectionSettings, Credentials, Mechanism, TlsSettings};
 
 use super::Config;
 
-/// The values of `mechanism`. The first one is the default.
+/// The value of `mechanism` for tokens.
+pub(super) const OAUTH: &str = "oauthbearer";
+
+/// The values of `compression`.
+pub(super) const COMPRESSIONS: [(&str, Compression); 4] = [
+    ("lz4", Compression::Lz4),
+    ("gzip", Compression::Gzip),
+    ("snappy", Compression::Snappy),
+    ("none", Compression::None),
+];
+
+/// The values of `mechanism` for passwords. The first one is the default.
 pub(super) const MECHANISMS: [(&str, Mechanism); 3] =
     [("plain", Mechanism::Plain), ("scram-sha-256", Mechanism::ScramSha256), ("scram-sha-512", Mechanism::ScramSha512)];
 
@@ -27,6 +39,21 @@ impl Config {
             settings.virtual_host = virtual_host;
         }
         Some(settings)
+    }
+
+    /// The further settings of that connection.
+    pub(super) fn connection_options(&self, entry: &str) -> ConnectionOptions {
+        let text = |key: &str| self.added::<String>(&format!("{entry}.{key}"));
+        let endpoint = text("token_url").map(|url| TokenSource::Endpoint { url, scope: text("scope") });
+        let tokens = endpoint.or_else(|| Some(TokenSource::File(text("token_file")?.into())));
+        let extensions = self.added(&format!("{entry}.extensions")).unwrap_or_default();
+        let compression = COMPRESSIONS.into_iter().find(|(name, _)| text("compression").as_deref() == Some(name));
+        ConnectionOptions {
+            oauth: tokens.map(|tokens| OAuth { tokens, extensions }),
+            starts_slowly: true,
+            creds_file: text("creds_file").map(Into::into),
+            compression: compression.map(|(_, compression)| compression).unwrap_or_default(),
+        }
     }
 
     /// The files in the table `tls` of an entry.

@@ -1,16 +1,17 @@
 //! Returns the `[[sink]]` entries from the recorded settings, as `added` does for other settings.
 
 use tickwire_sinks::sink::{AllRefused, Destination, Format, HttpSettings, SinkConfig, SinkStart, UrlSetting, What};
+use tickwire_sinks::unstable::{PointTime, SinkSettings};
 
 use super::{Config, parse_duration};
 
 impl Config {
     /// All sinks, in the order of the file.
-    pub(crate) fn sinks(&self) -> Vec<SinkConfig> {
+    pub(crate) fn sinks(&self) -> Vec<SinkSettings> {
         (0..).map_while(|index| self.sink(&format!("sink[{index}]"))).collect()
     }
 
-    fn sink(&self, entry: &str) -> Option<SinkConfig> {
+    fn sink(&self, entry: &str) -> Option<SinkSettings> {
         let text = |key: &str| self.added::<String>(&format!("{entry}.{key}"));
         let what = match &*text("what")? {
             "quotes" => What::Quotes,
@@ -34,7 +35,7 @@ impl Config {
             }),
         };
         let symbols: Vec<String> = self.added(&format!("{entry}.symbols"))?;
-        Some(SinkConfig {
+        let config = SinkConfig {
             name: text("name")?,
             what,
             symbols: symbols.iter().map(|pattern| pattern.parse().ok()).collect::<Option<_>>()?,
@@ -44,6 +45,8 @@ impl Config {
             start: if text("start").as_deref() == Some("newest") { SinkStart::Newest } else { SinkStart::Oldest },
             all_refused: if text("all_refused")? == "skip" { AllRefused::Skip } else { AllRefused::Wait },
             destination,
-        })
+        };
+        let time = if text("time").as_deref() == Some("ts") { PointTime::Published } else { PointTime::Accepted };
+        Some(SinkSettings { config, connection: self.connection_options(entry), time })
     }
 }

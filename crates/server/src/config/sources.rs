@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use tickwire_connectors::Start;
 use tickwire_market::parse_ts;
-use tickwire_sources::{Ack, DeadLetterPlace, Fields, Format, SourceConfig};
+use tickwire_sources::{
+    Ack, DeadLetterPlace, Fields, Format, SourceConfig,
+    unstable::{Filter, SourceOptions},
+};
 
 use super::Config;
 
@@ -38,7 +41,8 @@ impl Config {
         source.dead_letters =
             text("dead_letters").map(DeadLetterPlace::Topic).or_else(folder).unwrap_or(DeadLetterPlace::Log);
         source.rate = self.added(&key("rate"));
-        Some(source)
+        let filter = Filter::new(self.added::<BTreeMap<_, _>>(&key("filter")).unwrap_or_default()).ok()?;
+        Some(SourceOptions { connection: self.connection_options(entry), filter }.add_to(source))
     }
 }
 

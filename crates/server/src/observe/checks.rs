@@ -30,6 +30,8 @@ impl Observer {
         checks.extend(recorder_problem().map(|problem| Check::optional("metrics", Some(problem.to_owned()))));
         checks.extend(self.persistence.check());
         checks.extend(self.site.iter().flat_map(|site| site.checks()));
+        // The node still serves its clients, and its sinks must go on to make room.
+        checks.extend(self.tick_log.iter().map(|log| Check::optional("tick log", log.status().error)));
         checks.extend(self.feeds.status().iter().map(feed_check));
         checks.extend(self.feeds.sources.status().iter().map(source_check));
         // `/readyz` has a line for each check, and errors can quote other servers.

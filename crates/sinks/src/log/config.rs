@@ -28,6 +28,6 @@ impl TickLogConfig {
 pub enum WhenFull {
     /// Quotes flow on, and the log gets a gap.
     Drop,
-    /// Quotes are refused as `busy` until the disk has the accepted ones.
+    /// Quotes are refused as `busy` until the disk has the accepted ones, and while unsent ticks fill the log.
     Wait,
 }

@@ -25,7 +25,7 @@ pub(super) fn describe() {
     describe_counter!(WRITTEN_BYTES, "Bytes written to the tick log");
     describe_gauge!(BYTES, "Size of the segments of the tick log");
     describe_counter!(LOST, "Accepted ticks that the tick log lacks, by reason");
-    describe_gauge!(FAILING, "1 if the last write to the tick log has failed");
+    describe_gauge!(FAILING, "1 if the last write to the tick log has failed, or unsent ticks fill it");
     describe_counter!(CUT_BYTES, "Bytes of incomplete blocks that were cut off at the start");
     describe_counter!(REMOVED, "Segments removed by retention, by the setting that was exceeded");
     written(0, 0);

@@ -37,7 +37,7 @@ struct Waiting {
     overflow: u64,
     is_due: bool,
     is_closed: bool,
-    is_disk_failing: bool,
+    is_failing: bool,
     has_raised_pressure: bool,
 }
 
@@ -111,9 +111,9 @@ impl TickQueue {
         !waiting.is_closed
     }
 
-    pub(super) fn set_disk_failing(&self, is_failing: bool) {
+    pub(super) fn set_failing(&self, is_failing: bool) {
         let mut waiting = self.waiting.lock();
-        waiting.is_disk_failing = is_failing;
+        waiting.is_failing = is_failing;
         self.update_pressure(&mut waiting);
     }
 
@@ -124,7 +124,7 @@ impl TickQueue {
     }
 
     fn update_pressure(&self, waiting: &mut Waiting) {
-        let is_full = self.when_full == WhenFull::Wait && (waiting.is_disk_failing || waiting.ticks.len() >= TICKS_MAX);
+        let is_full = self.when_full == WhenFull::Wait && (waiting.is_failing || waiting.ticks.len() >= TICKS_MAX);
         match (std::mem::replace(&mut waiting.has_raised_pressure, is_full), is_full) {
             (false, true) => self.pressure.raise(),
             (true, false) => self.pressure.release(),

@@ -1,21 +1,23 @@
 //! The thread that encodes, writes and syncs ticks, and applies the retention.
 
 use std::{
+    io::ErrorKind,
     path::Path,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
 use tickwire_market::Tick;
-use tickwire_store::segments::{Block, Repairs, SegmentWriter};
+use tickwire_store::segments::{Block, LogError, Repairs, SegmentWriter, unstable::Removal};
 use tickwire_timing::RateLimit;
 use tokio::sync::watch;
 
 use super::{
-    LogId, LogStatus, WhenFull,
+    LogId, LogStatus, TickLogConfig, WhenFull,
     block::{BlockEncoder, TICKS_MAX},
     metrics::{self, Loss},
     queue::{Taken, TickQueue},
+    unsent::Unsent,
 };
 
 /// The time between two syncs. A crash loses at most the ticks of this time and of one sync. Shorter turns give smaller blocks, which compress worse.
@@ -30,6 +32,12 @@ pub(super) struct Writer {
     segments: SegmentWriter,
     queue: Arc<TickQueue>,
     when_full: WhenFull,
+    bytes_max: u64,
+    unsent: Arc<Unsent>,
+    /// The error of the last write.
+    write_error: Option<String>,
+    /// The sink whose unsent ticks keep the log above its size.
+    awaited_sink: Option<String>,
     encoder: BlockEncoder,
     status: watch::Sender<LogStatus>,
     next_retention: Instant,
@@ -45,7 +53,8 @@ impl Writer {
     pub(super) fn new(
         segments: SegmentWriter,
         queue: Arc<TickQueue>,
-        when_full: WhenFull,
+        unsent: Arc<Unsent>,
+        config: &TickLogConfig,
     ) -> (Self, watch::Receiver<LogStatus>) {
         let (status, receiver) = watch::channel(LogStatus {
             id: LogId(segments.id()),
@@ -57,7 +66,11 @@ impl Writer {
         let writer = Self {
             segments,
             queue,
-            when_full,
+            when_full: config.when_full,
+            bytes_max: config.bytes,
+            unsent,
+            write_error: None,
+            awaited_sink: None,
             encoder: BlockEncoder::default(),
             status,
             next_retention: Instant::now(),
@@ -118,9 +131,12 @@ impl Writer {
     }
 
     fn append(&mut self, blocks: &[Block], ticks: u64) -> bool {
-        let written = self.segments.append(blocks, SystemTime::now());
-        self.queue.set_disk_failing(written.is_err());
-        metrics::failing(written.is_err());
+        let mut written = self.segments.append(blocks, SystemTime::now());
+        while written.as_ref().is_err_and(is_disk_full) && self.remove_old(true) {
+            written = self.segments.append(blocks, SystemTime::now());
+        }
+        self.write_error = written.as_ref().err().map(ToString::to_string);
+        self.show_problem();
         match &written {
             Ok(bytes) => {
                 metrics::written(ticks, *bytes);
@@ -141,9 +157,16 @@ impl Writer {
             status.end = self.segments.end();
             status.synced = self.segments.next_position();
             status.bytes += written.as_ref().copied().unwrap_or_default();
-            status.error = written.as_ref().err().map(ToString::to_string);
         });
         written.is_ok()
+    }
+
+    fn show_problem(&self) {
+        let full = |sink| format!("ticks that the sink {sink} has not sent fill tick_log.bytes");
+        let problem = self.write_error.clone().or_else(|| self.awaited_sink.as_ref().map(full));
+        self.queue.set_failing(problem.is_some());
+        metrics::failing(problem.is_some());
+        self.status.send_if_modified(|status| std::mem::replace(&mut status.error, problem) != status.error);
     }
 
     fn drop_ticks(&mut self, reason: Loss, ticks: u64) {
@@ -160,22 +183,45 @@ impl Writer {
             return;
         }
         self.next_retention = Instant::now() + RETENTION_INTERVAL;
-        match self.segments.remove_old(SystemTime::now()) {
-            Ok(retained) => {
-                metrics::retained(&retained);
-                // Nobody waits for these two.
-                self.status.send_if_modified(|status| {
-                    status.first = retained.first;
-                    status.bytes = retained.bytes;
-                    false
-                });
-            }
-            Err(error) if may_log(&mut self.retention_logged) => {
-                tracing::warn!(%error, "cannot remove old segments of the tick log");
-            }
-            Err(_) => {}
-        }
+        self.remove_old(false);
     }
+
+    /// Returns whether a segment was removed.
+    fn remove_old(&mut self, is_disk_full: bool) -> bool {
+        let slowest = self.unsent.slowest().filter(|(_, next)| *next < self.segments.end());
+        let keeps_excess = self.when_full == WhenFull::Wait;
+        let removal = Removal { needed: slowest.as_ref().map(|(_, next)| *next), keeps_excess, is_disk_full };
+        let retained = match removal.apply(&mut self.segments, SystemTime::now()) {
+            Ok(retained) => retained,
+            Err(error) => {
+                if may_log(&mut self.retention_logged) {
+                    tracing::warn!(%error, "cannot remove old segments of the tick log");
+                }
+                return false;
+            }
+        };
+        metrics::retained(&retained);
+        // Nobody waits for these two.
+        self.status.send_if_modified(|status| {
+            status.first = retained.first;
+            status.bytes = retained.bytes;
+            false
+        });
+        self.awaited_sink = slowest.filter(|_| keeps_excess && retained.bytes > self.bytes_max).map(|(sink, _)| sink);
+        self.show_problem();
+        if let Some(sink) = self.awaited_sink.as_ref().filter(|_| may_log(&mut self.retention_logged)) {
+            tracing::error!(sink, "unsent ticks fill the tick log; quotes are refused as busy");
+        }
+        let has_removed = retained.removed_by_age + retained.removed_by_size > 0;
+        if is_disk_full && has_removed && may_log(&mut self.retention_logged) {
+            tracing::warn!("the disk has less room than tick_log.bytes, so old ticks are removed early");
+        }
+        has_removed
+    }
+}
+
+fn is_disk_full(error: &LogError) -> bool {
+    matches!(error, LogError::Io { cause, .. } if matches!(cause.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
 }
 
 fn may_log(logged_until: &mut Instant) -> bool {

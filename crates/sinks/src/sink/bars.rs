@@ -1,8 +1,11 @@
 //! The rows of `what = "bars"`: each bar when it is complete, and again when it changes.
 
+use std::ops::Range;
+
 use tickwire_market::bars::{AnyBar, BarPrice, BarsQuery, Interval};
 
 use super::{
+    bar_backlog::{Backlog, BarPast, start_of_series},
     rows::BarRow,
     sampled::{Sample, Sampler},
 };
@@ -10,7 +13,16 @@ use super::{
 /// The newest bar of a quiet symbol counts as complete this long after its end.
 const SETTLE_US: i64 = 1_000_000;
 
-pub(super) struct BarSampler(pub(super) Interval);
+/// Prices that came this long before the last round may not have been sent: bars follow them with a delay, and a symbol can move while its
+/// backlog is read.
+const RECENT_US: i64 = 60_000_000;
+
+pub(super) struct BarSampler {
+    interval: Interval,
+    past: BarPast,
+    /// The start of the last complete round. A symbol that is new to the sink has come since then.
+    looked_us: i64,
+}
 
 /// The bars of one series that the receiver has.
 #[derive(Clone, PartialEq, Eq)]
@@ -25,6 +37,15 @@ pub(super) struct SentSeries {
     revised_since_us: i64,
     /// The sent bars that the next query returns again.
     versions: Vec<BarVersion>,
+    earlier: Earlier,
+}
+
+/// What came before the bars in the memory.
+#[derive(Clone, Default, PartialEq, Eq)]
+struct Earlier {
+    backlog: Option<Backlog>,
+    /// The start of a bar that may have had more prices before a restart without a store.
+    partial: Option<i64>,
 }
 
 /// Differs after each change of a bar.
@@ -54,25 +75,90 @@ impl Sampler for BarSampler {
         let trade = self.sample_series(sample, BarPrice::Trade, sent[1].as_ref());
         Some([mid, trade]).filter(|now| now != sent)
     }
+
+    fn end_round(&mut self, began_us: i64) {
+        self.looked_us = began_us;
+        self.past.rewound_to = None;
+    }
 }
 
 impl BarSampler {
+    pub(super) fn new(interval: Interval, past: BarPast) -> Self {
+        Self { interval, looked_us: past.sink_started_us, past }
+    }
+
     fn sample_series(&self, sample: &mut Sample<'_>, price: BarPrice, sent: Option<&SentSeries>) -> Option<SentSeries> {
-        let interval = self.0;
+        // Newer bars wait for the backlog, so that it does not grow while it is read.
+        if let Some(sent) = sent.filter(|sent| sent.earlier.backlog.is_some()) {
+            let earlier = self.send_backlog(sample, price, sent.earlier.clone());
+            if !*sample.has_store_failed {
+                sample.has_more = true;
+                return Some(SentSeries { earlier, ..sent.clone() });
+            }
+        }
+        self.sample_memory(sample, price, sent)
+    }
+
+    fn send_backlog(&self, sample: &mut Sample<'_>, price: BarPrice, earlier: Earlier) -> Earlier {
+        let backlog = earlier.backlog.zip(self.past.origin.store.as_deref());
+        Earlier {
+            backlog: backlog.and_then(|(it, store)| it.send_page(sample, store, price, self.interval)),
+            ..earlier
+        }
+    }
+
+    /// Finds the unsent bars before those of a symbol that is new to the sink. Without a store, they are counted.
+    fn before_first(&self, sample: &mut Sample<'_>, price: BarPrice, memory: &[AnyBar], oldest: i64) -> Earlier {
+        let since_us = self.looked_us.saturating_sub(RECENT_US);
+        // A single node opens all symbols in the epoch of its start.
+        let is_new = self.past.origin.is_single_node && self.looked_us > self.past.sink_started_us;
+        if self.past.origin.store.is_some() {
+            let rewound = self.past.rewound_to.map(|from| Backlog::new(from..oldest));
+            return Earlier {
+                backlog: rewound.or_else(|| Backlog::since(sample, since_us, is_new, memory)),
+                partial: None,
+            };
+        }
+        let start = start_of_series(sample, price, self.interval, oldest);
+        // A new sink has not lost what left the memory before its start.
+        if Backlog::since(sample, since_us.max(self.past.sink_started_us), is_new, memory).is_some() {
+            sample.expired += self.count_bars(start..oldest);
+        }
+        Earlier { backlog: None, partial: (start == oldest && oldest < self.past.node_started_us).then_some(oldest) }
+    }
+
+    /// The same for the bars between the last round and the oldest one in the memory.
+    fn since_last(&self, sample: &mut Sample<'_>, sent: &SentSeries, oldest: i64) -> Earlier {
+        let mut earlier = sent.earlier.clone();
+        if self.past.origin.store.is_none() {
+            sample.expired += self.count_bars(sent.newest..oldest);
+        } else if oldest > sent.from {
+            earlier.backlog = Some(Backlog::extended(earlier.backlog, sent.from..oldest));
+        }
+        earlier
+    }
+
+    fn count_bars(&self, time: Range<i64>) -> u64 {
+        (time.end.saturating_sub(time.start) / self.interval.micros()).max(0).cast_unsigned()
+    }
+
+    fn sample_memory(&self, sample: &mut Sample<'_>, price: BarPrice, sent: Option<&SentSeries>) -> Option<SentSeries> {
+        let interval = self.interval;
         let query = BarsQuery { interval, from: sent.map(|sent| sent.from), to: None, limit: usize::MAX };
         let revised_since_us = sent.map_or(i64::MIN, |sent| sent.revised_since_us);
         let answer = sample.market.bars(sample.symbol, price, query, revised_since_us);
         let as_of_us = sample.clock.now().unix_us;
-        let bars: Vec<_> = answer.bars().collect();
+        let mut bars: Vec<_> = answer.bars().collect();
         let newest = bars.last()?.bar.start;
         let oldest = answer.prices.oldest?;
-        if let Some(sent) = sent {
+        let earlier = match sent {
             // Earlier bars have arrived from the former owner or from the store.
-            if oldest < sent.oldest {
-                return self.sample_series(sample, price, None);
-            }
-            sample.expired += (oldest.saturating_sub(sent.newest) / interval.micros()).max(0).cast_unsigned();
-        }
+            Some(sent) if oldest < sent.oldest => return self.sample_memory(sample, price, None),
+            Some(sent) => self.since_last(sample, sent, oldest),
+            None => self.before_first(sample, price, &bars, oldest),
+        };
+        let earlier = self.send_backlog(sample, price, earlier);
+        bars[0].bar.gap |= earlier.partial == Some(bars[0].bar.start);
         let from = bars[bars.len().saturating_sub(2)].bar.start.max(query.from.unwrap_or(i64::MIN));
         let revised_since_us = bars.iter().map(|bar| BarVersion::of(bar).changed_us).fold(revised_since_us, i64::max);
         let is_open = as_of_us < newest.saturating_add(interval.micros() + SETTLE_US);
@@ -87,6 +173,6 @@ impl BarSampler {
                 versions.push(version);
             }
         }
-        Some(SentSeries { oldest, from, newest, revised_since_us, versions })
+        Some(SentSeries { oldest, from, newest, revised_since_us, versions, earlier })
     }
 }

@@ -4,73 +4,99 @@
 
 use std::ops::Range;
 
+use tickwire_faults::mutated;
+
 use super::AllRefused;
+use crate::unstable::SinkMutation;
 
 /// After this many refused rows in a row, the schema counts as wrong. Each of them costs two requests.
 pub(super) const SUSPECTS_MAX: usize = 100;
 
 /// A row that the receiver has refused when it was alone.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct RefusedRow {
-    pub(super) row: usize,
-    pub(super) reason: String,
+pub struct RefusedRow {
+    /// Its place in the batch.
+    pub row: usize,
+    /// The receiver's answer.
+    pub reason: String,
 }
 
 /// The receiver accepts no rows. This has its first reason.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct NoRowAccepted(pub(super) String);
+pub struct NoRowAccepted(pub String);
 
 /// The progress of one batch.
 #[derive(Debug)]
-pub(super) struct Delivery {
+pub struct Delivery {
     rows: usize,
     all_refused: AllRefused,
     /// The requests to make, the next one last.
     requests: Vec<Range<usize>>,
     /// The refused rows since the last accepted one.
     suspects: Vec<RefusedRow>,
-    /// The first row that the receiver has accepted.
-    first_accepted: Option<usize>,
+    /// The row after the last one that the receiver has accepted.
+    accepted_end: usize,
 }
 
 impl Delivery {
-    pub(super) fn new(rows: usize, request_rows: usize, all_refused: AllRefused) -> Self {
+    /// Divides the rows into requests.
+    pub fn new(rows: usize, request_rows: usize, all_refused: AllRefused) -> Self {
         let requests = (0..rows).step_by(request_rows).map(|start| start..rows.min(start + request_rows));
-        Self { rows, all_refused, requests: requests.rev().collect(), suspects: Vec::new(), first_accepted: None }
+        Self { rows, all_refused, requests: requests.rev().collect(), suspects: Vec::new(), accepted_end: 0 }
     }
 
-    pub(super) fn next_request(&self) -> Option<Range<usize>> {
+    /// `None` at the end of the batch.
+    pub fn next_request(&self) -> Option<Range<usize>> {
         self.requests.last().cloned()
     }
 
     /// The number of rows from the start that are accepted or given up.
-    pub(super) fn done(&self) -> usize {
+    pub fn done(&self) -> usize {
         let suspect = self.suspects.first().map(|suspect| suspect.row);
         suspect.or(self.next_request().map(|rows| rows.start)).unwrap_or(self.rows)
     }
 
+    /// Whether the receiver has rows after the first one that is not [done](Self::done).
+    pub fn is_ahead(&self) -> bool {
+        self.accepted_end > self.done()
+    }
+
     /// The receiver has accepted the request. Returns the rows to give up.
-    pub(super) fn accept(&mut self) -> Vec<RefusedRow> {
-        let accepted = self.requests.pop();
-        if self.first_accepted.is_some() {
+    pub fn accept(&mut self) -> Vec<RefusedRow> {
+        self.requests.pop().map(|rows| self.note_accepted(rows.end)).unwrap_or_default()
+    }
+
+    /// The same if it has taken only the rows with a mark in `confirmed`. The others are sent next, in their order.
+    pub fn accept_some(&mut self, confirmed: &[bool]) -> Vec<RefusedRow> {
+        let last = confirmed.iter().rposition(|it| *it).filter(|_| !mutated(SinkMutation::ConfirmedRowsRepeated));
+        let Some(last) = last else { return Vec::new() };
+        let Some(rows) = self.requests.pop() else { return Vec::new() };
+        let mut end = rows.end;
+        for run in confirmed.chunk_by(bool::eq).rev() {
+            let start = end - run.len();
+            let is_ignored = start > rows.start && mutated(SinkMutation::LaterConfirmationsIgnored);
+            let is_skipped = end < rows.end && mutated(SinkMutation::FailedRowsSkipped);
+            if (!run[0] || is_ignored) && !is_skipped {
+                self.requests.push(start..end);
+            }
+            end = start;
+        }
+        self.note_accepted(rows.start + last + 1)
+    }
+
+    fn note_accepted(&mut self, end: usize) -> Vec<RefusedRow> {
+        let is_first = self.accepted_end == 0;
+        self.accepted_end = self.accepted_end.max(end);
+        if !is_first {
             return std::mem::take(&mut self.suspects);
         }
-        self.first_accepted = accepted.map(|rows| rows.start);
         // The schema may have been repaired just now, so the rows before this one are tried once more.
         self.requests.extend(self.suspects.drain(..).rev().map(|suspect| suspect.row..suspect.row + 1));
         Vec::new()
     }
 
-    /// The same if it has accepted only the first rows of the request.
-    pub(super) fn accept_first(&mut self, count: usize) -> Vec<RefusedRow> {
-        if let Some(rows) = self.requests.pop() {
-            self.requests.extend([rows.start + count..rows.end, rows.start..rows.start + count]);
-        }
-        self.accept()
-    }
-
     /// The receiver has refused the request. Returns the rows to give up. After an error, the batch ends.
-    pub(super) fn refuse(&mut self, reason: String) -> Result<Vec<RefusedRow>, NoRowAccepted> {
+    pub fn refuse(&mut self, reason: String) -> Result<Vec<RefusedRow>, NoRowAccepted> {
         let Some(rows) = self.requests.pop() else { return Ok(Vec::new()) };
         if rows.len() > 1 {
             let middle = rows.start.midpoint(rows.end);
@@ -79,10 +105,10 @@ impl Delivery {
         }
         self.suspects.push(RefusedRow { row: rows.start, reason });
         let is_last = self.requests.is_empty();
-        if self.all_refused == AllRefused::Skip || self.first_accepted > Some(rows.start) {
+        if self.all_refused == AllRefused::Skip || self.accepted_end > rows.start {
             return Ok(std::mem::take(&mut self.suspects));
         }
-        if self.suspects.len() >= SUSPECTS_MAX || (is_last && self.first_accepted.is_none()) {
+        if self.suspects.len() >= SUSPECTS_MAX || (is_last && self.accepted_end == 0) {
             return Err(NoRowAccepted(self.suspects[0].reason.clone()));
         }
         Ok(if is_last { std::mem::take(&mut self.suspects) } else { Vec::new() })

@@ -41,6 +41,12 @@ const PUBLIC_PARAMETERS: [&str; 5] = ["db", "database", "bucket", "org", "query"
 const CLICKHOUSE_ROW_ERRORS: [u16; 19] =
     [6, 25, 26, 27, 38, 41, 53, 69, 70, 72, 117, 131, 153, 321, 349, 395, 407, 469, 691];
 
+/// The receiver has taken a request, except for rows that are older than its retention.
+pub(super) struct TooOld {
+    pub(super) rows: usize,
+    pub(super) answer: String,
+}
+
 /// A client with the content of the settings' files.
 pub(super) struct HttpReceiver {
     client: Client,
@@ -96,15 +102,18 @@ impl HttpReceiver {
         Err(Failure::new(FailureCode::Unavailable, format!("cannot connect to {}: {problem}", self.address)))
     }
 
-    pub(super) async fn send(&self, batch: &Batch, rows: Range<usize>) -> Result<(), Failure> {
+    pub(super) async fn send(&self, batch: &Batch, rows: Range<usize>) -> Result<Option<TooOld>, Failure> {
         let request = self.request(&batch.token(rows.clone())).body(batch.body(rows));
         let response = request.send().await.map_err(|error| self.explain(&error))?;
         let status = response.status();
         let retry_after = response.headers().get(header::RETRY_AFTER).and_then(|it| it.to_str().ok()?.parse().ok());
         // Also after a success, so that the connection can be used again.
         let answer = read_answer(response).await;
-        let Some(code) = failure_code(status, &answer) else { return Ok(()) };
+        let Some(code) = failure_code(status, &answer) else { return Ok(None) };
         let excerpt = self.secrets.excerpt(&answer);
+        if let Some(rows) = beyond_retention(&answer) {
+            return Ok(Some(TooOld { rows, answer: excerpt }));
+        }
         let colon = if excerpt.is_empty() { "" } else { ": " };
         Err(Failure {
             code,
@@ -196,6 +205,13 @@ fn failure_code(status: StatusCode, answer: &str) -> Option<FailureCode> {
         408 | 409 | 423 | 425 | 429 | 500.. => Some(FailureCode::Unavailable),
         _ => Some(FailureCode::Misconfigured),
     }
+}
+
+/// The number of points that InfluxDB has dropped for their age. Its versions answer with 400, 422 or 500, and write the other points.
+fn beyond_retention(answer: &str) -> Option<usize> {
+    let (reason, count) = answer.split_once("partial write: ")?.1.rsplit_once("dropped=")?;
+    let is_age = ["beyond retention policy", "outside retention policy"].iter().any(|words| reason.contains(words));
+    count.split(|it: char| !it.is_ascii_digit()).next()?.parse().ok().filter(|_| is_age)
 }
 
 /// The number in `Code: 469. DB::Exception: …`. With a JSON format, ClickHouse can put this text into an object.

@@ -1,7 +1,7 @@
 //! The columns of quotes, trades and bars.
 
 use tickwire_market::{
-    Decimal, LastTrade, Sides, Symbol, Tick, TickKind, TradeTick,
+    Decimal, LastTrade, Sides, Symbol, Tick, TickKind, TradeAction, TradeTick,
     bars::{AnyBar, BarPrice, Interval},
 };
 
@@ -38,13 +38,59 @@ impl Row for TickRow<'_> {
             writer.text(Column("publisher", 22), &mark.publisher);
             writer.integer(Column("pseq", 23), mark.pseq);
         }
+        if let (Some(id), TickKind::Quote { .. }) = (&tick.id, &tick.kind) {
+            writer.text(Column("id", 24), id);
+        }
     }
 
     /// InfluxDB replaces points of equal time, and all quotes of a batch are accepted in the same microsecond.
     fn time_ns(&self) -> i64 {
-        let millisecond = (self.tick.accepted_us / 1_000).saturating_mul(1_000_000);
-        millisecond.saturating_add((self.serial % 1_000_000).cast_signed())
+        point_time(self.tick.accepted_us, self.serial)
     }
+}
+
+/// A point of the line protocol whose time and `key` are the same for each repeat of its tick.
+pub(super) struct KeyedRow<'a>(pub(super) &'a Tick);
+
+impl KeyedRow<'_> {
+    /// The tables of docs/analytics.md compute the same key.
+    fn key(&self) -> String {
+        match self.0 {
+            Tick { id: Some(id), .. } => id.to_string(),
+            Tick { mark: Some(mark), .. } => format!("{}/{}", mark.publisher, mark.pseq),
+            Tick { stamp, .. } => format!("{}/{}", stamp.epoch.clock, stamp.seq),
+        }
+    }
+}
+
+impl Row for KeyedRow<'_> {
+    fn write(&self, writer: &mut impl RowWriter) {
+        TickRow { tick: self.0, serial: 0 }.write(writer);
+        writer.text(Column("key", 25), &self.key());
+    }
+
+    /// The nanoseconds come from the key. Most keys end in a number that counts up, and no two of those get the same time.
+    fn time_ns(&self) -> i64 {
+        /// The largest prime below a million. `pseq` grows in steps of a power of two.
+        const PLACES: u64 = 999_983;
+        let key = self.key();
+        let (name, digits) = key.split_at(key.trim_end_matches(|it: char| it.is_ascii_digit()).len());
+        let mut checksum = flate2::Crc::new();
+        checksum.update(name.as_bytes());
+        // A late repeat of a trade must not replace its correction.
+        if let TickKind::Trade(trade) = &self.0.kind
+            && trade.action != TradeAction::New
+        {
+            checksum.update(trade.action.as_str().as_bytes());
+        }
+        let number = digits.bytes().fold(0, |number, digit| (10 * number + u64::from(digit - b'0')) % PLACES);
+        point_time(self.0.ts.unwrap_or(self.0.accepted_us), (u64::from(checksum.sum()) + number) % PLACES)
+    }
+}
+
+/// The millisecond of a time, with a number in its nanoseconds.
+fn point_time(unix_us: i64, serial: u64) -> i64 {
+    (unix_us / 1_000).saturating_mul(1_000_000).saturating_add((serial % 1_000_000).cast_signed())
 }
 
 fn write_quote(writer: &mut impl RowWriter, sides: Option<&Sides>, last: Option<&LastTrade>) {

@@ -1,25 +1,35 @@
 //! The running sinks of a node. A reload replaces one sink without touching the others.
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
-use tickwire_connectors::{BrokerError, ConnectionSettings, Connector};
+use tickwire_connectors::{BrokerError, ConnectionSettings, Connector, unstable::ConnectionOptions};
 use tickwire_market::Clock;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    MarketValues, SinkConfig, SinkState, SinkStatus,
+    MarketValues, SinkConfig, SinkState, SinkStatus, What,
+    bar_backlog::BarPast,
     status::Progress,
-    task::{Phase, SinkTask},
+    task::{Phase, SinkTask, blocking},
+    ticks::move_cursor,
 };
-use crate::log::TickLog;
+use crate::{
+    log::TickLog,
+    unstable::{BarOrigin, SinkSettings},
+};
 
 /// How long a reload waits for a request on its way. The next sink of that name repeats an aborted one.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
-type ConnectorOf = dyn Fn(&ConnectionSettings) -> Result<Arc<dyn Connector>, BrokerError> + Send + Sync;
+type ConnectorOf =
+    dyn Fn(&ConnectionSettings, &ConnectionOptions) -> Result<Arc<dyn Connector>, BrokerError> + Send + Sync;
 
 /// Finds the client of a broker. The default has the real clients.
 #[derive(Clone)]
@@ -27,7 +37,7 @@ pub struct Connect(pub(super) Arc<ConnectorOf>);
 
 impl Default for Connect {
     fn default() -> Self {
-        Self(Arc::new(tickwire_connectors::connector))
+        Self(Arc::new(tickwire_connectors::unstable::connector))
     }
 }
 
@@ -54,16 +64,19 @@ pub struct SinkParts {
 #[derive(Debug)]
 pub struct Sinks {
     parts: SinkParts,
-    tracker: TaskTracker,
+    pub(crate) bar_origin: OnceLock<BarOrigin>,
+    /// When the node started.
+    started_us: i64,
+    pub(crate) tracker: TaskTracker,
     cancel: CancellationToken,
     running: Mutex<Vec<Arc<Running>>>,
-    /// A reload and the drain take turns with this lock. After the drain, no sink starts.
+    /// A reload, a rewind and the drain take turns with this lock. After the drain, no sink starts.
     is_drained: tokio::sync::Mutex<bool>,
 }
 
 #[derive(Debug)]
 struct Running {
-    config: Arc<SinkConfig>,
+    settings: SinkSettings,
     progress: Arc<Progress>,
     phase: watch::Sender<Phase>,
     abort: CancellationToken,
@@ -73,40 +86,89 @@ impl Sinks {
     /// No sinks yet. Their tasks will run on `tracker`, and `cancel` aborts them.
     #[must_use]
     pub fn new(parts: SinkParts, tracker: TaskTracker, cancel: CancellationToken) -> Self {
-        Self { parts, tracker, cancel, running: Mutex::default(), is_drained: tokio::sync::Mutex::new(false) }
+        Self {
+            bar_origin: OnceLock::new(),
+            started_us: parts.clock.now().unix_us,
+            parts,
+            tracker,
+            cancel,
+            running: Mutex::default(),
+            is_drained: tokio::sync::Mutex::new(false),
+        }
     }
 
     /// Runs exactly these sinks. Those with unchanged settings keep running. A changed one continues at the cursor of its name.
     pub async fn replace(&self, configs: &[SinkConfig]) {
+        self.run_only(&configs.iter().cloned().map(SinkSettings::from).collect::<Vec<_>>()).await;
+    }
+
+    pub(crate) async fn run_only(&self, all: &[SinkSettings]) {
         let is_drained = self.is_drained.lock().await;
         if *is_drained {
             return;
         }
         let before = self.running.lock().clone();
-        let (kept, ending): (Vec<_>, Vec<_>) = before.into_iter().partition(|sink| configs.contains(&sink.config));
+        let (kept, ending): (Vec<_>, Vec<_>) = before.into_iter().partition(|sink| all.contains(&sink.settings));
         join_all(ending.iter().map(|sink| sink.end(Phase::Stopping, STOP_TIMEOUT))).await;
-        for sink in ending.iter().filter(|sink| configs.iter().all(|config| config.name != sink.config.name)) {
+        for sink in ending.iter().filter(|sink| all.iter().all(|it| it.config.name != sink.settings.config.name)) {
             let SinkStatus { name, lag_ticks, .. } = sink.progress.status();
             tracing::info!(sink = name, unsent_ticks = lag_ticks, "sink was removed; its cursor stays");
         }
         for sink in &kept {
             sink.phase.send_replace(Phase::Running);
         }
-        let keep_or_start = |config: &SinkConfig| {
-            kept.iter().find(|sink| *sink.config == *config).map_or_else(|| self.start(config), Arc::clone)
+        if let Some(log) = &self.parts.log {
+            log.unsent().set_sinks(all.iter().filter(|it| it.config.what.reads_log()).map(|it| &it.config.name));
+        }
+        let keep_or_start = |settings: &SinkSettings| {
+            kept.iter().find(|sink| sink.settings == *settings).map_or_else(|| self.start(settings, None), Arc::clone)
         };
-        let running = configs.iter().map(keep_or_start).collect();
+        let running = all.iter().map(keep_or_start).collect();
         *self.running.lock() = running;
     }
 
-    fn start(&self, config: &SinkConfig) -> Arc<Running> {
+    pub(crate) async fn rewind(&self, name: &str, time_us: i64) -> Result<String, String> {
+        let is_drained = self.is_drained.lock().await;
+        if *is_drained {
+            return Err("the node is stopping".to_owned());
+        }
+        let found = self.running.lock().iter().cloned().enumerate().find(|(_, sink)| sink.settings.config.name == name);
+        let (index, sink) = found.ok_or("the node has no sink with this name")?;
+        sink.end(Phase::Stopping, STOP_TIMEOUT).await;
+        let name = name.to_owned();
+        let moved = match (sink.settings.config.what, self.parts.log.clone()) {
+            (What::Latest, _) => Ok("sends all values again".to_owned()),
+            (What::Bars(_), _) if self.bar_origin.get().is_some_and(|it| it.store.is_some()) => {
+                Ok("sends the bars of the store and the memory again".to_owned())
+            }
+            (What::Bars(_), _) => Ok("sends the bars of the memory again".to_owned()),
+            (_, None) => Err("the node has no tick log".to_owned()),
+            (_, Some(log)) => {
+                let waiting = blocking(move || move_cursor(&log, &name, time_us)).await;
+                waiting.map(|ticks| format!("{ticks} ticks wait")).map_err(|error| error.to_string())
+            }
+        };
+        let started = self.start(&sink.settings, Some(time_us));
+        self.running.lock()[index] = started;
+        moved
+    }
+
+    fn start(&self, settings: &SinkSettings, rewound_to: Option<i64>) -> Arc<Running> {
+        let config = &settings.config;
         tracing::info!(sink = config.name, kind = config.destination.kind(), what = config.what.name(), "sink starts");
         let progress = Arc::new(Progress::new(config, self.parts.log.clone(), self.parts.clock.clone()));
-        let config = Arc::new(config.clone());
         let (phase, watched) = watch::channel(Phase::Running);
         let abort = self.cancel.child_token();
         let task = SinkTask {
-            config: Arc::clone(&config),
+            config: Arc::new(config.clone()),
+            connection: settings.connection.clone(),
+            time: settings.time,
+            past: BarPast {
+                origin: self.bar_origin.get().cloned().unwrap_or_default(),
+                node_started_us: self.started_us,
+                sink_started_us: self.parts.clock.now().unix_us,
+                rewound_to,
+            },
             parts: self.parts.clone(),
             progress: Arc::clone(&progress),
             phase: watched,
@@ -114,7 +176,7 @@ impl Sinks {
             newest: self.parts.log.as_ref().map_or(0, TickLog::end),
         };
         self.tracker.spawn(task.run());
-        Arc::new(Running { config, progress, phase, abort })
+        Arc::new(Running { settings: settings.clone(), progress, phase, abort })
     }
 
     /// The status of all sinks, in the order of the configuration.

@@ -10,7 +10,7 @@ use tickwire_market::{
 use super::{
     SinkConfig,
     batch::{BATCH_BYTES, Batch, BatchBuilder, RowKey, RowSource},
-    failure::Failure,
+    failure::{Failure, FailureCode},
     format::Row,
     status::Progress,
 };
@@ -63,6 +63,9 @@ pub(super) trait Sampler: Send {
 
     /// Adds the rows that the receiver lacks. Returns the new description, if it has changed.
     fn sample(&self, sample: &mut Sample<'_>, sent: &Self::Sent) -> Option<Self::Sent>;
+
+    /// The receiver has all rows of a round that began at this time.
+    fn end_round(&mut self, _began_us: i64) {}
 }
 
 /// One look at one symbol.
@@ -72,6 +75,10 @@ pub(super) struct Sample<'a> {
     pub(super) clock: &'a Clock,
     /// Rows that left the memory before they were sent.
     pub(super) expired: u64,
+    /// Whether the symbol has more rows, so that the next round must follow at once.
+    pub(super) has_more: bool,
+    /// Whether the store has not answered during this batch. It is not asked again, because each attempt can take seconds.
+    pub(super) has_store_failed: &'a mut bool,
     config: &'a SinkConfig,
     builder: &'a mut BatchBuilder,
     first_position: u64,
@@ -103,6 +110,9 @@ pub(super) struct SampledRows<S: Sampler> {
     sent: HashMap<Symbol, S::Sent>,
     /// The rest of a round that needs several batches.
     round: Vec<Symbol>,
+    round_began_us: i64,
+    /// Whether a symbol of this round has more rows.
+    needs_next_round: bool,
     unconfirmed: Vec<Unconfirmed<S::Sent>>,
     /// It is random, because positions begin again with each start.
     origin: Arc<str>,
@@ -126,12 +136,16 @@ impl<S: Sampler> SampledRows<S> {
             clock,
             sent: HashMap::new(),
             round: Vec::new(),
+            round_began_us: 0,
+            needs_next_round: false,
             unconfirmed: Vec::new(),
             position: 0,
         }
     }
 
     fn begin_round(&mut self) {
+        self.round_began_us = self.clock.now().unix_us;
+        self.needs_next_round = false;
         self.round = self.market.owned_symbols();
         self.round.retain(|symbol| self.config.includes(symbol));
         self.round.sort_unstable_by(|one, other| other.as_str().cmp(one.as_str()));
@@ -147,6 +161,7 @@ impl<S: Sampler> RowSource for SampledRows<S> {
         }
         let nothing = S::Sent::default();
         let mut builder = BatchBuilder::default();
+        let mut has_store_failed = false;
         while builder.rows() < self.config.batch_rows && builder.bytes() < BATCH_BYTES {
             let Some(symbol) = self.round.pop() else { break };
             let mut sample = Sample {
@@ -154,19 +169,26 @@ impl<S: Sampler> RowSource for SampledRows<S> {
                 symbol: &symbol,
                 clock: &self.clock,
                 expired: 0,
+                has_more: false,
+                has_store_failed: &mut has_store_failed,
                 config: &self.config,
                 builder: &mut builder,
                 first_position: self.position,
             };
             let sent = self.sampler.sample(&mut sample, self.sent.get(&symbol).unwrap_or(&nothing));
             let expired = sample.expired;
+            self.needs_next_round |= sample.has_more;
             self.unconfirmed.extend(sent.map(|sent| Unconfirmed { symbol, rows: builder.rows(), sent, expired }));
+        }
+        if has_store_failed {
+            let message = "cannot read bars from the store; they are sent when it answers";
+            self.progress.note(&Failure::new(FailureCode::Disk, message));
         }
         self.position += builder.rows() as u64;
         if builder.rows() > 0 {
             self.progress.keep_or_set_oldest(self.clock.now().unix_us);
         }
-        Ok(builder.finish(Arc::clone(&self.origin), !self.round.is_empty()))
+        Ok(builder.finish(Arc::clone(&self.origin), !self.round.is_empty() || self.needs_next_round))
     }
 
     fn confirm(&mut self, batch: &Batch, rows: usize) {
@@ -178,6 +200,8 @@ impl<S: Sampler> RowSource for SampledRows<S> {
         self.progress.count_lost("expired", expired);
         if rows < batch.rows() {
             self.round.clear();
+        } else if self.round.is_empty() {
+            self.sampler.end_round(self.round_began_us);
         }
     }
 }

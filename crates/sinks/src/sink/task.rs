@@ -4,25 +4,27 @@ use std::{ops::Range, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
+use tickwire_connectors::unstable::ConnectionOptions;
 use tickwire_timing::Backoff;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use super::{
     Destination, SinkConfig, SinkParts, SinkState, What,
+    bar_backlog::BarPast,
     bars::BarSampler,
     batch::{Batch, RowSource},
     broker::BrokerReceiver,
     delivery::{Delivery, NoRowAccepted, RefusedRow},
     failure::{Failure, FailureCode},
-    http::HttpReceiver,
+    http::{HttpReceiver, TooOld},
     latest::LatestSampler,
     refused::{self, RefusedFile},
     sampled::SampledRows,
     status::Progress,
     ticks::TickRows,
 };
-use crate::log::Position;
+use crate::{log::Position, unstable::PointTime};
 
 const PAUSES: Backoff = Backoff { first: Duration::from_millis(100), cap: Duration::from_secs(10) };
 
@@ -45,6 +47,9 @@ pub(super) enum Phase {
 /// One sink.
 pub(super) struct SinkTask {
     pub(super) config: Arc<SinkConfig>,
+    pub(super) connection: ConnectionOptions,
+    pub(super) time: PointTime,
+    pub(super) past: BarPast,
     pub(super) parts: SinkParts,
     pub(super) progress: Arc<Progress>,
     pub(super) phase: watch::Receiver<Phase>,
@@ -59,7 +64,7 @@ struct Sender {
     source: Arc<Mutex<dyn RowSource>>,
     /// `None` after a failure.
     receiver: Option<Receiver>,
-    /// A batch of the log that is sent again as it is.
+    /// A batch whose delivery continues after a failure.
     held: Option<(Batch, Delivery)>,
     /// Whether the last round has left rows of its batch.
     has_unsent: bool,
@@ -173,11 +178,14 @@ impl SinkTask {
             What::Quotes | What::Trades => {
                 let message = "the node was started without a tick log; restart it";
                 let log = log.ok_or_else(|| Failure::new(FailureCode::Misconfigured, message))?;
-                Arc::new(Mutex::new(blocking(move || TickRows::open(config, progress, log, newest)).await?))
+                Arc::new(Mutex::new(
+                    blocking(move || TickRows::open(config, progress, log, newest)).await?.with_time(self.time),
+                ))
             }
             What::Latest => Arc::new(Mutex::new(SampledRows::new(LatestSampler, config, progress, market, clock))),
             What::Bars(interval) => {
-                Arc::new(Mutex::new(SampledRows::new(BarSampler(interval), config, progress, market, clock)))
+                let sampler = BarSampler::new(interval, self.past.clone());
+                Arc::new(Mutex::new(SampledRows::new(sampler, config, progress, market, clock)))
             }
         })
     }
@@ -199,10 +207,11 @@ impl SinkTask {
         sender.has_unsent = delivery.done() < batch.rows();
         sender.has_progress = delivery.done() > done_before;
         // A broker knows rows and not batches, so the cursor can move past the rows that it has.
-        let is_split = sender.has_progress && matches!(self.config.destination, Destination::Broker { .. });
-        // If all rows are refused, the next batch begins with them and has newer ones too. Values from the memory are always read again.
+        let is_broker = matches!(self.config.destination, Destination::Broker { .. });
+        let is_split = is_broker && self.config.what.reads_log() && sender.has_progress && !delivery.is_ahead();
+        // If all rows are refused, the next batch begins with them and has newer ones too. Latest values are always read again.
         let is_held = |failure: &Failure| failure.code != FailureCode::AllRowsRefused && !is_split;
-        if batch.rows() > 0 && self.config.what.reads_log() && delivered.as_ref().is_err_and(is_held) {
+        if batch.rows() > 0 && self.config.what != What::Latest && delivered.as_ref().is_err_and(is_held) {
             sender.held = Some((batch, delivery));
             return delivered.map(|()| true);
         }
@@ -227,7 +236,7 @@ impl SinkTask {
         batch: &Batch,
         delivery: &mut Delivery,
     ) -> Result<(), Failure> {
-        let receiver = match connected.take() {
+        let mut receiver = match connected.take() {
             Some(receiver) => receiver,
             None => self.unless_aborted(self.connect()).await?,
         };
@@ -237,23 +246,28 @@ impl SinkTask {
             self.progress.succeed(0);
         }
         while let Some(rows) = delivery.next_request() {
-            let mut confirmed = 0;
+            let mut confirmed = vec![false; rows.len()];
             let sent = self.unless_aborted(receiver.send(batch, rows.clone(), &mut confirmed)).await;
             let given_up = match sent {
-                Ok(()) => {
-                    self.progress.succeed(rows.len());
+                Ok(too_old) => {
+                    let dropped = too_old.map_or(0, |too_old| self.report_too_old(too_old));
+                    self.progress.succeed(rows.len().saturating_sub(dropped));
                     delivery.accept()
+                }
+                Err(failure) if confirmed.contains(&true) => {
+                    self.progress.succeed(confirmed.iter().filter(|is_confirmed| **is_confirmed).count());
+                    self.set_aside(batch, &delivery.accept_some(&confirmed)).await;
+                    if failure.code == FailureCode::RowRefused {
+                        continue;
+                    }
+                    return Err(failure);
                 }
                 Err(failure) if failure.code == FailureCode::RowRefused => {
                     delivery.refuse(failure.message).map_err(|NoRowAccepted(reason)| {
-                        let message = format!("the receiver refuses all rows; check its schema: {reason}");
+                        let message =
+                            format!("the receiver refuses all rows; check its schema and its limits: {reason}");
                         Failure::new(FailureCode::AllRowsRefused, message)
                     })?
-                }
-                Err(failure) if (1..rows.len()).contains(&confirmed) => {
-                    self.progress.succeed(confirmed);
-                    self.set_aside(batch, &delivery.accept_first(confirmed)).await;
-                    return Err(failure);
                 }
                 Err(failure) => return Err(failure),
             };
@@ -261,6 +275,15 @@ impl SinkTask {
         }
         *connected = Some(receiver);
         Ok(())
+    }
+
+    /// Returns the number of rows. They are not kept, because the receiver will never take them.
+    fn report_too_old(&self, TooOld { rows, answer }: TooOld) -> usize {
+        self.progress.count_refused(
+            rows,
+            format!("the receiver has dropped {rows} rows that are older than its retention: {answer}"),
+        );
+        rows
     }
 
     async fn unless_aborted<T>(&self, step: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
@@ -276,7 +299,7 @@ impl SinkTask {
                 Ok(Receiver::Http(Box::new(blocking(move || HttpReceiver::new(&settings, &format)).await?)))
             }
             Destination::Broker { connection, topic } => {
-                let connector = (self.parts.connect.0)(connection)?;
+                let connector = (self.parts.connect.0)(connection, &self.connection)?;
                 Ok(Receiver::Broker(BrokerReceiver::connect(&*connector, topic, &format).await?))
             }
         }
@@ -314,17 +337,22 @@ impl Receiver {
         }
     }
 
-    /// After a failure, `confirmed` is the number of rows from the start that the receiver is known to have.
-    async fn send(&self, batch: &Batch, rows: Range<usize>, confirmed: &mut usize) -> Result<(), Failure> {
+    /// After a failure, `confirmed` marks the rows that the receiver is known to have.
+    async fn send(
+        &mut self,
+        batch: &Batch,
+        rows: Range<usize>,
+        confirmed: &mut [bool],
+    ) -> Result<Option<TooOld>, Failure> {
         match self {
             Self::Http(http) => http.send(batch, rows).await,
-            Self::Broker(broker) => broker.send(batch, rows, confirmed).await,
+            Self::Broker(broker) => broker.send(batch, rows, confirmed).await.map(|()| None),
         }
     }
 }
 
 /// Runs a step that reads files or encodes many rows, away from the threads that serve clients.
-async fn blocking<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
+pub(super) async fn blocking<T: Send + 'static>(step: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(step).await.map_err(tokio::task::JoinError::try_into_panic) {
         Ok(value) => value,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),

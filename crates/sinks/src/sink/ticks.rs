@@ -10,10 +10,13 @@ use super::{
     cursor::{Cursor, SavedCursor},
     delivery::SUSPECTS_MAX,
     failure::{Failure, FailureCode},
-    rows::TickRow,
+    rows::{KeyedRow, TickRow},
     status::Progress,
 };
-use crate::log::{Gap, LogRead, LogReader, Position, TickLog, Unreadable};
+use crate::{
+    log::{Gap, LogError, LogRead, LogReader, Position, TickLog, Unreadable},
+    unstable::PointTime,
+};
 
 /// The size of a batch is checked after this many ticks.
 const STEP_TICKS: usize = 1_024;
@@ -28,6 +31,7 @@ pub(super) const READ_ATTEMPTS: u32 = 10;
 pub(super) struct TickRows {
     config: Arc<SinkConfig>,
     progress: Arc<Progress>,
+    time: PointTime,
     log: TickLog,
     reader: LogReader,
     cursor: Cursor,
@@ -50,7 +54,7 @@ impl TickRows {
         log: TickLog,
         newest: Position,
     ) -> Result<Self, Failure> {
-        let path = log.cursors_folder().join(format!("{}.cursor", config.name));
+        let path = cursor_path(&log, &config.name);
         let unreadable = |error| Failure::new(FailureCode::Disk, format!("cannot read {}: {error}", path.display()));
         let cursor = match Cursor::load(&path).map_err(unreadable)? {
             SavedCursor::Missing if config.start == SinkStart::Newest => Ok(Cursor::at(log.id(), newest)),
@@ -69,6 +73,7 @@ impl TickRows {
         let rows = Self {
             reader: log.reader(cursor.next),
             unconfirmed: BatchBuilder::default(),
+            time: PointTime::Accepted,
             gaps_counted: 0,
             read_failures: 0,
             config,
@@ -82,9 +87,14 @@ impl TickRows {
         Ok(rows)
     }
 
+    pub(super) fn with_time(self, time: PointTime) -> Self {
+        Self { time, ..self }
+    }
+
     /// Sending continues without the file. A restart then repeats more rows.
     fn save(&self) {
         self.progress.set_cursor(self.cursor.next);
+        self.log.unsent().set_position(&self.config.name, self.cursor.next);
         if let Err(error) = self.cursor.save(&self.path) {
             let message = format!("cannot write {}: {error}; a restart will repeat rows", self.path.display());
             self.progress.note(&Failure::new(FailureCode::Disk, message));
@@ -96,7 +106,10 @@ impl TickRows {
         for (position, tick) in (first..).zip(ticks) {
             if matches!(tick.kind, TickKind::Trade(_)) == wants_trades && self.config.includes(&tick.symbol) {
                 let key = RowKey { symbol: tick.symbol.clone(), position };
-                builder.push(&self.config.format, key, &TickRow { tick, serial: position });
+                match self.time {
+                    PointTime::Accepted => builder.push(&self.config.format, key, &TickRow { tick, serial: position }),
+                    PointTime::Published => builder.push(&self.config.format, key, &KeyedRow(tick)),
+                }
             }
         }
     }
@@ -171,4 +184,17 @@ impl RowSource for TickRows {
             self.unconfirmed = batch.into_empty_builder();
         }
     }
+}
+
+/// Moves the cursor of a sink that is not running to a time. Returns the number of ticks after it.
+pub(super) fn move_cursor(log: &TickLog, sink: &str, time_us: i64) -> Result<u64, LogError> {
+    let next = log.position_at(time_us)?;
+    let path = cursor_path(log, sink);
+    Cursor::at(log.id(), next).save(&path).map_err(LogError::at(&path))?;
+    log.unsent().set_position(sink, next);
+    Ok(log.end() - next)
+}
+
+fn cursor_path(log: &TickLog, sink: &str) -> PathBuf {
+    log.cursors_folder().join(format!("{sink}.cursor"))
 }

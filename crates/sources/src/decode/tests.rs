@@ -17,7 +17,14 @@ fn json(pairs: &[(&str, &str)]) -> Decoder {
 }
 
 fn decoder(format: Format) -> Decoder {
-    Decoder { format, topic: "QUOTES".into(), publisher: "p".into(), uses_message_ids: false, quotes_max: 3 }
+    Decoder {
+        format,
+        filter: Filter::default(),
+        topic: "QUOTES".into(),
+        publisher: "p".into(),
+        uses_message_ids: false,
+        quotes_max: 3,
+    }
 }
 
 fn record(value: impl AsRef<[u8]>) -> Record {

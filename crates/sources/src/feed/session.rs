@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tickwire_connectors::{BrokerError, Connection, ErrorKind, Partition, Start};
 use tokio::{sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -139,6 +140,7 @@ impl<'a> Session<'a> {
             hash: key.hash,
             start: *start,
             stop: CancellationToken::new(),
+            reset_at: Mutex::default(),
         };
         self.reading.insert(key.hash, reader.stop.clone());
         self.readers.spawn(async move {
@@ -153,6 +155,7 @@ impl<'a> Session<'a> {
 impl Drop for Claim {
     fn drop(&mut self) {
         self.feed.facts.lock().partitions.remove(&self.partition);
+        self.feed.take_rewind(self.partition);
         self.feed.node.assignment.lock().release(self.partition);
         self.feed.node.announcement_changed.notify_one();
     }
@@ -255,13 +258,16 @@ async fn list_topic(
 }
 
 /// Leaves out the partitions that were added while no node of the group ran. A new group commits its last partition first, so these are the ones
-/// after the last partition with a commit.
+/// after the last partition with a commit. A topic that was created again has only new ones.
 async fn original_partitions<'a>(
     feed: &Feed,
     connection: &dyn Connection,
     partitions: &'a [Partition],
 ) -> Result<&'a [Partition], BrokerError> {
     let group = &feed.config.group;
+    if partitions.iter().any(|partition| feed.first_bookmark(partition).restarts) {
+        return Ok(&[]);
+    }
     let [_, .., last] = partitions else { return Ok(partitions) };
     if feed.config.start != Start::Newest || connection.committed(last, group).await?.is_some() {
         return Ok(partitions);

@@ -72,6 +72,10 @@ impl Reading<'_> {
 
     fn take_done(&self) {
         let mut unacknowledged = self.unacknowledged.lock();
+        let node = &self.reader.feed.node;
+        if let Some(record) = unacknowledged.last_done().filter(|_| self.reader.partition.has_offsets) {
+            node.note(self.bookmark.after(record, node.clock.now().unix_us));
+        }
         let done = unacknowledged.take_done();
         let bytes = unacknowledged.bytes();
         drop(unacknowledged);

@@ -60,11 +60,14 @@ impl Reading<'_> {
         let mut quotes = VecDeque::with_capacity(records.len());
         let mut letters = BTreeMap::new();
         for record in &records {
+            let before = quotes.len();
             if is_dead_letter(record) {
                 self.reader.feed.metrics.skipped_letter();
             } else if let Some(fault) = self.decoder.decode(record, &mut quotes) {
                 self.reader.feed.metrics.rejected.increment(fault.places.len() as u64);
                 add_letter(&mut letters, record, fault);
+            } else if quotes.len() == before && !self.decoder.filter.is_empty() {
+                self.reader.feed.metrics.filtered.increment(1);
             }
         }
         Work { span: Span { records, next, ..Span::default() }, quotes, letters }

@@ -9,11 +9,14 @@ use krafka::{ConsumerRecord, Kafka};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::{REQUEST_TIMEOUT, classify, list_offset};
-use crate::{BrokerError, ErrorKind, Record, Start};
+use super::{REQUEST_TIMEOUT, classify, id_of, list_offset, place_of};
+use crate::{BrokerError, ErrorKind, Partition, Record, Start};
 
 /// The size of one fetch, before decompression. A larger batch of a producer still arrives whole.
-const FETCH_BYTES_MAX: i32 = 512 << 10;
+const FETCH_BYTES_MIN: usize = 4 << 10;
+const FETCH_BYTES_MAX: usize = 512 << 10;
+/// The memory that the records of a fetch should take. The library unpacks them all at once, and they can grow a hundredfold.
+const UNPACKED_BYTES: usize = 2 << 20;
 /// How long the broker holds a fetch of a quiet partition.
 const FETCH_WAIT: Duration = Duration::from_secs(1);
 
@@ -32,7 +35,10 @@ impl Skipped {
 }
 
 pub(super) struct Fetcher {
+    kafka: Kafka,
     consumer: Consumer,
+    fetch_bytes: usize,
+    partition: Partition,
     place: TopicPartition,
     /// The offset after the last record.
     next: u64,
@@ -40,23 +46,44 @@ pub(super) struct Fetcher {
 }
 
 impl Fetcher {
-    pub(super) async fn open(kafka: &Kafka, place: TopicPartition, start: Start) -> Result<Self, BrokerError> {
-        // With a limit on the number of records, the library would drop the rest of a fetch and fetch it again.
-        let builder = kafka.consumer_without_group().max_poll_records(-1).max_buffered_records(0);
-        let builder = builder.max_partition_fetch_bytes(FETCH_BYTES_MAX).fetch_max_wait(FETCH_WAIT);
-        // If the offset is removed during reading, the reader fails. The caller opens the partition again, and sees the gap.
-        let builder = builder.isolation_level(IsolationLevel::ReadCommitted).auto_offset_reset(AutoOffsetReset::None);
-        let consumer = builder.enable_auto_commit(false).metrics_push(false).build().await.map_err(classify)?;
-        let mut fetcher = Self { consumer, place, next: 0, skipped: watch::Sender::default() };
-        let TopicPartition { topic, partition, .. } = &fetcher.place;
-        fetcher.consumer.assign(topic, vec![*partition]).await.map_err(classify)?;
-        fetcher.next = fetcher.offset_of(kafka, start).await?;
-        fetcher.consumer.seek(topic, *partition, fetcher.next.cast_signed()).await.map_err(classify)?;
+    pub(super) async fn open(kafka: Kafka, partition: Partition, start: Start) -> Result<Self, BrokerError> {
+        let consumer = consumer(&kafka, FETCH_BYTES_MIN).await?;
+        let mut fetcher = Self {
+            kafka,
+            consumer,
+            fetch_bytes: FETCH_BYTES_MIN,
+            place: place_of(&partition),
+            partition,
+            next: 0,
+            skipped: watch::Sender::default(),
+        };
+        fetcher.assign().await?;
+        fetcher.next = fetcher.offset_of(start).await?;
+        fetcher.seek().await?;
         Ok(fetcher)
     }
 
-    async fn offset_of(&self, kafka: &Kafka, start: Start) -> Result<u64, BrokerError> {
-        let admin = kafka.admin().default_api_timeout(REQUEST_TIMEOUT);
+    async fn assign(&self) -> Result<(), BrokerError> {
+        self.consumer.assign(&self.place.topic, vec![self.place.partition]).await.map_err(classify)
+    }
+
+    async fn seek(&self) -> Result<(), BrokerError> {
+        self.consumer.seek(&self.place.topic, self.place.partition, self.next.cast_signed()).await.map_err(classify)
+    }
+
+    /// A consumer has a fixed size of fetches, so it is replaced. The socket stays.
+    async fn resize(&mut self, fetch_bytes: usize) -> Result<(), BrokerError> {
+        if std::mem::replace(&mut self.fetch_bytes, fetch_bytes) == fetch_bytes {
+            return Ok(());
+        }
+        let resized = consumer(&self.kafka, fetch_bytes).await?;
+        std::mem::replace(&mut self.consumer, resized).close().now_or_never();
+        self.assign().await?;
+        self.seek().await
+    }
+
+    async fn offset_of(&self, start: Start) -> Result<u64, BrokerError> {
+        let admin = self.kafka.admin().default_api_timeout(REQUEST_TIMEOUT);
         let listed = |spec| list_offset(&admin, &self.place, spec);
         match start {
             Start::Offset(offset) => {
@@ -91,6 +118,13 @@ impl Fetcher {
         fetches.try_flatten()
     }
 
+    /// The library continues at the old offset in a topic that was created again. Its cache has the id with which it has fetched.
+    async fn check_same_topic(&self) -> Result<(), BrokerError> {
+        let cached = self.consumer.fetch_metadata(Some(&self.place.topic)).await.map_err(classify)?;
+        let mut ids = cached.topics.iter().filter_map(|topic| id_of(topic.topic_id));
+        if ids.all(|id| id == self.partition.topic_id) { Ok(()) } else { Err(self.partition.created_again()) }
+    }
+
     async fn fetch(&mut self) -> Result<Vec<ConsumerRecord>, BrokerError> {
         let records = self.consumer.poll(FETCH_WAIT).await.map_err(classify)?;
         if let Some(first) = records.first().filter(|first| first.offset.cast_unsigned() < self.next) {
@@ -101,11 +135,13 @@ impl Fetcher {
             return Err(BrokerError::new(ErrorKind::Unavailable, message));
         }
         if let Some(last) = records.last() {
+            self.check_same_topic().await?;
             self.next = last.offset.cast_unsigned() + 1;
         }
         if let Some(position) = self.consumer.position(&self.place.topic, self.place.partition).await {
             self.skipped.send_replace(Skipped { from: self.next, to: position.cast_unsigned() });
         }
+        self.resize(next_fetch_bytes(self.fetch_bytes, records.iter().map(size_of_record).sum())).await?;
         Ok(records)
     }
 }
@@ -117,6 +153,28 @@ impl Drop for Fetcher {
             self.consumer.close().now_or_never();
         }
     }
+}
+
+async fn consumer(kafka: &Kafka, fetch_bytes: usize) -> Result<Consumer, BrokerError> {
+    // With a limit on the number of records, the library would drop the rest of a fetch and fetch it again.
+    let builder = kafka.consumer_without_group().max_poll_records(-1).max_buffered_records(0);
+    let builder =
+        builder.max_partition_fetch_bytes(fetch_bytes.try_into().unwrap_or(i32::MAX)).fetch_max_wait(FETCH_WAIT);
+    // If the offset is removed during reading, the reader fails. The caller opens the partition again, and sees the gap.
+    let builder = builder.isolation_level(IsolationLevel::ReadCommitted).auto_offset_reset(AutoOffsetReset::None);
+    builder.enable_auto_commit(false).metrics_push(false).build().await.map_err(classify)
+}
+
+/// The size of the fetch after one whose records took `unpacked` bytes. It grows only if that one may have been full.
+fn next_fetch_bytes(fetch_bytes: usize, unpacked: usize) -> usize {
+    let has_room = (fetch_bytes / 2..UNPACKED_BYTES / 3).contains(&unpacked);
+    let next = if has_room { 2 * fetch_bytes } else { fetch_bytes / unpacked.div_ceil(UNPACKED_BYTES).max(1) };
+    next.clamp(FETCH_BYTES_MIN, FETCH_BYTES_MAX)
+}
+
+fn size_of_record(record: &ConsumerRecord) -> usize {
+    let parts = record.headers.iter().map(|(_, value)| value).chain([&record.key, &record.value]);
+    size_of::<ConsumerRecord>() + parts.flatten().map(|part| part.len()).sum::<usize>()
 }
 
 fn incoming(record: ConsumerRecord) -> Record {

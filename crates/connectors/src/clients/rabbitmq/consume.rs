@@ -4,15 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::{FutureExt as _, Stream, StreamExt as _};
+use futures_util::{FutureExt as _, Stream, StreamExt as _, TryStreamExt as _};
 use lapin::message::Delivery;
-use lapin::options::{BasicAckOptions, BasicConsumeOptions, BasicQosOptions};
+use lapin::options::{BasicAckOptions, BasicCancelOptions, BasicConsumeOptions, BasicQosOptions};
 use lapin::protocol::constants::REPLY_SUCCESS;
 use lapin::types::{AMQPValue, FieldTable, ShortString};
 use lapin::{BasicProperties, Channel, Consumer};
+use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::{classify, describe, is_failed_precondition, name};
 use crate::clients::routing::key_of;
+use crate::unstable::DELIVERY_COUNT;
 use crate::{BrokerError, ErrorKind, Record, Start};
 
 /// The number of messages that the broker sends ahead of their acknowledgement.
@@ -28,7 +31,7 @@ const STREAM_OFFSET: &str = "x-stream-offset";
 
 /// AMQP cannot ask for the type of a queue. But only a stream accepts a consumer with an offset. Other queues close the channel.
 pub(super) async fn is_stream(channel: &Channel, queue: &str) -> Result<bool, BrokerError> {
-    match subscribe(channel, name(queue)?, starting_at(Start::Newest)).await {
+    match subscribe(channel, name(queue)?, starting_at(Start::Newest), 1).await {
         Ok(_) => Ok(true),
         Err(error) if is_failed_precondition(&error) => Ok(false),
         Err(error) => Err(classify(error)),
@@ -38,22 +41,67 @@ pub(super) async fn is_stream(channel: &Channel, queue: &str) -> Result<bool, Br
 /// The consumer of a queue that is not a stream.
 pub(super) struct QueueConsumer {
     pub(super) channel: Channel,
-    consumer: Consumer,
+    queue: ShortString,
+    /// The newest consumer. It lives until the channel is closed.
+    consumer: Mutex<Consumer>,
+    /// The last acknowledged message. The broker closes a channel that acknowledges one twice.
+    acknowledged: watch::Sender<u64>,
+}
+
+/// How many messages the broker sends ahead. A quorum queue drops a message after some deliveries, so a reader that is blocked must hold few.
+struct Window {
+    size: u16,
+    /// The last message of a cancelled consumer. The next one starts when that is done, because the messages of two would return in any order.
+    grows_after: Option<u64>,
 }
 
 impl QueueConsumer {
-    pub(super) async fn start(channel: Channel, queue: &str) -> Result<Arc<Self>, BrokerError> {
+    /// The offsets of the records are the delivery tags of the channel.
+    pub(super) async fn start(
+        channel: Channel,
+        queue: &str,
+        starts_slowly: bool,
+    ) -> Result<(Arc<Self>, impl Stream<Item = Result<Record, BrokerError>> + use<>), BrokerError> {
         wait_until_unused(&channel, queue).await?;
-        let consumer = subscribe(&channel, name(queue)?, FieldTable::default()).await.map_err(classify)?;
-        Ok(Arc::new(Self { channel, consumer }))
+        let queue = name(queue)?;
+        let window = Window { size: if starts_slowly { 1 } else { IN_FLIGHT_MAX }, grows_after: None };
+        let consumer =
+            subscribe(&channel, queue.clone(), FieldTable::default(), window.size).await.map_err(classify)?.into();
+        let reader = Arc::new(Self { channel, queue, consumer, acknowledged: watch::Sender::new(0) });
+        let records =
+            futures_util::stream::try_unfold((Arc::clone(&reader), window), |(reader, mut window)| async move {
+                let delivery = reader.receive(&mut window).await.map_err(classify)?;
+                Ok(delivery.map(|delivery| (incoming(delivery.delivery_tag, delivery), (reader, window))))
+            });
+        Ok((reader, records))
     }
 
-    /// The offsets of the records are the delivery tags of the channel.
-    pub(super) fn records(self: Arc<Self>) -> impl Stream<Item = Result<Record, BrokerError>> {
-        self.consumer.clone().map(move |delivery| {
-            let _keeps_the_channel_open = &self;
-            delivery.map(|delivery| incoming(delivery.delivery_tag, delivery)).map_err(classify)
-        })
+    async fn receive(&self, window: &mut Window) -> lapin::Result<Option<Delivery>> {
+        if let Some(last) = window.grows_after.take() {
+            // This cannot fail, because `self` owns the sender.
+            let _ = self.acknowledged.subscribe().wait_for(|acknowledged| *acknowledged >= last).await;
+            let consumer =
+                Box::pin(subscribe(&self.channel, self.queue.clone(), FieldTable::default(), window.size)).await?;
+            *self.consumer.lock() = consumer;
+        }
+        let mut consumer = self.consumer.lock().clone();
+        let Some(delivery) = consumer.try_next().await? else { return Ok(None) };
+        // With a full window, no further message is on its way. The cancellation is queued before any later acknowledgement.
+        if window.size < IN_FLIGHT_MAX && delivery.delivery_tag >= *self.acknowledged.borrow() + u64::from(window.size)
+        {
+            Box::pin(self.channel.basic_cancel(consumer.tag(), BasicCancelOptions::default())).await?;
+            let size = if delivery.redelivered { IN_FLIGHT_MAX.min(2 * window.size) } else { IN_FLIGHT_MAX };
+            *window = Window { size, grows_after: Some(delivery.delivery_tag) };
+        }
+        Ok(Some(delivery))
+    }
+
+    /// Acknowledges the messages up to this one.
+    pub(super) async fn acknowledge(&self, last: u64) -> Result<(), BrokerError> {
+        if !self.acknowledged.send_if_modified(|known| std::mem::replace(known, last.max(*known)) < last) {
+            return Ok(());
+        }
+        self.channel.basic_ack(last, BasicAckOptions { multiple: true }).await.map_err(classify)
     }
 }
 
@@ -84,7 +132,7 @@ pub(super) async fn stream(
     queue: &str,
     start: Start,
 ) -> Result<impl Stream<Item = Result<Record, BrokerError>> + use<>, BrokerError> {
-    let consumer = subscribe(channel, name(queue)?, starting_at(start)).await.map_err(classify)?;
+    let consumer = subscribe(channel, name(queue)?, starting_at(start), IN_FLIGHT_MAX).await.map_err(classify)?;
     Ok(consumer.then(|delivery| async move {
         let delivery = delivery.map_err(classify)?;
         if delivery.delivery_tag.is_multiple_of(STREAM_ACK_EVERY) {
@@ -94,15 +142,15 @@ pub(super) async fn stream(
     }))
 }
 
-/// The offset of the message at a named place of a stream. `None` if none arrives in time. It closes the channel.
+/// The offset of the message at a place of a stream. `None` if none arrives in time. It closes the channel.
 pub(super) async fn peek(
     channel: &Channel,
     queue: &str,
-    place: &str,
+    place: AMQPValue,
     timeout: Duration,
 ) -> Result<Option<u64>, BrokerError> {
     let mut arguments = FieldTable::default();
-    arguments.insert(STREAM_OFFSET.into(), AMQPValue::LongString(place.into()));
+    arguments.insert(STREAM_OFFSET.into(), place);
     channel.basic_qos(1, BasicQosOptions::default()).await.map_err(classify)?;
     let consumer =
         channel.basic_consume(name(queue)?, ShortString::default(), BasicConsumeOptions::default(), arguments);
@@ -121,8 +169,13 @@ fn number_in(properties: &BasicProperties, header: &str) -> Option<i64> {
     properties.headers().as_ref()?.inner().get(header)?.as_long_long_int()
 }
 
-async fn subscribe(channel: &Channel, queue: ShortString, arguments: FieldTable) -> lapin::Result<Consumer> {
-    channel.basic_qos(IN_FLIGHT_MAX, BasicQosOptions::default()).await?;
+async fn subscribe(
+    channel: &Channel,
+    queue: ShortString,
+    arguments: FieldTable,
+    window: u16,
+) -> lapin::Result<Consumer> {
+    channel.basic_qos(window, BasicQosOptions::default()).await?;
     channel.basic_consume(queue, ShortString::default(), BasicConsumeOptions::default(), arguments).await
 }
 
@@ -144,6 +197,9 @@ fn incoming(offset: u64, delivery: Delivery) -> Record {
         let value = match value {
             AMQPValue::LongString(text) => text.as_bytes(),
             AMQPValue::ByteArray(bytes) => bytes.as_slice(),
+            AMQPValue::LongLongInt(count) if name.as_str() == DELIVERY_COUNT => {
+                return Some((name.to_string(), count.to_string().into()));
+            }
             _ => return None,
         };
         Some((name.to_string(), Bytes::copy_from_slice(value)))

@@ -5,12 +5,16 @@ use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt as _};
 use lapin::Connection;
+use lapin::types::AMQPValue;
 
 use super::{classify, consume};
 use crate::{BrokerError, Record};
 
 /// An empty stream sends nothing.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A message that has not arrived after this time does not exist.
+const MISSING_AFTER: Duration = Duration::from_secs(3);
 
 #[derive(Clone)]
 pub(super) struct StreamEnds {
@@ -24,9 +28,22 @@ impl StreamEnds {
         self.offset_at("last").await
     }
 
+    /// An offset, or the start of the newest chunk if the stream ends before it. The broker would skip all messages up to that offset.
+    pub(super) async fn within(&self, offset: u64) -> Result<u64, BrokerError> {
+        let Some(before) = offset.checked_sub(1) else { return Ok(0) };
+        let last_chunk = self.last_chunk().await?;
+        let exists = last_chunk >= Some(before)
+            || self.peek(AMQPValue::LongLongInt(before.cast_signed()), MISSING_AFTER).await? >= Some(before);
+        Ok(if exists { offset } else { last_chunk.unwrap_or(0) })
+    }
+
     async fn offset_at(&self, place: &str) -> Result<Option<u64>, BrokerError> {
+        self.peek(AMQPValue::LongString(place.into()), MESSAGE_TIMEOUT).await
+    }
+
+    async fn peek(&self, place: AMQPValue, timeout: Duration) -> Result<Option<u64>, BrokerError> {
         let channel = self.connection.create_channel().await.map_err(classify)?;
-        consume::peek(&channel, &self.queue, place, MESSAGE_TIMEOUT).await
+        consume::peek(&channel, &self.queue, place, timeout).await
     }
 
     /// Sets [`Record::removed_before`]. Other programs can store their offsets in a stream, which also leaves gaps.

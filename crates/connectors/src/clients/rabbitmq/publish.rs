@@ -11,42 +11,30 @@ use crate::{BrokerError, ErrorKind, OutgoingRecord};
 /// The delivery mode of messages that survive a restart of the broker.
 const PERSISTENT: u8 = 2;
 
-/// A full queue can take later messages after it has refused one, and these are sent again. So a new channel begins with this many at once.
-const WINDOW_MIN: usize = 16;
-
 /// A channel whose messages the broker confirms.
 pub(super) struct Publisher {
     channel: Channel,
-    /// The number of rows that may be unconfirmed. It grows with each confirmation.
-    window: usize,
 }
 
 impl Publisher {
     pub(super) async fn new(channel: Channel) -> Result<Self, BrokerError> {
         channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(classify)?;
-        Ok(Self { channel, window: WINDOW_MIN })
+        Ok(Self { channel })
     }
 
     /// Fails if a message reaches no queue.
     pub(super) async fn send(&self, to: Destination<'_>, records: &[OutgoingRecord]) -> Result<(), BrokerError> {
-        self.send_at_once(to, true, records, &mut 0).await
+        self.send_at_once(to, true, records, &mut vec![false; records.len()]).await
     }
 
-    /// Counts the confirmed rows in `confirmed`.
+    /// An exchange may have bindings for only some symbols. But a row for a missing queue would be lost.
     pub(super) async fn send_rows(
-        &mut self,
+        &self,
         to: Destination<'_>,
-        mut rows: &[OutgoingRecord],
-        confirmed: &mut usize,
+        rows: &[OutgoingRecord],
+        confirmed: &mut [bool],
     ) -> Result<(), BrokerError> {
-        while !rows.is_empty() {
-            let (some, later) = rows.split_at(self.window.min(rows.len()));
-            // An exchange may have bindings for only some symbols. But a message for a missing queue would be lost.
-            self.send_at_once(to, to.exchange.is_empty(), some, confirmed).await?;
-            self.window = self.window.saturating_add(some.len());
-            rows = later;
-        }
-        Ok(())
+        self.send_at_once(to, to.exchange.is_empty(), rows, confirmed).await
     }
 
     async fn send_at_once(
@@ -54,9 +42,8 @@ impl Publisher {
         to: Destination<'_>,
         mandatory: bool,
         records: &[OutgoingRecord],
-        confirmed: &mut usize,
+        confirmed: &mut [bool],
     ) -> Result<(), BrokerError> {
-        let confirmed_before = *confirmed;
         let mut confirmations = Vec::with_capacity(records.len());
         let mut result = Ok(());
         for record in records {
@@ -69,12 +56,12 @@ impl Publisher {
             }
         }
         // If the broker has closed the channel, the confirmations have its reason.
-        for confirmation in confirmations {
+        for (index, confirmation) in confirmations.into_iter().enumerate() {
             match confirmation.await.map_err(send_failure)? {
-                Confirmation::Ack(None) => *confirmed += 1,
+                Confirmation::Ack(None) => confirmed[index] = true,
                 Confirmation::Ack(Some(_)) => {
                     // A returned message has no number, so it can be any of these.
-                    *confirmed = confirmed_before;
+                    confirmed.fill(false);
                     let cause = match to {
                         Destination { exchange: "", route } => format!("the queue {route:?} does not exist"),
                         Destination { exchange, route } => format!("no queue is bound to {route:?} at {exchange:?}"),
@@ -82,7 +69,7 @@ impl Publisher {
                     return Err(BrokerError::new(ErrorKind::NotFound, cause));
                 }
                 Confirmation::Nack(_) | Confirmation::NotRequested => {
-                    return Err(BrokerError::new(
+                    result = Err(BrokerError::new(
                         ErrorKind::Unavailable,
                         "the broker has not stored a message; a queue may be full",
                     ));

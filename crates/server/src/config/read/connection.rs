@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use tickwire_connectors::BrokerKind;
+use tickwire_connectors::{BrokerKind, unstable::Compression};
 
 use super::Section;
 use crate::certificates::{Identity, check_authority};
-use crate::config::connection::MECHANISMS;
+use crate::config::connection::{COMPRESSIONS, MECHANISMS, OAUTH};
 use crate::config::layers::{TreeNode, read_secret};
 use crate::config::settings::TlsFiles;
 use crate::config::values::Setting;
@@ -54,9 +54,11 @@ pub(super) fn connection(s: &Section<'_>, kind: BrokerKind) {
     if !s.has("servers") {
         s.problem("servers", format!("is missing; name at least one server, for example [\"{}\"]", example(kind)));
     }
-    credentials(s, kind);
-    if kind == BrokerKind::RabbitMq {
-        s.value("virtual_host", "/".to_owned());
+    login(s);
+    match kind {
+        BrokerKind::Kafka => kafka(s),
+        BrokerKind::Nats => login_file(s, "creds_file"),
+        BrokerKind::RabbitMq => drop(s.value("virtual_host", "/".to_owned())),
     }
     s.section("tls", tls);
 }
@@ -103,13 +105,43 @@ pub(super) fn login(s: &Section<'_>) {
     both_or_neither(s, ["username", "password_file"]);
 }
 
-fn credentials(s: &Section<'_>, kind: BrokerKind) {
-    login(s);
-    if kind == BrokerKind::Kafka {
-        s.choice("mechanism", MECHANISMS[0].1, &MECHANISMS);
-        if s.has("mechanism") && !s.has("username") {
-            s.problem("mechanism", format!("is only used with {}; set that, or remove it", s.key("username")));
+/// A file that replaces the user and the password.
+fn login_file(s: &Section<'_>, key: &str) {
+    if let Some(Err(message)) = s.option::<PathBuf>(key).map(|file| read_secret(&file.to_string_lossy())) {
+        s.problem(key, message);
+    } else if s.has(key) && s.has("username") {
+        s.problem(key, format!("{} is also set; remove one of the two", s.key("username")));
+    }
+}
+
+fn kafka(s: &Section<'_>) {
+    s.choice("compression", Compression::default(), &COMPRESSIONS);
+    let names: Vec<_> = MECHANISMS.iter().map(|(name, _)| *name).chain([OAUTH]).map(|name| (name, name)).collect();
+    if s.choice("mechanism", MECHANISMS[0].0, &names) == OAUTH {
+        return oauth(s);
+    }
+    if s.has("mechanism") && !s.has("username") {
+        s.problem("mechanism", format!("is only used with {}; set that, or remove it", s.key("username")));
+    }
+    for key in ["token_url", "token_file", "scope", "extensions"] {
+        only_with(s, key, "mechanism = \"oauthbearer\"");
+    }
+}
+
+fn oauth(s: &Section<'_>) {
+    login_file(s, "token_file");
+    s.string_map("extensions");
+    let Some(url) = s.option::<String>("token_url") else {
+        if !s.has("token_file") {
+            s.problem("mechanism", "needs tokens; set token_url or token_file");
         }
+        return only_with(s, "scope", "token_url");
+    };
+    s.option::<String>("scope");
+    if !url.starts_with("https://") || url.contains('@') {
+        s.problem("token_url", "must begin with https://, and have no user");
+    } else if !s.has("username") {
+        s.problem("token_url", "needs the id of the client in username, and its secret in password_file");
     }
 }
 

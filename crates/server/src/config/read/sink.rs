@@ -88,7 +88,13 @@ fn rows(s: &Section<'_>, what: &'static str, has_tick_log: bool) {
             s.problem("what", format!("{what:?} are read from the tick log; set tick_log.path"));
         }
     }
-    if word(s, "format", &["json", "line", "protobuf"]) == "line" {
+    let is_line = word(s, "format", &["json", "line", "protobuf"]) == "line";
+    if is_line && matches!(what, "quotes" | "trades") {
+        word(s, "time", &["accepted", "ts"]);
+    } else {
+        only_with(s, "time", "format = \"line\" for quotes or trades");
+    }
+    if is_line {
         s.value_by("table", what.to_owned(), read_name, String::to_toml);
     } else {
         only_with(s, "table", "format = \"line\"");

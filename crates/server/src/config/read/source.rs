@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use tickwire_connectors::BrokerKind;
 use tickwire_market::{decode::decode_csv, parse_ts};
 use tickwire_sinks::log::WhenFull;
-use tickwire_sources::{Fields, SourceConfig};
+use tickwire_sources::{Fields, SourceConfig, unstable::Filter};
 
 use super::connection::{BrokerTopic, connection, only_with, read_destination};
 use crate::config::layers::TreeNode;
@@ -73,6 +73,11 @@ fn format(s: &Section<'_>) {
         s.option_by("columns", read_columns, String::to_toml);
     } else {
         only_with(s, "columns", "format = \"csv\"");
+    }
+    if !format.ends_with("json") {
+        only_with(s, "filter", "format = \"json\" or \"ndjson\"");
+    } else if let Err(error) = Filter::new(s.string_map("filter")) {
+        s.problem("filter", error.to_string());
     }
     if format.ends_with("json") || s.has("fields") {
         match Fields::new(s.string_map("fields")) {

@@ -35,6 +35,7 @@ fn full_quote() -> Tick {
     let last = LastTrade { price: number("1.11"), size: Some(number("7")) };
     Tick {
         ts: Some(9),
+        id: Some("i".into()),
         mark: Some(PublisherMark { publisher: "p".into(), pseq: 8 }),
         source: Some(Source::Simulated),
         kind: TickKind::Quote { sides: Some(Sides { bid, ask, bid_size, ask_size }), last: Some(last) },
@@ -50,14 +51,14 @@ fn quote_keeps_every_digit_in_each_format() {
         format!(
             "{{\"symbol\":\"ES=F\",\"bid\":\"1.10\",\"ask\":\"{LONGEST}\",\"bid_size\":\"5\",\"ask_size\":\"6\",\"last\":\"1.11\",\"last_size\":\"7\",\
              \"ts\":9,\"epoch\":\"E\",\"seq\":17,\"source\":\"simulated\",\"accepted_us\":1700000000123456,\"epoch_us\":1700000000000000,\
-             \"publisher\":\"p\",\"pseq\":8}}\n"
+             \"publisher\":\"p\",\"pseq\":8,\"id\":\"i\"}}\n"
         )
     );
     assert_eq!(
         text(&line(), &tick),
         format!(
             "t,symbol=ES\\=F bid=1.10,ask={LONGEST},bid_size=5,ask_size=6,last=1.11,last_size=7,ts=9i,epoch=\"E\",seq=17i,source=\"simulated\",\
-             accepted_us=1700000000123456i,epoch_us=1700000000000000i,publisher=\"p\",pseq=8i 1700000000123000042\n"
+             accepted_us=1700000000123456i,epoch_us=1700000000000000i,publisher=\"p\",pseq=8i,id=\"i\" 1700000000123000042\n"
         )
     );
     let framed = bytes(&Format::Protobuf, &TickRow { tick: &tick, serial: 0 });
@@ -77,6 +78,7 @@ fn quote_keeps_every_digit_in_each_format() {
         epoch_us: EPOCH.clock,
         publisher: "p".into(),
         pseq: 8,
+        id: "i".into(),
     };
     assert_eq!(framed, expected.encode_length_delimited_to_vec());
     let update = proto::Update::decode(Format::Protobuf.message(&framed)).unwrap();

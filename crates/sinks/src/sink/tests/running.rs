@@ -29,7 +29,7 @@ impl Node {
         let parts = SinkParts {
             log: Some(log.log.clone()),
             market: Arc::<TestMarket>::default(),
-            connect: Connect(Arc::new(move |_| Ok(Arc::clone(&connector)))),
+            connect: Connect(Arc::new(move |_, _| Ok(Arc::clone(&connector)))),
             clock: Clock::system(),
         };
         Self { log, broker, sinks: Sinks::new(parts, TaskTracker::new(), CancellationToken::new()) }

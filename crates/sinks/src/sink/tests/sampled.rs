@@ -12,6 +12,7 @@ use tickwire_pubsub::Stamp;
 use super::*;
 use crate::sink::{
     MarketValues, What,
+    bar_backlog::BarPast,
     bars::BarSampler,
     batch::RowSource,
     fixtures::{EPOCH, config, number},
@@ -82,7 +83,7 @@ impl Sampled {
     }
 
     fn of_bars() -> Self {
-        Self::new(BarSampler(Interval::Minute), config(What::Bars(Interval::Minute)))
+        Self::new(BarSampler::new(Interval::Minute, BarPast::default()), config(What::Bars(Interval::Minute)))
     }
 
     fn send(&mut self) -> Vec<Value> {

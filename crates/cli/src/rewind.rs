@@ -1,0 +1,53 @@
+//! `tickwire rewind`
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::{
+    cluster::{Admin, table, text},
+    failure::{Failure, Outcome},
+    output,
+};
+
+/// The time that the nodes get.
+const DEADLINE: Duration = Duration::from_secs(20);
+
+/// Let a feed from a broker or a sink continue at another time, on all nodes
+///
+/// A feed reads the records from that time on again, and a sink sends its rows again. A later time skips what waits. The exit code is 1 if a
+/// node has not moved it.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  tickwire rewind sink quotes --to oldest
+  tickwire rewind feed kafka --to 2027-01-04T09:30:00Z")]
+pub(crate) struct Args {
+    /// What to move
+    #[arg(value_name = "KIND", value_parser = ["feed", "sink"])]
+    kind: String,
+    /// The name of the feed or the sink
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// oldest, newest, or a time with a time zone
+    #[arg(long, value_name = "TIME")]
+    to: String,
+    #[command(flatten)]
+    admin: Admin,
+    /// Print the response as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+pub(crate) async fn run(args: Args) -> Outcome {
+    let order = json!({"kind": args.kind, "name": args.name, "to": args.to});
+    let response = args.admin.post("/rewind", order.to_string().into(), DEADLINE).await?;
+    let nodes = response["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
+    if args.json {
+        output::print_json(&response)?;
+    } else {
+        let header = ["NODE", "RESULT", "MESSAGE"].map(str::to_owned).to_vec();
+        let row = |node: &Value| ["node", "result", "message"].map(|key| text(&node[key])).to_vec();
+        output::print(table(&std::iter::once(header).chain(nodes.iter().map(row)).collect::<Vec<_>>()))?;
+    }
+    if nodes.iter().all(|node| node["result"] == "ok") { Ok(()) } else { Err(Failure::Reported) }
+}

@@ -1,0 +1,88 @@
+//! Items that only the crates of Tickwire use. They may change in any release.
+
+use std::{fmt::Debug, sync::Arc};
+
+use tickwire_connectors::unstable::ConnectionOptions;
+use tickwire_market::{
+    Symbol,
+    bars::{AnyBar, BarPrice, BarsQuery},
+};
+
+pub use crate::sink::delivery::{Delivery, NoRowAccepted, RefusedRow};
+use crate::sink::{SinkConfig, Sinks};
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in the delivery of rows. The simulator must find each of them.
+    #[non_exhaustive]
+    SinkMutation:
+
+    /// A request of which the receiver has taken a part is sent again whole.
+    ConfirmedRowsRepeated,
+    /// Only the rows before the first failed one count as confirmed.
+    LaterConfirmationsIgnored,
+    /// The rows before the last confirmed one count as confirmed.
+    FailedRowsSkipped,
+}
+
+/// All settings of a sink.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SinkSettings {
+    /// The settings that programs can build.
+    pub config: SinkConfig,
+    /// For a broker.
+    pub connection: ConnectionOptions,
+    /// For the line protocol.
+    pub time: PointTime,
+}
+
+impl From<SinkConfig> for SinkSettings {
+    fn from(config: SinkConfig) -> Self {
+        Self { config, connection: ConnectionOptions::default(), time: PointTime::Accepted }
+    }
+}
+
+/// The time of a quote or a trade in the line protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PointTime {
+    /// When the node accepted it.
+    Accepted,
+    /// Its `ts`, which a repeat has too.
+    Published,
+}
+
+/// The bars in the stores of the cluster.
+pub trait StoredBars: Debug + Send + Sync {
+    /// The newest bars of a query, oldest first. `None` if a store does not answer. This blocks.
+    fn read(&self, symbol: &Symbol, price: BarPrice, query: BarsQuery) -> Option<Vec<AnyBar>>;
+}
+
+/// What sinks of bars must know about their node.
+#[derive(Debug, Clone, Default)]
+pub struct BarOrigin {
+    /// `None` without a store.
+    pub store: Option<Arc<dyn StoredBars>>,
+    /// Whether no symbol can come from another node.
+    pub is_single_node: bool,
+}
+
+impl BarOrigin {
+    /// Applies to the sinks that start afterwards.
+    pub fn give_to(self, sinks: &Sinks) {
+        sinks.bar_origin.get_or_init(|| self);
+    }
+}
+
+/// [`Sinks::replace`] with all settings.
+pub async fn replace(sinks: &Sinks, settings: &[SinkSettings]) {
+    sinks.run_only(settings).await;
+}
+
+/// Lets a sink continue at a time. Returns the result in words.
+///
+/// # Errors
+/// The reason why the sink stays where it is.
+pub async fn rewind(sinks: Arc<Sinks>, name: String, time_us: i64) -> Result<String, String> {
+    // The sink must start again even if the caller leaves.
+    let task = sinks.tracker.clone().spawn(async move { sinks.rewind(&name, time_us).await });
+    task.await.map_err(|_| "internal error; see the server log")?
+}
