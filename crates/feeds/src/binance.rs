@@ -24,7 +24,7 @@ use tokio_tungstenite::tungstenite::{self, Message, protocol::WebSocketConfig};
 use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
 use tokio_util::sync::CancellationToken;
 
-use self::address::connection_urls;
+use self::address::{connection_urls, origin};
 use self::liveness::{Due, Liveness};
 use super::book_ticker;
 use super::delivery::{Delivery, RetryLimit};
@@ -91,7 +91,7 @@ pub enum BinanceError {
     /// The URL is invalid.
     #[error("url is {url:?}, expected a WebSocket address such as {expected}: {problem}", expected = BinanceConfig::URL)]
     Url {
-        /// The configured URL.
+        /// The scheme and the host of the configured URL.
         url: String,
         /// The problem.
         problem: String,
@@ -301,7 +301,7 @@ impl<S: QuoteSink> StreamReader<'_, S> {
             Err(ended) => return StopReason::Disconnected(ended),
         };
         self.connections += 1;
-        tracing::info!(feed = &*self.reporter.name(), url = self.config.url, "feed connected");
+        tracing::info!(feed = &*self.reporter.name(), url = origin(self.url), "feed connected");
         let Err(reason) = self.read(&mut socket).await;
         close(&mut socket);
         reason

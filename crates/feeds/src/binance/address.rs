@@ -24,7 +24,7 @@ pub(super) fn connection_urls(config: &BinanceConfig) -> Result<Vec<String>, Bin
     if config.symbols.is_empty() {
         return Err(BinanceError::NoSymbols);
     }
-    let refused = |problem: String| BinanceError::Url { url: config.url.clone(), problem };
+    let refused = |problem: String| BinanceError::Url { url: origin(&config.url), problem };
     let base = stream_address(&config.url);
     let uri: Uri = base.parse().map_err(|error| refused(format!("{error}")))?;
     if !matches!((uri.scheme_str(), uri.host()), (Some("ws" | "wss"), Some(host)) if !host.is_empty()) {
@@ -43,6 +43,13 @@ pub(super) fn connection_urls(config: &BinanceConfig) -> Result<Vec<String>, Bin
         return Ok([urls(&base, &[QUOTES]), urls(&market, &[TRADES])].concat());
     }
     Ok(urls(&base, &[QUOTES, TRADES]))
+}
+
+/// The scheme and the host of a URL, for messages. The rest can have the key of a relay.
+pub(super) fn origin(url: &str) -> String {
+    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |colon| colon + 3));
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    format!("{scheme}{}", authority.rsplit('@').next().unwrap_or_default())
 }
 
 /// Whether a URL already has the streams, in its query or as the path of a raw stream.
