@@ -33,6 +33,7 @@ use crate::{
     own::calls::CallRequest,
     persistence::wire::{AwaitSaved, ReadBarRows, ReadFolder},
     quotes::wire::{ListQuotes, ReadBars, Refresh},
+    rewind::Rewind,
     singletons::wire::AskForSingleton,
     topics::{derived::wire::ReadDerived, shared::wire::SharedRequest},
 };
@@ -216,6 +217,12 @@ fn read_exchanges() -> Vec<Exchange> {
     exchanges.into_iter().map(|(request, answer)| Exchange(Lane::Bulk, request, answer)).collect()
 }
 
+fn rewind_exchanges() -> Vec<Exchange> {
+    let order = pb::ServerRewind { is_sink: true, name: "a".into(), time_us: i64::MIN };
+    let answer = pb::ServerRewound { is_moved: true, message: "m".into() };
+    vec![Exchange(Lane::Bulk, Asked::Rewind(order), Answered::Rewound(answer))]
+}
+
 fn own_exchanges() -> Vec<Exchange> {
     let call = |trace: Vec<u8>, answer| {
         let arguments = "{}".into();
@@ -272,6 +279,7 @@ fn exchanges() -> impl Iterator<Item = Exchange> {
         ingest_exchanges,
         poll_exchanges,
         read_exchanges,
+        rewind_exchanges,
         own_exchanges,
         site_exchanges,
         start_exchanges,
@@ -302,6 +310,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             // The broker compares its own messages.
             Asked::Mqtt(_) => {}
             Asked::Shared(_) => exchange.check::<SharedRequest>(),
+            Asked::Rewind(_) => exchange.check::<Rewind>(),
             Asked::Call(_) => exchange.check::<CallRequest>(),
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),
             Asked::Site(_) => exchange.check::<SiteRequest>(),
