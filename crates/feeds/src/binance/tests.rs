@@ -308,7 +308,8 @@ async fn invalid_settings_fail_at_once_with_a_reason() {
         let run = Run::start(url, |_| {});
         eventually("the feed failed", || run.status().state == FeedState::Failed).await;
         let error = run.status().last_error.unwrap();
-        assert!(error.contains(url) && error.contains(word), "{error}");
+        let origin = url.trim_end_matches("/stream");
+        assert!(error.contains(&format!("{origin:?}")) && error.contains(word), "{error}");
     }
     let run = Run::start(BinanceConfig::URL, |config| config.symbols.clear());
     eventually("the feed failed", || run.status().state == FeedState::Failed).await;
