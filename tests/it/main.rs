@@ -23,6 +23,7 @@ mod secrets;
 mod store_commands;
 mod store_health;
 mod store_import;
+mod store_passwords;
 mod store_places;
 mod store_releases;
 mod store_versions;

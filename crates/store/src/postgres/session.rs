@@ -4,7 +4,7 @@ use std::{error::Error, iter, sync::Arc};
 
 use futures_util::FutureExt;
 use tokio::task::JoinSet;
-use tokio_postgres::{Client, error::SqlState, types::Type};
+use tokio_postgres::{Client, Config, error::SqlState, types::Type};
 
 use super::{
     address::Address,
@@ -12,11 +12,12 @@ use super::{
     table::{Queries, WRITTEN, read_versions},
     tls::Tls,
 };
-use crate::{PostgresConfig, StoreError, connection::Connection, format::FormatVersions};
+use crate::{PostgresConfig, SecretUrl, StoreError, connection::Connection, format::FormatVersions};
 
 /// A server, and the table in it.
 #[derive(Debug)]
 pub(super) struct Server {
+    url: SecretUrl,
     address: Address,
     tls: Tls,
     pub(super) queries: Queries,
@@ -43,12 +44,13 @@ impl Server {
         let tls = Tls(Arc::new(client_config(&address)?));
         let place = format!("{}, table {}", address.place, queries.table);
         let name = format!("{}/{}", address.name, config.table);
-        Ok(Self { address, tls, queries, place, name })
+        Ok(Self { url: config.url.clone(), address, tls, queries, place, name })
     }
 
     /// Connects, and creates the table if it is missing.
     pub(super) async fn connect(&self) -> Result<Session, StoreError> {
-        let connected = self.address.config.connect(self.tls.clone()).await;
+        let config = self.current_config().await;
+        let connected = config.connect(self.tls.clone()).await;
         let (client, connection) = connected.map_err(|error| self.explain(&error))?;
         let mut driver = JoinSet::new();
         // The request that waits for an answer gets the error as well.
@@ -62,6 +64,24 @@ impl Server {
         };
         versions.check(&WRITTEN, &self.place)?;
         Ok(Session { client, versions, _driver: driver })
+    }
+
+    /// The settings of the start, with the user and the password that the file of the URL has now.
+    async fn current_config(&self) -> Config {
+        let mut addresses = self.url.read_again().await.into_iter().filter_map(|url| Address::parse(&url).ok());
+        let mut config = self.address.config.clone();
+        if let Some(current) = addresses.find(|address| address.name == self.address.name) {
+            if let Some(user) = current.config.get_user() {
+                config.user(user);
+            }
+            if let Some(database) = current.config.get_dbname() {
+                config.dbname(database);
+            }
+            if let Some(password) = current.config.get_password() {
+                config.password(password);
+            }
+        }
+        config
     }
 
     /// `None` if the table is missing.

@@ -14,7 +14,7 @@ use redis::{
 
 use super::{cluster, parse, scripts};
 use crate::{
-    RedisConfig, StoreError,
+    RedisConfig, SecretUrl, StoreError,
     connection::{ANSWER_TIMEOUT, Connection},
     format::FormatVersions,
     tls::read_pem,
@@ -31,6 +31,7 @@ const REDIRECTS_MAX: usize = 4;
 
 /// A server, or a cluster of servers. It has no `Debug`, because it contains the password.
 pub(super) struct Server {
+    url: SecretUrl,
     /// The server of the URL, with the password and the settings of TLS.
     info: ConnectionInfo,
     /// The servers of its cluster at the last connection. They name the successor if the server of the URL fails.
@@ -64,7 +65,15 @@ impl Server {
             info = client.map_err(|error| explain(&place, &error))?.get_connection_info().clone();
         }
         let format_key = format!("{{{}}}:format", config.prefix);
-        Ok(Self { info, members: Mutex::default(), format_key, resets: AtomicU64::new(0), place, name })
+        Ok(Self {
+            url: config.url.clone(),
+            info,
+            members: Mutex::default(),
+            format_key,
+            resets: AtomicU64::new(0),
+            place,
+            name,
+        })
     }
 
     pub(super) fn resets(&self) -> u64 {
@@ -103,11 +112,19 @@ impl Server {
         (first.clone(), opened)
     }
 
+    /// The settings of the start, with the user and the password that the file of the URL has now.
+    async fn current_info(&self) -> ConnectionInfo {
+        let database = |info: &ConnectionInfo| (info.addr().to_string(), info.redis_settings().db());
+        let mut listed = self.url.read_again().await.into_iter().filter_map(|url| parse(&url).ok());
+        let current = listed.find(|info| database(info) == database(&self.info));
+        self.info.clone().set_redis_settings(current.as_ref().unwrap_or(&self.info).redis_settings().clone())
+    }
+
     async fn open(&self, address: &ConnectionAddr) -> Result<Session, RedisError> {
         let config = AsyncConnectionConfig::new()
             .set_connection_timeout(Some(Duration::from_secs(10)))
             .set_response_timeout(Some(ANSWER_TIMEOUT));
-        let client = Client::open(self.info.clone().set_addr(address.clone()))?;
+        let client = Client::open(self.current_info().await.set_addr(address.clone()))?;
         let mut connection = Box::pin(client.get_multiplexed_async_connection_with_config(&config)).await?;
         let mut command = redis::cmd("EVAL");
         command.arg(scripts::OPEN).arg(1).arg(&self.format_key).arg(WRITTEN.format).arg(WRITTEN.oldest_reader);

@@ -2,7 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use tickwire_store::{EmbeddedConfig, PostgresConfig, RedisConfig, ShardConfig, StoreConfig};
+use tickwire_store::{EmbeddedConfig, PostgresConfig, RedisConfig, SecretUrl, ShardConfig, StoreConfig};
 
 use super::{DAY, Section, secs};
 use crate::config::{Secret, settings::StoreSettings, values::Size};
@@ -68,8 +68,8 @@ pub(super) fn store(s: &Section<'_>) -> StoreSettings {
         Kind::Embedded => {
             path.map(|path| StoreConfig::Embedded(EmbeddedConfig { cache_bytes, ..EmbeddedConfig::new(path) }))
         }
-        Kind::Postgres => servers(&urls, |url| StoreConfig::Postgres(PostgresConfig::new(url))),
-        Kind::Redis => servers(&urls, |url| StoreConfig::Redis(RedisConfig::new(url))),
+        Kind::Postgres => servers(&urls, |url| StoreConfig::Postgres(PostgresConfig::new(address(s, url)))),
+        Kind::Redis => servers(&urls, |url| StoreConfig::Redis(RedisConfig::new(address(s, url)))),
     };
     if let Some(place) = place.as_ref().filter(|_| s.is_valid(url_key(s))) {
         check_addresses(s, url_key(s), place);
@@ -81,11 +81,18 @@ pub(super) fn store(s: &Section<'_>) -> StoreSettings {
 fn cache(s: &Section<'_>) -> Option<RedisConfig> {
     let url = s.secret("url", 1)?;
     check_schemes(s, std::slice::from_ref(&url), &REDIS_SCHEMES);
-    let cache = RedisConfig::new(text(&url));
+    let cache = RedisConfig::new(address(s, text(&url)));
     if s.is_valid("url") {
         check_addresses(s, "url", &StoreConfig::Redis(cache.clone()));
     }
     Some(cache)
+}
+
+fn address(s: &Section<'_>, url: String) -> SecretUrl {
+    match s.secret_file("url") {
+        Some(file) => SecretUrl::from(url).with_file(file),
+        None => url.into(),
+    }
 }
 
 fn has_url(s: &Section<'_>) -> bool {

@@ -53,6 +53,11 @@ impl Section<'_> {
         }
     }
 
+    /// The file that `<key>_file` names.
+    pub(in crate::config) fn secret_file(&self, key: &str) -> Option<String> {
+        String::read(self.lookup(&format!("{key}_file"))?).ok()
+    }
+
     /// Reads secrets without spaces in them: a text or a list from the key itself, or the lines of the file that `<key>_file` names.
     pub(in crate::config) fn secrets(&self, key: &str) -> Vec<Secret> {
         let node = self.lookup(key).map(TreeNode::as_structure);
