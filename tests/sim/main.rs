@@ -20,6 +20,7 @@ mod detector;
 mod disks;
 mod edge;
 mod final_checks;
+mod folders;
 mod known_seeds;
 mod ledger;
 mod mutations;

@@ -12,6 +12,7 @@ mod config;
 mod dial;
 mod dial_schedule;
 pub mod discovery;
+mod folders;
 mod forwarding;
 mod gossip;
 mod handshake;
@@ -38,6 +39,8 @@ mod start_wait;
 #[cfg(feature = "testing")]
 pub mod testing;
 mod tls;
+#[doc(hidden)]
+pub mod unstable;
 mod validity;
 mod wire;
 
