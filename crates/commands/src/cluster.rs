@@ -12,7 +12,7 @@ use crate::{
     remote::{self, CaArg, DEFAULT_ADMIN, KeyArg, PublicPort, Url},
 };
 
-/// Show a cluster, refresh a symbol on all nodes, or drain a node
+/// Show a cluster, refresh a symbol on all nodes, or take a node out
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tickwire cluster status
@@ -29,6 +29,8 @@ enum Command {
     Status(Status),
     Refresh(Refresh),
     Drain(Drain),
+    Retire(Retire),
+    Forget(Forget),
 }
 
 /// Show the nodes of a cluster, as seen by one of them
@@ -73,6 +75,35 @@ struct Drain {
     json: bool,
 }
 
+/// Take a node out for good: it drains, gives its history to other nodes, and empties its tick log into the sinks
+///
+/// The command waits for this. After exit code 0, stop the node and delete its folders. The node goes on if the command is interrupted.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  tickwire cluster retire --admin http://10.0.0.5:4040")]
+struct Retire {
+    #[command(flatten)]
+    admin: Admin,
+    /// Print the last response of the node as JSON
+    #[arg(long)]
+    json: bool,
+}
+
+/// Give up the history of a lost node or folder, so that answers no longer name it as missing
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  tickwire cluster forget quotes-tickwire-3")]
+struct Forget {
+    /// The name of the node, as `tickwire store status` lists it
+    #[arg(value_name = "NODE")]
+    node: String,
+    #[command(flatten)]
+    admin: Admin,
+    /// Print the response of the node as JSON
+    #[arg(long)]
+    json: bool,
+}
+
 /// The admin port of a node.
 #[derive(Debug, clap::Args)]
 pub struct Admin {
@@ -106,6 +137,8 @@ pub async fn run(args: Args) -> Outcome {
         Command::Status(status) => show_status(status).await,
         Command::Refresh(refresh) => show_refresh(refresh).await,
         Command::Drain(drain) => start_drain(drain).await,
+        Command::Retire(retire) => await_retirement(retire).await,
+        Command::Forget(forget) => forget_node(forget).await,
     }
 }
 
@@ -146,6 +179,43 @@ async fn start_drain(Drain { admin, json }: Drain) -> Outcome {
         seconds("spread_s"),
         seconds("deadline_s"),
     ));
+    Ok(())
+}
+
+async fn await_retirement(Retire { admin, json }: Retire) -> Outcome {
+    const POLL_INTERVAL: Duration = Duration::from_millis(250);
+    let mut response = admin.request(Method::POST, "/retire").await?;
+    let node = text(&response["node"]);
+    let mut shown = Vec::new();
+    while response["state"] == "retiring" {
+        let steps: Vec<_> = response["waiting_for"].as_array().into_iter().flatten().map(text).collect();
+        if steps != shown && !steps.is_empty() {
+            output::print_info(format_args!("{node} waits for: {}", steps.join(", ")));
+            shown = steps;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        response = admin.request(Method::GET, "/retire").await?;
+    }
+    if json {
+        output::print_json(&response)?;
+    }
+    if response["state"] != "retired" {
+        let problem = response["problem"].as_str().map_or_else(|| "it was restarted".to_owned(), output::printable);
+        return Err(Failure::failed(format!(
+            "{node} has not retired: {problem}; start it with its folders, and try again"
+        )));
+    }
+    output::print_info(format_args!("{node} has retired: stop it, and delete its folders"));
+    Ok(())
+}
+
+async fn forget_node(Forget { node, admin, json }: Forget) -> Outcome {
+    let encoded = node.replace('%', "%25").replace('#', "%23").replace('?', "%3F").replace('/', "%2F");
+    let response = admin.request(Method::DELETE, &format!("/store/nodes/{encoded}")).await?;
+    if json {
+        return output::print_json(&response);
+    }
+    output::print_info(format_args!("{} is no longer named as missing", text(&response["node"])));
     Ok(())
 }
 

@@ -69,7 +69,7 @@ struct Export {
     source: Source,
 }
 
-/// Add the entries of an export to a store. Newer values stay
+/// Add the entries of an export to a store. Newer values stay, and bars are united
 ///
 /// Nodes read the store when they start. A file with a wrong line changes nothing. From a pipe, the lines before it may be stored.
 #[derive(Debug, clap::Args)]
@@ -207,6 +207,9 @@ fn describe(status: &Value) -> String {
             "absent node",
             Some(format!("{}, last seen {hours:.0} h ago; its folder still has values", text(&node["node"]))),
         );
+    }
+    for node in status["lost_folders"].as_array().into_iter().flatten() {
+        row("lost folder", Some(format!("{} has returned without some of its history", text(node))));
     }
     table(&rows)
 }

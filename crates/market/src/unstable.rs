@@ -1,5 +1,7 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
+pub use crate::bars::row_union::ArchivedRow;
+
 tickwire_faults::mutations! {
     /// A deliberate bug of the owner of a symbol. The simulator must find each of them.
     #[non_exhaustive]

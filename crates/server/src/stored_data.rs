@@ -12,13 +12,13 @@ use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tickwire_market::saved_to_json;
-use tickwire_store::{Change, Entry, KEY_BYTES_MAX, Store, StoreConfig, StoreError, StoreStamp, Warning};
+use tickwire_store::{Entry, KEY_BYTES_MAX, Store, StoreConfig, StoreError, StoreStamp, Warning};
 use tokio::sync::mpsc;
 
 use self::lines::ExportLines;
 use crate::{
     config::StoreSettings,
-    persistence::{QUOTES, describe, is_readable},
+    persistence::{QUOTES, add_rows, describe, is_readable},
 };
 
 /// How many entries are imported at once.
@@ -134,14 +134,14 @@ fn to_lines(entries: Vec<Entry>) -> Vec<u8> {
     lines
 }
 
-/// The next changes of an import. There are none at its end.
-fn next_batch(lines: &mut ExportLines<impl BufRead>) -> Result<Vec<Change>, StoredDataError> {
+/// The next entries of an import. There are none at its end.
+fn next_batch(lines: &mut ExportLines<impl BufRead>) -> Result<Vec<Entry>, StoredDataError> {
     let mut batch = Vec::new();
     let mut bytes = 0;
     while batch.len() < BATCH && bytes < BATCH_BYTES {
-        let Some(Entry { key, stamp, value }) = lines.next().transpose()? else { break };
-        bytes += value.len();
-        batch.push(Change::Put { key, stamp, value });
+        let Some(entry) = lines.next().transpose()? else { break };
+        bytes += entry.value.len();
+        batch.push(entry);
     }
     Ok(batch)
 }
@@ -243,7 +243,7 @@ impl StoredData {
         ExportLines::new(lines).try_for_each(|entry| entry.map(drop))
     }
 
-    /// Adds the entries of an export. Newer values in the store stay. Returns how many were stored, and how many were outdated.
+    /// Adds the entries of an export. Newer values in the store stay, and bars are united. Returns how many were stored, and how many were outdated.
     ///
     /// # Errors
     /// If a line is malformed, or the store cannot be written. The lines before may be stored.
@@ -256,7 +256,7 @@ impl StoredData {
             if batch.is_empty() {
                 return Ok((stored, outdated));
             }
-            let committed = self.store.commit(batch).await?;
+            let committed = add_rows(&*self.store, batch).await?;
             if !committed.unsaved.is_empty() {
                 return Err(StoredDataError::Unsaved(committed.unsaved.len()));
             }

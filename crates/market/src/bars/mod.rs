@@ -34,6 +34,7 @@ mod overflow;
 mod prices;
 mod query;
 mod queue;
+pub(crate) mod row_union;
 mod row_wire;
 mod saved;
 mod series;

@@ -3746,36 +3746,79 @@ pub struct ServerProgress {
     #[prost(bool, tag = "2")]
     pub formed: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ServerFolderRequest {}
-/// The marks in the folder of a node. Each start and each hour writes a higher one. All are 0 until this start has written its first.
+/// What a node knows of the folders of all nodes. Its own folder has it as a row. All times are microseconds since the Unix epoch.
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ServerFolder {
-    /// the last one before this start
-    #[prost(uint64, tag = "1")]
-    pub found: u64,
-    /// of this start
-    #[prost(uint64, tag = "2")]
-    pub first: u64,
-    #[prost(uint64, tag = "3")]
-    pub newest: u64,
-    /// the newest known mark of the node that asks
-    #[prost(uint64, tag = "4")]
-    pub yours: u64,
-    #[prost(message, repeated, tag = "5")]
-    pub losses: ::prost::alloc::vec::Vec<server_folder::Loss>,
+pub struct FolderRegister {
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<folder_register::Record>,
 }
-/// Nested message and enum types in `ServerFolder`.
-pub mod server_folder {
+/// Nested message and enum types in `FolderRegister`.
+pub mod folder_register {
     /// A node has returned with an empty or an older folder.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Loss {
+        #[prost(uint64, tag = "1")]
+        pub returned: u64,
+        /// the newest mark that was not in it
+        #[prost(uint64, tag = "2")]
+        pub lacked: u64,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Record {
         #[prost(string, tag = "1")]
         pub node: ::prost::alloc::string::String,
-        /// since the Unix epoch
+        /// the first mark of the folder
         #[prost(uint64, tag = "2")]
-        pub noticed_s: u64,
+        pub created: u64,
+        /// the last mark before the last start
+        #[prost(uint64, tag = "3")]
+        pub found: u64,
+        /// the first mark of that start
+        #[prost(uint64, tag = "4")]
+        pub first: u64,
+        #[prost(uint64, tag = "5")]
+        pub newest: u64,
+        /// for versions without marks
+        #[prost(uint64, tag = "6")]
+        pub seen: u64,
+        #[prost(message, repeated, tag = "7")]
+        pub losses: ::prost::alloc::vec::Vec<Loss>,
+        #[prost(uint64, repeated, tag = "8")]
+        pub retirements: ::prost::alloc::vec::Vec<u64>,
+        #[prost(uint64, tag = "9")]
+        pub forgotten: u64,
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerFolderRequest {
+    #[prost(message, optional, tag = "1")]
+    pub register: ::core::option::Option<FolderRegister>,
+    #[prost(message, repeated, tag = "2")]
+    pub rows: ::prost::alloc::vec::Vec<server_folder_request::Row>,
+}
+/// Nested message and enum types in `ServerFolderRequest`.
+pub mod server_folder_request {
+    /// Bars of a node that retires.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Row {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub key: ::prost::bytes::Bytes,
+        #[prost(uint64, tag = "2")]
+        pub clock: u64,
+        #[prost(uint64, tag = "3")]
+        pub seq: u64,
+        #[prost(bytes = "bytes", tag = "4")]
+        pub value: ::prost::bytes::Bytes,
+    }
+}
+/// Empty if the node has no folder.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerFolder {
+    /// the request is saved
+    #[prost(message, optional, tag = "1")]
+    pub register: ::core::option::Option<FolderRegister>,
+    #[prost(bool, tag = "2")]
+    pub refused: bool,
 }
 /// Whether a node has the messages that another node has named.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

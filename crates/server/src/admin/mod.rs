@@ -6,6 +6,7 @@ mod heap;
 mod logic;
 mod messages;
 mod observe;
+mod retirement;
 mod rewind;
 
 use std::{collections::BTreeMap, fmt::Write as _, net::IpAddr, sync::Arc, time::Duration};
@@ -84,6 +85,8 @@ fn routes() -> Router<Arc<AdminState>> {
         .route("/cluster", get(describe_cluster))
         .route("/store", get(store))
         .route("/store/export", get(export_store))
+        .route("/store/nodes/{node}", delete(retirement::forget))
+        .route("/retire", get(retirement::progress).post(retirement::retire))
         .route("/debug/memory", get(memory))
         .route("/debug/tasks", get(tasks))
         .route("/observe/messages", get(messages::follow))
@@ -336,10 +339,12 @@ fn member_json(state: &AdminState, member: &MemberReport, load: Option<NodeLoad>
 
 async fn store(State(state): State<Arc<AdminState>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
     let described = state.persistence.describe(&state.observer.peers.view()).await;
-    described.map(no_store).map_err(|error| {
-        let title = "The store does not answer";
-        HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, "store_unavailable", title, format!("{error}."))
-    })
+    described.map(no_store).map_err(|error| store_problem(&error))
+}
+
+fn store_problem(error: &tickwire_store::StoreError) -> HttpProblem {
+    let title = "The store does not answer";
+    HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, "store_unavailable", title, format!("{error}."))
 }
 
 async fn export_store(State(state): State<Arc<AdminState>>, _: CalledByAddress) -> Result<Response, HttpProblem> {

@@ -234,7 +234,8 @@ impl Node {
         taps.extend(NO_ENGINES.is_none().then(|| Arc::clone(&script_tap) as _));
         let market = market(&mode, site.as_ref(), &config, &pubsub, taps, recorder);
         let values = NodeValues { market: market.clone(), bars: bars.clone(), trade_bars: trade_bars.clone() };
-        let sinks = sinks(tick_log.clone(), values, &lifecycle.backend);
+        // A drain waits for sinks while the other tasks end.
+        let sinks = sinks(tick_log.clone(), values, root);
         let rooms = rooms(&pubsub, &peers, &config);
         let is_saved = config.store.place.is_some() && site.is_none();
         let compute = Compute::start(layout.compute_threads())
@@ -351,7 +352,7 @@ impl Node {
         let (stored, core) = (Arc::clone(&persistence), market.upstream().cloned());
         let absent_nodes = AbsentNodes(Box::new(move || match &core {
             Some(core) => Vec::from_iter((!core.is_linked()).then(|| core.node().name.to_string())),
-            None => stored.lately_absent_nodes(),
+            None => stored.lately_missing_nodes(),
         }));
         let cancel = lifecycle.backend.cancelled().clone();
         let saved_bars = Arc::clone(&bar_rows);

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use tickwire_pubsub::MemberState;
 
-use super::Node;
+use super::{
+    Node,
+    deadline::{Deadline, in_order},
+};
 use crate::{config::DrainConfig, lifecycle::Tasks};
 
 impl Node {
@@ -12,6 +15,7 @@ impl Node {
     pub(super) async fn drain(&self, admin: &Tasks, root: &Tasks) {
         let config = self.live.load().config.drain.clone();
         let DrainConfig { delay, spread, deadline } = config;
+        let deadline = Deadline::new(deadline, self.lifecycle.stop.clone());
         tracing::info!(sockets = self.workers.connections(), ?delay, ?spread, "draining");
         self.lifecycle.health.set_draining();
         self.logic.begin_drain();
@@ -19,11 +23,8 @@ impl Node {
             own.begin_drain();
         }
         tokio::select! {
-            () = self.drain_in_order(config) => {}
-            () = tokio::time::sleep(deadline) => {
-                tracing::warn!(?deadline, "drain deadline reached; stopping at once");
-                self.leave_cluster().await;
-            }
+            () = Box::pin(self.drain_in_order(&config, &deadline)) => {}
+            () = deadline.leaves(Duration::ZERO) => self.report_deadline(),
             () = self.lifecycle.stop.stop_requested() => {
                 tracing::warn!("drain aborted; stopping at once");
                 self.leave_cluster().await;
@@ -38,63 +39,104 @@ impl Node {
         tracing::info!("ended");
     }
 
-    async fn drain_in_order(&self, DrainConfig { delay, spread, deadline }: DrainConfig) {
-        /// How much longer than the sockets open requests may take. A client that stops reading must not block the end.
-        const LAST_REQUESTS: Duration = Duration::from_secs(10);
-        let began = tokio::time::Instant::now();
-        // During the delay load balancers notice that the node is no longer ready.
-        tokio::time::sleep(delay).await;
-        if self.mode.is_in_cluster() {
-            self.hand_over(deadline.saturating_sub(delay + spread) / 2).await;
-            self.presence.say_goodbye();
-        }
-        // Requests and sockets end at the same time, because they do not depend on each other.
-        let requests = tokio::time::timeout(spread + LAST_REQUESTS, self.lifecycle.frontend.end());
-        let ((), requests) = tokio::join!(self.workers.drain(spread), requests);
-        if requests.is_err() {
-            tracing::warn!("drain time for requests is over; open requests were aborted");
-        }
-        if let Some(own) = &self.own {
-            own.drain(deadline / 4).await;
-        }
-        self.hand_over_sessions(deadline / 4).await;
-        tokio::join!(self.hand_over_states(deadline / 4), self.rooms.hand_over(deadline / 4));
-        self.feeds.end().await;
+    async fn drain_in_order(&self, config: &DrainConfig, deadline: &Deadline) {
+        let departure = &self.lifecycle.departure;
+        let is_retirement = departure.is_retirement();
+        let handovers = async {
+            // During the delay load balancers notice that the node is no longer ready.
+            tokio::time::sleep(config.delay.min(deadline.left_for_handovers())).await;
+            let sessions_left = self.hand_over(config.spread, deadline).await;
+            if is_retirement { self.retire(sessions_left).await } else { Ok(()) }
+        };
+        let outcome = tokio::select! {
+            outcome = handovers => outcome,
+            () = deadline.leaves(deadline.reserve()) => {
+                self.report_deadline();
+                Err("the node was stopped too early".to_owned())
+            }
+        };
         self.leave_cluster().await;
-        // The store needs the rest for its last changes.
-        self.sinks.drain(deadline.saturating_sub(began.elapsed()) * 3 / 4).await;
-        self.lifecycle.backend.end().await;
+        // A sink needs a moment to report its unsent rows.
+        let sinks = self.sinks.drain(deadline.left().saturating_sub(deadline.reserve() / 2));
+        tokio::join!(departure.step("sinks", sinks), departure.step("store", self.lifecycle.backend.end()));
         if let Some(traces) = self.traces.clone() {
             traces.stop().await;
         }
+        if is_retirement {
+            self.end_retirement(outcome).await;
+        }
     }
 
-    /// Moves the symbols of this node to other nodes. Its sockets still receive the updates of the new owners.
-    async fn hand_over(&self, timeout: Duration) {
-        self.mode.announce(MemberState::Draining);
-        if tokio::time::timeout(timeout, self.market.hand_over()).await.is_err() {
-            tracing::warn!(
-                ?timeout,
-                "not all symbols and bars were handed over in time; their next owners continue from replicas"
+    fn report_deadline(&self) {
+        let unfinished = self.lifecycle.departure.unfinished().join(", ");
+        tracing::warn!(unfinished, "drain deadline reached; stopping at once");
+    }
+
+    /// Moves all that the node has in memory to other nodes, and closes its sockets. Returns how many sessions no node has taken.
+    async fn hand_over(&self, spread: Duration, deadline: &Deadline) -> usize {
+        let spare = || deadline.left_for_handovers().saturating_sub(spread) / 2;
+        let after_symbols = async {
+            // The sessions of these sockets need time too.
+            let spread = spread.min(deadline.left_for_handovers().saturating_sub(deadline.reserve() / 2));
+            let after_clients = Box::pin(self.hand_over_topics(deadline));
+            in_order(self.close_clients(spread), spread + spare().max(deadline.reserve() / 4), after_clients).await
+        };
+        in_order(self.hand_over_symbols(), spare(), Box::pin(after_symbols)).await
+    }
+
+    /// The sockets of this node still receive the updates of the new owners.
+    async fn hand_over_symbols(&self) {
+        if self.mode.is_in_cluster() {
+            self.mode.announce(MemberState::Draining);
+            self.lifecycle.departure.step("symbols", self.market.hand_over()).await;
+        }
+    }
+
+    async fn close_clients(&self, spread: Duration) {
+        /// How much longer than the sockets open requests may take. A client that stops reading must not block the end.
+        const LAST_REQUESTS: Duration = Duration::from_secs(10);
+        if self.mode.is_in_cluster() {
+            self.presence.say_goodbye();
+        }
+        let departure = &self.lifecycle.departure;
+        // Requests and sockets end at the same time, because they do not depend on each other.
+        let requests = tokio::time::timeout(spread + LAST_REQUESTS, self.lifecycle.frontend.end());
+        let sockets = departure.step("sockets", self.workers.drain(spread));
+        if tokio::join!(sockets, departure.step("requests", requests)).1.is_err() {
+            tracing::warn!("drain time for requests is over; open requests were aborted");
+        }
+    }
+
+    /// Own code can publish to sessions, and the wills of sessions can go to rooms, so they end in this order.
+    async fn hand_over_topics(&self, deadline: &Deadline) -> usize {
+        let departure = &self.lifecycle.departure;
+        let patience = || deadline.left_for_handovers() / 2;
+        let mut lost = 0;
+        let own = async {
+            if let Some(own) = &self.own {
+                departure.step("own code", own.drain(deadline.left())).await;
+            }
+        };
+        let sessions = async { lost = departure.step("sessions", self.mqtt.hub.broker.hand_over_sessions()).await };
+        let topics = Box::pin(async {
+            tokio::join!(
+                departure.step("states", self.states.handed_over()),
+                departure.step("documents", self.documents.handed_over()),
+                departure.step("rooms", self.hand_over_rooms()),
+                departure.step("feeds", self.feeds.end()),
             );
+        });
+        in_order(own, patience(), Box::pin(async { in_order(sessions, patience(), topics).await })).await;
+        if lost > 0 {
+            tracing::warn!(lost, "no other node could take these sessions of MQTT and CoAP clients");
         }
+        lost
     }
 
-    /// Gives the sessions of MQTT and CoAP clients that are offline to other nodes.
-    async fn hand_over_sessions(&self, timeout: Duration) {
-        match tokio::time::timeout(timeout, self.mqtt.hub.broker.hand_over_sessions()).await {
-            Ok(0) => {}
-            Ok(lost) => tracing::warn!(lost, "no other node could take these sessions of MQTT and CoAP clients"),
-            Err(_) => tracing::warn!(?timeout, "not all sessions of MQTT and CoAP clients were handed over in time"),
-        }
-    }
-
-    /// Waits until the other nodes have the newest changes of all states and documents.
-    async fn hand_over_states(&self, timeout: Duration) {
-        let handed_over = async { tokio::join!(self.states.handed_over(), self.documents.handed_over()) };
-        if tokio::time::timeout(timeout, handed_over).await.is_err() {
-            tracing::warn!(?timeout, "other nodes may not have the newest changes of some states and documents");
-        }
+    async fn hand_over_rooms(&self) {
+        let gives_up_folder = self.lifecycle.departure.is_retirement() && self.persistence.has_folder();
+        let _members = if gives_up_folder { self.join_saved_rooms().await } else { Vec::new() };
+        self.rooms.rules.leave().await;
     }
 
     /// Tells the other nodes that this one leaves. Without this they notice after some seconds.

@@ -6,6 +6,7 @@
 mod balance;
 mod build;
 mod channels;
+mod deadline;
 mod development_key;
 mod drain;
 mod edge;
@@ -14,6 +15,7 @@ mod inbound;
 mod join;
 mod node;
 pub(crate) mod reload;
+mod retirement;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -164,7 +166,10 @@ impl App {
         node.watch_formation();
         let took = node.lifecycle.started_at.elapsed();
         tracing::info!(node = %node.peers.local(), http = %addresses.http, grpc = %addresses.grpc, admin = %addresses.admin, mesh = addresses.mesh.map(tracing::field::display), mqtt = addresses.mqtt.map(tracing::field::display), mqtts = addresses.mqtts.map(tracing::field::display), coap = coap_address.map(tracing::field::display), coaps = coaps_address.map(tracing::field::display), ?took, "ready");
-        stop.drain_requested().await;
+        tokio::select! {
+            () = stop.drain_requested() => {}
+            () = node.lifecycle.departure.retirement_requested() => {}
+        }
         node.drain(&admin_tasks, &root).await;
         development_key.clean_up();
         stop.outcome()

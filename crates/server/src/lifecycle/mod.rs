@@ -1,10 +1,11 @@
 //! The life of a node: its tasks, its health, and requests to stop it.
 
+mod departure;
 mod health;
 mod stop;
 mod tasks;
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
 pub use self::stop::{Failed, Stop};
 pub(crate) use self::{
@@ -18,6 +19,7 @@ pub(crate) struct Lifecycle {
     pub(crate) started_at: Instant,
     pub(crate) health: Health,
     pub(crate) stop: Stop,
+    pub(crate) departure: Arc<departure::Departure>,
     /// Accept loops, connections and streams. A drain ends these tasks first.
     pub(crate) frontend: Tasks,
     /// Feeds, cluster links and upkeep. A drain ends these tasks last.
@@ -31,6 +33,7 @@ impl Lifecycle {
             started_at: Instant::now(),
             health: Health::default(),
             stop: Stop::default(),
+            departure: Arc::default(),
             frontend: root.branch(),
             backend: root.branch(),
         }

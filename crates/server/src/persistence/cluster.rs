@@ -7,7 +7,7 @@ use tickwire_pubsub::requests::{Handlers, NodeAnswer};
 
 use super::{
     Persistence,
-    wire::{AwaitSaved, ReadFolder},
+    wire::{AwaitSaved, ShareFolders},
 };
 
 impl Persistence {
@@ -16,7 +16,7 @@ impl Persistence {
         let persistence = Arc::clone(self);
         handlers.serve(move |_, AwaitSaved| persistence.saved_here());
         let persistence = Arc::clone(self);
-        handlers.serve(move |from, ReadFolder| std::future::ready(persistence.folder_report(from)));
+        handlers.serve(move |_, request: ShareFolders| Arc::clone(&persistence).answer_folders(request));
     }
 
     /// Waits until each node has all its earlier changes in its store. The deadline applies to each node.

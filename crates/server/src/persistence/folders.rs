@@ -1,147 +1,253 @@
-//! Finds the nodes that return with an empty or an older folder.
-//!
-//! A node writes a mark into its folder at each start and every hour, and its peers copy the marks. A folder that lacks one of them has lost data.
+//! Saves the [`FolderRegister`], and exchanges it with the peers. A folder stays when its node is gone, and with it the history that only it has.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
-use futures_util::future::join_all;
-use tickwire_pubsub::{NodeId, requests::CallError, unstable::ticks_every};
-use tickwire_store::{Store, StoreError};
+use bytes::Bytes;
+use futures_util::{TryStreamExt as _, future::join_all};
+use tickwire_cluster::unstable::{FolderRecord, FolderRecords, FolderRegister};
+use tickwire_market::Moment;
+use tickwire_pubsub::{NodeId, View, requests::CallError, unstable::ticks_every};
+use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Persistence,
-    nodes::{SEEN_INTERVAL, SeenNodes, read_times, time_row, unix_seconds},
-    wire::{FolderMarks, FolderReport, ReadFolder},
+    Persistence, SAVE_INTERVAL,
+    wire::{FolderAnswer, ShareFolders, decode_records, encode_records},
 };
 
-/// Followed by the name of a node: its newest mark, in seconds by its own clock.
-const MARKS: &[u8] = b"folder/";
+/// Followed by the name of the node that has written the register.
+const REGISTERS: &[u8] = b"folders/";
 
-/// Followed by the name of a node: when it returned without some of its data.
-const LOSSES: &[u8] = b"lost/";
+/// Followed by the name of a needed node, with the second of its last use as the stamp. Versions up to 0.4.0 have only these rows.
+const NODES: &[u8] = b"node/";
 
-const INTERVAL: Duration = Duration::from_millis(500);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often the mark of a running peer is copied, in seconds.
-const COPY_INTERVAL_S: u64 = 600;
+/// The time that statistics cover, and an hour for versions that note their peers so rarely.
+const LATELY: Duration = Duration::from_hours(25);
+
+const SECOND_US: u64 = 1_000_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Folders {
-    own: FolderMarks,
-    marks: SeenNodes,
-    losses: SeenNodes,
+    register: FolderRegister,
+    /// The peers that have answered.
+    peers: BTreeMap<NodeId, PeerFolder>,
+    /// The peers that know the newest mark of this node, and all losses that it knows.
+    told: BTreeSet<NodeId>,
 }
 
-impl FolderMarks {
-    /// Whether a mark from an earlier start of the node is not in its folder.
-    fn lacks(self, mark: u64) -> bool {
-        self.found < mark && mark < self.first
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum PeerFolder {
+    Marked,
+    Without,
+    /// Versions up to 0.4.0 do not say.
+    Unknown,
+}
+
+impl Folders {
+    pub(super) fn is_marked(&self, peer: &NodeId) -> bool {
+        self.peers.get(peer) == Some(&PeerFolder::Marked)
+    }
+
+    fn replace(&mut self, register: FolderRegister) {
+        for (peer, _) in register.losses().filter(|loss| !self.register.losses().any(|known| known == *loss)) {
+            tracing::warn!(peer, "a node has returned with an empty or older folder; some bars are missing");
+        }
+        if register.own_mark() != self.register.own_mark() || !register.losses().eq(self.register.losses()) {
+            self.told.clear();
+        }
+        self.register = register;
     }
 }
 
 impl Persistence {
-    pub(super) async fn load_folders(&self, store: &dyn Store) -> Result<(), StoreError> {
-        let marks = read_times(store, MARKS).await?;
-        let losses = read_times(store, LOSSES).await?;
-        self.state.lock().folders = Folders { marks, losses, own: FolderMarks::default() };
+    pub(crate) fn has_folder(&self) -> bool {
+        self.settings.place.as_ref().is_some_and(|place| !place.is_shared())
+    }
+
+    /// Reads which nodes were in the cluster.
+    pub(super) async fn load_nodes(&self, store: &dyn Store) -> Result<(), StoreError> {
+        if !self.has_folder() {
+            return Ok(());
+        }
+        let name = |row: &Entry, prefix: &[u8]| String::from_utf8_lossy(&row.key[prefix.len()..]).into_owned();
+        let rows = store.scan(REGISTERS).try_concat().await?.into_iter();
+        let mut saved: BTreeMap<_, _> =
+            rows.filter_map(|row| Some((name(&row, REGISTERS), decode_records(row.value)?))).collect();
+        let own = &*self.peers.local().name;
+        let mut register = FolderRegister::new(own, saved.remove(own).unwrap_or_default());
+        saved.iter().for_each(|(name, records)| register.inherit(name, records));
+        for row in store.scan(NODES).try_concat().await? {
+            register.see_unmarked(&name(&row, NODES), row.stamp.clock.saturating_mul(SECOND_US));
+        }
+        self.state.lock().folders.register = register;
         Ok(())
     }
 
-    /// The nodes that have lost bars from after this time, as long as these would have been kept.
+    /// The nodes that were in the cluster during the last `store.keep` and are not there now, with the seconds since they were seen.
+    pub(crate) fn absent_nodes(&self, view: &View) -> BTreeMap<String, u64> {
+        let now = now_us();
+        let state = self.state.lock();
+        let is_present = |name: &str| view.members().iter().any(|member| &*member.node.name == name);
+        let absent = state.folders.register.needed().filter(|(name, _)| !is_present(name));
+        let absent = absent.map(|(name, used)| (name.to_owned(), now.saturating_sub(used) / SECOND_US));
+        absent.filter(|(_, age)| *age < self.settings.keep.as_secs()).collect()
+    }
+
+    /// The absent nodes that may have bars of the last 24 hours.
+    pub(crate) fn lately_absent_nodes(&self) -> Vec<String> {
+        let absent = self.absent_nodes(&self.peers.view()).into_iter();
+        absent.filter(|(_, age)| *age < LATELY.as_secs()).map(|(name, _)| name).collect()
+    }
+
+    /// The same, with the nodes that have lost such bars.
+    pub(crate) fn lately_missing_nodes(&self) -> Vec<String> {
+        let lost = self.nodes_with_losses(i64::try_from(time_before(LATELY)).ok());
+        Vec::from_iter(BTreeSet::from_iter(self.lately_absent_nodes().into_iter().chain(lost)))
+    }
+
+    /// The nodes that have lost bars from after this time, or that now run without their folder.
     pub(crate) fn nodes_with_losses(&self, from_us: Option<i64>) -> Vec<String> {
-        let from = from_us.and_then(|from| u64::try_from(from / 1_000_000).ok()).unwrap_or_default();
-        let from = from.max(unix_seconds().saturating_sub(self.settings.keep.as_secs()));
+        let from = from_us.and_then(|from| u64::try_from(from).ok()).unwrap_or_default();
+        let from = from.max(time_before(self.settings.keep));
         let state = self.state.lock();
-        state.folders.losses.iter().filter(|(_, until)| **until >= from).map(|(name, _)| name.clone()).collect()
+        let Folders { register, peers, .. } = &state.folders;
+        let without = peers.iter().filter(|(_, folder)| **folder == PeerFolder::Without).filter_map(|(node, _)| {
+            let record = register.records().get(&*node.name).filter(|record| record.is_needed())?;
+            Some((&*node.name, record.marks.newest))
+        });
+        let lost = register.losses().chain(without).filter(|(_, until)| *until >= from);
+        Vec::from_iter(BTreeSet::from_iter(lost.map(|(name, _)| name.to_owned())))
     }
 
-    pub(super) fn folder_report(&self, asker: &NodeId) -> FolderReport {
-        let state = self.state.lock();
-        let Folders { own, marks, losses } = &state.folders;
-        let yours = marks.get(&*asker.name).copied().unwrap_or_default();
-        FolderReport { marks: *own, yours, losses: Vec::from_iter(losses.clone()) }
+    /// Gives up the missing history of a node, and tells the peers. Returns whether the node was missing.
+    pub(crate) async fn forget_node(&self, name: &str) -> Result<bool, StoreError> {
+        let is_absent = self.absent_nodes(&self.peers.view()).contains_key(name);
+        if !is_absent && !self.nodes_with_losses(None).iter().any(|lost| lost == name) {
+            return Ok(false);
+        }
+        self.change_register(|register, now| register.forget(name, now)).await?;
+        tracing::warn!(peer = name, "an operator has given up the missing history of a node");
+        self.state.lock().folders.told.clear();
+        self.tell_peers().await;
+        Ok(true)
     }
 
-    /// Writes and copies the marks until cancelled.
+    /// Marks the folder and tells the peers, until cancelled.
     pub(crate) async fn watch_folders(self: Arc<Self>, cancel: CancellationToken) {
         if !self.has_folder() || self.peers.is_single_node() {
             return cancel.cancelled().await;
         }
-        let mut ticks = ticks_every(INTERVAL);
-        let mut copied = BTreeMap::new();
-        while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
-            let Some(store) = self.store().filter(|_| self.state.lock().is_loaded) else { continue };
-            // The task that saves the values reports a store that fails.
-            if self.write_mark(&*store).await.is_ok() {
-                let _ = self.copy_marks(&*store, &mut copied).await;
+        let watch = async {
+            let mut ticks = ticks_every(SAVE_INTERVAL);
+            loop {
+                ticks.tick().await;
+                let works = self.state.lock().problem.is_none();
+                // The task that saves the values reports a store that fails.
+                if works && self.change_register(|_, _| {}).await.is_ok() {
+                    self.tell_peers().await;
+                }
             }
-        }
+        };
+        cancel.run_until_cancelled(watch).await;
     }
 
-    async fn write_mark(&self, store: &dyn Store) -> Result<(), StoreError> {
-        let name = &*self.peers.local().name;
-        let own = self.state.lock().folders.own;
-        if unix_seconds() < own.newest + SEEN_INTERVAL.as_secs() {
-            return Ok(());
-        }
-        let found = self.known_mark(name);
-        let newest = unix_seconds().max(found + 1);
-        store.commit(vec![time_row(MARKS, name, newest)]).await?;
-        self.state.lock().folders.own =
-            FolderMarks { found, first: if own.first == 0 { newest } else { own.first }, newest };
-        Ok(())
-    }
-
-    fn known_mark(&self, name: &str) -> u64 {
-        self.state.lock().folders.marks.get(name).copied().unwrap_or_default()
-    }
-
-    /// `copied` has the time at which each peer has answered.
-    async fn copy_marks(&self, store: &dyn Store, copied: &mut BTreeMap<NodeId, u64>) -> Result<(), StoreError> {
-        let now = unix_seconds();
-        copied.retain(|_, at| at.abs_diff(now) < COPY_INTERVAL_S);
+    /// Exchanges the register with the linked peers that lack news of this node. Returns whether all of them have answered.
+    pub(super) async fn tell_peers(&self) -> bool {
         let view = self.peers.view();
-        let nodes = view.members().iter().map(|member| &member.node);
-        let due: Vec<_> = nodes.filter(|node| node.name != view.local().name && !copied.contains_key(*node)).collect();
-        let requests: Vec<_> = due.iter().map(|node| self.peers.ask(node, &ReadFolder, 2 * INTERVAL)).collect();
-        for (node, answer) in due.into_iter().zip(join_all(requests).await) {
-            match answer {
-                Ok(report) if report.marks.first > 0 => self.apply_report(store, &node.name, report).await?,
-                Err(CallError::NotUnderstood) => {}
-                Ok(_) | Err(_) => continue,
-            }
-            copied.insert(node.clone(), now);
+        let due: Vec<_> = {
+            let mut state = self.state.lock();
+            let Folders { peers, told, .. } = &mut state.folders;
+            peers.retain(|node, _| view.member(node).is_some());
+            told.retain(|node| view.member(node).is_some());
+            let linked = view.members().iter().filter(|member| member.linked).map(|member| &member.node);
+            linked.filter(|node| *node != view.local() && !told.contains(*node)).collect()
+        };
+        let requests: Vec<_> = due.into_iter().map(|node| self.tell_peer(node)).collect();
+        join_all(requests).await.into_iter().all(|is_told| is_told)
+    }
+
+    async fn tell_peer(&self, node: &NodeId) -> bool {
+        let sent = self.state.lock().folders.register.clone();
+        let request = ShareFolders { records: sent.records().clone(), rows: Vec::new() };
+        let (folder, records) = match self.peers.ask(node, &request, ANSWER_TIMEOUT).await {
+            Ok(FolderAnswer::Saved(records)) => (PeerFolder::Marked, records),
+            Ok(FolderAnswer::NoFolder) => (PeerFolder::Without, FolderRecords::new()),
+            Err(CallError::NotUnderstood) => (PeerFolder::Unknown, FolderRecords::new()),
+            Ok(FolderAnswer::Refused) | Err(_) => return false,
+        };
+        let saved = self.change_register(|register, now| match folder {
+            PeerFolder::Unknown => register.see_unmarked(&node.name, now),
+            PeerFolder::Marked | PeerFolder::Without => register.merge(&records),
+        });
+        let is_saved = saved.await.is_ok();
+        let mut state = self.state.lock();
+        state.folders.peers.insert(node.clone(), folder);
+        if is_saved && state.folders.register.own_mark() == sent.own_mark() {
+            state.folders.told.insert(node.clone());
+        }
+        is_saved
+    }
+
+    pub(super) async fn answer_folders(self: Arc<Self>, ShareFolders { records, rows }: ShareFolders) -> FolderAnswer {
+        if !self.has_folder() {
+            return FolderAnswer::NoFolder;
+        }
+        let is_adopted = rows.is_empty() || self.adopt(rows).await;
+        if !is_adopted || self.change_register(|register, _| register.merge(&records)).await.is_err() {
+            return FolderAnswer::Refused;
+        }
+        FolderAnswer::Saved(self.state.lock().folders.register.records().clone())
+    }
+
+    /// Changes the register, and marks the folder if that is due. Others see the change when it is saved.
+    pub(super) async fn change_register(
+        &self,
+        change: impl FnOnce(&mut FolderRegister, u64),
+    ) -> Result<(), StoreError> {
+        let store = self.loaded_store()?;
+        let _turn = self.register_turn.lock().await;
+        let before = self.state.lock().folders.register.clone();
+        let mut register = before.clone();
+        register.change(now_us(), change);
+        register.expire(time_before(self.settings.keep));
+        if register != before {
+            store.commit(changed_rows(&self.peers.local().name, &before, &register)).await?;
+            self.state.lock().folders.replace(register);
         }
         Ok(())
     }
 
-    async fn apply_report(&self, store: &dyn Store, peer: &str, report: FolderReport) -> Result<(), StoreError> {
-        let FolderReport { marks, yours, mut losses } = report;
-        let own = self.state.lock().folders.own;
-        for (node, has_lost) in
-            [(peer, marks.lacks(self.known_mark(peer))), (&*self.peers.local().name, own.lacks(yours))]
-        {
-            if has_lost {
-                tracing::warn!(peer = node, "a node has returned with an empty or older folder; some bars are missing");
-                losses.push((node.to_owned(), unix_seconds()));
-            }
-        }
-        losses.retain(|(node, at)| self.state.lock().folders.losses.get(node) < Some(at));
-        let losses = SeenNodes::from_iter(losses);
-        let mut rows: Vec<_> = losses.iter().map(|(node, at)| time_row(LOSSES, node, *at)).collect();
-        rows.push(time_row(MARKS, peer, marks.newest));
-        store.commit(rows).await?;
-        let mut state = self.state.lock();
-        state.folders.losses.extend(losses);
-        state.folders.marks.insert(peer.to_owned(), marks.newest);
-        Ok(())
+    pub(super) fn loaded_store(&self) -> Result<Arc<dyn Store>, StoreError> {
+        let store = self.store().filter(|_| self.state.lock().is_loaded);
+        store.ok_or_else(|| StoreError::Unavailable {
+            place: "the folder".to_owned(),
+            reason: "not loaded yet".to_owned(),
+        })
     }
 }
 
-#[test]
-fn only_marks_between_the_folder_and_the_start_are_lost() {
-    let restored = FolderMarks { found: 10, first: 30, newest: 40 };
-    assert_eq!([0, 10, 20, 30, 40].map(|mark| restored.lacks(mark)), [false, false, true, false, false]);
-    assert!(!FolderMarks { found: 0, ..restored }.lacks(0), "a new node has lost nothing");
+fn changed_rows(own: &str, before: &FolderRegister, register: &FolderRegister) -> Vec<Change> {
+    let key = |prefix: &[u8], name: &str| Bytes::from([prefix, name.as_bytes()].concat());
+    let put = |key, clock, value| Change::Put { key, stamp: StoreStamp { clock, ..StoreStamp::default() }, value };
+    let is_needed = |name: &str| register.records().get(name).is_some_and(FolderRecord::is_needed);
+    let unneeded = before.records().keys().filter(|name| !is_needed(name));
+    let mut rows: Vec<_> =
+        unneeded.map(|name| Change::Delete { key: key(NODES, name), stamp: StoreStamp::MAX }).collect();
+    rows.extend(register.needed().map(|(name, used)| put(key(NODES, name), used / SECOND_US, Bytes::new())));
+    rows.push(put(key(REGISTERS, own), register.own_mark().unwrap_or_default(), encode_records(register.records())));
+    rows
+}
+
+fn now_us() -> u64 {
+    Moment::now().unix_us.unsigned_abs()
+}
+
+fn time_before(age: Duration) -> u64 {
+    now_us().saturating_sub(age.as_secs().saturating_mul(SECOND_US))
 }

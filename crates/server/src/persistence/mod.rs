@@ -9,13 +9,14 @@ mod cache;
 mod cluster;
 mod folders;
 mod free_space;
-mod nodes;
 mod pending;
 mod readable;
 mod removal;
+mod retirement;
 mod rooms;
 mod shared;
 mod status;
+mod union;
 pub(crate) mod wire;
 
 use std::{
@@ -39,7 +40,6 @@ use self::{
     bars::NewestTradeRows,
     cache::QuoteCache,
     folders::Folders,
-    nodes::SeenNodes,
     pending::{PendingChanges, quote_change},
 };
 pub(crate) use self::{
@@ -50,6 +50,7 @@ pub(crate) use self::{
     rooms::RoomRows,
     shared::SharedRows,
     status::describe,
+    union::add_rows,
 };
 use crate::{config::StoreSettings, metrics, saved_rows::SavedRows};
 
@@ -74,7 +75,7 @@ const ROWS_PER_SAVE: usize = 10_000;
 /// The most rows that wait for an absent database while others work. When it returns, all rows are saved again.
 const HELD_UP_ROWS_MAX: usize = 20_000;
 
-/// How long the last changes may take when the node stops.
+/// How long a node that stops waits for a store that accepts nothing.
 const LAST_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The same for the cache.
@@ -95,6 +96,10 @@ pub(crate) struct Persistence {
     state: Mutex<State>,
     /// The number of successful saves.
     saves: watch::Sender<u64>,
+    /// Changes of the register of folders are saved one at a time.
+    register_turn: tokio::sync::Mutex<()>,
+    /// It is locked while rows of another node are saved.
+    is_retiring: tokio::sync::Mutex<bool>,
     /// When the node has started.
     began: Instant,
     /// The nodes of the cluster.
@@ -108,6 +113,8 @@ struct State {
     is_loaded: bool,
     /// Whether the store has accepted a commit since the start and since its last failure.
     is_writable: bool,
+    /// The number of batches that the store has accepted.
+    commits: u64,
     /// Why the last attempt failed.
     problem: Option<String>,
     /// What operators should know although the store works. `None` until the status was read once.
@@ -118,7 +125,6 @@ struct State {
     /// Another node has saved values of a later epoch, and this node must continue from there.
     is_outdated: bool,
     restored_at: Option<Instant>,
-    nodes: SeenNodes,
     folders: Folders,
     /// Symbols that were removed and still have rows.
     removed: VecDeque<Symbol>,
@@ -160,6 +166,8 @@ impl Persistence {
             cache,
             state,
             saves: watch::Sender::new(0),
+            register_turn: tokio::sync::Mutex::default(),
+            is_retiring: tokio::sync::Mutex::default(),
             began: Instant::now(),
             peers,
             background,
@@ -307,7 +315,7 @@ impl Persistence {
             let mut save = Box::pin(self.save(false));
             let Some(saved) = cancel.run_until_cancelled(&mut save).await else {
                 // This save has values that the last one will not have.
-                is_stuck = tokio::time::timeout(LAST_SAVE_TIMEOUT, save).await.is_err();
+                is_stuck = self.unless_stuck(save).await.is_none();
                 break;
             };
             if let Err(error) = saved {
@@ -326,8 +334,7 @@ impl Persistence {
             gauge!(metrics::STORE_UP).set(1.0);
         }
         // A store that does not answer must not delay the end of the node.
-        let is_saved =
-            !is_stuck && matches!(tokio::time::timeout(LAST_SAVE_TIMEOUT, self.save(true)).await, Ok(Ok(())));
+        let is_saved = !is_stuck && matches!(self.unless_stuck(Box::pin(self.save(true))).await, Some(Ok(())));
         let values = self.state.lock().quotes.len();
         if !is_saved || values > 0 {
             tracing::error!(values, "the last values could not be saved");
@@ -335,6 +342,17 @@ impl Persistence {
         if let Some(cache) = &self.cache {
             // A node that starts reads the store as well, so this may fail.
             tokio::time::timeout(LAST_CACHE_TIMEOUT, cache.write(false)).await.ok();
+        }
+    }
+
+    /// Waits for a save as long as the store accepts its batches. The drain has the deadline.
+    async fn unless_stuck<T>(&self, mut save: impl Future<Output = T> + Unpin) -> Option<T> {
+        loop {
+            let commits = self.state.lock().commits;
+            let saved = tokio::time::timeout(LAST_SAVE_TIMEOUT, &mut save).await.ok();
+            if saved.is_some() || self.state.lock().commits == commits {
+                return saved;
+            }
         }
     }
 
@@ -383,7 +401,6 @@ impl Persistence {
 
     /// Returns whether this node has to continue from values that others have saved.
     async fn save_values(&self, store: &dyn Store, unsaved: UnsavedValues, is_last: bool) -> Result<bool, StoreError> {
-        self.note_nodes(store).await?;
         let changed = unsaved.encode();
         let quotes = {
             let (mut state, now) = (self.state.lock(), Instant::now());
@@ -464,6 +481,7 @@ impl Persistence {
         let mut state = self.state.lock();
         pending(&mut state).committed(&changes, &committed.unsaved, Instant::now());
         state.is_writable = true;
+        state.commits += 1;
         drop(state);
         counter!(metrics::STORE_SAVED).increment(committed.stored as u64);
         Ok(committed.outdated)

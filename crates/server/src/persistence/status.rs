@@ -76,6 +76,7 @@ impl Persistence {
         shown["lag_s"] = json!(lag);
         shown["problem"] = json!(problem);
         shown["absent_nodes"] = absent.collect();
+        shown["lost_folders"] = json!(self.nodes_with_losses(None));
         Ok(shown)
     }
 

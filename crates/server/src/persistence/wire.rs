@@ -2,11 +2,13 @@
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
+use tickwire_cluster::unstable::{FolderMarks, FolderRecord, FolderRecords};
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
     Lane,
     requests::{Request, write_message},
 };
+use tickwire_store::{Entry, StoreStamp};
 
 use crate::quotes::wire::{ReadBars, bars_request, read_bars_request};
 
@@ -67,53 +69,104 @@ impl Request for ReadBarRows {
     }
 }
 
-/// Asks for the marks in the folder of a node.
+/// Gives a node what this one knows of all folders, or bars for its own folder.
 #[derive(Debug)]
-pub(crate) struct ReadFolder;
-
-/// All are 0 until the node has written its first mark.
-#[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct FolderMarks {
-    /// The last mark before this start of the node.
-    pub(super) found: u64,
-    /// The first mark of this start.
-    pub(super) first: u64,
-    pub(super) newest: u64,
+pub(crate) struct ShareFolders {
+    pub(super) records: FolderRecords,
+    pub(super) rows: Vec<Entry>,
 }
 
 #[derive(Debug)]
-pub(crate) struct FolderReport {
-    pub(super) marks: FolderMarks,
-    /// The newest known mark of the node that asks.
-    pub(super) yours: u64,
-    /// The names of nodes that have lost data, and when this was noticed.
-    pub(super) losses: Vec<(String, u64)>,
+pub(crate) enum FolderAnswer {
+    /// With all that the node knows now.
+    Saved(FolderRecords),
+    Refused,
+    NoFolder,
 }
 
-impl Request for ReadFolder {
-    type Answer = FolderReport;
+impl Request for ShareFolders {
+    type Answer = FolderAnswer;
     const NUMBER: u32 = 26;
     const ANSWER_NUMBER: u32 = 25;
 
     fn lane(&self) -> Lane {
-        Lane::Control
+        if self.rows.is_empty() { Lane::Control } else { Lane::Bulk }
     }
 
-    fn encode(&self, _: &mut BytesMut) {}
-
-    fn decode(_: Bytes) -> Option<Self> {
-        Some(Self)
+    fn encode(&self, body: &mut BytesMut) {
+        let row = |Entry { key, stamp: StoreStamp { clock, seq, .. }, value }| pb::server_folder_request::Row {
+            key,
+            clock,
+            seq,
+            value,
+        };
+        let rows = self.rows.iter().cloned().map(row).collect();
+        write_message(&pb::ServerFolderRequest { register: Some(records_to_wire(&self.records)), rows }, body);
     }
 
-    fn encode_answer(answer: &FolderReport, body: &mut BytesMut) {
-        let FolderMarks { found, first, newest } = answer.marks;
-        let losses = answer.losses.iter().cloned().map(|(node, noticed_s)| pb::server_folder::Loss { node, noticed_s });
-        write_message(&pb::ServerFolder { found, first, newest, yours: answer.yours, losses: losses.collect() }, body);
+    fn decode(body: Bytes) -> Option<Self> {
+        let pb::ServerFolderRequest { register, rows } = pb::ServerFolderRequest::decode(body).ok()?;
+        let row = |pb::server_folder_request::Row { key, clock, seq, value }| Entry {
+            key,
+            stamp: StoreStamp { clock, seq, ..StoreStamp::default() },
+            value,
+        };
+        Some(Self { records: records_from_wire(register?), rows: rows.into_iter().map(row).collect() })
     }
 
-    fn decode_answer(body: Bytes) -> Option<FolderReport> {
-        let pb::ServerFolder { found, first, newest, yours, losses } = pb::ServerFolder::decode(body).ok()?;
-        let losses = losses.into_iter().map(|loss| (loss.node, loss.noticed_s)).collect();
-        Some(FolderReport { marks: FolderMarks { found, first, newest }, yours, losses })
+    fn encode_answer(answer: &FolderAnswer, body: &mut BytesMut) {
+        let answer = match answer {
+            FolderAnswer::Saved(records) => {
+                pb::ServerFolder { register: Some(records_to_wire(records)), refused: false }
+            }
+            FolderAnswer::Refused => pb::ServerFolder { register: None, refused: true },
+            FolderAnswer::NoFolder => pb::ServerFolder::default(),
+        };
+        write_message(&answer, body);
     }
+
+    fn decode_answer(body: Bytes) -> Option<FolderAnswer> {
+        Some(match pb::ServerFolder::decode(body).ok()? {
+            pb::ServerFolder { refused: true, .. } => FolderAnswer::Refused,
+            pb::ServerFolder { register: Some(register), .. } => FolderAnswer::Saved(records_from_wire(register)),
+            pb::ServerFolder { register: None, .. } => FolderAnswer::NoFolder,
+        })
+    }
+}
+
+pub(super) fn encode_records(records: &FolderRecords) -> Bytes {
+    records_to_wire(records).encode_to_vec().into()
+}
+
+pub(super) fn decode_records(row: Bytes) -> Option<FolderRecords> {
+    pb::FolderRegister::decode(row).ok().map(records_from_wire)
+}
+
+fn records_to_wire(records: &FolderRecords) -> pb::FolderRegister {
+    let records =
+        records.clone().into_iter().map(|(node, record)| {
+            let FolderRecord {
+                marks: FolderMarks { newest, first, found, created },
+                seen,
+                losses,
+                retirements,
+                forgotten,
+            } = record;
+            let losses =
+                losses.into_iter().map(|(returned, lacked)| pb::folder_register::Loss { returned, lacked }).collect();
+            let retirements = Vec::from_iter(retirements);
+            pb::folder_register::Record { node, created, found, first, newest, seen, losses, retirements, forgotten }
+        });
+    pb::FolderRegister { records: records.collect() }
+}
+
+fn records_from_wire(register: pb::FolderRegister) -> FolderRecords {
+    let records = register.records.into_iter().map(|record| {
+        let pb::folder_register::Record { node, created, found, first, newest, seen, losses, retirements, forgotten } =
+            record;
+        let marks = FolderMarks { newest, first, found, created };
+        let losses = losses.into_iter().map(|loss| (loss.returned, loss.lacked)).collect();
+        (node, FolderRecord { marks, seen, losses, retirements: retirements.into_iter().collect(), forgotten })
+    });
+    records.collect()
 }

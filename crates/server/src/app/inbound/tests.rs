@@ -31,7 +31,7 @@ use crate::{
     logic::wire::ScriptRequest,
     observe::{ViewQuery, wire::ReadLoad},
     own::calls::CallRequest,
-    persistence::wire::{AwaitSaved, ReadBarRows, ReadFolder},
+    persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
     quotes::wire::{ListQuotes, ReadBars, Refresh},
     rewind::Rewind,
     singletons::wire::AskForSingleton,
@@ -264,11 +264,25 @@ fn site_exchanges() -> Vec<Exchange> {
 
 fn start_exchanges() -> Vec<Exchange> {
     let progress = pb::ServerProgress { started: true, formed: false };
-    let losses = vec![pb::server_folder::Loss { node: "a".into(), noticed_s: 5 }];
-    let folder = pb::ServerFolder { found: 1, first: 2, newest: 3, yours: 4, losses };
+    let losses = vec![pb::folder_register::Loss { returned: 7, lacked: 6 }];
+    let record = pb::folder_register::Record {
+        node: "a".into(),
+        created: 1,
+        found: 2,
+        first: 3,
+        newest: 4,
+        seen: 5,
+        losses,
+        retirements: vec![8],
+        forgotten: 9,
+    };
+    let register = Some(pb::FolderRegister { records: vec![record] });
+    let rows = vec![pb::server_folder_request::Row { key: "bars/A m 1".into(), clock: 1, seq: 2, value: "x".into() }];
+    let shared = pb::ServerFolderRequest { register: register.clone(), rows };
+    let folder = pb::ServerFolder { register, refused: false };
     vec![
         Exchange(Lane::Control, Asked::Progress(pb::ServerProgressRequest {}), Answered::Progress(progress)),
-        Exchange(Lane::Control, Asked::Folder(pb::ServerFolderRequest {}), Answered::Folder(folder)),
+        Exchange(Lane::Bulk, Asked::Folder(shared), Answered::Folder(folder)),
     ]
 }
 
@@ -315,7 +329,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Singleton(_) => exchange.check::<AskForSingleton>(),
             Asked::Site(_) => exchange.check::<SiteRequest>(),
             Asked::Progress(_) => exchange.check::<ReadProgress>(),
-            Asked::Folder(_) => exchange.check::<ReadFolder>(),
+            Asked::Folder(_) => exchange.check::<ShareFolders>(),
             Asked::BarHistory(_) => exchange.check::<ReadHistory>(),
             Asked::Script(_) => exchange.check::<ScriptRequest>(),
             // The crate `sources` has these types, and compares their bytes.

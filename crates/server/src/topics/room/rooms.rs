@@ -1,9 +1,6 @@
 //! Runs the rules of [`tickwire_broker::rooms`] with the clock and the runtime of the server.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Instant};
 
 use futures_util::stream;
 use tickwire_broker::rooms::{
@@ -56,13 +53,6 @@ impl Rooms {
             Some(((), ticks))
         });
         cancel.run_until_cancelled(self.rules.run(ticks)).await;
-    }
-
-    /// Waits until the other nodes have all messages and histories of this one. Later messages are refused.
-    pub(crate) async fn hand_over(&self, timeout: Duration) {
-        if tokio::time::timeout(timeout, self.rules.leave()).await.is_err() {
-            tracing::warn!(?timeout, "other nodes may not have the newest messages of some rooms");
-        }
     }
 
     /// Sets how the home of a room reads the messages that a former home has saved in the shared database.

@@ -1,0 +1,67 @@
+//! The steps that a drain has in addition if the node leaves for good.
+
+use std::time::{Duration, Instant};
+
+use tickwire_broker::rooms::RoomGuard;
+
+use super::Node;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Node {
+    /// Resolves when the folders of the node are no longer needed. An error says why they still are.
+    pub(super) async fn retire(&self, sessions_left: usize) -> Result<(), String> {
+        let departure = &self.lifecycle.departure;
+        if self.persistence.has_folder() {
+            let symbols = self.market.symbols();
+            if symbols + sessions_left > 0 {
+                return Err(format!("no other node has taken {symbols} symbols and {sessions_left} sessions"));
+            }
+            departure.step("history", Box::pin(self.persistence.retire_folder())).await;
+        }
+        departure.step("sinks", self.ticks_sent()).await;
+        Ok(())
+    }
+
+    /// A room that nobody has used since the start stays in the folder. A member makes its home fetch the messages.
+    pub(super) async fn join_saved_rooms(&self) -> Vec<RoomGuard> {
+        let topics = loop {
+            match self.persistence.saved_rooms().await {
+                Ok(topics) => break topics,
+                // The task that saves the values reports a store that fails.
+                Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+        };
+        let mut members = Vec::new();
+        for topic in topics {
+            let Some(history) = self.live.load().room_rule(&topic).map(|rule| rule.history) else { continue };
+            members.push(self.rooms.rules.join(history, &topic, Instant::now(), || {}, |_| ()).wait().await.1);
+        }
+        members
+    }
+
+    /// The sinks run as usual meanwhile, so an operator can repair or remove one.
+    async fn ticks_sent(&self) {
+        let Some(log) = &self.tick_log else { return };
+        log.flush().await;
+        while self.has_unsent_ticks() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn has_unsent_ticks(&self) -> bool {
+        let status = self.sinks.status();
+        let is_done = |name: &str| status.iter().any(|sink| sink.name == name && sink.lag_ticks == Some(0));
+        self.live.load().config.sinks().iter().any(|sink| sink.what.reads_log() && !is_done(&sink.name))
+    }
+
+    /// Keeps the process until it is asked to stop. Kubernetes or systemd would start it again, and it would get new symbols.
+    pub(super) async fn end_retirement(&self, outcome: Result<(), String>) {
+        match &outcome {
+            Ok(()) => tracing::info!("the node has retired; stop it, and delete its folders"),
+            Err(problem) => tracing::error!(problem, "the node has not retired; keep its folders, and start it again"),
+        }
+        self.lifecycle.departure.end_retirement(outcome);
+        self.lifecycle.stop.drain_requested().await;
+    }
+}

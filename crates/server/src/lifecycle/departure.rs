@@ -1,0 +1,49 @@
+//! How far a node has come with its drain, and whether it leaves for good.
+
+use std::sync::OnceLock;
+
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+#[derive(Debug, Default)]
+pub(crate) struct Departure {
+    retire: CancellationToken,
+    unfinished: Mutex<Vec<&'static str>>,
+    /// An error says why the node is still needed.
+    retirement: OnceLock<Result<(), String>>,
+}
+
+impl Departure {
+    pub(crate) fn request_retirement(&self) {
+        self.retire.cancel();
+    }
+
+    pub(crate) async fn retirement_requested(&self) {
+        self.retire.cancelled().await;
+    }
+
+    pub(crate) fn is_retirement(&self) -> bool {
+        self.retire.is_cancelled()
+    }
+
+    pub(crate) fn end_retirement(&self, outcome: Result<(), String>) {
+        let _ = self.retirement.set(outcome);
+    }
+
+    /// `None` until a retirement has ended.
+    pub(crate) fn retirement(&self) -> Option<&Result<(), String>> {
+        self.retirement.get()
+    }
+
+    /// Runs a step. If it is dropped, it stays unfinished.
+    pub(crate) async fn step<T>(&self, name: &'static str, step: impl Future<Output = T>) -> T {
+        self.unfinished.lock().push(name);
+        let result = step.await;
+        self.unfinished.lock().retain(|other| *other != name);
+        result
+    }
+
+    pub(crate) fn unfinished(&self) -> Vec<&'static str> {
+        self.unfinished.lock().clone()
+    }
+}
