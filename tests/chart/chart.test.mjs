@@ -1,7 +1,7 @@
 // Checks the chart and the plain manifests without running them: with the schemas of Kubernetes, its security standard, and the server itself.
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import test from "node:test";
@@ -75,6 +75,17 @@ test("the values in docs/kubernetes.md are valid", async () => {
     await good(render(join(folder, "values.yaml"), ...secret));
   }
   rmSync(folder, { recursive: true });
+});
+
+test("a parent chart can let OpenShift choose the user ids", (t) => {
+  const parent = mkdtempSync(join(tmpdir(), "tickwire-parent-"));
+  t.after(() => rmSync(parent, { recursive: true }));
+  cpSync(CHART, join(parent, "charts/tickwire"), { recursive: true });
+  writeFileSync(join(parent, "Chart.yaml"), "{apiVersion: v2, name: parent, version: 1.0.0, dependencies: [{name: tickwire, version: '*'}]}");
+  writeFileSync(join(parent, "values.yaml"), "tickwire: {openShift: true, cluster: {existingSecret: tickwire-cluster}}");
+  const manifests = tool("helm", "template", "quotes", parent);
+  assert.match(manifests, /runAsNonRoot: true/);
+  assert.doesNotMatch(manifests, /runAsUser|runAsGroup|fsGroup/);
 });
 
 test("the plain manifests and the chart have the same pods", () => {

@@ -287,6 +287,7 @@ autoscaling:
   # -- Additional metrics in the format of a HorizontalPodAutoscaler. With `keda`, additional triggers of a ScaledObject.
   metrics: []
   # -- Speed of scaling. The clients of a removed node must reconnect, so the defaults remove one node at a time, after ten minutes of low load.
+  # Nodes with volumes are removed only if you set `scaleDown.selectPolicy`.
   behavior:
     scaleUp:
       stabilizationWindowSeconds: 0
@@ -385,6 +386,10 @@ topologySpreadConstraints:
 podLabels: {}
 # -- Annotations of the pods.
 podAnnotations: {}
+# -- Keep a classic sidecar of Istio running until the end of the drain. `proxy.istio.io/config` in `podAnnotations` is merged over this.
+istio: false
+# -- Leave out `runAsUser`, `runAsGroup` and `fsGroup` of `podSecurityContext`, so that OpenShift chooses them.
+openShift: false
 # -- Security context of the pods.
 podSecurityContext:
   runAsNonRoot: true

@@ -65,7 +65,7 @@ spec:
         {{- if $values.restartOnConfigChange }}
         checksum/config: {{ include "tickwire.toml" . | sha256sum }}
         {{- end }}
-        {{- with $values.podAnnotations }}
+        {{- with include "tickwire.podAnnotations" .root | fromYaml }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
       labels:
@@ -84,7 +84,7 @@ spec:
       enableServiceLinks: false
       # preStop, drain.deadline, and 10 seconds of reserve.
       terminationGracePeriodSeconds: {{ add $values.drain.preStopSeconds $values.drain.deadlineSeconds 10 }}
-      {{- with $values.podSecurityContext }}
+      {{- with include "tickwire.podSecurityContext" .root | fromYaml }}
       securityContext:
         {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -193,6 +193,27 @@ spec:
         {{- with $values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
+{{- end }}
+
+{{/* A null in the values of a parent chart does not remove a default in every version of Helm, so OpenShift has a switch. */}}
+{{- define "tickwire.podSecurityContext" -}}
+{{- $context := dict }}
+{{- range $key, $value := .Values.podSecurityContext }}
+{{- if not (kindIs "invalid" $value) }}{{ $_ := set $context $key $value }}{{ end }}
+{{- end }}
+{{- if .Values.openShift }}{{ $context = omit $context "runAsUser" "runAsGroup" "fsGroup" }}{{ end }}
+{{- toYaml $context }}
+{{- end }}
+
+{{- define "tickwire.podAnnotations" -}}
+{{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
+{{- if .Values.istio }}
+{{- $drain := printf "%ds" (add .Values.drain.preStopSeconds .Values.drain.deadlineSeconds) }}
+{{- $proxy := dict "terminationDrainDuration" $drain "holdApplicationUntilProxyStarts" true }}
+{{- include "tickwire.lay" (dict "table" $proxy "over" (get $annotations "proxy.istio.io/config" | fromYaml)) }}
+{{- $_ := set $annotations "proxy.istio.io/config" (toJson $proxy) }}
+{{- end }}
+{{- toYaml $annotations }}
 {{- end }}
 
 {{/* The strategy of a Deployment. Limits that `updateStrategy` leaves out are those of the chart, not the 25 % of Kubernetes. */}}

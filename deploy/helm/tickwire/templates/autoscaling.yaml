@@ -1,5 +1,10 @@
 {{- $lagMillis := include "tickwire.lagMillis" . | int }}
 {{- with .Values.autoscaling }}
+{{- $behavior := deepCopy (.behavior | default dict) }}
+{{- /* An autoscaler does not retire a node, so its history and its unsent ticks would stay on its volumes. */}}
+{{- if include "tickwire.volumes" $ }}
+{{- $_ := set $behavior "scaleDown" (merge ($behavior.scaleDown | default dict) (dict "selectPolicy" "Disabled")) }}
+{{- end }}
 {{- if and .enabled (not .keda.prometheus) }}
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -34,7 +39,7 @@ spec:
     {{- with .metrics }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
-  {{- with .behavior }}
+  {{- with $behavior }}
   behavior:
     {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -64,7 +69,7 @@ spec:
     name: {{ include "tickwire.fullname" $ | quote }}
   minReplicaCount: {{ .minReplicas }}
   maxReplicaCount: {{ .maxReplicas }}
-  {{- with .behavior }}
+  {{- with $behavior }}
   advanced:
     horizontalPodAutoscalerConfig:
       behavior:

@@ -323,6 +323,31 @@ tests:
     asserts:
       - matchRegexRaw: {pattern: "Another release must have these rules"}
 
+  - it: lets the autoscaler remove no node with a volume
+    template: autoscaling.yaml
+    set: {autoscaling.enabled: true, tickLog.enabled: true}
+    asserts:
+      - equal: {path: spec.behavior.scaleDown.selectPolicy, value: Disabled}
+  - it: keeps the policy that the values choose for nodes with volumes
+    template: autoscaling.yaml
+    set: {autoscaling: {enabled: true, behavior: {scaleDown: {selectPolicy: Max}}}, store.kind: embedded}
+    asserts:
+      - equal: {path: spec.behavior.scaleDown.selectPolicy, value: Max}
+  - it: warns if the autoscaler removes nodes with volumes
+    template: NOTES.txt
+    set: {autoscaling: {enabled: true, behavior: {scaleDown: {selectPolicy: Max}}}, store.kind: embedded}
+    asserts:
+      - matchRegexRaw: {pattern: "tickwire cluster retire"}
+      - matchRegexRaw: {pattern: "WARNING: the autoscaler removes nodes"}
+  - it: keeps the sidecar of Istio until the end of the drain
+    template: nodes.yaml
+    documentSelector: {path: kind, value: Deployment}
+    set: {istio: true, podAnnotations: {proxy.istio.io/config: "concurrency: 2"}}
+    asserts:
+      - equal:
+          path: spec.template.metadata.annotations["proxy.istio.io/config"]
+          value: '{"concurrency":2,"holdApplicationUntilProxyStarts":true,"terminationDrainDuration":"70s"}'
+
   - it: notes that nobody can publish yet and how to change that
     template: NOTES.txt
     asserts:

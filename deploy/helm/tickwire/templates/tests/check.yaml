@@ -50,7 +50,7 @@ spec:
     nodeAffinity:
       {{- toYaml . | nindent 6 }}
   {{- end }}
-  {{- with $values.podSecurityContext }}
+  {{- with include "tickwire.podSecurityContext" . | fromYaml }}
   securityContext:
     {{- toYaml . | nindent 4 }}
   {{- end }}
