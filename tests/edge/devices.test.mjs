@@ -1,9 +1,9 @@
 // MQTT and CoAP devices at sites: their messages within the site, the queue for the core, and commands from the core.
 import assert from "node:assert/strict";
-import { cpSync, rmSync } from "node:fs";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { OPERATOR_KEY, command as commandOnce } from "../coap/nodes.mjs";
+import { commandsOf } from "../folders/manual.mjs";
 import { formCluster, until } from "../logic/nodes.mjs";
 import { hasUplinks, metric, siteKey, startCore } from "./nodes.mjs";
 import { OPERATOR, coapDevice, command, cut, hasSentAll, mqttAt, mqttDevice, payloadsOf, send, startPlant } from "./plant.mjs";
@@ -144,15 +144,15 @@ describe("devices at sites", { concurrency: true }, () => {
       const connect = () => mqttAt(t, edge, { name: "restored-counter" });
       edge.line.cut();
       await sendAll(await connect(), topic, numbers(0, 5));
+      const [backUp, restore] = commandsOf("The folder of a site");
+      await backUp({ PID: edge.process.pid, SITE: edge.path });
       await edge.down("SIGKILL");
-      cpSync(edge.path, `${edge.path}.copy`, { recursive: true });
       edge.line.mend();
       await edge.up();
       await sendAll(await connect(), topic, numbers(5, 50));
       await hasSentAll(edge);
       await edge.down("SIGKILL");
-      rmSync(edge.path, { recursive: true });
-      cpSync(`${edge.path}.copy`, edge.path, { recursive: true });
+      await restore({ SITE: edge.path });
       await edge.up();
       await sendAll(await connect(), topic, numbers(50, 60));
       await assertArrivedOnce(edge, await connect(), subscriber, topic, numbers(0, 60));

@@ -1,0 +1,22 @@
+// The receiver of an HTTP sink.
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+
+/** It answers 503 until `isUp` is set. Like a database, it drops a batch whose token it knows. */
+export async function startReceiver(t, address = "127.0.0.1") {
+  const receiver = { isUp: false, rows: [] };
+  const tokens = new Set();
+  const server = createServer(async (batch, response) => {
+    const lines = (await text(batch).catch(() => "")).split("\n").filter(Boolean);
+    const token = batch.headers["idempotency-key"];
+    if (receiver.isUp && lines.length > 0 && !tokens.has(token)) {
+      tokens.add(token);
+      receiver.rows.push(...lines.map((line) => JSON.parse(line)));
+    }
+    response.writeHead(receiver.isUp ? 204 : 503).end();
+  });
+  await once(server.listen(0, address), "listening");
+  t.after(() => server.close());
+  return Object.assign(receiver, { url: `http://${address}:${server.address().port}/` });
+}
