@@ -1,17 +1,16 @@
 // Installs the chart and the plain manifests in a real Kubernetes. Each test continues with the state of the previous one.
 import assert from "node:assert/strict";
-import { execFileSync, spawn } from "node:child_process";
+import { execFile, execFileSync, spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { once } from "node:events";
 import { mkdirSync, readdirSync, readFileSync } from "node:fs";
-import { createServer } from "node:http";
 import { join } from "node:path";
-import { text } from "node:stream/consumers";
 import test, { after, afterEach, before, beforeEach, describe } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { promisify } from "node:util";
 import { CHART, ROOT, TOOLS } from "../chart/manifests.mjs";
 import { definitions } from "../chart/modules.mjs";
 import { eventually } from "../clients/eventually.mjs";
+import { startReceiver } from "../folders/receiver.mjs";
 import { Crowd, Traffic } from "./clients.mjs";
 import { ADDRESS, ControlPlane } from "./control-plane.mjs";
 import { Observer, request } from "./device.mjs";
@@ -69,7 +68,9 @@ async function populated(namespace) {
 const files = readdirSync(join(CHART, "ci"));
 files.forEach((file, index) => {
   test(`a release with ${file} can be installed, upgraded, rolled back and removed completely`, async () => {
-    const [name, next] = [`with-${file.replace("-values.yaml", "")}`, files[(index + 1) % files.length]];
+    const name = `with-${file.replace("-values.yaml", "")}`;
+    // The file after the site's has another volume, and Kubernetes lets no upgrade change the volumes of a StatefulSet.
+    const next = file === "site-values.yaml" ? "core-values.yaml" : files[(index + 1) % files.length];
     await namespace(name);
     const before = await inventory(name);
     const release = (...args) => quietly(helm(...args, `--namespace=${name}`));
@@ -423,39 +424,123 @@ describe("a release with CoAP", () => {
   });
 });
 
-describe("a release with a tick log", () => {
-  const rows = [];
-  let isReceiving = false;
-  const receiver = createServer(async (batch, response) => {
-    const lines = (await text(batch)).trim().split("\n");
-    if (isReceiving) rows.push(...lines.map((line) => JSON.parse(line)));
-    response.writeHead(isReceiving ? 204 : 503).end();
-  });
+const run = promisify(execFile);
+const get = async (address, path) => (await fetch(`http://${address}:4000${path}`)).json();
+const keyWith = (...scopes) => ({ name: "publisher", scopes, existingSecret: "tickwire-keys", secretKey: "publisher" });
 
-  before(async () => {
-    await machines();
-    await createVolumes("ticks-a", "ticks-b", "ticks-c");
-    await once(receiver.listen(0, ADDRESS), "listening");
-    const sink = JSON.stringify([{ kind: "http", url: `http://${ADDRESS}:${receiver.address().port}/` }]);
-    const values = ["--set=tickLog.enabled=true,tickLog.volume.size=1Gi", `--set-json=config.sink=${sink}`];
-    await quietly(release("install", CHART, `--values=${VALUES}`, ...values, "--wait", "--timeout=2m"));
-  });
-  after(async () => {
-    await release("uninstall", "--wait");
-    receiver.close();
-  });
+async function publish({ status }, quotes) {
+  const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
+  const report = await (await fetch(`http://${status.podIP}:4000/v1/quotes`, { method: "POST", body: JSON.stringify(quotes), headers })).json();
+  assert.equal(report.accepted, quotes.length, JSON.stringify(report));
+}
 
-  test("the ticks that a sink could not send survive the deletion of all pods", async () => {
+test("a release with volumes and a sink", async (t) => {
+  await machines();
+  await market("delete", "persistentvolumeclaims", "--all");
+  await createVolumes(...Array.from({ length: 8 }, (_, index) => `data-${index}`));
+  const receiver = await startReceiver(t, ADDRESS);
+  const values = [
+    "--set=tickLog.enabled=true,tickLog.volume.size=1Gi,store.kind=embedded,config.market.attract_max=0",
+    `--set-json=config.sink=${JSON.stringify([{ kind: "http", url: receiver.url }])}`,
+    `--set-json=auth.keys=${JSON.stringify([keyWith("publish", "admin")])}`,
+  ];
+  await upgrade("--install", ...values);
+  t.after(() => release("uninstall", "--wait"));
+  const received = (count) => eventually(() => receiver.rows.length >= count, { what: "the sink has the ticks", within: 60_000, detail: () => `${receiver.rows.length} rows` });
+
+  await t.test("the ticks that a sink could not send survive the deletion of all pods", async () => {
     const pods = await united(3);
     const quotes = Array.from({ length: 60 }, (_, index) => ({ symbol: `S${index}`, last: `${index + 1}` }));
-    const headers = { authorization: `Bearer ${key}`, "content-type": "application/json" };
-    const response = await fetch(`http://${pods[0].status.podIP}:4000/v1/quotes`, { method: "POST", body: JSON.stringify(quotes), headers });
-    assert.ok(response.ok, await response.text());
+    await publish(pods[0], quotes);
     await market("delete", "pods", ...pods.map(({ metadata }) => metadata.name));
     await united(3);
-    isReceiving = true;
-    await eventually(() => rows.length >= quotes.length, { what: "the new pods send the ticks", within: 60_000, detail: () => `${rows.length} rows` });
+    receiver.isUp = true;
+    await received(quotes.length);
     const prices = (list) => list.map(({ symbol, last }) => `${symbol} ${last}`).sort();
-    assert.deepEqual(prices(rows), prices(quotes));
+    assert.deepEqual(prices(receiver.rows), prices(quotes));
+  });
+
+  await t.test("a node retires and its volumes are deleted without a lost bar or tick, and it returns with new ones", async () => {
+    // More than the memory keeps.
+    const MINUTES = 2000;
+    const symbols = Array.from({ length: 12 }, (_, index) => `BARS${index}`);
+    const first = (Math.floor(Date.now() / 60_000) - MINUTES) * 60;
+    const [staying, , leaving] = await united(3);
+    const hasAllBars = () =>
+      eventually(async () => {
+        for (const symbol of symbols) {
+          const { bars, missing } = await get(staying.status.podIP, `/v1/bars/${symbol}?interval=1m&limit=10000`);
+          assert.deepEqual([bars.length, missing], [MINUTES, undefined]);
+        }
+        return true;
+      }, { what: "all bars are there", within: 60_000 });
+    Object.assign(receiver, { isUp: false, rows: [] });
+    for (const symbol of symbols) await publish(staying, Array.from({ length: MINUTES }, (_, minute) => ({ symbol, bid: 1, ask: 2, ts: first + 60 * minute })));
+    await hasAllBars();
+
+    const retired = run(process.env.TICKWIRE_BIN, ["cluster", "retire", `--admin=http://${leaving.status.podIP}:4040`], { env: { TICKWIRE_KEY: key } });
+    let progress = "";
+    retired.child.stderr.on("data", (text) => (progress += text));
+    await eventually(() => progress.includes("waits for: sinks"), { what: "only the sink is left", within: 120_000, detail: () => progress });
+    receiver.isUp = true;
+    await retired;
+    await upgrade(...values, "--set=replicas=2");
+    await market("delete", "pvc", "state-quotes-tickwire-2", "ticks-quotes-tickwire-2");
+    await united(2);
+    await hasAllBars();
+    await received(MINUTES * symbols.length);
+    assert.equal(receiver.rows.length, MINUTES * symbols.length);
+
+    await upgrade(...values);
+    await united(3);
+    await hasAllBars();
+  });
+});
+
+test("a site", async (t) => {
+  await machines();
+  await namespace("paris");
+  await createVolumes("site");
+  const secret = `--from-literal=key=${randomBytes(32).toString("hex")}`;
+  const paris = (...args) => quietly(kubectl("--namespace=paris", ...args));
+  for (const place of [market, paris]) await place("create", "secret", "generic", "tickwire-site", secret);
+  await paris("create", "secret", "generic", "tickwire-keys", `--from-literal=publisher=${key}`);
+  const siteKey = { name: "paris", scopes: ["edge"], allow: ["ticker:*"], publish: ["plant/paris/*"], existingSecret: "tickwire-site", secretKey: "key" };
+  const keys = `--set-json=auth.keys=${JSON.stringify([keyWith("publish", "devices"), siteKey])}`;
+  await upgrade("--install", keys, `--values=${join(import.meta.dirname, "core-values.yaml")}`);
+  t.after(() => release("uninstall", "--wait"));
+  await quietly(helm("install", "paris", CHART, "--namespace=paris", `--values=${join(import.meta.dirname, "site-values.yaml")}`, "--wait", "--timeout=3m"));
+  t.after(() => helm("uninstall", "paris", "--namespace=paris", "--wait"));
+  const site = (await plane.api("GET", "/api/v1/namespaces/paris/services/paris-tickwire")).spec.clusterIP;
+  const shows = (last, status) =>
+    eventually(async () => {
+      const quote = await get(site, "/v1/quotes/ACME");
+      return assert.deepEqual([quote.last, quote.status], [last, status]) ?? true;
+    }, { what: `the site shows ${last} as ${status}`, within: 90_000 });
+  const coap = async (address, path, ...args) => {
+    const token = await request("-m", "post", "-e", key, `coap+tcp://${address}/login`);
+    return request(...args, `coap+tcp://${address}/ps/${path}t=${token}`);
+  };
+
+  await t.test("passes `helm test`, and follows the core through a rollout", async () => {
+    await quietly(helm("test", "paris", "--namespace=paris"));
+    await publish((await united(2))[0], [{ symbol: "ACME", last: "1" }]);
+    await shows("1", "ok");
+    await market("rollout", "restart", "deployment/quotes-tickwire");
+    await market("rollout", "status", "deployment/quotes-tickwire", "--timeout=5m");
+    await publish((await united(2))[0], [{ symbol: "ACME", last: "2" }]);
+    await shows("2", "ok");
+  });
+
+  await t.test("keeps the message of a device while the core is away and its own pod is replaced", async () => {
+    await market("scale", "deployment/quotes-tickwire", "--replicas=0");
+    await united(0);
+    await shows("2", "stale");
+    await coap(site, "plant/paris/heat?retain=1&", "-m", "put", "-e", "21.5");
+    await paris("delete", "pod", "paris-tickwire-0");
+    await eventually(() => paris("wait", "--for=condition=Ready", "pod/paris-tickwire-0"), { what: "the site is ready without the core", within: 90_000 });
+    await market("scale", "deployment/quotes-tickwire", "--replicas=2");
+    const [{ status }] = await united(2);
+    await eventually(async () => (await coap(status.podIP, "plant/paris/heat?")) === "21.5", { what: "the core has the message", within: 120_000 });
   });
 });
