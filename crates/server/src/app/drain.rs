@@ -44,7 +44,8 @@ impl Node {
         let is_retirement = departure.is_retirement();
         let handovers = async {
             // During the delay load balancers notice that the node is no longer ready.
-            tokio::time::sleep(config.delay.min(deadline.left_for_handovers())).await;
+            tokio::time::sleep(config.delay.min(deadline.left_for_handovers().saturating_sub(deadline.reserve())))
+                .await;
             let sessions_left = self.hand_over(config.spread, deadline).await;
             if is_retirement { self.retire(sessions_left).await } else { Ok(()) }
         };

@@ -89,7 +89,7 @@ impl Own {
 }
 
 impl Node {
-    /// Runs a future once, in the background. An error or a panic is reported under `name`. The drain waits for the future, up to a quarter of
+    /// Runs a future once, in the background. An error or a panic is reported under `name`. The drain waits for the future, until shortly before
     /// `drain.deadline`.
     ///
     /// # Errors
