@@ -434,6 +434,15 @@ async function publish({ status }, quotes) {
   assert.equal(report.accepted, quotes.length, JSON.stringify(report));
 }
 
+/** Deletes the nodes of a StatefulSet. kubectl can wait for ever, because their successors have the same names. */
+async function replacePods(namespace) {
+  const path = `/api/v1/namespaces/${namespace}/pods?labelSelector=app.kubernetes.io/name=tickwire`;
+  const ids = async (method) => (await plane.api(method, path)).items.map(({ metadata }) => metadata.uid);
+  const deleted = await ids("DELETE");
+  assert.notEqual(deleted.length, 0);
+  await eventually(async () => !(await ids("GET")).some((id) => deleted.includes(id)), { what: "the pods are gone", within: 90_000 });
+}
+
 test("a release with volumes and a sink", async (t) => {
   await machines();
   await market("delete", "persistentvolumeclaims", "--all");
@@ -452,7 +461,7 @@ test("a release with volumes and a sink", async (t) => {
     const pods = await united(3);
     const quotes = Array.from({ length: 60 }, (_, index) => ({ symbol: `S${index}`, last: `${index + 1}` }));
     await publish(pods[0], quotes);
-    await market("delete", "pods", ...pods.map(({ metadata }) => metadata.name));
+    await replacePods("market");
     await united(3);
     receiver.isUp = true;
     await received(quotes.length);
@@ -537,7 +546,7 @@ test("a site", async (t) => {
     await united(0);
     await shows("2", "stale");
     await coap(site, "plant/paris/heat?retain=1&", "-m", "put", "-e", "21.5");
-    await paris("delete", "pod", "paris-tickwire-0");
+    await replacePods("paris");
     await eventually(() => paris("wait", "--for=condition=Ready", "pod/paris-tickwire-0"), { what: "the site is ready without the core", within: 90_000 });
     await market("scale", "deployment/quotes-tickwire", "--replicas=2");
     const [{ status }] = await united(2);
