@@ -392,6 +392,7 @@ impl Node {
         let disconnects = Arc::new(disconnects);
         let derived_source = Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone(), absent_nodes));
         let formation = Arc::new(Formation::new(peers.clone(), lifecycle.health.clone()));
+        rooms.wait_for(Arc::clone(&formation));
         let site_links = SiteLinks::new(LinkParts {
             formation: Arc::clone(&formation),
             hub: Arc::clone(&mqtt.hub),

@@ -51,7 +51,16 @@ impl Kind for RoomKind {
             }
         };
         let JoinRequest { topic, handle, .. } = request;
-        match self.rooms.rules.join(self.rule.history, &topic, Instant::now(), move || handle.interrupt(), join_reply) {
+        let history = self.rule.history;
+        let interrupt = move || handle.interrupt();
+        if !self.rooms.knows(history, &topic) {
+            let rooms = Arc::clone(&self.rooms);
+            return Joining::later(async move {
+                rooms.known(history, &topic).await;
+                Ok(joined(rooms.rules.join(history, &topic, Instant::now(), interrupt, join_reply).wait().await))
+            });
+        }
+        match self.rooms.rules.join(history, &topic, Instant::now(), interrupt, join_reply) {
             MaybeReady::Ready(room) => joined(room).into(),
             MaybeReady::Waiting(room) => Joining::later(async move { Ok(joined(room.await)) }),
         }

@@ -1,6 +1,9 @@
 //! Runs the rules of [`tickwire_broker::rooms`] with the clock and the runtime of the server.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::{Arc, OnceLock},
+    time::{Duration, Instant},
+};
 
 use futures_util::stream;
 use tickwire_broker::rooms::{
@@ -11,19 +14,49 @@ use tickwire_pubsub::{OriginId, PubSub, Topic, requests::PeerClient, unstable::t
 use tokio_util::sync::CancellationToken;
 
 use super::host::{ReadSaved, RoomHost, to_now};
+use crate::{
+    cluster::Formation,
+    topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS},
+};
+
+const FORMATION_POLL: Duration = Duration::from_millis(50);
 
 /// The rooms of a node.
 #[derive(Debug)]
 pub(crate) struct Rooms {
     pub(crate) rules: Arc<rules::Rooms>,
     host: Arc<RoomHost>,
+    formation: OnceLock<Arc<Formation>>,
 }
 
 impl Rooms {
     /// In a cluster, the rules must be registered for requests, and [`run`](Self::run) must run.
     pub(crate) fn new(pubsub: PubSub, peers: PeerClient, bounds: RoomBounds, saved_in: SavedIn) -> Self {
         let host = Arc::new(RoomHost::default());
-        Self { rules: Arc::new(rules::Rooms::new(pubsub, peers, host.clone(), bounds, saved_in)), host }
+        Self {
+            rules: Arc::new(rules::Rooms::new(pubsub, peers, host.clone(), bounds, saved_in)),
+            host,
+            formation: OnceLock::new(),
+        }
+    }
+
+    /// Lets joins wait until the cluster has formed.
+    pub(crate) fn wait_for(&self, formation: Arc<Formation>) {
+        let _ = self.formation.set(formation);
+    }
+
+    /// Whether this node can find the whole history of a room. Operators need the events also while nodes are missing.
+    pub(crate) fn knows(&self, history: usize, topic: &Topic) -> bool {
+        self.formation.get().is_none_or(|formation| formation.is_formed())
+            || history == 0
+            || [CLUSTER_EVENTS, DEVICE_EVENTS].contains(&topic.as_str())
+    }
+
+    /// Waits until it [can](Self::knows). Otherwise, a new member would get old messages as new ones.
+    pub(super) async fn known(&self, history: usize, topic: &Topic) {
+        while !self.knows(history, topic) {
+            tokio::time::sleep(FORMATION_POLL).await;
+        }
     }
 
     /// Sends a message to everyone in the room except its sender, and adds it to the history.

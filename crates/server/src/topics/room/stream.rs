@@ -32,6 +32,7 @@ struct StreamInterruption {
 impl StreamRooms {
     /// After this, the node gets all messages of the room.
     pub(crate) async fn join(&mut self, rooms: &Rooms, history: usize, topic: &Topic) {
+        rooms.known(history, topic).await;
         let interruption = Arc::clone(self.interruption.get_or_insert_default());
         let interrupt = move || {
             interruption.has_happened.store(true, Ordering::Release);
