@@ -13,7 +13,7 @@ use tickwire_pubsub::Delivery;
 
 use crate::{
     auth::Principal,
-    messages::{content, name_of, with_n},
+    messages::{content, marked, name_of, with_n},
     streams::{ReadableTopic, StreamEnd, StreamRegistry, StreamSubscription, SubscribeError, TopicSnapshot},
 };
 
@@ -41,7 +41,7 @@ impl FollowedTopic {
         let mut stream = Box::new(stream);
         let mut payloads = VecDeque::new();
         if let Some(TopicSnapshot::Ticker(snapshot)) = stream.add(&topic, None).await? {
-            payloads.extend(snapshot.quote);
+            payloads.extend(snapshot.quote.map(|quote| marked(quote, snapshot.status)));
         }
         Ok(Self { stream, payloads })
     }

@@ -17,7 +17,7 @@ pub(crate) use self::{
     channel::MessagesKind,
     host::{fingerprint_of_symbols, principal_of, session_id},
     hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Hub, HubParts},
-    payload::{content, with_n},
+    payload::{content, marked, with_n},
     rights::{GUARD_MISSING, Place, ShownTopic, Topics, name_of, route_of, topic_of},
     rooms::{RoomSender, room_event},
     rows::BrokerRows,

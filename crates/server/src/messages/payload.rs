@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
+use tickwire_market::{State, Status};
 use tickwire_pubsub::{Broadcast, Class, Payload, Role, json::append_members};
 
 /// The payload of an update that stands for `n` updates.
@@ -15,24 +16,40 @@ pub(crate) fn with_n(payload: Bytes, n: u64) -> Bytes {
     merged.into()
 }
 
-/// The payload of a message. `None` if devices do not get it: the status of a ticker, and the presence of a room, would look like its messages.
+/// The newest value of a ticker, with a mark if it is not live.
+pub(crate) fn marked(quote: Bytes, status: Status) -> Bytes {
+    if status.state == State::Ok { quote } else { with_status(&quote, status.state.as_str()) }
+}
+
+fn with_status(quote: &[u8], status: &str) -> Bytes {
+    let mut marked = Vec::with_capacity(quote.len() + 20);
+    append_members(&mut marked, quote, |out| out.extend_from_slice(format!("\"status\":\"{status}\"").as_bytes()));
+    marked.into()
+}
+
+/// The payload of a message. `None` if devices do not get it: a status without a value, and the presence of a room, would look like its messages.
 pub(crate) fn content(message: &Broadcast) -> Option<Bytes> {
-    /// A ticker that begins again sends its value with other fields around it.
+    /// A ticker that begins again sends its value with other fields around it. So does the status of an edge node whose line fails or returns.
     #[derive(Deserialize)]
     struct Snapshot<'a> {
         #[serde(borrow)]
         quote: Option<&'a RawValue>,
+        #[serde(alias = "state")]
+        status: Option<&'a str>,
     }
     let payload = match &message.payload {
         Payload::Json(payload) | Payload::Binary(payload) => payload,
     };
     match message.class {
         Class::Latest(Role::Update) => Some(payload.clone()),
-        Class::Latest(Role::Snapshot) => {
-            let snapshot: Snapshot<'_> = serde_json::from_slice(payload).ok()?;
-            snapshot.quote.map(|quote| payload.slice_ref(quote.get().as_bytes()))
+        Class::Latest(role) => {
+            let Snapshot { quote, status } = serde_json::from_slice(payload).ok()?;
+            let quote = quote?.get().as_bytes();
+            Some(match status.filter(|status| role == Role::Status || *status != State::Ok.as_str()) {
+                Some(status) => with_status(quote, status),
+                None => payload.slice_ref(quote),
+            })
         }
-        Class::Latest(Role::Status) => None,
         Class::Lossless if message.event.starts_with("presence_") => None,
         Class::Lossless => Some(payload.clone()),
     }

@@ -25,8 +25,8 @@ use crate::{
     gateways::followed::FollowedTopic,
     live::RoomRule,
     messages::{
-        GUARD_MISSING, Hub, Place, RoomSender, ShownTopic, Topics, is_to_user, name_of, principal_of, room_event,
-        route_of, session_id, with_sender,
+        GUARD_MISSING, Hub, Place, RoomSender, ShownTopic, Topics, is_to_user, marked, name_of, principal_of,
+        room_event, route_of, session_id, with_sender,
     },
     streams::{StreamEnd, StreamRegistry, StreamSubscription, SubscribeError, TopicSource},
     telemetry,
@@ -260,11 +260,14 @@ impl Host for CoapHost {
         Box::pin(async move {
             match (place?, room) {
                 (Place::Ticker(symbol), _) => match hub.parts.market.latest(&symbol).wait().await {
-                    Ok(latest) => Ok(Some(latest.quote)),
+                    Ok(latest) => Ok(Some(marked(latest.quote, latest.status))),
                     Err(LatestError::UnknownSymbol) => Ok(None),
                     Err(error @ LatestError::OwnerUnreachable) => Err(RefusalKind::Busy.because(error.to_string())),
                 },
                 (Place::Room(rule), Some(room)) if rule.history > 0 => {
+                    if !hub.parts.rooms.knows(rule.history, &room) {
+                        return Err(RefusalKind::Busy.because("the node waits for the other nodes of its cluster"));
+                    }
                     let last = hub.parts.rooms.rules.recent(rule.history, &room).await.pop();
                     Ok(last.map(|entry| entry.payload))
                 }

@@ -14,7 +14,7 @@ use tickwire_pubsub::{OriginId, Stamp, Topic};
 
 use super::{all_tickers::SymbolQueue, client::MqttClient, command::Command, encoding, protocol::Turn};
 use crate::{
-    messages::{GUARD_MISSING, Place, Topics, name_of},
+    messages::{GUARD_MISSING, Place, Topics, marked, name_of},
     topic_names::{INTERNAL_PREFIX, MQTT_TRADES_PREFIX},
     topics::trades::SNAPSHOT_TRADES,
 };
@@ -196,7 +196,8 @@ impl Turn<'_> {
         answer: Result<JoinSnapshot, JoinRefusal>,
     ) {
         // A symbol without a quote may get one later.
-        let (quote, floor) = answer.map_or((None, None), |snapshot| (snapshot.quote, snapshot.floor));
+        let floor = answer.as_ref().ok().and_then(|snapshot| snapshot.floor);
+        let quote = answer.ok().and_then(|snapshot| Some(marked(snapshot.quote?, snapshot.status)));
         if self.still_follows(key, slot, subscription) {
             self.start_with(key, slot, subscription, quote, floor);
         }

@@ -67,7 +67,11 @@ async fn read(state: &HttpState, principal: &Principal, name: &str) -> Result<Ma
         LatestError::OwnerUnreachable => owner_unreachable(&error),
     })?;
     let statistics = state.derived_source.statistics_of(&symbol).await;
-    Ok(values(&symbol, Prices::of(&latest), &statistics, price))
+    let mut values = values(&symbol, Prices::of(&latest), &statistics, price);
+    if latest.status.state != tickwire_market::State::Ok {
+        values.insert("status".to_owned(), json!(latest.status.state.as_str()));
+    }
+    Ok(values)
 }
 
 /// The members that the protocol has for a symbol. Its price is the chart's price, to which change and range belong. Only a symbol without a mid
