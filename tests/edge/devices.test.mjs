@@ -8,13 +8,10 @@ import { formCluster, until } from "../logic/nodes.mjs";
 import { hasUplinks, metric, siteKey, startCore } from "./nodes.mjs";
 import { OPERATOR, coapDevice, command, cut, hasSentAll, mqttAt, mqttDevice, payloadsOf, send, startPlant } from "./plant.mjs";
 
-/** The core's subscribers have room for a whole queue of a site. */
-const SETTINGS = `${OPERATOR}[mqtt]\nsession_bytes = "16MiB"\n`;
-
 /** Each test has its own site, which may send its plant's topics and speak for its devices. */
 const keyOf = (site) => siteKey(site, { publish: [`plant/${site}/*`, "device/*"], devices: [`${site}-*`] });
 
-const startCoreFor = (t, ...sites) => startCore(t, 3, SETTINGS + sites.map(keyOf).join(""), { mqtt: true });
+const startCoreFor = (t, ...sites) => startCore(t, 3, OPERATOR + sites.map(keyOf).join(""), { mqtt: true });
 
 /** The texts of the numbers from `first` to before `end`. */
 const numbers = (first, end) => Array.from({ length: end - first }, (_, index) => String(first + index));
@@ -173,19 +170,19 @@ describe("devices at sites", { concurrency: true }, () => {
       assert.deepEqual(valve.received.map(({ payload }) => payload), ["before", "after"]);
     });
 
-    add("the core refuses topics outside of publish, and does not reach devices outside of devices", async (t) => {
+    add("the site refuses topics outside of its key, and the core does not reach devices outside of devices", async (t) => {
       const edge = await startPlant(t, core, "rights", { edge: 'send = ["plant/*", "device/*"]' });
       const subscriber = await mqttAt(t, core[2], { filters: ["plant/elsewhere/#", "plant/rights/#", "device/stranger/#", "device/rights-1/heat"] });
       const own = await mqttDevice(t, edge, "rights-1");
       const stranger = await mqttDevice(t, edge, "stranger");
 
-      await send(own, "plant/elsewhere/count", "1");
-      await send(stranger, "device/stranger/heat", "2");
+      await assert.rejects(send(own, "plant/elsewhere/count", "1"), { code: 0x87 });
+      await assert.rejects(send(stranger, "device/stranger/heat", "2"), { code: 0x87 });
       await send(own, "device/rights-1/heat", "3");
       await send(own, "plant/rights/count", "4");
       await payloadsOf(subscriber, "plant/rights/count", 1, [edge]);
       assert.deepEqual(subscriber.received.map(({ payload }) => payload), ["3", "4"]);
-      await until("two counted refusals", async () => (await counted(edge, "refused_by_core")) === 2, [edge]);
+      assert.equal(await counted(edge, "refused"), 2);
       await hasSentAll(edge);
 
       assert.equal(await replyTo(edge, "stranger", "from the site"), "did from the site");
@@ -269,7 +266,7 @@ describe("devices at sites", { concurrency: true }, () => {
 
   test("a site keeps its queue until all nodes of the core have started", async (t) => {
     const topic = "plant/early/count";
-    const core = await startCore(t, 3, SETTINGS + keyOf("early"), { mqtt: true, args: ["--set", "cluster.expect=3", "--set", "cluster.join_timeout=1s"] });
+    const core = await startCore(t, 3, OPERATOR + keyOf("early"), { mqtt: true, args: ["--set", "cluster.expect=3", "--set", "cluster.join_timeout=1s"] });
     const edge = await startPlant(t, core, "early");
     const counter = await mqttAt(t, edge, { name: "early-counter" });
     await Promise.all(core.map((node) => node.down("SIGKILL")));

@@ -10,7 +10,8 @@ use std::{
 
 use bytes::Bytes;
 use tickwire_edge::{
-    Action, CoreHeartbeat, EdgeMutation, Frame, FrameCodec, HEARTBEAT_INTERVAL, Lookup, Mirror, Outbox, Uplinks,
+    Action, CoreHeartbeat, EdgeMutation, FrameCodec, HEARTBEAT_INTERVAL, Lookup, Mirror, Uplinks,
+    unstable::{FrameSender, Lag, Mark, Next, ReceivedBytes, set_late},
 };
 use tickwire_faults::mutate;
 use tickwire_market::{JoinSnapshot, MarketConfig, Moment, Resume, Since, State, Status};
@@ -42,6 +43,7 @@ struct CoreNode {
 
 enum ToSite {
     Heartbeat(CoreHeartbeat),
+    Mark(Mark),
     Frames(Bytes),
     End,
 }
@@ -52,8 +54,10 @@ struct Link {
     to_core: VecDeque<(Duration, Vec<(u64, Topic)>)>,
     to_site: VecDeque<(Duration, ToSite)>,
     next_heartbeat: Duration,
-    outbox: Outbox,
-    writer: FrameCodec,
+    confirmations: VecDeque<(Duration, u64)>,
+    sender: FrameSender,
+    received: ReceivedBytes,
+    lag: Lag,
     reader: FrameCodec,
     has_ended: bool,
 }
@@ -72,6 +76,10 @@ struct World {
     time: Duration,
     delay: Duration,
     interval: Duration,
+    /// The time that the line needs for one byte of frames.
+    byte_time: Duration,
+    /// Whether the core has started without its values.
+    is_core_empty: bool,
     is_cut: bool,
     is_quoting: bool,
     topics: [Topic; SYMBOLS],
@@ -105,6 +113,15 @@ fn ensure(holds: bool, failure: &str) -> Outcome {
     if holds { Ok(()) } else { Err(failure.to_owned()) }
 }
 
+impl Link {
+    /// The message arrives after all earlier ones, and then needs its own time.
+    fn send(&mut self, mark: Option<Mark>, message: ToSite, earliest: Duration, takes: Duration) {
+        let start = self.to_site.back().map_or(earliest, |(last, _)| earliest.max(*last));
+        self.to_site.extend(mark.map(|mark| (start, ToSite::Mark(mark))));
+        self.to_site.push_back((start + takes, message));
+    }
+}
+
 impl Client {
     fn take(&mut self, message: &Broadcast) -> Outcome {
         let stamp = message.stamp.unwrap();
@@ -133,6 +150,8 @@ impl World {
             random,
             start,
             time: Duration::ZERO,
+            byte_time: Duration::ZERO,
+            is_core_empty: false,
             is_cut: false,
             is_quoting: true,
             topics: ["A", "B", "C"].map(|symbol| Topic::new(&format!("ticker:{symbol}")).unwrap()),
@@ -168,7 +187,7 @@ impl World {
         let update = Arc::new(Broadcast::latest(topic, "update".into(), payload, Role::Update, stamp, now));
         self.nodes.iter_mut().filter(|node| !node.is_split).for_each(|node| node.newest = self.newest);
         for link in self.links.values_mut().filter(|link| !self.nodes[link.node].is_split) {
-            link.outbox.receive(&update);
+            link.sender.outbox.receive(&update);
         }
     }
 
@@ -185,18 +204,23 @@ impl World {
                 link.next_heartbeat = self.time + HEARTBEAT_INTERVAL;
                 let (name, is_draining) = (link.node.to_string(), node.is_draining);
                 let heartbeat = CoreHeartbeat { node: name, nodes: 3, is_draining, ..CoreHeartbeat::default() };
-                link.to_site.push_back((arrival, ToSite::Heartbeat(heartbeat)));
+                link.send(link.sender.mark(now), ToSite::Heartbeat(heartbeat), arrival, Duration::ZERO);
             }
             let interest = link.to_core.pop_front_if(|(at, _)| *at <= self.time && !self.is_cut);
             for (id, topic) in interest.into_iter().flat_map(|(_, topics)| topics) {
                 let symbol = self.topics.iter().position(|known| *known == topic).unwrap();
-                link.outbox.follow(id, &topic, true);
-                link.outbox.answer(id, &topic, &snapshot(node.newest[symbol]), now);
+                link.sender.outbox.follow(id, &topic, true);
+                let mut snapshot = snapshot(node.newest[symbol]);
+                snapshot.quote.take_if(|_| self.is_core_empty);
+                link.sender.outbox.answer(id, &topic, &snapshot, now);
             }
-            let (mut frames, mut bytes) = (Vec::<Frame>::new(), Vec::new());
-            link.outbox.take(now, &mut frames).unwrap();
-            frames.iter().for_each(|frame| link.writer.write(frame, &mut bytes));
-            link.to_site.extend((!bytes.is_empty()).then(|| (arrival, ToSite::Frames(bytes.into()))));
+            while let Some((_, total)) = link.confirmations.pop_front_if(|(at, _)| *at <= self.time && !self.is_cut) {
+                link.sender.confirm(total, now);
+            }
+            while let Next::Send(mark, frames) = link.sender.take(now).unwrap() {
+                let takes = self.byte_time * u32::try_from(frames.len()).unwrap();
+                link.send(mark, ToSite::Frames(frames), arrival, takes);
+            }
         }
     }
 
@@ -210,16 +234,25 @@ impl World {
                 let actions = match message {
                     ToSite::Heartbeat(heartbeat) => self.uplinks.heartbeat(number, &heartbeat, now.instant),
                     ToSite::End => [vec![Action::Close(number)], self.uplinks.closed(number, now.instant)].concat(),
+                    ToSite::Mark(mark) => {
+                        link.lag.note(mark, now.instant);
+                        Vec::new()
+                    }
                     ToSite::Frames(mut bytes) => {
+                        link.confirmations
+                            .extend(link.received.add(bytes.len()).map(|total| (self.time + self.delay, total)));
                         while !bytes.is_empty() {
                             let frame = link.reader.read(&mut bytes, |_| true).unwrap().unwrap();
-                            self.mirror.receive(frame, self.delay, now, out);
+                            self.mirror.receive(frame, link.lag.delay(now.instant), now, out);
                         }
                         Vec::new()
                     }
                 };
                 self.apply(actions, out);
             }
+        }
+        if let Some(link) = self.uplinks.active().and_then(|(number, _)| self.links.get_mut(&number)) {
+            set_late(&mut self.mirror, link.lag.is_late(HEARTBEAT_INTERVAL, now.instant), now, out);
         }
         let actions = self.uplinks.tick(now.instant);
         self.apply(actions, out);
@@ -232,16 +265,20 @@ impl World {
                 // An attempt during a cut gets no answer.
                 Action::Dial { .. } if self.is_cut => {}
                 Action::Dial { link: number, address } => {
-                    let link = Link {
+                    let mut link = Link {
                         node: address,
                         to_core: VecDeque::new(),
                         to_site: VecDeque::new(),
                         next_heartbeat: arrival,
-                        outbox: Outbox::new(self.interval),
-                        writer: FrameCodec::default(),
+                        confirmations: VecDeque::new(),
+                        sender: FrameSender::new(self.interval, self.now().instant),
+                        received: ReceivedBytes::default(),
+                        lag: Lag::default(),
                         reader: FrameCodec::default(),
                         has_ended: false,
                     };
+                    link.sender.expect_confirmations();
+                    link.lag.note_round_trip(2 * self.delay);
                     self.links.insert(number, link);
                 }
                 Action::Activate(number) => {
@@ -317,6 +354,49 @@ impl World {
         ensure(is_marked || seconds < NOTICED.as_secs(), "a value is live during a cut")
     }
 
+    /// Sends 900 quotes a second over a line with so many bytes a second. Returns the age of the last value, if it is live.
+    fn overload(&mut self, bytes_per_second: u32) -> Result<Option<Duration>, String> {
+        self.byte_time = Duration::from_secs(1) / bytes_per_second;
+        self.is_quoting = false;
+        let mut quoted_at = BTreeMap::new();
+        let mut live_age = None;
+        for _ in 0..2_000 {
+            for symbol in (0..SYMBOLS).cycle().take(18) {
+                self.quote(symbol);
+                quoted_at.entry(self.newest[0]).or_insert(self.time);
+            }
+            self.run(STEP)?;
+            let shown = self.mirror.last_known(&self.topics[0], None, false, self.now());
+            let Some(age) = quoted_at.get(&shown.floor.unwrap()).map(|at| self.time.saturating_sub(*at)) else {
+                continue;
+            };
+            ensure(shown.age.unwrap().abs_diff(age) < Duration::from_millis(400), "a value has a wrong age")?;
+            live_age = self.clients[0].is_live.then_some(age);
+            ensure(live_age < Some(Duration::from_secs(15)), "an old value is live")?;
+        }
+        self.byte_time = Duration::ZERO;
+        Ok(live_age)
+    }
+
+    /// All nodes start again without a store.
+    fn lose_values(&mut self) -> Outcome {
+        self.is_quoting = false;
+        self.nodes.iter_mut().for_each(|node| node.is_down = true);
+        self.run(NOTICED)?;
+        for stamp in &mut self.newest {
+            stamp.epoch.clock += 1;
+            stamp.epoch.incarnation += 1;
+            stamp.seq = 0;
+        }
+        self.is_core_empty = true;
+        self.nodes.fill_with(|| CoreNode { newest: self.newest, ..CoreNode::default() });
+        self.run(NOTICED)?;
+        self.mirror.sweep(|_| false, self.now().instant + Duration::from_hours(1));
+        let values = self.mirror.list(None, SYMBOLS, self.now());
+        self.is_core_empty = false;
+        ensure(values.iter().filter(|it| it.status.state == State::Stale).count() == SYMBOLS, "a last value is gone")
+    }
+
     /// The node of the active uplink dies, freezes or drains.
     fn lose_node(&mut self) -> Outcome {
         let times_stale = |world: &Self| world.clients.iter().map(|client| client.times_stale).sum::<u32>();
@@ -345,12 +425,35 @@ impl World {
 
 fn random_faults(seed: u64) -> Outcome {
     let mut world = World::new(seed)?;
-    let faults: [Fault; 3] = [World::cut, World::lose_node, World::change_to_split_node];
+    let faults: [Fault; 4] = [World::lose_values, World::cut, World::lose_node, World::change_to_split_node];
     for _ in 0..6 {
         faults[world.random.usize(..faults.len())](&mut world)?;
         world.settle()?;
     }
     Ok(())
+}
+
+fn narrow_line(seed: u64) -> Outcome {
+    let mut world = World::new(seed)?;
+    ensure(
+        world.overload(4_000)?.is_some_and(|age| age < Duration::from_secs(7)),
+        "a narrow line has no recent value",
+    )?;
+    world.settle()
+}
+
+/// The first window alone takes half a minute.
+fn crawling_line(seed: u64) -> Outcome {
+    let mut world = World::new(seed)?;
+    world.overload(600)?;
+    world.run(Duration::from_secs(20))?;
+    world.settle()
+}
+
+#[test]
+fn any_seed_shows_recent_or_stale_values_at_an_edge_node_with_little_bandwidth() {
+    let _active = mutate_named(EdgeMutation::ALL);
+    try_seeds(|seed| narrow_line(seed).and_then(|()| crawling_line(seed)).err());
 }
 
 #[test]
@@ -361,7 +464,7 @@ fn any_seed_explains_each_gap_at_an_edge_node() {
 
 #[test]
 fn simulator_finds_each_mutation_of_edge_nodes() {
-    let found: [(_, Scenario, _); 10] = [
+    let found: [(_, Scenario, _); 16] = [
         (EdgeMutation::CutUnmarked, random_faults, "live during a cut"),
         (EdgeMutation::GapUnexplained, random_faults, "n does not explain"),
         (EdgeMutation::MergedUncounted, random_faults, "n does not explain"),
@@ -372,6 +475,12 @@ fn simulator_finds_each_mutation_of_edge_nodes() {
         (EdgeMutation::StandbyUnused, random_faults, "although there was a second uplink"),
         (EdgeMutation::RepeatsPublished, site_queue::changing_links, "out of order"),
         (EdgeMutation::ClaimIgnored, site_queue::changing_links, "out of order"),
+        (EdgeMutation::LineFlooded, narrow_line, "no recent value"),
+        (EdgeMutation::WaitingUnmerged, narrow_line, "no recent value"),
+        (EdgeMutation::LineDelayIgnored, narrow_line, "wrong age"),
+        (EdgeMutation::LateValueLive, crawling_line, "old value is live"),
+        (EdgeMutation::EmptyCoreBelieved, random_faults, "last value is gone"),
+        (EdgeMutation::RunIgnored, site_queue::restored_folders, "is lost"),
     ];
     assert_eq!(found.map(|(mutation, ..)| mutation), EdgeMutation::ALL);
     for (mutation, scenario, reason) in found {

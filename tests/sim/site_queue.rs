@@ -2,9 +2,13 @@
 //!
 //! The shared state puts all changes of the receipt in one order, which `shared_state` checks.
 
-use std::{collections::VecDeque, ops::Range, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    ops::Range,
+    time::Duration,
+};
 
-use tickwire_edge::{EdgeMutation, Receipt, Step};
+use tickwire_edge::{EdgeMutation, Receipt, Step, unstable::queue_of};
 
 use crate::seeds::{mutate_named, try_seeds};
 
@@ -105,8 +109,62 @@ fn crashing_nodes(seed: u64) -> Result<(), String> {
     if repeats > crashes * BATCH_MAX { Err(format!("{crashes} crashes repeat {repeats} messages")) } else { Ok(()) }
 }
 
+/// The queue on the disk of a site.
+#[derive(Clone, Default)]
+struct Folder {
+    /// By position: the queue of each message, and its content.
+    messages: Vec<(u64, u64)>,
+    confirmed: usize,
+}
+
+impl Folder {
+    /// Sends the waiting messages. The core has a receipt for each queue. Returns the published contents.
+    fn send(&mut self, receipts: &mut BTreeMap<u64, Core>) -> Vec<u64> {
+        let mut published = Vec::new();
+        for batch in self.messages[self.confirmed..].chunk_by(|one, other| one.0 == other.0) {
+            let core = receipts.entry(batch[0].0).or_default();
+            let positions = self.confirmed as u64..(self.confirmed + batch.len()) as u64;
+            let mut link = Link { number: 1, batches: VecDeque::from_iter(Some(positions)), read: None, claimed: None };
+            while link.step(core).is_none() {}
+            published
+                .extend(core.published.drain(..).map(|position| self.messages[usize::try_from(position).unwrap()].1));
+            self.confirmed += batch.len();
+        }
+        published
+    }
+}
+
+/// The site starts again and again with an older copy of its folder, which may have unconfirmed messages.
+pub(crate) fn restored_folders(seed: u64) -> Result<(), String> {
+    const FOLDER_ID: u64 = 1;
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut folder = Folder::default();
+    let mut copies = vec![folder.clone()];
+    let mut receipts = BTreeMap::new();
+    let mut published = Vec::new();
+    // Version 0.4.0 has queued the first messages.
+    let mut run = None;
+    for content in 0..MESSAGES {
+        folder.messages.push((queue_of(run, FOLDER_ID), content));
+        match random.u8(..20) {
+            0 => copies.push(folder.clone()),
+            1 => {
+                published.extend(folder.send(&mut receipts));
+                folder = random.choice(&copies).unwrap().clone();
+                run = Some(random.u64(2..));
+            }
+            2..6 => published.extend(folder.send(&mut receipts)),
+            _ => {}
+        }
+    }
+    published.extend(folder.send(&mut receipts));
+    if published.into_iter().eq(0..MESSAGES) { Ok(()) } else { Err("a message is lost or repeated".to_owned()) }
+}
+
 #[test]
 fn any_seed_publishes_the_queue_of_an_edge_node_in_order() {
     let _active = mutate_named(EdgeMutation::ALL);
-    try_seeds(|seed| changing_links(seed).and_then(|()| crashing_nodes(seed)).err());
+    try_seeds(|seed| {
+        changing_links(seed).and_then(|()| crashing_nodes(seed)).and_then(|()| restored_folders(seed)).err()
+    });
 }

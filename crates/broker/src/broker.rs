@@ -20,7 +20,7 @@ use tickwire_pubsub::requests::PeerClient;
 
 use crate::{
     CoreQueue, DropReason, Event, FilterTree, Host, Retained, SessionId, SiteDevices, StoreKind,
-    clients::{ClientSession, Subscriber, Timers},
+    clients::{ClientSession, SlowSessions, Subscriber, Timers},
     cluster::Cluster,
     routing::Devices,
     store::Saver,
@@ -119,6 +119,7 @@ pub struct Broker {
     pub(crate) core_queue: OnceLock<Arc<dyn CoreQueue>>,
     pub(crate) site_devices: OnceLock<Weak<dyn SiteDevices>>,
     pub(crate) timers: Timers,
+    pub(crate) slow_sessions: SlowSessions,
     /// Sessions need messages from other nodes or from the store soon.
     pub(crate) upkeep: Wakeup,
     /// The node stops, and accepts no more sessions.
@@ -147,6 +148,7 @@ impl Broker {
             cluster: (has_gateways && !peers.is_single_node()).then(|| Cluster::new(limits.missed_bytes)),
             saver: store.filter(|_| has_gateways).map(|kind| Saver::new(kind, Arc::clone(&host))),
             timers: Timers::default(),
+            slow_sessions: SlowSessions::default(),
             host,
             peers,
             limits,

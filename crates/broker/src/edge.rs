@@ -8,8 +8,9 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use tickwire_faults::mutated;
 
-use crate::{Broker, CommandOutcome, Message, Published, Qos, Refusal, routing::Origin};
+use crate::{Broker, BrokerMutation, CommandOutcome, Message, Published, Qos, Refusal, routing::Origin};
 
 /// Keeps chosen messages of an edge node for the core.
 pub trait CoreQueue: Send + Sync + Debug {
@@ -21,6 +22,13 @@ pub trait CoreQueue: Send + Sync + Debug {
 
     /// Appends a message that expires after this time. The future resolves when it would survive a crash.
     fn append(&self, message: &Message, expires_in: Option<Duration>) -> BoxFuture<'static, ()>;
+
+    /// Whether a message with so many bytes in its topic, properties and payload can never reach the core.
+    #[doc(hidden)]
+    fn is_too_large(&self, bytes: usize) -> bool {
+        let _ = bytes;
+        false
+    }
 }
 
 /// The devices that are connected to edge nodes.
@@ -97,6 +105,25 @@ impl Broker {
     ) -> Published {
         message.is_from_site = true;
         let expires_at = expires_in.map(|left| self.now().saturating_add(crate::broker::millis(left)));
-        self.publish_of_client(message.expiring(expires_at), Origin { is_repeat, ..Origin::default() })
+        self.publish_of_client(
+            message.expiring(expires_at),
+            Origin { is_repeat, is_awaited: true, ..Origin::default() },
+        )
     }
+}
+
+/// Like [`Broker::admit_of_site`], for a message that its device has sent at this time. It is not retained if its topic has changed since then.
+#[must_use]
+pub fn admit_sent_at(broker: &Broker, mut message: Message, sent_us: i64) -> Message {
+    if mutated(BrokerMutation::SiteMessageIsNew) {
+        return broker.admit_of_site(message);
+    }
+    message.retain = message.retain && broker.retained.read().changed_at(&message.topic) <= Some(sent_us);
+    message.published_at(sent_us)
+}
+
+/// Whether this is an edge node that cannot queue a message of this size, however often it is repeated.
+#[must_use]
+pub fn is_too_large_for_core(broker: &Broker, bytes: usize) -> bool {
+    broker.core_queue.get().is_some_and(|queue| queue.is_too_large(bytes))
 }

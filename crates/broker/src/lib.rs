@@ -22,6 +22,8 @@ mod routing;
 mod session;
 mod store;
 mod tree;
+#[doc(hidden)]
+pub mod unstable;
 mod wait;
 
 pub use broker::{Broker, BrokerParts, Limits, Usage};

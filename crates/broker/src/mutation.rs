@@ -77,6 +77,20 @@ tickwire_faults::mutations! {
     UnconfirmedForwardDropped,
     /// A node that stops begins and saves a session for a client that it then refuses.
     StoppingNodeBeginsSession,
+    /// Publishers do not wait for a connected client whose queue fills.
+    SlowClientOverrun,
+    /// Publishers wait for a client that takes nothing.
+    StalledClientAwaited,
+    /// A new connection gets an unacknowledged command again after its deadline.
+    ExpiredCommandRepeated,
+    /// The deadline of a command begins again at the node of its device.
+    DeadlineRestarted,
+    /// The removal of a retained message is forgotten after a day.
+    RemovalForgotten,
+    /// A retained message that expires leaves no removal, so the one before it can return.
+    ExpiryForgotten,
+    /// A message that has waited at a site gets the time of its arrival.
+    SiteMessageIsNew,
 }
 
 tickwire_faults::mutations! {

@@ -168,10 +168,16 @@ impl Retained {
 
     /// Forgets the older half of the removals. Returns their topics, and when they were removed.
     pub fn forget_older_removals(&mut self) -> Vec<(Arc<str>, i64)> {
-        let mut times: Vec<_> = self.removed.values().copied().collect();
-        if times.is_empty() {
+        self.limit_removals(i64::MAX, 0)
+    }
+
+    /// If more than `count_max` removals are from before a time, forgets the older half of them. Returns their topics and times.
+    pub(crate) fn limit_removals(&mut self, before: i64, count_max: usize) -> Vec<(Arc<str>, i64)> {
+        let old = || self.removed.values().copied().filter(|at| *at < before);
+        if self.removed.len() <= count_max || old().count() <= count_max {
             return Vec::new();
         }
+        let mut times: Vec<_> = old().collect();
         let middle = times.len() / 2;
         let (_, median, _) = times.select_nth_unstable(middle);
         self.forget_removed(*median + 1)

@@ -9,7 +9,7 @@ use hashbrown::HashSet;
 use smallvec::SmallVec;
 use tickwire_faults::mutated;
 
-use crate::{BrokerMutation, Message, MessageId, Qos};
+use crate::{BrokerMutation, Message, MessageId, Qos, routing::command_end};
 
 /// How many messages with QoS 1 and 2 a client gets before it acknowledges one, if it allows more.
 const UNACKNOWLEDGED_MAX: usize = 100;
@@ -220,9 +220,7 @@ impl Session {
         let mut dropped = SmallVec::new();
         let len = queued.message.len();
         while self.waiting_messages() >= limits.messages || self.bytes + len > limits.bytes {
-            self.passed = self.passed.saturating_sub(self.fleeting.is_empty().into());
-            let Some(oldest) = self.fleeting.pop_front().or_else(|| self.waiting.pop_front()) else { break };
-            self.bytes -= oldest.message.len();
+            let Some(oldest) = self.drop_oldest() else { break };
             dropped.push(oldest);
         }
         self.bytes += len;
@@ -232,6 +230,22 @@ impl Session {
             self.waiting.push_back(queued)
         }
         dropped
+    }
+
+    /// Drops the oldest messages beyond this size, except for the last one, and returns them.
+    pub(crate) fn shorten(&mut self, bytes: usize) -> Vec<Queued> {
+        let mut dropped = Vec::new();
+        while self.bytes > bytes && self.waiting_messages() > 1 {
+            dropped.extend(self.drop_oldest());
+        }
+        dropped
+    }
+
+    fn drop_oldest(&mut self) -> Option<Queued> {
+        self.passed = self.passed.saturating_sub(self.fleeting.is_empty().into());
+        let oldest = self.fleeting.pop_front().or_else(|| self.waiting.pop_front())?;
+        self.bytes -= oldest.message.len();
+        Some(oldest)
     }
 
     /// The number of messages that wait to be sent.
@@ -281,6 +295,9 @@ impl Session {
         let may_repeat = repeated < usize::from(receive_maximum) || mutated(BrokerMutation::RepeatsUnlimited);
         if self.to_repeat > 0 && may_repeat {
             let sent = &self.sent[repeated];
+            if sent.queued.as_ref().is_some_and(|queued| is_expired_command(&queued.message, now)) {
+                return self.finish(sent.packet_id).flatten().map(Delivery::Expired);
+            }
             self.to_repeat -= 1;
             return Some(match &sent.queued {
                 Some(queued) => {
@@ -303,7 +320,7 @@ impl Session {
         }
         let queued = self.waiting.remove(self.passed as usize)?;
         self.bytes -= queued.message.len();
-        if queued.message.is_expired(now) {
+        if queued.message.is_expired(now) || is_expired_command(&queued.message, now) {
             return Some(Delivery::Expired(queued));
         }
         let packet_id = self.next_id();
@@ -364,6 +381,12 @@ impl Session {
     pub fn released(&mut self, packet_id: u16) -> bool {
         self.received.remove(&packet_id).is_some()
     }
+}
+
+/// A message that has expired at another node arrives with one millisecond left.
+#[inline]
+fn is_expired_command(message: &Message, now: u64) -> bool {
+    command_end(message).is_some_and(|end| end <= now + 1) && !mutated(BrokerMutation::ExpiredCommandRepeated)
 }
 
 fn take_first(queue: &mut VecDeque<Queued>, takes: impl Fn(&Queued) -> bool) -> Option<Queued> {

@@ -42,7 +42,7 @@ impl Wakeup {
     }
 }
 
-/// The work that an acknowledgement waits for: rows on their way to the store, and messages on their way to the new holder of a session.
+/// The work that an acknowledgement waits for: rows on their way to the store, messages on their way to the new holder of a session, and slow clients.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
     is_awaited: bool,
@@ -52,6 +52,10 @@ pub(crate) struct Pending {
 impl Pending {
     pub(crate) fn new(is_awaited: bool) -> Self {
         Self { is_awaited, shared: None }
+    }
+
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.is_awaited
     }
 
     /// Adds work, which ends when the result is dropped. `None` if nobody waits for it.

@@ -7,12 +7,17 @@
 //! of a site once.
 
 mod frame;
+mod lag;
 mod message;
 mod mirror;
 mod mutation;
+mod notice;
 mod outbox;
 mod patch;
 mod receipt;
+mod sender;
+#[doc(hidden)]
+pub mod unstable;
 mod uplinks;
 mod wire;
 

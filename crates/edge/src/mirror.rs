@@ -18,6 +18,9 @@ use crate::{EdgeMutation, Frame};
 /// How long a topic is followed after its last client has left.
 const UNUSED_MAX: Duration = Duration::from_secs(60);
 
+/// The same for a value that the core has lost. It could not be fetched again.
+const UNCONFIRMED_UNUSED_MAX: Duration = Duration::from_hours(24);
+
 /// The pause before the core is asked again for a topic that it has refused.
 const REFUSED_PAUSE: Duration = Duration::from_secs(5);
 
@@ -52,6 +55,7 @@ pub struct Mirror {
     topics: HashMap<u64, Followed>,
     last_id: u64,
     is_linked: bool,
+    is_late: bool,
     events: Events,
 }
 
@@ -68,7 +72,7 @@ impl Mirror {
     #[must_use]
     pub fn new(config: MarketConfig) -> Self {
         let (ids, topics) = (HashMap::new(), HashMap::new());
-        Self { config, ids, topics, last_id: 0, is_linked: false, events: Events::default() }
+        Self { config, ids, topics, last_id: 0, is_linked: false, is_late: false, events: Events::default() }
     }
 
     /// Whether a link carries updates.
@@ -100,7 +104,8 @@ impl Mirror {
         }
         self.last_id += 1;
         self.ids.insert(topic.clone(), self.last_id);
-        let followed = Followed { topic: topic.clone(), used_at: now, refused_at: None, ticker: Ticker::default() };
+        let ticker = Ticker::new(self.is_late);
+        let followed = Followed { topic: topic.clone(), used_at: now, refused_at: None, ticker };
         self.topics.insert(self.last_id, followed);
         Some((self.last_id, true))
     }
@@ -201,7 +206,8 @@ impl Mirror {
             let is_empty = followed.refused_at.is_some()
                 || (Symbol::from_ticker_topic(&followed.topic).is_some() && !followed.ticker.has_value());
             let unused_for = now.saturating_duration_since(followed.used_at);
-            if (is_empty && unused_for >= self.config.owner_timeout) || (self.is_linked && unused_for >= UNUSED_MAX) {
+            let unused_max = if followed.ticker.has_unconfirmed_value() { UNCONFIRMED_UNUSED_MAX } else { UNUSED_MAX };
+            if (is_empty && unused_for >= self.config.owner_timeout) || (self.is_linked && unused_for >= unused_max) {
                 swept.left.push((*id, followed.topic.clone()));
             }
         }
@@ -210,5 +216,14 @@ impl Mirror {
             self.ids.remove(topic);
         }
         swept
+    }
+}
+
+/// All values are stale while the line is too far behind. Appends the statuses for the clients.
+pub fn set_late(mirror: &mut Mirror, is_late: bool, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
+    if std::mem::replace(&mut mirror.is_late, is_late) != is_late {
+        for Followed { topic, ticker, .. } in mirror.topics.values_mut() {
+            ticker.set_late(is_late, topic, &mirror.events, now, out);
+        }
     }
 }

@@ -25,4 +25,16 @@ tickwire_faults::mutations! {
     RepeatsPublished,
     /// Two links of a site publish the same batch at the same time.
     ClaimIgnored,
+    /// The core sends frames however many the site has not confirmed.
+    LineFlooded,
+    /// Updates that have waited for a narrow line are sent one by one.
+    WaitingUnmerged,
+    /// The age of a value lacks the time that it has waited on the line.
+    LineDelayIgnored,
+    /// Values stay live on a line that is far behind.
+    LateValueLive,
+    /// A core that has started without its values removes those of the site.
+    EmptyCoreBelieved,
+    /// The messages of a restored folder get the identities of earlier ones.
+    RunIgnored,
 }

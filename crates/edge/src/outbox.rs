@@ -29,10 +29,12 @@ pub struct Overflow;
 pub struct Outbox {
     interval: Duration,
     topics: HashMap<Topic, Followed>,
-    /// The topics with waiting messages.
-    changed: Vec<Topic>,
-    /// Those of them for which a client waits.
-    answered: Vec<Topic>,
+    /// The topics whose messages are due, in turn, each with the time since which they are.
+    round: VecDeque<(Topic, Instant)>,
+    /// The other topics with waiting messages, which form the next round.
+    changed: VecDeque<(Topic, Instant)>,
+    /// The topics for which a client waits.
+    answered: VecDeque<Topic>,
     waiting: usize,
     not_before: Option<Instant>,
     has_overflowed: bool,
@@ -55,8 +57,9 @@ impl Outbox {
         Self {
             interval,
             topics: HashMap::new(),
-            changed: Vec::new(),
-            answered: Vec::new(),
+            round: VecDeque::new(),
+            changed: VecDeque::new(),
+            answered: VecDeque::new(),
             waiting: 0,
             not_before: None,
             has_overflowed: false,
@@ -84,9 +87,14 @@ impl Outbox {
             true => followed.messages.push_back(message),
             false => followed.messages.push_front(message),
         }
+        if followed.messages.len() > 1 && !std::mem::replace(&mut followed.is_changed, true) {
+            self.changed.push_back((topic.clone(), now));
+        }
         self.waiting += 1;
-        self.has_overflowed |= self.waiting > UNMERGED_MAX + MERGED_MAX * self.topics.len();
-        self.answered.push(topic.clone());
+        // The lists keep the names of topics that have ended.
+        let waiting = self.waiting.max(self.answered.len()).max(self.changed.len());
+        self.has_overflowed |= waiting > UNMERGED_MAX + MERGED_MAX * self.topics.len();
+        self.answered.push_back(topic.clone());
     }
 
     /// Takes a message. Returns whether it is the first one that waits, so that the reader must be woken.
@@ -98,23 +106,19 @@ impl Outbox {
         // The edge node fetches trades that it has not got.
         let is_merged =
             self.waiting >= UNMERGED_MAX || (!self.interval.is_zero() && matches!(message.payload, Payload::Json(_)));
-        let epoch = |message: &Broadcast| message.stamp.map(|stamp| stamp.epoch);
-        let is_replaced = |(last, _): &&mut (Arc<Broadcast>, u32)| {
-            is_merged && last.class == message.class && epoch(last) == epoch(message) && last.stamp <= message.stamp
-        };
-        if let Some((last, covers)) = followed.messages.back_mut().filter(is_replaced) {
-            let earlier = if mutated(EdgeMutation::MergedUncounted) { 0 } else { *covers };
-            (*last, *covers) = (Arc::clone(message), earlier.saturating_add(message.covers));
-        } else if self.waiting < limit {
-            followed.messages.push_back((Arc::clone(message), message.covers));
-            self.waiting += 1;
-        } else {
-            self.has_overflowed = true;
+        if !is_merged || !followed.replace_last(message, message.covers) {
+            if self.waiting < limit {
+                followed.messages.push_back((Arc::clone(message), message.covers));
+                self.waiting += 1;
+            } else {
+                self.has_overflowed = true;
+            }
         }
         if std::mem::replace(&mut followed.is_changed, true) {
             return false;
         }
-        self.changed.push(message.topic.clone());
+        self.changed.push_back((message.topic.clone(), message.accepted_at));
+        self.has_overflowed |= self.changed.len() > limit;
         self.changed.len() == 1
     }
 
@@ -123,27 +127,68 @@ impl Outbox {
     /// # Errors
     /// If messages were dropped.
     pub fn take(&mut self, now: Instant, into: &mut Vec<Frame>) -> Result<Option<Instant>, Overflow> {
-        if self.has_overflowed {
-            return Err(Overflow);
-        }
-        let before = into.len();
-        for topic in self.answered.drain(..) {
-            if let Some(followed) = self.topics.get_mut(&topic) {
-                followed.take(now, into);
+        self.check()?;
+        into.extend(std::iter::from_fn(|| self.next_frame(now, Duration::MAX)));
+        Ok(self.due())
+    }
+
+    pub(crate) fn check(&self) -> Result<(), Overflow> {
+        if self.has_overflowed { Err(Overflow) } else { Ok(()) }
+    }
+
+    /// When the next round begins.
+    pub(crate) fn due(&self) -> Option<Instant> {
+        self.not_before.filter(|_| !self.changed.is_empty())
+    }
+
+    /// For how long the next topic has been due.
+    pub(crate) fn behind(&self, now: Instant) -> Duration {
+        let next = || self.changed.front().map(|(_, since)| self.not_before.map_or(*since, |due| due.max(*since)));
+        let since = self.round.front().map(|(_, since)| *since).or_else(next);
+        since.map_or(Duration::ZERO, |since| now.saturating_duration_since(since))
+    }
+
+    /// The next frame that is due. The updates of a topic that has been due for longer than `patience` are merged.
+    pub(crate) fn next_frame(&mut self, now: Instant, patience: Duration) -> Option<Frame> {
+        let frame = self.next_answer(now).or_else(|| self.next_in_turn(now, patience))?;
+        self.waiting -= 1;
+        Some(frame)
+    }
+
+    fn next_answer(&mut self, now: Instant) -> Option<Frame> {
+        loop {
+            let frame = self.topics.get_mut(self.answered.front()?).and_then(|followed| followed.take(now));
+            if frame.as_ref().is_none_or(|frame| frame.role == Role::Snapshot) {
+                self.answered.pop_front();
+            }
+            if frame.is_some() {
+                return frame;
             }
         }
-        let due = self.not_before.filter(|due| *due > now && !self.changed.is_empty());
-        if due.is_none() && !self.changed.is_empty() {
-            self.not_before = Some(now + self.interval);
-            for topic in self.changed.drain(..) {
-                if let Some(followed) = self.topics.get_mut(&topic) {
-                    followed.is_changed = false;
-                    followed.take(now, into);
-                }
+    }
+
+    fn next_in_turn(&mut self, now: Instant, patience: Duration) -> Option<Frame> {
+        loop {
+            if self.round.is_empty() && !self.changed.is_empty() && self.not_before <= Some(now) {
+                let due = self.not_before.replace(now + self.interval).unwrap_or(now);
+                self.round.extend(self.changed.drain(..).map(|(topic, since)| (topic, since.max(due))));
+            }
+            let (topic, since) = self.round.pop_front()?;
+            let Some(followed) = self.topics.get_mut(&topic) else { continue };
+            if now.saturating_duration_since(since) > patience && !mutated(EdgeMutation::WaitingUnmerged) {
+                self.waiting -= followed.merge();
+            }
+            let frame = followed.take(now);
+            followed.is_changed = frame.is_some() && !followed.messages.is_empty();
+            if followed.is_changed {
+                self.round.push_front((topic, since));
+            } else {
+                followed.messages.shrink_to(MERGED_MAX);
+            }
+            if frame.is_some() {
+                return frame;
             }
         }
-        self.waiting -= into.len() - before;
-        Ok(due)
     }
 
     /// The number of waiting messages.
@@ -154,19 +199,39 @@ impl Outbox {
 }
 
 impl Followed {
-    fn take(&mut self, now: Instant, into: &mut Vec<Frame>) {
-        if !self.is_started {
-            return;
+    /// Lets a message stand for the last one too, if it can.
+    fn replace_last(&mut self, message: &Arc<Broadcast>, covers: u32) -> bool {
+        let Some((last, earlier)) = self.messages.back_mut() else { return false };
+        let epoch = |message: &Broadcast| message.stamp.map(|stamp| stamp.epoch);
+        let is_replaced = last.class == message.class && epoch(last) == epoch(message) && last.stamp <= message.stamp;
+        if is_replaced {
+            *last = Arc::clone(message);
+            *earlier = if mutated(EdgeMutation::MergedUncounted) { covers } else { earlier.saturating_add(covers) };
         }
-        into.extend(self.messages.drain(..).map(|(message, covers)| Frame {
+        is_replaced
+    }
+
+    /// Returns the number of messages that were replaced.
+    fn merge(&mut self) -> usize {
+        let before = self.messages.len();
+        for (message, covers) in std::mem::take(&mut self.messages) {
+            if !self.replace_last(&message, covers) {
+                self.messages.push_back((message, covers));
+            }
+        }
+        before - self.messages.len()
+    }
+
+    fn take(&mut self, now: Instant) -> Option<Frame> {
+        let (message, covers) = self.messages.pop_front_if(|_| self.is_started)?;
+        Some(Frame {
             id: self.id,
             role: if let Class::Latest(role) = message.class { role } else { Role::Update },
             stamp: message.stamp.unwrap_or_default(),
             covers,
             age: now.saturating_duration_since(message.accepted_at),
             payload: message.payload.clone(),
-        }));
-        self.messages.shrink_to(MERGED_MAX);
+        })
     }
 }
 

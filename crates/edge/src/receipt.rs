@@ -20,6 +20,9 @@ pub struct Receipt {
     pub next: u64,
     /// The link that publishes a batch at the moment.
     claimed_by: Option<u32>,
+    /// The time of the last published message, in microseconds since the Unix epoch.
+    #[serde(default)]
+    sent_us: i64,
 }
 
 /// What a link does with a batch.
@@ -51,6 +54,24 @@ impl Receipt {
     /// The receipt after a link has published the messages before `end`.
     #[must_use]
     pub fn finished(self, link: u32, end: u64) -> Self {
-        Self { next: self.next.max(end), claimed_by: self.claimed_by.filter(|other| *other != link) }
+        Self { next: self.next.max(end), claimed_by: self.claimed_by.filter(|other| *other != link), ..self }
     }
+}
+
+/// The queue whose receipt counts for a message. A restored folder uses positions again, so each run of the edge node has its own.
+#[must_use]
+pub fn queue_of(run: Option<u64>, folder: u64) -> u64 {
+    run.filter(|_| !mutated(EdgeMutation::RunIgnored)).unwrap_or(folder)
+}
+
+/// The time of the last message of a queue. The next one must be later, also if the next link measures the site's clock differently.
+#[must_use]
+pub fn last_sent_us(receipt: Receipt) -> i64 {
+    receipt.sent_us
+}
+
+/// The receipt after a message with this time.
+#[must_use]
+pub fn with_last_sent(receipt: Receipt, sent_us: i64) -> Receipt {
+    Receipt { sent_us: receipt.sent_us.max(sent_us), ..receipt }
 }

@@ -12,14 +12,17 @@ pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// A link counts as lost after this much silence.
 pub const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// A second uplink that has been silent for longer is on the same broken line as the first one.
-const STANDBY_SILENCE_MAX: Duration = Duration::from_millis(2_500);
+/// The longest time between two heartbeats that a site can choose.
+pub const HEARTBEAT_MAX: Duration = Duration::from_secs(300);
+
+/// A second uplink whose heartbeat is later than this is on the same broken line as the first one.
+const STANDBY_DELAY_MAX: Duration = Duration::from_millis(1_500);
 
 /// The time between two attempts without a link. They overlap, because an attempt that began during a cut may hang long after it.
 const DIAL_INTERVAL: Duration = Duration::from_millis(400);
 
-/// The longest time between two attempts to get a second uplink. A load balancer may lead to the same node again and again.
-const STANDBY_INTERVAL_MAX: Duration = Duration::from_secs(16);
+/// The most heartbeats between two attempts to get a second uplink. A load balancer may lead to the same node again and again.
+const STANDBY_HEARTBEATS_MAX: u32 = 16;
 
 /// The most handshakes at the same time. Each takes some kilobytes, and on a narrow line they delay each other until all fail.
 const HANDSHAKES_MAX: usize = 2;
@@ -62,6 +65,9 @@ pub struct Uplinks {
     /// The pause after the next attempt to get a second uplink.
     standby_interval: Duration,
     round_trip: Duration,
+    heartbeat: Duration,
+    /// Whether the core has had several nodes, so that one address can lead to another one.
+    has_seen_peers: bool,
 }
 
 #[derive(Debug)]
@@ -86,6 +92,8 @@ impl Uplinks {
             next_dial: now,
             standby_interval: DIAL_INTERVAL,
             round_trip: Duration::ZERO,
+            heartbeat: HEARTBEAT_INTERVAL,
+            has_seen_peers: false,
         }
     }
 
@@ -132,6 +140,7 @@ impl Uplinks {
         let CoreHeartbeat { ref node, nodes, is_draining, .. } = *heartbeat;
         let link = Link { number, node: node.clone(), nodes, is_draining, heard_at: now };
         self.handshakes.retain(|(link, _)| *link != number);
+        self.has_seen_peers |= nodes >= 2;
         let is_other_node = self.active.as_ref().is_none_or(|active| active.node != link.node);
         let has_room = self.standby.is_none() && is_other_node;
         match self.find(number) {
@@ -181,7 +190,8 @@ impl Uplinks {
     /// Call it at least ten times a second.
     pub fn tick(&mut self, now: Instant) -> Vec<Action> {
         let mut actions = Vec::new();
-        let is_silent = |link: &&Link| now >= link.heard_at + SILENCE_MAX && !mutated(EdgeMutation::SilenceIgnored);
+        let is_silent =
+            |link: &&Link| now >= link.heard_at + silence_max(self.heartbeat) && !mutated(EdgeMutation::SilenceIgnored);
         let silent: Vec<_> =
             self.standby.iter().chain(&self.active).filter(is_silent).map(|link| link.number).collect();
         for number in silent {
@@ -201,7 +211,7 @@ impl Uplinks {
         let is_needed = self.active.as_ref().is_none_or(|active| active.is_draining);
         let is_useless = |standby: &mut Link| {
             (standby.is_draining && self.active.is_some())
-                || (is_needed && now >= standby.heard_at + STANDBY_SILENCE_MAX)
+                || (is_needed && now >= standby.heard_at + self.heartbeat + STANDBY_DELAY_MAX)
                 || (has_lost_active && mutated(EdgeMutation::StandbyUnused))
         };
         let mut actions = Vec::from_iter(self.standby.take_if(is_useless).map(|link| Action::Close(link.number)));
@@ -218,10 +228,10 @@ impl Uplinks {
             return None;
         }
         let pause = match &self.active {
-            Some(active) if active.nodes < 2 && self.addresses == 1 => return None,
+            Some(active) if active.nodes < 2 && self.addresses == 1 && !self.has_seen_peers => return None,
             Some(active) if !active.is_draining => {
                 let pause = self.standby_interval;
-                self.standby_interval = (2 * pause).min(STANDBY_INTERVAL_MAX);
+                self.standby_interval = (2 * pause).min(STANDBY_HEARTBEATS_MAX * self.heartbeat);
                 pause
             }
             _ => DIAL_INTERVAL,
@@ -231,6 +241,18 @@ impl Uplinks {
         self.dialed += 1;
         Some(Action::Dial { link: self.dialed, address })
     }
+}
+
+/// The links of a site with this time between its heartbeats.
+#[must_use]
+pub fn with_heartbeat(uplinks: Uplinks, heartbeat: Duration) -> Uplinks {
+    Uplinks { heartbeat, ..uplinks }
+}
+
+/// The silence after which such a link counts as lost.
+#[must_use]
+pub fn silence_max(heartbeat: Duration) -> Duration {
+    SILENCE_MAX + 2 * heartbeat.saturating_sub(HEARTBEAT_INTERVAL)
 }
 
 #[cfg(test)]
@@ -251,6 +273,17 @@ mod tests {
         assert_eq!(uplinks.heartbeat(2, &heartbeat("b", 1), now), [Action::Close(2)]);
         assert_eq!(uplinks.tick(now + DIAL_INTERVAL), [Action::Dial { link: 3, address: 2 }]);
         assert_eq!(uplinks.heartbeat(3, &heartbeat("c", 2), now), [Action::Close(1), Action::Activate(3)]);
+    }
+
+    #[test]
+    fn site_behind_a_load_balancer_looks_for_the_lost_peers_of_its_node() {
+        let now = Instant::now();
+        let mut uplinks = Uplinks::new(1, now);
+        uplinks.heartbeat(1, &heartbeat("a", 1), now);
+        assert_eq!(uplinks.tick(now), []);
+        uplinks.heartbeat(1, &heartbeat("a", 3), now);
+        uplinks.heartbeat(1, &heartbeat("a", 1), now);
+        assert!(matches!(uplinks.tick(now)[..], [Action::Dial { .. }]));
     }
 
     #[test]

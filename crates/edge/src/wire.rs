@@ -14,6 +14,7 @@ use tickwire_pubsub::{
 use crate::{
     Batch, Call, Channel, Confirmation, CoreHeartbeat, Follow, FromCore, FromSite, Hello, Malformed, QueuedMessage,
     Rules, SiteHeartbeat, SymbolChanges,
+    notice::{CoreNotice, Mark, SendLimits, SiteNotice},
 };
 
 /// A message of an edge node in protobuf.
@@ -103,7 +104,7 @@ impl FromSite {
             SiteBody::Messages(pb::SiteMessages { queue, first, messages }) => {
                 Self::Messages(Batch { queue, first, messages })
             }
-            SiteBody::Part(_) => return None,
+            SiteBody::Part(_) | SiteBody::Terms(_) | SiteBody::Received(_) => return None,
         })
     }
 }
@@ -185,8 +186,81 @@ impl FromCore {
             CoreBody::Receipt(pb::CoreReceipt { next, refused, code, topic }) => {
                 Self::Confirmation(Confirmation { next, refused, code, topic })
             }
+            CoreBody::Mark(_) | CoreBody::Limits(_) => return Ok(None),
             CoreBody::Part(_) => return Err(Malformed),
         }))
+    }
+}
+
+impl SiteNotice {
+    /// The notice for the link.
+    #[must_use]
+    pub fn into_packet(self) -> SitePacket {
+        let body = match self {
+            Self::Terms(heartbeat) => SiteBody::Terms(pb::SiteTerms { heartbeat_ms: micros(heartbeat) / 1_000 }),
+            Self::Received(bytes) => SiteBody::Received(bytes),
+        };
+        SitePacket { body: Some(body) }
+    }
+
+    /// `None` for other packets.
+    #[must_use]
+    pub fn of(packet: &SitePacket) -> Option<Self> {
+        match packet.body.as_ref()? {
+            SiteBody::Terms(terms) => Some(Self::Terms(Duration::from_millis(terms.heartbeat_ms))),
+            SiteBody::Received(bytes) => Some(Self::Received(*bytes)),
+            _ => None,
+        }
+    }
+}
+
+impl CoreNotice {
+    /// The notice for the link. It has no parts.
+    #[must_use]
+    pub fn into_packet(self) -> CorePacket {
+        let body = match self {
+            Self::Mark(Mark { sent, behind }) => {
+                CoreBody::Mark(pb::CoreMark { sent_ms: micros(sent) / 1_000, behind_ms: micros(behind) / 1_000 })
+            }
+            Self::Limits(SendLimits { devices, message_bytes }) => CoreBody::Limits(pb::CoreLimits {
+                devices: devices.iter().map(ToString::to_string).collect(),
+                message_bytes: message_bytes as u64,
+            }),
+        };
+        CorePacket { body: Some(body) }
+    }
+
+    /// `None` for other packets.
+    #[must_use]
+    pub fn of(packet: &CorePacket) -> Option<Self> {
+        match packet.body.as_ref()? {
+            CoreBody::Mark(mark) => Some(Self::Mark(Mark {
+                sent: Duration::from_millis(mark.sent_ms),
+                behind: Duration::from_millis(mark.behind_ms),
+            })),
+            CoreBody::Limits(limits) => Some(Self::Limits(SendLimits {
+                devices: limits.devices.iter().map(|text| text.parse().ok()).collect::<Option<_>>()?,
+                message_bytes: limits.message_bytes.try_into().unwrap_or(usize::MAX),
+            })),
+            _ => None,
+        }
+    }
+}
+
+impl SendLimits {
+    /// The content of their file.
+    #[must_use]
+    pub fn save(self) -> Vec<u8> {
+        CoreNotice::Limits(self).into_packet().encode_length_delimited_to_vec()
+    }
+
+    /// `None` if the file is damaged.
+    #[must_use]
+    pub fn load(file: &[u8]) -> Option<Self> {
+        match CoreNotice::of(&CorePacket::decode_length_delimited(file).ok()?)? {
+            CoreNotice::Limits(limits) => Some(limits),
+            CoreNotice::Mark(_) => None,
+        }
     }
 }
 
@@ -293,8 +367,8 @@ impl QueuedMessage {
     #[must_use]
     pub fn encode(self) -> Vec<u8> {
         let Self { topic, payload, properties, qos, retain, expires_us } = self;
-        pb::SiteMessage { topic, payload, properties, qos, retain, expires_us: expires_us.unwrap_or(0), run: 0 }
-            .encode_to_vec()
+        let expires_us = expires_us.unwrap_or(0);
+        pb::SiteMessage { topic, payload, properties, qos, retain, expires_us, run: 0, queued_us: 0 }.encode_to_vec()
     }
 
     /// `None` if the bytes are malformed.

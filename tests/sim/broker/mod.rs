@@ -12,6 +12,7 @@ pub(crate) mod ledger;
 pub(crate) mod links;
 pub(crate) mod node;
 pub(crate) mod scenarios;
+mod waiting;
 pub(crate) mod world;
 
 use tickwire_broker::BrokerMutation;
@@ -79,6 +80,11 @@ fn finder(mutation: BrokerMutation) -> (Scenario, &'static str) {
         BranchEndsSubscriptions => (|_| scenarios::faults(EMPTY_BRANCH_SEEDS[0]), "has not got"),
         UnconfirmedForwardDropped => (|_| scenarios::faults(UNCONFIRMED_FORWARD_SEED), "has not got"),
         StoppingNodeBeginsSession => (|_| scenarios::moves_and_restarts(STOPPING_NODE_SEED), "times with QoS 2"),
+        SlowClientOverrun => (waiting::slow_reader, "has lost messages"),
+        StalledClientAwaited => (waiting::slow_reader, "stops its publisher"),
+        ExpiredCommandRepeated | DeadlineRestarted => (waiting::late_commands, "an expired command"),
+        RemovalForgotten | ExpiryForgotten => (waiting::old_folder, "is back"),
+        SiteMessageIsNew => (waiting::retained_at_sites, "an older message"),
         other => panic!("no scenario finds {other:?}"),
     }
 }

@@ -63,6 +63,9 @@ impl Connection {
                     broker.dropped(DropReason::Expired, 1, &self.session.id.client_id);
                 }
                 Some(Delivery::Publish { queued, packet_id, dup }) => {
+                    if let Some(pacing) = &mut state.pacing {
+                        pacing.take(queued.message.len());
+                    }
                     if queued.qos == Qos::ExactlyOnce && !dup {
                         // With another packet identifier, the client would take a repeat for a new message.
                         broker.save_delivery(&self.session, &mut state, &queued, packet_id);
@@ -76,7 +79,7 @@ impl Connection {
                 }
                 None if state.replays.is_empty() => return Flushed::Done,
                 // The replay continues when the client has acknowledged a message.
-                None if state.messages.waiting_bytes() > broker.limits.session_bytes / 2 => return Flushed::Done,
+                None if broker.is_behind(&state) => return Flushed::Done,
                 None if searches == SEARCHES_PER_TURN => {
                     state.wake();
                     return Flushed::Done;
@@ -166,12 +169,22 @@ impl Broker {
         }
         for queued in messages {
             self.save_message(session, state, &queued, pending);
-            let limits = self.queue_limits(state);
+            let mut limits = self.queue_limits(state);
+            if state.messages.waiting_bytes() + queued.message.len() > self.limits.session_bytes / 2 {
+                limits.bytes = limits.bytes.max(self.pace(session, state, queued.message.len(), pending));
+            }
             let lost = self.counted(state, |state| state.messages.push(queued, limits));
-            lost.iter().for_each(|queued| self.forget_message(session, state, queued));
-            self.dropped(DropReason::QueueFull, lost.len(), &session.id.client_id);
+            if !lost.is_empty() {
+                self.lose(session, state, &lost);
+            }
         }
         state.wake();
+    }
+
+    /// Counts the messages that a full queue has dropped.
+    pub(super) fn lose(&self, session: &ClientSession, state: &SessionState, lost: &[Queued]) {
+        lost.iter().for_each(|queued| self.forget_message(session, state, queued));
+        self.dropped(DropReason::QueueFull, lost.len(), &session.id.client_id);
     }
 
     /// Bytes limit the queue of a connected client, and the number of messages too that of an offline one. A queue that is longer after a

@@ -146,7 +146,9 @@ impl Broker {
             }
             let next = self.timers.next_at().map_or(TICK_MS, |at| at.saturating_sub(self.now()));
             // Timers of one tenth of a second are handled together.
-            self.host.sleep(Duration::from_millis(next.clamp(100, TICK_MS))).await;
+            let pause_ms = next.clamp(100, TICK_MS);
+            self.host.sleep(Duration::from_millis(pause_ms)).await;
+            self.check_slow_sessions(pause_ms);
         }
     }
 
@@ -250,6 +252,7 @@ impl Broker {
         }
         state.disconnected_us = self.host.unix_us();
         state.replays = Default::default();
+        self.end_pacing(session, state);
         self.counted(state, |state| state.messages.disconnected());
         self.update_group_role(state);
         state.changed();

@@ -9,6 +9,7 @@ mod copies;
 mod delivery;
 mod known;
 mod lifetime;
+mod pacing;
 mod receiving;
 mod state;
 mod subscriptions;
@@ -24,6 +25,7 @@ pub use self::{
 pub(crate) use self::{
     copies::SessionCopy,
     lifetime::{LastWill, RETURN_TIME_MS, Timers, WillDoubt},
+    pacing::SlowSessions,
     state::{ClientSession, Departure, DepartureStage, FormerNode, Lineage, Phase, Rank, SessionState},
     subscriptions::Subscriber,
 };

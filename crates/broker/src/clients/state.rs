@@ -13,6 +13,7 @@ use tickwire_pubsub::NodeId;
 use super::{
     Address, Gateway, LastWill, SessionCopy, Signal, Subscriber,
     known::KnownIds,
+    pacing::Pacing,
     subscriptions::{Replay, Subscriptions},
 };
 use crate::{
@@ -123,6 +124,8 @@ pub(crate) struct SessionState {
     pub(crate) credential: Credential,
     pub(crate) messages: Session,
     pub(crate) known: KnownIds,
+    /// `None` while the client keeps up.
+    pub(super) pacing: Option<Box<Pacing>>,
     pub(crate) subscriptions: Subscriptions,
     /// How the other nodes know the session in its shared subscriptions.
     pub(crate) group_role: GroupRole,
@@ -177,6 +180,7 @@ impl SessionState {
             credential,
             messages: Session::default(),
             known: KnownIds::default(),
+            pacing: None,
             subscriptions: Subscriptions::default(),
             group_role: GroupRole::None,
             replays: VecDeque::new(),

@@ -12,9 +12,9 @@ use crate::{
     Broker, CommandOutcome, Message, Queued, Refusal, SessionId,
     clients::{Rank, SessionCopy},
     message::{arrived, leaving},
-    routing::{Command, Routed},
+    routing::{Command, Routed, time_left},
     session::Receipt,
-    wait::{Released, done},
+    wait::{Pending, Released, done},
 };
 
 /// How long a node may take to list its symbols.
@@ -163,7 +163,7 @@ impl Broker {
         handlers.serve(move |from, request: Request| broker.answer(from, request));
         let broker = Arc::clone(self);
         // Nobody waits for the result of a message with QoS 0.
-        handlers.receive(move |from, message: WireMessage| drop(broker.receive(from, message)));
+        handlers.receive(move |from, message: WireMessage| drop(broker.receive(from, message, Pending::default())));
         let broker = Arc::clone(self);
         handlers.on_linked(move |node| broker.linked(node));
         let broker = Arc::clone(self);
@@ -182,13 +182,14 @@ impl Broker {
     fn answer(self: &Arc<Self>, from: &NodeId, request: Request) -> BoxFuture<'static, Answer> {
         let broker = Arc::clone(self);
         let answer = match request {
-            Request::Publish(message) => return Box::pin(when_done(self.receive(from, message))),
+            Request::Publish(message) => return Box::pin(when_done(self.receive(from, message, Pending::new(true)))),
             Request::Claim(claim) => return Box::pin(broker.answer_claim(from.clone(), claim)),
             Request::Give(copy) => return Box::pin(self.accept_given(*copy)),
             Request::Forward(forward) => return self.accept_forwarded(*forward),
             Request::Barrier { is_last } => return Box::pin(self.answer_barrier(from, is_last)),
             Request::Take(take) => return Box::pin(broker.answer_take(from.clone(), take)),
-            Request::Command(command) => {
+            Request::Command(mut command) => {
+                command.deadline = time_left(command.deadline, command.awaited_until_us, self.host.unix_us());
                 return Box::pin(async move { Answer::Command(broker.command_here(command).await) });
             }
             Request::KeepForUser { user, message, messages_max } => {

@@ -111,6 +111,7 @@ fn to_request(request: &Request) -> server_mqtt_request::Body {
             payload: command.payload.clone(),
             wants_reply: command.wants_reply,
             deadline_ms: millis(command.deadline),
+            awaited_until_us: command.awaited_until_us,
         }),
         Request::NewestConnection(device) => Body::NewestConnection(device.clone()),
         Request::Devices => Body::Devices(true),
@@ -149,9 +150,10 @@ fn from_request(body: server_mqtt_request::Body) -> Option<Request> {
         },
         Body::Retained(pb::ServerMqttRetainedRequest { after }) => Request::Retained { after },
         Body::Retain(retained) => Request::Retain(from_retained(retained)),
-        Body::Command(pb::ServerMqttCommand { device, payload, wants_reply, deadline_ms }) => {
+        Body::Command(pb::ServerMqttCommand { device, payload, wants_reply, deadline_ms, awaited_until_us }) => {
             let payload = Bytes::copy_from_slice(&payload);
-            Request::Command(Command { device, payload, wants_reply, deadline: Duration::from_millis(deadline_ms) })
+            let deadline = Duration::from_millis(deadline_ms);
+            Request::Command(Command { device, payload, wants_reply, deadline, awaited_until_us })
         }
         Body::NewestConnection(device) => Request::NewestConnection(device),
         Body::Devices(_) => Request::Devices,

@@ -33,6 +33,22 @@ pub fn is_device_name(name: &str) -> bool {
     !name.is_empty() && !name.contains(['/', '+', '#'])
 }
 
+/// When a command expires. `None` for other messages, whose delivery MQTT completes once it has begun.
+#[inline]
+#[must_use]
+pub fn command_end(message: &Message) -> Option<u64> {
+    message.expires_at.filter(|_| number_in(&message.topic, "commands").is_some())
+}
+
+/// The rest of the deadline of a command from another node. A link or a frozen node can hold a request for any time.
+#[must_use]
+pub fn time_left(deadline: Duration, awaited_until_us: Option<i64>, unix_us: i64) -> Duration {
+    let Some(until_us) = awaited_until_us.filter(|_| !mutated(BrokerMutation::DeadlineRestarted)) else {
+        return deadline;
+    };
+    deadline.min(Duration::from_micros(until_us.saturating_sub(unix_us).try_into().unwrap_or(0)))
+}
+
 /// The result of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CommandOutcome {
@@ -59,6 +75,8 @@ pub(crate) struct Command {
     pub(crate) payload: Bytes,
     pub(crate) wants_reply: bool,
     pub(crate) deadline: Duration,
+    /// When the asking node gives up, in microseconds since the Unix epoch.
+    pub(crate) awaited_until_us: Option<i64>,
 }
 
 /// The connected devices of this node.
@@ -197,12 +215,17 @@ impl Broker {
         wants_reply: bool,
         deadline: Duration,
     ) -> CommandOutcome {
-        let command = Command { device: device.to_owned(), payload, wants_reply, deadline };
+        let command = Command { device: device.to_owned(), payload, wants_reply, deadline, awaited_until_us: None };
         let mut is_unknown = self.is_incomplete();
         for node in self.nodes_of_device(device).await {
             let answer = match node == *self.peers.local() {
                 true => Ok(Answer::Command(self.command_here(command.clone()).await)),
-                false => self.peers.ask(&node, &Request::Command(command.clone()), deadline + GRACE).await,
+                false => {
+                    let wait = deadline + GRACE;
+                    let until_us = self.host.unix_us().saturating_add_unsigned(millis(wait).saturating_mul(1_000));
+                    let command = Command { awaited_until_us: Some(until_us), ..command.clone() };
+                    self.peers.ask(&node, &Request::Command(command), wait).await
+                }
             };
             match answer {
                 Ok(Answer::Command(CommandOutcome::Offline)) => {}
@@ -256,10 +279,13 @@ impl Broker {
 
     /// Sends a command to a device at this node.
     pub(crate) async fn command_here(self: &Arc<Self>, command: Command) -> CommandOutcome {
-        let Command { device, payload, wants_reply, deadline } = command;
+        let Command { device, payload, wants_reply, deadline, .. } = command;
         let number = self.host.random();
         let topic: Arc<str> = format!("device/{device}/commands/{number}").into();
         let Some((session, qos)) = self.command_subscriber(&device, &topic) else { return CommandOutcome::Offline };
+        if deadline.is_zero() {
+            return CommandOutcome::Timeout;
+        }
         if self.is_full(&session) {
             return CommandOutcome::QueueFull;
         }

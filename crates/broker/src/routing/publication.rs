@@ -38,8 +38,8 @@ pub enum Refusal {
     /// The node stops.
     #[error("the node stops")]
     Leaving,
-    /// The script of its room does not accept it.
-    #[error("the guard of the room refuses the message")]
+    /// The script of its room, or the key of its site, does not accept it.
+    #[error("the guard of the room or the key of the site refuses the message")]
     Guard,
 }
 
@@ -193,7 +193,7 @@ impl Broker {
         let is_answered = message.qos > Qos::AtMostOnce || is_to_user || origin.is_awaited;
         // It begins before any node is chosen, so that a barrier covers each message that was routed by older knowledge.
         let flight = self.cluster.as_ref().filter(|_| is_answered).map(|cluster| cluster.flights.begin());
-        let mut pending = Pending::new(message.qos > Qos::AtMostOnce);
+        let mut pending = Pending::new(message.qos > Qos::AtMostOnce || origin.is_awaited);
         let mut tally = Tally::default();
         match self.publish_here(&message, Some(origin), GroupChoice::Agreed, &mut pending) {
             // Other nodes have the sessions by now.
@@ -348,7 +348,12 @@ impl Broker {
     }
 
     /// Takes a message of another node. Returns the answer, and the work that it must wait for.
-    pub(crate) fn receive(self: &Arc<Self>, from: &NodeId, message: WireMessage) -> (Answer, Option<Released>) {
+    pub(crate) fn receive(
+        self: &Arc<Self>,
+        from: &NodeId,
+        message: WireMessage,
+        mut pending: Pending,
+    ) -> (Answer, Option<Released>) {
         let now = self.now();
         let WireMessage { message, only_group, .. } = message.arrived(now);
         if !mutated(GatewayMutation::ReplyOnlyAtHolder) {
@@ -356,7 +361,6 @@ impl Broker {
             self.devices.replied(&message);
         }
         let choice = only_group.map_or(GroupChoice::Agreed, GroupChoice::Only);
-        let mut pending = Pending::new(message.qos > Qos::AtMostOnce);
         let routed = self.publish_here(&message, None, choice, &mut pending);
         if let Some(cluster) = self.cluster.as_ref().filter(|_| message.retain) {
             cluster.recently_retained.add(from, &message.topic, now);

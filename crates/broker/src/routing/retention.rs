@@ -4,11 +4,12 @@ use std::{collections::VecDeque, sync::Arc};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tickwire_faults::mutated;
 use tickwire_pubsub::NodeId;
 
 use super::Refusal;
 use crate::{
-    Broker, Message, Qos,
+    Broker, BrokerMutation, Message, Qos,
     cluster::{Answer, Cluster, Request},
     message::{arrived, leaving},
     wait::Pending,
@@ -17,8 +18,11 @@ use crate::{
 /// How many retained messages another node reads at once.
 const PAGE: usize = 500;
 
-/// How long a node remembers that a retained message was removed. A node that was away for longer may bring it back.
+/// How long a node remembers each removal of a retained message, within the limit of retained messages.
 const REMOVED_KEPT_US: i64 = 24 * 3_600 * 1_000_000;
+
+/// How many older removals it remembers. Without its removal, a message returns with an old folder or from the queue of a site.
+const OLD_REMOVALS_MAX: usize = 100_000;
 
 /// How long a message may be on its way from a node that is lost.
 const RECENT_MS: u64 = 15_000;
@@ -101,7 +105,7 @@ impl Broker {
             self.save_retained(message, pending);
         }
         if retained.removed_len() > self.limits.retained {
-            self.forget_retained(retained.forget_older_removals());
+            self.forget_removals(retained.forget_older_removals());
         }
         Ok(())
     }
@@ -160,15 +164,39 @@ impl Broker {
 
     fn retained_or_removal(&self, topic: &Arc<str>) -> Option<Arc<Message>> {
         let retained = self.retained.read();
-        let removal = Message::new(Arc::clone(topic), Bytes::new(), Bytes::new(), Qos::AtMostOnce, true);
-        retained.get(topic).cloned().or_else(|| Some(Arc::new(removal.published_at(retained.changed_at(topic)?))))
+        retained.get(topic).cloned().or_else(|| Some(removal(Arc::clone(topic), retained.changed_at(topic)?)))
     }
 
-    /// Forgets messages that have expired, and which retained messages were removed long ago.
+    /// Removes messages that have expired, and limits the old removals.
     pub(crate) fn tidy_retained(&self) {
         let mut retained = self.retained.write();
-        let mut forgotten = retained.remove_expired(self.now());
-        forgotten.extend(retained.forget_removed(self.host.unix_us() - REMOVED_KEPT_US));
-        self.forget_retained(forgotten);
+        let mut expired = retained.remove_expired(self.now());
+        if self.has_own_folder() && !mutated(BrokerMutation::ExpiryForgotten) {
+            // An old folder can have the message before this one. The server's own records all expire.
+            for (topic, published_us) in expired.extract_if(.., |(topic, _)| !topic.starts_with('$')) {
+                let removal = removal(topic, published_us);
+                self.save_retained(&removal, &mut Pending::default());
+                retained.merge(removal);
+            }
+        }
+        self.forget_retained(expired);
+        let count_max = if mutated(BrokerMutation::RemovalForgotten) { 0 } else { OLD_REMOVALS_MAX };
+        self.forget_removals(retained.limit_removals(self.host.unix_us() - REMOVED_KEPT_US, count_max));
     }
+
+    /// Whether each node of a cluster saves its own copy of the retained messages.
+    fn has_own_folder(&self) -> bool {
+        self.cluster.is_some() && self.saver.is_some() && !self.has_shared_store()
+    }
+
+    fn forget_removals(&self, removals: Vec<(Arc<str>, i64)>) {
+        if let Some(until_us) = removals.iter().map(|(_, at)| *at).max().filter(|_| self.has_own_folder()) {
+            tracing::warn!(until_us, "removals of retained messages are forgotten; an older folder brings them back");
+        }
+        self.forget_retained(removals);
+    }
+}
+
+fn removal(topic: Arc<str>, removed_us: i64) -> Arc<Message> {
+    Arc::new(Message::new(topic, Bytes::new(), Bytes::new(), Qos::AtMostOnce, true).published_at(removed_us))
 }

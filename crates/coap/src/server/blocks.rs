@@ -12,7 +12,7 @@ use super::{
     request::Request,
     respond::{Reply, Written},
 };
-use crate::{Refusal, metrics, packet::Code};
+use crate::{Refusal, RefusalKind, metrics, packet::Code};
 
 /// How long a client may take for the next block. It repeats its request for 45 s.
 const NEXT_BLOCK_WAIT_MS: u64 = 50_000;
@@ -40,6 +40,11 @@ impl Server {
             (is_reader && notification.observation.filter == *filter).then_some((position, observer, notification))
         });
         let (Some((position, observer, notification)), Some(block)) = (found, reply.block2) else { return Ok(false) };
+        if notification.has_expired(self.sender.now) {
+            self.abandon_delivery(index, position);
+            self.pump(index);
+            return Err(RefusalKind::NotFound.because("the command has expired"));
+        }
         reply.is_verified = observer.peer == reply.peer && observer.trust > Trust::None;
         // Some clients ask by repeating their registration, and read the options of the message from its last block.
         let number = (request.observe == Some(0)).then_some(notification.number);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tickwire_broker::{Connection, Outlet, Qos, Queued};
+use tickwire_broker::{Connection, Outlet, Qos, Queued, unstable::command_end};
 use tickwire_faults::mutated;
 
 use super::{
@@ -58,7 +58,7 @@ impl Outlet for ObserverOutlet<'_> {
         }
     }
 
-    fn send(&mut self, queued: &Queued, packet_id: Option<u16>, _is_repeat: bool, _now: u64) -> bool {
+    fn send(&mut self, queued: &Queued, packet_id: Option<u16>, _is_repeat: bool, now: u64) -> bool {
         let topic = &queued.message.topic;
         let Some((position, observation)) = self.observation_of(topic) else {
             metrics::dropped("not_observed", 1);
@@ -77,6 +77,7 @@ impl Outlet for ObserverOutlet<'_> {
             content: Content::new(queued.message.payload.clone(), format_of(topic, false)),
             packet_id,
             is_confirmable: packet_id.is_some(),
+            ends_at: command_end(&queued.message).map(|end| self.sender.now + end.saturating_sub(now)),
             number: 0,
         };
         let observer = &mut self.observers[position];
@@ -136,6 +137,7 @@ impl Server {
                         content,
                         packet_id: None,
                         is_confirmable: !is_ticker,
+                        ends_at: None,
                         number: 0,
                     };
                     observer.is_lives_turn = false;
@@ -185,6 +187,10 @@ impl Server {
             _ if sent.is_ping && trust == Trust::None => return,
             // A ping has its answer.
             None => self.abandon_delivery(index, position),
+            // The session drops the command.
+            Some(delivery) if sent.is_ping && delivery.notification.iter().any(|it| it.has_expired(now)) => {
+                self.abandon_delivery(index, position);
+            }
             // The address may get the notification now.
             Some(_) if sent.is_ping => self.sender.transmit(index, observer, peer),
             // A late request has asked for this block, and the client has forgotten its token.

@@ -269,6 +269,7 @@ impl Server {
             content,
             packet_id: None,
             is_confirmable: true,
+            ends_at: None,
             number,
         };
         let is_busy = observer.delivery.as_ref().is_some_and(|delivery| delivery.notification.is_some());

@@ -92,6 +92,8 @@ pub(super) struct Notification {
     /// Its identifier in the session, if it must stay there until the client has it.
     pub(super) packet_id: Option<u16>,
     pub(super) is_confirmable: bool,
+    /// When a command must no longer be sent.
+    pub(super) ends_at: Option<u64>,
     /// The value of the option Observe with which it was sent last.
     pub(super) number: u32,
 }
@@ -135,6 +137,12 @@ pub(super) struct SentId {
     pub(super) peer: Peer,
     pub(super) message_id: u16,
     pub(super) is_ping: bool,
+}
+
+impl Notification {
+    pub(super) fn has_expired(&self, now: u64) -> bool {
+        self.ends_at.is_some_and(|at| at <= now)
+    }
 }
 
 impl Delivery {
@@ -299,12 +307,12 @@ impl Sender {
         (Stage::Unacknowledged { sent_at: self.now, retransmissions: 0, timeout }, self.now + timeout)
     }
 
-    /// Sends the delivery of an observer to one address of its client. If that may not get so many bytes yet, it gets a ping.
+    /// Sends the delivery of an observer to one address of its client. If that may not get so many bytes yet, or if a command has expired, it gets a ping.
     pub(super) fn transmit(&mut self, index: usize, observer: &mut Observer, peer: Peer) {
         let trust = if peer == observer.peer { observer.trust } else { Trust::of(peer) };
         let number = observer.next_number(self.unix_us);
         let Some(delivery) = observer.delivery.as_deref_mut() else { return };
-        if delivery.notification.is_some() {
+        if delivery.notification.as_ref().is_some_and(|it| !it.has_expired(self.now)) {
             let message_id = self.id_for(index, delivery, peer, trust, false);
             let header = Some(Header { kind: Kind::Confirmable, message_id });
             let written = delivery.notification.as_mut().map(|notification| match delivery.last_block {

@@ -67,6 +67,12 @@ pub(super) struct Ticker {
     awaits_snapshot: bool,
     /// The status that clients have got.
     shown: Option<Status>,
+    /// Whether they have got `stale` because of the line.
+    is_line_shown: bool,
+    /// Whether the line is too far behind.
+    is_late: bool,
+    /// The position of a core that has lost the value. Clients keep theirs until it has a new one.
+    empty_at: Option<Stamp>,
 }
 
 #[derive(Debug)]
@@ -96,6 +102,26 @@ struct Shown<'a> {
 }
 
 impl Ticker {
+    pub(super) fn new(is_late: bool) -> Self {
+        Self { is_late, ..Self::default() }
+    }
+
+    pub(super) fn has_unconfirmed_value(&self) -> bool {
+        self.has_value() && !self.is_confirmed
+    }
+
+    pub(super) fn set_late(
+        &mut self,
+        is_late: bool,
+        topic: &Topic,
+        events: &Events,
+        now: Moment,
+        out: &mut Vec<Arc<Broadcast>>,
+    ) {
+        self.is_late = is_late;
+        self.show_status(topic, events, now, out);
+    }
+
     pub(super) fn has_value(&self) -> bool {
         self.value.is_some()
     }
@@ -119,7 +145,12 @@ impl Ticker {
     ) {
         let is_older = Some(frame.stamp) < self.stamp;
         if frame.role == Role::Update {
+            if let Some(start) = self.empty_at.take().filter(|start| start.epoch == frame.stamp.epoch) {
+                self.begin_epoch(topic, start, None, events, now, out);
+            }
             self.is_confirmed |= !is_older;
+            // Some clients take each update for live, so the status follows it again.
+            self.is_line_shown &= !self.is_late;
             self.update(topic, frame, events, now, out);
             return self.show_status(topic, events, now, out);
         }
@@ -133,13 +164,24 @@ impl Ticker {
         self.status_stamp = frame.stamp;
         self.is_live_at_core = shown.status == State::Ok.as_str();
         if frame.role == Role::Snapshot {
+            let is_lost = !is_older && shown.quote.is_none() && self.may_be_lost(frame.stamp, is_first);
+            self.empty_at = is_lost.then_some(frame.stamp);
             // The node of this link is behind the one before, for example in a split of the core.
-            self.is_confirmed = !is_older || mutated(EdgeMutation::OlderValueLive);
-            if !is_older {
+            self.is_confirmed = !is_lost && (!is_older || mutated(EdgeMutation::OlderValueLive));
+            if !is_older && !is_lost {
                 self.start(topic, &frame, &shown, events, now, out);
             }
         }
         self.show_status(topic, events, now, out);
+    }
+
+    /// Whether a snapshot without a value may come from a restart of the core. A link or a process that has had the value reports a removal.
+    fn may_be_lost(&self, empty: Stamp, is_first: bool) -> bool {
+        let process = |stamp: Stamp| (stamp.epoch.node, stamp.epoch.incarnation);
+        self.has_value()
+            && (is_first || !self.is_confirmed)
+            && self.stamp.map(process) != Some(process(empty))
+            && !mutated(EdgeMutation::EmptyCoreBelieved)
     }
 
     fn update(&mut self, topic: &Topic, frame: Frame, events: &Events, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
@@ -180,20 +222,33 @@ impl Ticker {
                 self.update(topic, Frame { role: Role::Update, covers, age, payload, ..*frame }, events, now, out);
             }
             (_, json) => {
-                self.stamp = Some(frame.stamp);
-                self.value = json.map(|json| Value { json, age, received_at: now.instant });
-                self.ring.clear();
-                // Without a status, no client has joined yet.
-                if self.shown.is_some() {
-                    let snapshot = self.newest(frame.stamp, self.status(now), now);
-                    out.push(events.own(topic, Role::Snapshot, frame.stamp, snapshot.to_json(), now));
-                }
+                let value = json.map(|json| Value { json, age, received_at: now.instant });
+                self.begin_epoch(topic, frame.stamp, value, events, now, out);
             }
         }
     }
 
+    fn begin_epoch(
+        &mut self,
+        topic: &Topic,
+        stamp: Stamp,
+        value: Option<Value>,
+        events: &Events,
+        now: Moment,
+        out: &mut Vec<Arc<Broadcast>>,
+    ) {
+        self.stamp = Some(stamp);
+        self.value = value;
+        self.ring.clear();
+        // Without a status, no client has joined yet.
+        if self.shown.is_some() {
+            let snapshot = self.newest(stamp, self.status(now), now);
+            out.push(events.own(topic, Role::Snapshot, stamp, snapshot.to_json(), now));
+        }
+    }
+
     fn status(&self, now: Moment) -> Status {
-        let state = if self.is_confirmed && self.is_live_at_core { State::Ok } else { State::Stale };
+        let state = if self.is_confirmed && !self.is_late && self.is_live_at_core { State::Ok } else { State::Stale };
         self.shown.filter(|shown| shown.state == state).unwrap_or_else(|| {
             let age = self.age(now).filter(|_| state == State::Stale).unwrap_or_default();
             Status { state, since_us: now.unix_us.saturating_sub(age.as_micros().try_into().unwrap_or(i64::MAX)) }
@@ -203,8 +258,13 @@ impl Ticker {
     fn show_status(&mut self, topic: &Topic, events: &Events, now: Moment, out: &mut Vec<Arc<Broadcast>>) {
         let Some(stamp) = self.stamp else { return };
         let status = self.status(now);
-        if self.shown.replace(status).is_some_and(|shown| shown != status) {
-            out.push(events.own(topic, Role::Status, stamp, status.to_json(), now));
+        let is_line = !self.is_confirmed || self.is_late;
+        let has_line_changed = std::mem::replace(&mut self.is_line_shown, is_line) != is_line;
+        // Devices get only values, so they need the value again with its mark.
+        let value = self.value.as_ref().filter(|_| has_line_changed);
+        if self.shown.replace(status).is_some_and(|shown| shown != status || value.is_some()) {
+            let json = value.map_or_else(|| status.to_json(), |value| with_quote(status, &value.json));
+            out.push(events.own(topic, Role::Status, stamp, json, now));
         }
     }
 
@@ -286,6 +346,12 @@ impl Ticker {
         let missed = self.ring.range(if is_merged { self.ring.len() - 1 } else { first }..);
         Ok(missed.map(|kept| with_n(&kept.json, kept.seq - std::mem::replace(&mut last, kept.seq))).collect())
     }
+}
+
+fn with_quote(status: Status, quote: &[u8]) -> Bytes {
+    let mut out = Vec::new();
+    append_members(&mut out, &status.to_json(), |out| out.extend(b"\"quote\":".iter().chain(quote)));
+    out.into()
 }
 
 fn with_n(update: &Bytes, n: u64) -> Bytes {

@@ -1020,7 +1020,7 @@ impl TradeEffect {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FromSite {
-    #[prost(oneof = "from_site::Body", tags = "1, 2, 3, 4, 5, 6, 7")]
+    #[prost(oneof = "from_site::Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
     pub body: ::core::option::Option<from_site::Body>,
 }
 /// Nested message and enum types in `FromSite`.
@@ -1041,11 +1041,16 @@ pub mod from_site {
         Messages(super::SiteMessages),
         #[prost(message, tag = "7")]
         Part(super::EdgePart),
+        #[prost(message, tag = "8")]
+        Terms(super::SiteTerms),
+        /// the bytes of all `frames` on this link so far; sent whenever they have grown by 2,048
+        #[prost(uint64, tag = "9")]
+        Received(u64),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FromCore {
-    #[prost(oneof = "from_core::Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "from_core::Body", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub body: ::core::option::Option<from_core::Body>,
 }
 /// Nested message and enum types in `FromCore`.
@@ -1073,6 +1078,10 @@ pub mod from_core {
         Receipt(super::CoreReceipt),
         #[prost(message, tag = "10")]
         Part(super::EdgePart),
+        #[prost(message, tag = "11")]
+        Mark(super::CoreMark),
+        #[prost(message, tag = "12")]
+        Limits(super::CoreLimits),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1088,7 +1097,32 @@ pub struct SiteHello {
     #[prost(uint64, tag = "4")]
     pub interval_us: u64,
 }
-/// Sent every second.
+/// Follows the hello. The edge node reads marks and limits, and sends `received`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SiteTerms {
+    /// the time between two heartbeats of each side
+    #[prost(uint64, tag = "1")]
+    pub heartbeat_ms: u64,
+}
+/// Precedes each heartbeat, and frames that leave 250 ms or more after the last mark.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CoreMark {
+    /// since the link was opened
+    #[prost(uint64, tag = "1")]
+    pub sent_ms: u64,
+    /// how long updates have waited for the line
+    #[prost(uint64, tag = "2")]
+    pub behind_ms: u64,
+}
+/// The core refuses the messages beyond these limits.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CoreLimits {
+    #[prost(string, repeated, tag = "1")]
+    pub devices: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "2")]
+    pub message_bytes: u64,
+}
+/// Sent every second, unless the terms say otherwise.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SiteHeartbeat {
     /// by the edge node's monotonic clock; not 0
@@ -1104,7 +1138,7 @@ pub struct SiteHeartbeat {
     #[prost(uint64, tag = "5")]
     pub queued: u64,
 }
-/// Sent every second.
+/// Sent as often as that of the edge node, and when `nodes` or `draining` changes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CoreHeartbeat {
     #[prost(string, tag = "1")]
@@ -1191,6 +1225,9 @@ pub struct SiteMessage {
     /// random for each start of the edge node. Unless it is 0, it is the `queue` of the message
     #[prost(fixed64, tag = "7")]
     pub run: u64,
+    /// since the Unix epoch; 0: unknown
+    #[prost(sint64, tag = "8")]
+    pub queued_us: i64,
 }
 /// The core needs no message before this position again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3603,6 +3640,9 @@ pub struct ServerMqttCommand {
     pub wants_reply: bool,
     #[prost(uint64, tag = "4")]
     pub deadline_ms: u64,
+    /// since the Unix epoch
+    #[prost(sint64, optional, tag = "5")]
+    pub awaited_until_us: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerMqttCommandOutcome {
@@ -3698,6 +3738,9 @@ pub mod server_site_request {
         /// to an edge node: by the clock in its heartbeats
         #[prost(uint64, optional, tag = "5")]
         pub expires_ms: ::core::option::Option<u64>,
+        /// to a node of the core: since the Unix epoch
+        #[prost(sint64, optional, tag = "6")]
+        pub awaited_until_us: ::core::option::Option<i64>,
     }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Body {

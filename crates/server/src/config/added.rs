@@ -43,6 +43,11 @@ impl Config {
         BarPrices::new(rules.iter().map(|(symbols, price)| (symbols.as_str(), price.parse().ok())))
     }
 
+    /// `mqtt.when_slow`: whether a slow subscriber loses messages at once.
+    pub(crate) fn overruns_slow_clients(&self) -> bool {
+        self.added::<String>("mqtt.when_slow").is_some_and(|word| word == "drop")
+    }
+
     /// `limits.rooms`: the number of rooms whose history a node keeps.
     pub(crate) fn rooms_max(&self) -> Option<usize> {
         self.added("limits.rooms")

@@ -21,6 +21,7 @@ pub(crate) struct EdgeConfig {
     /// The topics that are followed without clients.
     pub(crate) follow: Vec<Pattern>,
     pub(crate) interval: Duration,
+    pub(crate) heartbeat: Duration,
     pub(crate) path: Option<PathBuf>,
     /// The topics that go to the core. `None`: those that the key may publish.
     pub(crate) send: Option<Vec<Pattern>>,
@@ -61,6 +62,7 @@ impl Config {
             ca: self.added("edge.ca"),
             follow: patterns(self.added("edge.follow")?),
             interval: parse_duration(&self.added::<String>("edge.interval")?)?,
+            heartbeat: parse_duration(&self.added::<String>("edge.heartbeat")?)?,
             path: self.added("edge.path"),
             send: self.added("edge.send").map(patterns),
             queue_bytes: parse_size(&self.added::<String>("edge.queue_bytes")?)?,

@@ -14,6 +14,7 @@ pub(super) const UPLINKS: &str = "tickwire_edge_uplinks";
 pub(super) const CUTS: &str = "tickwire_edge_cuts_total";
 pub(super) const ROUND_TRIP: &str = "tickwire_edge_round_trip_seconds";
 pub(super) const CLOCK_AHEAD: &str = "tickwire_edge_clock_ahead_seconds";
+pub(super) const LATE: &str = "tickwire_edge_late";
 pub(super) const TOPICS: &str = "tickwire_edge_topics";
 pub(super) const QUEUED: &str = "tickwire_edge_queue_messages";
 pub(super) const QUEUE_FILL: &str = "tickwire_edge_queue_fill_ratio";
@@ -34,6 +35,7 @@ pub(crate) fn describe() {
     describe_counter!(CUTS, Unit::Count, "Times that this edge node has lost all links");
     describe_gauge!(ROUND_TRIP, Unit::Seconds, "Round trip to the core");
     describe_gauge!(CLOCK_AHEAD, Unit::Seconds, "How far the clock of this edge node is ahead of the core's");
+    describe_gauge!(LATE, "1 while the values of this edge node are stale because its line is too far behind");
     describe_gauge!(TOPICS, Unit::Count, "Topics that this edge node follows");
     describe_gauge!(QUEUED, Unit::Count, "Messages that wait for the core");
     describe_gauge!(QUEUE_FILL, "Size of the queue on disk, as a part of edge.queue_bytes");

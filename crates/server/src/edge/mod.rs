@@ -9,6 +9,6 @@ mod site;
 pub(crate) mod wire;
 
 pub(crate) use self::{
-    links::{LinkEnd, LinkParts, SiteLinks},
+    links::{Arrival, LinkEnd, LinkParts, SiteLinks},
     site::{Site, SiteParts},
 };

@@ -1,4 +1,4 @@
-//! The requests about the devices at sites, and the runs of queued messages, in protobuf.
+//! The requests about the devices at sites, and the runs and times of queued messages, in protobuf.
 
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ pub(crate) enum SiteRequest {
         deadline: Duration,
         /// To an edge node: by the clock in its heartbeats.
         expires_at: Option<Duration>,
+        /// To a node of the core: its latest end, in microseconds since the Unix epoch.
+        awaited_until_us: Option<i64>,
     },
     List,
 }
@@ -68,13 +70,16 @@ impl Request for SiteRequest {
     fn encode(&self, body: &mut BytesMut) {
         let request = match self.clone() {
             Self::Find(device) => Body::Find(device),
-            Self::Command { device, payload, wants_reply, deadline, expires_at } => Body::Command(Command {
-                device,
-                payload,
-                wants_reply,
-                deadline_ms: millis(deadline),
-                expires_ms: expires_at.map(millis),
-            }),
+            Self::Command { device, payload, wants_reply, deadline, expires_at, awaited_until_us } => {
+                Body::Command(Command {
+                    device,
+                    payload,
+                    wants_reply,
+                    deadline_ms: millis(deadline),
+                    expires_ms: expires_at.map(millis),
+                    awaited_until_us,
+                })
+            }
             Self::List => Body::List(true),
         };
         write_message(&pb::ServerSiteRequest { body: Some(request) }, body);
@@ -83,7 +88,7 @@ impl Request for SiteRequest {
     fn decode(body: Bytes) -> Option<Self> {
         Some(match pb::ServerSiteRequest::decode(body).ok()?.body? {
             Body::Find(device) => Self::Find(device),
-            Body::Command(Command { device, payload, wants_reply, deadline_ms, expires_ms }) => {
+            Body::Command(Command { device, payload, wants_reply, deadline_ms, expires_ms, awaited_until_us }) => {
                 let deadline = Duration::from_millis(deadline_ms).min(COMMAND_DEADLINE_MAX);
                 Self::Command {
                     device,
@@ -91,6 +96,7 @@ impl Request for SiteRequest {
                     wants_reply,
                     deadline,
                     expires_at: expires_ms.map(Duration::from_millis),
+                    awaited_until_us,
                 }
             }
             Body::List(_) => Self::List,
@@ -115,13 +121,18 @@ impl Request for SiteRequest {
     }
 }
 
-/// Adds the run of the edge node to an encoded message.
-pub(super) fn with_run(mut message: Vec<u8>, run: u64) -> Vec<u8> {
-    message.extend(pb::SiteMessage { run, ..pb::SiteMessage::default() }.encode_to_vec());
+/// Adds the run of the edge node and the time to an encoded message.
+pub(super) fn with_origin(mut message: Vec<u8>, run: u64, queued_us: i64) -> Vec<u8> {
+    message.extend(pb::SiteMessage { run, queued_us, ..pb::SiteMessage::default() }.encode_to_vec());
     message
 }
 
 /// `None` for a message that version 0.4.0 has queued.
 pub(super) fn run_of(message: &Bytes) -> Option<u64> {
     Some(pb::SiteMessage::decode(message.clone()).ok()?.run).filter(|run| *run != 0)
+}
+
+/// When a message was queued, by the clock of its site. `None` if version 0.4.0 has done it.
+pub(super) fn queued_us_of(message: &Bytes) -> Option<i64> {
+    Some(pb::SiteMessage::decode(message.clone()).ok()?.queued_us).filter(|at| *at != 0)
 }

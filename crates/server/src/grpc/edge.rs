@@ -3,11 +3,14 @@
 use std::sync::Arc;
 
 use futures_util::StreamExt as _;
-use tickwire_edge::{CorePacket, Parts, SitePacket};
+use tickwire_edge::{CorePacket, Parts, SitePacket, unstable::SiteNotice};
 use tonic::{Code, Request};
 
 use super::{Answers, GrpcState, Incoming, call::Call, error::GrpcError};
-use crate::{admission::Connection, edge::LinkEnd};
+use crate::{
+    admission::Connection,
+    edge::{Arrival, LinkEnd},
+};
 
 /// Lasts until one side ends it. `limits.max_connection_age` lets open calls continue.
 pub(super) async fn uplink(
@@ -19,7 +22,9 @@ pub(super) async fn uplink(
     let headers = request.metadata().as_ref().clone();
     let mut parts = Parts::default();
     let incoming = request.into_inner().map(move |packet| match packet {
+        Ok(Ok(packet)) if let Some(notice) = SiteNotice::of(&packet) => Ok(Arrival::Notice(notice)),
         Ok(packet) => (packet.ok().and_then(|packet| parts.read_of_site(packet).ok()))
+            .map(|message| message.map_or(Arrival::Part, Arrival::Message))
             .ok_or(LinkEnd::Malformed("a message cannot be decoded, or its parts have more than 4 MiB")),
         Err(status) if status.code() == Code::OutOfRange => Err(LinkEnd::Limit("a message has more than 4 MiB")),
         Err(_) => Err(LinkEnd::Closed),

@@ -131,6 +131,10 @@ impl SubscribeStream {
                 }
                 Some(TopicSnapshot::State(value)) => {
                     snapshots.extend(state::snapshot(&topic.topic, &value).map(Into::into));
+                    snapshots.extend(
+                        state::stale_since(&value)
+                            .map(|status| RepeatedStatus::new(topic.topic.clone(), Some(status)).message()),
+                    );
                 }
                 None => {}
             }
@@ -202,6 +206,7 @@ fn min_interval(max_rate_ms: u32) -> Result<Option<Duration>, GrpcError> {
 fn status_in(snapshot: Option<&TopicSnapshot>) -> Option<tickwire_market::Status> {
     match snapshot? {
         TopicSnapshot::Ticker(snapshot) => Some(snapshot.status),
+        TopicSnapshot::State(reply) if let Some(status) = state::stale_since(reply) => Some(status),
         TopicSnapshot::Trades(_) | TopicSnapshot::Derived(_) | TopicSnapshot::State(_) => {
             Some(tickwire_market::Status { state: State::Ok, since_us: Moment::now().unix_us })
         }

@@ -10,6 +10,7 @@ use futures_util::stream;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tickwire_channels::json::canonical;
+use tickwire_market::{State, Status};
 use tickwire_proto::v1::{self as pb, subscribe_response::Message};
 use tickwire_pubsub::Topic;
 use tonic::{Code, Request};
@@ -131,6 +132,16 @@ pub(super) fn snapshot(topic: &Topic, reply: &[u8]) -> Option<pb::SubscribeRespo
     let StateJson { state, epoch, seq, .. } = serde_json::from_slice(reply).ok()?;
     let snapshot = pb::StateSnapshot { epoch, seq, records: texts(state.unwrap_or_default()) };
     Some(pb::SubscribeResponse { topic: topic.to_string(), message: Some(Message::State(snapshot)) })
+}
+
+/// The status in the reply to a join, if the state is a stale copy.
+pub(super) fn stale_since(reply: &[u8]) -> Option<Status> {
+    #[derive(Deserialize)]
+    struct Marked {
+        since_us: i64,
+    }
+    let Marked { since_us } = serde_json::from_slice(reply).ok()?;
+    Some(Status { state: State::Stale, since_us })
 }
 
 /// A change of a state.

@@ -9,7 +9,10 @@ use std::{
 use ::metrics::gauge;
 use futures_util::future::join_all;
 use hashbrown::HashSet;
-use tickwire_broker::{Broker, BrokerParts, Credential, Limits, Published, SessionId, StoreKind};
+use tickwire_broker::{
+    Broker, BrokerParts, Credential, Limits, Published, SessionId, StoreKind,
+    unstable::{overrun_slow_clients, slow_clients},
+};
 use tickwire_market::Market;
 use tickwire_pubsub::{Broadcast, PubSub, Sink, Subscription, Topic, requests::PeerClient};
 
@@ -80,6 +83,9 @@ impl Hub {
             has_gateways,
             store: store.map(|store| if store.is_shared() { StoreKind::Shared } else { StoreKind::Own }),
         });
+        if live.config.overruns_slow_clients() {
+            overrun_slow_clients(&broker);
+        }
         let subscription = (has_gateways && !parts.peers.is_single_node()).then(|| {
             let topic = Topic::new("\u{1}mqtt").expect("the topic is short");
             parts.pubsub.subscribe(&topic, parts.pubsub.attach(Arc::new(Nobody)))
@@ -150,6 +156,7 @@ impl Hub {
         for (name, value) in [
             (metrics::SESSIONS, usage.sessions),
             (metrics::SUBSCRIPTIONS, usage.subscriptions),
+            (metrics::SLOW, slow_clients(&self.broker)),
             (metrics::QUEUED, usage.queued_messages),
             (metrics::QUEUED_BYTES, usage.queued_bytes),
             (metrics::SENDING_BYTES, usage.sending_bytes),

@@ -11,6 +11,8 @@ pub(crate) const SESSIONS: &str = "tickwire_mqtt_sessions";
 pub(crate) const CONNECTIONS: &str = "tickwire_mqtt_connections";
 /// Subscriptions to topics of the kind `topic`.
 pub(crate) const SUBSCRIPTIONS: &str = "tickwire_mqtt_subscriptions";
+/// Connected clients that are behind their publishers.
+pub(crate) const SLOW: &str = "tickwire_mqtt_slow_subscribers";
 /// Retained messages.
 pub(crate) const RETAINED: &str = "tickwire_mqtt_retained_messages";
 /// The memory of the retained messages.
@@ -52,6 +54,7 @@ pub(crate) fn describe() {
     describe_gauge!(SESSIONS, Unit::Count, "MQTT sessions, with and without a connection");
     describe_gauge!(CONNECTIONS, Unit::Count, "Open MQTT connections");
     describe_gauge!(SUBSCRIPTIONS, Unit::Count, "MQTT subscriptions to topics of the kind topic");
+    describe_gauge!(SLOW, Unit::Count, "Connected MQTT and CoAP clients that are behind their publishers");
     describe_gauge!(RETAINED, Unit::Count, "Retained MQTT messages");
     describe_gauge!(RETAINED_BYTES, Unit::Bytes, "Memory of the retained MQTT messages");
     describe_gauge!(QUEUED, Unit::Count, "MQTT messages that wait for their clients");
@@ -77,6 +80,7 @@ pub(crate) fn describe() {
         SESSIONS,
         CONNECTIONS,
         SUBSCRIPTIONS,
+        SLOW,
         RETAINED,
         RETAINED_BYTES,
         QUEUED,

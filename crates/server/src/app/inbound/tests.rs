@@ -252,8 +252,14 @@ fn site_exchanges() -> Vec<Exchange> {
     let site = |lane, body, answer| {
         Exchange(lane, Asked::Site(pb::ServerSiteRequest { body: Some(body) }), Answered::Site(answer))
     };
-    let command =
-        Command { device: "a".into(), payload: "x".into(), wants_reply: true, deadline_ms: 5, expires_ms: Some(9) };
+    let command = Command {
+        device: "a".into(),
+        payload: "x".into(),
+        wants_reply: true,
+        deadline_ms: 5,
+        expires_ms: Some(9),
+        awaited_until_us: Some(7),
+    };
     let replied = pb::ServerSiteAnswer { outcome: "replied".into(), reply: "y".into(), ..Default::default() };
     vec![
         site(Lane::Ingest, Body::Find("a".into()), pb::ServerSiteAnswer { linked_ms: Some(0), ..Default::default() }),

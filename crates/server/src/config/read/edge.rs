@@ -4,6 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use http::Uri;
 use tickwire_auth::{files::read_key_file, has_secrets};
+use tickwire_edge::unstable::HEARTBEAT_MAX;
 use tickwire_market::TICKER_PREFIX;
 use tickwire_pubsub::Pattern;
 
@@ -48,6 +49,7 @@ pub(super) fn edge(s: &Section<'_>, has_devices: bool) {
         s.problem("follow", format!("contains {}; {expected}", wrong.to_toml()));
     }
     s.between("interval", Duration::ZERO, Duration::ZERO, secs(60));
+    s.between("heartbeat", secs(1), secs(1), HEARTBEAT_MAX);
     if s.option::<PathBuf>("path").is_none() && s.has("send") {
         s.problem("send", "needs edge.path, the folder for the queue of these messages");
     } else if has_devices && !s.has("path") {

@@ -6,6 +6,7 @@ use crate::config::{settings::MqttConfig, values::Size};
 pub(super) fn mqtt(s: &Section<'_>) -> MqttConfig {
     let count = |key, default| s.between(key, default, 1, 1_000_000_000);
     let bytes = |key, default, max| s.between(key, Size(default), Size(1 << 10), Size(max)).0;
+    s.choice("when_slow", true, &[("wait", true), ("drop", false)]);
     MqttConfig {
         websocket: s.value("websocket", false),
         proxy_protocol: s.value("proxy_protocol", false),

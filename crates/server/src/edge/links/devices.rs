@@ -1,11 +1,14 @@
 //! Commands to the devices at sites. The core keeps no list of them: it asks the sites whose keys name a device.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
-use tickwire_broker::{CommandOutcome, SiteDevices, is_device_name};
-use tickwire_edge::SILENCE_MAX;
+use tickwire_broker::{CommandOutcome, SiteDevices, is_device_name, unstable::time_left};
+use tickwire_market::Moment;
 use tickwire_pubsub::{NodeId, requests::Handlers};
 
 use super::{Link, SiteLinks};
@@ -32,7 +35,7 @@ impl SiteLinks {
         let live = self.parts.hub.live();
         let may_have = |link: &Arc<Link>| {
             let devices = live.sites.get(&*link.site).map_or(&[][..], |key| &key.devices);
-            let is_alive = link.active_since.get().is_some() && link.heard_at.lock().elapsed() < SILENCE_MAX;
+            let is_alive = link.active_since.get().is_some() && !link.is_silent();
             is_alive
                 && link.hello.has_devices
                 && device.map_or(!devices.is_empty(), |device| is_listed(devices, device))
@@ -100,9 +103,15 @@ impl SiteLinks {
         let peers = &self.parts.hub.parts.peers;
         let mut outcome = CommandOutcome::Unreachable;
         for (_, node) in nodes {
+            let mut command = command.clone();
             let answer = match node == *peers.local() {
-                true => Ok(Arc::clone(&self).ask_own_sites(command.clone()).await),
-                false => peers.ask(&node, &command, deadline + LINE_GRACE + NODE_GRACE).await,
+                true => Ok(Arc::clone(&self).ask_own_sites(command).await),
+                false => {
+                    if let SiteRequest::Command { awaited_until_us, .. } = &mut command {
+                        *awaited_until_us = Some(Moment::now().after(deadline + NODE_GRACE).unix_us);
+                    }
+                    peers.ask(&node, &command, deadline + LINE_GRACE + NODE_GRACE).await
+                }
             };
             outcome = match answer {
                 Ok(answer) => answer.outcome.unwrap_or(CommandOutcome::Timeout),
@@ -119,11 +128,12 @@ impl SiteLinks {
 
 /// Adds the end of a command by the clock of the edge node, because the line can hold it for any time.
 fn expiring(mut command: SiteRequest, link: &Link) -> SiteRequest {
-    if let SiteRequest::Command { deadline, expires_at, .. } = &mut command {
+    if let SiteRequest::Command { deadline, expires_at, awaited_until_us, .. } = &mut command {
+        *deadline = time_left(*deadline, awaited_until_us.take(), Moment::now().unix_us);
         // The heartbeat has taken one half of the round trip, and the command takes the other one.
-        *expires_at = link.heartbeat.lock().map(|(heartbeat, arrived)| {
-            heartbeat.sent.saturating_add(arrived.elapsed() + heartbeat.round_trip.min(LINE_GRACE) + *deadline)
-        });
+        let round_trip = link.heartbeat.lock().map_or(Duration::ZERO, |(heartbeat, _)| heartbeat.round_trip);
+        let now = link.clock.lock().read(Instant::now());
+        *expires_at = now.map(|now| now.saturating_add(round_trip.min(LINE_GRACE) + *deadline));
     }
     command
 }
@@ -136,7 +146,14 @@ impl SiteDevices for SiteLinks {
         wants_reply: bool,
         deadline: Duration,
     ) -> BoxFuture<'static, CommandOutcome> {
-        let command = SiteRequest::Command { device: device.clone(), payload, wants_reply, deadline, expires_at: None };
+        let command = SiteRequest::Command {
+            device: device.clone(),
+            payload,
+            wants_reply,
+            deadline,
+            expires_at: None,
+            awaited_until_us: None,
+        };
         Box::pin(self.send_command(device, command, deadline))
     }
 

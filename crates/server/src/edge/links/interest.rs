@@ -1,25 +1,16 @@
-//! The topics that an edge node follows, and their way to its link.
+//! The topics that an edge node follows.
 
 use std::{
     collections::VecDeque,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
-use futures_util::{
-    Stream, StreamExt as _,
-    future::BoxFuture,
-    stream::{self, FuturesUnordered},
-};
+use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use hashbrown::HashMap;
-use parking_lot::Mutex;
-use tickwire_edge::{Follow, Frame, FrameCodec, FromCore, Outbox};
+use tickwire_edge::{Follow, FromCore};
 use tickwire_market::{JoinRefusal, JoinRequest, Symbol, TRADES_PREFIX, TradeJoin, symbol_of_internal_topic};
-use tickwire_pubsub::{Broadcast, Sink, SinkId, Stamp, Subscription, Topic};
-use tokio::sync::Notify;
+use tickwire_pubsub::{SinkId, Stamp, Subscription, Topic};
 use tokio_util::sync::DropGuard;
 
 use super::{Link, LinkEnd, SiteLinks, may_read_ticker};
@@ -40,87 +31,11 @@ const JOINS_AT_ONCE: usize = 256;
 /// Numbers of topics are doubled in frames.
 const ID_MAX: u64 = 1 << 60;
 
-/// A message of this size gets no further frame, so that the edge node can serve the first ones.
-const FRAMES_BYTES: usize = 15 << 10;
+/// The topics in one message of an edge node.
+pub(in crate::edge) const FOLLOWS_MAX: usize = 2_000;
 
 /// The pause before the trades of a symbol are asked for again.
 const RETRY: Duration = Duration::from_secs(1);
-
-/// The updates that wait for one link.
-#[derive(Debug)]
-pub(super) struct Updates {
-    /// With the topics that have ended since the last frames.
-    outbox: Mutex<(Outbox, Vec<u64>)>,
-    changed: Notify,
-    has_overflowed: AtomicBool,
-    pub(super) sent: AtomicU64,
-    pub(super) topics: AtomicUsize,
-}
-
-impl Sink for Updates {
-    fn deliver(&self, batch: &[Arc<Broadcast>]) {
-        let mut outbox = self.outbox.lock();
-        let is_first = batch.iter().fold(false, |is_first, message| outbox.0.receive(message) | is_first);
-        drop(outbox);
-        if is_first {
-            self.changed.notify_one();
-        }
-    }
-}
-
-impl Updates {
-    pub(super) fn new(interval: Duration) -> Self {
-        Self {
-            outbox: Mutex::new((Outbox::new(interval.min(MAX_RATE_LONGEST)), Vec::new())),
-            changed: Notify::new(),
-            has_overflowed: AtomicBool::new(false),
-            sent: AtomicU64::new(0),
-            topics: AtomicUsize::new(0),
-        }
-    }
-
-    pub(super) fn waiting(&self) -> usize {
-        self.outbox.lock().0.waiting()
-    }
-
-    pub(super) fn has_overflowed(&self) -> bool {
-        self.has_overflowed.load(Relaxed)
-    }
-
-    /// This is polled only when the connection can send more. Until then, the outbox merges updates.
-    pub(super) fn frames(self: Arc<Self>) -> impl Stream<Item = FromCore> + Send {
-        stream::unfold((self, FrameCodec::default()), async |(updates, mut codec)| {
-            let frames = updates.next_frames(&mut codec).await;
-            updates.sent.fetch_add(frames.len() as u64, Relaxed);
-            let (mut messages, mut bytes) = (Vec::new(), Vec::with_capacity(64));
-            for (frame, left) in frames.iter().zip((0..frames.len()).rev()) {
-                codec.write(frame, &mut bytes);
-                if left == 0 || bytes.len() >= FRAMES_BYTES {
-                    messages.push(FromCore::Frames(std::mem::take(&mut bytes).into()));
-                }
-            }
-            Some((stream::iter(messages), (updates, codec)))
-        })
-        .flatten()
-    }
-
-    async fn next_frames(&self, codec: &mut FrameCodec) -> Vec<Frame> {
-        let mut frames = Vec::new();
-        loop {
-            let due = {
-                let (outbox, left) = &mut *self.outbox.lock();
-                left.drain(..).for_each(|id| codec.forget(id));
-                outbox.take(Instant::now(), &mut frames)
-            };
-            self.has_overflowed.store(due.is_err(), Relaxed);
-            match due {
-                _ if !frames.is_empty() => return frames,
-                Ok(Some(due)) => _ = tokio::time::timeout_at(due.into(), self.changed.notified()).await,
-                Ok(None) | Err(_) => self.changed.notified().await,
-            }
-        }
-    }
-}
 
 /// The kinds of topics that a site can follow.
 enum Source {
@@ -174,11 +89,11 @@ impl Interest {
     }
 
     pub(super) fn change(&mut self, follow: Vec<Follow>, leave: &[u64]) -> Result<(), LinkEnd> {
+        if follow.len() > FOLLOWS_MAX {
+            return Err(LinkEnd::Limit("a message asks for more than 2,000 topics"));
+        }
         leave.iter().for_each(|id| self.leave(*id));
         for Follow { id, topic, have } in follow {
-            if self.link.updates.outbox.lock().1.len() > 2 * self.topics_max() {
-                return Err(LinkEnd::Limit("the edge node changes its topics, but reads no updates"));
-            }
             if id > ID_MAX {
                 return Err(LinkEnd::Malformed("the number of a topic is too large"));
             }
@@ -252,7 +167,7 @@ impl Interest {
             ended.drop_guard()
         });
         let subscription = (!is_state).then(|| {
-            self.link.updates.outbox.lock().0.follow(id, &topic, matches!(source, Source::Ticker(_)));
+            self.link.updates.sender.lock().outbox.follow(id, &topic, matches!(source, Source::Ticker(_)));
             parts.hub.parts.pubsub.subscribe(&topic, self.sink)
         });
         self.states += usize::from(is_state);
@@ -267,9 +182,9 @@ impl Interest {
         self.ids.remove(&followed.topic);
         self.states -= usize::from(matches!(followed.source, Source::State));
         self.link.updates.topics.store(self.topics.len(), Relaxed);
-        let (outbox, left) = &mut *self.link.updates.outbox.lock();
-        outbox.leave(&followed.topic);
-        left.extend((!matches!(followed.source, Source::State)).then_some(id));
+        let mut sender = self.link.updates.sender.lock();
+        sender.outbox.leave(&followed.topic);
+        sender.codec.forget(id);
     }
 
     fn refuse(&mut self, id: u64, topic: &str, code: &'static str) {
@@ -303,7 +218,7 @@ impl Interest {
             }
             Ok(room) = link.messages.reserve(), if !self.refusals.is_empty() => {
                 if let Some(refusal) = self.refusals.pop_front() {
-                    room.send(refusal);
+                    room.send(refusal.into());
                 }
             }
             else => std::future::pending().await,
@@ -320,7 +235,7 @@ impl Interest {
         let (topic, updates) = (topic.clone(), Arc::clone(&self.link.updates));
         self.joins.push(Box::pin(async move {
             match joined.wait().await {
-                Ok(snapshot) => updates.outbox.lock().0.answer(id, &topic, &snapshot, Instant::now()),
+                Ok(snapshot) => updates.sender.lock().outbox.answer(id, &topic, &snapshot, Instant::now()),
                 Err(JoinRefusal::UnknownSymbol) => return Some(id),
             }
             updates.changed.notify_one();
@@ -362,7 +277,7 @@ impl SiteLinks {
             positions.mark_unchanged();
             let update = guard.read(|state| state.log.update_for_mirror(has));
             has = update.last;
-            room.send(FromCore::State(name.clone(), encode_update(&update)));
+            room.send(FromCore::State(name.clone(), encode_update(&update)).into());
             tokio::time::sleep(link.hello.interval.min(MAX_RATE_LONGEST)).await;
             if positions.changed().await.is_err() {
                 return;

@@ -17,7 +17,9 @@ use futures_util::{
 use http::HeaderMap;
 use parking_lot::Mutex;
 use tickwire_edge::{
-    Call, CoreHeartbeat, CorePacket, FromCore, FromSite, HEARTBEAT_INTERVAL, Hello, Rules, SiteHeartbeat, SymbolChanges,
+    Call, CoreHeartbeat, CorePacket, FromCore, FromSite, HEARTBEAT_INTERVAL, Hello, Rules, SiteHeartbeat,
+    SymbolChanges,
+    unstable::{HEARTBEAT_MAX, PeerClock, SendLimits, SiteNotice, silence_max},
 };
 use tickwire_market::{Moment, Symbol};
 use tickwire_pubsub::{
@@ -29,9 +31,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     SiteLinks,
-    interest::{Interest, Updates},
+    interest::Interest,
     may_read_ticker,
     messages::BATCH_MAX,
+    updates::{ToSite, Updates},
 };
 use crate::{
     access::Denied,
@@ -43,8 +46,13 @@ use crate::{
     telemetry,
 };
 
-/// An edge node sends a heartbeat every second. It gives a link up long before the core does.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The core keeps a silent link for this much longer than its edge node does.
+const SILENCE_GRACE: Duration = Duration::from_secs(25);
+
+const HELLO_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The links of one key to this node. An edge node has one, and some more for a moment after a cut.
+const LINKS_MAX: usize = 128;
 
 /// The messages that wait for the line, besides updates. Their senders wait for room.
 const MESSAGES_MAX: usize = 16;
@@ -58,11 +66,22 @@ const READS_AT_ONCE: usize = 16;
 /// The size of all requests of a link that wait for their answers.
 const CALL_BYTES_MAX: usize = 8 << 20;
 
+/// The size of a request for bars or statistics. It has up to 500 queries, which are counted only after all have taken memory.
+const READ_BYTES_MAX: usize = 256 << 10;
+
 /// The longest name or version of an edge node.
 const NAME_CHARS_MAX: usize = 128;
 
-/// A message of the edge node. `None` for a part of one, which is a sign of life.
-type Received = Result<Option<FromSite>, LinkEnd>;
+/// A packet of the edge node.
+#[derive(Debug)]
+pub(crate) enum Arrival {
+    Message(FromSite),
+    Notice(SiteNotice),
+    /// Only a sign of life.
+    Part,
+}
+
+type Received = Result<Arrival, LinkEnd>;
 
 /// Why a link is refused or ends.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -120,24 +139,51 @@ pub(super) struct Link {
     pub(super) active_since: OnceLock<Instant>,
     /// The last heartbeat, and when it arrived.
     pub(super) heartbeat: Mutex<Option<(SiteHeartbeat, Instant)>>,
-    pub(super) heard_at: Mutex<Instant>,
+    /// The clock in the heartbeats.
+    pub(super) clock: Mutex<PeerClock>,
+    /// Not set by an edge node of version 0.4.0.
+    heartbeat_interval: OnceLock<Duration>,
+    heard_at: Mutex<Instant>,
     pub(super) updates: Arc<Updates>,
     pub(super) ended: CancellationToken,
-    pub(super) messages: mpsc::Sender<FromCore>,
+    pub(super) messages: mpsc::Sender<ToSite>,
     calls: Arc<Calls>,
 }
 
 impl Link {
+    fn heartbeat_interval(&self) -> Duration {
+        self.heartbeat_interval.get().copied().unwrap_or(HEARTBEAT_INTERVAL)
+    }
+
+    /// For how long the edge node must have given this link up.
+    fn lost_for(&self) -> Option<Duration> {
+        self.heard_at.lock().elapsed().checked_sub(silence_max(self.heartbeat_interval()))
+    }
+
+    pub(super) fn is_silent(&self) -> bool {
+        self.lost_for().is_some()
+    }
+
+    fn take_notice(&self, notice: SiteNotice) {
+        match notice {
+            SiteNotice::Terms(heartbeat) => {
+                self.heartbeat_interval.get_or_init(|| heartbeat.clamp(HEARTBEAT_INTERVAL, HEARTBEAT_MAX));
+                self.updates.sender.lock().expect_confirmations();
+            }
+            SiteNotice::Received(bytes) => self.updates.confirm(bytes),
+        }
+    }
+
     /// Waits for room. A link that has ended drops the message.
-    pub(super) async fn send(&self, message: FromCore) {
-        let _ = self.messages.send(message).await;
+    pub(super) async fn send(&self, message: impl Into<ToSite>) {
+        let _ = self.messages.send(message.into()).await;
     }
 
     /// Asks the edge node. `None` without an answer.
     pub(super) async fn ask<R: Request>(&self, request: &R, deadline: Duration) -> Option<R::Answer> {
         let room = tokio::time::timeout(deadline, self.messages.reserve()).await.ok()?.ok()?;
         let answer = self.calls.ask(deadline, |number| {
-            room.send(FromCore::Call(Call { number, is_for_trades: false, body: encode_request(request) }));
+            room.send(FromCore::Call(Call { number, is_for_trades: false, body: encode_request(request) }).into());
             true
         });
         decode_answer::<R>(answer.await.ok()?)
@@ -172,9 +218,11 @@ impl SiteLinks {
             return Err(LinkEnd::Unavailable("the node waits for the other nodes of the core"))
                 .inspect_err(|end| end.report(&site, address));
         }
+        let permit = self.admit_link(&site).inspect_err(|end| end.report(&site, address))?;
         let frontend = &self.parts.lifecycle.frontend;
-        let first = frontend.cancelled().run_until_cancelled(tokio::time::timeout(SILENCE_MAX, incoming.next())).await;
-        let Some(Ok(Some(Ok(Some(FromSite::Hello(mut hello)))))) = first else {
+        let first =
+            frontend.cancelled().run_until_cancelled(tokio::time::timeout(HELLO_TIMEOUT, incoming.next())).await;
+        let Some(Ok(Some(Ok(Arrival::Message(FromSite::Hello(mut hello)))))) = first else {
             return Err(LinkEnd::Malformed("the first message must be a hello"))
                 .inspect_err(|end| end.report(&site, address));
         };
@@ -191,23 +239,34 @@ impl SiteLinks {
             opened_at: Instant::now(),
             active_since: OnceLock::new(),
             heartbeat: Mutex::default(),
+            clock: Mutex::default(),
+            heartbeat_interval: OnceLock::new(),
             heard_at: Mutex::new(Instant::now()),
             ended: frontend.cancelled().child_token(),
             messages,
             calls: Arc::default(),
         });
         let frames = Arc::clone(&link.updates).frames();
+        let updates = Arc::clone(&link.updates);
+        let messages = stream::poll_fn(move |context| waiting.poll_recv(context)).map(move |it| updates.packets(it));
         let (report_end, end) = oneshot::channel();
         let (links, ending) = (Arc::clone(self), link.ended.clone().drop_guard());
-        frontend
-            .spawn("site link", async move { _ = report_end.send(Box::pin(links.run(link, headers, incoming)).await) });
+        frontend.spawn("site link", async move {
+            let _permit = permit;
+            let _ = report_end.send(Box::pin(links.run(link, headers, incoming)).await);
+        });
         let end = end.map(|end| end.unwrap_or(LinkEnd::Closed)).shared();
-        let messages = stream::select(stream::poll_fn(move |context| waiting.poll_recv(context)), frames);
-        let packets = messages.flat_map(|message| stream::iter(message.into_packets())).take_until(end.clone());
+        let packets = stream::select(messages, frames).flat_map(stream::iter).take_until(end.clone());
         Ok(packets.map(Ok).chain(stream::once(async move {
             let _ending = ending;
             Err(end.await)
         })))
+    }
+
+    fn admit_link(&self, site: &Arc<str>) -> Result<OwnedSemaphorePermit, LinkEnd> {
+        let mut permits = self.link_permits.lock();
+        let permits = permits.entry(Arc::clone(site)).or_insert_with(|| Arc::new(Semaphore::new(LINKS_MAX)));
+        Arc::clone(permits).try_acquire_owned().map_err(|_| LinkEnd::Limit("the key has 128 links to this node"))
     }
 
     /// The name of the site whose key a request has, by the present settings.
@@ -269,7 +328,7 @@ impl SiteLinks {
                 Ok(_) if link.updates.has_overflowed() => {
                     return LinkEnd::Limit("the edge node does not read its updates");
                 }
-                Ok(_) if link.heard_at.lock().elapsed() >= SILENCE_MAX => return LinkEnd::Closed,
+                Ok(_) if link.lost_for() >= Some(SILENCE_GRACE) => return LinkEnd::Closed,
                 Ok(_) => {}
                 Err(end) => return end,
             }
@@ -297,17 +356,25 @@ impl SiteLinks {
                 Ok(()) = rounds.changed() => { interest.check_rights(); continue }
             };
             *link.heard_at.lock() = Instant::now();
-            let Some(message) = message.unwrap_or(Err(LinkEnd::Closed)).transpose() else { continue };
-            match message {
+            let message = match message.unwrap_or(Err(LinkEnd::Closed)) {
+                Ok(Arrival::Message(message)) => message,
+                Ok(Arrival::Notice(notice)) => {
+                    link.take_notice(notice);
+                    continue;
+                }
+                Ok(Arrival::Part) => continue,
                 Err(end) => return end,
-                Ok(FromSite::Hello(_)) => return LinkEnd::Malformed("a link has only one hello"),
-                Ok(FromSite::Heartbeat(heartbeat)) => {
+            };
+            match message {
+                FromSite::Hello(_) => return LinkEnd::Malformed("a link has only one hello"),
+                FromSite::Heartbeat(heartbeat) => {
+                    link.clock.lock().note(heartbeat.sent, Instant::now());
                     // The edge node needs the round trip for the ages of its first values.
                     if link.heartbeat.lock().replace((heartbeat, Instant::now())).is_none() {
-                        let _ = link.messages.try_send(self.heartbeat(link));
+                        let _ = link.messages.try_send(FromCore::Heartbeat(self.heartbeat(link)).into());
                     }
                 }
-                Ok(FromSite::Interest(follow, leave)) => {
+                FromSite::Interest(follow, leave) => {
                     if let Some(activated) = activated.take() {
                         link.active_since.get_or_init(Instant::now);
                         let Hello { node: edge, release: version, .. } = &link.hello;
@@ -318,7 +385,10 @@ impl SiteLinks {
                         return end;
                     }
                 }
-                Ok(FromSite::Call(call)) => {
+                FromSite::Call(call) if !call.is_for_trades && call.body.len() > READ_BYTES_MAX => {
+                    return LinkEnd::Limit("a request has more than 256 KiB of queries");
+                }
+                FromSite::Call(call) => {
                     let room =
                         Arc::clone(&call_bytes).try_acquire_many_owned(call.body.len().try_into().unwrap_or(u32::MAX));
                     if room.ok().is_none_or(|room| calls.try_send((call, room)).is_err()) {
@@ -326,11 +396,11 @@ impl SiteLinks {
                         telemetry::refused("site_limit", "request of a site dropped", &link.site);
                     }
                 }
-                Ok(FromSite::Answer(answer)) => link.calls.answered(answer),
-                Ok(FromSite::Messages(batch)) if batch.messages.len() > BATCH_MAX => {
+                FromSite::Answer(answer) => link.calls.answered(answer),
+                FromSite::Messages(batch) if batch.messages.len() > BATCH_MAX => {
                     return LinkEnd::Limit("a batch has too many messages");
                 }
-                Ok(FromSite::Messages(batch)) => {
+                FromSite::Messages(batch) => {
                     if batches.try_send(batch).is_err() {
                         return LinkEnd::Limit("too many batches of messages are not confirmed");
                     }
@@ -339,21 +409,27 @@ impl SiteLinks {
         }
     }
 
-    fn heartbeat(&self, link: &Link) -> FromCore {
+    fn heartbeat(&self, link: &Link) -> CoreHeartbeat {
         let peers = &self.parts.hub.parts.peers;
-        FromCore::Heartbeat(CoreHeartbeat {
+        CoreHeartbeat {
             node: peers.local().name.to_string(),
             nodes: peers.view().members().len().try_into().unwrap_or(u32::MAX),
             is_draining: self.parts.lifecycle.health.is_draining(),
             echo: link.heartbeat.lock().map(|(heartbeat, arrived)| (heartbeat.sent, arrived.elapsed())),
             unix_us: Moment::now().unix_us,
-        })
+        }
     }
 
     async fn send_heartbeats(&self, link: &Link) -> LinkEnd {
         while let Ok(room) = link.messages.reserve().await {
-            room.send(self.heartbeat(link));
-            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            let heartbeat = self.heartbeat(link);
+            let news = |heartbeat: &CoreHeartbeat| (heartbeat.nodes, heartbeat.is_draining);
+            let told = news(&heartbeat);
+            let sent_at = Instant::now();
+            room.send(FromCore::Heartbeat(heartbeat).into());
+            while sent_at.elapsed() < link.heartbeat_interval() && news(&self.heartbeat(link)) == told {
+                tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            }
         }
         LinkEnd::Closed
     }
@@ -428,6 +504,10 @@ impl SiteLinks {
         let live = self.parts.hub.live();
         let Some(key) = live.sites.get(&*link.site) else { return };
         let is_reloaded = told.live.replace(Arc::clone(&live)).is_none_or(|before| !Arc::ptr_eq(&before, &live));
+        if is_reloaded {
+            let message_bytes = self.parts.hub.limits.packet_bytes;
+            link.send(ToSite::Limits(SendLimits { devices: key.devices.to_vec(), message_bytes })).await;
+        }
         let rules = is_reloaded.then(|| live.rules_for(key)).filter(|rules| told.rules.as_ref() != Some(rules));
         let is_reset = rules.is_some();
         if let Some(rules) = rules {

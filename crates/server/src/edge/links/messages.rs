@@ -9,8 +9,11 @@ use std::{
 use bytes::Bytes;
 use futures_util::future::join_all;
 use serde_json::json;
-use tickwire_broker::{Message, Published, Qos, Refusal, has_too_many_levels, is_valid_topic};
-use tickwire_edge::{Batch, Confirmation, FromCore, QueuedMessage, Receipt, Step};
+use tickwire_broker::{Message, Published, Qos, Refusal, has_too_many_levels, is_valid_topic, unstable::admit_sent_at};
+use tickwire_edge::{
+    Batch, Confirmation, FromCore, QueuedMessage, Receipt, Step,
+    unstable::{last_sent_us, with_last_sent},
+};
 use tickwire_market::Moment;
 use tickwire_mqtt::with_user_properties;
 use tickwire_pubsub::{Pattern, Topic};
@@ -21,7 +24,7 @@ use super::{Link, LinkEnd, SiteLinks};
 use crate::{
     access::TopicOwner,
     config::{Access, ChannelKind, KeyAccess, KeyConfig, StateConfig, edge::is_listed},
-    edge::metrics::count_site_messages,
+    edge::{metrics::count_site_messages, wire::queued_us_of},
     messages::name_of,
     problem::truncated,
     telemetry,
@@ -37,6 +40,9 @@ const RECEIPTS_MAX: usize = 32;
 
 /// How long the link waits for a full broker or for the receipt. Then it ends, and the site sends the batch again.
 const PATIENCE: Duration = Duration::from_secs(20);
+
+/// Slow subscribers delay a portion of messages for at most 4 s. One that takes longer than this is followed by a smaller one.
+const PORTION_TIME: Duration = Duration::from_secs(2);
 
 const RETRY: Duration = Duration::from_millis(20);
 
@@ -137,11 +143,11 @@ impl ReceiptRecord<'_> {
     }
 
     /// If this fails, only a batch that the site sends again is published twice.
-    async fn finish(&self, link: &Link, end: u64) {
+    async fn finish(&self, link: &Link, end: u64, sent_us: i64) {
         let began = Instant::now();
         while began.elapsed() < PATIENCE / 4 {
             let read = self.read();
-            if self.write(&read, read.receipt.finished(link.number, end)).await {
+            if self.write(&read, with_last_sent(read.receipt.finished(link.number, end), sent_us)).await {
                 return;
             }
             tokio::time::sleep(RETRY).await;
@@ -152,6 +158,36 @@ impl ReceiptRecord<'_> {
 /// A message that the site may send, and the time until it expires.
 type Checked = (Message, Option<Duration>);
 
+/// How a link continues after its last messages.
+struct Progress {
+    /// How many messages are published before their results are awaited.
+    portion: usize,
+    /// The time of the last message, in microseconds since the Unix epoch.
+    sent_us: i64,
+}
+
+impl Progress {
+    fn note_portion(&mut self, messages: usize, took: Duration) {
+        if took > PORTION_TIME {
+            self.portion = messages.div_ceil(2);
+        } else if took < PORTION_TIME / 2 {
+            self.portion = self.portion.max(2 * messages);
+        }
+    }
+
+    /// When the device has sent the next message, by the clock of this node. The times of a queue rise, whatever the clocks do.
+    fn next_time(&mut self, link: &Link, queued_us: Option<i64>) -> i64 {
+        let now_us = Moment::now().unix_us;
+        let sent_us = queued_us.map_or(now_us, |at| at.saturating_sub(clock_ahead_us(link)).min(now_us));
+        self.sent_us = sent_us.max(self.sent_us + 1);
+        self.sent_us
+    }
+}
+
+fn clock_ahead_us(link: &Link) -> i64 {
+    link.heartbeat.lock().map_or(0, |(heartbeat, _)| heartbeat.clock_ahead_us)
+}
+
 impl SiteLinks {
     /// Ends with the link, but not during a batch.
     pub(super) async fn publish_batches(
@@ -160,12 +196,13 @@ impl SiteLinks {
         mut batches: mpsc::Receiver<Batch>,
     ) -> LinkEnd {
         let mut receipts = None;
+        let mut progress = Progress { portion: BATCH_MAX, sent_us: 0 };
         while let Some(Some(batch)) = link.ended.run_until_cancelled(batches.recv()).await {
             if receipts.is_none() {
                 receipts = link.ended.run_until_cancelled(self.open_receipts()).await.flatten();
             }
             let Some(state) = &receipts else { return LinkEnd::Unavailable("the node has too many states") };
-            match self.publish_batch(&link, state, batch).await {
+            match self.publish_batch(&link, state, batch, &mut progress).await {
                 Ok(confirmation) => {
                     _ = link.ended.run_until_cancelled(link.send(FromCore::Confirmation(confirmation))).await
                 }
@@ -181,7 +218,13 @@ impl SiteLinks {
         Some(state)
     }
 
-    async fn publish_batch(&self, link: &Link, state: &StateGuard, batch: Batch) -> Result<Confirmation, LinkEnd> {
+    async fn publish_batch(
+        &self,
+        link: &Link,
+        state: &StateGuard,
+        batch: Batch,
+        progress: &mut Progress,
+    ) -> Result<Confirmation, LinkEnd> {
         let Batch { queue, first, messages } = batch;
         let end = first.checked_add(messages.len() as u64).ok_or(LinkEnd::Malformed("a position is too large"))?;
         // Names of keys have any length, and keys of records do not.
@@ -190,16 +233,24 @@ impl SiteLinks {
         if record.read().epoch.is_none() {
             record.make_room(&site).await;
         }
-        let positions = record.claim(link, first..end).await?;
-        count_site_messages("repeated", positions.start - first);
         let mut confirmation = Confirmation { next: end, ..Confirmation::default() };
-        if positions.is_empty() {
-            return Ok(confirmation);
+        let mut rest = (first..end).zip(messages).peekable();
+        while let Some(&(first, _)) = rest.peek() {
+            let mut portion: Vec<_> = rest.by_ref().take(progress.portion).collect();
+            let positions = record.claim(link, first..first + portion.len() as u64).await?;
+            count_site_messages("repeated", positions.start - first);
+            portion.retain(|(position, _)| positions.contains(position));
+            if portion.is_empty() {
+                continue;
+            }
+            progress.sent_us = progress.sent_us.max(last_sent_us(record.read().receipt));
+            let count = portion.len();
+            let began = Instant::now();
+            let published = self.publish_all(link, queue, portion.into_iter(), &mut confirmation, progress).await;
+            progress.note_portion(count, began.elapsed());
+            record.finish(link, published.err().unwrap_or(positions.end), progress.sent_us).await;
+            published.map_err(|_| LinkEnd::Unavailable("the broker takes no messages at the moment"))?;
         }
-        let new = (first..end).zip(messages).filter(|(position, _)| positions.contains(position));
-        let published = self.publish_all(link, queue, new, &mut confirmation).await;
-        record.finish(link, published.err().unwrap_or(end)).await;
-        published.map_err(|_| LinkEnd::Unavailable("the broker takes no messages at the moment"))?;
         Ok(confirmation)
     }
 
@@ -210,6 +261,7 @@ impl SiteLinks {
         queue: u64,
         messages: impl Iterator<Item = (u64, Bytes)>,
         confirmation: &mut Confirmation,
+        progress: &mut Progress,
     ) -> Result<(), u64> {
         let mut refuse = |topic: &str, code: &'static str| {
             (confirmation.code, confirmation.topic) = (code.to_owned(), truncated(topic).to_owned());
@@ -225,6 +277,7 @@ impl SiteLinks {
         let may_wait = || began.elapsed() < PATIENCE && !link.ended.is_cancelled();
         let (mut sent, mut results, mut stopped_at) = (Vec::new(), Vec::new(), None);
         for (position, bytes) in messages {
+            let sent_us = progress.next_time(link, queued_us_of(&bytes));
             let Some(queued) = QueuedMessage::decode(bytes) else {
                 refuse("", "malformed");
                 continue;
@@ -234,7 +287,7 @@ impl SiteLinks {
                     count_site_messages("expired", 1);
                     continue;
                 }
-                Ok((message, expires_in)) => (broker.admit_of_site(message), expires_in),
+                Ok((message, expires_in)) => (admit_sent_at(broker, message, sent_us), expires_in),
                 Err(code) => {
                     refuse(&queued.topic, code);
                     continue;
@@ -303,8 +356,7 @@ impl SiteLinks {
         let qos = u8::try_from(queued.qos).ok().and_then(Qos::new);
         let (properties, qos) = properties.zip(qos).ok_or("malformed")?;
         // The site has set the time by its own clock.
-        let ahead_us = link.heartbeat.lock().map_or(0, |(heartbeat, _)| heartbeat.clock_ahead_us);
-        let now_us = Moment::now().unix_us.saturating_add(ahead_us);
+        let now_us = Moment::now().unix_us.saturating_add(clock_ahead_us(link));
         let left = |at: i64| Duration::from_micros(at.saturating_sub(now_us).try_into().unwrap_or(0));
         // A copy, because a retained message would keep its whole batch in memory.
         let message =

@@ -5,6 +5,7 @@ mod interest;
 mod link;
 mod messages;
 mod report;
+mod updates;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,10 +15,11 @@ use std::{
 
 use parking_lot::Mutex;
 use tickwire_market::Symbol;
+use tokio::sync::Semaphore;
 
 use self::link::Link;
-pub(crate) use self::link::LinkEnd;
-pub(super) use self::messages::may_cross_line;
+pub(crate) use self::link::{Arrival, LinkEnd};
+pub(super) use self::{interest::FOLLOWS_MAX, messages::may_cross_line};
 use crate::{
     bar_history::BarReader,
     cluster::Formation,
@@ -51,6 +53,8 @@ pub(crate) struct LinkParts {
 pub(crate) struct SiteLinks {
     parts: LinkParts,
     links: Mutex<BTreeMap<u32, Arc<Link>>>,
+    /// The room for further links, by the name of the key.
+    link_permits: Mutex<BTreeMap<Arc<str>, Arc<Semaphore>>>,
     /// It begins at random, because the numbers also tell the links of different nodes apart.
     last_link: AtomicU32,
     symbols: Mutex<Option<KnownSymbols>>,
@@ -66,7 +70,13 @@ struct KnownSymbols {
 impl SiteLinks {
     pub(crate) fn new(parts: LinkParts) -> Arc<Self> {
         let last_link = AtomicU32::new(fastrand::u32(..));
-        let links = Arc::new(Self { parts, links: Mutex::default(), last_link, symbols: Mutex::default() });
+        let links = Arc::new(Self {
+            parts,
+            links: Mutex::default(),
+            link_permits: Mutex::default(),
+            last_link,
+            symbols: Mutex::default(),
+        });
         links.parts.hub.broker.set_site_devices(Arc::downgrade(&links) as _);
         links
     }

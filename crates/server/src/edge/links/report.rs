@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, fmt::Write as _, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use serde_json::{Value, json};
-use tickwire_edge::SILENCE_MAX;
 
 use super::{Link, SiteLinks};
 use crate::edge::metrics;
@@ -11,7 +10,7 @@ use crate::edge::metrics;
 impl Link {
     fn state(&self) -> &'static str {
         match self.active_since.get() {
-            _ if self.heard_at.lock().elapsed() >= SILENCE_MAX => "silent",
+            _ if self.is_silent() => "silent",
             Some(_) => "active",
             None => "standby",
         }
@@ -21,7 +20,7 @@ impl Link {
 impl SiteLinks {
     /// One row for each link. Rates are measured for `window`.
     pub(crate) async fn rows(&self, window: Duration) -> Vec<Value> {
-        let links: Vec<_> = self.all().into_iter().map(|link| (link.updates.sent.load(Relaxed), link)).collect();
+        let links: Vec<_> = self.all().into_iter().map(|link| (link.updates.sent(), link)).collect();
         if !links.is_empty() {
             tokio::time::sleep(window).await;
         }
@@ -33,7 +32,7 @@ impl SiteLinks {
                 "state": link.state(),
                 "round_trip_ms": heartbeat.map(|it| it.round_trip.as_secs_f64() * 1e3),
                 "topics": link.updates.topics.load(Relaxed),
-                "updates_per_second": (link.updates.sent.load(Relaxed) - before) as f64 / window.as_secs_f64(),
+                "updates_per_second": (link.updates.sent() - before) as f64 / window.as_secs_f64(),
                 "sockets": heartbeat.map(|it| it.sockets),
                 "queued": heartbeat.map(|it| it.queued),
                 "clock_ahead_ms": heartbeat.map(|it| it.clock_ahead_us / 1_000),

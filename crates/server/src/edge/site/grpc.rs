@@ -5,7 +5,7 @@ use std::{error::Error, time::Duration};
 use futures_util::{StreamExt as _, stream};
 use hyper_util::client::legacy::connect::HttpConnector;
 use tickwire_auth::files::read_key_file;
-use tickwire_edge::{FromCore, Parts, SitePacket};
+use tickwire_edge::{FromCore, Parts, SitePacket, unstable::CoreNotice};
 use tickwire_proto::mesh::v1::edge_client::EdgeClient;
 use tokio::sync::mpsc;
 use tonic::{
@@ -26,6 +26,7 @@ pub(super) enum LinkEvent {
     Connected,
     /// `None` for a part of a message.
     Received(Option<FromCore>),
+    Notice(CoreNotice),
     Ended(Failure),
 }
 
@@ -77,8 +78,11 @@ pub(super) async fn run(
         let mut incoming = opened.map_err(|_| Failure::from("no answer".to_owned()))??;
         let mut parts = Parts::default();
         while let Some(packet) = incoming.message().await? {
-            let message = parts.read(packet).map_err(|error| Failure::of(&error))?;
-            if events.send((link, LinkEvent::Received(message))).await.is_err() {
+            let event = match CoreNotice::of(&packet) {
+                Some(notice) => LinkEvent::Notice(notice),
+                None => LinkEvent::Received(parts.read(packet).map_err(|error| Failure::of(&error))?),
+            };
+            if events.send((link, event)).await.is_err() {
                 break;
             }
         }

@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tickwire_broker::{Broker, CoreQueue};
 use tickwire_channels::Workers;
-use tickwire_edge::{FromSite, Rules, SitePacket};
+use tickwire_edge::{FromSite, Rules, SitePacket, unstable::SendLimits};
 use tickwire_market::{Market, MarketConfig};
 use tickwire_pubsub::{Member, MemberState, NodeId, PubSub, View};
 use tokio::sync::{Notify, mpsc, watch};
@@ -59,6 +59,8 @@ pub(crate) struct Site {
     recent_reads: Mutex<RecentReads>,
     /// `None` until the core has sent them for the first time.
     rules: watch::Sender<Option<Arc<Rules>>>,
+    /// `None` with a core of version 0.4.0.
+    limits: watch::Sender<Option<SendLimits>>,
     /// `None` without `edge.path`, like the queue.
     saved: Option<Saved>,
     queue: Option<Arc<DiskQueue>>,
@@ -86,6 +88,8 @@ struct Line {
     standby: Option<String>,
     round_trip: Duration,
     clock_ahead_us: i64,
+    /// Whether the values are stale because the line is too far behind.
+    is_late: bool,
     last_error: Option<String>,
 }
 
@@ -120,6 +124,7 @@ impl Site {
             calls: Arc::default(),
             recent_reads: Mutex::default(),
             rules: watch::Sender::new(saved.as_ref().and_then(Saved::read_rules).map(Arc::new)),
+            limits: watch::Sender::new(saved.as_ref().and_then(Saved::read_limits)),
             saved,
             queue,
             line: Mutex::default(),
@@ -133,7 +138,12 @@ impl Site {
 
     /// Takes the messages for the core from the broker.
     pub(crate) fn outgoing(&self) -> Arc<dyn CoreQueue> {
-        Arc::new(Outgoing { chosen: self.config.send.clone(), rules: self.rules(), queue: self.queue.clone() })
+        Arc::new(Outgoing {
+            chosen: self.config.send.clone(),
+            rules: self.rules(),
+            limits: self.limits.subscribe(),
+            queue: self.queue.clone(),
+        })
     }
 
     /// Writes the last messages to the queue. Blocks.
@@ -169,6 +179,7 @@ impl Site {
         gauge!(metrics::UPLINKS).set(line.active.iter().chain(&line.standby).count() as f64);
         gauge!(metrics::ROUND_TRIP).set(line.round_trip.as_secs_f64());
         gauge!(metrics::CLOCK_AHEAD).set(line.clock_ahead_us as f64 / 1e6);
+        gauge!(metrics::LATE).set(u8::from(line.is_late));
         gauge!(metrics::TOPICS).set(self.followed.lock().mirror.count() as f64);
         gauge!(metrics::QUEUED).set(self.queued() as f64);
         gauge!(metrics::QUEUE_FILL).set(self.queue.as_ref().map_or(0.0, |queue| queue.fill()));

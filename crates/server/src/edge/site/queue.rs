@@ -15,7 +15,7 @@ use std::{
 use bytes::{Buf as _, Bytes};
 use futures_util::future::BoxFuture;
 use parking_lot::{Condvar, Mutex};
-use tickwire_edge::{Batch, FromSite, SitePacket};
+use tickwire_edge::{Batch, FromSite, SitePacket, unstable::queue_of};
 use tickwire_store::segments::{Block, BlockRead, BlockReader, LogError, Retention, SegmentWriter};
 use tokio::sync::{mpsc, watch};
 
@@ -227,7 +227,7 @@ impl DiskQueue {
     fn batches(&self, first: u64, messages: Vec<Bytes>) -> Vec<Batch> {
         let mut batches = Vec::<Batch>::new();
         for (message, position) in messages.into_iter().zip(first..) {
-            let queue = run_of(&message).unwrap_or(self.id);
+            let queue = queue_of(run_of(&message), self.id);
             match batches.last_mut().filter(|batch| batch.queue == queue) {
                 Some(batch) => batch.messages.push(message),
                 None => batches.push(Batch { queue, first: position, messages: vec![message] }),

@@ -13,7 +13,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tickwire_edge::{FromCore, Rules};
+use tickwire_edge::{FromCore, Rules, unstable::SendLimits};
 use tickwire_market::Upstream as _;
 use tickwire_pubsub::Topic;
 use tokio::sync::Notify;
@@ -30,6 +30,7 @@ use crate::{
 };
 
 const RULES: &str = "rules";
+const LIMITS: &str = "limits";
 const SCRIPTS: &str = "scripts";
 const STATES: &str = "states";
 
@@ -46,6 +47,7 @@ pub(super) struct Saved {
 #[derive(Debug, Default)]
 struct Content {
     rules: Option<Rules>,
+    limits: Option<SendLimits>,
     states: BTreeSet<Topic>,
     /// The files that are out of date.
     unsaved: BTreeSet<&'static str>,
@@ -66,6 +68,11 @@ impl Saved {
         Some(rules)
     }
 
+    /// Blocks. Without the file, only the core checks the limits.
+    pub(super) fn read_limits(&self) -> Option<SendLimits> {
+        SendLimits::load(&fs::read(self.folder.join(LIMITS)).ok()?)
+    }
+
     fn read(&self, name: &str) -> Vec<FromCore> {
         let path = self.folder.join(name);
         match fs::read(&path).and_then(|file| FromCore::load(file.into()).map_err(io::Error::other)) {
@@ -81,6 +88,11 @@ impl Saved {
     pub(super) fn set_rules(&self, rules: Rules) {
         self.content.lock().rules = Some(rules);
         self.mark(RULES);
+    }
+
+    pub(super) fn set_limits(&self, limits: SendLimits) {
+        self.content.lock().limits = Some(limits);
+        self.mark(LIMITS);
     }
 
     pub(super) fn add_state(&self, topic: &Topic) {
@@ -107,11 +119,12 @@ impl Saved {
                 let topics: Vec<_> = content.states.iter().filter(|topic| file_of(topic) == name).cloned().collect();
                 (content.rules.clone().filter(|_| name == RULES), topics)
             };
+            let limits = self.content.lock().limits.clone().filter(|_| name == LIMITS);
             let copies: Vec<_> = topics.into_iter().filter_map(|topic| Some((states.whole(&topic)?, topic))).collect();
             let path = self.folder.join(name);
             let written = tokio::task::spawn_blocking(move || {
                 let copies = copies.into_iter().map(|(whole, topic)| FromCore::State(topic, encode_update(&whole)));
-                let mut bytes = Vec::new();
+                let mut bytes = limits.map(SendLimits::save).unwrap_or_default();
                 copies.chain(rules.map(FromCore::Rules)).for_each(|message| message.save(&mut bytes));
                 replace(&path, &bytes).map_err(|error| format!("{}: {error}", path.display()))
             });
@@ -140,6 +153,7 @@ impl Site {
             let FromCore::State(topic, update) = message else { continue };
             if decode_update(update).is_some_and(|update| states.copy(&topic, update)) {
                 self.follow(&topic);
+                states.mark_copy(&topic, true);
                 saved.content.lock().states.insert(topic);
             }
         }

@@ -8,10 +8,11 @@ use std::{
 };
 
 use ::metrics::counter;
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use tickwire_edge::{
     Action, CoreHeartbeat, Follow, FrameCodec, FromCore, FromSite, HEARTBEAT_INTERVAL, Hello, SILENCE_MAX,
     SiteHeartbeat, SitePacket, Uplinks,
+    unstable::{Lag, ReceivedBytes, SiteNotice, set_late, silence_max, with_heartbeat},
 };
 use tickwire_market::{Moment, Symbol, Upstream as _};
 use tickwire_pubsub::{Broadcast, Members as _, Pattern, Topic, requests::Handlers};
@@ -27,7 +28,7 @@ use super::{
 };
 use crate::{
     config::edge::is_listed,
-    edge::{calls::CALLS_MAX, metrics},
+    edge::{calls::CALLS_MAX, links::FOLLOWS_MAX, metrics},
     telemetry::Throttle,
 };
 
@@ -36,8 +37,8 @@ const TICK: Duration = Duration::from_millis(50);
 /// The messages of the core that wait for this task. If it is busy, the core merges updates.
 const EVENTS_MAX: usize = 256;
 
-/// The topics in one message, which can have 4 MiB.
-const FOLLOWS_MAX: usize = 2_000;
+/// A new link sends a heartbeat every second for this long, so that the core learns the round trip.
+const SETTLING: Duration = Duration::from_secs(3);
 
 /// Tokens expire by the clock of this node.
 const CLOCK_DIFFERENCE_MAX_US: u64 = 1_000_000;
@@ -46,7 +47,11 @@ const CLOCK_DIFFERENCE_MAX_US: u64 = 1_000_000;
 struct Link {
     outgoing: mpsc::Sender<SitePacket>,
     dialed_at: Instant,
-    is_open: bool,
+    /// When the first heartbeat has arrived.
+    opened_at: Option<Instant>,
+    /// The whole seconds since the last own heartbeat.
+    quiet_for: Duration,
+    lag: Lag,
     ended: CancellationToken,
     _ending: DropGuard,
 }
@@ -55,6 +60,9 @@ struct Link {
 struct Active {
     number: u64,
     codec: FrameCodec,
+    received: ReceivedBytes,
+    /// The states that this link has sent.
+    states: HashSet<Topic>,
     /// The position up to which the core has confirmed the queue on this link.
     confirmed: watch::Sender<u64>,
 }
@@ -79,7 +87,7 @@ impl Site {
         let started_at = Instant::now();
         let mut task = Task {
             handlers: received::handlers(&parts, started_at),
-            uplinks: Uplinks::new(self.config.core.len(), Instant::now()),
+            uplinks: with_heartbeat(Uplinks::new(self.config.core.len(), Instant::now()), self.config.heartbeat),
             site: Arc::clone(&self),
             parts,
             links: HashMap::new(),
@@ -111,11 +119,32 @@ impl Site {
 impl Task {
     fn tick(&mut self) -> Vec<Action> {
         self.site.recent_reads.lock().expire();
+        self.check_lag();
         let actions = self.uplinks.tick(Instant::now());
         if actions.iter().any(|action| matches!(action, Action::Close(_))) {
-            self.site.line.lock().last_error = Some(format!("nothing has arrived for {SILENCE_MAX:?}"));
+            let silence = silence_max(self.site.config.heartbeat);
+            self.site.line.lock().last_error = Some(format!("nothing has arrived for {silence:?}"));
         }
         actions
+    }
+
+    /// Marks all values while the active link is too far behind.
+    fn check_lag(&mut self) {
+        let Some(active) = &self.active else { return };
+        let Some(link) = self.links.get_mut(&active.number) else { return };
+        let is_late = link.lag.is_late(self.site.config.heartbeat, Instant::now());
+        if std::mem::replace(&mut self.site.line.lock().is_late, is_late) == is_late {
+            return;
+        }
+        let mut messages = Vec::new();
+        set_late(&mut self.site.followed.lock().mirror, is_late, Moment::now(), &mut messages);
+        self.publish(&messages);
+        self.parts.states.mark_copies(|topic| is_late || !active.states.contains(topic));
+        if is_late {
+            tracing::warn!("the line is too far behind; all values are stale. If this lasts, follow fewer topics");
+        } else {
+            tracing::info!("the line has caught up");
+        }
     }
 
     fn apply(&mut self, actions: Vec<Action>) {
@@ -149,11 +178,19 @@ impl Task {
             interval: self.site.config.interval,
         };
         let _ = outgoing.try_send(FromSite::Hello(hello).into_packet());
+        let _ = outgoing.try_send(SiteNotice::Terms(self.site.config.heartbeat).into_packet());
         let ended = self.parts.tasks.cancelled().child_token();
         let run = Box::pin(grpc::run(self.site.config.clone(), (number, address), packets, self.events.clone()));
         self.spawn(&ended, run);
-        let link =
-            Link { outgoing, dialed_at: Instant::now(), is_open: false, _ending: ended.clone().drop_guard(), ended };
+        let link = Link {
+            outgoing,
+            dialed_at: Instant::now(),
+            opened_at: None,
+            quiet_for: Duration::ZERO,
+            lag: Lag::default(),
+            _ending: ended.clone().drop_guard(),
+            ended,
+        };
         self.links.insert(number, link);
     }
 
@@ -166,7 +203,13 @@ impl Task {
         self.deactivate();
         let Some(link) = self.links.get(&number) else { return };
         let (confirmed, confirmations) = watch::channel(0);
-        self.active = Some(Active { number, codec: FrameCodec::default(), confirmed });
+        self.active = Some(Active {
+            number,
+            codec: FrameCodec::default(),
+            received: ReceivedBytes::default(),
+            states: HashSet::new(),
+            confirmed,
+        });
         *self.site.link.lock() = Some(link.outgoing.clone());
         {
             let mut followed = self.site.followed.lock();
@@ -198,6 +241,7 @@ impl Task {
             followed.mirror.cut(Moment::now(), &mut messages);
             followed.awaited.clear();
         }
+        self.parts.states.mark_copies(|_| true);
         self.publish(&messages);
         self.note_nodes();
     }
@@ -250,6 +294,10 @@ impl Task {
                 }
             }
             LinkEvent::Received(_) => Vec::new(),
+            LinkEvent::Notice(notice) => {
+                self.receive_notice(number, notice);
+                Vec::new()
+            }
             LinkEvent::Connected => {
                 self.uplinks.connected(number, now);
                 Vec::new()
@@ -274,14 +322,24 @@ impl Task {
 
     fn take_heartbeat(&mut self, number: u64, heartbeat: &CoreHeartbeat) -> Vec<Action> {
         let now = Moment::now();
+        let is_new = self.links.get(&number).is_some_and(|link| link.opened_at.is_none());
+        if is_new && self.active.is_none() {
+            // The core needs it for the times of the first queued messages, before a round trip is measured.
+            self.site.line.lock().clock_ahead_us = now.unix_us.saturating_sub(heartbeat.unix_us);
+        }
         let own = self.heartbeat();
-        if let Some(link) = self.links.get_mut(&number).filter(|link| !link.is_open) {
-            link.is_open = true;
+        let Some(link) = self.links.get_mut(&number) else { return Vec::new() };
+        if is_new {
+            link.opened_at = Some(now.instant);
             let _ = link.outgoing.try_send(own);
         }
         let is_active = self.active.as_ref().is_some_and(|active| active.number == number);
-        if let Some((sent, held)) = heartbeat.echo.filter(|_| is_active) {
-            let measured = self.started_at.elapsed().saturating_sub(sent.saturating_add(held));
+        let measured =
+            heartbeat.echo.map(|(sent, held)| self.started_at.elapsed().saturating_sub(sent.saturating_add(held)));
+        if let Some(measured) = measured {
+            link.lag.note_round_trip(measured);
+        }
+        if let Some(measured) = measured.filter(|_| is_active) {
             let mut line = self.site.line.lock();
             // A heartbeat that has waited behind other messages says little about the line.
             let is_plain = line.round_trip.is_zero() || measured <= 2 * line.round_trip;
@@ -319,9 +377,15 @@ impl Task {
     fn sweep(&mut self) -> Vec<Action> {
         let (heartbeat, now) = (self.heartbeat(), Instant::now());
         // A proxy can accept a call for a core that never answers.
-        self.links.retain(|_, link| link.is_open || now < link.dialed_at + 3 * SILENCE_MAX);
-        for link in self.links.values().filter(|link| link.is_open) {
-            let _ = link.outgoing.try_send(heartbeat.clone());
+        self.links.retain(|_, link| link.opened_at.is_some() || now < link.dialed_at + 3 * SILENCE_MAX);
+        for link in self.links.values_mut() {
+            let Some(opened_at) = link.opened_at else { continue };
+            link.quiet_for += HEARTBEAT_INTERVAL;
+            // A core without marks expects a heartbeat every second.
+            if link.quiet_for >= self.site.config.heartbeat || now < opened_at + SETTLING || !link.lag.has_marks() {
+                link.quiet_for = Duration::ZERO;
+                let _ = link.outgoing.try_send(heartbeat.clone());
+            }
         }
         let (site, states) = (Arc::clone(&self.site), Arc::clone(&self.parts.states));
         for pattern in &site.config.follow {
@@ -357,7 +421,11 @@ impl Task {
         self.send_interest(left.into_iter().map(|(id, _)| id).collect(), false)
     }
 
-    fn end_topic(&self, topic: &Topic) {
+    fn end_topic(&mut self, topic: &Topic) {
+        if let Some(active) = &mut self.active {
+            active.states.remove(topic);
+        }
+        self.parts.states.mark_copy(topic, true);
         match Symbol::from_ticker_topic(topic) {
             Some(symbol) => self.parts.market.remove_from_taps(&symbol),
             None => self.parts.states.end_copy(topic),

@@ -46,8 +46,6 @@ pub(super) struct Socket {
     /// The topics that the client knows by their numbers, which begin with 1.
     pub(super) own_aliases: Vec<Arc<str>>,
     pub(super) followed: FollowedTopics,
-    /// Whether the client has published with QoS 2 on this connection.
-    pub(super) has_exactly_once: bool,
     /// Why the server closes the connection, if the general reason is not enough.
     end: Option<Reason>,
 }
@@ -278,7 +276,6 @@ impl Protocol for MqttWorker {
             acks: VecDeque::new(),
             own_aliases: Vec::new(),
             followed: FollowedTopics::default(),
-            has_exactly_once: false,
             end: None,
         }));
         self.connections.increment(1.0);

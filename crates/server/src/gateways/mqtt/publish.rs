@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tickwire_broker::{Destination, Receiving, Refusal};
+use tickwire_broker::{Destination, Receiving, Refusal, unstable::is_too_large_for_core};
 use tickwire_mqtt::{Ack, Message, Publish, Qos, Reason, Version, write};
 use tickwire_pubsub::Topic;
 
@@ -91,11 +91,8 @@ impl Turn<'_> {
         };
         if let Some(packet_id) = publish.packet_id {
             let is_exactly_once = publish.qos == Qos::ExactlyOnce;
-            socket.has_exactly_once |= is_exactly_once;
-            let mut unanswered = socket.acks.iter().filter(|ack| ack.kind == write::AckKind::PubAck).count();
-            if socket.has_exactly_once {
-                unanswered += client.connection.unreleased_besides(packet_id) + usize::from(is_exactly_once);
-            }
+            // Some libraries ignore the limit with QoS 1. They must not be disconnected when a slow subscriber delays their acknowledgements.
+            let unanswered = if is_exactly_once { client.connection.unreleased_besides(packet_id) + 1 } else { 0 };
             // Clients of version 3.1.1 do not know the limit.
             let max = usize::from(if client.version == Version::V5 { RECEIVE_MAXIMUM } else { u16::MAX });
             if unanswered > max || socket.acks.len() > usize::from(u16::MAX) {
@@ -113,8 +110,9 @@ impl Turn<'_> {
         let expires_at = publish.expiry.map(|seconds| self.mqtt.hub.broker.after(seconds));
         let payload = Bytes::copy_from_slice(publish.payload);
         let message = Message::new(Arc::clone(&topic), payload, properties, publish.qos, publish.retain);
-        let Some(verdict) = self.publish_to(key, client, message.expiring(expires_at), &publish) else { return };
+        let Some(mut verdict) = self.publish_to(key, client, message.expiring(expires_at), &publish) else { return };
         if verdict.reason.is_error() {
+            verdict = self.at_site(verdict, &topic, &publish);
             let cause = verdict.refusal.map(|refusal| format!("{topic} ({})", refusal.with_settings()));
             self.refused(
                 key,
@@ -125,9 +123,23 @@ impl Turn<'_> {
             if publish.qos == Qos::AtMostOnce || client.version == Version::V3 {
                 dropped("refused", 1);
             }
+            // A site has no rooms. Its key lacks a right, and the device keeps the message until an operator adds it.
+            if verdict.refusal == Some(Refusal::Guard) && self.mqtt.hub.live().is_edge() {
+                verdict.refusal = Some(Refusal::NodeFull);
+            }
         }
         if let Some(packet_id) = publish.packet_id {
             self.published(key, packet_id, verdict);
+        }
+    }
+
+    /// A message that is too large for the core must not block the later ones of its device.
+    #[cold]
+    fn at_site(&self, verdict: Verdict, topic: &str, publish: &Publish<'_>) -> Verdict {
+        let bytes = topic.len() + publish.payload.len() + publish.forwarded().map_or(0, |properties| properties.len());
+        match verdict.refusal {
+            Some(Refusal::NoRoom) if is_too_large_for_core(&self.mqtt.hub.broker, bytes) => verdict.reason.into(),
+            _ => verdict,
         }
     }
 

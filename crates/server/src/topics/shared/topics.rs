@@ -393,7 +393,7 @@ impl<C: Content> SharedTopics<C> {
     }
 
     /// Returns a topic that this node has.
-    pub(super) fn find(&self, name: &Topic) -> Option<Arc<SharedTopic<C>>> {
+    pub(crate) fn find(&self, name: &Topic) -> Option<Arc<SharedTopic<C>>> {
         self.topics.lock().get(name).map(Arc::clone)
     }
 

@@ -4,6 +4,7 @@ mod change;
 mod content;
 mod ending;
 mod sent;
+mod stale;
 #[cfg(test)]
 mod tests;
 mod wire;

@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use serde::Deserialize;
 use tickwire_channels::{ReservedReply, Status};
-use tickwire_market::Since;
+use tickwire_market::{Since, State, Status as CopyStatus};
 use tickwire_pubsub::{Broadcast, Epoch, EpochClock, MergedUpdates, Payload, Role, Stamp};
 use tickwire_state::{EventSchedule, Log, Records};
 
@@ -37,6 +37,10 @@ pub(crate) struct SentChanges {
     /// The last merged message, because many slow clients can need the same.
     merged: Option<(u64, u64, Payload)>,
     replacements: u64,
+    /// Only the copy of an edge node becomes stale.
+    status: CopyStatus,
+    /// The state that the clients have got.
+    shown: State,
 }
 
 /// The reply to a change of a client.
@@ -64,23 +68,14 @@ impl SentChanges {
         }
     }
 
-    fn last(&self) -> u64 {
-        self.positions.back().copied().unwrap_or_default()
-    }
-}
-
-impl News<Records> for SentChanges {
-    fn new(epochs: &EpochClock) -> Self {
-        let epoch = epochs.open(0);
-        let positions = VecDeque::from([0]);
-        Self { epoch, number: 0, positions, schedule: EventSchedule::default(), merged: None, replacements: 0 }
+    pub(super) fn mark(&mut self, is_stale: bool, now_us: i64) {
+        let state = if is_stale { State::Stale } else { State::Ok };
+        if state != self.status.state {
+            self.status = CopyStatus { state, since_us: now_us };
+        }
     }
 
-    fn tick(&self) -> Duration {
-        self.schedule.tick()
-    }
-
-    fn take(
+    fn take_changes(
         &mut self,
         topic: &Arc<SharedTopic<Records>>,
         log: &Log<Records>,
@@ -110,6 +105,54 @@ impl News<Records> for SentChanges {
         let payload = Payload::Json(change_json(log, before).into());
         let message = Broadcast::latest(topic.name.clone(), CHANGE.into(), payload, Role::Update, stamp, now);
         Ok(vec![Arc::new(message.merged_by(Arc::clone(topic) as Arc<dyn MergedUpdates>))])
+    }
+
+    fn last(&self) -> u64 {
+        self.positions.back().copied().unwrap_or_default()
+    }
+}
+
+impl News<Records> for SentChanges {
+    fn new(epochs: &EpochClock) -> Self {
+        let epoch = epochs.open(0);
+        let positions = VecDeque::from([0]);
+        Self {
+            epoch,
+            number: 0,
+            positions,
+            schedule: EventSchedule::default(),
+            merged: None,
+            replacements: 0,
+            status: CopyStatus { state: State::Ok, since_us: 0 },
+            shown: State::Ok,
+        }
+    }
+
+    fn tick(&self) -> Duration {
+        self.schedule.tick()
+    }
+
+    fn take(
+        &mut self,
+        topic: &Arc<SharedTopic<Records>>,
+        log: &Log<Records>,
+        has_clients: bool,
+        now: Instant,
+    ) -> Result<Vec<Arc<Broadcast>>, Instant> {
+        let mut news = self.take_changes(topic, log, has_clients, now)?;
+        if std::mem::replace(&mut self.shown, self.status.state) != self.status.state && has_clients {
+            let stamp = Stamp { epoch: self.epoch, seq: self.number };
+            let payload = Payload::Json(self.status.to_json());
+            news.push(Arc::new(Broadcast::latest(
+                topic.name.clone(),
+                "status".into(),
+                payload,
+                Role::Status,
+                stamp,
+                now,
+            )));
+        }
+        Ok(news)
     }
 
     fn send_replies(&mut self) {
@@ -172,6 +215,9 @@ impl StateSnapshot {
             }
             reply.push(b',');
             write_position(&mut reply, log.position());
+            if let CopyStatus { state: State::Stale, since_us } = state.sent.status {
+                reply.extend_from_slice(format!(",\"status\":\"stale\",\"since_us\":{since_us}").as_bytes());
+            }
             let (is_recovered, missed) = (recovered.is_some(), recovered.unwrap_or_default());
             reply.extend_from_slice(format!(",\"recovered\":{is_recovered},\"missed\":[").as_bytes());
             reply.extend_from_slice(&missed);

@@ -7,7 +7,10 @@ use std::{
 
 use bytes::Bytes;
 use tickwire_broker::CommandOutcome;
-use tickwire_edge::{Call, Confirmation, FromCore, FromSite, Malformed, SymbolChanges};
+use tickwire_edge::{
+    Call, Confirmation, FromCore, FromSite, Malformed, SymbolChanges,
+    unstable::{CoreNotice, SiteNotice},
+};
 use tickwire_market::{Moment, Upstream as _, symbol_of_internal_topic};
 use tickwire_pubsub::{Role, Topic, requests::Handlers};
 
@@ -31,7 +34,7 @@ pub(super) fn handlers(parts: &SiteParts, started_at: Instant) -> Handlers {
         let broker = Arc::clone(&broker);
         async move {
             match request {
-                SiteRequest::Command { device, payload, wants_reply, deadline, expires_at } => {
+                SiteRequest::Command { device, payload, wants_reply, deadline, expires_at, .. } => {
                     let outcome = match expires_at.map_or(Duration::MAX, |at| at.saturating_sub(started_at.elapsed())) {
                         Duration::ZERO => CommandOutcome::Timeout,
                         left => broker.send_command(&device, payload, wants_reply, deadline.min(left)).await,
@@ -67,9 +70,40 @@ impl Task {
         Ok(())
     }
 
+    pub(super) fn receive_notice(&mut self, link: u64, notice: CoreNotice) {
+        match notice {
+            CoreNotice::Mark(mark) => {
+                if let Some(link) = self.links.get_mut(&link) {
+                    link.lag.note(mark, Instant::now());
+                }
+                self.check_lag();
+            }
+            CoreNotice::Limits(limits) => {
+                if self.site.limits.send_replace(Some(limits.clone())).as_ref() != Some(&limits)
+                    && let Some(saved) = &self.site.saved
+                {
+                    saved.set_limits(limits);
+                }
+            }
+        }
+    }
+
     fn receive_frames(&mut self, mut bytes: Bytes) -> Result<(), Malformed> {
         let Some(active) = &mut self.active else { return Ok(()) };
-        let (delay, now) = (self.site.line.lock().round_trip / 2, Moment::now());
+        let Some(link) = self.links.get(&active.number) else { return Ok(()) };
+        let now = Moment::now();
+        let delay = link.lag.delay(now.instant);
+        let confirmation = active
+            .received
+            .add(bytes.len())
+            .filter(|_| link.lag.has_marks())
+            .map(|total| SiteNotice::Received(total).into_packet());
+        if let Some(Err(full)) = confirmation.map(|packet| link.outgoing.try_send(packet)) {
+            // The core waits for it. Its window limits the number of these tasks.
+            let outgoing = link.outgoing.clone();
+            self.spawn(&link.ended, async move { _ = outgoing.send(full.into_inner()).await });
+        }
+        let Some(active) = &mut self.active else { return Ok(()) };
         let mut messages = Vec::new();
         let mut followed = self.site.followed.lock();
         let mut read = || {
@@ -90,11 +124,15 @@ impl Task {
         result
     }
 
-    fn receive_state(&self, topic: &Topic, update: Bytes) -> Result<(), Malformed> {
+    fn receive_state(&mut self, topic: &Topic, update: Bytes) -> Result<(), Malformed> {
         if !self.site.followed.lock().mirror.accept(topic) {
             return Ok(());
         }
         if self.parts.states.copy(topic, decode_update(update).ok_or(Malformed)?) {
+            if self.active.as_mut().is_some_and(|active| active.states.insert(topic.clone())) {
+                let is_late = self.site.line.lock().is_late;
+                self.parts.states.mark_copy(topic, is_late);
+            }
             self.site.saved.iter().for_each(|saved| saved.add_state(topic));
             return Ok(());
         }
@@ -116,7 +154,7 @@ impl Task {
         removed.iter().for_each(|symbol| _ = followed.symbols.remove(symbol));
     }
 
-    fn receive_refusal(&self, id: u64, code: &str) {
+    fn receive_refusal(&mut self, id: u64, code: &str) {
         let mut messages = Vec::new();
         let topic = {
             let mut followed = self.site.followed.lock();

@@ -1,0 +1,21 @@
+//! Marks the copy of a state at an edge node while the core may have newer records.
+
+use std::sync::Arc;
+
+use tickwire_pubsub::Topic;
+
+use super::States;
+
+impl States {
+    pub(crate) fn mark_copy(self: &Arc<Self>, name: &Topic, is_stale: bool) {
+        if let Some(topic) = self.find(name) {
+            self.update(&topic, |state, clock| state.sent.mark(is_stale, clock.now_us));
+        }
+    }
+
+    pub(crate) fn mark_copies(self: &Arc<Self>, is_stale: impl Fn(&Topic) -> bool) {
+        for topic in self.all() {
+            self.mark_copy(&topic.name, is_stale(&topic.name));
+        }
+    }
+}
