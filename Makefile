@@ -410,6 +410,10 @@ bench-coap: build ## Measure CoAP: forwarded messages and their CPU time beside 
 bench-trades: build ## Measure the latency of trades on 100 sockets, and check a reader that stalls (1 minute)
 	python3 deploy/bench_trades.py "$(TARGET)/release/tickwire"
 
+.PHONY: bench-memory
+bench-memory: build ## Play two market days of 10,000 symbols through three nodes with 1 GiB each, and kill one (10 minutes)
+	python3 deploy/bench_memory.py "$(TARGET)/release/tickwire"
+
 .PHONY: bench-kafka
 bench-kafka: dist $(STREAMS)/$(NODE_MODULES) ## Compare the CPU time of a feed from Kafka with kcat, which only reads the same topic (2 minutes)
 	@$(DEBIAN) kcat kcat "10 s"

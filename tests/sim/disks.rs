@@ -7,7 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use tickwire_market::{Market, SavedSymbol, Symbol};
+use tickwire_market::{
+    Market, SavedSymbol, Symbol,
+    unstable::{set_read, unread_symbols},
+};
 use tickwire_pubsub::Stamp;
 
 use crate::{node::Node, world::Shared};
@@ -37,6 +40,15 @@ impl Disks {
         assert_eq!(market.restore(values.into_values().map(|(_, value)| value), is_shared), 0, "unreadable values");
     }
 
+    /// Gives a node the values of lost owners from the shared store.
+    fn read_unread(&self, disk: &str, market: &Market) {
+        for symbol in unread_symbols(market) {
+            let row = self.0.lock().unwrap().get(disk).and_then(|rows| rows.get(&symbol).cloned());
+            market.restore(row.map(|(_, value)| value), false);
+            set_read(market, &symbol);
+        }
+    }
+
     /// Saves the changed values. As in a real store, a value stays if it has a later stamp than the new one. Returns whether the store had later ones.
     fn save(&self, disk: &str, market: &Market) -> bool {
         let mut has_later = false;
@@ -60,6 +72,9 @@ pub(crate) async fn save(shared: Arc<Shared>, disk: String, storage: Storage, no
     while node.ended.run_until_cancelled(tokio::time::sleep(SAVE_INTERVAL)).await.is_some() {
         if shared.disks().save(&disk, &node.market) {
             shared.disks().load(&disk, &node.market, storage == Storage::Shared);
+        }
+        if storage == Storage::Shared {
+            shared.disks().read_unread(&disk, &node.market);
         }
     }
 }

@@ -26,6 +26,7 @@ mod ledger;
 mod mutations;
 mod node;
 mod publisher;
+mod recovery;
 mod rooms;
 mod scenarios;
 mod scripts;

@@ -6,7 +6,7 @@ use std::{
     ops::Bound,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -20,9 +20,10 @@ use tickwire_pubsub::{
 };
 
 use crate::{
-    JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Since, State,
-    Status, Symbol, TapUpdate, TradesConfig,
+    JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Sides, Since,
+    State, Status, Symbol, TapUpdate, TradesConfig,
     dedupe::{PublisherMarks, RecentIds},
+    history_share::HistoryShare,
     ownership::{Arrivals, Directory, Owner, SymbolReplica, Withheld},
     partitions::is_of_partition,
     publication::Publications,
@@ -35,6 +36,7 @@ mod attraction;
 mod forgotten;
 mod ownership;
 mod partitions;
+mod recovery;
 mod saved;
 mod ticks;
 mod trades;
@@ -62,11 +64,13 @@ pub(crate) struct Slot(u32);
 pub(crate) struct SymbolBudget {
     limit: usize,
     taken: AtomicUsize,
+    /// While it is set, the node only takes symbols that the cluster has already.
+    pub(crate) is_memory_full: AtomicBool,
 }
 
 impl SymbolBudget {
     pub(crate) fn new(limit: usize) -> Self {
-        Self { limit, taken: AtomicUsize::new(0) }
+        Self { limit, taken: AtomicUsize::new(0), is_memory_full: AtomicBool::new(false) }
     }
 
     fn take(&self) -> Result<(), Rejection> {
@@ -85,6 +89,11 @@ impl SymbolBudget {
     pub(crate) fn taken(&self) -> usize {
         self.taken.load(Ordering::Relaxed)
     }
+}
+
+fn memory_full() -> Rejection {
+    let message = "the memory of the node is nearly full, so it takes no new symbols; give it more, or add nodes";
+    Rejection::Remote { code: "memory_full".to_owned(), message: message.to_owned(), retryable: false }
 }
 
 /// How much older than the acceptance of a value without `ts` the next quote can be.
@@ -112,8 +121,8 @@ struct SymbolState {
     is_unsaved: bool,
     /// Whether taps must be told that earlier updates were stamped by another node or in another epoch.
     resumes: bool,
-    /// Whether the last owner ended without a handover. It may have accepted trades that no replica and no saved value shows.
-    is_taken_over: bool,
+    /// Whether an earlier owner may have accepted trades that no replica and no loaded value shows.
+    may_lack_past: bool,
     ring: Ring,
     marks: PublisherMarks,
     /// Whether a trade from a partition has arrived here. Trades leave no marks.
@@ -121,6 +130,8 @@ struct SymbolState {
     /// Whether the symbol was found in two partitions.
     is_interleaved: bool,
     accepted: Moment,
+    /// When bid and ask were accepted, if later updates have changed only the last price.
+    sides_us: Option<i64>,
     /// The `ts` of the quote that has caused the newest update here. The times of the value can be from earlier records.
     quote_ts: Option<i64>,
     status: Status,
@@ -137,6 +148,14 @@ impl SymbolState {
         let accepted = self.accepted.unix_us;
         // A publisher whose clock is ahead must not keep out the quotes of the others. Nor must one that sends no `ts` and is a little faster.
         self.value.ts.map_or(accepted.saturating_sub(UNTIMED_US), |ts| ts.min(accepted))
+    }
+
+    /// When bid and ask were accepted, if that was too long ago. Trades must not keep them live.
+    fn old_sides_us(&self, now: Moment, stale_after: Duration) -> Option<i64> {
+        self.sides_us.filter(|sides_us| {
+            let age = Duration::from_micros(now.unix_us.saturating_sub(*sides_us).try_into().unwrap_or(0));
+            age >= stale_after && self.value.sides != Sides::default()
+        })
     }
 
     fn set_state(&mut self, state: State, since_us: i64, out: &mut Publications<'_>) {
@@ -233,7 +252,9 @@ pub(crate) struct Aggregator {
     trades: Ledgers,
     /// The symbols with trades in the current batch. Empty while the shard is not locked.
     traded: Vec<trades::BatchTrades>,
+    recovery: recovery::Recovery,
     ring_bytes: usize,
+    ring_bytes_max: usize,
     /// The symbol that gives up its oldest update next, if the rings together take too much memory.
     eviction_cursor: usize,
     /// The owners and replicas of symbols of other nodes. `None` without a cluster.
@@ -281,7 +302,9 @@ impl Aggregator {
             ids,
             trades: Ledgers::default(),
             traded: Vec::new(),
+            recovery: recovery::Recovery::default(),
             ring_bytes: 0,
+            ring_bytes_max: 0,
             eviction_cursor: 0,
             directory,
             new_claims: Vec::new(),
@@ -295,7 +318,15 @@ impl Aggregator {
             crash_on: None,
         };
         aggregator.remember_trades(TradesConfig::default());
+        aggregator.keep_history(HistoryShare::ALL);
         aggregator
+    }
+
+    /// Sets the share of the updates and trades that this shard keeps.
+    pub(crate) fn keep_history(&mut self, share: HistoryShare) {
+        self.trades.set_share(share);
+        self.ring_bytes_max = share.of_bytes(self.config.ring_bytes / self.config.shards.max(1));
+        self.enforce_ring_limit();
     }
 
     /// The slot of each symbol that this shard has. The slots are valid until a symbol is removed.
@@ -402,7 +433,12 @@ impl Aggregator {
     /// Stamps a new value from a publisher, and ends the staleness of its symbol. `quote` is `None` if only trades have changed the value.
     #[inline]
     fn stamp_live(&mut self, slot: u32, value: Value, quote: Option<&Quote>, now: Moment, out: &mut Publications<'_>) {
-        let is_withheld = self.symbols[slot as usize].withheld.is_some();
+        let state = &mut self.symbols[slot as usize];
+        let is_withheld = state.withheld.is_some();
+        state.sides_us = match quote.and_then(Quote::sides) {
+            Some(_) => None,
+            None => state.sides_us.or(Some(state.accepted.unix_us)),
+        };
         // The number of a trade must not make a later quote of its publisher a duplicate.
         let mark = quote.filter(|quote| quote.trade().is_none()).and_then(Quote::mark);
         self.stamp(slot, value, mark, now, out);
@@ -449,10 +485,13 @@ impl Aggregator {
         self.enforce_ring_limit();
     }
 
-    /// Ends the staleness of a symbol, unless its value is from the backlog of a partition.
+    /// Ends the staleness of a symbol, unless its value is from the backlog of a partition, or has an old bid and ask.
     fn set_live(&mut self, slot: u32, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
-        if state.status.state != State::Ok && !state.is_backlog(now, self.config.stale_after) {
+        if state.status.state != State::Ok
+            && !state.is_backlog(now, self.config.stale_after)
+            && state.old_sides_us(now, self.config.stale_after).is_none()
+        {
             state.set_state(State::Ok, now.unix_us, out);
         }
     }
@@ -485,6 +524,12 @@ impl Aggregator {
         let replica = saved.or_else(|| self.directory.as_mut()?.take_replica(symbol));
         let had_owner = self.directory.as_ref().is_some_and(|directory| directory.last_claim(symbol).is_some());
         let is_taken_over = had_owner || replica.is_some();
+        if !is_taken_over && self.budget.is_memory_full.load(Ordering::Relaxed) {
+            self.budget.give_back();
+            return Err(memory_full());
+        }
+        self.note_lost_owner(symbol, now);
+        let may_lack_past = is_taken_over || self.recovery.is_unloaded();
         let epoch = self.directory.as_ref().map_or(self.epoch, |directory| directory.open_epoch(now));
         let mut state = SymbolState {
             symbol: symbol.clone(),
@@ -499,13 +544,14 @@ impl Aggregator {
             serial: 0,
             replica_due: false,
             is_unsaved: false,
-            resumes: is_taken_over,
-            is_taken_over,
+            resumes: may_lack_past,
+            may_lack_past,
             ring: Ring::default(),
             marks: PublisherMarks::default(),
             has_partition_trades: false,
             is_interleaved: false,
             accepted: now,
+            sides_us: None,
             quote_ts: None,
             status: Status { state: State::Stale, since_us: self.opened.unix_us },
             arrivals: Arrivals::Unknown,
@@ -548,8 +594,7 @@ impl Aggregator {
 
     /// Removes the oldest updates, one symbol after the other, until all rings together are within their limit.
     fn enforce_ring_limit(&mut self) {
-        let limit = self.config.ring_bytes / self.config.shards.max(1);
-        while self.ring_bytes > limit {
+        while self.ring_bytes > self.ring_bytes_max {
             self.eviction_cursor = (self.eviction_cursor + 1) % self.symbols.capacity();
             let Some(SymbolState { ring, .. }) = self.symbols.get_mut(self.eviction_cursor) else { continue };
             let before = ring.bytes();
@@ -566,8 +611,11 @@ impl Aggregator {
             ring_bytes += state.ring.bytes();
             let stale_after = self.config.stale_after;
             let is_old = || now.since(state.accepted) >= stale_after || state.is_backlog(now, stale_after);
-            if state.status.state == State::Ok && is_old() {
-                state.set_state(State::Stale, state.accepted.unix_us, out);
+            if state.status.state == State::Ok
+                && let Some(since_us) =
+                    state.old_sides_us(now, stale_after).or(is_old().then_some(state.accepted.unix_us))
+            {
+                state.set_state(State::Stale, since_us, out);
             }
         }
         self.ring_bytes = ring_bytes;
@@ -575,6 +623,7 @@ impl Aggregator {
         if let Some(directory) = &mut self.directory {
             directory.remove_unneeded_replicas(now.instant);
         }
+        self.recovery.expire(now);
         self.sweep_trades(now);
     }
 
@@ -634,7 +683,11 @@ impl Aggregator {
             symbol: state.symbol.clone(),
             quote: state.payload()?,
             stamp: state.stamp,
-            status: state.status,
+            status: if self.awaits_folders(state) {
+                Status { state: State::Stale, ..state.status }
+            } else {
+                state.status
+            },
             age: now.since(state.accepted),
         })
     }

@@ -15,10 +15,12 @@ mod config;
 mod dedupe;
 #[cfg(test)]
 mod fixtures;
+mod history_share;
 mod market;
 pub mod metrics;
 mod older_nodes;
 mod ownership;
+mod packed_rows;
 mod panic_message;
 mod partitions;
 mod publication;

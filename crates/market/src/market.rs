@@ -18,6 +18,7 @@ mod trade_readers;
 mod trades;
 #[cfg(feature = "testing")]
 mod unfinished;
+pub(crate) mod unstable;
 mod upstream;
 
 use std::{

@@ -17,7 +17,7 @@ use crate::{Symbol, parse_whole, value::with_n};
 pub enum State {
     /// The symbol gets quotes.
     Ok,
-    /// There was no quote for [`stale_after`](crate::MarketConfig::stale_after) or none at all, or the owner is unreachable.
+    /// There was no quote for [`stale_after`](crate::MarketConfig::stale_after) or none at all, only trades have followed bid and ask in this time, or the owner is unreachable.
     Stale,
 }
 

@@ -132,6 +132,9 @@ pub trait UpdateTap: Send + Sync + Debug {
         self.caught_up()
     }
 
+    /// A node has left the cluster. Updates that it has stamped until this time may have reached no tap that is still alive.
+    fn node_lost(&self, _at_us: i64) {}
+
     /// Whether the state of a symbol was not ready for its removal. Then the market prepares and removes it again.
     fn is_state_late(&self, _symbol: &Symbol) -> bool {
         false

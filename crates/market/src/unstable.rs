@@ -1,6 +1,25 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
-pub use crate::bars::row_union::ArchivedRow;
+pub use crate::{
+    bars::row_union::ArchivedRow,
+    history_share::HistoryShare,
+    market::unstable::{await_folders, give_up_unloaded, limit_memory, set_read, shorten_bars, unread_symbols},
+};
+
+tickwire_faults::mutations! {
+    /// A deliberate bug of a node that has only a part of what was saved. The simulator must find each of them.
+    #[non_exhaustive]
+    RecoveryMutation:
+
+    /// A node without a replica takes a symbol over without its row in the shared store.
+    RowsOfLostOwnerUnread,
+    /// A trade counts although it may be among saved ones that are not here yet.
+    UncheckedTradeCounts,
+    /// The first node of a cluster shows the values of its own folder at once.
+    FirstFolderShown,
+    /// A node does not send its saved trades to an owner with a newer value.
+    TradesOfOlderValueKept,
+}
 
 tickwire_faults::mutations! {
     /// A deliberate bug of the owner of a symbol. The simulator must find each of them.

@@ -44,6 +44,12 @@ impl Value {
         self.last_ts.map(NonZeroI64::get)
     }
 
+    /// When bid and ask were probably accepted, if the last trade is later and was accepted at this time.
+    pub(crate) fn sides_us(&self, accepted_us: i64) -> Option<i64> {
+        let lead = self.last_ts()?.checked_sub(self.ts?)?;
+        (lead > 0).then(|| accepted_us.saturating_sub(lead))
+    }
+
     /// Sets the last trade with its time. Bid and ask keep their time, and their source if they have one.
     pub(crate) fn set_last(&mut self, last: Option<(LastTrade, i64)>, source: Option<Source>) {
         self.last = last.map(|(trade, _)| trade);

@@ -160,6 +160,7 @@ impl Rejection {
                 b"invalid_price" => "invalid_price",
                 b"invalid_trade" => "invalid_trade",
                 b"too_late" => "too_late",
+                b"memory_full" => "memory_full",
                 b"not_at_edge" => "not_at_edge",
                 b"store_not_loaded" => "store_not_loaded",
                 b"unknown_trade" => "unknown_trade",

@@ -32,6 +32,7 @@ mod listener;
 mod live;
 mod logic;
 mod memory;
+mod memory_budget;
 mod messages;
 mod metrics;
 mod mount;

@@ -50,6 +50,10 @@ pub(crate) const MEMORY_USED: &str = "tickwire_memory_used_bytes";
 pub(crate) const MEMORY_PEAK: &str = "tickwire_memory_peak_bytes";
 /// Memory of the node, by `part`.
 pub(crate) const MEMORY_PART: &str = "tickwire_memory_part_bytes";
+/// The memory within which the node keeps itself.
+pub(crate) const MEMORY_BUDGET: &str = "tickwire_memory_budget_bytes";
+/// The share of its history that the node keeps in memory.
+pub(crate) const MEMORY_HISTORY: &str = "tickwire_memory_history_ratio";
 /// Spans of traces, by `outcome` (recorded, sent, failed). Those that are neither sent nor failed after a minute were dropped.
 pub(crate) const SPANS: &str = "tickwire_spans_total";
 /// How late a timer of the node fires.
@@ -135,6 +139,8 @@ pub(crate) fn describe() {
     describe_gauge!(MEMORY_PEAK, Unit::Bytes, "The most memory in RAM that the process has had");
     describe_counter!(SPANS, Unit::Count, "Spans of traces, by outcome");
     describe_gauge!(MEMORY_PART, Unit::Bytes, "Memory of the node, by part");
+    describe_gauge!(MEMORY_BUDGET, Unit::Bytes, "The memory within which the node keeps itself");
+    describe_gauge!(MEMORY_HISTORY, "The share of its history that the node keeps in memory");
     describe_gauge!(STORE_UP, "Whether the store works");
     describe_counter!(STORE_SAVED, Unit::Count, "Values saved in the store");
     describe_gauge!(STORE_LAG, Unit::Seconds, "How long the oldest value has been waiting to be saved");

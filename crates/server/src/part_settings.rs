@@ -7,14 +7,14 @@ use tickwire_broker::rooms::RoomBounds;
 use tickwire_channels::{MountLimits, Pattern, WorkersConfig, websocket};
 use tickwire_market::{
     AttractionConfig, Batch, Market, Quote, TRADES_PREFIX,
-    bars::BarsConfig,
+    bars::{BarPrice, BarsConfig},
     feed::{Offered, QuoteSink, SinkError},
 };
 
 use crate::{
     config::{Config, SocketMount},
     layout::Layout,
-    memory,
+    memory_budget::MemoryBudget,
     traces::{self, Traces},
 };
 
@@ -34,16 +34,17 @@ pub(crate) fn open_files() -> u64 {
 }
 
 /// The number of symbols whose bars need at most a quarter of the memory. `None` if the system does not report its memory.
-fn symbols_fitting_memory() -> Option<usize> {
+fn symbols_fitting_memory(config: &Config) -> Option<usize> {
     /// The most memory for the bars of a symbol.
     const SYMBOL_BYTES: u64 = 180 << 10;
-    memory::usage().map(|memory| usize::try_from(memory.limit / 4 / SYMBOL_BYTES).unwrap_or(usize::MAX))
+    MemoryBudget::of(config).map(|memory| usize::try_from(memory.limit / 4 / SYMBOL_BYTES).unwrap_or(usize::MAX))
 }
 
 /// A node has half as many symbols again before it gives attracted ones back. These must have room, and get bars.
 pub(crate) fn attraction(config: &Config) -> AttractionConfig {
     let mut attraction = AttractionConfig::default();
-    let fitting = symbols_fitting_memory().unwrap_or(BarsConfig::default().symbols).min(config.market.symbols_max);
+    let fitting =
+        symbols_fitting_memory(config).unwrap_or(BarsConfig::default().symbols).min(config.market.symbols_max);
     attraction.symbols_max = config.attract_max().unwrap_or(attraction.symbols_max).min(fitting / 2);
     attraction
 }
@@ -65,11 +66,17 @@ pub(crate) fn apply_trades(config: &Config, market: &Market) {
 }
 
 pub(crate) fn bars(config: &Config, layout: &Layout) -> BarsConfig {
+    series(config, layout, BarPrice::Mid)
+}
+
+fn series(config: &Config, layout: &Layout, price: BarPrice) -> BarsConfig {
+    let threads = layout.compute_threads().max(1);
+    let most = MemoryBudget::of(config).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
     let default = BarsConfig::default();
-    let fitting = symbols_fitting_memory().unwrap_or(0).min(config.market.symbols_max);
+    let fitting = symbols_fitting_memory(config).unwrap_or(0).min(config.market.symbols_max);
     BarsConfig {
         // The threads do not have exactly the same number of symbols.
-        symbols: default.symbols.max((fitting + fitting / 16) / layout.compute_threads().max(1)),
+        symbols: default.symbols.max((fitting + fitting / 16) / threads).min(most / threads),
         threads: layout.compute_threads(),
         is_saved: config.store.place.is_some(),
         calendar: config.bars.calendar.clone(),
@@ -79,8 +86,8 @@ pub(crate) fn bars(config: &Config, layout: &Layout) -> BarsConfig {
 
 /// Trades come in larger bursts than quotes, and one that does not fit into the queue is missing in a volume.
 pub(crate) fn trade_bars(config: &Config, layout: &Layout) -> BarsConfig {
-    let of_quotes = bars(config, layout);
-    BarsConfig { queue: 4 * of_quotes.queue, ..of_quotes }
+    let bars = series(config, layout, BarPrice::Trade);
+    BarsConfig { queue: 4 * bars.queue, ..bars }
 }
 
 pub(crate) fn workers(config: &Config, layout: &Layout) -> WorkersConfig {

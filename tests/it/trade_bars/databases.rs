@@ -7,7 +7,7 @@ use tickwire_tests::{
     databases::{Database, Kind},
 };
 
-use super::{MINUTE_US, expect_bars, first_minute, publish, trade};
+use super::{MINUTE_US, SYMBOLS, expect_bars, first_minute, publish, trade};
 
 /// Restarts a cluster while its database is down, and repeats a trade.
 async fn volumes_survive_a_start_without_the_database(kind: Kind) {
@@ -47,4 +47,25 @@ async fn postgres_keeps_volumes_and_repetitions_wait_for_it() {
 #[ignore = "needs Redis"]
 async fn redis_keeps_volumes_and_repetitions_wait_for_it() {
     volumes_survive_a_start_without_the_database(Kind::Redis).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Redis"]
+async fn repetitions_wait_for_one_absent_database_of_two() {
+    let mut databases = [Database::start(Kind::Redis).await, Database::start(Kind::Redis).await];
+    let urls = format!("store.url={:?}", databases.each_ref().map(Database::url));
+    let mut cluster =
+        Cluster::start(Plan::new(1).with(&["store.kind=redis", &urls, "drain.delay=0s", "drain.spread=0s"])).await;
+    let mut first = json!({"trade": 1, "last": "2", "last_size": "1", "ts": first_minute()});
+    trade(&cluster.nodes[0], first.clone()).await;
+    cluster.nodes[0].drain().await;
+    databases[1].stop();
+    cluster.start_all_again().await;
+    for index in 0..SYMBOLS {
+        first["symbol"] = json!(format!("S{index}"));
+        let request = reqwest::Client::new().post(cluster.nodes[0].url("/v1/quotes")).bearer_auth(PUBLISH_KEY);
+        let answer = request.json(&first).send().await.unwrap().text().await.unwrap();
+        assert!(answer.contains("store_not_loaded") || answer.contains(r#""accepted":1"#), "{answer}");
+    }
+    assert!(cluster.nodes[0].metric("tickwire_trades_accepted_total", "").await < 1.0, "a repetition has counted");
 }

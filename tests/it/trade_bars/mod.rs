@@ -257,3 +257,48 @@ async fn topics_name_the_node_that_is_away_with_its_volumes() {
         assert!(text.contains(&expected), "{text}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_that_starts_first_shows_no_older_price() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut cluster = Cluster::start(plan_with_stores(3, folder.path()).with(&["market.stale_after=1m"])).await;
+    let minute = first_minute();
+    for (index, last) in ["1", "2", "3"].into_iter().enumerate() {
+        trade(&cluster.nodes[2], json!({"trade": last, "last": last, "ts": minute + i64::try_from(index).unwrap()}))
+            .await;
+        let is_saved =
+            async || (cluster.nodes[index].metric("tickwire_store_saved_total", "").await > 0.0).then_some(());
+        eventually("the node has saved", is_saved).await;
+        cluster.nodes[index].drain().await;
+    }
+    let prices = async |node: &Node| {
+        let price = async |index| Some(node.get(&format!("/v1/quotes/S{index}")).await?["last"].clone());
+        futures_util::future::join_all((0..SYMBOLS).map(price)).await
+    };
+    cluster.start_again(0).await;
+    assert_eq!(prices(&cluster.nodes[0]).await, vec![None; SYMBOLS]);
+    cluster.start_again(1).await;
+    cluster.start_again(2).await;
+    let first = eventually("all have a price", async || {
+        prices(&cluster.nodes[0]).await.into_iter().collect::<Option<Vec<_>>>()
+    })
+    .await;
+    assert_eq!(first, ["3"; SYMBOLS]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg(target_os = "linux")]
+async fn node_with_full_memory_refuses_only_new_symbols() {
+    let cluster = Cluster::start(Plan::new(1).with(&["limits.memory=80MiB"])).await;
+    let node = &cluster.nodes[0];
+    let line = |number| format!("{}\n", json!({"symbol": format!("S{number}"), "trade": true, "last": "1"}));
+    let mut numbers = 0..;
+    let refusal = eventually("a symbol is refused", async || {
+        let report = publish(node, &numbers.by_ref().take(1_000).map(line).collect::<String>()).await;
+        report["rejected"].get(0).cloned()
+    })
+    .await;
+    assert_eq!(refusal["code"], "memory_full");
+    assert_eq!(publish(node, &line(0)).await["accepted"], 1);
+    assert!(node.metric("tickwire_memory_history_ratio", "").await < 0.5);
+}

@@ -227,7 +227,7 @@ fn position(message: &Value) -> Position {
     (message["epoch"].as_str().unwrap().to_owned(), message["seq"].as_u64().unwrap())
 }
 
-pub(super) fn trade(symbol: &Symbol, id: u64) -> Quote {
+pub(crate) fn trade(symbol: &Symbol, id: u64) -> Quote {
     let mut fields = QuoteFields::new(symbol.clone());
     fields.last = Some(id.to_string().parse().unwrap());
     fields.ts = Some(id.cast_signed());

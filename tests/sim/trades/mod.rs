@@ -1,7 +1,7 @@
 //! Trades are sent twice while owners leave or crash and messages get lost. Readers move between the nodes. Each trade reaches them once and in order,
 //! and they can see any loss.
 
-mod clients;
+pub(crate) mod clients;
 mod split;
 
 use std::time::Duration;

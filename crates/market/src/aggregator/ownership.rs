@@ -19,7 +19,8 @@ use crate::{
         Arrivals, Claim, ClaimMessage, ClaimOutcome, Directory, Freshness, HandoverState, Owner, SymbolReplica,
     },
     publication::Publications,
-    trades::Ledger,
+    trades::{Ledger, Tenure},
+    unstable::RecoveryMutation,
     update_ring::Ring,
 };
 
@@ -51,11 +52,14 @@ impl SymbolState {
     pub(super) fn inherit(&mut self, replica: SymbolReplica, now: Moment, stale_after: Duration) {
         (self.value, self.accepted, self.marks, self.inherited) =
             (replica.value, replica.accepted, replica.marks, replica.stamp);
-        let is_live = now.since(replica.accepted) < stale_after && !self.is_backlog(now, stale_after);
+        self.sides_us = self.value.sides_us(self.accepted.unix_us);
+        let old_sides_us = self.old_sides_us(now, stale_after);
+        let is_live =
+            now.since(replica.accepted) < stale_after && old_sides_us.is_none() && !self.is_backlog(now, stale_after);
         self.status = if is_live {
             Status { state: State::Ok, since_us: now.unix_us }
         } else {
-            Status { state: State::Stale, since_us: replica.accepted.unix_us }
+            Status { state: State::Stale, since_us: old_sides_us.unwrap_or(replica.accepted.unix_us) }
         };
         self.stamp.seq = 0;
     }
@@ -241,6 +245,7 @@ impl Aggregator {
         let Some(directory) = &mut self.directory else { return 0 };
         let ready_nodes_changed = directory.set_view(view, now.instant);
         let orphans = directory.orphans();
+        self.note_lost_owners(view, now);
         // If there is no capacity for a symbol now, its next quote tries to open it again.
         let is_taken = |symbol: &&Symbol| !self.index.contains_key(*symbol) && self.open(symbol, now, out).is_ok();
         let taken = orphans.iter().filter(is_taken).count();
@@ -303,8 +308,12 @@ impl Aggregator {
         };
         let outcome = directory.apply_claim(message);
         let is_newer = |replica: &&SymbolReplica| {
+            // Only the folder of this node may have these trades.
+            let has_trades = replica.trades.is_some()
+                && directory.is_to_offer(&replica.symbol)
+                && !mutated(RecoveryMutation::TradesOfOlderValueKept);
             replica.stamp.epoch != message.claim.epoch
-                && message.fresh.is_none_or(|fresh| replica.freshness().is_newer_than(&fresh))
+                && (has_trades || message.fresh.is_none_or(|fresh| replica.freshness().is_newer_than(&fresh)))
         };
         let newer = directory
             .replica_of(&message.symbol)
@@ -343,14 +352,17 @@ impl Aggregator {
     /// [`merge_replica`](Self::merge_replica).
     pub(crate) fn keep_if_current(&mut self, mut replica: SymbolReplica, now: Moment) -> Option<SymbolReplica> {
         let Some(directory) = &mut self.directory else { return Some(replica) };
-        let is_current = directory.claim_of(&replica.symbol).is_some_and(|claim| claim.epoch == replica.stamp.epoch);
-        if !is_current || self.index.contains_key(&replica.symbol) {
+        let claim = directory.claim_of(&replica.symbol).filter(|claim| claim.epoch == replica.stamp.epoch);
+        let tenure = claim.map(|claim| Tenure { epoch: claim.epoch, handovers: claim.handovers });
+        if tenure.is_none() || self.index.contains_key(&replica.symbol) {
             return Some(replica);
         }
         let trades = replica.trades.take().map(|trades| (replica.symbol.clone(), trades));
         directory.keep_replica(replica);
         if let Some((symbol, trades)) = trades {
             self.merge_trades(&symbol, Some(trades), now);
+            let key = self.trades.open(&symbol);
+            self.trades.at(key).replica_of = tenure;
         }
         None
     }
@@ -390,6 +402,7 @@ impl Aggregator {
                 let accepted =
                     if replica.accepted.since(state.accepted).is_zero() { state.accepted } else { replica.accepted };
                 let value = replica.value.with_later_trade(&state.value);
+                state.sides_us = value.sides_us(accepted.unix_us);
                 self.stamp(slot, value, None, accepted, out);
                 // An old value does not make the symbol live.
                 if now.since(accepted) < self.config.stale_after {
@@ -397,6 +410,7 @@ impl Aggregator {
                 }
             } else {
                 self.complete_withheld(slot, &replica, now, out);
+                self.take_later_trade(slot, &replica, out);
             }
             return None;
         }
@@ -418,11 +432,17 @@ impl Aggregator {
         accepts: impl Fn(&NodeId, &Symbol, bool) -> bool,
     ) -> BTreeMap<NodeId, Vec<HandoverState>> {
         let (mut leaving, mut serials, mut updates) = (Vec::new(), HashSet::new(), 0);
+        let mut unchecked = Vec::new();
         while leaving.len() < HANDOVER_SYMBOLS_MAX && updates < HANDOVER_UPDATES_MAX {
             let Some(symbol) = self.misplaced.pop() else { break };
             let Some(&slot) = self.index.get(&symbol) else { continue };
             // The next owner would show the value at once.
             if self.is_withheld(&symbol) && !mutated(TakeoverMutation::WithheldSymbolHandedOver) {
+                continue;
+            }
+            if self.recovery.unknown_before(&symbol).is_some() {
+                // The next owner would not wait for the saved trades.
+                unchecked.push(symbol);
                 continue;
             }
             let Some(destination) = self.take_destination(slot) else { continue };
@@ -436,6 +456,7 @@ impl Aggregator {
                 leaving.push((destination, slot));
             }
         }
+        self.misplaced.append(&mut unchecked);
         let mut ids = self.ids.of_symbols(&serials, now.instant);
         let mut released = BTreeMap::<NodeId, Vec<HandoverState>>::new();
         for (Destination { node: owner, attracts }, slot) in leaving {
@@ -600,13 +621,14 @@ impl Aggregator {
             replica_due: false,
             is_unsaved: false,
             resumes: false,
-            is_taken_over: false,
+            may_lack_past: false,
             ring: Ring::resumed(stamp.seq, ring, self.config.ring),
             marks: newest.marks,
             has_partition_trades: false,
             is_interleaved: false,
             quote_ts: None,
             accepted: newest.accepted,
+            sides_us: (status.state == State::Stale).then_some(status.since_us),
             status,
             arrivals: if is_attracted { Arrivals::Attracted(now.instant) } else { Arrivals::Unknown },
             promised_to: None,

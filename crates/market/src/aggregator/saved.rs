@@ -17,6 +17,11 @@ impl Aggregator {
         for symbol in unsaved {
             // Another node may own the symbol by now.
             let Some(&slot) = self.index.get(&symbol) else { continue };
+            if self.recovery.is_unread(&symbol) {
+                // The row of the lost owner must be read before it is replaced.
+                self.unsaved.get_or_insert_default().push(symbol);
+                continue;
+            }
             self.symbols[slot as usize].is_unsaved = false;
             values.push(self.replica_with_trades(&self.symbols[slot as usize]));
         }

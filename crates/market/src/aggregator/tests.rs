@@ -307,3 +307,24 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn last_prices_do_not_keep_an_old_bid_live() {
+    let mut bench = Bench::new(MarketConfig::default());
+    let last = |name| {
+        let fields = crate::QuoteFields { last: "50".parse().ok(), ..crate::QuoteFields::new(symbol(name)) };
+        Quote::new(fields).unwrap()
+    };
+    let status = |bench: &Bench, name| bench.aggregator.latest(name, bench.now).unwrap().status;
+    let quoted_us = bench.now.unix_us;
+    bench.apply(&quote("A", 10));
+    for expected in [State::Ok, State::Stale, State::Stale] {
+        bench.wait(Duration::from_secs(8));
+        bench.apply(&last("A"));
+        bench.apply(&last("B"));
+        assert_eq!([status(&bench, "A").state, status(&bench, "B").state], [expected, State::Ok]);
+    }
+    assert_eq!(status(&bench, "A").since_us, quoted_us);
+    bench.apply(&quote("A", 49));
+    assert_eq!(status(&bench, "A").state, State::Ok);
+}

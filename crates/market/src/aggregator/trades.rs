@@ -36,7 +36,7 @@ impl SymbolState {
 impl Aggregator {
     pub(crate) fn remember_trades(&mut self, mut config: TradesConfig) {
         config.bytes_max /= self.config.shards.max(1);
-        self.trades.config = config;
+        self.trades.configure(config);
     }
 
     /// Applies a trade, a correction or a cancellation. The caller must [finish](Self::stamp_traded) the batch before it unlocks the shard.
@@ -50,10 +50,9 @@ impl Aggregator {
         out: &mut Publications<'_>,
     ) -> Result<Applied, Rejection> {
         let key = self.trades.open_slot(slot as usize, quote.symbol());
-        let unloaded_before = self.trades.unloaded_before;
         let state = &mut self.symbols[slot as usize];
         let trades = enter(self.trades.at(key), state);
-        if unloaded_before.is_some_and(|start_us| trades.ledger.may_be_saved(quote, terms, start_us)) {
+        if !self.recovery.is_complete() && self.recovery.must_wait(state, &trades.ledger, quote, terms) {
             return Err(Rejection::store_not_loaded());
         }
         let newest_ts = trades.ledger.newest_ts();
@@ -210,6 +209,23 @@ impl Aggregator {
         self.trades.trim(key, now.unix_us);
     }
 
+    /// Takes the last price from an older value, if only quotes have made the own value newer.
+    pub(super) fn take_later_trade(&mut self, slot: u32, older: &SymbolReplica, out: &mut Publications<'_>) {
+        let SymbolState { symbol, value, accepted, stamp, .. } = &self.symbols[slot as usize];
+        let is_later = older.value.last_ts > value.last_ts && (value.last.is_none() || value.last_ts.is_some());
+        // This owner may have cancelled that trade.
+        let has_changed_it =
+            older.value.last_ts().zip(self.trades.get(symbol)).is_some_and(|(ts, ledger)| ledger.has_changed(ts));
+        if is_later
+            && !has_changed_it
+            && older.stamp.epoch != stamp.epoch
+            && self.recovery.unknown_before(symbol).is_some()
+        {
+            let value = Value { last: older.value.last, last_ts: older.value.last_ts, ..*value };
+            self.stamp(slot, value, None, *accepted, out);
+        }
+    }
+
     /// Keeps the trades of a symbol whose epoch another owner replaces. That owner may have counted some of them too.
     pub(super) fn give_up_trades(&mut self, newest: &SymbolReplica) {
         let Some(ledger) = self.trades.get(&newest.symbol) else { return };
@@ -231,14 +247,9 @@ impl Aggregator {
         std::mem::take(&mut self.trades.gaps)
     }
 
-    /// Refuses trades from before this time that may be among the saved ones. `None`: those are loaded.
-    pub(crate) fn set_unloaded_before(&mut self, start_us: Option<i64>) {
-        self.trades.unloaded_before = start_us;
-    }
-
     /// The part of this shard in the limit for the memory of trades.
     pub(crate) fn trade_bytes_max(&self) -> usize {
-        self.trades.config.bytes_max
+        self.trades.bytes_max
     }
 
     /// Leaves some of that memory to the trades for readers.
@@ -273,7 +284,7 @@ impl Aggregator {
 fn enter<'a>(trades: &'a mut SymbolTrades, state: &SymbolState) -> &'a mut SymbolTrades {
     if trades.ledger.enter(state.tenure()) {
         // If the ledger of an earlier owner is lost, the value can still show that there were trades.
-        trades.resumes = trades.ledger.seq() > 0 || state.value.last_ts.is_some() || state.is_taken_over;
+        trades.resumes = trades.ledger.seq() > 0 || state.value.last_ts.is_some() || state.may_lack_past;
         trades.has_tapped_update = false;
     }
     trades

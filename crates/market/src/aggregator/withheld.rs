@@ -3,7 +3,7 @@
 use tickwire_faults::mutated;
 use tickwire_pubsub::Epoch;
 
-use super::Aggregator;
+use super::{Aggregator, SymbolState};
 use crate::{
     Moment, Quote, Symbol, TakeoverMutation,
     ownership::{ClaimMessage, Directory, SymbolReplica, Withheld},
@@ -11,14 +11,24 @@ use crate::{
 };
 
 impl Aggregator {
-    /// Whether this shard owns a symbol whose value clients must not see yet.
+    /// Whether this shard owns a symbol whose value clients must not see yet, or cannot say yet that it has none.
     pub(crate) fn is_withheld(&self, symbol: &Symbol) -> bool {
-        self.withheld.contains(symbol)
+        self.withheld.contains(symbol) || self.recovery.unknown_before(symbol).is_some() && self.state(symbol).is_none()
     }
 
-    /// The claims to all such symbols.
+    /// Whether the value of a symbol is a saved one, and a node that has not started yet may have a newer one.
+    pub(super) fn awaits_folders(&self, state: &SymbolState) -> bool {
+        self.recovery.awaits_folders() && state.withheld.as_ref().is_some_and(|withheld| !withheld.has_quote())
+    }
+
+    pub(crate) fn has_withheld(&self) -> bool {
+        !self.withheld.is_empty()
+    }
+
+    /// The claims to the symbols that only wait for the answers of the other nodes.
     pub(crate) fn withheld_claims(&self) -> Vec<ClaimMessage> {
-        self.withheld.iter().filter_map(|symbol| self.own_claim(symbol)).collect()
+        let states = self.withheld.iter().filter_map(|symbol| self.state(symbol));
+        states.filter(|state| !self.awaits_folders(state)).filter_map(|state| self.own_claim(&state.symbol)).collect()
     }
 
     /// Shows a symbol after the other nodes have answered the claim to this epoch. Returns whether the epoch was still withheld.
@@ -34,7 +44,8 @@ impl Aggregator {
 
     /// Publishes nothing about a symbol until it is revealed, if there are other nodes.
     pub(super) fn withhold(&mut self, slot: u32, now: Moment) {
-        if self.directory.as_ref().is_some_and(Directory::has_peers) && !mutated(TakeoverMutation::ReplicaShownAtOnce) {
+        let has_peers = self.directory.as_ref().is_some_and(Directory::has_peers) || self.recovery.awaits_folders();
+        if has_peers && !mutated(TakeoverMutation::ReplicaShownAtOnce) {
             let state = &mut self.symbols[slot as usize];
             state.withheld.get_or_insert_with(|| Box::new(Withheld::new(now)));
             self.withheld.insert(state.symbol.clone());

@@ -1,8 +1,10 @@
 //! Builds bars from mid prices or trades in event time. Pure and exact.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
-use crate::{Symbol, calendar::Calendar, statistics::Activity};
+use hashbrown::HashSet;
+
+use crate::{Symbol, calendar::Calendar, history_share::HistoryShare, statistics::Activity};
 
 use super::{
     Bar, BarPrices, DayRange, Interval, Revised, SeriesBar, TradeBar,
@@ -16,6 +18,9 @@ use super::{
 
 /// The most rows of moved symbols that wait for the store, which are about 50 MB. More are dropped and counted.
 const LEFT_BEHIND_MAX: usize = 10_000;
+
+/// The bars that stay in memory when it is short: a row of the store and some more, and all that statistics need.
+const BARS_MIN: PerInterval<usize> = [70, 130, 130, usize::MAX, 100, 100, 110];
 
 /// The most bars of each interval for a symbol, and the most symbols.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,13 +54,15 @@ pub(super) struct BarBuilder<B: SeriesBar = Bar> {
     bounds: Bounds,
     prices: BarPrices,
     calendar: Option<Arc<Calendar>>,
-    /// Since when this node has received quotes.
+    /// Since when no quote can have been lost with a node.
     since: i64,
     symbols: SymbolTable<B>,
     /// Whether the saved bars of all symbols are already here.
     is_restored: bool,
     /// Unsaved bars of symbols that have moved to other nodes.
     left_behind: UnsavedBars,
+    /// The symbols whose saving was postponed, in this order. Otherwise the first symbols of the table could take the whole budget for ever.
+    postponed: VecDeque<Symbol>,
 }
 
 impl BarBuilder {
@@ -123,13 +130,16 @@ impl<B: SeriesBar> BarBuilder<B> {
             symbols: SymbolTable::default(),
             is_restored: false,
             left_behind: UnsavedBars::default(),
+            postponed: VecDeque::new(),
         }
     }
 
-    /// Changes since when this node has received quotes.
-    #[cfg(test)]
+    /// Records that quotes before this time may be lost. The first bars of a trading day that began earlier get a gap.
     pub(super) fn set_since(&mut self, since: i64) {
         self.since = since;
+        if self.calendar.is_some() {
+            self.symbols.for_each(|bars| bars.set_since(since));
+        }
     }
 
     /// Sets the trading hours of the symbols, and since when this node has received quotes. Symbols without an entry are always traded.
@@ -179,6 +189,12 @@ impl<B: SeriesBar> BarBuilder<B> {
     /// The memory of all bars in bytes.
     pub(super) fn memory(&mut self) -> usize {
         self.symbols.memory()
+    }
+
+    /// Removes the oldest bars beyond a share from the memory.
+    pub(super) fn shorten(&mut self, share: HistoryShare) {
+        let kept = std::array::from_fn(|index| share.between(BARS_MIN[index], self.bounds.bars[index]));
+        self.symbols.for_each(|bars| bars.shorten(&kept));
     }
 
     /// Records that prices were lost now. The open bars and the next ones may lack some.
@@ -272,7 +288,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         if is_known {
             bars.saving.is_behind |= saved.saving.is_behind;
         } else {
-            bars.saving = saved.saving;
+            bars.continue_saving(saved.saving);
         }
         bars.series().iter_mut().zip(saved.bars).for_each(|(series, saved)| series.restore(saved));
         bars.returns.note_earlier_bars();
@@ -312,10 +328,22 @@ impl<B: SeriesBar> BarBuilder<B> {
     pub(super) fn take_unsaved(&mut self, now: i64, is_last: bool, into: &mut UnsavedBars) {
         into.append(&mut self.left_behind);
         let mut budget = if is_last { Budget::UNLIMITED } else { Budget::new(self.symbols.len()) };
+        // The second call for a symbol would take the rows of the first one for saved.
+        let mut served = HashSet::new();
+        while budget.is_left()
+            && let Some(symbol) = self.postponed.pop_front()
+        {
+            if let Some(bars) = self.symbols.get_mut(&symbol).filter(|bars| bars.saving.is_postponed) {
+                bars.take_unsaved(&symbol, now, is_last, &mut budget, into);
+                served.insert(symbol);
+            }
+        }
         let is_restored = self.is_restored;
         self.symbols.for_each_due(if is_last { i64::MAX } else { now }, |symbol, bars| {
-            if is_restored || bars.saving.is_restored {
+            if (is_restored || bars.saving.is_restored) && !served.contains(symbol) {
+                let was_postponed = bars.saving.is_postponed;
                 bars.take_unsaved(symbol, now, is_last, &mut budget, into);
+                self.postponed.extend((bars.saving.is_postponed && !was_postponed).then(|| symbol.clone()));
             }
         });
     }

@@ -1,4 +1,4 @@
-//! Complete bars in half of the memory.
+//! The bars of an answer in half of the memory.
 
 use std::{collections::VecDeque, ops::Range};
 
@@ -116,31 +116,6 @@ impl CompactBars {
         self.bars.is_empty()
     }
 
-    /// Adds a bar to the end. There will never be more than `bars_max` bars, so no memory is reserved for more.
-    pub(super) fn push(&mut self, AnyBar { bar, totals }: AnyBar, bars_max: usize) {
-        reserve_one(&mut self.bars, bars_max);
-        self.bars.push_back((&bar).into());
-        if let Some(totals) = totals {
-            reserve_one(&mut self.totals, bars_max);
-            self.totals.push_back(totals.into());
-        }
-    }
-
-    /// Replaces the bar with the same start, or inserts it.
-    pub(super) fn put<B: SeriesBar>(&mut self, bar: B) {
-        let position = self.before(bar.start());
-        if self.bars.get(position).is_some_and(|known| known.start() == bar.start()) {
-            self.bars.remove(position);
-            self.totals.remove(position);
-        }
-        reserve_one(&mut self.bars, 0);
-        self.bars.insert(position, bar.bar().into());
-        if let Some(totals) = bar.totals() {
-            reserve_one(&mut self.totals, 0);
-            self.totals.insert(position, totals.into());
-        }
-    }
-
     /// Bars with the sums of each of them, or without any sums.
     pub(super) fn from_parts(bars: Vec<CompactBar>, totals: Vec<CompactTotals>) -> Self {
         Self { bars: bars.into(), totals: totals.into() }
@@ -235,39 +210,13 @@ impl CompactBars {
         self.before(range.end).saturating_sub(self.before(range.start))
     }
 
-    pub(super) fn oldest(&self) -> Option<i64> {
-        self.bars.front().map(CompactBar::start)
-    }
-
-    /// The start of the newest bar.
-    pub(super) fn newest(&self) -> Option<i64> {
-        self.bars.back().map(CompactBar::start)
+    pub(super) fn get<B: SeriesBar>(&self, index: usize) -> Option<B> {
+        self.bars.get(index).map(|bar| self.with_totals(index, bar.bar()))
     }
 
     /// The number of bars that start before this time.
     pub(super) fn before(&self, time: i64) -> usize {
         self.bars.partition_point(|bar| bar.start() < time)
-    }
-
-    pub(super) fn get<B: SeriesBar>(&self, index: usize) -> Option<B> {
-        self.bars.get(index).map(|bar| self.with_totals(index, bar.bar()))
-    }
-
-    pub(super) fn remove_oldest(&mut self, count: usize) {
-        self.bars.drain(..count.min(self.bars.len()));
-        if !self.totals.is_empty() {
-            self.totals.drain(..count.min(self.totals.len()));
-        }
-    }
-
-    pub(super) fn truncate(&mut self, len: usize) {
-        self.bars.truncate(len);
-        self.totals.truncate(len);
-    }
-
-    /// The allocated memory in bytes.
-    pub(super) fn capacity_bytes(&self) -> usize {
-        self.bars.capacity() * size_of::<CompactBar>() + self.totals.capacity() * size_of::<CompactTotals>()
     }
 }
 

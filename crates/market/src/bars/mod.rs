@@ -31,6 +31,7 @@ mod compact_totals;
 mod day_range;
 pub mod metrics;
 mod overflow;
+mod packed;
 mod prices;
 mod query;
 mod queue;

@@ -2,11 +2,11 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{Bar, compact::CompactBars, metrics as names};
+use super::{AnyBar, Bar, Interval, compact::CompactBars, metrics as names, packed::PackedBars};
 
-/// The most bars of the process that wait for the store, which are 56 MB. A replay at full speed can complete as many between two saves. If the store
-/// does not work for hours, the bars after that are missing in it.
-const BARS_MAX: usize = 1_000_000;
+/// The most bars of the process that wait for the store, which are at most about 60 MB. A replay at full speed can complete as many between two saves.
+/// Further bars are dropped, and the next one gets a gap.
+const BARS_MAX: usize = 2_000_000;
 
 /// The number of bars that wait.
 static WAITING: AtomicUsize = AtomicUsize::new(0);
@@ -16,32 +16,53 @@ static WAITING: AtomicUsize = AtomicUsize::new(0);
 pub(super) struct Overflow {
     /// Bars before this time are saved. Without a store, no bar is needed.
     saved_until: i64,
-    bars: CompactBars,
+    /// The limit of [`WAITING`] for these bars.
+    waiting_max: usize,
+    bars: PackedBars,
 }
 
 impl Overflow {
-    pub(super) fn new(is_saved: bool) -> Self {
-        Self { saved_until: if is_saved { i64::MIN } else { i64::MAX }, bars: CompactBars::default() }
+    pub(super) fn new(length: i64, is_saved: bool) -> Self {
+        Self {
+            saved_until: if is_saved { i64::MIN } else { i64::MAX },
+            // Seconds leave room for the longer bars, which stay in the store for years.
+            waiting_max: if length < Interval::Minute.micros() { BARS_MAX / 2 } else { BARS_MAX },
+            bars: PackedBars::default(),
+        }
     }
 
     /// Removes the oldest bars from the memory.
-    pub(super) fn take_oldest(&mut self, memory: &mut CompactBars, count: usize) {
-        if count > 0 && self.saved_until < i64::MAX {
-            let mut bars = std::mem::take(&mut self.bars);
-            let (known, newest) = (bars.len(), bars.newest());
-            for bar in memory.iter_any().take(count).filter(|any| any.bar.start >= self.saved_until) {
-                if WAITING.fetch_add(1, Ordering::Relaxed) < BARS_MAX {
-                    bars.push(bar, BARS_MAX);
-                } else {
-                    WAITING.fetch_sub(1, Ordering::Relaxed);
-                    metrics::counter!(names::UNSAVED).increment(1);
-                }
-            }
-            // Earlier bars can come from another node.
-            let is_in_order = bars.get::<Bar>(known).is_none_or(|next| newest.is_none_or(|newest| newest < next.start));
-            self.bars = if is_in_order { bars } else { united(bars) };
+    pub(super) fn take_oldest(&mut self, memory: &mut PackedBars, count: usize) {
+        if count == 0 {
+            return;
+        }
+        let mut is_after_loss = false;
+        let unsaved = memory.before(self.saved_until)..count;
+        for mut any in unsaved.filter_map(|position| memory.get_any(position)) {
+            any.bar.gap |= is_after_loss;
+            is_after_loss = !self.keep(any);
         }
         memory.remove_oldest(count);
+        if is_after_loss && let Some(next) = memory.get_any(0) {
+            memory.put(AnyBar { bar: Bar { gap: true, ..next.bar }, ..next });
+        }
+    }
+
+    /// Returns whether there was room for the bar.
+    fn keep(&mut self, any: AnyBar) -> bool {
+        // Earlier bars can come from another node.
+        let known = self.bars.get_any(self.bars.before(any.bar.start));
+        if let Some(same) = known.filter(|known| known.bar.start == any.bar.start) {
+            let united = CompactBars::unite(vec![[same, any].into_iter().collect()], i64::MIN..i64::MAX, 1);
+            united.iter_any().for_each(|any| self.bars.put(any));
+        } else if WAITING.fetch_add(1, Ordering::Relaxed) < self.waiting_max {
+            self.bars.put(any);
+        } else {
+            WAITING.fetch_sub(1, Ordering::Relaxed);
+            metrics::counter!(names::UNSAVED).increment(1);
+            return false;
+        }
+        true
     }
 
     /// Removes the bars that start after a time.
@@ -60,7 +81,7 @@ impl Overflow {
     }
 
     /// Takes bars that are older than all bars which the store has.
-    pub(super) fn take_past(&mut self, mut past: CompactBars) {
+    pub(super) fn take_past(&mut self, mut past: PackedBars) {
         if self.saved_until < i64::MAX {
             self.saved_until = i64::MIN;
         }
@@ -68,7 +89,7 @@ impl Overflow {
         self.take_oldest(&mut past, count);
     }
 
-    pub(super) fn bars(&self) -> &CompactBars {
+    pub(super) fn bars(&self) -> &PackedBars {
         &self.bars
     }
 
@@ -78,10 +99,6 @@ impl Overflow {
         let saved = self.bars.before(until);
         WAITING.fetch_sub(saved, Ordering::Relaxed);
         self.bars.remove_oldest(saved);
-        if self.bars.is_empty() {
-            // This also frees the memory.
-            self.bars = CompactBars::default();
-        }
     }
 
     /// The allocated memory in bytes.
@@ -90,16 +107,19 @@ impl Overflow {
     }
 }
 
-/// Puts bars in order, and unites those of the same time.
-fn united(bars: CompactBars) -> CompactBars {
-    let before = bars.len();
-    let united = CompactBars::unite(vec![bars], i64::MIN..i64::MAX, usize::MAX);
-    WAITING.fetch_sub(before - united.len(), Ordering::Relaxed);
-    united
-}
-
 impl Drop for Overflow {
     fn drop(&mut self) {
         WAITING.fetch_sub(self.bars.len(), Ordering::Relaxed);
     }
+}
+
+#[test]
+fn bar_after_dropped_ones_has_a_gap() {
+    let length = Interval::Minute.micros();
+    let bar = |minute| super::timed::TimedBar::<Bar>::new(minute * length, 0, crate::Decimal::ZERO, ()).bar;
+    let mut memory: PackedBars = (0..4).map(|minute| bar(minute).into()).collect();
+    let mut overflow = Overflow::new(length, true);
+    overflow.waiting_max = 0;
+    overflow.take_oldest(&mut memory, 2);
+    assert_eq!(memory.iter_as::<Bar>().collect::<Vec<_>>(), [Bar { gap: true, ..bar(2) }, bar(3)]);
 }

@@ -28,6 +28,9 @@ const REMOVAL_US: i64 = 5 * SECOND_US;
 /// How long after its end a bar counts as complete. Its last quotes can still be on their way.
 const LATE_QUOTES_US: i64 = SECOND_US;
 
+/// A shorter row costs as much memory and time as this many bars.
+const ROW_BARS_MIN: usize = 8;
+
 /// A row of saved bars.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedBars {
@@ -119,6 +122,8 @@ pub(super) struct Saving {
     pub(super) is_behind: bool,
     /// An archived bar has changed, and its row is not written again yet.
     is_revised: bool,
+    /// A call had no budget left for these bars. They come first in the next calls.
+    pub(super) is_postponed: bool,
 }
 
 impl Saving {
@@ -179,6 +184,10 @@ impl Budget {
     }
 
     pub(super) const UNLIMITED: Self = Self { bars: usize::MAX, archives: usize::MAX };
+
+    pub(super) fn is_left(&self) -> bool {
+        self.bars > 0 && self.archives > 0
+    }
 }
 
 impl<B: SeriesBar> SymbolBars<B> {
@@ -194,14 +203,19 @@ impl<B: SeriesBar> SymbolBars<B> {
         if let Some(returned) = self.saving.returned.take() {
             self.series().iter_mut().zip(returned).for_each(|(series, until)| series.overflow.set_saved(until));
         }
-        let is_due = self.saving.is_due(now) || (is_last && self.saving.is_changed);
+        let is_due = self.saving.is_due(now)
+            || (is_last && self.saving.is_changed)
+            || (budget.is_left() && self.saving.is_postponed);
         if !is_due || budget.bars == 0 {
+            self.saving.is_postponed |= is_due;
             return;
         }
+        self.saving.is_postponed &= !budget.is_left();
         if std::mem::take(&mut self.saving.is_behind) {
             let [key, _] = key_prefixes(symbol);
             into.0.push(UnsavedRow { key, position: (0, 0), bars: None });
             self.saving.next = now + REMOVAL_US;
+            self.saving.is_postponed = false;
             return;
         }
         let starts = self.series().each_ref().map(|series| series.newest_first().next().map(|bar| bar.start()));
@@ -218,9 +232,21 @@ impl<B: SeriesBar> SymbolBars<B> {
         if budget.archives > 0 && (!is_last || has_more) {
             self.archive(symbol, &complete, into);
             budget.archives -= usize::from(into.0.len() > rows + 1);
+        } else if !is_last {
+            self.saving.is_postponed |= self.saving.archived != complete.map(Some);
         }
-        let copied = into.0[rows..].iter().flat_map(|row| &row.bars).map(|row| row.bars()).sum();
+        let copied = into.0[rows..].iter().flat_map(|row| &row.bars).map(|row| row.bars().max(ROW_BARS_MIN)).sum();
         budget.bars = budget.bars.saturating_sub(copied);
+    }
+
+    /// Continues the saving of a former process. Its archived bars need not wait for the store when they leave the memory.
+    pub(super) fn continue_saving(&mut self, saving: Saving) {
+        for ((series, archive), archived) in self.series().iter_mut().zip(&ARCHIVES).zip(saving.archived) {
+            if let Some(archived) = archived {
+                series.overflow.set_saved(archive.start_of(archived.saturating_sub(1)));
+            }
+        }
+        self.saving = saving;
     }
 
     /// The bars that are not archived yet, with those that late quotes can still change.
@@ -272,8 +298,11 @@ impl<B: SeriesBar> SymbolBars<B> {
                 .map(|archived| since(series, archived).first().map_or(archived, |bar| bar.start().min(archived)));
             let from = changed.map_or(i64::MIN, |changed| archive.start_of(changed));
             let memory = since(series, from).into_iter().map(B::any).collect();
-            let bars =
-                CompactBars::unite(vec![series.overflow.bars().clone(), memory], from..complete[index], usize::MAX);
+            let bars = CompactBars::unite(
+                vec![series.overflow.bars().iter_any().collect(), memory],
+                from..complete[index],
+                usize::MAX,
+            );
             let mut rows = BTreeMap::<i64, Vec<B>>::new();
             for bar in bars.iter_as::<B>() {
                 rows.entry(archive.row_of(bar.start())).or_default().push(bar);

@@ -6,8 +6,9 @@ use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 
 use super::{
     Bar, BarPrice, SeriesBar,
-    compact::CompactBars,
+    compact::reserve_one,
     overflow::Overflow,
+    packed::PackedBars,
     timed::{Edges, TimedBar},
     unite::{has_trades_of, is_earlier_part, unite, unite_same, unite_saved},
 };
@@ -23,8 +24,10 @@ const CHANGING_BARS: usize = 2;
 pub(super) struct Series<B: SeriesBar = Bar> {
     length: i64,
     bars_max: usize,
+    /// Whether old bars have left the memory.
+    is_shortened: bool,
     /// The bars before `newest`.
-    older: CompactBars,
+    older: PackedBars,
     /// The newest bars, at least the last two. Only these bars can still change.
     newest: VecDeque<TimedBar<B>>,
     /// Whether earlier prices are on another node and have not arrived from there.
@@ -35,7 +38,7 @@ pub(super) struct Series<B: SeriesBar = Bar> {
     /// Whether this node has seen the first bar from its start, because the market was closed before.
     pub(super) begins_whole: bool,
     /// Bars from a store. Only those before the others count, since they can be older versions of bars that other nodes send.
-    restored: CompactBars,
+    restored: PackedBars,
     pub(super) overflow: Overflow,
 }
 
@@ -56,14 +59,15 @@ impl<B: SeriesBar> Series<B> {
         Self {
             length,
             bars_max: bars_max.max(CHANGING_BARS),
-            older: CompactBars::default(),
+            is_shortened: false,
+            older: PackedBars::default(),
             newest: VecDeque::new(),
             missing_history: false,
             first: 0,
             gap_before_next: false,
             begins_whole: false,
-            restored: CompactBars::default(),
-            overflow: Overflow::new(is_saved),
+            restored: PackedBars::default(),
+            overflow: Overflow::new(length, is_saved),
         }
     }
 
@@ -124,10 +128,17 @@ impl<B: SeriesBar> Series<B> {
 
     /// All bars, also the restored ones. A bar has a gap if its earlier part is missing, or if quotes can be missing between it and the restored ones.
     pub(super) fn newest_first(&self) -> impl Iterator<Item = B> {
+        let earlier = self.restored.before(self.oldest_start().unwrap_or(i64::MAX));
+        let own = self.newest.iter().rev().map(|timed| timed.whole()).chain(self.older.iter_as().rev());
+        own.map(self.completion()).chain(self.restored.range(0..earlier).rev())
+    }
+
+    /// Gives a bar of this node its restored part and its gap.
+    fn completion(&self) -> impl Fn(B) -> B {
         let oldest = self.oldest_start().unwrap_or(i64::MAX);
         let earlier = self.restored.before(oldest);
         let same = self.restored.get::<B>(earlier).filter(|bar| bar.start() == oldest);
-        let whole = move |own: B| {
+        move |own: B| {
             let bar = *own.bar();
             let is_first = (self.missing_history && bar.start <= self.first) || (earlier > 0 && bar.start == oldest);
             let own = own.with_bar(Bar { gap: bar.gap || (is_first && !self.begins_whole), ..bar });
@@ -135,9 +146,7 @@ impl<B: SeriesBar> Series<B> {
                 Some(restored) if bar.start == oldest => self.continue_restored(restored, own),
                 _ => own,
             }
-        };
-        let newest = self.newest.iter().rev().map(|timed| timed.whole());
-        newest.chain(self.older.iter_as().rev()).map(whole).chain(self.restored.iter_as().take(earlier).rev())
+        }
     }
 
     /// The first bar of this node, if a part of it was restored.
@@ -198,7 +207,7 @@ impl<B: SeriesBar> Series<B> {
             None => self.gap_before_next = true,
         }
         let excess = all.len().saturating_sub(self.bars_max);
-        let mut oldest: CompactBars = all.values().take(excess).map(|timed| timed.whole().any()).collect();
+        let mut oldest: PackedBars = all.values().take(excess).map(|timed| timed.whole().any()).collect();
         self.overflow.take_oldest(&mut oldest, excess);
         self.set_bars(all.into_values().skip(excess).collect());
     }
@@ -232,6 +241,7 @@ impl<B: SeriesBar> Series<B> {
             self.first = prices.bar.start;
         }
         let gap = std::mem::take(&mut self.gap_before_next);
+        reserve_one(&mut self.newest, TIMED_BARS_MAX + 1);
         self.newest.push_back(TimedBar { bar: Bar { gap, ..prices.bar }, ..*prices });
         self.bound();
     }
@@ -254,19 +264,32 @@ impl<B: SeriesBar> Series<B> {
         if !self.restored.is_empty() {
             let oldest = self.oldest_start().unwrap_or(i64::MAX);
             self.restored.truncate(self.restored.before(oldest.saturating_add(1)));
-            let room = self.bars_max.saturating_sub(self.older.len() + self.newest.len());
-            let excess = self.restored.len().saturating_sub(room);
-            self.overflow.take_oldest(&mut self.restored, excess);
         }
         while self.newest.len() > TIMED_BARS_MAX.min(self.bars_max) {
             let Some(complete) = self.newest.pop_front() else { break };
-            let room = self.bars_max - self.newest.len();
-            let excess = (self.older.len() + 1).saturating_sub(room);
-            self.overflow.take_oldest(&mut self.older, excess);
-            self.older.push(complete.whole().any(), room);
+            self.older.push(complete.whole().any());
         }
-        let excess = (self.older.len() + self.newest.len()).saturating_sub(self.bars_max);
-        self.overflow.take_oldest(&mut self.older, excess);
+        self.shorten(self.bars_max);
+    }
+
+    /// Removes the oldest bars beyond a number from the memory.
+    pub(super) fn shorten(&mut self, kept: usize) {
+        let own = self.older.len() + self.newest.len();
+        if self.restored.len() + own <= kept {
+            return;
+        }
+        let earlier = self.restored.before(self.oldest_start().unwrap_or(i64::MAX));
+        let excess = (earlier + own).saturating_sub(kept);
+        self.is_shortened |= excess > 0;
+        let is_incomplete =
+            !self.restored.is_empty() || self.missing_history && self.older.oldest() <= Some(self.first);
+        if excess > earlier && is_incomplete {
+            let first = self.older.get(0).map(self.completion());
+            first.into_iter().for_each(|first| self.older.put(first.any()));
+            self.restored.truncate(earlier);
+        }
+        self.overflow.take_oldest(&mut self.restored, excess.min(earlier));
+        self.overflow.take_oldest(&mut self.older, excess.saturating_sub(earlier));
     }
 
     /// Marks the open bar and the next one. Returns whether one of them had no mark yet.
@@ -283,6 +306,7 @@ impl<B: SeriesBar> Series<B> {
 
     /// Puts earlier bars from another node in front. The result is the same as if all prices had arrived here.
     pub(super) fn prepend(&mut self, earlier: &Self) {
+        self.is_shortened |= earlier.oldest_start() > Some(earlier.first);
         self.prepend_bars(earlier);
         self.restore(earlier.restored.iter_as().collect());
     }

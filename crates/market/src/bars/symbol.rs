@@ -58,7 +58,7 @@ pub(super) struct SymbolBars<B: SeriesBar = Bar> {
 #[derive(Debug, Clone)]
 pub(super) struct SymbolHours {
     pub(super) market: Arc<MarketHours>,
-    /// Since when this node has received quotes.
+    /// Since when no quote can have been lost with a node.
     pub(super) since: i64,
 }
 
@@ -219,6 +219,15 @@ impl<B: SeriesBar> SymbolBars<B> {
     /// The series of one interval.
     pub(super) fn series_of(&mut self, interval: Interval) -> &mut Series<B> {
         &mut self.series()[interval.index()]
+    }
+
+    /// Keeps at most so many bars of each interval in memory.
+    pub(super) fn shorten(&mut self, kept: &PerInterval<usize>) {
+        self.series.iter_mut().zip(kept).for_each(|(series, kept)| series.shorten(*kept));
+    }
+
+    pub(super) fn set_since(&mut self, since: i64) {
+        self.hours.iter_mut().for_each(|hours| hours.since = since);
     }
 
     pub(super) fn mark_gap(&mut self) {

@@ -17,8 +17,8 @@ use tickwire_timing::Backoff;
 
 use crate::metrics::gauge_value;
 use crate::{
-    Moment, Symbol, TapTrades, TapUpdate, TradeChange, UpdateTap, calendar::Calendar, panic_message::panic_message,
-    statistics::Activity,
+    Moment, Symbol, TapTrades, TapUpdate, TradeChange, UpdateTap, calendar::Calendar, history_share::HistoryShare,
+    panic_message::panic_message, statistics::Activity,
 };
 
 use self::inputs::Counts;
@@ -257,6 +257,10 @@ impl<B: SeriesBar> Bars<B> {
         bytes
     }
 
+    pub(crate) fn shorten(&self, share: HistoryShare) {
+        self.for_each_builder(|builder| builder.shorten(share));
+    }
+
     pub(super) fn for_each_builder(&self, mut visit: impl FnMut(&mut BarBuilder<B>)) {
         self.lanes.iter().for_each(|lane| visit(&mut lane.builder.lock()));
     }
@@ -368,6 +372,10 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
     fn forget(&self, symbol: &Symbol) {
         self.unconfirmed.lock().remove(symbol);
         self.lanes[self.lane_of(symbol)].builder.lock().remove(symbol);
+    }
+
+    fn node_lost(&self, at_us: i64) {
+        self.for_each_builder(|builder| builder.set_since(at_us));
     }
 
     fn state_name(&self) -> Option<&'static str> {

@@ -484,6 +484,10 @@ impl Market {
     /// Handles a new view of the cluster: takes over symbols that lost their owner, and starts to hand over symbols that another node
     /// should own.
     pub fn view_changed(&self, view: &Arc<View>) {
+        if self.0.peer_state.nodes.lock().iter().any(|(node, ..)| !view.is_alive(node)) {
+            let now = self.0.publisher.clock.now();
+            self.0.publisher.with_each_tap(|tap| tap.node_lost(now.unix_us));
+        }
         // Quotes must not be sent to the new owners before those in flight to the old ones are answered.
         let mut buffer = self.forward_buffer();
         let mut lost = BTreeMap::<NodeId, Vec<SymbolReplica>>::new();

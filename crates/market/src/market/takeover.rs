@@ -26,6 +26,9 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause before a node is asked again whose link was broken or full.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
+/// How often a node looks whether its saved values still wait for other nodes.
+const FORMATION_POLL: Duration = Duration::from_millis(50);
+
 impl Market {
     /// Shows withheld epochs as soon as all other nodes have reported their values.
     pub(super) async fn run_takeovers(&self) {
@@ -33,7 +36,11 @@ impl Market {
             let by_shard: Vec<_> = self.0.shards.iter().map(|shard| shard.lock().withheld_claims()).collect();
             let claims = by_shard.concat();
             if claims.is_empty() {
-                self.0.publisher.announced.notified().await;
+                if self.0.shards.iter().any(|shard| shard.lock().has_withheld()) {
+                    tokio::time::sleep(FORMATION_POLL).await;
+                } else {
+                    self.0.publisher.announced.notified().await;
+                }
                 continue;
             }
             let is_complete = tokio::time::timeout(REPORT_TIMEOUT, self.ask_all(&claims)).await.is_ok();

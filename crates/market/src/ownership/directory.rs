@@ -183,6 +183,10 @@ impl Directory {
         self.to_offer.insert(symbol.clone());
     }
 
+    pub(crate) fn is_to_offer(&self, symbol: &Symbol) -> bool {
+        self.to_offer.contains(symbol)
+    }
+
     /// Replicas were added that other nodes may keep.
     pub(crate) fn check_replicas_later(&mut self, now: Instant) {
         self.next_check.get_or_insert(now + CLEANUP_DELAY);

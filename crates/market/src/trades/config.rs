@@ -16,6 +16,12 @@ pub struct TradesConfig {
     pub bytes_max: usize,
 }
 
+impl TradesConfig {
+    pub(super) fn old_before(&self, now_us: i64) -> i64 {
+        now_us.saturating_sub(i64::try_from(self.age.as_micros()).unwrap_or(i64::MAX))
+    }
+}
+
 impl Default for TradesConfig {
     fn default() -> Self {
         Self { remembered_min: 2_000, remembered_max: 20_000, age: Duration::from_secs(60), bytes_max: 256 << 20 }

@@ -1,8 +1,9 @@
 //! The remembered trades of one symbol.
 
 use std::{
+    borrow::Cow,
     cell::OnceCell,
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     hash::BuildHasher as _,
     ops::Range,
 };
@@ -13,6 +14,7 @@ use tickwire_pubsub::{Epoch, NodeId, Stamp};
 
 use super::{
     Horizon, ReadOrder, TradeMutation, TradePage, TradeQuery, TradeRecord, TradeRun, TradesConfig, page::is_before_all,
+    records::Records,
 };
 use crate::{LastTrade, Quote, Rejection, TapTrade, TradeAction, TradeChange, TradeTerms};
 
@@ -25,8 +27,8 @@ const RESENT_MAX: u64 = 256;
 /// The most earlier trades of a symbol that a new replica node gets. They take about 1 MiB.
 const COPIED_MAX: u64 = 20_000;
 
-/// The memory for a record and its place in the index, plus a half for unused capacity.
-const RECORD_BYTES: usize = (size_of::<TradeRecord>() + size_of::<u64>()) * 3 / 2;
+/// The memory for the place of a record in the index, plus a half for unused capacity.
+const INDEX_BYTES: usize = size_of::<u64>() * 3 / 2;
 
 /// The memory for an entry in one of the trees, with unused capacity.
 const TREE_ENTRY_BYTES: usize = 48;
@@ -71,7 +73,7 @@ pub(crate) struct Ledger {
     tenure: Option<Tenure>,
     last: Stamp,
     epoch_start: u64,
-    records: VecDeque<TradeRecord>,
+    records: Records,
     /// The number of the newest record of each id.
     index: HashTable<u64>,
     hasher: DefaultHashBuilder,
@@ -79,8 +81,6 @@ pub(crate) struct Ledger {
     priced: OnceCell<Priced>,
     /// The numbers of corrections and cancellations, each after the number of its trade.
     changes: BTreeSet<(u64, u64)>,
-    /// The size of the ids that are too long to be stored in their records.
-    id_bytes: usize,
     forgotten: Horizon,
     /// Covers all but the last [`TAIL_MAX`] records, so that the end of the ledger can be sent without reading all of it.
     before_tail: Horizon,
@@ -113,17 +113,13 @@ impl Ledger {
     /// Whether a record may be about a trade that is saved and not loaded yet. `start_us` is the start of the node.
     #[cold]
     pub(crate) fn may_be_saved(&self, quote: &Quote, terms: TradeTerms, start_us: i64) -> bool {
-        if self.forgotten.until.is_some() || quote.id().is_some_and(|id| self.find(id).is_some()) {
-            return false;
-        }
-        let first_ts = self.records.front().map_or(start_us, |first| first.ts.min(start_us));
-        terms.action != TradeAction::New || quote.ts().is_some_and(|ts| ts < first_ts)
+        self.forgotten.until.is_none() && self.may_be_elsewhere(quote, terms, self.first_ts(start_us))
     }
 
     /// Applies a trade, a correction or a cancellation. `None` for a repetition.
     pub(crate) fn book(&mut self, quote: &Quote, terms: TradeTerms, now_us: i64) -> Result<Option<Booking>, Rejection> {
         let id = quote.id().cloned().unwrap_or_default();
-        let known = self.find(&id);
+        let known = self.seq_of(&id);
         match (terms.action, known, quote.last()) {
             (TradeAction::New, Some(_), _) => Ok(None),
             (TradeAction::New, None, Some(last)) => {
@@ -143,8 +139,10 @@ impl Ledger {
                     effect: terms.effect.unwrap_or_default(),
                 })))
             }
-            (_, Some(known), _) => self.change(known.clone(), quote, terms),
-            (_, None, _) => Err(Rejection::unknown_trade(&id)),
+            _ => {
+                let known = known.and_then(|seq| self.get(seq)).ok_or_else(|| Rejection::unknown_trade(&id))?;
+                self.change(known.into_owned(), quote, terms)
+            }
         }
     }
 
@@ -189,7 +187,7 @@ impl Ledger {
             _ => {}
         }
         let terms = quote.trade().unwrap_or_default();
-        let is_same = |earlier: &TradeRecord| {
+        let is_same = |earlier: Cow<'_, TradeRecord>| {
             (earlier.action, earlier.changed_ts) == (new.action, new.changed_ts)
                 && earlier.price == sent.price
                 && sent.size.is_none_or(|size| Some(size) == earlier.size)
@@ -202,10 +200,9 @@ impl Ledger {
 
     /// Appends a record. Returns whether it has become the last price.
     fn push(&mut self, record: TradeRecord) -> bool {
-        if let Some(leaving) = self.get(self.last.seq.saturating_sub(TAIL_MAX - 1)) {
-            let mut before_tail = self.before_tail;
-            before_tail.add(leaving);
-            self.before_tail = before_tail;
+        let recent = self.records.recent();
+        if let Some(leaving) = recent.get(recent.len().wrapping_sub(position(TAIL_MAX))) {
+            self.before_tail.add(leaving);
         }
         let order = record.order();
         self.newest_ts = self.newest_ts.max(Some(order.0));
@@ -221,14 +218,11 @@ impl Ledger {
         if record.action != TradeAction::New {
             self.changes.insert((record.original, self.last.seq + 1));
         }
-        if self.records.len() == self.records.capacity() {
-            // The capacity grows by half instead of doubling, because the records are nearly all of the memory.
-            self.records.reserve_exact((self.records.len() / 2).max(4));
-        }
-        self.records.push_back(record);
+        self.records.push(record);
         self.last.seq += 1;
         if was_last && !is_last {
-            self.last_price = self.priced().values().next_back().and_then(|seq| self.get(*seq)).map(LastPrice::of);
+            self.last_price =
+                self.priced().values().next_back().and_then(|seq| self.get(*seq)).as_deref().map(LastPrice::of);
         }
         is_last
     }
@@ -237,7 +231,10 @@ impl Ledger {
     fn priced(&self) -> &Priced {
         self.priced.get_or_init(|| {
             let mut priced = Priced::new();
-            self.records.iter().zip(self.before() + 1..).for_each(|(record, seq)| note_price(&mut priced, record, seq));
+            self.records
+                .iter()
+                .zip(self.before() + 1..)
+                .for_each(|(record, seq)| note_price(&mut priced, &record, seq));
             priced
         })
     }
@@ -247,21 +244,25 @@ impl Ledger {
         if record.id.is_empty() {
             return;
         }
-        self.id_bytes += heap_bytes(record);
         let first = self.before() + 1;
         let Self { records, index, hasher, .. } = self;
-        let id_of = |seq: &u64| records[position(seq - first)].id.as_str();
-        let hash = hasher.hash_one(record.id.as_str());
-        index.entry(hash, |seq| id_of(seq) == record.id, |seq| hasher.hash_one(id_of(seq))).insert(self.last.seq + 1);
+        let at = |seq: &u64| records.get(position(seq - first));
+        let has_id = |seq: &u64| at(seq).is_some_and(|known| known.id == record.id);
+        let rehash = |seq: &u64| at(seq).map_or(0, |known| hasher.hash_one(known.id.as_str()));
+        index.entry(hasher.hash_one(record.id.as_str()), has_id, rehash).insert(self.last.seq + 1);
     }
 
     /// The newest record of a trade.
-    pub(super) fn find(&self, id: &str) -> Option<&TradeRecord> {
-        let has_id = |seq: &u64| self.get(*seq).is_some_and(|record| record.id == id);
-        self.get(*self.index.find(self.hasher.hash_one(id), has_id)?)
+    pub(super) fn find(&self, id: &str) -> Option<Cow<'_, TradeRecord>> {
+        self.get(self.seq_of(id)?)
     }
 
-    fn get(&self, seq: u64) -> Option<&TradeRecord> {
+    fn seq_of(&self, id: &str) -> Option<u64> {
+        let has_id = |seq: &u64| self.get(*seq).is_some_and(|record| record.id == id);
+        self.index.find(self.hasher.hash_one(id), has_id).copied()
+    }
+
+    fn get(&self, seq: u64) -> Option<Cow<'_, TradeRecord>> {
         self.records.get(position(seq.checked_sub(self.before() + 1)?))
     }
 
@@ -294,7 +295,7 @@ impl Ledger {
 
     pub(crate) fn bytes(&self) -> usize {
         let in_trees = self.priced.get().map_or(0, Priced::len) + self.changes.len();
-        self.records.len() * RECORD_BYTES + self.id_bytes + in_trees * TREE_ENTRY_BYTES
+        self.records.len() * INDEX_BYTES + self.records.bytes() + in_trees * TREE_ENTRY_BYTES
     }
 
     /// Forgets the trades beyond the limits for one symbol.
@@ -302,18 +303,17 @@ impl Ledger {
         if self.records.len() <= config.remembered_min {
             return;
         }
-        let oldest_us = now_us.saturating_sub(i64::try_from(config.age.as_micros()).unwrap_or(i64::MAX));
+        let oldest_us = config.old_before(now_us);
         let too_many = self.records.len().saturating_sub(config.remembered_max.max(config.remembered_min));
-        let optional = self.records.range(too_many..self.records.len() - config.remembered_min);
+        let optional = (too_many..self.records.len() - config.remembered_min).map_while(|at| self.records.get(at));
         self.forget(too_many + optional.take_while(|record| record.accepted_us < oldest_us).count());
     }
 
     /// Forgets this many of the oldest records.
     pub(crate) fn forget(&mut self, count: usize) {
         for seq in (self.before() + 1..).take(count) {
-            let Some(record) = self.records.pop_front() else { break };
+            let Some(record) = self.records.pop_oldest() else { break };
             self.forgotten.add(&record);
-            self.id_bytes -= heap_bytes(&record);
             if let Some(priced) = self.priced.get_mut().filter(|priced| priced.get(&record.order()) == Some(&seq)) {
                 priced.remove(&record.order());
             }
@@ -324,12 +324,40 @@ impl Ledger {
                 entry.remove();
             }
         }
-        if self.records.len() + 4 < self.records.capacity() / 2 {
+        self.records.shrink();
+        if self.index.len() + 4 < self.index.capacity() / 4 {
             let first = self.before() + 1;
             let Self { records, index, hasher, .. } = self;
-            records.shrink_to(records.len() + records.len() / 4);
-            index.shrink_to_fit(|seq| hasher.hash_one(records[position(seq - first)].id.as_str()));
+            index.shrink_to_fit(|seq| {
+                records.get(position(seq - first)).map_or(0, |it| hasher.hash_one(it.id.as_str()))
+            });
         }
+    }
+
+    /// Packs the trades that were accepted before a time. The tail stays as it is.
+    pub(crate) fn pack(&mut self, before_us: i64) {
+        self.records.pack(before_us, position(TAIL_MAX));
+    }
+
+    /// Whether a record may repeat or change a trade that another owner has accepted before a time.
+    #[cold]
+    pub(crate) fn may_be_elsewhere(&self, quote: &Quote, terms: TradeTerms, before_us: i64) -> bool {
+        let is_known = quote.id().is_some_and(|id| self.find(id).is_some());
+        !is_known && (terms.action != TradeAction::New || quote.ts().is_some_and(|ts| ts < before_us))
+    }
+
+    /// Refuses for good what [may be saved](Self::may_be_saved), because the saved trades may have been overwritten.
+    pub(crate) fn give_up_saved(&mut self, start_us: i64) {
+        self.forgotten.until = self.forgotten.until.or(Some(self.first_ts(start_us).saturating_sub(1)));
+    }
+
+    /// Whether a trade of this time was corrected or cancelled.
+    pub(crate) fn has_changed(&self, ts: i64) -> bool {
+        self.changes.iter().filter_map(|(_, seq)| self.get(*seq)).any(|record| record.ts == ts)
+    }
+
+    fn first_ts(&self, start_us: i64) -> i64 {
+        self.records.get(0).map_or(start_us, |first| first.ts.min(start_us))
     }
 
     /// The records after one number and up to another one, as far as they are remembered.
@@ -338,7 +366,7 @@ impl Ledger {
         TradeRun {
             last: Stamp { seq: until, ..self.last },
             epoch_start: self.epoch_start,
-            records: self.records.range(skipped(after)..skipped(until)).cloned().collect(),
+            records: self.records.to_vec(skipped(after)..skipped(until)),
             horizon: Horizon::default(),
         }
     }
@@ -400,8 +428,8 @@ impl Ledger {
 
     /// The records after a number, and at least the tail.
     fn end_after(&self, after: u64) -> TradeRun {
-        let tail = self.records.iter().rev().take(position(TAIL_MAX));
-        let newest_ts = self.records.back().map(|record| record.ts);
+        let tail = self.records.recent().iter().rev().take(position(TAIL_MAX));
+        let newest_ts = self.records.recent().back().map(|record| record.ts);
         let same_time = tail.clone().take_while(|record| Some(record.ts) == newest_ts).count();
         let run = self.run(after.min(self.last.seq - same_time as u64), self.last.seq);
         let mut horizon = self.forgotten;
@@ -448,11 +476,12 @@ impl Ledger {
     fn may_have_repeated(&self, run: &TradeRun, before: Horizon) -> bool {
         let is_own = |record: &TradeRecord| record.original > self.epoch_start;
         let is_own_too = |other: &TradeRecord| {
-            self.find(&other.id).is_some_and(|record| is_own(record) && record.accepted_us != other.accepted_us)
+            self.find(&other.id).is_some_and(|record| is_own(&record) && record.accepted_us != other.accepted_us)
         };
         let is_newly_covered =
             |record: &TradeRecord| is_own(record) && self.forgotten.covers(record.ts) && !before.covers(record.ts);
-        run.records.iter().any(is_own_too) || (self.forgotten != before && self.records.iter().any(is_newly_covered))
+        run.records.iter().any(is_own_too)
+            || (self.forgotten != before && self.records.iter().any(|record| is_newly_covered(&record)))
     }
 
     fn replace(&mut self, run: TradeRun) {
@@ -484,10 +513,6 @@ fn note_price(priced: &mut Priced, record: &TradeRecord, seq: u64) {
     } else {
         priced.remove(&record.order());
     }
-}
-
-fn heap_bytes(record: &TradeRecord) -> usize {
-    if record.id.is_heap_allocated() { record.id.len() + 2 * size_of::<usize>() } else { 0 }
 }
 
 /// A number of records as an index.

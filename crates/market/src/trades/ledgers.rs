@@ -4,13 +4,13 @@ use hashbrown::HashMap;
 use slab::Slab;
 use tickwire_pubsub::{NodeId, Topic};
 
-use super::{Ledger, TradeRun, TradesConfig, internal_topic};
-use crate::{Symbol, ownership::SymbolReplica};
+use super::{Ledger, Tenure, TradeRun, TradesConfig, internal_topic};
+use crate::{Symbol, history_share::HistoryShare, ownership::SymbolReplica};
 
 /// A ledger with the shard's notes about it.
 #[derive(Debug)]
 pub(crate) struct SymbolTrades {
-    symbol: Symbol,
+    pub(crate) symbol: Symbol,
     pub(crate) ledger: Ledger,
     pub(crate) topic: Topic,
     /// Whether taps must be told that the earlier trades were accepted by another node or in another epoch.
@@ -19,6 +19,8 @@ pub(crate) struct SymbolTrades {
     pub(crate) has_tapped_update: bool,
     /// Its place among the symbols with trades in the current batch.
     pub(crate) in_batch: Option<usize>,
+    /// The time of the owner that sends its trades to this node.
+    pub(crate) replica_of: Option<Tenure>,
     /// Its part of [`Ledgers::bytes`].
     counted_bytes: usize,
 }
@@ -28,11 +30,12 @@ pub(crate) struct SymbolTrades {
 #[derive(Debug, Default)]
 pub(crate) struct Ledgers {
     /// `bytes_max` is the part of this shard.
-    pub(crate) config: TradesConfig,
+    config: TradesConfig,
+    share: HistoryShare,
+    /// This share of `config.bytes_max`.
+    pub(crate) bytes_max: usize,
     /// The part of it that the trades for readers take.
     pub(crate) reserved_bytes: usize,
-    /// Set until the saved values are loaded: the start of the node, in microseconds since the Unix epoch.
-    pub(crate) unloaded_before: Option<i64>,
     /// The symbols whose bars need a gap.
     pub(crate) gaps: Vec<Symbol>,
     /// The last values and all trades of epochs that another owner has replaced, until they are compared with its trades.
@@ -51,6 +54,20 @@ pub(crate) struct Ledgers {
 }
 
 impl Ledgers {
+    pub(crate) fn configure(&mut self, config: TradesConfig) {
+        self.config = config;
+        self.set_share(self.share);
+    }
+
+    pub(crate) fn set_share(&mut self, share: HistoryShare) {
+        self.share = share;
+        self.bytes_max = share.of_bytes(self.config.bytes_max);
+    }
+
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut SymbolTrades> {
+        self.all.iter_mut().map(|(_, trades)| trades)
+    }
+
     pub(crate) fn get(&self, symbol: &Symbol) -> Option<&Ledger> {
         self.key_of(symbol).map(|key| &self.all[key].ledger)
     }
@@ -82,6 +99,7 @@ impl Ledgers {
             resumes: false,
             has_tapped_update: false,
             in_batch: None,
+            replica_of: None,
             counted_bytes: 0,
         });
         self.index.insert(symbol.clone(), key);
@@ -114,7 +132,7 @@ impl Ledgers {
     /// Forgets trades until all ledgers together are within their limit.
     #[inline]
     fn evict(&mut self) {
-        while self.bytes + self.reserved_bytes.min(self.config.bytes_max / 2) > self.config.bytes_max {
+        while self.bytes + self.reserved_bytes.min(self.bytes_max / 2) > self.bytes_max {
             self.eviction_cursor = (self.eviction_cursor + 1) % self.all.capacity();
             let average = self.bytes / self.all.len();
             let Some(trades) = self.all.get_mut(self.eviction_cursor) else { continue };
@@ -145,9 +163,12 @@ impl Ledgers {
         for (_, key) in self.index.extract_if(|symbol, _| !is_needed(symbol)) {
             self.all.remove(key);
         }
+        // A busy symbol forgets its trades before they are old, and so does not pay for packing them.
+        let packed_before = if self.bytes > self.bytes_max / 4 { now_us } else { self.config.old_before(now_us) };
         self.bytes = 0;
         for (_, trades) in &mut self.all {
             trades.ledger.trim(&self.config, now_us);
+            trades.ledger.pack(packed_before);
             trades.counted_bytes = trades.ledger.bytes();
             self.bytes += trades.counted_bytes;
         }

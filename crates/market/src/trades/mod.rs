@@ -13,6 +13,7 @@ mod mutation;
 mod overlap;
 mod page;
 mod record;
+mod records;
 #[cfg(test)]
 mod tests;
 mod tick;

@@ -208,6 +208,7 @@ impl Node {
         let layout = Layout::of(&config.runtime);
         layout.report(io_threads);
         let peers = PeerClient::new(mode.members(), mode.peers());
+        let formation = Arc::new(Formation::new(peers.clone()));
         let session_tokens = session_tokens(&config, &peers).ok_or(BuildError::Randomness)?;
         let pubsub = mode.pubsub(config.market.shards);
         let traces = Traces::start(&config.otel, peers.local())?;
@@ -382,7 +383,11 @@ impl Node {
         let bookmarks = tick_log.as_ref().map(|log| log.folder().join("bookmarks.json"));
         let feeds = RunningFeeds::new(
             part_settings::MarketSink { market: market.clone(), traces: traces.clone() },
-            SavedMarket { live: live.clone(), quotes: Arc::clone(&quotes), bars: Arc::clone(&bar_reader) },
+            SavedMarket {
+                formation: Arc::clone(&formation),
+                quotes: Arc::clone(&quotes),
+                bars: Arc::clone(&bar_reader),
+            },
             tickwire_sources::unstable::with_bookmarks(sources(&market, &peers, &lifecycle.backend), bookmarks),
             lifecycle.backend.branch(),
         );
@@ -391,7 +396,6 @@ impl Node {
         let disconnects = Disconnects::new(peers.clone(), workers.clone(), move |selector| hub.disconnect(selector));
         let disconnects = Arc::new(disconnects);
         let derived_source = Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone(), absent_nodes));
-        let formation = Arc::new(Formation::new(peers.clone(), lifecycle.health.clone()));
         rooms.wait_for(Arc::clone(&formation));
         let site_links = SiteLinks::new(LinkParts {
             formation: Arc::clone(&formation),

@@ -14,9 +14,10 @@ use tokio_util::sync::CancellationToken;
 use super::Node;
 use crate::{
     auth::update_token_keys,
-    cluster::{ClusterHealthMonitor, ExpectedNodes, HealthChange},
+    cluster::{ClusterHealthMonitor, HealthChange},
     events,
     layout::Layout,
+    memory_budget::{Histories, MemoryBudget},
     metrics, telemetry,
 };
 
@@ -37,6 +38,14 @@ impl Node {
         self.supervise("store cache", move |cancel| Arc::clone(&persistence).run_cache(cancel));
         let persistence = Arc::clone(&self.persistence);
         self.supervise("folders", move |cancel| Arc::clone(&persistence).watch_folders(cancel));
+        if let Some(budget) = MemoryBudget::of(&self.live.load().config) {
+            let histories = Histories {
+                market: self.market.clone(),
+                bars: self.quotes.bars.clone(),
+                trade_bars: self.quotes.trade_bars.clone(),
+            };
+            self.supervise("memory budget", move |cancel| budget.run(histories.clone(), cancel));
+        }
         let tasks = &self.lifecycle.backend;
         let cancel = tasks.cancelled().clone();
         tasks.spawn("memory", Arc::clone(&self.observer).watch_memory(cancel.clone()));
@@ -79,27 +88,6 @@ impl Node {
         self.supervise("housekeeping", move |cancel| Arc::clone(&node).sweep_periodically(cancel));
         if let Some(tls) = self.tls.clone() {
             self.supervise("certificate", move |cancel| Arc::clone(&tls).watch(INTERVAL, cancel));
-        }
-    }
-
-    pub(super) fn watch_formation(self: &Arc<Self>) {
-        let node = Arc::clone(self);
-        let tasks = &self.lifecycle.backend;
-        let watch = async move { node.formation.watch(|| node.expected_nodes()).await };
-        tasks.spawn("formation", tasks.cancelled().clone().run_until_cancelled_owned(watch).map(drop));
-    }
-
-    /// Without `cluster.expect`, these are the nodes that this one sees, and the further ones that discovery or its folder names.
-    fn expected_nodes(&self) -> ExpectedNodes {
-        let live = self.live.load();
-        let cluster = &live.config.cluster;
-        let known = || {
-            let health = self.mode.health(None);
-            health.seen as usize + health.unseen_addresses.max(self.persistence.lately_absent_nodes().len())
-        };
-        ExpectedNodes {
-            count: cluster.expect.map_or_else(known, |count| count as usize),
-            are_required: cluster.require,
         }
     }
 

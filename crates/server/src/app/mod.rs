@@ -129,6 +129,7 @@ impl App {
         serve(&node, internal, &admin_tasks);
         // Clients and publishers wait in the queues of their ports, so that the first ones already find the saved values.
         node.persistence.load_at_start().await;
+        node.watch_formation();
         node.start_site(development_key.key().cloned()).await;
         // Before the first quote, which a new sink must not skip.
         let sinks = node.live.load().config.sinks();
@@ -163,7 +164,7 @@ impl App {
             start_reloads(&node, &development_key, sources);
         }
         node.lifecycle.health.set_started();
-        node.watch_formation();
+        node.formation.note_start();
         let took = node.lifecycle.started_at.elapsed();
         tracing::info!(node = %node.peers.local(), http = %addresses.http, grpc = %addresses.grpc, admin = %addresses.admin, mesh = addresses.mesh.map(tracing::field::display), mqtt = addresses.mqtt.map(tracing::field::display), mqtts = addresses.mqtts.map(tracing::field::display), coap = coap_address.map(tracing::field::display), coaps = coaps_address.map(tracing::field::display), ?took, "ready");
         tokio::select! {

@@ -1,23 +1,19 @@
 //! Whether the cluster has formed. After a stop of all nodes, the first one knows only a part of the sessions, values and states.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use tickwire_pubsub::requests::{CallError, Handlers, PeerClient};
-use tokio::time::Instant;
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
 
 use super::wire::{Progress, ReadProgress};
-use crate::lifecycle::Health;
 
 /// A node that never returns must not block the others.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -33,44 +29,61 @@ pub(crate) struct ExpectedNodes {
 #[derive(Debug)]
 pub(crate) struct Formation {
     peers: PeerClient,
-    health: Health,
-    is_formed: AtomicBool,
+    progress: watch::Sender<Progress>,
+    /// Tells [`watch`](Self::watch) that the node has started.
+    started: Notify,
 }
 
 impl Formation {
-    pub(crate) fn new(peers: PeerClient, health: Health) -> Self {
-        Self { is_formed: AtomicBool::new(peers.is_single_node()), peers, health }
+    pub(crate) fn new(peers: PeerClient) -> Self {
+        let progress = watch::Sender::new(Progress { is_started: false, is_formed: peers.is_single_node() });
+        Self { peers, progress, started: Notify::new() }
     }
 
     /// It stays `true` when nodes are lost later.
     pub(crate) fn is_formed(&self) -> bool {
-        self.is_formed.load(Relaxed)
+        self.progress.borrow().is_formed
+    }
+
+    pub(crate) async fn formed(&self) {
+        // This cannot fail, because `self` owns the sender.
+        let _ = self.progress.subscribe().wait_for(|progress| progress.is_formed).await;
+    }
+
+    /// Says that this node has joined its peers.
+    pub(crate) fn note_start(&self) {
+        self.started.notify_one();
     }
 
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let formation = Arc::clone(self);
-        handlers.serve(move |_, ReadProgress| {
-            std::future::ready(Progress { is_started: formation.health.is_started(), is_formed: formation.is_formed() })
-        });
+        handlers.serve(move |_, ReadProgress| std::future::ready(*formation.progress.borrow()));
     }
 
-    /// Asks the peers until the cluster has formed. Call it when this node has started.
-    pub(crate) async fn watch(&self, expected: impl Fn() -> ExpectedNodes) {
+    /// Asks the peers until the cluster has formed. A node counts when it has started and its store `is_loaded`.
+    pub(crate) async fn watch(&self, is_loaded: impl Fn() -> bool, expected: impl Fn() -> ExpectedNodes) {
+        self.started.notified().await;
         let began = Instant::now();
         while !self.is_formed() {
-            let peers = self.progress_of_peers().await;
+            let own = Progress { is_started: is_loaded(), is_formed: false };
+            self.progress.send_replace(own);
+            let mut nodes = self.progress_of_peers().await;
+            nodes.push(own);
             let ExpectedNodes { count, are_required } = expected();
-            if is_complete(&peers, count) {
+            if is_complete(&nodes, count) {
                 break;
             }
-            if !are_required && began.elapsed() >= WAIT_MAX {
-                tracing::warn!(expected = count, "not all nodes have started; sites are served without their data");
+            if (!are_required || nodes.len() >= count) && began.elapsed() >= WAIT_MAX {
+                tracing::warn!(
+                    expected = count,
+                    "not all nodes have started with their store; the node goes on without their data"
+                );
                 break;
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
-        self.is_formed.store(true, Relaxed);
+        self.progress.send_replace(Progress { is_started: true, is_formed: true });
     }
 
     async fn progress_of_peers(&self) -> Vec<Progress> {
@@ -85,8 +98,8 @@ impl Formation {
 }
 
 /// A node that joins a running cluster does not wait for the nodes that this cluster lacks.
-fn is_complete(peers: &[Progress], expected: usize) -> bool {
-    peers.iter().any(|peer| peer.is_formed) || 1 + peers.iter().filter(|peer| peer.is_started).count() >= expected
+fn is_complete(nodes: &[Progress], expected: usize) -> bool {
+    nodes.iter().any(|node| node.is_formed) || nodes.iter().filter(|node| node.is_started).count() >= expected
 }
 
 #[test]
@@ -95,5 +108,5 @@ fn cluster_is_complete_when_all_nodes_have_started_or_one_has_seen_that() {
     let waiting = Progress { is_started: true, ..starting };
     let running = Progress { is_formed: true, ..waiting };
     let peers = [&[][..], &[waiting], &[waiting, starting], &[waiting, waiting], &[running]];
-    assert_eq!(peers.map(|peers| is_complete(peers, 3)), [false, false, false, true, true]);
+    assert_eq!(peers.map(|peers| is_complete(&[peers, &[waiting]].concat(), 3)), [false, false, false, true, true]);
 }

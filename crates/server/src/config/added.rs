@@ -48,6 +48,11 @@ impl Config {
         self.added::<String>("mqtt.when_slow").is_some_and(|word| word == "drop")
     }
 
+    /// `limits.memory`, unless it is `auto`.
+    pub(crate) fn memory_limit(&self) -> Option<u64> {
+        parse_size(&self.added::<String>("limits.memory")?)
+    }
+
     /// `limits.rooms`: the number of rooms whose history a node keeps.
     pub(crate) fn rooms_max(&self) -> Option<usize> {
         self.added("limits.rooms")

@@ -8,15 +8,14 @@ use std::{
 
 use futures_util::{StreamExt as _, stream};
 use tickwire_market::{
-    Decimal, Symbol,
+    Decimal, LatestError, Symbol,
     bars::{BarPrice, BarsQuery, Interval},
     feed::simulated::SimulatedPast,
 };
-use tickwire_pubsub::MemberState;
 
 use crate::{
     bar_history::BarReader,
-    live::LiveSettings,
+    cluster::Formation,
     quotes::{Prices, Quotes},
 };
 
@@ -24,7 +23,8 @@ use crate::{
 const READS_MAX: usize = 64;
 
 /// How long the first quotes may wait for the other nodes, and how long for the saved prices after that.
-const PRICES_TIMEOUT: Duration = Duration::from_secs(5);
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(5);
+const PRICES_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The pause after a store or an owner was not ready.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -32,49 +32,31 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// The most pauses, which are half a minute together.
 const RETRIES_MAX: usize = 150;
 
-/// How long the nodes have to send the values from their own folders to the owners, after the last node has become ready.
-const EXCHANGE_TIME: Duration = Duration::from_secs(1);
-
 /// The prices and bars from which a simulated market continues.
 #[derive(Debug)]
 pub(crate) struct SavedMarket {
-    pub(crate) live: LiveSettings,
+    pub(crate) formation: Arc<Formation>,
     pub(crate) quotes: Arc<Quotes>,
     pub(crate) bars: Arc<BarReader>,
 }
 
 /// The newest mid prices of those symbols that have one.
 pub(super) async fn last_prices(saved: &SavedMarket, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {
-    if !saved.quotes.peers.is_single_node() && saved.live.load().config.store.place.is_some() {
-        // A node that never becomes ready must not stop the feed.
-        let _ = tokio::time::timeout(PRICES_TIMEOUT, saved_values_exchanged(saved)).await;
+    if saved.bars.persistence.is_configured() {
+        // A node that never starts must not stop the feed. Owners that still wait for a folder do not answer.
+        let _ = tokio::time::timeout(FORMATION_TIMEOUT, saved.formation.formed()).await;
     }
     let market = &saved.quotes.market;
     let read = |symbol: Symbol| async move {
-        let latest = market.latest(&symbol).wait().await.ok()?;
-        Some((symbol, Prices::of(&latest).mid()?))
+        loop {
+            match market.latest(&symbol).wait().await {
+                Err(LatestError::OwnerUnreachable) => tokio::time::sleep(RETRY_PAUSE).await,
+                latest => return Some((symbol, Prices::of(&latest.ok()?).mid()?)),
+            }
+        }
     };
     let prices = stream::iter(symbols).map(read).buffer_unordered(READS_MAX).filter_map(std::future::ready);
     prices.take_until(tokio::time::sleep(PRICES_TIMEOUT)).collect().await
-}
-
-/// Waits until all expected nodes have been ready for a while. The first node of a cluster opens its symbols with its own saved values, and newer ones from
-/// other folders replace them a moment later. A market that began before would keep the old prices.
-async fn saved_values_exchanged(saved: &SavedMarket) {
-    let expected = saved.live.load().config.cluster.expect.unwrap_or(0) as usize;
-    let nodes = || {
-        let view = saved.quotes.peers.view();
-        let is_complete = view.members().len() >= expected
-            && view.members().iter().all(|member| member.state != MemberState::Joining);
-        is_complete.then(|| view.members().iter().map(|member| member.node.clone()).collect::<Vec<_>>())
-    };
-    loop {
-        let before = nodes();
-        tokio::time::sleep(if before.is_some() { EXCHANGE_TIME } else { RETRY_PAUSE }).await;
-        if before.is_some() && before == nodes() {
-            return;
-        }
-    }
 }
 
 /// Adds the past to each series that has no earlier bars, and brings these bars to the owner of the symbol.

@@ -11,6 +11,7 @@ mod folders;
 mod free_space;
 mod pending;
 mod readable;
+mod recovery;
 mod removal;
 mod retirement;
 mod rooms;
@@ -30,7 +31,7 @@ use futures_util::TryStreamExt as _;
 use parking_lot::Mutex;
 use tickwire_market::{Market, Symbol, UnsavedValues};
 use tickwire_pubsub::requests::PeerClient;
-use tickwire_store::{Change, Store, StoreConfig, StoreError, StoreStamp};
+use tickwire_store::{Change, Store, StoreError, StoreStamp};
 use tickwire_timing::Backoff;
 use tokio::{sync::watch, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
@@ -111,6 +112,8 @@ pub(crate) struct Persistence {
 #[derive(Debug, Default)]
 struct State {
     is_loaded: bool,
+    /// Whether one of several databases was absent when the values were loaded.
+    lacks_database: bool,
     /// Whether the store has accepted a commit since the start and since its last failure.
     is_writable: bool,
     /// The number of batches that the store has accepted.
@@ -236,7 +239,7 @@ impl Persistence {
         *self.store.lock() = Some(Arc::clone(&store));
         self.load_nodes(&*store).await?;
         let symbols = self.restore(&*store).await?;
-        self.market.saved_loaded();
+        self.end_loading(&*store).await?;
         for rows in &self.rows {
             counter!(metrics::STORE_UNREADABLE).increment(rows.load(&store).await? as u64);
         }
@@ -252,7 +255,7 @@ impl Persistence {
 
     /// Passes all saved values to the market. Returns their number.
     async fn restore(&self, store: &dyn Store) -> Result<usize, StoreError> {
-        let is_shared = self.settings.place.as_ref().is_some_and(StoreConfig::is_shared);
+        let is_shared = self.is_shared();
         let traded = Arc::new(NewestTradeRows::read(store).await?);
         let mut entries = store.scan(QUOTES);
         let (mut next, mut symbols) = (entries.try_next().await?, 0);
@@ -282,7 +285,11 @@ impl Persistence {
         if !self.is_configured() {
             return cancel.cancelled().await;
         }
-        tokio::join!(self.save_periodically(&cancel), self.watch_store(&cancel));
+        tokio::join!(
+            self.save_periodically(&cancel),
+            self.watch_store(&cancel),
+            cancel.run_until_cancelled(self.read_for_lost_owners())
+        );
     }
 
     /// Reads the status of the store, and removes what is no longer needed, until cancelled.

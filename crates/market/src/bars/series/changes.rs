@@ -12,7 +12,7 @@ use crate::bars::{
 impl<B: SeriesBar> Series<B> {
     /// Whether the bar at `start` can change. Its row in the store, which begins at `row`, is then written again and needs all of its bars.
     pub(in crate::bars) fn can_change(&self, start: i64, row: i64) -> bool {
-        self.restored.len() + self.older.len() + self.newest.len() < self.bars_max
+        !self.is_shortened && self.restored.len() + self.older.len() + self.newest.len() < self.bars_max
             || self.oldest().is_some_and(|oldest| oldest <= row)
             || self.newest_start().is_some_and(|newest| newest <= start)
     }
@@ -20,7 +20,7 @@ impl<B: SeriesBar> Series<B> {
     /// The bars of this node that start in a range of time.
     pub(in crate::bars) fn timed_in(&self, time: Range<i64>) -> impl Iterator<Item = TimedBar<B>> {
         let positions = self.older.before(time.start)..self.older.before(time.end);
-        let older = positions.filter_map(|position| self.older.get(position)).map(TimedBar::untimed);
+        let older = self.older.range(positions).map(TimedBar::untimed);
         older.chain(self.newest.iter().copied().filter(move |timed| time.contains(&timed.bar.start)))
     }
 
@@ -74,7 +74,7 @@ impl<B: SeriesBar> Series<B> {
     /// Like [`put`](Self::put), for a restored bar.
     pub(in crate::bars) fn put_restored(&mut self, bar: B, row: i64) {
         self.overflow.keep_from(row);
-        self.restored.put(bar);
+        self.restored.put(bar.any());
     }
 
     /// Replaces a bar or inserts it. `row` is the start of its row in the store.
@@ -84,7 +84,7 @@ impl<B: SeriesBar> Series<B> {
         match self.newest.binary_search_by_key(&start, |known| known.bar.start) {
             Ok(position) => self.newest[position] = timed,
             Err(position) if position == self.newest.len() => self.begin(&timed),
-            Err(0) if !self.older.is_empty() => self.older.put(timed.whole()),
+            Err(0) if !self.older.is_empty() => self.older.put(timed.whole().any()),
             Err(position) => self.newest.insert(position, timed),
         }
         self.bound();

@@ -405,3 +405,27 @@ fn restart_leaves_out_bars_of_a_clock_that_was_ahead() {
     let day = Node::start(&node.rows).bars_of(Interval::Day);
     assert_eq!(day.iter().map(|day| (day.start, day.count)).collect::<Vec<_>>(), [(PRESENT, 3)]);
 }
+
+#[test]
+fn all_symbols_of_a_fast_replay_reach_the_store_while_the_memory_is_short() {
+    const MINUTES: i64 = 400;
+    let minute_us = Interval::Minute.micros();
+    let mut builder = BarBuilder::new(Bounds { bars: BarsConfig::default().bars, symbols: 40, is_saved: true });
+    builder.set_restored();
+    let symbols: Vec<_> = (0..40).map(|number| symbol(&format!("S{number}"))).collect();
+    let mut rows = BTreeMap::new();
+    for minute in 0..MINUTES {
+        symbols.iter().for_each(|symbol| _ = builder.apply(symbol, minute * minute_us, decimal("1")));
+        let mut unsaved = crate::bars::UnsavedBars::default();
+        builder.take_unsaved(minute * SECOND, false, &mut unsaved);
+        builder.shorten(crate::history_share::HistoryShare::of_percent(0));
+        rows.extend(unsaved.encode().into_iter().filter_map(|row| Some((row.key, row.value?))));
+    }
+    for symbol in &symbols {
+        assert_eq!(builder.oldest(symbol, Interval::Minute), Some((MINUTES - 130) * minute_us));
+        let keys = crate::bars::row_keys(symbol, Interval::Minute, 0..360 * minute_us);
+        let (saved, _) =
+            crate::bars::CompactBars::from_rows(Interval::Minute, rows.range(keys).map(|(_, row)| row.clone()));
+        assert_eq!(saved.iter().filter(|bar| !bar.gap).count(), 360, "{symbol}");
+    }
+}

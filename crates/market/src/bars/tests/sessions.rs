@@ -122,3 +122,18 @@ fn restart_leaves_a_gap_only_if_the_market_was_open() {
         assert_eq!(days(&bars.query(&symbol("X"), query).bars), expected);
     }
 }
+
+#[test]
+fn loss_of_a_node_leaves_a_gap_only_if_the_market_was_open() {
+    for (lost, expected) in [("2020-03-07T12:00:00Z", "2020-03-09 ×1"), ("2020-03-09T14:59:00Z", "2020-03-09 ×1 gap")]
+    {
+        let (bars, _workers) = Bars::start(&BarsConfig { calendar: Some(calendar()), ..quick() }).unwrap();
+        bars.for_each_builder(|builder| builder.set_since(time("2020-03-01T00:00:00Z")));
+        crate::UpdateTap::node_lost(&bars, time(lost));
+        bars.for_each_builder(|builder| {
+            builder.resume(&symbol("X"));
+            builder.apply(&symbol("X"), time("2020-03-09T15:00:00Z"), decimal("1"));
+            assert_eq!(days(&all(builder, Interval::Day)), [expected]);
+        });
+    }
+}

@@ -41,6 +41,7 @@ pub(super) fn limits(s: &Section<'_>) -> LimitsConfig {
         ),
     };
     s.until_restart(|s| room_limits(s, limits.outbox_bytes));
+    s.until_restart(|s| s.auto("memory", Size(16 << 20), Size(1 << 44)));
     limits
 }
 

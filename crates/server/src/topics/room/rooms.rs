@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Arc, OnceLock},
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use futures_util::stream;
@@ -18,8 +18,6 @@ use crate::{
     cluster::Formation,
     topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS},
 };
-
-const FORMATION_POLL: Duration = Duration::from_millis(50);
 
 /// The rooms of a node.
 #[derive(Debug)]
@@ -54,8 +52,8 @@ impl Rooms {
 
     /// Waits until it [can](Self::knows). Otherwise, a new member would get old messages as new ones.
     pub(super) async fn known(&self, history: usize, topic: &Topic) {
-        while !self.knows(history, topic) {
-            tokio::time::sleep(FORMATION_POLL).await;
+        if let Some(formation) = self.formation.get().filter(|_| !self.knows(history, topic)) {
+            formation.formed().await;
         }
     }
 

@@ -1,0 +1,120 @@
+//! Saved values and trades that a shard does not have yet. Until they are here, it shows no older value, and counts no trade that may be among them.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use tickwire_faults::mutated;
+use tickwire_pubsub::View;
+
+use super::{Aggregator, SymbolState};
+use crate::{
+    Moment, Quote, Symbol, TradeTerms,
+    trades::{Ledger, Tenure},
+    unstable::RecoveryMutation,
+};
+
+/// How long a symbol waits for a shared store. If its trades are read later, and some were repeated, its bars get a gap.
+const READ_WAIT: Duration = Duration::from_secs(5);
+
+/// All times are microseconds since the Unix epoch.
+#[derive(Debug, Default)]
+pub(super) struct Recovery {
+    /// The start of the node, until its own store is loaded.
+    unloaded_before: Option<i64>,
+    /// The start of the node, until the other nodes have loaded their folders.
+    unformed_before: Option<i64>,
+    has_shared_store: bool,
+    /// The symbols of lost owners whose rows in the shared store are not read yet, and since when they wait for them, if they do.
+    unread: BTreeMap<Symbol, Option<Moment>>,
+}
+
+impl Recovery {
+    #[inline]
+    pub(super) fn is_complete(&self) -> bool {
+        self.unloaded_before.is_none() && self.unformed_before.is_none() && self.unread.is_empty()
+    }
+
+    pub(super) fn is_unloaded(&self) -> bool {
+        self.unloaded_before.is_some()
+    }
+
+    pub(super) fn is_unread(&self, symbol: &Symbol) -> bool {
+        self.unread.contains_key(symbol)
+    }
+
+    pub(super) fn awaits_folders(&self) -> bool {
+        self.unformed_before.is_some()
+    }
+
+    /// Until when another owner may have saved values and trades of a symbol that are not here yet.
+    pub(super) fn unknown_before(&self, symbol: &Symbol) -> Option<i64> {
+        let lost = self.unread.get(symbol).copied().flatten();
+        lost.map(|since| since.unix_us).or(self.unformed_before)
+    }
+
+    /// Whether a trade must be sent again later.
+    #[cold]
+    pub(super) fn must_wait(&self, state: &SymbolState, ledger: &Ledger, quote: &Quote, terms: TradeTerms) -> bool {
+        // A handover has brought the trades of a running owner.
+        let unknown = self.unknown_before(&state.symbol).filter(|_| state.handovers == 0);
+        let is_elsewhere = unknown.is_some_and(|before_us| ledger.may_be_elsewhere(quote, terms, before_us));
+        is_elsewhere && !mutated(RecoveryMutation::UncheckedTradeCounts)
+            || self.unloaded_before.is_some_and(|start_us| ledger.may_be_saved(quote, terms, start_us))
+    }
+
+    pub(super) fn expire(&mut self, now: Moment) {
+        for wait in self.unread.values_mut() {
+            wait.take_if(|since| now.since(*since) >= READ_WAIT);
+        }
+    }
+}
+
+impl Aggregator {
+    /// Refuses trades from before this time that may be among the saved ones. `None`: those are loaded.
+    pub(crate) fn set_unloaded_before(&mut self, start_us: Option<i64>) {
+        self.recovery.unloaded_before = start_us;
+    }
+
+    /// Refuses these trades for good where new values may have replaced the saved ones.
+    pub(crate) fn give_up_unloaded(&mut self) {
+        if let Some(start_us) = self.recovery.unloaded_before {
+            self.trades.iter_mut().for_each(|trades| trades.ledger.give_up_saved(start_us));
+        }
+    }
+
+    pub(crate) fn set_unformed_before(&mut self, start_us: Option<i64>) {
+        self.recovery.unformed_before = start_us.filter(|_| !mutated(RecoveryMutation::FirstFolderShown));
+    }
+
+    /// The symbols whose rows must be read from the shared store. The first call says that there is one.
+    pub(crate) fn unread_symbols(&mut self) -> impl Iterator<Item = &Symbol> {
+        self.recovery.has_shared_store = !mutated(RecoveryMutation::RowsOfLostOwnerUnread);
+        self.recovery.unread.keys()
+    }
+
+    pub(crate) fn set_read(&mut self, symbol: &Symbol) {
+        self.recovery.unread.remove(symbol);
+    }
+
+    /// Finds the symbols of lost owners that fall to this node, also those of which it has no replica.
+    pub(super) fn note_lost_owners(&mut self, view: &View, now: Moment) {
+        let Some(directory) = self.directory.as_ref().filter(|_| self.recovery.has_shared_store) else { return };
+        for trades in self.trades.iter_mut() {
+            let is_replica_node =
+                |owner| view.replica_nodes(trades.symbol.as_str(), owner).any(|it| it == view.local());
+            if directory.claim_of(&trades.symbol).is_some_and(|claim| !is_replica_node(&claim.owner)) {
+                trades.replica_of = None;
+            }
+        }
+        let mut orphans = self.without_owner(view);
+        orphans.retain(|symbol| directory.is_orphan(symbol));
+        orphans.iter().for_each(|symbol| self.note_lost_owner(symbol, now));
+    }
+
+    /// A node that has got the trades of the owner until its end waits for nothing.
+    pub(super) fn note_lost_owner(&mut self, symbol: &Symbol, now: Moment) {
+        let Some(last) = self.last_claim(symbol).filter(|_| self.recovery.has_shared_store) else { return };
+        let tenure = Tenure { epoch: last.claim.epoch, handovers: last.claim.handovers };
+        let has_all = self.trades.key_of(symbol).is_some_and(|key| self.trades.at(key).replica_of == Some(tenure));
+        self.recovery.unread.entry(symbol.clone()).or_insert((!has_all).then_some(now));
+    }
+}

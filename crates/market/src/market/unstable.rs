@@ -1,0 +1,44 @@
+//! What a node tells its market about its stores and its memory.
+
+use std::sync::atomic::Ordering;
+
+use super::Market;
+use crate::{
+    Symbol,
+    bars::{Bars, SeriesBar},
+    history_share::HistoryShare,
+};
+
+/// Says whether nodes that have not started yet may have newer values in their folders. In this time, saved values are not shown, and trades from
+/// before it are refused for a later attempt.
+pub fn await_folders(market: &Market, are_awaited: bool) {
+    let start_us = are_awaited.then(|| market.0.publisher.clock.now().unix_us);
+    market.0.shards.iter().for_each(|shard| shard.lock().set_unformed_before(start_us));
+}
+
+/// Says that new values may have replaced saved ones before these were loaded. Trades that had to wait for them are refused for good.
+pub fn give_up_unloaded(market: &Market) {
+    market.0.shards.iter().for_each(|shard| shard.lock().give_up_unloaded());
+}
+
+/// The symbols of lost owners, whose values must be [restored](Market::restore) from the shared store. The first call says that there is such a store.
+#[must_use]
+pub fn unread_symbols(market: &Market) -> Vec<Symbol> {
+    market.0.shards.iter().flat_map(|shard| Vec::from_iter(shard.lock().unread_symbols().cloned())).collect()
+}
+
+/// Says that the value of such a symbol is restored, or that the store has none.
+pub fn set_read(market: &Market, symbol: &Symbol) {
+    market.shard(symbol).lock().set_read(symbol);
+}
+
+/// Sets the share of its updates and trades that the market keeps, and whether it refuses new symbols.
+pub fn limit_memory(market: &Market, share: HistoryShare, is_full: bool) {
+    market.0.budget.is_memory_full.store(is_full, Ordering::Relaxed);
+    market.0.shards.iter().for_each(|shard| shard.lock().keep_history(share));
+}
+
+/// Removes the oldest bars beyond a share from the memory. A store still gets them.
+pub fn shorten_bars<B: SeriesBar>(bars: &Bars<B>, share: HistoryShare) {
+    bars.shorten(share);
+}

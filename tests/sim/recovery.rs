@@ -1,0 +1,152 @@
+//! Nodes that have only a part of what was saved: two failures at once, a crash during a drain, and staggered starts.
+
+use std::time::Duration;
+
+use tickwire_market::{
+    LatestError, Quote, Symbol,
+    unstable::{RecoveryMutation, await_folders},
+};
+use tickwire_pubsub::MemberState;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{
+    any_seed::try_all,
+    disks::Storage,
+    mutations::{Found, check_found},
+    node::Node,
+    publisher::quote,
+    trades::clients::trade,
+    world::World,
+};
+
+const FOUND: &[Found<RecoveryMutation>] = &[
+    (RecoveryMutation::RowsOfLostOwnerUnread, two_failures, 0, "counts twice"),
+    (RecoveryMutation::UncheckedTradeCounts, two_failures, 0, "counts twice"),
+    (RecoveryMutation::FirstFolderShown, staggered_start, 0, "before the other folders"),
+    (RecoveryMutation::TradesOfOlderValueKept, staggered_start, 0, "counts twice"),
+];
+
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
+const TRADES: u64 = 5;
+
+fn symbols() -> impl Iterator<Item = Symbol> {
+    (0..12).map(|number| Symbol::new(&format!("T{number}")).unwrap())
+}
+
+fn trades(count: u64) -> Vec<Quote> {
+    symbols().flat_map(|symbol| (1..=count).map(move |id| trade(&symbol, id))).collect()
+}
+
+async fn start_all(world: &mut World, storage: Storage) {
+    world.save_values(storage);
+    NAMES.iter().for_each(|name| world.start(name));
+    world.wait_until_ready().await;
+    world.advance(1_500..1_600).await;
+}
+
+/// Publishes the first trades of all symbols, and waits until they are saved.
+async fn publish(world: &mut World, name: &str, count: u64) {
+    while world
+        .node(name)
+        .unwrap()
+        .market
+        .ingest(trades(count).into())
+        .await
+        .rejected
+        .iter()
+        .any(|it| it.rejection.retryable())
+    {
+        world.advance(50..60).await;
+    }
+    world.advance(1_500..1_600).await;
+}
+
+/// Sends all trades again and again. Returns whether the last attempt had final answers.
+async fn repeat(node: &Node, time: Duration) -> bool {
+    let began = Instant::now();
+    loop {
+        let report = node.market.ingest(trades(TRADES).into()).await;
+        assert_eq!(report.accepted, report.duplicates, "a repeated trade counts twice");
+        if began.elapsed() >= time {
+            return report.rejected.iter().all(|it| !it.rejection.retryable());
+        }
+        sleep(Duration::from_millis(40)).await;
+    }
+}
+
+async fn assert_newest_price(node: &Node, symbol: &Symbol) {
+    let latest = node.market.latest(symbol).wait().await.unwrap();
+    let shown: serde_json::Value = serde_json::from_slice(&latest.quote).unwrap();
+    assert_eq!(shown["last"], TRADES.to_string(), "the last price of {symbol}");
+}
+
+/// Two of three nodes with one database crash. In half of the runs, one of them is handing its symbols over.
+fn two_failures(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        start_all(world, Storage::Shared).await;
+        publish(world, "c", TRADES).await;
+        if seed % 8 >= 4 {
+            let draining = world.node("a").unwrap();
+            draining.announce(MemberState::Draining);
+            let _ = timeout(Duration::from_millis(world.random.u64(..60)), draining.market.hand_over()).await;
+        }
+        world.crash("b");
+        world.crash("a");
+        let survivor = world.node("c").unwrap();
+        assert!(repeat(&survivor, 2 * world.detection_max).await, "trades still wait");
+        for symbol in symbols() {
+            assert_newest_price(&survivor, &symbol).await;
+        }
+    })
+}
+
+/// All nodes stop, and the one with the oldest folder starts first. Half of the symbols get quotes before the others start.
+fn staggered_start(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        start_all(world, Storage::Folders).await;
+        publish(world, "c", 1).await;
+        world.drain("a").await;
+        publish(world, "c", TRADES).await;
+        world.stop_all();
+        world.advance(1_000..2_000).await;
+        let start = |world: &mut World, name| {
+            world.start(name);
+            world.shared.running_nodes.lock().unwrap().values().for_each(|node| await_folders(&node.market, true));
+        };
+        start(world, "a");
+        world.wait_until_ready().await;
+        let first = world.node("a").unwrap();
+        for symbol in symbols() {
+            let latest = first.market.latest(&symbol).wait().await;
+            assert_eq!(latest.err(), Some(LatestError::OwnerUnreachable), "it answers before the other folders");
+        }
+        first.market.ingest(Vec::from_iter(symbols().take(6).map(|symbol| quote(&symbol, 1 << 40))).into()).await;
+        for name in &NAMES[1..] {
+            repeat(&first, Duration::from_secs(2)).await;
+            start(world, name);
+            world.wait_until_ready().await;
+        }
+        world.advance(300..400).await;
+        NAMES.iter().for_each(|name| await_folders(&world.node(name).unwrap().market, false));
+        assert!(repeat(&first, Duration::from_secs(3)).await, "trades still wait");
+        for symbol in symbols() {
+            assert_newest_price(&first, &symbol).await;
+        }
+    })
+}
+
+#[test]
+fn any_seed_survivor_of_two_failures_continues_from_the_database() {
+    try_all(two_failures);
+}
+
+#[test]
+fn any_seed_first_node_waits_for_the_other_folders() {
+    try_all(staggered_start);
+}
+
+#[test]
+fn simulator_finds_each_mutation_of_recovery() {
+    check_found(FOUND, RecoveryMutation::ALL);
+}
