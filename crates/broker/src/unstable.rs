@@ -18,3 +18,9 @@ pub fn overrun_slow_clients(broker: &Broker) {
 pub fn slow_clients(broker: &Broker) -> usize {
     broker.slow_sessions.by_number.lock().len()
 }
+
+/// The number of sessions that this node still has.
+#[must_use]
+pub fn held_sessions(broker: &Broker) -> usize {
+    broker.held_sessions().len()
+}

@@ -66,7 +66,7 @@ impl Broker {
         }
     }
 
-    fn held_sessions(&self) -> Vec<Arc<ClientSession>> {
+    pub(crate) fn held_sessions(&self) -> Vec<Arc<ClientSession>> {
         self.sessions_where(|session| session.state.lock().is_held())
     }
 

@@ -46,8 +46,8 @@ impl Node {
             // During the delay load balancers notice that the node is no longer ready.
             tokio::time::sleep(config.delay.min(deadline.left_for_handovers().saturating_sub(deadline.reserve())))
                 .await;
-            let sessions_left = self.hand_over(config.spread, deadline).await;
-            if is_retirement { self.retire(sessions_left).await } else { Ok(()) }
+            self.hand_over(config.spread, deadline).await;
+            if is_retirement { self.retire().await } else { Ok(()) }
         };
         let outcome = tokio::select! {
             outcome = handovers => outcome,
@@ -73,16 +73,16 @@ impl Node {
         tracing::warn!(unfinished, "drain deadline reached; stopping at once");
     }
 
-    /// Moves all that the node has in memory to other nodes, and closes its sockets. Returns how many sessions no node has taken.
-    async fn hand_over(&self, spread: Duration, deadline: &Deadline) -> usize {
+    /// Moves all that the node has in memory to other nodes, and closes its sockets.
+    async fn hand_over(&self, spread: Duration, deadline: &Deadline) {
         let spare = || deadline.left_for_handovers().saturating_sub(spread) / 2;
         let after_symbols = async {
             // The sessions of these sockets need time too.
             let spread = spread.min(deadline.left_for_handovers().saturating_sub(deadline.reserve() / 2));
             let after_clients = Box::pin(self.hand_over_topics(deadline));
-            in_order(self.close_clients(spread), spread + spare().max(deadline.reserve() / 4), after_clients).await
+            in_order(self.close_clients(spread), spread + spare().max(deadline.reserve() / 4), after_clients).await;
         };
-        in_order(self.hand_over_symbols(), spare(), Box::pin(after_symbols)).await
+        in_order(self.hand_over_symbols(), spare(), Box::pin(after_symbols)).await;
     }
 
     /// The sockets of this node still receive the updates of the new owners.
@@ -109,7 +109,7 @@ impl Node {
     }
 
     /// Own code can publish to sessions, and the wills of sessions can go to rooms, so they end in this order.
-    async fn hand_over_topics(&self, deadline: &Deadline) -> usize {
+    async fn hand_over_topics(&self, deadline: &Deadline) {
         let departure = &self.lifecycle.departure;
         let patience = || deadline.left_for_handovers() / 2;
         let mut lost = 0;
@@ -131,7 +131,6 @@ impl Node {
         if lost > 0 {
             tracing::warn!(lost, "no other node could take these sessions of MQTT and CoAP clients");
         }
-        lost
     }
 
     async fn hand_over_rooms(&self) {

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tickwire_broker::rooms::RoomGuard;
+use tickwire_broker::{rooms::RoomGuard, unstable::held_sessions};
 
 use super::Node;
 
@@ -10,12 +10,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Node {
     /// Resolves when the folders of the node are no longer needed. An error says why they still are.
-    pub(super) async fn retire(&self, sessions_left: usize) -> Result<(), String> {
+    pub(super) async fn retire(&self) -> Result<(), String> {
         let departure = &self.lifecycle.departure;
         if self.persistence.has_folder() {
             let symbols = self.market.symbols();
-            if symbols + sessions_left > 0 {
-                return Err(format!("no other node has taken {symbols} symbols and {sessions_left} sessions"));
+            let sessions = held_sessions(&self.mqtt.hub.broker);
+            if symbols + sessions > 0 {
+                return Err(format!("no other node has taken {symbols} symbols and {sessions} sessions"));
             }
             departure.step("history", Box::pin(self.persistence.retire_folder())).await;
         }
@@ -52,7 +53,7 @@ impl Node {
     fn has_unsent_ticks(&self) -> bool {
         let status = self.sinks.status();
         let is_done = |name: &str| status.iter().any(|sink| sink.name == name && sink.lag_ticks == Some(0));
-        self.live.load().config.sinks().iter().any(|sink| sink.what.reads_log() && !is_done(&sink.name))
+        self.live.load().config.sinks().iter().any(|sink| sink.config.what.reads_log() && !is_done(&sink.config.name))
     }
 
     /// Keeps the process until it is asked to stop. Kubernetes or systemd would start it again, and it would get new symbols.
