@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tickwire_pubsub::{Lane, MemberState, NodeId, Part, RequestError};
@@ -46,27 +45,18 @@ pub(super) struct DerivedTransfer {
 struct State {
     /// The symbols in handovers that have no answer yet. Their state stays, because the next owner may refuse them.
     offered: BTreeSet<Symbol>,
-    /// Symbols that were handed over.
-    symbols: Vec<Symbol>,
+    /// The symbols for the next round. All that a round cannot send returns here.
+    due: BTreeMap<Symbol, Attempts>,
     is_sending: bool,
 }
 
-/// The symbols whose state is sent again after a pause.
-#[derive(Debug, Default)]
-struct Unsent {
-    /// Each with the number of its messages that were not confirmed.
-    symbols: BTreeMap<Symbol, u32>,
-    /// Whether a node that shuts down waits for one of them. It does not wait until an older owner is replaced.
-    is_awaited: bool,
-}
-
-impl Unsent {
-    fn await_all(&mut self, symbols: impl IntoIterator<Item = (Symbol, u32)>) {
-        for (symbol, unconfirmed) in symbols {
-            self.symbols.insert(symbol, unconfirmed);
-            self.is_awaited = true;
-        }
-    }
+/// What became of the earlier rounds of a symbol.
+#[derive(Debug, Default, Clone, Copy)]
+struct Attempts {
+    /// The number of messages without a confirmation.
+    unconfirmed: u32,
+    /// Whether only state is left that its owner is too old for. A drain does not wait until that node is replaced.
+    is_withheld: bool,
 }
 
 impl DerivedTransfer {
@@ -77,7 +67,15 @@ impl DerivedTransfer {
 
     pub(super) fn is_idle(&self) -> bool {
         let state = self.state.lock();
-        state.offered.is_empty() && state.symbols.is_empty() && !state.is_sending
+        state.offered.is_empty() && !state.is_sending && state.due.values().all(|attempts| attempts.is_withheld)
+    }
+
+    /// A symbol that has moved again meanwhile keeps its new start.
+    fn send_later(&self, symbols: impl IntoIterator<Item = (Symbol, Attempts)>) {
+        let mut state = self.state.lock();
+        for (symbol, attempts) in symbols {
+            state.due.entry(symbol).or_insert(attempts).is_withheld &= attempts.is_withheld;
+        }
     }
 }
 
@@ -91,7 +89,7 @@ impl Market {
     pub(super) fn transfer_derived(&self, symbols: impl Iterator<Item = Symbol>) {
         let transfer = &self.0.peer_state.derived_transfer;
         if self.stateful_taps().next().is_some() {
-            transfer.state.lock().symbols.extend(symbols);
+            transfer.state.lock().due.extend(symbols.map(|symbol| (symbol, Attempts::default())));
         }
         transfer.changed.notify_one();
     }
@@ -104,7 +102,7 @@ impl Market {
             state.offered.remove(symbol);
         }
         if self.stateful_taps().next().is_some() {
-            state.symbols.extend(symbols);
+            state.due.extend(symbols.into_iter().map(|symbol| (symbol, Attempts::default())));
             transfer.changed.notify_one();
         }
     }
@@ -173,106 +171,98 @@ impl Market {
     /// Sends the derived state of moved symbols to their new owners.
     pub(super) async fn run_derived_transfer(&self) {
         let transfer = &self.0.peer_state.derived_transfer;
-        let mut unsent = Unsent::default();
         let mut retries = 0_u32;
         loop {
             let pause = tokio::time::sleep(RETRY.steady_delay_at(retries, 1.0));
+            let has_due = !transfer.state.lock().due.is_empty();
             tokio::select! {
                 biased;
                 () = transfer.changed.notified() => retries = 0,
-                () = pause, if !unsent.symbols.is_empty() => retries = retries.saturating_add(1),
+                () = pause, if has_due => retries = retries.saturating_add(1),
             }
-            let mut symbols = std::mem::take(&mut unsent).symbols;
-            {
+            let symbols = {
                 let mut state = transfer.state.lock();
                 state.is_sending = true;
-                symbols.extend(state.symbols.drain(..).map(|symbol| (symbol, 0)));
-            }
+                std::mem::take(&mut state.due)
+            };
             self.remove_trade_overlaps().await;
-            self.send_to_owners(symbols, &mut unsent).await;
-            transfer.state.lock().is_sending = unsent.is_awaited;
+            self.send_to_owners(symbols).await;
+            transfer.state.lock().is_sending = false;
         }
     }
 
-    async fn send_to_owners(&self, symbols: BTreeMap<Symbol, u32>, unsent: &mut Unsent) {
+    async fn send_to_owners(&self, symbols: BTreeMap<Symbol, Attempts>) {
         // The last updates of these symbols can still wait in the queues of the taps.
         let names: Vec<_> = symbols.keys().cloned().collect();
         let caught_up = join_all(self.stateful_taps().map(|(_, tap)| tap.prepare_states(&names)));
         let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, caught_up).await;
         let mut by_owner = BTreeMap::<NodeId, Vec<_>>::new();
-        for (symbol, unconfirmed) in symbols {
+        for (symbol, attempts) in symbols {
             if let Some(owner) = self.owner_elsewhere(&symbol) {
-                by_owner.entry(owner).or_default().push((symbol, unconfirmed));
+                by_owner.entry(owner).or_default().push((symbol, Attempts { is_withheld: false, ..attempts }));
             }
         }
         for (owner, symbols) in by_owner {
-            self.send_derived(&owner, symbols, unsent).await;
+            self.send_derived(&owner, symbols).await;
         }
     }
 
     /// Sends one message at a time, so that derived state never fills the queue of the link.
-    async fn send_derived(&self, to: &NodeId, symbols: Vec<(Symbol, u32)>, unsent: &mut Unsent) {
+    async fn send_derived(&self, to: &NodeId, symbols: Vec<(Symbol, Attempts)>) {
+        let transfer = &self.0.peer_state.derived_transfer;
+        let peers = &self.0.publisher.peers;
         let mut symbols = symbols.into_iter();
         // A node that was paused can hear of a new owner from a third node, before its own link is back.
-        while symbols.len() > 0 && self.0.publisher.peers.nodes().contains(to) {
+        while symbols.len() > 0 && peers.nodes().contains(to) {
             let mut states = Vec::new();
             let mut sent = Vec::new();
             let mut bytes = 0;
             while bytes < MESSAGE_BYTES
-                && let Some((symbol, unconfirmed)) = symbols.next()
+                && let Some((symbol, attempts)) = symbols.next()
             {
-                let removed = self.remove_states(&symbol, to, unsent);
+                let removed = self.remove_states(&symbol, to);
                 bytes += removed.iter().map(|derived| derived.state.len()).sum::<usize>();
-                sent.extend((!removed.is_empty()).then_some((symbol, unconfirmed)));
+                sent.extend((!removed.is_empty()).then_some((symbol, attempts)));
                 states.extend(removed);
             }
             if sent.is_empty() {
                 continue;
             }
-            let is_taken = self.request_derived(to, encode_derived(states)).await;
+            let answer = peers.request(to, Lane::Bulk, Part::Market, encode_derived(states), REQUEST_TIMEOUT).await;
+            let is_link_full = matches!(answer, Err(RequestError::Full));
+            let is_taken = answer.is_ok_and(is_derived_response);
             metrics::derived_sent(is_taken, sent.len());
             for (_, tap) in self.stateful_taps() {
                 sent.iter().for_each(|(symbol, _)| tap.state_sent(symbol, is_taken));
             }
             if !is_taken {
-                retry_unconfirmed(to, sent, unsent);
+                transfer.send_later(if is_link_full { sent } else { count_unconfirmed(to, sent) });
                 break;
             }
         }
-        unsent.await_all(symbols);
+        transfer.send_later(symbols);
     }
 
-    /// The states of a symbol that can be sent now. If there are others, the symbol is added to `unsent`.
-    fn remove_states(&self, symbol: &Symbol, to: &NodeId, unsent: &mut Unsent) -> Vec<DerivedState> {
+    /// The states of a symbol that can be sent now. The others wait for the next round.
+    fn remove_states(&self, symbol: &Symbol, to: &NodeId) -> Vec<DerivedState> {
+        let transfer = &self.0.peer_state.derived_transfer;
+        let later = |is_withheld| (symbol.clone(), Attempts { unconfirmed: 0, is_withheld });
         // A handover begins under the shard's lock, so both facts belong to one moment.
         let shard = self.shard(symbol).lock();
-        let has_moved = matches!(shard.owner(symbol), Owner::Other(_))
-            && !self.0.peer_state.derived_transfer.state.lock().offered.contains(symbol);
+        let has_moved =
+            matches!(shard.owner(symbol), Owner::Other(_)) && !transfer.state.lock().offered.contains(symbol);
         drop(shard);
         let mut states = Vec::new();
         for (name, tap) in self.stateful_taps().filter(|_| has_moved) {
             if !tap.is_state_known_by(&*self.0.publisher.peers, to) {
-                unsent.symbols.extend(tap.withhold_state(symbol).then(|| (symbol.clone(), 0)));
+                transfer.send_later(tap.withhold_state(symbol).then(|| later(true)));
             } else if let Some(state) = tap.remove_state(symbol) {
                 states.push(DerivedState { symbol: symbol.clone(), tap: name.into(), state });
             } else if tap.is_state_late(symbol) {
-                unsent.await_all([(symbol.clone(), 0)]);
+                transfer.send_later([later(false)]);
             }
         }
         states
-    }
-
-    async fn request_derived(&self, to: &NodeId, message: Bytes) -> bool {
-        const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-        let ask = async || loop {
-            let peers = &self.0.publisher.peers;
-            let answer = peers.request(to, Lane::Bulk, Part::Market, message.clone(), REQUEST_TIMEOUT).await;
-            match answer {
-                Err(RequestError::Full) => tokio::time::sleep(RETRY_INTERVAL).await,
-                answer => return answer.is_ok_and(is_derived_response),
-            }
-        };
-        tokio::time::timeout(REQUEST_TIMEOUT, ask()).await.unwrap_or(false)
     }
 
     /// Resolves when all handovers are finished and all derived state is sent, or when no peer is left. The drain has the deadline.
@@ -284,14 +274,17 @@ impl Market {
     }
 }
 
-/// Plans the next attempt after a message without a confirmation. Only the first and the last failure are logged.
-fn retry_unconfirmed(to: &NodeId, sent: Vec<(Symbol, u32)>, unsent: &mut Unsent) {
-    let counted = sent.into_iter().map(|(symbol, unconfirmed)| (symbol, unconfirmed + 1));
-    let (given_up, again): (Vec<_>, Vec<_>) = counted.partition(|(_, unconfirmed)| *unconfirmed >= UNCONFIRMED_MAX);
+/// Returns the symbols that get another attempt. Only the first and the last failure are logged.
+fn count_unconfirmed(to: &NodeId, mut sent: Vec<(Symbol, Attempts)>) -> Vec<(Symbol, Attempts)> {
+    for (_, attempts) in &mut sent {
+        attempts.unconfirmed += 1;
+    }
+    let (given_up, again): (Vec<_>, Vec<_>) =
+        sent.into_iter().partition(|(_, attempts)| attempts.unconfirmed >= UNCONFIRMED_MAX);
     if !given_up.is_empty() {
         tracing::warn!(%to, symbols = given_up.len(), "the new owner never confirmed the state of its symbols; it stays on this node");
-    } else if again.iter().any(|(_, unconfirmed)| *unconfirmed == 1) {
+    } else if again.iter().any(|(_, attempts)| attempts.unconfirmed == 1) {
         tracing::warn!(%to, symbols = again.len(), "the new owner did not confirm the state of its symbols; trying again");
     }
-    unsent.await_all(again);
+    again
 }
