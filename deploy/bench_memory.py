@@ -17,19 +17,20 @@ import urllib.error
 import urllib.request
 from pathlib import Path
 
-from bench_node import KEY, Node, cluster_settings, request, started
+from bench_node import KEY, Node, cluster_settings, started
 
 MINUTES_PER_DAY = 390
 RECORDS_PER_BATCH = 4_000
+# Building one reads all certificates of the system.
+OPENER = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 def publish(node: Node, lines: list[str]) -> None:
     """Sends the records until all are accepted. Their ids make that safe."""
     headers = {"content-type": "application/x-ndjson", "authorization": f"Bearer {KEY}"}
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
     while True:
         try:
-            report = json.load(opener.open(urllib.request.Request(node.url("http", "/v1/quotes"), "\n".join(lines).encode(), headers)))
+            report = json.load(OPENER.open(urllib.request.Request(node.url("http", "/v1/quotes"), "\n".join(lines).encode(), headers)))
         except urllib.error.HTTPError as error:
             report = json.load(error)
         if report.get("rejected_total") == 0:
@@ -61,7 +62,7 @@ def check_bars(node: Node, symbols: range, minutes: list[int]) -> bool:
     before = dict(zip(minutes[1:], minutes, strict=False))
     for index in symbols:
         for price in ("mid", "trade"):
-            bars = json.loads(request(node.url("http", f"/v1/bars/S{index}?interval=1m&price={price}&limit=1000")))["bars"]
+            bars = json.load(OPENER.open(node.url("http", f"/v1/bars/S{index}?interval=1m&price={price}&limit=1000")))["bars"]
             gaps = {bar["start"] // 60_000_000: bar.get("gap", False) for bar in bars}
             is_marked = minutes[-1] in gaps and all(gap or before.get(minute, minute) in gaps for minute, gap in gaps.items())
             counts["complete" if list(gaps) == minutes else "marked" if is_marked else "unmarked"] += 1

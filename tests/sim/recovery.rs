@@ -21,9 +21,9 @@ use crate::{
 
 const FOUND: &[Found<RecoveryMutation>] = &[
     (RecoveryMutation::RowsOfLostOwnerUnread, two_failures, 0, "counts twice"),
-    (RecoveryMutation::UncheckedTradeCounts, two_failures, 0, "counts twice"),
+    (RecoveryMutation::UncheckedTradeCounts, two_failures, 2, "counts twice"),
     (RecoveryMutation::FirstFolderShown, staggered_start, 0, "before the other folders"),
-    (RecoveryMutation::TradesOfOlderValueKept, staggered_start, 0, "counts twice"),
+    (RecoveryMutation::TradesOfOlderValueKept, staggered_start, 0, "the last price"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];

@@ -488,11 +488,12 @@ impl Aggregator {
     /// Ends the staleness of a symbol, unless its value is from the backlog of a partition, or has an old bid and ask.
     fn set_live(&mut self, slot: u32, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
-        if state.status.state != State::Ok
-            && !state.is_backlog(now, self.config.stale_after)
-            && state.old_sides_us(now, self.config.stale_after).is_none()
-        {
-            state.set_state(State::Ok, now.unix_us, out);
+        if state.status.state != State::Ok && !state.is_backlog(now, self.config.stale_after) {
+            match state.old_sides_us(now, self.config.stale_after) {
+                // Some readers take each update for live, so the status follows it again.
+                Some(since_us) => state.set_state(State::Stale, since_us, out),
+                None => state.set_state(State::Ok, now.unix_us, out),
+            }
         }
     }
 

@@ -51,8 +51,8 @@ impl MemoryBudget {
     /// The most symbols with a series of bars. Bars grow for days after their symbol was accepted, so their shortest history has a reserved place.
     pub(crate) fn symbols_with_bars(self, price: BarPrice) -> usize {
         let symbols = match price {
-            BarPrice::Mid => self.limit / 4 / (26 << 10),
-            BarPrice::Trade => self.limit / 3 / (46 << 10),
+            BarPrice::Mid => self.limit / 2 / (26 << 10),
+            BarPrice::Trade => self.limit / 2 / (46 << 10),
         };
         symbols.try_into().unwrap_or(usize::MAX)
     }

@@ -138,9 +138,12 @@ impl<B: SeriesBar> Series<B> {
         let oldest = self.oldest_start().unwrap_or(i64::MAX);
         let earlier = self.restored.before(oldest);
         let same = self.restored.get::<B>(earlier).filter(|bar| bar.start() == oldest);
+        // If earlier own bars have left the memory, the saved version of this one shows that the store has them.
+        let follows_restored = earlier > 0 && (oldest <= self.first || same.is_none());
         move |own: B| {
             let bar = *own.bar();
-            let is_first = (self.missing_history && bar.start <= self.first) || (earlier > 0 && bar.start == oldest);
+            let is_first =
+                (self.missing_history && bar.start <= self.first) || (follows_restored && bar.start == oldest);
             let own = own.with_bar(Bar { gap: bar.gap || (is_first && !self.begins_whole), ..bar });
             match &same {
                 Some(restored) if bar.start == oldest => self.continue_restored(restored, own),
@@ -152,7 +155,7 @@ impl<B: SeriesBar> Series<B> {
     /// The first bar of this node, if a part of it was restored.
     fn continue_restored(&self, restored: &B, own: B) -> B {
         // Bars of trades know whether they have anything in common.
-        if self.missing_history && B::PRICE == BarPrice::Mid {
+        if self.missing_history && own.start() <= self.first && B::PRICE == BarPrice::Mid {
             // The restored quotes came before this node had the symbol.
             return restored.followed_by(own);
         }
@@ -416,4 +419,16 @@ impl<B: SeriesBar> Series<B> {
 /// Whether the first bar from this time on has a gap. Prices of that time are then not late, because they may fill the gap.
 fn has_gap_from<B: SeriesBar>(bars: &BTreeMap<i64, TimedBar<B>>, time: i64) -> bool {
     bars.range(time..).next().is_some_and(|(_, timed)| timed.bar.gap)
+}
+
+#[test]
+fn saved_copy_of_a_shortened_series_counts_once() {
+    let length = super::Interval::Minute.micros();
+    let mut series = Series::<Bar>::new(length, 100, false);
+    series.missing_history = true;
+    (0..20).for_each(|minute| series.apply(&TimedBar::new(minute * length, minute * length, crate::Decimal::ZERO, ())));
+    let saved: Vec<_> = series.newest_first().collect();
+    series.shorten(10);
+    series.restore(saved.clone());
+    assert_eq!(series.newest_first().collect::<Vec<_>>(), saved);
 }

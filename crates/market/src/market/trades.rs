@@ -57,7 +57,7 @@ impl Market {
         let mut by_owner = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
         for (index, query) in queries.into_iter().enumerate().filter(|(_, query)| may_read(&query.symbol)) {
             // Only a single query comes from a client, and can ask for many trades.
-            if pages.len() > 1 && query.order != ReadOrder::Following {
+            if pages.len() > 1 && (query.order != ReadOrder::Following || query.limit > 0) {
                 return Bytes::new();
             }
             let (limit, resume_limit) = (query.limit.min(SITE_TRADES_MAX), query.resume_limit.min(SITE_TRADES_MAX));

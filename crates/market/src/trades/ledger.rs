@@ -499,7 +499,9 @@ impl Ledger {
 
     /// Refuses the repetitions of trades that another owner has accepted, for example during a split of the cluster. Its bars have them.
     fn guard_against(&mut self, run: &TradeRun) {
-        let mut horizon = run.horizon;
+        // A ledger that has the start of the run knows the earlier trades, and need not refuse their whole time.
+        let has_start = self.get(run.before() + 1).is_some_and(|own| run.records.first() == Some(&*own));
+        let mut horizon = if has_start { Horizon::default() } else { run.horizon };
         run.records.iter().filter(|record| self.find(&record.id).is_none()).for_each(|record| horizon.add(record));
         self.forgotten.merge(horizon);
         self.newest_ts = self.newest_ts.max(horizon.until);

@@ -61,7 +61,9 @@ impl Ledgers {
 
     pub(crate) fn set_share(&mut self, share: HistoryShare) {
         self.share = share;
-        self.bytes_max = share.of_bytes(self.config.bytes_max);
+        // With fewer trades, a symbol would refuse the rest of a burst as too late.
+        let least = self.config.bytes_max.min(self.all.len() * (6 << 10));
+        self.bytes_max = share.of_bytes(self.config.bytes_max).max(least);
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut SymbolTrades> {
