@@ -15,11 +15,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use self::{
-    file::{Table, write_atomically},
-    part::Part,
+use self::{file::Table, part::Part};
+use crate::{
+    atomic_file::write_atomically,
+    log::{
+        Gap, LogError, LogFolder, LogRead, Position,
+        runs::{RUNS_FILE, Runs},
+    },
 };
-use crate::log::{Gap, LogError, LogFolder, LogRead, Position};
 
 /// The folder of the positions, inside the target folder. Query engines ignore hidden folders.
 const POSITIONS_FOLDER: &str = ".positions";
@@ -61,6 +64,8 @@ pub struct Export {
     target: PathBuf,
     position_file: PathBuf,
     start: Position,
+    /// `None` unless the log was restored. Then the names of new files have their run, so that they replace no others.
+    runs: Option<Runs>,
     _lock: File,
 }
 
@@ -79,15 +84,28 @@ impl Export {
             TryLockError::WouldBlock => ExportError::Running(target.to_owned()),
             TryLockError::Error(cause) => LogError::at(&lock_path)(cause).into(),
         })?;
-        let start = match fs::read_to_string(&position_file) {
+        let mut start = match fs::read_to_string(&position_file) {
             Ok(text) => text.trim().parse().map_err(|_| ExportError::InvalidPosition(position_file.clone()))?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => log.positions().start,
             Err(error) => return Err(LogError::at(&position_file)(error).into()),
         };
+        let runs = Runs::load(&log.path().join(RUNS_FILE))?.unwrap_or_default();
+        let runs_file = position_file.with_extension(RUNS_FILE);
+        let restored_file = position_file.with_extension("restored");
+        let known = Runs::load(&runs_file)?;
+        if let Some(first) = known.as_ref().and_then(|known| runs.first_after(known)).filter(|first| *first < start) {
+            write_atomically(&restored_file, |_| Ok(()))?;
+            save_position(&position_file, first)?;
+            start = first;
+        }
         if start > log.positions().end {
             return Err(ExportError::LogIsShorter(position_file));
         }
-        Ok(Self { log, target: target.to_owned(), position_file, start, _lock: lock })
+        if known.as_ref() != Some(&runs) {
+            runs.save(&runs_file)?;
+        }
+        let runs = restored_file.exists().then_some(runs);
+        Ok(Self { runs, log, target: target.to_owned(), position_file, start, _lock: lock })
     }
 
     /// The number of positions that [`run`](Self::run) reads.
@@ -133,7 +151,13 @@ impl Export {
     /// Writes the files of a part, and then the position after it.
     fn finish(&self, part: Option<Part>, end: Position, exported: &mut Exported) -> Result<(), LogError> {
         if let Some(mut part) = part {
-            let name = format!("{}/{}-{:020}.parquet", part.day(), self.log.id(), part.first);
+            let run = self
+                .runs
+                .as_ref()
+                .and_then(|runs| runs.of(part.first))
+                .map(|run| format!("-{run}"))
+                .unwrap_or_default();
+            let name = format!("{}/{}-{:020}{run}.parquet", part.day(), self.log.id(), part.first);
             for (table, rows) in [(Table::Quotes, &mut exported.quotes), (Table::Trades, &mut exported.trades)] {
                 let mut ticks = part.take_sorted(table).inspect(|_| *rows += 1).peekable();
                 if ticks.peek().is_some() {
@@ -143,8 +167,12 @@ impl Export {
                 }
             }
         }
-        write_atomically(&self.position_file, |mut file| io::Write::write_all(&mut file, format!("{end}\n").as_bytes()))
+        save_position(&self.position_file, end)
     }
+}
+
+fn save_position(path: &Path, next: Position) -> Result<(), LogError> {
+    write_atomically(path, |mut file| io::Write::write_all(&mut file, format!("{next}\n").as_bytes()))
 }
 
 fn add_gap(gaps: &mut Vec<Gap>, gap: Gap) {

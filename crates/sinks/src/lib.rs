@@ -1,5 +1,6 @@
 //! The tick log, and its readers: sinks and Parquet files.
 
+mod atomic_file;
 #[cfg(feature = "parquet")]
 pub mod export;
 pub mod log;

@@ -12,6 +12,7 @@ mod folder;
 mod metrics;
 mod queue;
 mod reader;
+pub(crate) mod runs;
 #[cfg(test)]
 mod tests;
 mod unsent;
@@ -37,7 +38,7 @@ pub use self::{
     folder::LogFolder,
     reader::{Gap, LogRead, LogReader},
 };
-use self::{queue::TickQueue, unsent::Unsent, writer::Writer};
+use self::{queue::TickQueue, runs::Runs, unsent::Unsent, writer::Writer};
 
 const CURSORS_FOLDER: &str = "cursors";
 
@@ -81,6 +82,7 @@ pub struct TickLog(Arc<OpenLog>);
 struct OpenLog {
     config: TickLogConfig,
     queue: Arc<TickQueue>,
+    runs: Runs,
     unsent: Arc<Unsent>,
     status: watch::Receiver<LogStatus>,
     writer: Mutex<Option<JoinHandle<()>>>,
@@ -96,6 +98,12 @@ impl TickLog {
         let (segments, repairs) =
             SegmentWriter::open(&config.path, Retention { age: config.keep, bytes: config.bytes })?;
         let cursors = config.path.join(CURSORS_FOLDER);
+        let runs = if segments.end() > 0 || cursors.exists() {
+            Runs::begin(&config.path, segments.first_at_open()..segments.end())?
+        } else {
+            tracing::info!(folder = %config.path.display(), "a new tick log begins");
+            Runs::default()
+        };
         std::fs::create_dir_all(&cursors).map_err(LogError::at(&cursors))?;
         writer::report_repairs(&config.path, repairs);
         let queue = Arc::new(TickQueue::new(segments.next_position(), config.when_full, pressure));
@@ -103,7 +111,7 @@ impl TickLog {
         let (writer, status) = Writer::new(segments, Arc::clone(&queue), Arc::clone(&unsent), &config);
         let thread = std::thread::Builder::new().name("tick-log".to_owned()).spawn(move || writer.run());
         let writer = Mutex::new(Some(thread.map_err(LogError::at(&config.path))?));
-        Ok(Self(Arc::new(OpenLog { config, queue, unsent, status, writer })))
+        Ok(Self(Arc::new(OpenLog { config, queue, runs, unsent, status, writer })))
     }
 
     /// The id of the log.
@@ -140,6 +148,11 @@ impl TickLog {
     #[must_use]
     pub fn cursors_folder(&self) -> PathBuf {
         self.folder().join(CURSORS_FOLDER)
+    }
+
+    /// Together with it, a position stands for only one tick, also in a log that was restored.
+    pub(crate) fn run_of(&self, position: Position) -> Option<LogId> {
+        self.0.runs.of(position)
     }
 
     pub(crate) fn unsent(&self) -> &Unsent {

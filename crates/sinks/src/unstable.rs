@@ -54,6 +54,10 @@ pub enum PointTime {
 pub trait StoredBars: Debug + Send + Sync {
     /// The newest bars of a query, oldest first. `None` if a store does not answer. This blocks.
     fn read(&self, symbol: &Symbol, price: BarPrice, query: BarsQuery) -> Option<Vec<AnyBar>>;
+    /// Until when a sink has sent all bars. A new sink begins with `default_us`. `None` if the store does not answer. This blocks.
+    fn sent_until(&self, sink: &str, default_us: i64) -> Option<i64>;
+    /// Saves a later time. If that fails, a restart repeats more bars. This blocks.
+    fn set_sent_until(&self, sink: &str, time_us: i64);
 }
 
 /// What sinks of bars must know about their node.

@@ -380,7 +380,8 @@ impl Node {
             persistence: Arc::clone(&persistence),
         });
         crate::sink_bars::connect(&sinks, &bar_reader);
-        let bookmarks = tick_log.as_ref().map(|log| log.folder().join("bookmarks.json"));
+        let folder = tick_log.as_ref().map(TickLog::folder).or_else(|| persistence.folder());
+        let bookmarks = folder.map(|folder| folder.join("bookmarks.json"));
         let feeds = RunningFeeds::new(
             part_settings::MarketSink { market: market.clone(), traces: traces.clone() },
             SavedMarket {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::Path,
     sync::Arc,
     time::Duration,
 };
@@ -11,7 +12,7 @@ use futures_util::{TryStreamExt as _, future::join_all};
 use tickwire_cluster::unstable::{FolderRecord, FolderRecords, FolderRegister};
 use tickwire_market::Moment;
 use tickwire_pubsub::{NodeId, View, requests::CallError, unstable::ticks_every};
-use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
+use tickwire_store::{Change, Entry, Store, StoreConfig, StoreError, StoreStamp};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -67,7 +68,12 @@ impl Folders {
 
 impl Persistence {
     pub(crate) fn has_folder(&self) -> bool {
-        self.settings.place.as_ref().is_some_and(|place| !place.is_shared())
+        self.folder().is_some()
+    }
+
+    pub(crate) fn folder(&self) -> Option<&Path> {
+        let Some(StoreConfig::Embedded(config)) = &self.settings.place else { return None };
+        Some(&config.path)
     }
 
     /// Reads which nodes were in the cluster.

@@ -16,6 +16,7 @@ mod removal;
 mod retirement;
 mod rooms;
 mod shared;
+mod sinks;
 mod status;
 mod union;
 pub(crate) mod wire;

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    ops::Bound,
+    ops::{Bound, Range},
     time::{Duration, Instant},
 };
 
@@ -94,6 +94,10 @@ impl PendingChanges {
         for key in keys {
             self.0.remove(&key);
         }
+    }
+
+    pub(super) fn has_any(&self, keys: Range<Bytes>) -> bool {
+        self.0.range(keys.start..).next().is_some_and(|(key, _)| *key < keys.end)
     }
 
     /// The number of changes that no absent database holds up.

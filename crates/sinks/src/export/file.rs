@@ -1,11 +1,6 @@
 //! The columns of the Parquet files, and how a file is written. `docs/tick-log.md` lists the columns.
 
-use std::{
-    fs::{self, File},
-    io,
-    path::Path,
-    sync::Arc,
-};
+use std::{fs::File, sync::Arc};
 
 use parquet::{
     basic::{Compression, Encoding, ZstdLevel},
@@ -18,8 +13,6 @@ use parquet::{
     schema::parser::parse_message_type,
 };
 use tickwire_market::{Decimal, LastTrade, Sides, Tick, TickKind, TradeTick};
-
-use crate::log::LogError;
 
 /// Readers skip the groups whose symbols they do not need. A group takes 16 MiB while it is written.
 const GROUP_ROWS: usize = 1 << 16;
@@ -200,20 +193,4 @@ pub(super) fn nearest_double(number: Decimal) -> f64 {
         return number.mantissa() as f64 / 10_u64.pow(number.scale().into()) as f64;
     }
     number.to_string().parse().expect("a decimal is a valid floating-point number")
-}
-
-/// The file gets its name when it is complete and synced. Until then it is hidden.
-pub(super) fn write_atomically(path: &Path, write: impl FnOnce(&File) -> io::Result<()>) -> Result<(), LogError> {
-    let folder = path.parent().expect("the files of an export are in folders");
-    let unfinished = folder.join(format!(".{}.new", path.file_name().unwrap_or_default().display()));
-    let steps = || {
-        fs::create_dir_all(folder)?;
-        let file = File::create(&unfinished)?;
-        write(&file)?;
-        file.sync_all()?;
-        fs::rename(&unfinished, path)?;
-        File::open(folder)?.sync_all()
-    };
-    // On a full disk, the rest of the file would keep it full.
-    steps().inspect_err(|_| drop(fs::remove_file(&unfinished))).map_err(LogError::at(path))
 }

@@ -13,11 +13,37 @@ const PAGE_BARS: usize = 4_000;
 /// What a sink of bars knows about the time before it started.
 #[derive(Debug, Clone, Default)]
 pub(super) struct BarPast {
+    pub(super) sink: String,
     pub(super) origin: BarOrigin,
     pub(super) node_started_us: i64,
     pub(super) sink_started_us: i64,
     /// An operator wants the bars from this time on again.
     pub(super) rewound_to: Option<i64>,
+}
+
+/// Until when the receiver has all bars. The store keeps this time, so that an outage can outlast a restart or the move of a symbol.
+#[derive(Debug, Default)]
+pub(super) struct SentUntil {
+    /// `None` until the store has answered.
+    pub(super) time_us: Option<i64>,
+    /// The start of a complete round. It counts a minute later, because a node gets its symbols and their bars after its first rounds.
+    next_us: Option<i64>,
+}
+
+impl SentUntil {
+    pub(super) fn load(&mut self, past: &BarPast) {
+        self.time_us =
+            self.time_us.or_else(|| past.origin.store.as_ref()?.sent_until(&past.sink, past.sink_started_us));
+    }
+
+    pub(super) fn note_complete_round(&mut self, past: &BarPast, began_us: i64) {
+        let Some(store) = past.origin.store.as_ref().filter(|_| self.time_us.is_some()) else { return };
+        let next_us = *self.next_us.get_or_insert(began_us);
+        if began_us - next_us >= Interval::Minute.micros() {
+            store.set_sent_until(&past.sink, next_us);
+            *self = Self { time_us: Some(next_us), next_us: Some(began_us) };
+        }
+    }
 }
 
 /// Unsent bars of one series. They are read in pages, the newest page first.
@@ -65,6 +91,12 @@ impl Backlog {
     pub(super) fn extended(backlog: Option<Self>, later: Range<i64>) -> Self {
         let Some(Self { time, quotes }) = backlog else { return Self::new(later) };
         Self { time: time.start.min(time.end)..later.end, quotes }
+    }
+
+    /// Lets a backlog reach back at least to the start of a time that ends with it.
+    pub(super) fn covering(backlog: Option<Self>, time: Range<i64>) -> Self {
+        let Some(backlog) = backlog else { return Self::new(time) };
+        Self { time: backlog.time.start.min(time.start)..time.end, ..backlog }
     }
 
     /// Takes the next older bars. Returns those that belong to the backlog.

@@ -5,7 +5,7 @@ use std::ops::Range;
 use tickwire_market::bars::{AnyBar, BarPrice, BarsQuery, Interval};
 
 use super::{
-    bar_backlog::{Backlog, BarPast, start_of_series},
+    bar_backlog::{Backlog, BarPast, SentUntil, start_of_series},
     rows::BarRow,
     sampled::{Sample, Sampler},
 };
@@ -22,6 +22,7 @@ pub(super) struct BarSampler {
     past: BarPast,
     /// The start of the last complete round. A symbol that is new to the sink has come since then.
     looked_us: i64,
+    sent_until: SentUntil,
 }
 
 /// The bars of one series that the receiver has.
@@ -76,7 +77,14 @@ impl Sampler for BarSampler {
         Some([mid, trade]).filter(|now| now != sent)
     }
 
-    fn end_round(&mut self, began_us: i64) {
+    fn begin_round(&mut self) {
+        self.sent_until.load(&self.past);
+    }
+
+    fn end_round(&mut self, began_us: i64, has_more: bool) {
+        if !has_more {
+            self.sent_until.note_complete_round(&self.past, began_us);
+        }
         self.looked_us = began_us;
         self.past.rewound_to = None;
     }
@@ -84,7 +92,7 @@ impl Sampler for BarSampler {
 
 impl BarSampler {
     pub(super) fn new(interval: Interval, past: BarPast) -> Self {
-        Self { interval, looked_us: past.sink_started_us, past }
+        Self { interval, looked_us: past.sink_started_us, sent_until: SentUntil::default(), past }
     }
 
     fn sample_series(&self, sample: &mut Sample<'_>, price: BarPrice, sent: Option<&SentSeries>) -> Option<SentSeries> {
@@ -112,14 +120,19 @@ impl BarSampler {
         let since_us = self.looked_us.saturating_sub(RECENT_US);
         // A single node opens all symbols in the epoch of its start.
         let is_new = self.past.origin.is_single_node && self.looked_us > self.past.sink_started_us;
+        let start = start_of_series(sample, price, self.interval, oldest);
         if self.past.origin.store.is_some() {
             let rewound = self.past.rewound_to.map(|from| Backlog::new(from..oldest));
-            return Earlier {
-                backlog: rewound.or_else(|| Backlog::since(sample, since_us, is_new, memory)),
-                partial: None,
-            };
+            let backlog = rewound.or_else(|| {
+                let built = Backlog::since(sample, since_us, is_new, memory);
+                // The bar that was open then began earlier.
+                match self.sent_until.time_us.map(|until| until - RECENT_US - self.interval.micros()) {
+                    Some(owed) if owed.max(start) < oldest => Some(Backlog::covering(built, owed..oldest)),
+                    _ => built,
+                }
+            });
+            return Earlier { backlog, partial: None };
         }
-        let start = start_of_series(sample, price, self.interval, oldest);
         // A new sink has not lost what left the memory before its start.
         if Backlog::since(sample, since_us.max(self.past.sink_started_us), is_new, memory).is_some() {
             sample.expired += self.count_bars(start..oldest);

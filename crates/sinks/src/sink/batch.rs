@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tickwire_market::Symbol;
 
 use super::{Format, failure::Failure, format::Row};
+use crate::log::LogId;
 
 /// A batch ends when it has this size, 3.5 MiB. With its index, the blocks of the log and the allocator's reserve, a sink then takes less than 16 MiB.
 pub(super) const BATCH_BYTES: usize = 7 << 19;
@@ -30,7 +31,9 @@ pub(super) trait RowSource: Send {
 #[derive(Debug, Clone)]
 pub(super) struct RowKey {
     pub(super) symbol: Symbol,
-    /// Rises with each row of an [origin](Batch::origin).
+    /// Makes the position unique among all nodes and their starts.
+    pub(super) run: LogId,
+    /// Rises with each row of a source.
     pub(super) position: u64,
 }
 
@@ -59,16 +62,15 @@ impl BatchBuilder {
         self.bytes.len()
     }
 
-    pub(super) fn finish(self, origin: Arc<str>, has_more: bool) -> Batch {
-        Batch { origin, bytes: self.bytes.into(), rows: self.rows, has_more }
+    pub(super) fn finish(self, sink: Arc<str>, has_more: bool) -> Batch {
+        Batch { sink, bytes: self.bytes.into(), rows: self.rows, has_more }
     }
 }
 
 /// Rows in the order in which they are sent.
 #[derive(Debug)]
 pub(super) struct Batch {
-    /// Makes the positions unique among all sinks and nodes.
-    origin: Arc<str>,
+    sink: Arc<str>,
     bytes: Bytes,
     rows: Vec<(RowKey, usize)>,
     /// Whether the source has further rows now.
@@ -113,11 +115,13 @@ impl Batch {
 
     /// The name by which a receiver recognises a repeated row.
     pub(super) fn row_id(&self, row: usize) -> String {
-        format!("{}-{}", self.origin, self.key(row).position)
+        let RowKey { run, position, .. } = self.key(row);
+        format!("{run}-{}-{position}", self.sink)
     }
 
     /// The name by which a receiver recognises a repeated request. It has the number of rows, because a reload can choose other symbols.
     pub(super) fn token(&self, rows: Range<usize>) -> String {
-        format!("{}-{}-{}", self.row_id(rows.start), self.key(rows.end - 1).position, rows.len())
+        let last = self.key(rows.end - 1);
+        format!("{}-{}-{}-{}-{}", last.run, self.sink, self.key(rows.start).position, last.position, rows.len())
     }
 }

@@ -164,6 +164,7 @@ impl Sinks {
             connection: settings.connection.clone(),
             time: settings.time,
             past: BarPast {
+                sink: config.name.clone(),
                 origin: self.bar_origin.get().cloned().unwrap_or_default(),
                 node_started_us: self.started_us,
                 sink_started_us: self.parts.clock.now().unix_us,

@@ -14,6 +14,7 @@ use super::{
     format::Row,
     status::Progress,
 };
+use crate::log::LogId;
 
 /// The market, as sinks see it.
 pub trait MarketValues: Debug + Send + Sync {
@@ -64,8 +65,11 @@ pub(super) trait Sampler: Send {
     /// Adds the rows that the receiver lacks. Returns the new description, if it has changed.
     fn sample(&self, sample: &mut Sample<'_>, sent: &Self::Sent) -> Option<Self::Sent>;
 
-    /// The receiver has all rows of a round that began at this time.
-    fn end_round(&mut self, _began_us: i64) {}
+    /// This may block, like the next one.
+    fn begin_round(&mut self) {}
+
+    /// The receiver has all rows of a round that began at this time. `has_more`: it still lacks earlier ones.
+    fn end_round(&mut self, _began_us: i64, _has_more: bool) {}
 }
 
 /// One look at one symbol.
@@ -81,12 +85,17 @@ pub(super) struct Sample<'a> {
     pub(super) has_store_failed: &'a mut bool,
     config: &'a SinkConfig,
     builder: &'a mut BatchBuilder,
+    run: LogId,
     first_position: u64,
 }
 
 impl Sample<'_> {
     pub(super) fn push(&mut self, row: &impl Row) {
-        let key = RowKey { symbol: self.symbol.clone(), position: self.first_position + self.builder.rows() as u64 };
+        let key = RowKey {
+            symbol: self.symbol.clone(),
+            run: self.run,
+            position: self.first_position + self.builder.rows() as u64,
+        };
         self.builder.push(&self.config.format, key, row);
     }
 }
@@ -113,9 +122,11 @@ pub(super) struct SampledRows<S: Sampler> {
     round_began_us: i64,
     /// Whether a symbol of this round has more rows.
     needs_next_round: bool,
+    /// Whether a symbol of this round waits for the store.
+    has_store_failed: bool,
     unconfirmed: Vec<Unconfirmed<S::Sent>>,
     /// It is random, because positions begin again with each start.
-    origin: Arc<str>,
+    run: LogId,
     position: u64,
 }
 
@@ -128,7 +139,7 @@ impl<S: Sampler> SampledRows<S> {
         clock: Clock,
     ) -> Self {
         Self {
-            origin: format!("{:016x}-{}", fastrand::u64(..), config.name).into(),
+            run: LogId(fastrand::u64(..)),
             sampler,
             config,
             progress,
@@ -138,6 +149,7 @@ impl<S: Sampler> SampledRows<S> {
             round: Vec::new(),
             round_began_us: 0,
             needs_next_round: false,
+            has_store_failed: false,
             unconfirmed: Vec::new(),
             position: 0,
         }
@@ -146,6 +158,8 @@ impl<S: Sampler> SampledRows<S> {
     fn begin_round(&mut self) {
         self.round_began_us = self.clock.now().unix_us;
         self.needs_next_round = false;
+        self.has_store_failed = false;
+        self.sampler.begin_round();
         self.round = self.market.owned_symbols();
         self.round.retain(|symbol| self.config.includes(symbol));
         self.round.sort_unstable_by(|one, other| other.as_str().cmp(one.as_str()));
@@ -173,6 +187,7 @@ impl<S: Sampler> RowSource for SampledRows<S> {
                 has_store_failed: &mut has_store_failed,
                 config: &self.config,
                 builder: &mut builder,
+                run: self.run,
                 first_position: self.position,
             };
             let sent = self.sampler.sample(&mut sample, self.sent.get(&symbol).unwrap_or(&nothing));
@@ -181,6 +196,7 @@ impl<S: Sampler> RowSource for SampledRows<S> {
             self.unconfirmed.extend(sent.map(|sent| Unconfirmed { symbol, rows: builder.rows(), sent, expired }));
         }
         if has_store_failed {
+            self.has_store_failed = true;
             let message = "cannot read bars from the store; they are sent when it answers";
             self.progress.note(&Failure::new(FailureCode::Disk, message));
         }
@@ -188,7 +204,7 @@ impl<S: Sampler> RowSource for SampledRows<S> {
         if builder.rows() > 0 {
             self.progress.keep_or_set_oldest(self.clock.now().unix_us);
         }
-        Ok(builder.finish(Arc::clone(&self.origin), !self.round.is_empty() || self.needs_next_round))
+        Ok(builder.finish(self.config.name.as_str().into(), !self.round.is_empty() || self.needs_next_round))
     }
 
     fn confirm(&mut self, batch: &Batch, rows: usize) {
@@ -201,7 +217,7 @@ impl<S: Sampler> RowSource for SampledRows<S> {
         if rows < batch.rows() {
             self.round.clear();
         } else if self.round.is_empty() {
-            self.sampler.end_round(self.round_began_us);
+            self.sampler.end_round(self.round_began_us, self.needs_next_round || self.has_store_failed);
         }
     }
 }

@@ -36,7 +36,6 @@ pub(super) struct TickRows {
     reader: LogReader,
     cursor: Cursor,
     path: PathBuf,
-    origin: Arc<str>,
     /// The few refused rows between the cursor and the reader. The next batch begins with them, however far away the next good row is.
     /// While the sink catches up, it also has the buffers of the last batch.
     unconfirmed: BatchBuilder,
@@ -69,7 +68,6 @@ impl TickRows {
             progress.note(&Failure::new(FailureCode::Disk, format!("{} {problem}; {cure}", path.display())));
             Cursor::at(log.id(), log.first())
         });
-        let origin = format!("{}-{}", log.id(), config.name).into();
         let rows = Self {
             reader: log.reader(cursor.next),
             unconfirmed: BatchBuilder::default(),
@@ -81,7 +79,6 @@ impl TickRows {
             log,
             cursor,
             path,
-            origin,
         };
         rows.save();
         Ok(rows)
@@ -105,7 +102,8 @@ impl TickRows {
         let wants_trades = self.config.what == What::Trades;
         for (position, tick) in (first..).zip(ticks) {
             if matches!(tick.kind, TickKind::Trade(_)) == wants_trades && self.config.includes(&tick.symbol) {
-                let key = RowKey { symbol: tick.symbol.clone(), position };
+                let run = self.log.run_of(position).unwrap_or(self.cursor.log);
+                let key = RowKey { symbol: tick.symbol.clone(), run, position };
                 match self.time {
                     PointTime::Accepted => builder.push(&self.config.format, key, &TickRow { tick, serial: position }),
                     PointTime::Published => builder.push(&self.config.format, key, &KeyedRow(tick)),
@@ -164,7 +162,7 @@ impl RowSource for TickRows {
         if builder.rows() > 0 {
             self.save();
         }
-        Ok(builder.finish(Arc::clone(&self.origin), self.cursor.batch_end < log_end))
+        Ok(builder.finish(self.config.name.as_str().into(), self.cursor.batch_end < log_end))
     }
 
     fn confirm(&mut self, batch: &Batch, rows: usize) {
