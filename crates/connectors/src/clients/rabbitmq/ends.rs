@@ -8,7 +8,7 @@ use lapin::Connection;
 use lapin::types::AMQPValue;
 
 use super::{classify, consume};
-use crate::{BrokerError, Record};
+use crate::{BrokerError, ErrorKind, Record};
 
 /// An empty stream sends nothing.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -34,7 +34,11 @@ impl StreamEnds {
         let last_chunk = self.last_chunk().await?;
         let exists = last_chunk >= Some(before)
             || self.peek(AMQPValue::LongLongInt(before.cast_signed()), MISSING_AFTER).await? >= Some(before);
-        Ok(if exists { offset } else { last_chunk.unwrap_or(0) })
+        // Silence proves no loss, because the broker may only be slow.
+        let silent = || {
+            BrokerError::new(ErrorKind::Unavailable, format!("the stream {:?} is empty or does not answer", self.queue))
+        };
+        if exists { Ok(offset) } else { last_chunk.ok_or_else(silent) }
     }
 
     async fn offset_at(&self, place: &str) -> Result<Option<u64>, BrokerError> {
