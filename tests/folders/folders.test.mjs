@@ -1,12 +1,11 @@
 // Folders of real nodes that are retired, lost, imported and restored.
 import assert from "node:assert/strict";
-import { copyFileSync, cpSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, cpSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { PUBLISH_KEY } from "../clients/server.mjs";
 import { OPERATOR, mqttAt, payloadsOf, send } from "../edge/plant.mjs";
 import { connect, fileWith, formCluster, logged, operate, startNode, startNodes, tickwire, until } from "../logic/nodes.mjs";
-import { metric } from "../streams/nodes.mjs";
 import { temporaryFolder } from "../streams/programs.mjs";
 import { commandsOf } from "./manual.mjs";
 import { startReceiver } from "./receiver.mjs";
@@ -110,6 +109,37 @@ describe("folders", { concurrency: 2 }, () => {
     }
   });
 
+  test("states wait for the folders of two crashed nodes, and for those that start later", async (t) => {
+    const nodes = await startNodes(t, 3, () => `${store(temporaryFolder())}[[channel]]\npattern = "state:*"\nkind = "state"\n`);
+    const [first, ...others] = nodes;
+    async function write(prefix) {
+      const names = Array.from({ length: 16 }, (_, index) => prefix + index);
+      for (const name of names) await putState(others[0], name);
+      await until("both have saved", async () => {
+        const exported = await Promise.all(nodes.map(async (node) => (await operate(node, "store", "export")).stdout));
+        const keys = Array.from(exported.join("").matchAll(/"binary_key":"(.*?)"/g), ([, key]) => atob(key));
+        return names.every((name) => keys.filter((key) => key === `state/state:${name}\xff\xff`).length >= 2);
+      });
+      return names;
+    }
+    async function readWhileOthersStart(names) {
+      const states = Promise.all(names.map((name) => until(name, async () => (await get(first, `/v1/state/${name}`)).state)));
+      await Promise.all(others.map((node) => node.up()));
+      assert.deepEqual(await states, names.map((name) => ({ name })));
+    }
+    for (const peer of others) await knows(first, peer);
+    const beforeCrash = await write("a");
+    await Promise.all(others.map((node) => node.down("SIGKILL")));
+    await same("both are lost", async () => (await admin(first, "/store")).absent_nodes.length, 2, [first]);
+    await readWhileOthersStart(beforeCrash);
+
+    await first.down();
+    const beforeStop = await write("b");
+    await Promise.all(others.map((node) => node.down("SIGKILL")));
+    await first.up();
+    await readWhileOthersStart(beforeStop);
+  });
+
   test("only nodes with folders are missed, until an operator gives them up", async (t) => {
     const folders = [temporaryFolder(), temporaryFolder()];
     const [reader, lost, plain] = await startNodes(t, 3, (index) => (folders[index] ? store(folders[index]) : ""));
@@ -137,9 +167,10 @@ describe("folders", { concurrency: 2 }, () => {
   });
 
   test("the exports of several folders have all bars together, in any order and also twice", async (t) => {
-    const nodes = await startNodes(t, 2, () => store(temporaryFolder()), STAY);
+    const nodes = await startNodes(t, 2, () => store(temporaryFolder()), { args: [...STAY.args, "--set", "cluster.expect=1"] });
     const publishAlone = async (node, from, to) => {
       await node.up();
+      await until("the node has formed its cluster", async () => (await get(node, "/v1/quotes/NEW")).code === "unknown_symbol");
       await publish(node, from, to);
       await same("the last bar", async () => (await get(node, "/v1/bars/S7?interval=1m")).bars.at(-1).start, (FIRST + 60 * (to - 1)) * 1e6);
       await node.down();
@@ -183,22 +214,44 @@ describe("folders", { concurrency: 2 }, () => {
     assert.equal(logged(node, "drain deadline reached; stopping at once")[0].unfinished, "sinks");
   });
 
-  test("the backup of a tick log reaches the sinks beside the ticks of a new log", async (t) => {
+  test("the new ticks of a restored log reach the sinks and the export", async (t) => {
+    const receiver = await startReceiver(t);
+    receiver.isUp = true;
+    const folder = temporaryFolder();
+    const TICKS = join(folder, "ticks");
+    const [backUp, restore] = commandsOf("A tick log", folder);
+    const node = await startNode(t, `${tickLog(folder)}${sink(receiver)}batch_rows = 1\n`);
+    async function arrives(count) {
+      await node.publish({ symbol: "A", bid: count, ask: 9 });
+      await same("all ticks", () => receiver.rows.length, count, [node]);
+      assert.equal((await tickwire(["export", TICKS, "--to", join(folder, "history")])).code, 0);
+      assert.equal(readdirSync(join(folder, "history/quotes"), { recursive: true }).filter((name) => name.endsWith(".parquet")).length, count);
+    }
+    await arrives(1);
+    await backUp({ PID: node.process.pid, TICKS });
+    await arrives(2);
+    await node.down("SIGKILL");
+    await restore({ TICKS });
+    await node.up();
+    await arrives(3);
+  });
+
+  test("a sink sends the bars of an outage that has outlasted the memory and a restart", async (t) => {
     const receiver = await startReceiver(t);
     const folder = temporaryFolder();
-    const [backUp, restore] = commandsOf("A tick log", folder);
-    const node = await startNode(t, tickLog(folder) + sink(receiver));
-    await publish(node, 0, 5);
-    await until("the log has the ticks", async () => (await metric(node, "tickwire_sink_lag_ticks")) >= 5 * SYMBOLS.length);
-    await backUp({ PID: node.process.pid, TICKS: join(folder, "ticks") });
-    await node.down("SIGKILL");
-    rmSync(join(folder, "ticks"), { recursive: true });
+    const node = await startNode(t, `${store(folder)}${sink(receiver)}what = "bars"\ninterval = "1m"\n`, { args: ["--set", "drain.deadline=4s"] });
+    await publish(node, 0, MINUTES);
+    await hasAllBars(node, MINUTES);
+    await until("the sink has its row", async () => (await operate(node, "store", "export")).stdout.includes('"sink/'));
+    await node.down();
+    // The outage began with the first quote.
+    const settings = ["--config", fileWith("tickwire.toml", store(folder))];
+    const rows = (await tickwire(["store", "export", "--offline", ...settings])).stdout.replace(/("sink\/.*?)\d{16}/, (_, start) => start + FIRST * 1e6);
+    rmSync(join(folder, "state"), { recursive: true });
+    assert.equal((await tickwire(["store", "import", ...settings, fileWith("rows.jsonl", rows)])).code, 0);
     receiver.isUp = true;
-    const ADMIN = `127.0.0.1:${node.admin}`;
-    writeFileSync(join(folder, "sinks.toml"), `[listen]\nhttp = "127.0.0.1:0"\ngrpc = "127.0.0.1:0"\nadmin = "${ADMIN}"\n${sink(receiver)}`);
-    await restore({ ADMIN });
     await node.up();
-    await publish(node, 5, 10);
-    await same("all ticks", () => receiver.rows.length, 10 * SYMBOLS.length, [node]);
+    const bars = () => new Set(receiver.rows.map((row) => `${row.symbol} ${row.series} ${row.start}`)).size;
+    await same("all bars", bars, 2 * MINUTES * SYMBOLS.length, [node]);
   });
 });

@@ -1,13 +1,22 @@
 //! Joins the cluster when the node starts.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures_util::FutureExt as _;
 use tickwire_market::unstable::await_folders;
-use tickwire_pubsub::MemberState;
+use tickwire_pubsub::{MemberState, NodeId};
 
 use super::{Node, inbound::PeerMessageHandler};
 use crate::cluster::ExpectedNodes;
+
+/// How long a state waits for nodes that have crashed together. A supervisor starts them again sooner.
+const LOST_FOLDERS_WAIT: Duration = Duration::from_secs(15);
 
 /// The longest wait for the claims of linked peers. A peer that hangs loses its link and counts as dead sooner.
 const CLAIMS_TIMEOUT: Duration = Duration::from_secs(15);
@@ -27,22 +36,40 @@ impl Node {
         self.mode.announce(MemberState::Ready);
     }
 
-    /// Finds out when the cluster has formed. Call it after the store is loaded, and before the first link.
-    pub(super) fn watch_formation(self: &Arc<Self>) {
+    /// Loads the store. What it has waits for the folders of the other nodes. Call it before the first link.
+    pub(super) async fn load_saved(self: &Arc<Self>) {
+        let are_awaited = Arc::new(AtomicBool::new(true));
+        if self.mode.is_in_cluster() && self.persistence.has_folder() {
+            let observer = Arc::downgrade(&self.observer);
+            let at_start = Arc::clone(&are_awaited);
+            let awaits = Arc::new(move |peers: &[NodeId], has_content: bool| {
+                // Two nodes have each topic, so one loss hides none.
+                let may_be_lost = || observer.upgrade().is_some_and(|it| it.lost_lately(peers, LOST_FOLDERS_WAIT) >= 2);
+                at_start.load(Ordering::Relaxed) || (!has_content && may_be_lost())
+            });
+            self.states.await_folders(awaits.clone());
+            self.documents.await_folders(awaits);
+        }
+        self.persistence.load_at_start().await;
+        self.watch_formation(are_awaited);
+    }
+
+    fn watch_formation(self: &Arc<Self>, are_folders_awaited: Arc<AtomicBool>) {
         let has_other_folders = self.mode.is_in_cluster() && !self.persistence.lately_absent_nodes().is_empty();
         await_folders(&self.market, has_other_folders);
+        are_folders_awaited.store(has_other_folders, Ordering::Relaxed);
         let node = Arc::clone(self);
         let watch = async move {
             let forming =
                 node.formation.watch(|| node.persistence.is_loaded(), || node.expected_nodes(has_other_folders));
-            tokio::join!(forming, node.release_saved_values());
+            tokio::join!(forming, node.release_saved_values(&are_folders_awaited));
         };
         let tasks = &self.lifecycle.backend;
         tasks.spawn("formation", tasks.cancelled().clone().run_until_cancelled_owned(watch).map(drop));
     }
 
-    /// Lets the market show its saved values when all folders are here, or when these values are marked as stale anyway.
-    async fn release_saved_values(&self) {
+    /// Shows saved prices and states when all folders are here, or when these prices are marked as stale anyway.
+    async fn release_saved_values(&self, are_folders_awaited: &AtomicBool) {
         let _ = tokio::time::timeout(self.market.config().stale_after, async {
             tokio::select! {
                 () = self.formation.formed() => {}
@@ -51,6 +78,7 @@ impl Node {
         })
         .await;
         await_folders(&self.market, false);
+        are_folders_awaited.store(false, Ordering::Relaxed);
     }
 
     /// Without `cluster.expect`, these are the nodes that this one sees, and the further ones that its folder names, or else discovery.
@@ -66,6 +94,7 @@ impl Node {
         ExpectedNodes {
             count: cluster.expect.map_or_else(known, |count| count as usize),
             are_required: cluster.require,
+            are_guessed: cluster.expect.is_none() && !has_other_folders,
         }
     }
 

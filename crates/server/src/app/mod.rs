@@ -128,8 +128,7 @@ impl App {
         let (public, internal) = ports.into_iter().partition(|port: &Port| port.kind().is_public());
         serve(&node, internal, &admin_tasks);
         // Clients and publishers wait in the queues of their ports, so that the first ones already find the saved values.
-        node.persistence.load_at_start().await;
-        node.watch_formation();
+        node.load_saved().await;
         node.start_site(development_key.key().cloned()).await;
         // Before the first quote, which a new sink must not skip.
         let sinks = node.live.load().config.sinks();

@@ -7,6 +7,7 @@ use tokio::{
     sync::{Notify, watch},
     time::Instant,
 };
+use tokio_util::sync::CancellationToken;
 
 use super::wire::{Progress, ReadProgress};
 
@@ -24,12 +25,16 @@ pub(crate) struct ExpectedNodes {
     pub(crate) count: usize,
     /// `cluster.require`
     pub(crate) are_required: bool,
+    /// Whether only discovery names them. An address can be a spare one.
+    pub(crate) are_guessed: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct Formation {
     peers: PeerClient,
     progress: watch::Sender<Progress>,
+    /// Whether the cluster has formed, or lacks only guessed nodes.
+    has_known_nodes: CancellationToken,
     /// Tells [`watch`](Self::watch) that the node has started.
     started: Notify,
 }
@@ -37,7 +42,7 @@ pub(crate) struct Formation {
 impl Formation {
     pub(crate) fn new(peers: PeerClient) -> Self {
         let progress = watch::Sender::new(Progress { is_started: false, is_formed: peers.is_single_node() });
-        Self { peers, progress, started: Notify::new() }
+        Self { peers, progress, has_known_nodes: CancellationToken::new(), started: Notify::new() }
     }
 
     /// It stays `true` when nodes are lost later.
@@ -48,6 +53,15 @@ impl Formation {
     pub(crate) async fn formed(&self) {
         // This cannot fail, because `self` owns the sender.
         let _ = self.progress.subscribe().wait_for(|progress| progress.is_formed).await;
+    }
+
+    /// Clients wait only for this. A site also waits for guessed nodes, because its queue can wait.
+    pub(crate) fn has_known_nodes(&self) -> bool {
+        self.is_formed() || self.has_known_nodes.is_cancelled()
+    }
+
+    pub(crate) async fn known_nodes(&self) {
+        self.has_known_nodes.run_until_cancelled(self.formed()).await;
     }
 
     /// Says that this node has joined its peers.
@@ -70,7 +84,10 @@ impl Formation {
             self.progress.send_replace(own);
             let mut nodes = self.progress_of_peers().await;
             nodes.push(own);
-            let ExpectedNodes { count, are_required } = expected();
+            let ExpectedNodes { count, are_required, are_guessed } = expected();
+            if are_guessed {
+                self.has_known_nodes.cancel();
+            }
             if is_complete(&nodes, count) {
                 break;
             }

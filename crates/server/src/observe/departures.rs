@@ -31,6 +31,18 @@ impl Observer {
     pub(crate) fn view_changed(&self, view: &View) {
         self.departures.update(view.members(), |node| self.mode.has_said_goodbye(node), Instant::now());
     }
+
+    /// The number of nodes that have gone without a drain within this time, and are not among these peers.
+    pub(crate) fn lost_lately(&self, peers: &[NodeId], time: Duration) -> usize {
+        let is_lost = |seen: &&LastSeen| {
+            let node = &seen.member.node;
+            peers.iter().chain([self.peers.local()]).all(|peer| peer.name != node.name)
+                && seen.left_at.is_none_or(|at| at.elapsed() < time)
+                && !seen.has_drained()
+                && !self.mode.has_said_goodbye(node)
+        };
+        self.departures.0.lock().values().filter(is_lost).count()
+    }
 }
 
 impl Departures {

@@ -45,7 +45,7 @@ impl Rooms {
 
     /// Whether this node can find the whole history of a room. Operators need the events also while nodes are missing.
     pub(crate) fn knows(&self, history: usize, topic: &Topic) -> bool {
-        self.formation.get().is_none_or(|formation| formation.is_formed())
+        self.formation.get().is_none_or(|formation| formation.has_known_nodes())
             || history == 0
             || [CLUSTER_EVENTS, DEVICE_EVENTS].contains(&topic.as_str())
     }
@@ -53,7 +53,7 @@ impl Rooms {
     /// Waits until it [can](Self::knows). Otherwise, a new member would get old messages as new ones.
     pub(super) async fn known(&self, history: usize, topic: &Topic) {
         if let Some(formation) = self.formation.get().filter(|_| !self.knows(history, topic)) {
-            formation.formed().await;
+            formation.known_nodes().await;
         }
     }
 

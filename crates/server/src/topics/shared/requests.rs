@@ -49,6 +49,9 @@ pub(crate) fn register(
     });
 }
 
+/// A node that never returns must not block a topic.
+const FOLDERS_WAIT_MAX: Duration = Duration::from_secs(60);
+
 impl<C: Content> SharedTopics<C> {
     fn follow_members(self: &Arc<Self>, handlers: &mut Handlers) {
         let topics = Arc::clone(self);
@@ -153,10 +156,11 @@ impl<C: Content> SharedTopics<C> {
     }
 
     /// Reads a topic from the shared store. An unreachable store is not an empty one, so clients wait until it answers, unless another node has the
-    /// content.
+    /// content. With folders, they wait while absent ones may have it.
     fn ask_store(self: &Arc<Self>, topic: &Arc<SharedTopic<C>>, number: u64) {
         let (this, topic) = (Arc::clone(self), Arc::clone(topic));
         self.spawn(async move {
+            let began = std::time::Instant::now();
             while topic.read(|state| state.log.is_reading_copies()) {
                 let read = this.saved.read.lock().clone();
                 let saved = match read {
@@ -172,7 +176,14 @@ impl<C: Content> SharedTopics<C> {
                         state.log.answered_by_store(&store_node(), number, saved, clock);
                     });
                 }
-                if topic.read(|state| state.log.position()) != Stamp::default() {
+                let (has_content, others) = topic
+                    .read(|state| (state.log.position() != Stamp::default(), state.log.placement().others.clone()));
+                if this
+                    .saved
+                    .awaits_folders
+                    .get()
+                    .map_or(has_content, |awaits| began.elapsed() >= FOLDERS_WAIT_MAX || !awaits(&others, has_content))
+                {
                     return this.update(&topic, |state, clock| state.log.leave_out(&store_node(), number, clock));
                 }
                 tokio::time::sleep(RETRY).await;

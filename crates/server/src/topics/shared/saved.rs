@@ -3,7 +3,7 @@
 use std::{
     fmt,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -40,6 +40,9 @@ pub(crate) struct SavedTopic<C: Content> {
 pub(crate) type ReadSaved<C> =
     Arc<dyn Fn(Topic) -> BoxFuture<'static, Result<Option<SavedTopic<C>>, StoreError>> + Send + Sync>;
 
+/// Whether a new home must wait for the folders of absent nodes. It gets the nodes that the home knows, and whether one of them has the topic.
+pub(crate) type AwaitsFolders = Arc<dyn Fn(&[NodeId], bool) -> bool + Send + Sync>;
+
 /// The connection of the topics with the store.
 pub(super) struct Saved<C: Content> {
     pub(super) is_on: bool,
@@ -47,6 +50,8 @@ pub(super) struct Saved<C: Content> {
     is_shared: AtomicBool,
     /// `None` until the node has reached the shared store.
     pub(super) read: Mutex<Option<ReadSaved<C>>>,
+    /// Only set in a cluster with folders.
+    pub(super) awaits_folders: OnceLock<AwaitsFolders>,
     /// Topics that have changed since the last save.
     unsaved: Mutex<Vec<Arc<SharedTopic<C>>>>,
     /// Topics that this node has forgotten, because other nodes have them.
@@ -56,7 +61,14 @@ pub(super) struct Saved<C: Content> {
 impl<C: Content> Saved<C> {
     pub(super) fn new(is_on: bool) -> Self {
         let is_shared = AtomicBool::new(false);
-        Self { is_on, is_shared, read: Mutex::default(), unsaved: Mutex::default(), removed: Mutex::default() }
+        Self {
+            is_on,
+            is_shared,
+            awaits_folders: OnceLock::new(),
+            read: Mutex::default(),
+            unsaved: Mutex::default(),
+            removed: Mutex::default(),
+        }
     }
 
     pub(super) fn is_shared(&self) -> bool {
@@ -70,7 +82,7 @@ impl<C: Content> fmt::Debug for Saved<C> {
     }
 }
 
-/// The home asks the shared store like another node for its copy. No node has an empty name.
+/// The home asks the shared store, or the absent folders, like another node for its copy. No node has an empty name.
 pub(super) fn store_node() -> NodeId {
     NodeId::new("", 1)
 }
@@ -79,6 +91,11 @@ impl<C: Content> SharedTopics<C> {
     /// Has the home of a topic wait for the shared store before it accepts changes. This must be called before there are topics.
     pub(crate) fn share_store(&self) {
         self.saved.is_shared.store(true, Ordering::Relaxed);
+    }
+
+    /// The same for the folders of absent nodes.
+    pub(crate) fn await_folders(&self, awaits: AwaitsFolders) {
+        self.saved.awaits_folders.get_or_init(|| awaits);
     }
 
     /// The shared store can be read now.

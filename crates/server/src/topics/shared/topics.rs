@@ -376,9 +376,9 @@ impl<C: Content> SharedTopics<C> {
 
     /// The nodes of a topic.
     pub(super) fn placement(&self, name: &Topic) -> Placement {
+        let is_internal = [SCRIPTS_STATE, SITES_STATE].contains(&name.as_str());
         let (mut placement, is_joining) = {
             let nodes = self.nodes.lock();
-            let is_internal = [SCRIPTS_STATE, SITES_STATE].contains(&name.as_str());
             let able = if is_internal { &nodes.able_for_scripts } else { &nodes.able };
             let is_joining = able.member(able.local()).is_some_and(|local| local.state == MemberState::Joining);
             (Placement::new(able, name), is_joining)
@@ -386,7 +386,8 @@ impl<C: Content> SharedTopics<C> {
         if is_joining {
             placement.others.push(unknown_nodes());
         }
-        if self.saved.is_shared() {
+        // The start of a node needs its scripts.
+        if self.saved.is_shared() || (self.saved.awaits_folders.get().is_some() && !is_internal) {
             placement.others.push(store_node());
         }
         placement
