@@ -287,7 +287,16 @@ impl SiteLinks {
                     count_site_messages("expired", 1);
                     continue;
                 }
-                Ok((message, expires_in)) => (admit_sent_at(broker, message, sent_us), expires_in),
+                Ok((message, expires_in)) => {
+                    let is_to_retain = message.retain;
+                    let message = admit_sent_at(broker, message, sent_us);
+                    if is_to_retain && !message.retain {
+                        let cause =
+                            format_args!("{:?} has changed since {} took it", truncated(&queued.topic), link.site);
+                        crate::telemetry::refused("retained_outdated", "a message of a site is not retained", &cause);
+                    }
+                    (message, expires_in)
+                }
                 Err(code) => {
                     refuse(&queued.topic, code);
                     continue;
