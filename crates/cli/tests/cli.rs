@@ -58,6 +58,7 @@ fn help_lists_all_commands() {
         "serve",
         "replay",
         "export",
+        "rewind",
         "publish",
         "watch",
         "check",
