@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { copyFileSync, cpSync, readdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import { PUBLISH_KEY } from "../clients/server.mjs";
+import { PUBLISH_KEY, freePorts } from "../clients/server.mjs";
 import { OPERATOR, mqttAt, payloadsOf, send } from "../edge/plant.mjs";
 import { connect, fileWith, formCluster, logged, operate, startNode, startNodes, tickwire, until } from "../logic/nodes.mjs";
 import { temporaryFolder } from "../streams/programs.mjs";
@@ -140,6 +140,14 @@ describe("folders", { concurrency: 2 }, () => {
     await readWhileOthersStart(beforeStop);
   });
 
+  test("a node with an empty folder counts no earlier trade before its peers start", async (t) => {
+    const args = ["--set", "cluster.expect=3", "--set", "market.stale_after=5m"];
+    const node = await startNode(t, store(temporaryFolder()), { seeds: [`127.0.0.1:${(await freePorts(1))[0]}`], args });
+    await assert.rejects(publish(node, 0, 1), /store_not_loaded/);
+    await node.publish({ symbol: "S0", trade: 9, last: 100, last_size: 1 });
+    await same("the mark", async () => (await get(node, "/v1/bars/S0?interval=1h&price=trade")).bars[0].gap, true, [node]);
+  });
+
   test("only nodes with folders are missed, until an operator gives them up", async (t) => {
     const folders = [temporaryFolder(), temporaryFolder()];
     const [reader, lost, plain] = await startNodes(t, 3, (index) => (folders[index] ? store(folders[index]) : ""));
@@ -239,17 +247,18 @@ describe("folders", { concurrency: 2 }, () => {
   test("a sink sends the bars of an outage that has outlasted the memory and a restart", async (t) => {
     const receiver = await startReceiver(t);
     const folder = temporaryFolder();
-    const node = await startNode(t, `${store(folder)}${sink(receiver)}what = "bars"\ninterval = "1m"\n`, { args: ["--set", "drain.deadline=4s"] });
+    receiver.isUp = true;
+    const node = await startNode(t, `${store(folder)}${sink(receiver)}what = "bars"\ninterval = "1m"\n`, { args: ["--set", "drain.deadline=2m"] });
     await publish(node, 0, MINUTES);
     await hasAllBars(node, MINUTES);
     await until("the sink has its row", async () => (await operate(node, "store", "export")).stdout.includes('"sink/'));
     await node.down();
-    // The outage began with the first quote.
+    // As if the receiver had been down since the first quote.
     const settings = ["--config", fileWith("tickwire.toml", store(folder))];
     const rows = (await tickwire(["store", "export", "--offline", ...settings])).stdout.replace(/("sink\/.*?)\d{16}/, (_, start) => start + FIRST * 1e6);
     rmSync(join(folder, "state"), { recursive: true });
     assert.equal((await tickwire(["store", "import", ...settings, fileWith("rows.jsonl", rows)])).code, 0);
-    receiver.isUp = true;
+    receiver.rows.length = 0;
     await node.up();
     const bars = () => new Set(receiver.rows.map((row) => `${row.symbol} ${row.series} ${row.start}`)).size;
     await same("all bars", bars, 2 * MINUTES * SYMBOLS.length, [node]);

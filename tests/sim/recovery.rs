@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use tickwire_market::{
-    LatestError, Quote, Symbol,
+    LatestError, Quote, QuoteFields, State, Symbol, TradeTerms,
     unstable::{RecoveryMutation, await_folders},
 };
 use tickwire_pubsub::MemberState;
@@ -23,7 +23,8 @@ const FOUND: &[Found<RecoveryMutation>] = &[
     (RecoveryMutation::RowsOfLostOwnerUnread, two_failures, 0, "counts twice"),
     (RecoveryMutation::UncheckedTradeCounts, two_failures, 2, "counts twice"),
     (RecoveryMutation::FirstFolderShown, staggered_start, 0, "before the other folders"),
-    (RecoveryMutation::TradesOfOlderValueKept, staggered_start, 0, "the last price"),
+    (RecoveryMutation::TradesOfOlderValueKept, staggered_start, 2, "the last price"),
+    (RecoveryMutation::SavedSidesDropped, last_prices_before_the_other_folders, 0, "the saved bid"),
 ];
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
@@ -36,6 +37,12 @@ fn symbols() -> impl Iterator<Item = Symbol> {
 
 fn trades(count: u64) -> Vec<Quote> {
     symbols().flat_map(|symbol| (1..=count).map(move |id| trade(&symbol, id))).collect()
+}
+
+/// A trade whose id is its price.
+fn trade_at(symbol: Symbol, price: &str, ts: Option<i64>) -> Quote {
+    let fields = QuoteFields { last: price.parse().ok(), ts, ..QuoteFields::new(symbol) };
+    Quote::new_trade(fields, Some(price.into()), TradeTerms::default()).unwrap()
 }
 
 async fn start_all(world: &mut World, storage: Storage) {
@@ -101,6 +108,12 @@ fn two_failures(seed: u64) -> u64 {
     })
 }
 
+/// Starts a node that waits for the other folders.
+fn start(world: &mut World, name: &str) {
+    world.start(name);
+    world.shared.running_nodes.lock().unwrap().values().for_each(|node| await_folders(&node.market, true));
+}
+
 /// All nodes stop, and the one with the oldest folder starts first. Half of the symbols get quotes before the others start.
 fn staggered_start(seed: u64) -> u64 {
     World::run(seed, async |world| {
@@ -110,10 +123,6 @@ fn staggered_start(seed: u64) -> u64 {
         publish(world, "c", TRADES).await;
         world.stop_all();
         world.advance(1_000..2_000).await;
-        let start = |world: &mut World, name| {
-            world.start(name);
-            world.shared.running_nodes.lock().unwrap().values().for_each(|node| await_folders(&node.market, true));
-        };
         start(world, "a");
         world.wait_until_ready().await;
         let first = world.node("a").unwrap();
@@ -134,6 +143,75 @@ fn staggered_start(seed: u64) -> u64 {
             assert_newest_price(&first, &symbol).await;
         }
     })
+}
+
+/// The node with the oldest folder starts first, and gets only last prices.
+fn last_prices_before_the_other_folders(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        start_all(world, Storage::Folders).await;
+        for bid in [1, 2] {
+            world
+                .node("c")
+                .unwrap()
+                .market
+                .ingest(Vec::from_iter(symbols().map(|symbol| quote(&symbol, bid))).into())
+                .await;
+            world.advance(1_500..1_600).await;
+            if bid == 1 {
+                world.drain("a").await;
+            }
+        }
+        world.stop_all();
+        world.advance(1_000..2_000).await;
+        start(world, "a");
+        world.wait_until_ready().await;
+        let first = world.node("a").unwrap();
+        let last = |symbol| trade_at(symbol, "5", None);
+        first.market.ingest(Vec::from_iter(symbols().map(last)).into()).await;
+        let read = async |symbol: &Symbol| {
+            let latest = first.market.latest(symbol).wait().await.unwrap();
+            (serde_json::from_slice::<serde_json::Value>(&latest.quote).unwrap(), latest.status.state)
+        };
+        for symbol in symbols() {
+            let (shown, state) = read(&symbol).await;
+            assert!(shown["bid"].is_null() || state == State::Stale, "{symbol} is live with an old bid");
+        }
+        NAMES[1..].iter().for_each(|name| start(world, name));
+        world.wait_until_ready().await;
+        world.advance(300..400).await;
+        NAMES.iter().for_each(|name| await_folders(&world.node(name).unwrap().market, false));
+        world.advance(3_000..3_100).await;
+        for symbol in symbols() {
+            let (shown, _) = read(&symbol).await;
+            assert_eq!([&shown["bid"], &shown["last"]], ["2", "5"], "the saved bid of {symbol}");
+        }
+    })
+}
+
+/// The row in the database has only the newest trade. The complete replica knows better which earlier times are free.
+fn delayed_trades_after_one_crash(seed: u64) -> u64 {
+    World::run(seed, async |world| {
+        start_all(world, Storage::Shared).await;
+        publish(world, "c", TRADES).await;
+        world.crash("a");
+        let survivor = world.node("c").unwrap();
+        repeat(&survivor, 2 * world.detection_max).await;
+        let report = survivor
+            .market
+            .ingest(Vec::from_iter(symbols().map(|symbol| trade_at(symbol, "99", Some(2)))).into())
+            .await;
+        assert!(report.rejected.is_empty(), "{:?}", report.rejected);
+    })
+}
+
+#[test]
+fn any_seed_delayed_trade_counts_after_one_crash() {
+    try_all(delayed_trades_after_one_crash);
+}
+
+#[test]
+fn any_seed_saved_bid_returns_beside_a_new_last_price() {
+    try_all(last_prices_before_the_other_folders);
 }
 
 #[test]

@@ -488,7 +488,9 @@ impl Aggregator {
     /// Ends the staleness of a symbol, unless its value is from the backlog of a partition, or has an old bid and ask.
     fn set_live(&mut self, slot: u32, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
-        if state.status.state != State::Ok && !state.is_backlog(now, self.config.stale_after) {
+        if let Some(since_us) = self.recovery.unconfirmed_sides_us(state) {
+            state.set_state(State::Stale, since_us, out);
+        } else if state.status.state != State::Ok && !state.is_backlog(now, self.config.stale_after) {
             match state.old_sides_us(now, self.config.stale_after) {
                 // Some readers take each update for live, so the status follows it again.
                 Some(since_us) => state.set_state(State::Stale, since_us, out),
@@ -530,7 +532,7 @@ impl Aggregator {
             return Err(memory_full());
         }
         self.note_lost_owner(symbol, now);
-        let may_lack_past = is_taken_over || self.recovery.is_unloaded();
+        let may_lack_past = is_taken_over || self.recovery.is_unloaded() || self.recovery.awaits_folders();
         let epoch = self.directory.as_ref().map_or(self.epoch, |directory| directory.open_epoch(now));
         let mut state = SymbolState {
             symbol: symbol.clone(),
@@ -552,7 +554,7 @@ impl Aggregator {
             has_partition_trades: false,
             is_interleaved: false,
             accepted: now,
-            sides_us: None,
+            sides_us: Some(0),
             quote_ts: None,
             status: Status { state: State::Stale, since_us: self.opened.unix_us },
             arrivals: Arrivals::Unknown,

@@ -19,6 +19,8 @@ tickwire_faults::mutations! {
     FirstFolderShown,
     /// A node does not send its saved trades to an owner with a newer value.
     TradesOfOlderValueKept,
+    /// A last price at the first node hides the bid and ask of the other folders.
+    SavedSidesDropped,
 }
 
 tickwire_faults::mutations! {

@@ -308,12 +308,10 @@ impl Aggregator {
         };
         let outcome = directory.apply_claim(message);
         let is_newer = |replica: &&SymbolReplica| {
-            // Only the folder of this node may have these trades.
-            let has_trades = replica.trades.is_some()
-                && directory.is_to_offer(&replica.symbol)
-                && !mutated(RecoveryMutation::TradesOfOlderValueKept);
+            // Only the folder of this node may have these trades, or this bid and ask.
+            let is_saved = directory.is_to_offer(&replica.symbol) && !mutated(RecoveryMutation::TradesOfOlderValueKept);
             replica.stamp.epoch != message.claim.epoch
-                && (has_trades || message.fresh.is_none_or(|fresh| replica.freshness().is_newer_than(&fresh)))
+                && (is_saved || message.fresh.is_none_or(|fresh| replica.freshness().is_newer_than(&fresh)))
         };
         let newer = directory
             .replica_of(&message.symbol)
@@ -396,7 +394,9 @@ impl Aggregator {
                 self.start_new_epoch(slot, now, out);
                 return None;
             }
-            if is_news {
+            if self.recovery.lacks_sides_of(state, &replica) {
+                self.take_saved_sides(slot, &replica, now, out);
+            } else if is_news {
                 state.inherited = replica.stamp;
                 // Acceptance times never decrease within an epoch.
                 let accepted =

@@ -7,9 +7,12 @@ use tickwire_pubsub::View;
 
 use super::{Aggregator, SymbolState};
 use crate::{
-    Moment, Quote, Symbol, TradeTerms,
+    Moment, Quote, Sides, State, Symbol, TradeTerms,
+    ownership::SymbolReplica,
+    publication::Publications,
     trades::{Ledger, Tenure},
     unstable::RecoveryMutation,
+    value::Value,
 };
 
 /// How long a symbol waits for a shared store. If its trades are read later, and some were repeated, its bars get a gap.
@@ -22,6 +25,8 @@ pub(super) struct Recovery {
     unloaded_before: Option<i64>,
     /// The start of the node, until the other nodes have loaded their folders.
     unformed_before: Option<i64>,
+    /// The same time, which stays. A folder can return at any later time.
+    started_alone: Option<i64>,
     has_shared_store: bool,
     /// The symbols of lost owners whose rows in the shared store are not read yet, and since when they wait for them, if they do.
     unread: BTreeMap<Symbol, Option<Moment>>,
@@ -43,6 +48,26 @@ impl Recovery {
 
     pub(super) fn awaits_folders(&self) -> bool {
         self.unformed_before.is_some()
+    }
+
+    /// When a saved bid and ask were accepted, if an absent folder may have newer ones.
+    #[inline]
+    pub(super) fn unconfirmed_sides_us(&self, state: &SymbolState) -> Option<i64> {
+        let start_us = self.unformed_before?;
+        state.sides_us.filter(|sides_us| *sides_us < start_us && state.value.sides != Sides::default())
+    }
+
+    /// Whether a value comes from a folder that was absent at the start, and the symbol has only got last prices since then.
+    pub(super) fn lacks_sides_of(&self, state: &SymbolState, saved: &SymbolReplica) -> bool {
+        let Some((start_us, own_us)) = self.started_alone.zip(state.sides_us) else { return false };
+        // The clocks of two folders can differ, so the stamps decide. A handover does not bring the inherited one.
+        let is_inherited = own_us < if state.handovers == 0 { start_us } else { sides_us(saved) };
+        is_inherited
+            && saved.stamp > state.inherited
+            && (saved.accepted.unix_us..=state.accepted.unix_us).contains(&start_us)
+            && saved.value.sides != Sides::default()
+            && state.value.is_known
+            && !mutated(RecoveryMutation::SavedSidesDropped)
     }
 
     /// Until when another owner may have saved values and trades of a symbol that are not here yet.
@@ -68,7 +93,32 @@ impl Recovery {
     }
 }
 
+fn sides_us(saved: &SymbolReplica) -> i64 {
+    saved.value.sides_us(saved.accepted.unix_us).unwrap_or(saved.accepted.unix_us)
+}
+
 impl Aggregator {
+    /// Puts a saved bid and ask beside the own last price.
+    pub(super) fn take_saved_sides(
+        &mut self,
+        slot: u32,
+        saved: &SymbolReplica,
+        now: Moment,
+        out: &mut Publications<'_>,
+    ) {
+        let state = &mut self.symbols[slot as usize];
+        let own = state.value.with_later_trade(&saved.value);
+        let value = Value { sides: saved.value.sides, ts: own.ts.max(saved.value.ts), ..own };
+        state.inherited = saved.stamp;
+        state.sides_us = Some(sides_us(saved));
+        state.set_state(State::Stale, sides_us(saved), out);
+        let accepted = state.accepted;
+        self.stamp(slot, value, None, accepted, out);
+        if now.since(accepted) < self.config.stale_after {
+            self.set_live(slot, now, out);
+        }
+    }
+
     /// Refuses trades from before this time that may be among the saved ones. `None`: those are loaded.
     pub(crate) fn set_unloaded_before(&mut self, start_us: Option<i64>) {
         self.recovery.unloaded_before = start_us;
@@ -83,6 +133,7 @@ impl Aggregator {
 
     pub(crate) fn set_unformed_before(&mut self, start_us: Option<i64>) {
         self.recovery.unformed_before = start_us.filter(|_| !mutated(RecoveryMutation::FirstFolderShown));
+        self.recovery.started_alone = self.recovery.started_alone.or(start_us);
     }
 
     /// The symbols whose rows must be read from the shared store. The first call says that there is one.

@@ -73,6 +73,8 @@ pub(crate) struct Ledger {
     tenure: Option<Tenure>,
     last: Stamp,
     epoch_start: u64,
+    /// The position from which this owner has continued.
+    inherited: Stamp,
     records: Records,
     /// The number of the newest record of each id.
     index: HashTable<u64>,
@@ -101,6 +103,7 @@ impl Ledger {
             return false;
         }
         self.replicated = self.last.seq;
+        self.inherited = self.last;
         self.copied_to.clear();
         if self.last.seq == 0 || !mutated(TradeMutation::EpochContinuedAfterCrash) {
             // The epoch of the symbol continues if an older node had it in between, so the handovers tell the two periods apart.
@@ -500,7 +503,7 @@ impl Ledger {
     /// Refuses the repetitions of trades that another owner has accepted, for example during a split of the cluster. Its bars have them.
     fn guard_against(&mut self, run: &TradeRun) {
         // A ledger that has the start of the run knows the earlier trades, and need not refuse their whole time.
-        let has_start = self.get(run.before() + 1).is_some_and(|own| run.records.first() == Some(&*own));
+        let has_start = run.last.epoch == self.inherited.epoch && run.before() <= self.inherited.seq;
         let mut horizon = if has_start { Horizon::default() } else { run.horizon };
         run.records.iter().filter(|record| self.find(&record.id).is_none()).for_each(|record| horizon.add(record));
         self.forgotten.merge(horizon);

@@ -56,29 +56,45 @@ impl Node {
 
     fn watch_formation(self: &Arc<Self>, are_folders_awaited: Arc<AtomicBool>) {
         let has_other_folders = self.mode.is_in_cluster() && !self.persistence.lately_absent_nodes().is_empty();
-        await_folders(&self.market, has_other_folders);
-        are_folders_awaited.store(has_other_folders, Ordering::Relaxed);
+        // A folder that names no peers may have replaced a lost one.
+        let are_awaited = has_other_folders
+            || (self.mode.is_in_cluster() && self.persistence.has_folder() && !self.sees_expected_nodes());
+        await_folders(&self.market, are_awaited);
+        are_folders_awaited.store(are_awaited, Ordering::Relaxed);
         let node = Arc::clone(self);
         let watch = async move {
             let forming =
                 node.formation.watch(|| node.persistence.is_loaded(), || node.expected_nodes(has_other_folders));
-            tokio::join!(forming, node.release_saved_values(&are_folders_awaited));
+            tokio::join!(forming, node.release_saved_values(has_other_folders, &are_folders_awaited));
         };
         let tasks = &self.lifecycle.backend;
         tasks.spawn("formation", tasks.cancelled().clone().run_until_cancelled_owned(watch).map(drop));
     }
 
     /// Shows saved prices and states when all folders are here, or when these prices are marked as stale anyway.
-    async fn release_saved_values(&self, are_folders_awaited: &AtomicBool) {
+    async fn release_saved_values(&self, has_other_folders: bool, are_folders_awaited: &AtomicBool) {
         let _ = tokio::time::timeout(self.market.config().stale_after, async {
             tokio::select! {
                 () = self.formation.formed() => {}
+                () = self.new_cluster_seen(), if !has_other_folders => {}
                 () = self.lifecycle.stop.drain_requested() => {}
             }
         })
         .await;
         await_folders(&self.market, false);
         are_folders_awaited.store(false, Ordering::Relaxed);
+    }
+
+    fn sees_expected_nodes(&self) -> bool {
+        self.live.load().config.cluster.expect.is_none_or(|count| self.peers.view().members().len() >= count as usize)
+    }
+
+    /// Resolves when all nodes are there, unless one has lost its folder. A new cluster must take old trades as soon as it is ready.
+    async fn new_cluster_seen(&self) {
+        const POLL_INTERVAL: Duration = Duration::from_millis(5);
+        while !self.sees_expected_nodes() || !self.persistence.nodes_with_losses(None).is_empty() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Without `cluster.expect`, these are the nodes that this one sees, and the further ones that its folder names, or else discovery.
