@@ -265,7 +265,13 @@ impl<C: Content> SharedTopics<C> {
 
     /// Waits until other nodes have everything that this one has.
     pub(crate) async fn handed_over(&self) {
-        while self.all().iter().any(|topic| !topic.state.lock().log.is_handed_over()) {
+        /// A topic without content can wait for a store that does not answer. Its first change gets this time.
+        const EMPTY_WAIT: Duration = Duration::from_secs(3);
+        let began = Instant::now();
+        let is_done = |state: &mut TopicState<C>| {
+            state.log.is_handed_over() || (state.log.position().seq == 0 && began.elapsed() >= EMPTY_WAIT)
+        };
+        while !self.all().iter().all(|topic| topic.read(is_done)) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
