@@ -17,6 +17,9 @@ const SETTLE_US: i64 = 1_000_000;
 /// backlog is read.
 const RECENT_US: i64 = 60_000_000;
 
+/// The memory keeps more bars than this, also when it is short. So a new symbol needs no read of the store.
+const KEPT_BARS_MIN: usize = 60;
+
 pub(super) struct BarSampler {
     interval: Interval,
     past: BarPast,
@@ -124,7 +127,7 @@ impl BarSampler {
         if self.past.origin.store.is_some() {
             let rewound = self.past.rewound_to.map(|from| Backlog::new(from..oldest));
             let backlog = rewound.or_else(|| {
-                let built = Backlog::since(sample, since_us, is_new, memory);
+                let built = Backlog::since(sample, since_us, is_new, memory).filter(|_| memory.len() >= KEPT_BARS_MIN);
                 // The bar that was open then began earlier.
                 match self.sent_until.time_us.map(|until| until - RECENT_US - self.interval.micros()) {
                     Some(owed) if owed.max(start) < oldest => Some(Backlog::covering(built, owed..oldest)),
