@@ -1,6 +1,9 @@
 //! `POST /rewind`: moves a feed or a sink on all nodes, for `tickwire rewind`.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use axum::{Json, body::Body, extract::State, http::HeaderMap};
 use serde::Deserialize;
@@ -43,7 +46,16 @@ pub(super) async fn run(
     let rewind = Rewind { kind, name, time_us };
     let own = rewind.clone().run(Arc::clone(&state.feeds.sources), Arc::clone(&state.sinks));
     let answers = state.observer.peers.ask_all(&rewind, own, DEADLINE).await;
-    Ok(Json(json!({"nodes": answers.into_iter().map(node_result).collect::<Vec<_>>()})))
+    let mut nodes: Vec<_> = answers.into_iter().map(node_result).collect();
+    // Other nodes read the partitions of a lost one, but not its tick log.
+    let lost = state
+        .observer
+        .departures
+        .rows(Instant::now())
+        .into_iter()
+        .filter(|row| kind == StreamKind::Sink && row["state"] == "lost");
+    nodes.extend(lost.map(|row| json!({"node": row["node"], "result": "not_rewound", "message": "the node is lost"})));
+    Ok(Json(json!({"nodes": nodes})))
 }
 
 fn parse_time(text: &str) -> Option<i64> {

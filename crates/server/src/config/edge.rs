@@ -32,8 +32,13 @@ pub(crate) struct EdgeConfig {
 impl EdgeConfig {
     /// Reads the key of the site. Blocks.
     pub(crate) fn read_key(&self) -> Result<String, String> {
-        read_secret(&self.key_file).map(|key| key.trim().to_owned())
+        read_site_key(&self.key_file)
     }
+}
+
+/// The key in a file, without what editors put around it.
+pub(super) fn read_site_key(path: &str) -> Result<String, String> {
+    read_secret(path).map(|key| key.trim_start_matches('\u{feff}').trim().to_owned())
 }
 
 /// The lists of an `[[auth.key]]` with the scope `edge`.

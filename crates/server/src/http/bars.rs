@@ -26,6 +26,7 @@ use super::{
 };
 use crate::{
     bar_history::BarHistory,
+    memory_budget::MemoryBudget,
     observe::wire::ReadLoad,
     problem::{HttpProblem, truncated},
     quotes::Prices,
@@ -128,16 +129,14 @@ pub(super) async fn check_room(state: &HttpState, symbol: &Symbol, price: BarPri
         return Ok(());
     }
     let detail = format!(
-        "{symbol} has no bars because the memory for bars is full: a node uses a quarter of its memory for them, and keeps those of at least {} \
-         symbols. Give the node more memory, add nodes, or remove symbols.",
-        BarsConfig::default().symbols
+        "{symbol} has no bars because the memory for bars is full. Give the node more memory, add nodes, or remove symbols."
     );
     telemetry::refused("bars_full", "a request for bars is refused", &detail);
     Err(HttpProblem::not_found("bars_full", detail))
 }
 
 /// Whether the owner of a symbol without bars has no room for them. Other nodes do not report this. It follows from an open market and more symbols than
-/// every node has room for.
+/// a node like this one has room for.
 async fn is_owner_full(state: &HttpState, symbol: &Symbol, price: BarPrice) -> bool {
     const DEADLINE: Duration = Duration::from_secs(2);
     let Some(owner) = state.market.owner_elsewhere(symbol) else {
@@ -151,7 +150,8 @@ async fn is_owner_full(state: &HttpState, symbol: &Symbol, price: BarPrice) -> b
         return false;
     }
     let load = state.peers.ask(&owner, &ReadLoad, DEADLINE).await;
-    load.is_ok_and(|load| load.symbols > BarsConfig::default().symbols as u64)
+    let room = MemoryBudget::of(&state.live.load().config).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
+    load.is_ok_and(|load| load.symbols > BarsConfig::default().symbols.min(room) as u64)
 }
 
 fn query(params: &BarsParams, limit_max: usize) -> Result<BarsQuery, HttpProblem> {

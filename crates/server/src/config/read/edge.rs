@@ -11,7 +11,8 @@ use tickwire_pubsub::Pattern;
 use super::{Section, secs};
 use crate::config::{
     Config, PublishMode,
-    layers::{TreeNode, read_secret},
+    edge::read_site_key,
+    layers::TreeNode,
     values::{Setting as _, Size},
 };
 
@@ -23,9 +24,9 @@ pub(super) fn edge(s: &Section<'_>, has_devices: bool) {
             "is missing; name the gRPC port of the core, for example [\"https://tickwire.example:4001\"]",
         );
     }
-    match s.option::<String>("key_file").map(|path| read_secret(&path)) {
+    match s.option::<String>("key_file").map(|path| read_site_key(&path)) {
         Some(Err(message)) => s.problem("key_file", message),
-        Some(Ok(key)) if key.trim().is_empty() || !key.trim().bytes().all(|byte| (b' '..=b'~').contains(&byte)) => {
+        Some(Ok(key)) if key.is_empty() || !key.bytes().all(|byte| (b' '..=b'~').contains(&byte)) => {
             s.problem("key_file", "must have one line of ASCII: the secret of the site's [[auth.key]] in the core");
         }
         None if !s.has("key_file") => {
