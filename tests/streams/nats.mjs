@@ -88,7 +88,7 @@ resolver_preload: { ${known(system)}, ${known(account, { mem_storage: -1, disk_s
 
   /** @param {{ key: string, value: string }[]} messages */
   async send(name, messages) {
-    const client = jetstream(this.client);
+    const client = jetstream(this.client, { timeout: 30_000 });
     await Promise.all(messages.map(({ key, value }) => client.publish(`${name}.${key}`, value)));
   }
 
