@@ -60,7 +60,7 @@ pub trait StoredBars: Debug + Send + Sync {
     fn set_sent_until(&self, sink: &str, time_us: i64);
 }
 
-/// What sinks of bars must know about their node.
+/// The store and the kind of the node, for its sinks of bars.
 #[derive(Debug, Clone, Default)]
 pub struct BarOrigin {
     /// `None` without a store.

@@ -14,7 +14,7 @@ use crate::names::checksum;
 /// More than a cluster reads at once. The bookmarks of former topics go first.
 const BOOKMARKS_MAX: usize = 4_096;
 
-/// What a group has read in a partition.
+/// The progress of a group in a partition.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bookmark {
     /// The hash of the partition.

@@ -36,7 +36,7 @@ impl Node {
         self.mode.announce(MemberState::Ready);
     }
 
-    /// Loads the store. What it has waits for the folders of the other nodes. Call it before the first link.
+    /// Loads the store. Its values wait for the folders of the other nodes. Call it before the first link.
     pub(super) async fn load_saved(self: &Arc<Self>) {
         let are_awaited = Arc::new(AtomicBool::new(true));
         if self.mode.is_in_cluster() && self.persistence.has_folder() {

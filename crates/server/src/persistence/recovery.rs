@@ -22,7 +22,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const READS_MAX: usize = 32;
 
 impl Persistence {
-    /// Whether the node has what its store has saved. Without a store, it has.
+    /// Whether the node has loaded all saved values. Always `true` without a store.
     pub(crate) fn is_loaded(&self) -> bool {
         let state = self.state.lock();
         !self.is_configured() || state.is_loaded && !state.lacks_database

@@ -1,4 +1,4 @@
-//! What sinks of bars need from the store besides the bars.
+//! Saves the progress of the sinks of bars, and lets them wait for unsaved rows.
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;

@@ -69,7 +69,7 @@ impl Request for ReadBarRows {
     }
 }
 
-/// Gives a node what this one knows of all folders, or bars for its own folder.
+/// Sends a node the register of folders, or bars for its own folder.
 #[derive(Debug)]
 pub(crate) struct ShareFolders {
     pub(super) records: FolderRecords,

@@ -10,7 +10,7 @@ use crate::unstable::{BarOrigin, StoredBars};
 /// The most bars of one read. Their rows take about 1 MiB.
 const PAGE_BARS: usize = 4_000;
 
-/// What a sink of bars knows about the time before it started.
+/// The starting point of a sink of bars.
 #[derive(Debug, Clone, Default)]
 pub(super) struct BarPast {
     pub(super) sink: String,
@@ -50,7 +50,7 @@ impl SentUntil {
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Backlog {
     time: Range<i64>,
-    /// Before `time`, it goes on until its bars have this many quotes.
+    /// Before `time`, it continues until its bars have this many quotes.
     quotes: u64,
 }
 
@@ -99,7 +99,7 @@ impl Backlog {
         Self { time: backlog.time.start.min(time.start)..time.end, ..backlog }
     }
 
-    /// Takes the next older bars. Returns those that belong to the backlog.
+    /// Takes the next older bars. Returns the bars that belong to the backlog.
     fn take<'a>(&mut self, bars: &'a [AnyBar]) -> &'a [AnyBar] {
         let Self { time, quotes } = self;
         time.end = bars.first().map_or(time.end, |oldest| oldest.bar.start);

@@ -44,7 +44,7 @@ pub(super) struct SentSeries {
     earlier: Earlier,
 }
 
-/// What came before the bars in the memory.
+/// The history before the bars in the memory.
 #[derive(Clone, Default, PartialEq, Eq)]
 struct Earlier {
     backlog: Option<Backlog>,
@@ -118,7 +118,7 @@ impl BarSampler {
         }
     }
 
-    /// Finds the unsent bars before those of a symbol that is new to the sink. Without a store, they are counted.
+    /// For a symbol that is new to the sink, finds the unsent bars that have left the memory. Without a store, they are counted.
     fn before_first(&self, sample: &mut Sample<'_>, price: BarPrice, memory: &[AnyBar], oldest: i64) -> Earlier {
         let since_us = self.looked_us.saturating_sub(RECENT_US);
         // A single node opens all symbols in the epoch of its start.
@@ -136,7 +136,7 @@ impl BarSampler {
             });
             return Earlier { backlog, partial: None };
         }
-        // A new sink has not lost what left the memory before its start.
+        // Bars that left the memory before the sink started do not count as lost.
         if Backlog::since(sample, since_us.max(self.past.sink_started_us), is_new, memory).is_some() {
             sample.expired += self.count_bars(start..oldest);
         }
