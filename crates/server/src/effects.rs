@@ -11,7 +11,7 @@ use crate::{
     config::ChannelKind,
     live::{Route, Snapshot},
     messages::{Hub, name_of, topic_of},
-    problem::truncated,
+    telemetry::truncated,
     topics::room::RoomMessage,
 };
 

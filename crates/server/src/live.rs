@@ -16,7 +16,7 @@ pub(crate) use self::routes::Route;
 use self::routes::Routes;
 use crate::{
     access::{Denied, Gate},
-    auth::{Auth, AuthError, MissingPermission, Principal, TokenError},
+    auth::{Auth, AuthError, Identity, MissingPermission, Principal, TokenError, is_credential},
     config::{
         Access, AnonymousRights, AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig,
         StateConfig, edge::SiteKey,
@@ -256,6 +256,22 @@ impl Snapshot {
             Err(error) if self.config.demo.enabled && self.is_not_a_credential(&error) => Ok(self.auth.anonymous()),
             outcome => self.apply_rights(outcome?, Some(address)).await,
         }
+    }
+
+    /// Identifies a device by its API key or token. Without one, its certificate names it. `None` for an anonymous client without any right.
+    pub(crate) async fn identify_device(
+        &self,
+        token: Option<&str>,
+        certificate: Option<String>,
+        address: IpAddr,
+    ) -> Result<Option<Principal>, Denied> {
+        let principal = match (token.filter(|token| is_credential(token)), certificate) {
+            (Some(token), _) => Box::pin(self.identify_token(token, address)).await?,
+            (None, Some(name)) => Principal::of_certificate(name.into()),
+            (None, None) => self.auth.anonymous(),
+        };
+        let rights = self.anonymous;
+        Ok((*principal.identity() != Identity::Anonymous || rights.read || rights.write).then_some(principal))
     }
 
     /// Identifies the sender of a request that reads or joins topics.

@@ -15,7 +15,7 @@ use crate::{
     auth::AuthError,
     event_source::{self, RefusalCode},
     scripts::GuardRefusal,
-    telemetry,
+    telemetry::{self, truncated},
 };
 
 /// An error response with a status, a stable code of `docs/codes.md` and an explanation.
@@ -206,12 +206,6 @@ pub(crate) async fn wrong_method(method: axum::http::Method, uri: axum::http::Ur
     HttpProblem::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", "The method is not allowed here", detail)
 }
 
-/// The first 64 bytes of client input, for messages and logs: enough to recognise it, however long the input is.
-pub(crate) fn truncated(path: &str) -> &str {
-    let end = (0..=path.len().min(64)).rev().find(|&end| path.is_char_boundary(end)).unwrap_or(0);
-    &path[..end]
-}
-
 #[cfg(test)]
 mod tests {
     use http_body_util::BodyExt as _;
@@ -231,11 +225,5 @@ mod tests {
             json!({"type": "urn:tickwire:problem:busy", "title": "The node is at capacity", "status": 429, "code": "busy",
                 "detail": "Nothing was taken.", "accepted": 0})
         );
-    }
-
-    #[test]
-    fn long_input_is_cut_between_characters() {
-        assert_eq!(truncated(&"é".repeat(80)).len(), 64);
-        assert_eq!(truncated("/short"), "/short");
     }
 }

@@ -51,7 +51,7 @@ impl Rewind {
             };
             tracing::info!(
                 ?kind,
-                name = crate::problem::truncated(&name),
+                name = crate::telemetry::truncated(&name),
                 ?start,
                 ?result,
                 "an operator has asked for a rewind"

@@ -35,7 +35,7 @@ use tracing_subscriber::{
 };
 
 pub use self::escape::{PrintableJson, printable};
-pub(crate) use self::{counters::Counters, labels::ExactLabels};
+pub(crate) use self::{counters::Counters, escape::truncated, labels::ExactLabels};
 use crate::{
     config::{LogConfig, LogFormat},
     metrics,

@@ -19,7 +19,8 @@ use crate::{
         Answer,
         calls::{BYTES_MAX, CallRequest, ask_nodes, node_names},
     },
-    problem::{HttpProblem, truncated},
+    problem::HttpProblem,
+    telemetry::truncated,
 };
 
 const DEADLINE: Duration = Duration::from_secs(5);

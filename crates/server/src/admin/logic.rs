@@ -16,8 +16,8 @@ use super::{AdminState, CalledByAddress, no_store};
 use crate::{
     http::body,
     logic::{Changed, LogicError},
-    problem::{HttpProblem, truncated},
-    telemetry,
+    problem::HttpProblem,
+    telemetry::{self, truncated},
 };
 
 #[derive(Debug, Deserialize)]

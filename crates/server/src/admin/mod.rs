@@ -27,7 +27,7 @@ use tickwire_pubsub::MemberState;
 
 use crate::{
     admission::ConnectionLimiter,
-    cluster::ClusterMode,
+    cluster::{ClusterMode, wire::NodeLoad},
     config::DrainConfig,
     disconnect::Disconnects,
     feeds::RunningFeeds,
@@ -35,12 +35,12 @@ use crate::{
     lifecycle::{Check, Lifecycle, TaskCount},
     live::LiveSettings,
     logic::Logic,
-    observe::{Observer, is_ready, wire::NodeLoad},
+    observe::{Observer, is_ready},
     persistence::Persistence,
-    problem::{self, HttpProblem, truncated},
+    problem::{self, HttpProblem},
     stored_data::export_stream,
     streams::StreamRegistry,
-    telemetry,
+    telemetry::{self, truncated},
 };
 
 /// How long `/cluster` waits for the loads of the other nodes.

@@ -16,7 +16,8 @@ use crate::{
     disconnect::SocketSelector,
     http::limit,
     observe::{Observed, View, ViewQuery},
-    problem::{HttpProblem, truncated},
+    problem::HttpProblem,
+    telemetry::truncated,
 };
 
 const LIMIT: usize = 100;

@@ -27,7 +27,7 @@ use crate::{
     lifecycle::Lifecycle,
     live::LiveSettings,
     logic::Logic,
-    observe::Observer,
+    observe::{Observer, is_ready},
     own::{Own, Program},
     persistence::Persistence,
     quotes::Quotes,
@@ -133,10 +133,10 @@ impl Node {
             hub: Arc::clone(&self.mqtt.hub),
             states: Arc::clone(&self.states),
             idempotency: Arc::clone(&self.idempotency),
-            observer: Arc::clone(&self.observer),
             site_links: Arc::clone(&self.site_links),
         };
-        grpc::router(&Arc::new(state))
+        let observer = Arc::clone(&self.observer);
+        grpc::router(&Arc::new(state), move || is_ready(&observer.checks()))
     }
 
     pub(super) fn admin_router(&self) -> Router {

@@ -4,13 +4,13 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::stream;
 use tickwire_proto::v1::{DEVICE_SERVICE_NAME, SERVICE_NAME, STATE_SERVICE_NAME};
+use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 use tonic_health::pb::{
     HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus, health_server::Health,
 };
 
 use super::Answers;
-use crate::observe::{Observer, is_ready};
 
 /// The services that have a status. The empty name stands for the whole server.
 const SERVICES: [&str; 4] = ["", SERVICE_NAME, DEVICE_SERVICE_NAME, STATE_SERVICE_NAME];
@@ -18,7 +18,12 @@ const SERVICES: [&str; 4] = ["", SERVICE_NAME, DEVICE_SERVICE_NAME, STATE_SERVIC
 /// How often a watch looks for a change.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(super) struct HealthService(pub(super) Arc<Observer>);
+#[derive(Clone)]
+pub(super) struct HealthService {
+    pub(super) is_ready: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// Cancelled when the node ends its requests.
+    pub(super) ended: CancellationToken,
+}
 
 #[tonic::async_trait]
 impl Health for HealthService {
@@ -26,14 +31,14 @@ impl Health for HealthService {
 
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
         check_service(request.get_ref())?;
-        Ok(Response::new(HealthCheckResponse { status: status(&self.0).into() }))
+        Ok(Response::new(HealthCheckResponse { status: status(self).into() }))
     }
 
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
         check_service(request.get_ref())?;
-        let changes = stream::unfold((Arc::clone(&self.0), None), |(observer, sent)| async move {
-            let status = next_status(&observer, sent).await?;
-            Some((Ok(HealthCheckResponse { status: status.into() }), (observer, Some(status))))
+        let changes = stream::unfold((self.clone(), None), |(health, sent)| async move {
+            let status = next_status(&health, sent).await?;
+            Some((Ok(HealthCheckResponse { status: status.into() }), (health, Some(status))))
         });
         Ok(Response::new(Box::pin(changes)))
     }
@@ -43,16 +48,16 @@ fn check_service(request: &HealthCheckRequest) -> Result<(), Status> {
     if SERVICES.contains(&request.service.as_str()) { Ok(()) } else { Err(Status::not_found("service not registered")) }
 }
 
-fn status(observer: &Observer) -> ServingStatus {
-    if is_ready(&observer.checks()) { ServingStatus::Serving } else { ServingStatus::NotServing }
+fn status(health: &HealthService) -> ServingStatus {
+    if (health.is_ready)() { ServingStatus::Serving } else { ServingStatus::NotServing }
 }
 
 /// Waits for a status that differs from the last one sent. `None` when the node ends its requests, because a watch must not delay the drain.
-async fn next_status(observer: &Observer, sent: Option<ServingStatus>) -> Option<ServingStatus> {
-    let ended = observer.lifecycle.frontend.cancelled();
+async fn next_status(health: &HealthService, sent: Option<ServingStatus>) -> Option<ServingStatus> {
+    let ended = &health.ended;
     loop {
         let has_ended = ended.is_cancelled();
-        let status = status(observer);
+        let status = status(health);
         if sent != Some(status) {
             return Some(status);
         }

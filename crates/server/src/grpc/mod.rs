@@ -52,7 +52,6 @@ use crate::{
     lifecycle::Lifecycle,
     live::LiveSettings,
     messages::Hub,
-    observe::Observer,
     streams::{StreamRegistry, TOPICS_COUNTED},
     topics::state::States,
     traces::Traces,
@@ -79,13 +78,13 @@ pub(crate) struct GrpcState {
     pub(crate) hub: Arc<Hub>,
     pub(crate) states: Arc<States>,
     pub(crate) idempotency: Arc<IdempotencyKeys>,
-    pub(crate) observer: Arc<Observer>,
     pub(crate) site_links: Arc<SiteLinks>,
 }
 
 /// The routes of the gRPC port.
-pub(crate) fn router(state: &Arc<GrpcState>) -> Router {
-    let health = HealthServer::new(HealthService(Arc::clone(&state.observer)));
+pub(crate) fn router(state: &Arc<GrpcState>, is_ready: impl Fn() -> bool + Send + Sync + 'static) -> Router {
+    let ended = state.lifecycle.frontend.cancelled().clone();
+    let health = HealthServer::new(HealthService { is_ready: Arc::new(is_ready), ended });
     let reflection = || {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(tickwire_proto::FILE_DESCRIPTOR_SET)

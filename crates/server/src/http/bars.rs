@@ -26,11 +26,11 @@ use super::{
 };
 use crate::{
     bar_history::BarHistory,
+    cluster::wire::ReadLoad,
     memory_budget::MemoryBudget,
-    observe::wire::ReadLoad,
-    problem::{HttpProblem, truncated},
+    problem::HttpProblem,
     quotes::Prices,
-    telemetry,
+    telemetry::{self, truncated},
     topics::derived::payload,
 };
 

@@ -12,8 +12,8 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use tickwire_market::text::{to_utf8, without_padding};
 
 use crate::{
-    problem::{HttpProblem, truncated},
-    telemetry,
+    problem::HttpProblem,
+    telemetry::{self, truncated},
 };
 
 /// How long a client may take to send a body.

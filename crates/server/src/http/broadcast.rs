@@ -22,9 +22,9 @@ use super::{
 use crate::{
     config::ChannelKind,
     idempotency::{UNFINISHED_MAX, fingerprint},
-    live::RoomRule,
-    live::Snapshot,
-    problem::{HttpProblem, truncated},
+    live::{RoomRule, Snapshot},
+    problem::HttpProblem,
+    telemetry::truncated,
     topics::room::{PublishError, RoomMessage},
 };
 

@@ -15,8 +15,8 @@ use crate::{
     event_source,
     live::{LiveSettings, Snapshot},
     mount::segments,
-    problem::{HttpProblem, truncated},
-    telemetry,
+    problem::HttpProblem,
+    telemetry::{self, truncated},
 };
 
 /// The headers that a page of another origin can read, in addition to those that the standard allows.

@@ -22,7 +22,8 @@ use crate::{
     config::StateConfig,
     idempotency::{Key, UNFINISHED_MAX, fingerprint},
     live::Snapshot,
-    problem::{HttpProblem, truncated},
+    problem::HttpProblem,
+    telemetry::truncated,
     topics::state::{ChangeProblem, StateGuard, StateSnapshot, change_id, position_of, read_change},
 };
 

@@ -14,10 +14,7 @@ use super::{
     quotes::{json_answer, owner_unreachable},
     symbol,
 };
-use crate::{
-    problem::{HttpProblem, truncated},
-    topics::trades::SNAPSHOT_TRADES,
-};
+use crate::{problem::HttpProblem, telemetry::truncated, topics::trades::SNAPSHOT_TRADES};
 
 /// The most trades of a response, about 2 MB.
 const LIMIT_MAX: usize = 20_000;

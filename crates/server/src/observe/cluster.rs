@@ -25,9 +25,14 @@ use super::{
     slow::mark_slow,
     sort,
     table::{matches, merge},
-    wire::{NodeLoad, ReadLoad},
 };
-use crate::{cluster::find_node, events};
+use crate::{
+    cluster::{
+        find_node,
+        wire::{NodeLoad, ReadLoad},
+    },
+    events,
+};
 
 /// How long a node may take. Rates are measured for half a second.
 const DEADLINE: Duration = Duration::from_millis(1_400);

@@ -11,45 +11,6 @@ use tickwire_pubsub::{
 
 use super::{Row, View, ViewQuery};
 
-/// Reads the numbers of connections, joins and symbols.
-#[derive(Debug)]
-pub(crate) struct ReadLoad;
-
-/// The load of a node.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct NodeLoad {
-    pub(crate) connections: u64,
-    pub(crate) joins: u64,
-    pub(crate) symbols: u64,
-    pub(crate) uptime_s: u64,
-}
-
-impl Request for ReadLoad {
-    type Answer = NodeLoad;
-    const NUMBER: u32 = 1;
-    const ANSWER_NUMBER: u32 = 1;
-
-    fn lane(&self) -> Lane {
-        Lane::Control
-    }
-
-    fn encode(&self, _: &mut BytesMut) {}
-
-    fn decode(_: Bytes) -> Option<Self> {
-        Some(Self)
-    }
-
-    fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
-        let NodeLoad { connections, joins, symbols, uptime_s } = *answer;
-        write_message(&pb::ServerLoad { connections, joins, symbols, uptime_s }, body);
-    }
-
-    fn decode_answer(body: Bytes) -> Option<Self::Answer> {
-        let pb::ServerLoad { connections, joins, symbols, uptime_s } = pb::ServerLoad::decode(body).ok()?;
-        Some(NodeLoad { connections, joins, symbols, uptime_s })
-    }
-}
-
 impl Request for ViewQuery {
     type Answer = Vec<Row>;
     const NUMBER: u32 = 14;

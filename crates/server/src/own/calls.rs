@@ -19,7 +19,10 @@ use super::{
     error::{CRASHED, FAILED, REFUSED},
     metrics, spans,
 };
-use crate::{cluster::find_node, problem::truncated, telemetry};
+use crate::{
+    cluster::find_node,
+    telemetry::{self, truncated},
+};
 
 /// The most calls that run on a node at the same time. It is far below the number of requests that a link serves, so others always have room.
 pub(super) const RUNNING_MAX: usize = 1_024;

@@ -6,7 +6,7 @@ use tickwire_market::{Answer, LatestError, Moment, Symbol};
 use tickwire_pubsub::{OriginId, Topic};
 
 use super::{Error, Own, Payload, calls::node_names};
-use crate::{effects::room_message, live::Route, problem::truncated};
+use crate::{effects::room_message, live::Route, telemetry::truncated};
 
 /// The node that runs your program, and the way to the rest of the cluster. Cloning is cheap, and any thread can use it.
 #[derive(Clone)]

@@ -79,6 +79,12 @@ fn escape_json(json: &str) -> String {
     escaped
 }
 
+/// The first 64 bytes of client input, for messages and logs: enough to recognise it, however long the input is.
+pub(crate) fn truncated(input: &str) -> &str {
+    let end = (0..=input.len().min(64)).rev().find(|&end| input.is_char_boundary(end)).unwrap_or(0);
+    &input[..end]
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -103,5 +109,11 @@ mod tests {
             assert!(!line.chars().any(is_unsafe), "{line}");
             assert_eq!(serde_json::from_str::<Value>(&line).unwrap(), value);
         }
+    }
+
+    #[test]
+    fn long_input_is_cut_between_characters() {
+        assert_eq!(truncated(&"é".repeat(80)).len(), 64);
+        assert_eq!(truncated("/short"), "/short");
     }
 }

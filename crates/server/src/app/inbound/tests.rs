@@ -23,13 +23,16 @@ use tickwire_pubsub::{
 use super::*;
 use crate::{
     bar_history::wire::ReadHistory,
-    cluster::{tests::TestCluster, wire::ReadProgress},
+    cluster::{
+        tests::TestCluster,
+        wire::{ReadLoad, ReadProgress},
+    },
     disconnect::SocketSelector,
     edge::wire::SiteRequest,
     http::longpoll::wire::{Poll, PollLeft, PollPublish},
     idempotency::wire::{ClaimKey, KeyDone},
     logic::wire::ScriptRequest,
-    observe::{ViewQuery, wire::ReadLoad},
+    observe::ViewQuery,
     own::calls::CallRequest,
     persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
     quotes::wire::{ListQuotes, ReadBars, Refresh},

@@ -14,9 +14,8 @@ use crate::{
     Addresses, App, Failed,
     app::Node,
     auth::{Grant, mint, unix_now},
-    cluster::{ClusterMode, SimulatedNode},
+    cluster::{ClusterMode, SimulatedNode, wire::ReadLoad},
     config::{Config, Sources},
-    observe::wire::ReadLoad,
 };
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);

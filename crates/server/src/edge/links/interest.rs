@@ -16,8 +16,7 @@ use tokio_util::sync::DropGuard;
 use super::{Link, LinkEnd, SiteLinks, may_read_ticker};
 use crate::{
     config::{Access, ChannelKind, edge::is_listed},
-    problem::truncated,
-    telemetry,
+    telemetry::{self, truncated},
     topic_names::{OWN_STATE_PREFIX, SCRIPTS_STATE},
     topics::{shared::encode_update, state::StateGuard, ticker::MAX_RATE_LONGEST},
 };

@@ -26,8 +26,7 @@ use crate::{
     config::{Access, ChannelKind, KeyAccess, KeyConfig, StateConfig, edge::is_listed},
     edge::{metrics::count_site_messages, wire::queued_us_of},
     messages::name_of,
-    problem::truncated,
-    telemetry,
+    telemetry::{self, truncated},
     topic_names::SITES_STATE,
     topics::state::{StateGuard, read_change},
 };

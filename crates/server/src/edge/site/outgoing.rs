@@ -15,8 +15,7 @@ use crate::{
     config::edge::is_listed,
     edge::{links::may_cross_line, metrics, wire::with_origin},
     messages::name_of,
-    problem::truncated,
-    telemetry,
+    telemetry::{self, truncated},
 };
 
 /// The core takes messages of up to 4 MiB, and a batch can have others before this one.

@@ -31,7 +31,6 @@ use crate::{
     access::{self, Denied},
     admission::{Connection, ConnectionLimiter, LimitExceeded},
     auth::{AuthError, Identity, Principal, common_name},
-    gateways::identify,
     lifecycle::Lifecycle,
     messages::{Hub, Place, ShownTopic, Topics, is_to_user, metrics, session_id},
     telemetry,
@@ -349,7 +348,7 @@ impl Gateway {
     ) -> Result<Principal, Refused> {
         let live = self.hub.parts.live.load();
         let password = password.map(std::str::from_utf8).transpose().map_err(|_| Reason::BadCredentials)?;
-        identify(&live, password, certificate, address).await?.ok_or_else(|| Reason::NotAuthorized.into())
+        live.identify_device(password, certificate, address).await?.ok_or_else(|| Reason::NotAuthorized.into())
     }
 
     /// Gives a connection to a worker.

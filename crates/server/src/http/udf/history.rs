@@ -24,10 +24,7 @@ use super::{
     },
     UdfError, invalid, params, required, resolution, series,
 };
-use crate::{
-    bar_history::BarHistory,
-    problem::{HttpProblem, truncated},
-};
+use crate::{bar_history::BarHistory, problem::HttpProblem, telemetry::truncated};
 
 /// The most bars of a response. The library asks again for the rest.
 const BARS_MAX: usize = 5_000;

@@ -3,7 +3,7 @@
 use tickwire_market::bars::Interval;
 
 use super::invalid;
-use crate::problem::{HttpProblem, truncated};
+use crate::{problem::HttpProblem, telemetry::truncated};
 
 const MINUTE: i64 = 60;
 const DAY: i64 = 24 * 60 * MINUTE;

@@ -33,7 +33,6 @@ use crate::{
     access::{self, Denied},
     admission::{self, SocketPermit},
     auth::Principal,
-    gateways::identify,
     messages::{
         GUARD_MISSING, Place, ShownTopic, Topics, is_to_user, metrics::COUNTERS, route_of, session_id, with_sender,
     },
@@ -143,7 +142,8 @@ impl Session {
         }
         let peer = connection.peer;
         let refused = |error: Denied| Error::reported(error.code(), format!("{peer}: {error}"));
-        let principal = identify(&gateway.hub.live(), Some(&token), certificate, peer.ip()).await.map_err(refused)?;
+        let live = gateway.hub.live();
+        let principal = live.identify_device(Some(&token), certificate, peer.ip()).await.map_err(refused)?;
         let missing = || Error::reported("unauthorized", format!("{peer}: the login has no token"));
         let principal = Arc::new(principal.ok_or_else(missing)?);
         let permit = gateway.limiter.admit_socket(&connection, principal.user().map(|user| &**user));
