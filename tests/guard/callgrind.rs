@@ -77,7 +77,7 @@ const CALIBRATION: &str = "quanta::Calibration::calibrate";
 /// The server calls these functions on a timer. How often depends on the speed of the machine, so they are subtracted too.
 pub(crate) const PERIODIC: [&str; 3] = [
     "metrics_exporter_prometheus::recorder::PrometheusHandle::render",
-    "tickwire_server::events::Watch::count",
+    "tickwire_server::topics::events::Watch::count",
     "chitchat::server::spawn_chitchat::{{closure}}::{{closure}}",
 ];
 
@@ -206,7 +206,7 @@ calls=4 0
 cfn=(5) writev
 calls=1 0
 * 12
-cfn=(7) tickwire_server::events::Watch::count
+cfn=(7) tickwire_server::topics::events::Watch::count
 calls=1 0
 * 66
 totals: 1300

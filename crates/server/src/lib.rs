@@ -6,67 +6,31 @@
 //! This crate connects the other crates, which do not know each other. It has no protocol and no market logic of its own.
 
 mod access;
-mod admin;
-mod admission;
 mod app;
 pub mod auth;
-mod bar_history;
-mod certificates;
-mod cluster;
-mod compute;
 pub mod config;
-mod demo;
-mod disconnect;
-mod edge;
-mod effects;
-mod event_source;
-mod events;
-mod feeds;
-mod gateways;
-mod grpc;
-mod http;
-mod idempotency;
-mod layout;
-mod lifecycle;
-mod listener;
-mod live;
-mod logic;
-mod memory;
-mod memory_budget;
-mod messages;
-mod metrics;
-mod mount;
-mod observe;
-#[doc(hidden)]
-pub mod own;
-mod part_settings;
-mod persistence;
-mod problem;
-mod quotes;
-mod renewal;
-mod rewind;
-mod saved_rows;
-mod scripts;
-mod singletons;
-mod sink_bars;
-mod stored_data;
-mod streams;
-pub mod telemetry;
-#[cfg(feature = "testing")]
-pub mod testing;
-mod tls;
-mod topic_names;
+mod doors;
+mod operate;
+mod programs;
+mod reading;
+mod runtime;
+mod storage;
 mod topics;
-mod traces;
 #[doc(hidden)]
 pub mod unstable;
 
+#[cfg(feature = "testing")]
+pub use app::testing;
 pub use app::{Addresses, App, BuildError};
-pub use certificates::IdentityError;
-pub use config::network::Network;
-pub use layout::Layout;
-pub use lifecycle::{Failed, Stop};
-pub use listener::BindError;
-pub use part_settings::raise_open_files;
-pub use stored_data::{StoredData, StoredDataError};
+pub use config::{certificates::IdentityError, network::Network};
+pub use doors::listener::BindError;
+#[doc(hidden)]
+pub use programs::own;
+pub use runtime::{
+    layout::Layout,
+    lifecycle::{Failed, Stop},
+    part_settings::raise_open_files,
+    telemetry,
+};
+pub use storage::stored_data::{StoredData, StoredDataError};
 pub use tickwire_store::StoreError;

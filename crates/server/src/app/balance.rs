@@ -10,7 +10,7 @@ use tickwire_cluster::balance::{Settling, SocketLoad};
 use tickwire_pubsub::{NodeId, View};
 
 use super::Node;
-use crate::{config::BalanceConfig, metrics};
+use crate::{config::BalanceConfig, runtime::metrics};
 
 /// How long a node may take to report its load.
 const DEADLINE: Duration = Duration::from_secs(2);

@@ -25,45 +25,52 @@ use tokio::runtime::Handle;
 
 use super::{Addresses, App, DevelopmentKey, Node, channels::ChannelParts};
 use crate::{
-    admission::ConnectionLimiter,
-    bar_history::BarReader,
-    certificates::IdentityError,
-    cluster::{ClusterMode, Formation, SimulatedCluster, SimulatedNode, secrets},
-    compute::Compute,
-    config::{Config, DevKey},
-    disconnect::Disconnects,
-    edge::{self, LinkParts, Site, SiteLinks},
-    feeds::{RunningFeeds, SavedMarket},
-    gateways::{
+    access::{
+        admission::ConnectionLimiter,
+        disconnect::Disconnects,
+        live::{self, LiveSettings, Snapshot},
+        scripts::Scripts,
+    },
+    config::{Config, DevKey, certificates::IdentityError},
+    doors::{
         coap::{CoapGateway, CoapParts, CoapTask},
+        edge::{self, LinkParts, Site, SiteLinks},
+        feeds::{RunningFeeds, SavedMarket},
+        http::{SocketGateway, longpoll::SessionTokens},
+        listener::{self, BindError, Bound, HttpTimeouts, Port, PortKind, PortParts},
         mqtt::{AllTickers, Gateway, MqttWorker},
     },
-    http::{SocketGateway, longpoll::SessionTokens},
-    idempotency::IdempotencyKeys,
-    layout::Layout,
-    lifecycle::{Lifecycle, Tasks},
-    listener::{self, BindError, Bound, HttpTimeouts, Port, PortKind, PortParts},
-    live::{self, LiveSettings, Snapshot},
-    logic::{Logic, LogicParts, ScriptTap},
-    messages::{BrokerRows, Hub, HubParts},
-    observe::{Departures, MemoryHistory, Observer},
-    own::{Own, OwnGateway, OwnParts, OwnPort, Program, QuoteTap},
-    part_settings,
-    persistence::{BarRows, Persistence, RoomRows, SharedRows},
-    quotes::Quotes,
-    saved_rows::SavedRows,
-    scripts::Scripts,
-    singletons::Singletons,
-    streams::{StreamParts, StreamRegistry},
-    telemetry,
-    tls::Tls,
+    operate::observe::{Departures, MemoryHistory, Observer},
+    programs::{
+        logic::{Logic, LogicParts, ScriptTap},
+        own::{Own, OwnGateway, OwnParts, OwnPort, Program, QuoteTap},
+        singletons::Singletons,
+    },
+    reading::streams::{StreamParts, StreamRegistry},
+    runtime::{
+        cluster::{ClusterMode, Formation, SimulatedCluster, SimulatedNode, secrets},
+        compute::Compute,
+        idempotency::IdempotencyKeys,
+        layout::Layout,
+        lifecycle::{Lifecycle, Tasks},
+        part_settings,
+        saved_rows::SavedRows,
+        telemetry,
+        tls::Tls,
+        traces::Traces,
+    },
+    storage::{
+        bar_history::BarReader,
+        persistence::{BarRows, Persistence, RoomRows, SharedRows},
+    },
     topics::{
         derived::{AbsentNodes, DerivedSource, DerivedTopics},
         doc::Documents,
+        messages::{BrokerRows, Hub, HubParts},
+        quotes::Quotes,
         room::Rooms,
         state::States,
     },
-    traces::Traces,
 };
 
 /// A node could not be built.
@@ -163,7 +170,7 @@ impl App {
             timeouts: HttpTimeouts { header: limits.header_timeout, keep_alive: limits.keep_alive_timeout },
         };
         let state = node.http_state();
-        let router = crate::http::router(Arc::clone(&state), node.lifecycle.frontend.clone());
+        let router = crate::doors::http::router(Arc::clone(&state), node.lifecycle.frontend.clone());
         let port = |kind, Bound { listener, .. }, router| Port::new(kind, listener, router, &parts);
         let mut ports = vec![
             port(PortKind::Http, http, router).with_direct(state).with_sockets(node.sockets.upgrades()),
@@ -379,7 +386,7 @@ impl Node {
             trade_rows,
             persistence: Arc::clone(&persistence),
         });
-        crate::sink_bars::connect(&sinks, &bar_reader);
+        crate::storage::sink_bars::connect(&sinks, &bar_reader);
         let folder = tick_log.as_ref().map(TickLog::folder).or_else(|| persistence.folder());
         let bookmarks = folder.map(|folder| folder.join("bookmarks.json"));
         let feeds = RunningFeeds::new(
@@ -500,7 +507,7 @@ fn describe_metrics() {
     static DESCRIBED: Once = Once::new();
     telemetry::recorder();
     DESCRIBED.call_once(|| {
-        crate::messages::metrics::describe();
+        crate::topics::messages::metrics::describe();
         tickwire_coap::metrics::describe();
         edge::metrics::describe();
     });

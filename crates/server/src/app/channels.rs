@@ -7,18 +7,21 @@ use tickwire_market::Market;
 use tickwire_presence::Presence;
 
 use crate::{
-    access::{Gate, Gates},
+    access::{
+        gate::{Gate, Gates},
+        live::{ChannelSetting, Route, Snapshot},
+    },
     config::{ChannelKind, ChannelRule},
-    demo,
-    live::{ChannelSetting, Route, Snapshot},
-    logic::GuardedKind,
-    messages::{Hub, MessagesKind},
-    own::{Own, OwnKind},
-    renewal::Renewer,
-    telemetry,
+    doors::phoenix::{demo, renewal::Renewer},
+    programs::{
+        logic::GuardedKind,
+        own::{Own, OwnKind},
+    },
+    runtime::telemetry,
     topics::{
         derived::{DerivedKind, DerivedTopics},
         doc::{DocKind, Documents},
+        messages::{Hub, MessagesKind},
         occupancy::OccupancyKind,
         presence::TrackedKind,
         room::{RoomKind, Rooms},

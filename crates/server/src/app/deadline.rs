@@ -5,7 +5,7 @@ use std::{pin::pin, sync::OnceLock, time::Duration};
 use futures_util::future::maybe_done;
 use tokio::time::Instant;
 
-use crate::lifecycle::Stop;
+use crate::runtime::lifecycle::Stop;
 
 /// It begins with the request to stop. So a node that retires has no time limit until then.
 pub(super) struct Deadline {

@@ -8,7 +8,7 @@ use super::{
     Node,
     deadline::{Deadline, in_order},
 };
-use crate::{config::DrainConfig, lifecycle::Tasks};
+use crate::{config::DrainConfig, runtime::lifecycle::Tasks};
 
 impl Node {
     /// Drains the node within `drain.deadline`, or until it is asked to stop at once.

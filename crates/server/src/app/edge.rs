@@ -7,9 +7,9 @@ use tokio::sync::watch;
 
 use super::Node;
 use crate::{
+    access::live::{self, Snapshot},
     config::DevKey,
-    edge::SiteParts,
-    live::{self, Snapshot},
+    doors::edge::SiteParts,
 };
 
 /// How long the first clients of a new edge node wait for the rules. Without these, they are refused.

@@ -14,11 +14,13 @@ use tokio_util::sync::CancellationToken;
 use super::Node;
 use crate::{
     auth::update_token_keys,
-    cluster::{ClusterHealthMonitor, HealthChange},
-    events,
-    layout::Layout,
-    memory_budget::{Histories, MemoryBudget},
-    metrics, telemetry,
+    runtime::{
+        cluster::{ClusterHealthMonitor, HealthChange},
+        layout::Layout,
+        memory_budget::{Histories, MemoryBudget},
+        metrics, telemetry,
+    },
+    topics::events,
 };
 
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -14,7 +14,7 @@ use tickwire_pubsub::{
 };
 
 use super::Node;
-use crate::{own, topics::shared};
+use crate::{programs::own, topics::shared};
 
 /// Passes the messages of other nodes to pubsub, market, presence and the subsystems of the server.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ impl PeerMessageHandler {
         node.remote_polls.register(&node.workers, &mut handlers);
         node.observer.register(&mut handlers);
         node.feeds.sources.register(&mut handlers);
-        crate::rewind::register(&node.feeds.sources, &node.sinks, &mut handlers);
+        crate::operate::rewind::register(&node.feeds.sources, &node.sinks, &mut handlers);
         node.singletons.register(&mut handlers);
         node.logic.register(&mut handlers);
         node.formation.register(&mut handlers);

@@ -13,7 +13,7 @@ use tickwire_market::unstable::await_folders;
 use tickwire_pubsub::{MemberState, NodeId};
 
 use super::{Node, inbound::PeerMessageHandler};
-use crate::cluster::ExpectedNodes;
+use crate::runtime::cluster::ExpectedNodes;
 
 /// How long a state waits for nodes that have crashed together. A supervisor starts them again sooner.
 const LOST_FOLDERS_WAIT: Duration = Duration::from_secs(15);

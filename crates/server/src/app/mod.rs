@@ -16,6 +16,8 @@ mod join;
 mod node;
 pub(crate) mod reload;
 mod retirement;
+#[cfg(feature = "testing")]
+pub mod testing;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -24,10 +26,12 @@ pub(crate) use self::node::Node;
 use self::{development_key::DevelopmentKey, reload::Reloader};
 use crate::{
     config::Sources,
-    gateways::coap::CoapTask,
-    lifecycle::{Failed, Stop, Tasks},
-    listener::{self, Port},
-    own,
+    doors::{
+        coap::CoapTask,
+        listener::{self, Port},
+    },
+    programs::own,
+    runtime::lifecycle::{Failed, Stop, Tasks},
 };
 
 /// The addresses on which a node listens.

@@ -13,34 +13,40 @@ use tokio_util::sync::CancellationToken;
 
 use super::channels::ChannelParts;
 use crate::{
-    admin::{self, AdminState},
-    admission::ConnectionLimiter,
-    bar_history::BarReader,
-    cluster::{ClusterMode, Formation},
-    disconnect::Disconnects,
-    edge::{Site, SiteLinks},
-    feeds::RunningFeeds,
-    gateways::{coap::CoapGateway, mqtt::Gateway},
-    grpc::{self, GrpcState},
-    http::{HttpState, SocketGateway, longpoll::RemotePolls},
-    idempotency::IdempotencyKeys,
-    lifecycle::Lifecycle,
-    live::LiveSettings,
-    logic::Logic,
-    observe::{Observer, is_ready},
-    own::{Own, Program},
-    persistence::Persistence,
-    quotes::Quotes,
-    singletons::Singletons,
-    streams::StreamRegistry,
-    tls::Tls,
+    access::{admission::ConnectionLimiter, disconnect::Disconnects, live::LiveSettings},
+    doors::{
+        coap::CoapGateway,
+        edge::{Site, SiteLinks},
+        feeds::RunningFeeds,
+        grpc::{self, GrpcState},
+        http::{HttpState, SocketGateway, longpoll::RemotePolls},
+        mqtt::Gateway,
+    },
+    operate::{
+        admin::{self, AdminState},
+        observe::{Observer, is_ready},
+    },
+    programs::{
+        logic::Logic,
+        own::{Own, Program},
+        singletons::Singletons,
+    },
+    reading::streams::StreamRegistry,
+    runtime::{
+        cluster::{ClusterMode, Formation},
+        idempotency::IdempotencyKeys,
+        lifecycle::Lifecycle,
+        tls::Tls,
+        traces::Traces,
+    },
+    storage::{bar_history::BarReader, persistence::Persistence},
     topics::{
         derived::{DerivedSource, DerivedTopics},
         doc::{DocSockets, Documents},
+        quotes::Quotes,
         room::Rooms,
         state::States,
     },
-    traces::Traces,
 };
 
 #[derive(Debug)]

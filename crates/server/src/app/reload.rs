@@ -18,15 +18,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::channels::ChannelParts;
 use crate::{
-    admission::ConnectionLimiter,
+    access::{
+        admission::ConnectionLimiter,
+        live::{self, LiveSettings, Snapshot},
+    },
     config::{Config, ConfigErrors, DevKey, Entry, Origin, Problem, Sources},
-    feeds::RunningFeeds,
-    lifecycle::Stop,
-    live::{self, LiveSettings, Snapshot},
-    metrics,
-    own::{ApplySettings, Program},
-    part_settings, telemetry,
-    tls::Tls,
+    doors::feeds::RunningFeeds,
+    programs::own::{ApplySettings, Program},
+    runtime::{lifecycle::Stop, metrics, part_settings, telemetry, tls::Tls},
 };
 
 /// How a new configuration changes a running node.

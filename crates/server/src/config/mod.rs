@@ -7,6 +7,7 @@
 mod added;
 mod app;
 mod calendar;
+pub(crate) mod certificates;
 mod coap;
 mod connection;
 mod dev_key;

@@ -18,7 +18,7 @@ use tickwire_market::calendar::{Calendar, MarketHours};
 use tickwire_store::{RedisConfig, StoreConfig};
 
 use super::network::Network;
-pub use crate::certificates::TlsFiles;
+pub use crate::config::certificates::TlsFiles;
 
 /// `[node]`: the name and zone of this node.
 #[derive(Clone, Debug, PartialEq, Eq)]

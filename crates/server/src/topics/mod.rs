@@ -2,8 +2,11 @@
 
 pub(crate) mod derived;
 pub(crate) mod doc;
+pub(crate) mod events;
+pub(crate) mod messages;
 pub(crate) mod occupancy;
 pub(crate) mod presence;
+pub(crate) mod quotes;
 pub(crate) mod room;
 pub(crate) mod shared;
 pub(crate) mod state;

@@ -10,7 +10,7 @@ use tickwire_channels::{
 use tickwire_presence::{OCCUPANCY_PREFIX, Presence};
 use tickwire_pubsub::Topic;
 
-use crate::access::Gate;
+use crate::access::gate::Gate;
 
 /// A channel of the kind `occupancy`.
 #[derive(Debug)]

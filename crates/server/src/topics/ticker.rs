@@ -12,7 +12,7 @@ use tickwire_market::{Answer, JoinRefusal, JoinSnapshot, Market, Moment, Since, 
 use tickwire_pubsub::Payload;
 
 use crate::{
-    access::Gate,
+    access::gate::Gate,
     config::{parse_duration, show_duration},
 };
 

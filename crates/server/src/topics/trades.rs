@@ -11,7 +11,7 @@ use tickwire_market::{
 use tickwire_pubsub::Payload;
 
 use super::ticker::{read_params, refuse_params, refuse_symbol};
-use crate::access::Gates;
+use crate::access::gate::Gates;
 
 /// The number of trades in a snapshot, unless the client asks for another one.
 pub(crate) const SNAPSHOT_TRADES: usize = 50;

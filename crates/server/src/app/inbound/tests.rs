@@ -22,23 +22,29 @@ use tickwire_pubsub::{
 
 use super::*;
 use crate::{
-    bar_history::wire::ReadHistory,
-    cluster::{
-        tests::TestCluster,
-        wire::{ReadLoad, ReadProgress},
+    access::disconnect::SocketSelector,
+    doors::{
+        edge::wire::SiteRequest,
+        http::longpoll::wire::{Poll, PollLeft, PollPublish},
     },
-    disconnect::SocketSelector,
-    edge::wire::SiteRequest,
-    http::longpoll::wire::{Poll, PollLeft, PollPublish},
-    idempotency::wire::{ClaimKey, KeyDone},
-    logic::wire::ScriptRequest,
-    observe::ViewQuery,
-    own::calls::CallRequest,
-    persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
-    quotes::wire::{ListQuotes, ReadBars, Refresh},
-    rewind::Rewind,
-    singletons::wire::AskForSingleton,
-    topics::{derived::wire::ReadDerived, shared::wire::SharedRequest},
+    operate::{observe::ViewQuery, rewind::Rewind},
+    programs::{logic::wire::ScriptRequest, own::calls::CallRequest, singletons::wire::AskForSingleton},
+    runtime::{
+        cluster::{
+            tests::TestCluster,
+            wire::{ReadLoad, ReadProgress},
+        },
+        idempotency::wire::{ClaimKey, KeyDone},
+    },
+    storage::{
+        bar_history::wire::ReadHistory,
+        persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
+    },
+    topics::{
+        derived::wire::ReadDerived,
+        quotes::wire::{ListQuotes, ReadBars, Refresh},
+        shared::wire::SharedRequest,
+    },
 };
 
 /// A request and an answer in the generated types, and the lane of the request.

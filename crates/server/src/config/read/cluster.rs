@@ -10,7 +10,7 @@ use tickwire_auth::STRONG_SECRET_BYTES;
 use tickwire_cluster::{DiscoveryConfig, MeshTls};
 
 use super::{HOUR, Section, millis, secs};
-use crate::certificates::{Identity, check_authority};
+use crate::config::certificates::{Identity, check_authority};
 use crate::config::interfaces;
 use crate::config::layers::TreeNode;
 use crate::config::settings::{ClusterConfig, TlsFiles};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use tickwire_connectors::{BrokerKind, unstable::Compression};
 
 use super::Section;
-use crate::certificates::{Identity, check_authority};
+use crate::config::certificates::{Identity, check_authority};
 use crate::config::connection::{COMPRESSIONS, MECHANISMS, OAUTH};
 use crate::config::layers::{TreeNode, read_secret};
 use crate::config::settings::TlsFiles;

@@ -8,7 +8,7 @@ use tickwire_broker::rooms::RoomBounds;
 use tickwire_channels::WorkersConfig;
 
 use super::{DAY, HOUR, Section, millis, secs};
-use crate::certificates::{Identity, check_authority};
+use crate::config::certificates::{Identity, check_authority};
 use crate::config::layers::{Item, TreeNode};
 use crate::config::network::Network;
 use crate::config::settings::{LimitsConfig, TlsFiles};

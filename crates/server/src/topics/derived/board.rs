@@ -23,8 +23,8 @@ use super::{
     source::{DerivedAnswer, DerivedQuery},
 };
 use crate::{
-    metrics::{self, Counted},
-    quotes::{LastDay, wire::ReadBars},
+    runtime::metrics::{self, Counted},
+    topics::quotes::{LastDay, wire::ReadBars},
 };
 
 /// How often bars are read. Statistics and movers are read with every [`SLOW`]th tick.

@@ -12,7 +12,7 @@ use super::{
     source::{DerivedAnswer, DerivedQuery, DerivedSource},
     wire::ReadDerived,
 };
-use crate::quotes::MayRead;
+use crate::topics::quotes::MayRead;
 
 /// The most bars or symbols in the answer to one query of an edge node.
 const LIMIT_MAX: usize = 1_000;

@@ -11,8 +11,8 @@ use tickwire_market::Market;
 use tickwire_pubsub::Payload;
 
 use super::{DerivedError, DerivedGuard, DerivedTopics};
-use crate::access::Gates;
-use crate::topic_names::{DerivedTopic, DerivedTopicError};
+use crate::access::gate::Gates;
+use crate::access::topic_names::{DerivedTopic, DerivedTopicError};
 
 /// The default and the maximum number of bars in a join reply.
 pub(crate) const BARS: usize = 100;

@@ -41,7 +41,7 @@ pub(crate) use self::{
     reader::DerivedReader,
     source::{AbsentNodes, DerivedSource},
 };
-use crate::{telemetry, topic_names::DerivedTopic};
+use crate::{access::topic_names::DerivedTopic, runtime::telemetry};
 
 /// How long a client waits for its snapshot while the symbol has no reachable owner.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);

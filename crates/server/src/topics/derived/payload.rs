@@ -10,7 +10,7 @@ use tickwire_market::{
 };
 
 use super::movers::Movers;
-use crate::quotes::LastDay;
+use crate::topics::quotes::LastDay;
 
 /// Writes bars as a JSON array. There can be thousands, so this builds no tree of values.
 pub(crate) fn write_bars(json: &mut String, bars: impl Iterator<Item = AnyBar>) {

@@ -30,9 +30,9 @@ use super::{
     wire::ReadDerived,
 };
 use crate::{
-    live::LiveSettings,
-    metrics,
-    quotes::{LastDay, Quotes, wire::ReadBars},
+    access::live::LiveSettings,
+    runtime::metrics,
+    topics::quotes::{LastDay, Quotes, wire::ReadBars},
 };
 
 /// How long a node may take to answer.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::cluster::tests::{Guest, PATIENCE, TestCluster, TestNode};
+use crate::runtime::cluster::tests::{Guest, PATIENCE, TestCluster, TestNode};
 
 const MINUTE: i64 = 60_000_000;
 

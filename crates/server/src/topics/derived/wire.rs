@@ -17,7 +17,7 @@ use tickwire_pubsub::{
 };
 
 use super::source::{DerivedAnswer, DerivedQuery, QUERIES_MAX};
-use crate::quotes::{
+use crate::topics::quotes::{
     LastDay,
     wire::{bars_request, read_bars_request},
 };

@@ -25,8 +25,8 @@ use tokio_tungstenite::{
 use tokio_util::sync::CancellationToken;
 
 use super::DocProblem;
-use crate::admission::Admission;
-use crate::mount::Library;
+use crate::access::admission::Admission;
+use crate::access::mount::Library;
 
 /// How often a client is refused without a delay. The interval is the longest delay, and well below the 30 s after which the libraries give up.
 const REFUSALS: RateLimit = RateLimit::every(Duration::from_secs(5), 3);

@@ -27,9 +27,9 @@ use super::{
     state::refuse,
 };
 use crate::{
-    access::{self, Gate},
+    access::gate::{self, Gate},
     config::DocConfig,
-    telemetry,
+    runtime::telemetry,
 };
 
 /// The event of messages in both directions.
@@ -58,7 +58,7 @@ impl Kind for DocKind {
         if !self.gate.may_join(&request.socket, &request.topic) {
             return Refusal::reason("unauthorized").into();
         }
-        if access::owner(&request.socket).is_none_or(access::SocketOwner::is_polling) {
+        if gate::owner(&request.socket).is_none_or(gate::SocketOwner::is_polling) {
             let message = "documents need binary messages; connect with a WebSocket and vsn=2.0.0";
             telemetry::refused("binary_needed", "join refused", &message);
             return refuse("binary_needed", message).into();

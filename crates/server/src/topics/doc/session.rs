@@ -12,7 +12,7 @@ use tickwire_state::{DocumentChange, DocumentRefusal, Edit, Writer};
 use tickwire_yjs::{DecodeError, Message, StateVector, SyncMessage, Update, UpdateError};
 
 use super::DocGuard;
-use crate::{config::DocConfig, telemetry, topics::shared::SubmitError};
+use crate::{config::DocConfig, runtime::telemetry, topics::shared::SubmitError};
 
 /// A client on a document. Its cursors end with it.
 #[derive(Debug)]

@@ -34,8 +34,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{DocProblem, DocSession, Documents, End, Reaction};
 use crate::{
-    access, auth::Principal, config::ChannelKind, disconnect::SocketSelector, live::LiveSettings, mount::Library,
-    telemetry,
+    access::{disconnect::SocketSelector, gate, live::LiveSettings, mount::Library},
+    auth::Principal,
+    config::ChannelKind,
+    runtime::telemetry,
 };
 
 /// The topics of documents begin with it. The clients name only the rest.
@@ -318,7 +320,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             Some(token) => {
                 live.identify_token(token, self.client.peer.ip()).await.map_err(|error| unauthorized(&error))?
             }
-            None => match access::owner(&self.client) {
+            None => match gate::owner(&self.client) {
                 Some(owner) => (*owner.principal()).clone(),
                 None => return Err(unauthorized(&"the connection has no owner")),
             },
@@ -341,7 +343,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             Ok(()) => Scope::ReadWrite,
             Err(_) => Scope::ReadOnly,
         };
-        let expires_at = access::expiry(&principal);
+        let expires_at = gate::expiry(&principal);
         let user = principal.user().map(|user| user.to_string());
         if let Some(open) =
             self.sessions.get_mut(name).filter(|open| open.session.writer.user.as_deref() == user.as_deref())

@@ -13,7 +13,7 @@ use tickwire_broker::rooms::{HistoryLimit, Host, Now, RoomEntry, RoomEvent};
 use tickwire_market::Moment;
 use tickwire_pubsub::{Topic, metrics::dropped};
 
-use crate::{metrics, telemetry::Throttle};
+use crate::runtime::{metrics, telemetry::Throttle};
 
 /// How long a new home waits for the shared database. Clients wait for it.
 const READ_TIMEOUT: Duration = Duration::from_millis(500);

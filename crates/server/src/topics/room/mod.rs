@@ -22,7 +22,7 @@ pub(crate) use self::{
     rooms::Rooms,
     stream::StreamRooms,
 };
-use crate::{access::Gate, live::RoomRule};
+use crate::access::{gate::Gate, live::RoomRule};
 
 /// A channel of the kind `room`.
 #[derive(Debug)]

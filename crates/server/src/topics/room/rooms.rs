@@ -15,8 +15,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::host::{ReadSaved, RoomHost, to_now};
 use crate::{
-    cluster::Formation,
-    topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS},
+    access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS},
+    runtime::cluster::Formation,
 };
 
 /// The rooms of a node.

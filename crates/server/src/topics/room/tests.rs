@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cluster::tests::{Guest, TestCluster};
+use crate::runtime::cluster::tests::{Guest, TestCluster};
 
 const SILENCE: Duration = Duration::from_millis(200);
 

@@ -30,9 +30,8 @@ use super::{
     topic::{Ask, TopicState, Waiting, WaitingChange},
 };
 use crate::{
-    compute::Compute,
-    lifecycle::Tasks,
-    topic_names::{SCRIPTS_STATE, SITES_STATE},
+    access::topic_names::{SCRIPTS_STATE, SITES_STATE},
+    runtime::{compute::Compute, lifecycle::Tasks},
 };
 
 /// How long a client waits for its change. Phoenix clients give up after ten seconds.

@@ -10,7 +10,7 @@ use tickwire_market::Moment;
 use tickwire_pubsub::{Stamp, Topic, unstable::ticks_every};
 
 use super::{Content, News as _, SharedTopic, SharedTopics, saved::unsaved_part, topic::TopicState};
-use crate::metrics;
+use crate::runtime::metrics;
 
 /// How often a node makes sure that the home still sends it new changes.
 const REFRESH: Duration = Duration::from_secs(10);

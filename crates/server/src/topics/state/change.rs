@@ -9,8 +9,7 @@ use tickwire_state::{Change, ChangeId, ChangeRequest, KeyRule, Limits, Operation
 
 use crate::{
     config::{KeyAccess, StateConfig},
-    idempotency::fingerprint,
-    telemetry,
+    runtime::{idempotency::fingerprint, telemetry},
     topics::shared::SubmitError,
 };
 

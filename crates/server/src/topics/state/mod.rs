@@ -30,10 +30,12 @@ use super::{
     ticker::read_params,
 };
 use crate::{
-    access::{self, Gate},
+    access::{
+        gate::{self, Gate},
+        scripts::Scripts,
+    },
     config::StateConfig,
-    scripts::Scripts,
-    telemetry,
+    runtime::telemetry,
 };
 
 /// The event of changes, in both directions.
@@ -57,7 +59,7 @@ pub(crate) struct StateKind {
 
 impl Kind for StateKind {
     fn join(&self, request: JoinRequest) -> Joining {
-        let is_server = || access::owner(&request.socket).is_some_and(|owner| owner.principal().is_server());
+        let is_server = || gate::owner(&request.socket).is_some_and(|owner| owner.principal().is_server());
         if !self.gate.may_join(&request.socket, &request.topic) || (self.scripts.hides(&request.topic) && !is_server())
         {
             return Refusal::reason("unauthorized").into();

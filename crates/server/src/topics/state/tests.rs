@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use crate::cluster::tests::{ADMIN, Guest, TestCluster, TestNode, eventually};
+use crate::runtime::cluster::tests::{ADMIN, Guest, TestCluster, TestNode, eventually};
 
 /// A client that keeps its own copy of a state.
 struct Player {

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use tickwire_pubsub::{Broadcast, Sink, Topic, metrics::SKIPPED};
 
 use super::*;
-use crate::telemetry::Counters;
+use crate::runtime::telemetry::Counters;
 
 const GARBAGE: Bytes = Bytes::from_static(b"\xff\xff");
 

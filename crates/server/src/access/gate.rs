@@ -1,0 +1,264 @@
+//! The rights of sockets on channels, and the user that a socket belongs to.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use http::StatusCode;
+use parking_lot::Mutex;
+use tickwire_auth::{digest_of, digests_equal};
+use tickwire_channels::{Pattern, SocketInfo, handshake::AuthToken};
+use tickwire_timing::RateLimit;
+
+use crate::{
+    access::{admission::SocketPermit, scripts::GuardRefusal},
+    auth::{AuthError, MissingPermission, Principal, unix_now},
+    config::{Access, ChannelKind, ChannelRule},
+    runtime::telemetry,
+};
+
+/// Why a client is not let in: by its credentials, or by a script.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Denied {
+    #[error(transparent)]
+    Credential(#[from] AuthError),
+    #[error(transparent)]
+    Guard(#[from] GuardRefusal),
+}
+
+impl Denied {
+    /// The stable code of `docs/codes.md`.
+    pub(crate) fn code(&self) -> &'static str {
+        match self {
+            Self::Credential(error) => error.code(),
+            Self::Guard(refusal) => refusal.code(),
+        }
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        match self {
+            Self::Credential(error) => error.status(),
+            Self::Guard(refusal) => refusal.status(),
+        }
+    }
+
+    /// Whether the same credentials may be accepted in a moment.
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.status() == StatusCode::SERVICE_UNAVAILABLE
+    }
+}
+
+/// Decides which clients may join the topics of a channel and send on them.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Gate {
+    join: Access,
+    write: Access,
+    /// Whether topics of devices and users belong to them alone.
+    has_owners: bool,
+}
+
+/// The gates of all routes, in their order. Routes that are not `[[channel]]` entries have none. Clones share them.
+#[derive(Debug, Clone)]
+pub(crate) struct Gates(Arc<[(Pattern, Option<Gate>)]>);
+
+/// A socket may send five new tokens at once and then one a second, because verifying a token costs as much as a hundred messages.
+const TOKEN_LIMIT: RateLimit = RateLimit::every(Duration::from_secs(1), 5);
+
+/// The owner of a socket, which the server keeps with the socket.
+#[derive(Debug)]
+pub(crate) struct SocketOwner {
+    credential: Mutex<Credential>,
+    /// The token of the upgrade request. Only the demo endpoint keeps it.
+    connect_token: Option<AuthToken>,
+    /// Whether the client polls. It cannot receive binary messages then.
+    is_polling: bool,
+    /// Counts the socket as long as it lives.
+    _permit: SocketPermit,
+}
+
+/// The credential that a socket uses now. Its client can renew it.
+#[derive(Debug)]
+struct Credential {
+    principal: Arc<Principal>,
+    /// The digest of the newest token that the client sent on the open socket.
+    renewed_with: Option<[u8; 32]>,
+    /// The state of [`TOKEN_LIMIT`]. `None` until the client sends a token.
+    tokens_used_until: Option<Instant>,
+}
+
+impl SocketOwner {
+    pub(crate) fn new(principal: Principal, permit: SocketPermit) -> Self {
+        let credential = Credential { principal: Arc::new(principal), renewed_with: None, tokens_used_until: None };
+        Self { credential: Mutex::new(credential), connect_token: None, is_polling: false, _permit: permit }
+    }
+
+    /// The user of the socket, with the rights of the newest token.
+    pub(crate) fn principal(&self) -> Arc<Principal> {
+        Arc::clone(&self.credential.lock().principal)
+    }
+
+    /// Replaces the token with a newer one of the same user.
+    pub(crate) fn renew(&self, principal: Principal, token: &str) -> Arc<Principal> {
+        let principal = Arc::new(principal);
+        let mut credential = self.credential.lock();
+        credential.principal = Arc::clone(&principal);
+        credential.renewed_with = Some(digest_of(token.as_bytes()));
+        principal
+    }
+
+    /// Whether the socket already uses this token.
+    pub(crate) fn is_renewed_with(&self, token: &str) -> bool {
+        let digest = digest_of(token.as_bytes());
+        self.credential.lock().renewed_with.is_some_and(|known| digests_equal(&known, &digest))
+    }
+
+    /// Whether the client may send another token now.
+    pub(crate) fn may_renew(&self, now: Instant) -> bool {
+        let mut credential = self.credential.lock();
+        let taken = TOKEN_LIMIT.take(credential.tokens_used_until.unwrap_or(now), now, 1);
+        if let Ok(used_until) = taken {
+            credential.tokens_used_until = Some(used_until);
+        }
+        taken.is_ok()
+    }
+
+    pub(crate) fn polling(self, is_polling: bool) -> Self {
+        Self { is_polling, ..self }
+    }
+
+    /// Whether the client polls.
+    pub(crate) fn is_polling(&self) -> bool {
+        self.is_polling
+    }
+
+    pub(crate) fn with_connect_token(self, token: Option<AuthToken>) -> Self {
+        Self { connect_token: token, ..self }
+    }
+}
+
+impl Gate {
+    pub(crate) fn new(rule: &ChannelRule) -> Self {
+        Self { join: rule.join, write: rule.write, has_owners: matches!(rule.kind, ChannelKind::Topic { .. }) }
+    }
+
+    /// Checks whether a user may join a topic.
+    ///
+    /// # Errors
+    /// If the user may not.
+    pub(crate) fn check_join(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
+        match self.owner_of(topic) {
+            Some(owner) if owner.admits(principal) => principal.check_limit(topic),
+            Some(_) => Err(AuthError::Forbidden(MissingPermission::Join)),
+            None if self.join == Access::Nobody && principal.is_server() => Ok(()),
+            None => principal.may_join(topic, self.join),
+        }
+    }
+
+    /// Checks whether a user may send on a topic.
+    ///
+    /// # Errors
+    /// If the user may not.
+    pub(crate) fn check_send(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
+        match self.owner_of(topic) {
+            Some(owner) if owner.admits(principal) || principal.may_send_to_user(topic) => principal.check_limit(topic),
+            Some(_) => Err(AuthError::Forbidden(MissingPermission::Send)),
+            None => principal.may_send(topic, self.write),
+        }
+    }
+
+    fn owner_of<'t>(&self, topic: &'t str) -> Option<TopicOwner<'t>> {
+        TopicOwner::of(topic).filter(|_| self.has_owners)
+    }
+
+    /// Whether the user of a socket may join a topic.
+    pub(crate) fn may_join(&self, socket: &SocketInfo, topic: &str) -> bool {
+        owner(socket).is_some_and(|owner| self.check_join(&owner.principal(), topic).is_ok())
+    }
+
+    /// Whether the user of a socket may send on a topic.
+    pub(crate) fn may_write(&self, socket: &SocketInfo, topic: &str) -> bool {
+        owner(socket).is_some_and(|owner| self.check_send(&owner.principal(), topic).is_ok())
+    }
+}
+
+/// The only client that may use a topic, apart from API keys with the scope `devices`. Rights on patterns of topics do not reach such a topic, and neither do
+/// API keys that can read everything. But a token can allow to send to users.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TopicOwner<'a> {
+    /// `device:ID/…` belongs to the device with this name.
+    Device(&'a str),
+    /// `user:NAME` belongs to the user in the token.
+    User(&'a str),
+}
+
+impl<'a> TopicOwner<'a> {
+    /// The owner of a topic. `None` if it belongs to nobody.
+    pub(crate) fn of(topic: &'a str) -> Option<Self> {
+        let (kind, rest) = topic.split_once(':')?;
+        let owner = rest.split('/').next().unwrap_or_default();
+        match kind {
+            "device" => Some(Self::Device(owner)),
+            "user" => Some(Self::User(owner)),
+            _ => None,
+        }
+    }
+
+    /// Whether this client may read and send on the topic.
+    pub(crate) fn admits(self, principal: &Principal) -> bool {
+        let (owner, name) = match self {
+            Self::Device(_) if principal.may_use_devices().is_ok() => return true,
+            Self::Device(id) => (id, principal.name()),
+            Self::User(user) => (user, principal.user()),
+        };
+        !owner.is_empty() && name.is_some_and(|name| **name == *owner)
+    }
+}
+
+impl Gates {
+    /// The gate of a topic. `None` if no `[[channel]]` entry serves it.
+    pub(crate) fn find(&self, topic: &str) -> Option<&Gate> {
+        self.0.iter().find(|(pattern, _)| pattern.matches(topic)).and_then(|(_, gate)| gate.as_ref())
+    }
+}
+
+impl FromIterator<(Pattern, Option<Gate>)> for Gates {
+    fn from_iter<I: IntoIterator<Item = (Pattern, Option<Gate>)>>(gates: I) -> Self {
+        Self(gates.into_iter().collect())
+    }
+}
+
+/// The token of the upgrade request. Only the demo endpoint keeps and returns it.
+pub(crate) fn connect_token(socket: &SocketInfo) -> Option<&str> {
+    owner(socket)?.connect_token.as_ref().map(AuthToken::expose)
+}
+
+/// The owner of a socket. `None` if this server did not open the socket.
+pub(crate) fn owner(socket: &SocketInfo) -> Option<&SocketOwner> {
+    socket.assigned()
+}
+
+/// Counts and logs a request with missing or insufficient credentials.
+pub(crate) fn log_denied(cause: &Denied) {
+    telemetry::refused(cause.code(), "request denied", cause);
+}
+
+/// When the credential of a user expires, on the monotonic clock.
+pub(crate) fn expiry(principal: &Principal) -> Option<Instant> {
+    let left = principal.expires_at()?.saturating_sub(unix_now());
+    Instant::now().checked_add(Duration::from_secs(left))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn topics_of_devices_and_users_have_one_owner() {
+        assert_eq!(TopicOwner::of("device:7/state"), Some(TopicOwner::Device("7")));
+        assert_eq!(TopicOwner::of("user:ann"), Some(TopicOwner::User("ann")));
+        for other in ["devices:7", "room:user:ann", "device"] {
+            assert_eq!(TopicOwner::of(other), None, "{other}");
+        }
+    }
+}

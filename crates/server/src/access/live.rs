@@ -1,0 +1,400 @@
+//! The settings that a reload can change, with everything derived from them.
+
+mod core_rules;
+mod routes;
+
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+
+use arc_swap::ArcSwap;
+use http::HeaderMap;
+use tickwire_edge::Rules;
+use tickwire_market::Symbol;
+use tickwire_pubsub::{Pattern, Payload};
+use tokio::sync::watch;
+
+pub(crate) use self::routes::Route;
+use self::routes::Routes;
+use crate::{
+    access::{
+        gate::{Denied, Gate},
+        mount::{Mount, Transport},
+        scripts::{GuardRefusal, Scripts, client_of},
+        topic_names::DerivedTopic,
+    },
+    auth::{Auth, AuthError, Identity, MissingPermission, Principal, TokenError, is_credential},
+    config::{
+        Access, AnonymousRights, AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig,
+        StateConfig, edge::SiteKey,
+    },
+};
+
+/// The settings of the room with the events of the cluster. Its history is kept for a week after the end of all nodes.
+pub(crate) static EVENTS_ROOM: RoomRule =
+    RoomRule { broadcast: Vec::new(), echo: Vec::new(), history: 1_000, history_keep: Duration::from_hours(7 * 24) };
+
+/// The settings in force. A reload replaces them as a whole. Clones share them.
+#[derive(Debug, Clone)]
+pub(crate) struct LiveSettings {
+    current: Arc<ArcSwap<Snapshot>>,
+    reloads: watch::Sender<()>,
+    /// Held from the reading of the settings in force until they are replaced.
+    pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl LiveSettings {
+    pub(crate) fn new(snapshot: Snapshot) -> Self {
+        Self {
+            current: Arc::new(ArcSwap::from_pointee(snapshot)),
+            reloads: watch::Sender::new(()),
+            changing: Arc::default(),
+        }
+    }
+
+    /// The current settings. Load them once for each request, so that the request sees one consistent state.
+    pub(crate) fn load(&self) -> Arc<Snapshot> {
+        self.current.load_full()
+    }
+
+    pub(crate) fn replace(&self, snapshot: Arc<Snapshot>) {
+        self.current.store(snapshot);
+        self.reloads.send_replace(());
+    }
+
+    /// Changes with each later reload.
+    pub(crate) fn reloads(&self) -> watch::Receiver<()> {
+        self.reloads.subscribe()
+    }
+}
+
+/// One consistent state of all settings that a reload can change.
+#[derive(Debug)]
+pub(crate) struct Snapshot {
+    pub(crate) config: Config,
+    /// `None` if the balance is turned off.
+    pub(crate) balance: Option<BalanceConfig>,
+    pub(crate) auth: Arc<Auth>,
+    /// The rights of clients without a token.
+    pub(crate) anonymous: AnonymousRights,
+    /// The keys of sites, by their names.
+    pub(crate) sites: BTreeMap<String, SiteKey>,
+    /// At an edge node, the rules of the core. They allow nothing until the core has sent them.
+    pub(crate) core_rules: Option<Arc<Rules>>,
+    /// `auth.logic`
+    pub(crate) rights_script: Option<Arc<str>>,
+    /// The scripts that the guards name. They change without a reload.
+    pub(crate) scripts: Arc<Scripts>,
+    pub(crate) mounts: Vec<Arc<Mount>>,
+    /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the entry of a topic.
+    pub(crate) channels: Vec<ChannelSetting>,
+    /// The rules of the program's own channels, in their order. Only Phoenix clients can use their topics.
+    pub(crate) own_channels: Vec<ChannelRule>,
+    routes: Routes,
+    /// The rule of the room with the events of the cluster.
+    events: Arc<RoomRule>,
+}
+
+/// A `[[channel]]` entry, ready for use.
+#[derive(Debug)]
+pub(crate) struct ChannelSetting {
+    pub(crate) rule: ChannelRule,
+    /// Decides which clients may join and send.
+    pub(crate) gate: Gate,
+    /// The settings of the rooms, if the kind is `room`.
+    pub(crate) room: Option<Arc<RoomRule>>,
+    /// The script that each way into its topics must ask.
+    pub(crate) guard: Option<Arc<str>>,
+}
+
+/// The settings of a `[[channel]]` entry for its rooms.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RoomRule {
+    /// Events that are sent to everyone else in the room.
+    pub(crate) broadcast: Vec<String>,
+    /// Events whose payload is returned in the reply.
+    pub(crate) echo: Vec<String>,
+    /// Number of recent messages that a client gets when it joins.
+    pub(crate) history: usize,
+    /// An empty room is forgotten when its newest message has this age.
+    pub(crate) history_keep: Duration,
+}
+
+impl Snapshot {
+    /// `own` has the patterns of the program's own channels.
+    pub(crate) fn new(
+        config: Config,
+        core_rules: Option<Arc<Rules>>,
+        auth: Arc<Auth>,
+        own: Vec<Pattern>,
+        scripts: Arc<Scripts>,
+    ) -> Self {
+        let mounts = Mount::all(&config);
+        let configured = config.own_channels();
+        let rule = |pattern| {
+            let rule = configured.iter().find(|rule| rule.pattern == pattern);
+            rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
+        };
+        let mut own_channels: Vec<_> = own.into_iter().map(rule).collect();
+        let (channels, routes) = match core_rules.as_deref() {
+            None => {
+                let guards = config.channel_guards();
+                let setting = |rule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
+                (config.channels.iter().map(setting).collect(), Routes::new(&config, &own_channels))
+            }
+            Some(core) => {
+                let (rules, guards): (Vec<_>, Vec<_>) = core_rules::channels(&config, core).into_iter().unzip();
+                let absent = core_rules::narrow_own_channels(&mut own_channels, core);
+                let routes = Routes::at_edge(&rules, &own_channels, absent, core_rules::has_trade_topics(core));
+                (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
+            }
+        };
+        Self {
+            balance: config.balance(),
+            anonymous: anonymous(&config, core_rules.as_deref()),
+            sites: config.site_keys(),
+            rights_script: rights_script(&config, core_rules.as_deref()),
+            core_rules,
+            scripts,
+            config,
+            auth,
+            mounts,
+            channels,
+            own_channels,
+            routes,
+            events: Arc::new(EVENTS_ROOM.clone()),
+        }
+    }
+
+    /// Whether this is an edge node.
+    pub(crate) fn is_edge(&self) -> bool {
+        self.core_rules.is_some()
+    }
+
+    /// The entry or the part of the server that serves a topic.
+    pub(crate) fn route_of(&self, topic: &str) -> Option<Route> {
+        self.routes.find(topic)
+    }
+
+    /// The `[[channel]]` entry of a topic. Topics that the server or own code serves have none.
+    pub(crate) fn channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
+        match self.routes.find(topic)? {
+            Route::Channel(index) => Some(&self.channels[index]),
+            Route::Own(_)
+            | Route::Derived
+            | Route::Trades
+            | Route::Occupancy
+            | Route::Operators
+            | Route::Internal
+            | Route::NotAtEdge => None,
+        }
+    }
+
+    /// The `[[channel]]` entry of a topic for MQTT clients.
+    ///
+    /// MQTT has no derived topics and no occupancy, and devices use names such as `stats/cpu` for their messages. So a catch-all of the kind `topic`
+    /// covers these names here. Their messages must stay among MQTT clients.
+    pub(crate) fn mqtt_channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
+        match self.routes.find(topic)? {
+            Route::Channel(index) => Some(&self.channels[index]),
+            Route::Derived | Route::Trades | Route::Occupancy => {
+                let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
+                catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
+            }
+            Route::Own(_) | Route::Operators | Route::Internal | Route::NotAtEdge => None,
+        }
+    }
+
+    /// Whether every client that may read all tickers may also read this one. An entry for some symbols can have another rule.
+    pub(crate) fn is_for_readers_of_all_tickers(&self, symbol: &Symbol) -> bool {
+        let join = |topic: &str| self.channel_of(topic).map(|setting| setting.rule.join);
+        join(&symbol.ticker_topic()) == join(&DerivedTopic::Movers.ticker_topic())
+    }
+
+    /// Whether `limits.max_connection_age` applies to the sockets of the workers.
+    pub(crate) fn sockets_have_max_age(&self) -> bool {
+        !self.balance.is_some_and(|balance| balance.replaces_max_age)
+    }
+
+    /// The settings of a room. `None` if the topic is not a room.
+    pub(crate) fn room_rule(&self, topic: &str) -> Option<&Arc<RoomRule>> {
+        match self.routes.find(topic)? {
+            Route::Channel(index) => self.channels[index].room.as_ref(),
+            Route::Operators => Some(&self.events),
+            Route::Own(_) | Route::Derived | Route::Trades | Route::Occupancy | Route::Internal | Route::NotAtEdge => {
+                None
+            }
+        }
+    }
+
+    /// The settings of a state. `None` if the topic is not a state.
+    pub(crate) fn state_rule(&self, topic: &str) -> Option<&StateConfig> {
+        match &self.channel_of(topic)?.rule.kind {
+            ChannelKind::State(rule) => Some(rule),
+            _ => None,
+        }
+    }
+
+    /// The settings of a document. `None` if the topic is not a document.
+    pub(crate) fn doc_rule(&self, topic: &str) -> Option<DocConfig> {
+        match self.channel_of(topic)?.rule.kind {
+            ChannelKind::Doc(rule) => Some(rule),
+            _ => None,
+        }
+    }
+
+    /// The mount and transport of a path.
+    pub(crate) fn transport(&self, path: &str) -> Option<(Arc<Mount>, Transport)> {
+        Mount::find(&self.mounts, path)
+    }
+
+    /// The routes of all topics. The first one that matches a topic applies.
+    pub(crate) fn routes(&self) -> impl Iterator<Item = (Pattern, Route)> {
+        self.routes.iter()
+    }
+
+    /// Identifies the user of a socket by a token or API key.
+    pub(crate) async fn identify_token(&self, token: &str, address: IpAddr) -> Result<Principal, Denied> {
+        match self.auth.identify_bearer(token).await {
+            // The demo endpoint accepts any text as a token. A text that is not a credential gives the rights of an anonymous client.
+            Err(error) if self.config.demo.enabled && self.is_not_a_credential(&error) => Ok(self.auth.anonymous()),
+            outcome => self.apply_rights(outcome?, Some(address)).await,
+        }
+    }
+
+    /// Identifies a device by its API key or token. Without one, its certificate names it. `None` for an anonymous client without any right.
+    pub(crate) async fn identify_device(
+        &self,
+        token: Option<&str>,
+        certificate: Option<String>,
+        address: IpAddr,
+    ) -> Result<Option<Principal>, Denied> {
+        let principal = match (token.filter(|token| is_credential(token)), certificate) {
+            (Some(token), _) => Box::pin(self.identify_token(token, address)).await?,
+            (None, Some(name)) => Principal::of_certificate(name.into()),
+            (None, None) => self.auth.anonymous(),
+        };
+        let rights = self.anonymous;
+        Ok((*principal.identity() != Identity::Anonymous || rights.read || rights.write).then_some(principal))
+    }
+
+    /// Identifies the sender of a request that reads or joins topics.
+    pub(crate) async fn identify_request(
+        &self,
+        headers: &HeaderMap,
+        address: Option<IpAddr>,
+    ) -> Result<Principal, Denied> {
+        self.apply_rights(self.auth.identify_request(headers).await?, address).await
+    }
+
+    /// Asks the script of `auth.logic` for the topics of a client. Until then, the client may use none.
+    pub(crate) async fn apply_rights(
+        &self,
+        principal: Principal,
+        address: Option<IpAddr>,
+    ) -> Result<Principal, Denied> {
+        let Some(script) = self.rights_script.as_ref().filter(|_| principal.awaits_limit()) else {
+            return Ok(principal);
+        };
+        // Nodes without the script must not pay for the size of this future.
+        let patterns = Box::pin(self.scripts.rights(script, &principal, address)).await?;
+        Ok(self.auth.apply_limit(principal, patterns))
+    }
+
+    /// The guard of a topic.
+    pub(crate) fn guard_of(&self, topic: &str) -> Option<&Arc<str>> {
+        self.channel_of(topic)?.guard.as_ref()
+    }
+
+    /// Whether the members of a topic must join again, because it has another guard than `before`, or is closed to clients now.
+    pub(crate) fn needs_new_join(&self, before: &Self, topic: &str) -> bool {
+        let is_closed = |live: &Self| live.channel_of(topic).is_some_and(|setting| setting.rule.join == Access::Nobody);
+        self.guard_of(topic) != before.guard_of(topic) || (is_closed(self) && !is_closed(before))
+    }
+
+    /// Checks that a client does not read the private state of a script, whatever the settings allow.
+    pub(crate) fn check_private(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
+        match self.scripts.hides(topic) && !principal.is_server() {
+            true => Err(AuthError::Forbidden(MissingPermission::Join)),
+            false => Ok(()),
+        }
+    }
+
+    /// Asks the guard of a topic whether a client of the HTTP API may read it once. To the script, the client joins and leaves.
+    pub(crate) async fn pass_guard(
+        &self,
+        principal: &Principal,
+        address: Option<IpAddr>,
+        topic: &str,
+    ) -> Result<(), GuardRefusal> {
+        let Some(guard) = self.guard_of(topic).filter(|_| !principal.is_server()) else { return Ok(()) };
+        self.scripts.join(guard, client_of(principal, address), topic, Payload::empty()).await.map(drop)
+    }
+
+    /// Checks the right to write to a room or a state over the APIs, which call no guard. So `auth.publish = "open"` does not reach guarded topics,
+    /// or the states of scripts.
+    pub(crate) fn check_server(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
+        match (self.guard_of(topic).is_some() || self.scripts.trusts(topic)) && !principal.is_server() {
+            true => Err(AuthError::Unauthorized {
+                needed: "an API key with the scope \"publish\", because a script guards or uses the topic",
+            }),
+            false => principal.check_limit(topic),
+        }
+    }
+
+    /// Whether a refused token cannot be a credential of this node. If keys for tokens are configured, everything with the form of a token counts as
+    /// a credential.
+    fn is_not_a_credential(&self, error: &AuthError) -> bool {
+        let jwt = &self.config.auth.jwt;
+        let has_keys =
+            jwt.hs256_secret.is_some() || !jwt.pem.is_empty() || jwt.jwks_file.is_some() || jwt.jwks_url.is_some();
+        match error {
+            AuthError::KeyUnknown
+            | AuthError::TokensOff
+            | AuthError::TokenInvalid(TokenError::Malformed | TokenError::TooLong { .. }) => true,
+            AuthError::TokenInvalid(_) => !has_keys,
+            _ => false,
+        }
+    }
+}
+
+impl ChannelSetting {
+    fn new(rule: &ChannelRule, guard: Option<Arc<str>>) -> Self {
+        let room = match &rule.kind {
+            ChannelKind::Ticker
+            | ChannelKind::Occupancy
+            | ChannelKind::State(_)
+            | ChannelKind::Doc(_)
+            | ChannelKind::Topic { .. } => None,
+            ChannelKind::Room { broadcast, echo, history, history_keep } => Some(Arc::new(RoomRule {
+                broadcast: broadcast.clone(),
+                echo: echo.clone(),
+                history: *history,
+                history_keep: *history_keep,
+            })),
+        };
+        Self { gate: Gate::new(rule), rule: rule.clone(), room, guard }
+    }
+}
+
+fn anonymous(config: &Config, core_rules: Option<&Rules>) -> AnonymousRights {
+    core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, core))
+}
+
+fn rights_script(config: &Config, core_rules: Option<&Rules>) -> Option<Arc<str>> {
+    core_rules.map_or_else(|| config.rights_script(), |core| core.rights_script.as_deref().map(Arc::from))
+}
+
+/// Verifies the credentials that the node accepts. If no API key is configured, the development key is one of them.
+pub(crate) fn new_auth(
+    config: &Config,
+    core_rules: Option<&Rules>,
+    development_key: Option<&DevKey>,
+    before: Option<&Auth>,
+) -> Auth {
+    let mut accepted = AuthConfig { anonymous: anonymous(config, core_rules), ..config.auth.clone() };
+    if let Some(key) = development_key.filter(|_| DevKey::is_wanted(config)) {
+        key.allow(&mut accepted);
+    }
+    let sites = config.site_keys().into_iter().map(|(name, site)| (name, site.allow)).collect();
+    let auth = before.map_or_else(|| Auth::new(&accepted), |before| before.with_config(&accepted));
+    auth.with_limits(rights_script(config, core_rules).is_some()).with_sites(sites)
+}

@@ -1,0 +1,168 @@
+//! Finds the route of a topic: a `[[channel]]` entry or a part of the server. All transports use this one table, so they cannot disagree.
+
+use tickwire_channels::Pattern;
+use tickwire_market::TRADES_PREFIX;
+use tickwire_presence::OCCUPANCY_PREFIX;
+
+use crate::{
+    access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, INTERNAL_PREFIX, OWN_STATE_PREFIX},
+    config::{ChannelKind, ChannelRule, Config},
+};
+
+/// The entry or the part of the server that serves a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Route {
+    /// The `[[channel]]` entry with this index.
+    Channel(usize),
+    /// The own channel with this index in the program.
+    Own(usize),
+    /// Bars, statistics and movers, which have the rights of their ticker.
+    Derived,
+    /// The trades of a symbol, which have the rights of its ticker.
+    Trades,
+    /// Events of presence that no entry of the kind `occupancy` offers to clients.
+    Occupancy,
+    /// Events that only API keys can follow.
+    Operators,
+    /// Messages of the server that no client may read or send.
+    Internal,
+    /// Rooms, documents and occupancy at an edge node.
+    NotAtEdge,
+}
+
+/// The routes of all topics. The first one that matches a topic applies.
+#[derive(Debug)]
+pub(super) struct Routes(Vec<(Pattern, Route)>);
+
+impl Routes {
+    pub(super) fn new(config: &Config, own: &[ChannelRule]) -> Self {
+        let absent = config.own_channels().into_iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
+        Self::of(&config.channels, own, absent.map(|rule| rule.pattern).collect(), config.reserves_trade_topics())
+    }
+
+    /// The routes of an edge node, which serves only tickers, states and the messages of devices.
+    pub(super) fn at_edge(channels: &[ChannelRule], own: &[ChannelRule], absent: Vec<Pattern>, trades: bool) -> Self {
+        let mut routes = Self::of(channels, own, absent, trades);
+        for (_, route) in &mut routes.0 {
+            if let Route::Channel(index) = *route
+                && !matches!(
+                    channels[index].kind,
+                    ChannelKind::Ticker | ChannelKind::State(_) | ChannelKind::Topic { .. }
+                )
+            {
+                *route = Route::NotAtEdge;
+            }
+        }
+        routes
+    }
+
+    /// `absent` has the own channels that this program lacks.
+    fn of(channels: &[ChannelRule], own: &[ChannelRule], absent: Vec<Pattern>, reserves_trades: bool) -> Self {
+        let mut routes = vec![
+            (Pattern::Prefix(INTERNAL_PREFIX.into()), Route::Internal),
+            (Pattern::Exact(CLUSTER_EVENTS.into()), Route::Operators),
+            (Pattern::Exact(DEVICE_EVENTS.into()), Route::Operators),
+        ];
+        routes.extend(own.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::Own(index))));
+        // Other nodes may have these channels, so a catch-all must not open their topics.
+        routes.extend(absent.into_iter().map(|pattern| (pattern, Route::Internal)));
+        // Up to version 0.3.0, any entry that matches these names has served them.
+        let trades =
+            [(Pattern::Prefix(TRADES_PREFIX.into()), Route::Trades), (DerivedTopic::active_pattern(), Route::Derived)];
+        routes.extend(trades.iter().filter(|_| reserves_trades).cloned());
+        let mut built_in: Vec<_> = DerivedTopic::patterns().map(|pattern| (pattern, Route::Derived)).collect();
+        built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
+        // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
+        if channels.iter().chain(own).any(|rule| rule.presence) {
+            built_in.push((Pattern::Prefix(OCCUPANCY_PREFIX.into()), Route::Occupancy));
+        }
+        for (index, rule) in channels.iter().enumerate() {
+            routes.extend(built_in.extract_if(.., |(names, _)| is_catch_all_for(&rule.pattern, names)));
+            routes.push((rule.pattern.clone(), Route::Channel(index)));
+        }
+        routes.extend(built_in);
+        routes.extend(trades);
+        Self(routes)
+    }
+
+    pub(super) fn find(&self, topic: &str) -> Option<Route> {
+        self.0.iter().find(|(pattern, _)| pattern.matches(topic)).map(|(_, route)| *route)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (Pattern, Route)> {
+        self.0.iter().cloned()
+    }
+}
+
+/// Whether an entry matches built-in names only by accident, as `*` and `s*` match `stats:`. An entry that spells out their first word is meant
+/// for them.
+fn is_catch_all_for(entry: &Pattern, built_in: &Pattern) -> bool {
+    let Pattern::Prefix(prefix) = entry else { return false };
+    let (Pattern::Exact(names) | Pattern::Prefix(names)) = built_in;
+    let first_word = names.split(':').next().unwrap_or_default();
+    first_word.starts_with(&**prefix) && first_word.len() > prefix.len()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn routes(channels: &str) -> Routes {
+        Routes::new(&Config::parse("t.toml", &format!("channel = [{channels}]")).unwrap(), &[])
+    }
+
+    #[test]
+    fn built_in_names_match_before_a_catch_all() {
+        let routes = routes("{pattern = 's*', kind = 'room'}, {pattern = '*', kind = 'state'}");
+        for (topic, expected) in [
+            ("stats:EURUSD", Route::Derived),
+            ("bars:EURUSD:1m", Route::Derived),
+            ("top:movers", Route::Derived),
+            ("events:cluster", Route::Operators),
+            ("events:devices", Route::Operators),
+            ("\u{1}room:1", Route::Internal),
+            ("stats", Route::Channel(0)),
+            ("top:scores", Route::Channel(1)),
+            ("top:active", Route::Channel(1)),
+            ("occupancy:kitchen", Route::Channel(1)),
+        ] {
+            assert_eq!(routes.find(topic), Some(expected), "{topic}");
+        }
+    }
+
+    #[test]
+    fn entry_that_names_a_built_in_topic_keeps_it() {
+        let routes = routes(
+            "{pattern = 'stats:cpu*', kind = 'room'}, {pattern = 'top*', kind = 'room'}, {pattern = '*', kind = 'doc'}",
+        );
+        assert_eq!(routes.find("stats:cpu0"), Some(Route::Channel(0)));
+        assert_eq!(routes.find("top:movers"), Some(Route::Channel(1)));
+        assert_eq!(routes.find("stats:EURUSD"), Some(Route::Derived));
+    }
+
+    #[test]
+    fn entry_that_matches_the_topics_of_trades_keeps_them_until_they_are_reserved() {
+        assert_eq!(routes("{pattern = 'room:*', kind = 'room'}").find("trades:A"), Some(Route::Trades));
+        let catch_all = "channel = [{pattern = '*', kind = 'room'}]";
+        for (topics, expected) in [(false, Route::Channel(0)), (true, Route::Trades)] {
+            let config = Config::parse("t.toml", &format!("{catch_all}\ntrades.topics = {topics}")).unwrap();
+            assert_eq!(Routes::new(&config, &[]).find("trades:A"), Some(expected));
+        }
+    }
+
+    #[test]
+    fn occupancy_needs_its_own_entry() {
+        let catch_all = "{pattern = '*', kind = 'room', presence = true}";
+        assert_eq!(routes(catch_all).find("occupancy:room:*"), Some(Route::Occupancy));
+        let both = routes(&format!("{{pattern = 'occupancy:room:*', kind = 'occupancy'}}, {catch_all}"));
+        assert_eq!(both.find("occupancy:room:1"), Some(Route::Channel(0)));
+        assert_eq!(both.find("occupancy:*"), Some(Route::Occupancy));
+    }
+
+    #[test]
+    fn no_entry_opens_internal_topics() {
+        let routes = routes(r#"{pattern = "\u0001*", kind = 'state'}, {pattern = 'events:*', kind = 'room'}"#);
+        assert_eq!(routes.find("\u{1}mqtt"), Some(Route::Internal));
+        assert_eq!(routes.find("events:cluster"), Some(Route::Operators));
+    }
+}

@@ -1,0 +1,10 @@
+//! Decides which clients are admitted, and which rights they have.
+
+pub(crate) mod admission;
+pub(crate) mod disconnect;
+pub(crate) mod event_source;
+pub(crate) mod gate;
+pub(crate) mod live;
+pub(crate) mod mount;
+pub(crate) mod scripts;
+pub(crate) mod topic_names;

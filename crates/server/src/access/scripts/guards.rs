@@ -1,0 +1,229 @@
+//! The questions that ports ask a guard. A guard that fails or is missing refuses.
+
+use std::{net::IpAddr, sync::Arc};
+
+use http::StatusCode;
+use tickwire_logic::{Answer, Call, Client, ClientKind, Hook};
+use tickwire_pubsub::{Pattern, Payload};
+use tokio::sync::oneshot;
+
+use super::{Caller, Release, Script, Scripts, Verdict, job::Callback};
+use crate::{
+    auth::{Identity, Principal},
+    runtime::telemetry,
+};
+
+/// Why a client does not pass a guard. The error of a script is only in the log.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum GuardRefusal {
+    /// With the reason that the script has given.
+    #[error("a script of the server refuses this: {0}")]
+    Refused(String),
+    #[error("the script that checks this has failed; see the server log")]
+    Failed,
+    #[error("the node does not have the script that checks this; try again in a moment")]
+    Unavailable,
+    #[error("the script that checks this is overloaded; try again in a moment")]
+    Busy,
+}
+
+impl GuardRefusal {
+    /// The stable code of `docs/codes.md`.
+    pub(crate) fn code(&self) -> &'static str {
+        match self {
+            Self::Refused(_) => "logic_refused",
+            Self::Failed => "logic_failed",
+            Self::Unavailable => "logic_unavailable",
+            Self::Busy => "busy",
+        }
+    }
+
+    /// The reason in the error reply to a Phoenix client.
+    pub(crate) fn reason(&self) -> &str {
+        match self {
+            Self::Refused(reason) => reason,
+            other => other.code(),
+        }
+    }
+
+    /// Whether the same request may pass in a moment.
+    pub(crate) fn is_temporary(&self) -> bool {
+        matches!(self, Self::Unavailable | Self::Busy)
+    }
+
+    pub(crate) fn status(&self) -> StatusCode {
+        if self.is_temporary() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::FORBIDDEN }
+    }
+}
+
+/// A client as scripts see it.
+pub(crate) fn client_of(principal: &Principal, address: Option<IpAddr>) -> Client {
+    let kind = match principal.identity() {
+        Identity::User(_) => ClientKind::Token,
+        Identity::ApiKey(_) => ClientKind::Key,
+        Identity::Certificate(_) => ClientKind::Certificate,
+        Identity::Anonymous => ClientKind::Anonymous,
+    };
+    Client { user: principal.name().cloned(), kind, address: address.map(|it| it.to_canonical()), claims: None }
+}
+
+/// A client that a guard has let in. Dropping it calls `leave`.
+#[derive(Debug)]
+pub(crate) struct Member {
+    scripts: Arc<Scripts>,
+    script: Arc<Script>,
+    client: Client,
+    topic: Arc<str>,
+}
+
+/// An accepted join.
+#[derive(Debug)]
+pub(crate) struct Admission {
+    pub(crate) member: Member,
+    /// The value for the reply.
+    pub(crate) extra: Option<Payload>,
+    pub(crate) release: Release,
+}
+
+impl Scripts {
+    /// Asks for the topics that a client may use. The port reports a refusal, as it does for credentials.
+    pub(crate) async fn rights(
+        &self,
+        name: &str,
+        principal: &Principal,
+        address: Option<IpAddr>,
+    ) -> Result<Vec<Pattern>, GuardRefusal> {
+        let script = self.find(name).ok_or(GuardRefusal::Unavailable)?;
+        let claims = principal.claims().and_then(|claims| serde_json::from_slice(claims).ok());
+        match self.ask(&script, Call::Rights { client: Client { claims, ..client_of(principal, address) } }).await? {
+            Answer::Rights(patterns) => Ok(patterns),
+            _ => Err(GuardRefusal::Failed),
+        }
+    }
+
+    /// Asks whether a client may join a topic. Refusals are reported here.
+    pub(crate) async fn join(
+        self: &Arc<Self>,
+        name: &str,
+        client: Client,
+        topic: &str,
+        params: Payload,
+    ) -> Result<Admission, GuardRefusal> {
+        self.ask_join(name, client.clone(), topic, params)
+            .await
+            .inspect_err(|refusal| self.report(name, &client, refusal))
+    }
+
+    async fn ask_join(
+        self: &Arc<Self>,
+        name: &str,
+        client: Client,
+        topic: &str,
+        params: Payload,
+    ) -> Result<Admission, GuardRefusal> {
+        let script = self.find(name).ok_or(GuardRefusal::Unavailable)?;
+        let topic: Arc<str> = topic.into();
+        let call = Call::Join { client: client.clone(), topic: Arc::clone(&topic), params };
+        let (sender, admission) = oneshot::channel();
+        let scripts = Arc::clone(self);
+        let joined = Arc::clone(&script);
+        // If the client has given up in the meantime, the member is dropped here. So each accepted join has its `leave`.
+        let admit = move |verdict, release| {
+            let admitted = accepted(verdict).map(|extra| Admission {
+                member: Member { scripts, script: joined, client, topic },
+                extra,
+                release,
+            });
+            drop(sender.send(admitted));
+        };
+        self.call(&script, call, Caller::anywhere(admit));
+        admission.await.unwrap_or(Err(GuardRefusal::Unavailable))
+    }
+
+    /// Asks whether a message may be sent. `decided` gets the payload to send. Refusals are reported here.
+    pub(crate) fn message(
+        &self,
+        name: &str,
+        message: GuardedMessage,
+        caller: fn(Callback) -> Caller,
+        decided: impl FnOnce(Result<Payload, GuardRefusal>, Release) + Send + 'static,
+    ) {
+        let GuardedMessage { client, topic, event, payload } = message;
+        let Some(script) = self.find(name) else {
+            self.report(name, &client, &GuardRefusal::Unavailable);
+            return decided(Err(GuardRefusal::Unavailable), Release::default());
+        };
+        let call = Call::Message { client, topic, event, payload: payload.clone() };
+        let subject = call.subject();
+        let guard = Arc::clone(&script);
+        let decide = move |verdict, release| {
+            let decision = accepted(verdict).map(|replaced| replaced.map_or(payload, canonical));
+            decided(decision.inspect_err(|refusal| report(&guard.label_for(&subject), refusal)), release);
+        };
+        self.call(&script, call, caller(Box::new(decide)));
+    }
+
+    /// Whether a client that cannot wait for `join` may use the topics of a guard. That is so if its version has no such hook. `None` while the
+    /// node lacks that version.
+    pub(crate) fn admits_without_join(&self, name: &str, principal: &Principal) -> Option<bool> {
+        let script = self.find(name)?;
+        let version = script.version_for(principal.name().map_or("", |user| user)).filter(|it| it.guards_topics())?;
+        // The share of an anonymous client depends on its address, which is not known here.
+        Some(!if principal.name().is_some() {
+            version.manifest().has(Hook::Join)
+        } else {
+            script.running().has(Hook::Join)
+        })
+    }
+
+    /// Counts and logs a refusal.
+    pub(crate) fn report(&self, name: &str, client: &Client, refusal: &GuardRefusal) {
+        report(&self.find(name).map_or_else(|| name.to_owned(), |script| script.label_for(&client.subject())), refusal);
+    }
+}
+
+/// The message of a client, for the hook `message`.
+#[derive(Debug)]
+pub(crate) struct GuardedMessage {
+    pub(crate) client: Client,
+    pub(crate) topic: Arc<str>,
+    pub(crate) event: Arc<str>,
+    pub(crate) payload: Payload,
+}
+
+/// Counts and logs a refusal.
+fn report(label: &str, refusal: &GuardRefusal) {
+    telemetry::refused(refusal.code(), "a guard refuses a client", &format_args!("{label}: {}", refusal.reason()));
+}
+
+fn accepted(verdict: Verdict) -> Result<Option<Payload>, GuardRefusal> {
+    match verdict? {
+        Answer::Accept(value) => Ok(value),
+        Answer::Refuse(reason) => Err(GuardRefusal::Refused(reason)),
+        _ => Err(GuardRefusal::Failed),
+    }
+}
+
+/// JSON from a script in the form of JSON from clients: on one line, and with each key once.
+pub(crate) fn canonical(payload: Payload) -> Payload {
+    match payload {
+        Payload::Json(json) => tickwire_channels::json::canonical(&json).map_or(Payload::Binary(json), Payload::Json),
+        binary => binary,
+    }
+}
+
+impl Script {
+    /// `NAME@VERSION` for a user, symbol or device.
+    fn label_for(&self, subject: &str) -> String {
+        self.version_for(subject).map_or_else(|| self.name.to_string(), |version| version.stats.label.clone())
+    }
+}
+
+impl Drop for Member {
+    fn drop(&mut self) {
+        if self.script.running().has(Hook::Leave) {
+            let call = Call::Leave { client: std::mem::take(&mut self.client), topic: Arc::clone(&self.topic) };
+            self.scripts.call(&self.script, call, Caller::Nobody);
+        }
+    }
+}

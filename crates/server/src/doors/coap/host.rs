@@ -1,0 +1,326 @@
+//! Gives the gateway credentials, rights, tickers and rooms.
+
+use std::{
+    future::ready,
+    net::{IpAddr, SocketAddr},
+    num::NonZeroU32,
+    sync::Arc,
+    task::{Context, Poll},
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use ring::rand::{SecureRandom as _, SystemRandom};
+use tickwire_broker::{Credential, Filter, Message, Published, Route, SessionId, UserDelivery};
+use tickwire_coap::{Followed, Host, LiveTopic, Peer, Permit, Refusal, RefusalKind};
+use tickwire_market::{LatestError, Moment};
+use tickwire_mqtt::Reason;
+use tickwire_pubsub::{MemberState, NodeId, Topic};
+
+use crate::{
+    access::{
+        admission::{ConnectionLimiter, LimitExceeded},
+        gate::Denied,
+        live::RoomRule,
+        topic_names::MQTT_TRADES_PREFIX,
+    },
+    auth::{Auth, Identity, Principal, unix_now},
+    reading::{
+        followed::FollowedTopic,
+        streams::{StreamEnd, StreamRegistry, StreamSubscription, SubscribeError, TopicSource},
+    },
+    runtime::telemetry,
+    topics::messages::{
+        GUARD_MISSING, Hub, Place, RoomSender, ShownTopic, Topics, is_to_user, marked, name_of, principal_of,
+        room_event, route_of, session_id, with_sender,
+    },
+};
+
+/// The parts of the node that the gateway uses in addition to the hub.
+#[derive(Debug)]
+pub(crate) struct CoapParts {
+    pub(crate) streams: Arc<StreamRegistry>,
+    pub(crate) limiter: Arc<ConnectionLimiter>,
+}
+
+/// The node, as its CoAP gateway sees it.
+#[derive(Debug)]
+pub(super) struct CoapHost {
+    hub: Arc<Hub>,
+    parts: CoapParts,
+    node: u64,
+}
+
+type Answer<T> = BoxFuture<'static, Result<T, Refusal>>;
+
+/// A node that has restarted has none of its former clients.
+fn number_of(node: &NodeId) -> u64 {
+    (node.fingerprint() ^ node.incarnation).max(1)
+}
+
+fn denied(reason: Reason, topic: &str) -> Refusal {
+    let topic = ShownTopic(topic);
+    match reason {
+        Reason::NotAuthorized => RefusalKind::Forbidden.because(format!("the client has no right to {topic}")),
+        GUARD_MISSING => RefusalKind::Busy.because(format!("the node does not have the guard of {topic}")),
+        _ => RefusalKind::BadRequest.because(format!("{topic} is not a topic such as \"ticker/EURUSD\"")),
+    }
+}
+
+fn over_limit(exceeded: LimitExceeded) -> Refusal {
+    RefusalKind::TooManyRequests.because(format!("{}; see {}", exceeded.code(), exceeded.key()))
+}
+
+fn not_followed(error: SubscribeError) -> Refusal {
+    let kind = match error {
+        SubscribeError::Denied { .. } => RefusalKind::Forbidden,
+        SubscribeError::Guard { ref cause, .. } if !cause.is_temporary() => RefusalKind::Forbidden,
+        _ if error.wrong_name().is_some() => RefusalKind::NotFound,
+        _ => RefusalKind::Busy,
+    };
+    kind.because(error.to_string())
+}
+
+fn credential_of(identified: Result<Principal, Denied>) -> Result<Credential, Refusal> {
+    match identified {
+        Ok(principal) => Ok(Arc::new(principal)),
+        Err(error) if error.is_temporary() => Err(RefusalKind::Busy.because(error.to_string())),
+        Err(error) => Err(RefusalKind::Unauthorized.because(error.to_string())),
+    }
+}
+
+fn when_published(published: Published) -> Answer<()> {
+    Box::pin(async move { Ok(published.result().await.map(drop)?) })
+}
+
+impl CoapHost {
+    pub(super) fn new(hub: Arc<Hub>, parts: CoapParts) -> Self {
+        Self { node: number_of(hub.parts.peers.local()), hub, parts }
+    }
+
+    /// The secret and the owner of the API key with this name.
+    pub(super) fn pre_shared_key(&self, name: &str) -> Option<(Vec<u8>, Credential)> {
+        let live = self.hub.live();
+        let (secret, principal) = live.auth.pre_shared_key(name, unix_now())?;
+        Some((secret.to_vec(), Arc::new(principal)))
+    }
+
+    /// Asks the script for the rights of a pre-shared key. `None` if no script limits it.
+    pub(super) fn apply_rights(&self, credential: &Credential, peer: Peer) -> Option<Answer<Credential>> {
+        let principal = Some(principal_of(credential)).filter(|principal| principal.awaits_limit())?.clone();
+        let live = self.hub.live();
+        Some(Box::pin(async move { credential_of(live.apply_rights(principal, Some(peer.address.ip())).await) }))
+    }
+
+    fn place_of(&self, credential: &Credential, filter: &Filter) -> Result<Place, Refusal> {
+        let live = self.hub.live();
+        let place = Topics(&live).may_subscribe(principal_of(credential), filter);
+        let place = place.map_err(|reason| denied(reason, filter.as_str()))?;
+        let is_live = !matches!(place, Place::Messages) || filter.levels().starts_with("ticker/");
+        if is_live && (filter.has_wildcard() || filter.group().is_some()) {
+            return Err(RefusalKind::BadRequest.because("observe each ticker and room by its name"));
+        }
+        if name_of(filter.levels()).is_some_and(|name| name.starts_with(MQTT_TRADES_PREFIX)) {
+            return Err(RefusalKind::NotFound.because("trades are not available over CoAP"));
+        }
+        Ok(place)
+    }
+
+    fn send(
+        &self,
+        credential: &Credential,
+        mut message: Message,
+        event: Option<&str>,
+        address: IpAddr,
+    ) -> Result<Answer<()>, Refusal> {
+        let principal = principal_of(credential);
+        let topic = Arc::clone(&message.topic);
+        let live = self.hub.live();
+        let (name, room) = Topics(&live).may_publish(principal, &topic).map_err(|reason| denied(reason, &topic))?;
+        if let Some(rule) = room {
+            return self.send_in_room(&rule, &name, &message, event, RoomSender { principal, address, origin: None });
+        }
+        if !is_to_user(&name) || message.retain && message.is_empty() {
+            return Ok(when_published(self.hub.broker.publish(message)));
+        }
+        let invalid =
+            || RefusalKind::BadRequest.because("a message to a user is JSON or text, from a client with a name");
+        message.payload = with_sender(&message.payload, principal).ok_or_else(invalid)?;
+        let sent = self.hub.broker.send_to_user(message);
+        Ok(Box::pin(async move {
+            match sent.await? {
+                UserDelivery::Delivered | UserDelivery::Kept => Ok(()),
+                UserDelivery::Offline => Err(RefusalKind::Offline.because("the user has no connection and no session")),
+            }
+        }))
+    }
+
+    fn send_in_room(
+        &self,
+        rule: &RoomRule,
+        name: &str,
+        message: &Message,
+        event: Option<&str>,
+        from: RoomSender<'_>,
+    ) -> Result<Answer<()>, Refusal> {
+        if message.retain {
+            return Err(RefusalKind::BadRequest.because("a room retains nothing"));
+        }
+        let unknown = || RefusalKind::Forbidden.because(format!("the room sends only the events {:?}", rule.broadcast));
+        let event = room_event(rule, event).ok_or_else(unknown)?;
+        let room = Topic::new(name).map_err(|_| denied(Reason::InvalidTopic, &message.topic))?;
+        Ok(when_published(self.hub.send_in_room(rule, &room, event, &message.payload, from)))
+    }
+}
+
+impl Host for CoapHost {
+    fn fill_random(&self, bytes: &mut [u8]) {
+        SystemRandom::new().fill(bytes).expect("the system has given random bytes at the start");
+    }
+
+    fn unix_us(&self) -> i64 {
+        Moment::now().unix_us
+    }
+
+    fn node(&self) -> u64 {
+        self.node
+    }
+
+    fn is_serving(&self, node: u64) -> bool {
+        let view = self.hub.parts.peers.view();
+        view.members().iter().any(|it| number_of(&it.node) == node && it.linked && it.state != MemberState::Draining)
+    }
+
+    fn identify(&self, secret: &str, from: SocketAddr) -> Answer<Credential> {
+        let live = self.hub.live();
+        let secret = secret.to_owned();
+        Box::pin(async move {
+            let identified =
+                async { live.apply_rights(live.auth.identify_bearer(&secret).await?, Some(from.ip())).await };
+            credential_of(identified.await)
+        })
+    }
+
+    fn anonymous(&self) -> Option<Credential> {
+        let live = self.hub.live();
+        let rights = live.anonymous;
+        (rights.read || rights.write).then(|| Arc::new(live.auth.anonymous()) as _)
+    }
+
+    fn session_id(&self, credential: &Credential, client_id: &str) -> SessionId {
+        session_id(principal_of(credential), client_id)
+    }
+
+    fn name_of<'a>(&self, credential: &'a Credential) -> Option<&'a str> {
+        principal_of(credential).name().map(|name| &**name)
+    }
+
+    fn valid_for(&self, credential: &Credential) -> Option<Duration> {
+        Some(Duration::from_secs(principal_of(credential).expires_at()?.saturating_sub(unix_now())))
+    }
+
+    fn save(&self, credential: &Credential) -> Vec<u8> {
+        Auth::save_login(principal_of(credential))
+    }
+
+    fn restore(&self, saved: &[u8]) -> Option<Credential> {
+        Some(Arc::new(self.hub.live().auth.restore_login(saved, unix_now())?))
+    }
+
+    fn pace_login(&self, address: SocketAddr) -> Result<(), Refusal> {
+        let admission = &self.parts.limiter.admission;
+        if admission.is_direct(address.ip()) {
+            admission.pace(address.ip(), Instant::now()).map_err(over_limit)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn admit(&self, credential: &Credential, peer: Peer) -> Result<Option<Permit>, Refusal> {
+        let admission = &self.parts.limiter.admission;
+        // The listener has counted a connection for its address.
+        let is_counted = peer.transport.is_reliable() || !admission.is_direct(peer.address.ip());
+        let address = if is_counted { None } else { admission.request(peer.address.ip()).map_err(over_limit)? };
+        let user = match principal_of(credential).identity() {
+            Identity::User(Some(user)) => admission.user(user).map_err(over_limit)?,
+            _ => None,
+        };
+        Ok((address.is_some() || user.is_some()).then(|| Box::new((address, user)) as _))
+    }
+
+    fn requests_per_second(&self) -> Option<NonZeroU32> {
+        NonZeroU32::new(self.hub.live().config.limits.messages_per_second)
+    }
+
+    fn route(&self, credential: &Credential, filter: &Filter) -> Result<Route, Refusal> {
+        Ok(route_of(principal_of(credential), filter, &self.place_of(credential, filter)?))
+    }
+
+    fn newest(&self, credential: &Credential, filter: &Filter) -> Answer<Option<Bytes>> {
+        let place = self.place_of(credential, filter);
+        let room = name_of(filter.levels()).and_then(|name| Topic::new(&name).ok());
+        let hub = Arc::clone(&self.hub);
+        Box::pin(async move {
+            match (place?, room) {
+                (Place::Ticker(symbol), _) => match hub.parts.market.latest(&symbol).wait().await {
+                    Ok(latest) => Ok(Some(marked(latest.quote, latest.status))),
+                    Err(LatestError::UnknownSymbol) => Ok(None),
+                    Err(error @ LatestError::OwnerUnreachable) => Err(RefusalKind::Busy.because(error.to_string())),
+                },
+                (Place::Room(rule), Some(room)) if rule.history > 0 => {
+                    if !hub.parts.rooms.knows(rule.history, &room) {
+                        return Err(RefusalKind::Busy.because("the node waits for the other nodes of its cluster"));
+                    }
+                    let last = hub.parts.rooms.rules.recent(rule.history, &room).await.pop();
+                    Ok(last.map(|entry| entry.payload))
+                }
+                _ => Ok(None),
+            }
+        })
+    }
+
+    fn follow(&self, credential: &Credential, filter: &Filter) -> Answer<Followed> {
+        let principal = principal_of(credential);
+        let streams = &self.parts.streams;
+        let found = FollowedTopic::find(streams, principal, filter).and_then(|topic| {
+            Ok((StreamSubscription::new(streams, principal, "coap", None)?.without_max_age(), topic))
+        });
+        Box::pin(async move {
+            let (stream, topic) = found.map_err(not_followed)?;
+            let is_ticker = matches!(topic.source, TopicSource::Ticker(_));
+            let mut topic = FollowedTopic::open(stream, topic).await.map_err(not_followed)?;
+            Ok(Followed { first: topic.payloads.pop_front(), is_ticker, topic: Box::new(topic) })
+        })
+    }
+
+    fn may_publish(&self, credential: &Credential, topic: &str) -> Result<(), Refusal> {
+        let live = self.hub.live();
+        Topics(&live).may_publish(principal_of(credential), topic).map(drop).map_err(|reason| denied(reason, topic))
+    }
+
+    fn publish(&self, credential: &Credential, message: Message, event: Option<&str>, from: SocketAddr) -> Answer<()> {
+        self.send(credential, message, event, from.ip()).unwrap_or_else(|refusal| Box::pin(ready(Err(refusal))))
+    }
+
+    fn refused(&self, address: SocketAddr, refusal: &Refusal) {
+        telemetry::refused(
+            refusal.kind.code(),
+            "a CoAP client is refused",
+            &format_args!("{address}: {}", refusal.detail),
+        );
+    }
+
+    fn warn(&self, address: SocketAddr, reason: &'static str, what: &'static str) {
+        telemetry::warn(reason, what, &address);
+    }
+}
+
+impl LiveTopic for FollowedTopic {
+    fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Refusal>> {
+        Self::poll_next(self, context).map_err(|end| match end {
+            StreamEnd::TokenExpired => RefusalKind::Unauthorized.because("the token has expired; log in again"),
+            end => RefusalKind::Busy.because(format!("{}; observe again", end.as_str())),
+        })
+    }
+}

@@ -1,0 +1,180 @@
+//! Bars, statistics and movers as messages of `Subscribe`.
+
+use serde::{Deserialize, de::DeserializeOwned};
+use tickwire_proto::v1::{self as pb, subscribe_response::Message};
+use tickwire_pubsub::{Broadcast, Topic};
+
+use crate::{access::topic_names::DerivedTopic, reading::streams::TopicSource};
+
+/// Whether an event belongs to a derived topic. Rooms cannot be subscribed to over gRPC, so their events do not matter.
+pub(super) fn is_event(event: &str) -> bool {
+    matches!(event, "bar_update" | "bar" | "stats" | "movers" | "active")
+}
+
+/// The message for an event.
+pub(super) fn event(broadcast: &Broadcast) -> Option<pb::SubscribeResponse> {
+    let payload = broadcast.payload.bytes();
+    let message = match &*broadcast.event {
+        "bar_update" => Message::BarUpdate(read::<Bar>(payload)?.into()),
+        "bar" => Message::Bar(read::<Bar>(payload)?.into()),
+        "stats" => Message::Statistics(read::<Statistics>(payload)?.into()),
+        "movers" => Message::Movers(read::<Movers>(payload)?.into()),
+        "active" => Message::Active(read::<Active>(payload)?.into()),
+        _ => return None,
+    };
+    Some(pb::SubscribeResponse { topic: broadcast.topic.to_string(), message: Some(message) })
+}
+
+/// The first message of a topic. `value` is the join reply.
+pub(super) fn snapshot(topic: &Topic, source: &TopicSource, value: &[u8]) -> Option<pb::SubscribeResponse> {
+    let TopicSource::Derived(source) = source else { return None };
+    let message = match source {
+        DerivedTopic::Bars { .. } => Message::Bars(read::<Bars>(value)?.into()),
+        DerivedTopic::Statistics { .. } => Message::Statistics(read::<Statistics>(value)?.into()),
+        DerivedTopic::Movers => Message::Movers(read::<Movers>(value)?.into()),
+        DerivedTopic::Active => Message::Active(read::<Active>(value)?.into()),
+    };
+    Some(pb::SubscribeResponse { topic: topic.to_string(), message: Some(message) })
+}
+
+fn read<T: DeserializeOwned>(json: &[u8]) -> Option<T> {
+    serde_json::from_slice(json).ok()
+}
+
+#[derive(Deserialize)]
+struct Bar {
+    start: i64,
+    open: String,
+    high: String,
+    low: String,
+    close: String,
+    count: u64,
+    #[serde(default)]
+    revision: u32,
+    #[serde(default)]
+    gap: bool,
+    #[serde(default)]
+    volume: String,
+    #[serde(default)]
+    turnover: String,
+    #[serde(default)]
+    trades: u64,
+}
+
+impl From<Bar> for pb::Bar {
+    fn from(Bar { start, open, high, low, close, count, revision, gap, volume, turnover, trades }: Bar) -> Self {
+        Self { start, open, high, low, close, count, revision, gap, volume, turnover, trades }
+    }
+}
+
+#[derive(Deserialize)]
+struct Bars {
+    symbol: String,
+    interval: String,
+    price: String,
+    bars: Vec<Bar>,
+}
+
+impl From<Bars> for pb::Bars {
+    fn from(Bars { symbol, interval, price, bars }: Bars) -> Self {
+        Self { symbol, interval, price, bars: bars.into_iter().map(Into::into).collect() }
+    }
+}
+
+/// Without quotes in the last 24 hours there are no prices.
+#[derive(Deserialize)]
+#[serde(default)]
+#[derive(Default)]
+struct Statistics {
+    open: String,
+    high: String,
+    low: String,
+    change: String,
+    change_percent: String,
+    updates: u64,
+    gap: bool,
+    traded: Option<Traded>,
+    rate: String,
+    spread_bp: String,
+    volatility: String,
+}
+
+impl From<Statistics> for pb::Statistics {
+    fn from(statistics: Statistics) -> Self {
+        let Statistics { open, high, low, change, change_percent, updates, gap, traded, rate, spread_bp, volatility } =
+            statistics;
+        let traded = traded.map(Into::into);
+        Self { open, high, low, change, change_percent, updates, gap, traded, rate, spread_bp, volatility }
+    }
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct Traded {
+    open: String,
+    high: String,
+    low: String,
+    last: String,
+    change: String,
+    change_percent: String,
+    trades: u64,
+    volume: String,
+    turnover: String,
+    vwap: String,
+    gap: bool,
+}
+
+impl From<Traded> for pb::Traded {
+    fn from(
+        Traded { open, high, low, last, change, change_percent, trades, volume, turnover, vwap, gap }: Traded,
+    ) -> Self {
+        Self { open, high, low, last, change, change_percent, trades, volume, turnover, vwap, gap }
+    }
+}
+
+#[derive(Deserialize)]
+struct ActiveSymbol {
+    symbol: String,
+    traded: Traded,
+}
+
+#[derive(Deserialize)]
+struct Active {
+    symbols: Vec<ActiveSymbol>,
+}
+
+impl From<Active> for pb::Active {
+    fn from(Active { symbols }: Active) -> Self {
+        let entry = |ActiveSymbol { symbol, traded }| pb::active::Entry { symbol, traded: Some(traded.into()) };
+        Self { symbols: symbols.into_iter().map(entry).collect() }
+    }
+}
+
+#[derive(Deserialize)]
+struct Mover {
+    symbol: String,
+    price: String,
+    change: String,
+    change_percent: String,
+}
+
+#[derive(Deserialize)]
+struct Movers {
+    up: Vec<Mover>,
+    down: Vec<Mover>,
+}
+
+impl From<Movers> for pb::Movers {
+    fn from(Movers { up, down }: Movers) -> Self {
+        let side = |side: Vec<Mover>| {
+            let mover = |Mover { symbol, price, change, change_percent }| pb::movers::Mover {
+                symbol,
+                price,
+                change,
+                change_percent,
+            };
+            side.into_iter().map(mover).collect()
+        };
+        Self { up: side(up), down: side(down) }
+    }
+}

@@ -1,0 +1,225 @@
+//! `Subscribe` and `GetQuote`: send quotes to clients.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use futures_util::{Stream, stream};
+use tickwire_market::{JoinSnapshot, Moment, State, Symbol, decode::update_from_json};
+use tickwire_proto::v1::{self as pb, subscribe_response::Message};
+use tickwire_pubsub::{Delivery, Topic};
+use tokio::time::Sleep;
+use tonic::{Code, Request, Status};
+
+use super::{
+    Answers, GrpcState, Incoming,
+    call::Call,
+    derived,
+    encode::EncodedResponse,
+    error::GrpcError,
+    keep_alive::{self, RepeatedStatus},
+    state,
+};
+use crate::{
+    access::admission::Connection,
+    reading::streams::{ReadableTopic, ReaderEvent, StreamSubscription, SubscribeError, TopicSnapshot, TopicSource},
+    topics::ticker::MAX_RATE_LONGEST,
+};
+
+/// `Subscribe`: a snapshot for each topic, then its updates. The stream ends when the client disconnects, its deadline or token expires, or the
+/// node drains.
+pub(super) async fn subscribe(
+    state: Arc<GrpcState>,
+    request: Request<Incoming<pb::SubscribeRequest>>,
+    call: Call,
+) -> Result<Answers<EncodedResponse>, GrpcError> {
+    let address = Connection::address_in(request.extensions());
+    let principal = state.live.load().identify_request(request.metadata().as_ref(), address).await?;
+    let request = call.with_deadline(only(request.into_inner())).await?;
+    let topics = state.streams.readable_topics(&principal, request.topics.iter().map(String::as_str))?;
+    if let Some(other) = topics.iter().find(|topic| matches!(topic.source, TopicSource::Others)) {
+        let message = format!(
+            "{:?} has no quotes, but Subscribe only sends quotes; read this topic over a socket or /v1/stream",
+            other.topic.as_str()
+        );
+        return Err(GrpcError::field("topics", "invalid_params", message));
+    }
+    let interval = min_interval(request.max_rate_ms)?;
+    let subscription = StreamSubscription::new(&state.streams, &principal, "grpc", interval)?;
+    let subscription = subscription.with_keep_alive(keep_alive::INTERVAL).with_address(address);
+    let opened = async { Ok(SubscribeStream::open(subscription, &topics, call.timer()).await?) };
+    Ok(Box::pin(call.with_deadline(opened).await?))
+}
+
+/// The responses of one `Subscribe` call.
+pub(super) struct SubscribeStream {
+    subscription: StreamSubscription,
+    /// Snapshots that are not sent yet, in reverse order.
+    snapshots: Vec<EncodedResponse>,
+    /// Messages that are not sent yet, in reverse order.
+    taken: Vec<Delivery>,
+    /// Sent when nothing else was sent for a while. `None` for a subscription without topics.
+    repeated: Option<RepeatedStatus>,
+    deadline: Option<Pin<Box<Sleep>>>,
+    ended: bool,
+}
+
+impl Stream for SubscribeStream {
+    type Item = Result<EncodedResponse, Status>;
+
+    /// This is called only when the connection can send more. Updates for a slow reader wait in its queue, where they are merged.
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.ended {
+            return Poll::Ready(None);
+        }
+        if let Some(deadline) = &mut self.deadline
+            && deadline.as_mut().poll(context).is_ready()
+        {
+            self.ended = true;
+            return Poll::Ready(Some(Err(GrpcError::deadline().into())));
+        }
+        loop {
+            if let Some(next) = self.next_ready() {
+                return Poll::Ready(Some(Ok(next)));
+            }
+            let Self { subscription, taken, repeated, .. } = &mut *self;
+            match ready!(subscription.poll_next(context, taken)) {
+                Ok(ReaderEvent::Messages) => {
+                    if let Some(repeated) = repeated {
+                        taken.iter().for_each(|delivery| repeated.observe(delivery));
+                    }
+                    taken.reverse();
+                }
+                Ok(ReaderEvent::KeepAlive) => {
+                    if let Some(repeated) = repeated {
+                        return Poll::Ready(Some(Ok(repeated.message())));
+                    }
+                }
+                Err(ended) => {
+                    self.ended = true;
+                    return Poll::Ready(Some(Err(GrpcError::from(ended).into())));
+                }
+            }
+        }
+    }
+}
+
+impl SubscribeStream {
+    /// Subscribes to the topics and takes their snapshots.
+    pub(super) async fn open(
+        mut subscription: StreamSubscription,
+        topics: &[ReadableTopic],
+        deadline: Option<Pin<Box<Sleep>>>,
+    ) -> Result<Self, SubscribeError> {
+        let mut snapshots = Vec::with_capacity(topics.len());
+        let mut repeated = None;
+        for topic in topics {
+            let snapshot = subscription.add(topic, None).await?;
+            repeated.get_or_insert_with(|| RepeatedStatus::new(topic.topic.clone(), status_in(snapshot.as_ref())));
+            match snapshot {
+                Some(TopicSnapshot::Ticker(snapshot)) => {
+                    snapshots.push(snapshot_message(&topic.topic, &snapshot).into());
+                }
+                Some(TopicSnapshot::Derived(value)) => {
+                    snapshots.extend(derived::snapshot(&topic.topic, &topic.source, &value).map(Into::into));
+                }
+                Some(TopicSnapshot::Trades(value)) => {
+                    snapshots.extend(super::trades::message(&topic.topic, &value).map(Into::into));
+                }
+                Some(TopicSnapshot::State(value)) => {
+                    snapshots.extend(state::snapshot(&topic.topic, &value).map(Into::into));
+                    snapshots.extend(
+                        state::stale_since(&value)
+                            .map(|status| RepeatedStatus::new(topic.topic.clone(), Some(status)).message()),
+                    );
+                }
+                None => {}
+            }
+        }
+        snapshots.reverse();
+        Ok(Self { subscription, snapshots, taken: Vec::new(), repeated, deadline, ended: false })
+    }
+
+    /// The next response that is ready.
+    fn next_ready(&mut self) -> Option<EncodedResponse> {
+        let next = self.snapshots.pop();
+        if self.snapshots.is_empty() {
+            // Frees the memory while the subscription is idle.
+            self.snapshots = Vec::new();
+        }
+        if next.is_some() {
+            return next;
+        }
+        while let Some(delivery) = self.taken.pop() {
+            if let Some(message) = EncodedResponse::of(&delivery) {
+                return Some(message);
+            }
+        }
+        self.taken = Vec::new();
+        None
+    }
+}
+
+/// `GetQuote`: the latest quote of a symbol.
+pub(super) async fn get_quote(
+    state: Arc<GrpcState>,
+    request: Request<Incoming<pb::GetQuoteRequest>>,
+    call: Call,
+) -> Result<Answers<pb::GetQuoteResponse>, GrpcError> {
+    let live = state.live.load();
+    let principal =
+        live.identify_request(request.metadata().as_ref(), Connection::address_in(request.extensions())).await?;
+    let request = call.with_deadline(only(request.into_inner())).await?;
+    let symbol = Symbol::new(&request.symbol)?;
+    let topic = symbol.ticker_topic();
+    match live.channel_of(&topic) {
+        Some(setting) => principal.may_join(&topic, setting.rule.join)?,
+        None => principal.may_read().and_then(|()| principal.check_limit(&topic))?,
+    }
+    let latest = call.with_deadline(async { Ok(state.market.latest(&symbol).wait().await?) }).await?;
+    let quote = update_from_json(&latest.quote).map_err(|_| GrpcError::internal())?;
+    let age_us = u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX);
+    let state = latest.status.state.as_str().to_owned();
+    Ok(Box::pin(stream::iter([Ok(pb::GetQuoteResponse { quote: Some(quote), state, age_us })])))
+}
+
+/// Reads the message of a call that has exactly one.
+pub(super) async fn only<D>(mut incoming: Incoming<D>) -> Result<D, GrpcError> {
+    let missing = || GrpcError::new(Code::InvalidArgument, "malformed", "the call has no message; expected one");
+    incoming.message().await?.ok_or_else(missing)?
+}
+
+fn min_interval(max_rate_ms: u32) -> Result<Option<Duration>, GrpcError> {
+    let interval = Duration::from_millis(max_rate_ms.into());
+    if interval > MAX_RATE_LONGEST {
+        let longest = MAX_RATE_LONGEST.as_millis();
+        let message = format!("max_rate_ms is {max_rate_ms}, expected at most {longest}");
+        return Err(GrpcError::field("max_rate_ms", "invalid_params", message));
+    }
+    Ok((!interval.is_zero()).then_some(interval))
+}
+
+/// The status that a snapshot contains. Bars, statistics and movers have none, so they count as live.
+fn status_in(snapshot: Option<&TopicSnapshot>) -> Option<tickwire_market::Status> {
+    match snapshot? {
+        TopicSnapshot::Ticker(snapshot) => Some(snapshot.status),
+        TopicSnapshot::State(reply) if let Some(status) = state::stale_since(reply) => Some(status),
+        TopicSnapshot::Trades(_) | TopicSnapshot::Derived(_) | TopicSnapshot::State(_) => {
+            Some(tickwire_market::Status { state: State::Ok, since_us: Moment::now().unix_us })
+        }
+    }
+}
+
+fn snapshot_message(topic: &Topic, snapshot: &JoinSnapshot) -> pb::SubscribeResponse {
+    let quote = snapshot.quote.as_ref().and_then(|quote| update_from_json(quote).ok());
+    let snapshot = pb::Snapshot {
+        quote,
+        epoch: snapshot.epoch.as_str().to_owned(),
+        seq: snapshot.seq,
+        state: snapshot.status.state.as_str().to_owned(),
+    };
+    pb::SubscribeResponse { topic: topic.to_string(), message: Some(Message::Snapshot(snapshot)) }
+}

@@ -1,0 +1,153 @@
+//! States: `ChangeState`, and the messages of `Subscribe`.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
+
+use futures_util::stream;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use tickwire_channels::json::canonical;
+use tickwire_market::{State, Status};
+use tickwire_proto::v1::{self as pb, subscribe_response::Message};
+use tickwire_pubsub::Topic;
+use tonic::{Code, Request};
+
+use super::{Answers, GrpcState, Incoming, call::Call, error::GrpcError, read::only};
+use crate::{
+    access::admission::Connection,
+    topics::state::{ChangeProblem, read_change},
+};
+
+/// `ChangeState`
+pub(super) async fn change(
+    state: Arc<GrpcState>,
+    request: Request<Incoming<pb::ChangeStateRequest>>,
+    call: Call,
+) -> Result<Answers<pb::ChangeStateResponse>, GrpcError> {
+    if state.live.load().is_edge() {
+        return Err(GrpcError::not_at_edge("an edge node can only read states; send the change to the core"));
+    }
+    let address = Connection::address_in(request.extensions());
+    let principal = state.live.load().identify_request(request.metadata().as_ref(), address).await?;
+    principal.may_publish()?;
+    let request = call.with_deadline(only(request.into_inner())).await?;
+    let live = state.live.load();
+    let Some(rule) = live.state_rule(&request.topic) else {
+        let message = format!("{:?} matches no [[channel]] of the kind \"state\"", request.topic);
+        return Err(GrpcError::new(Code::NotFound, "unmatched_topic", message));
+    };
+    live.check_server(&principal, &request.topic)?;
+    let invalid = |message: String| GrpcError::field("topic", "invalid_topic", message);
+    let topic = Topic::new(&request.topic).map_err(|error| invalid(error.to_string()))?;
+    let json = canonical(&to_json(&request)?.into())
+        .map_err(|error| GrpcError::field("put", "invalid_change", error.to_string()))?;
+    let (change, id) = read_change(&json, rule, None).map_err(not_changed)?;
+    let changed = async {
+        let full = || GrpcError::new(Code::ResourceExhausted, "too_many_states", "the node has too many states");
+        let guard = state.states.enter(&topic).ok_or_else(full)?;
+        let changed = guard.topics().submit(guard.topic(), change, id).wait().await;
+        changed.map_err(|error| not_changed(ChangeProblem::from(error)))
+    };
+    let position = call.with_deadline(changed).await?;
+    let response = pb::ChangeStateResponse { epoch: position.epoch.tag().to_string(), seq: position.seq };
+    Ok(Box::pin(stream::iter([Ok(response)])))
+}
+
+/// A change as Phoenix clients write it. A repeated change has the same text, so its members need an order.
+#[derive(Serialize)]
+struct ChangeJson<'a> {
+    put: BTreeMap<String, Box<RawValue>>,
+    patch: BTreeMap<String, BTreeMap<String, Box<RawValue>>>,
+    drop: &'a [String],
+    #[serde(rename = "if")]
+    conditions: BTreeMap<&'a String, u64>,
+    epoch: Option<&'a String>,
+    id: Option<&'a String>,
+}
+
+/// The same change as clients write it.
+fn to_json(request: &pb::ChangeStateRequest) -> Result<String, GrpcError> {
+    let values = |field: &'static str, values: &HashMap<String, String>| {
+        let value = |(name, json): (&String, &String)| match RawValue::from_string(json.clone()) {
+            Ok(value) => Ok((name.clone(), value)),
+            Err(error) => {
+                let message = format!("{name:?} is not a JSON text: {error}");
+                Err(GrpcError::field(field, "invalid_change", message))
+            }
+        };
+        values.iter().map(value).collect::<Result<BTreeMap<_, _>, _>>()
+    };
+    let patch = |(key, patch): (&String, &pb::StatePatch)| Ok((key.clone(), values("patch", &patch.fields)?));
+    let patches = request.patch.iter().map(patch).collect::<Result<BTreeMap<_, _>, GrpcError>>()?;
+    let id = Some(&request.id).filter(|id| !id.is_empty());
+    let epoch = Some(&request.epoch).filter(|epoch| !epoch.is_empty());
+    let put = values("put", &request.put)?;
+    let conditions = request.if_seq.iter().map(|(key, seq)| (key, *seq)).collect();
+    let change = ChangeJson { put, patch: patches, drop: &request.drop, conditions, epoch, id };
+    serde_json::to_string(&change).map_err(|_| GrpcError::internal())
+}
+
+fn not_changed(problem: ChangeProblem) -> GrpcError {
+    let ChangeProblem { code, message, current } = problem;
+    let error = match code {
+        "busy" | "home_timeout" => GrpcError::new(Code::Unavailable, code, message).retryable(),
+        "conflict" | "outcome_unknown" => GrpcError::new(Code::Aborted, code, message),
+        "state_full" => GrpcError::new(Code::ResourceExhausted, code, message),
+        _ => GrpcError::new(Code::InvalidArgument, code, message),
+    };
+    match current {
+        Some(current) => error.with_fact("see the metadata for the record", "current", current.to_string()),
+        None => error,
+    }
+}
+
+/// The payload of a change, or the reply to a join.
+#[derive(Deserialize)]
+struct StateJson<'a> {
+    #[serde(borrow)]
+    state: Option<HashMap<Cow<'a, str>, &'a RawValue>>,
+    #[serde(borrow, default)]
+    put: HashMap<Cow<'a, str>, &'a RawValue>,
+    #[serde(borrow, default)]
+    patch: HashMap<Cow<'a, str>, HashMap<Cow<'a, str>, &'a RawValue>>,
+    #[serde(default)]
+    drop: Vec<String>,
+    epoch: String,
+    seq: u64,
+    #[serde(default)]
+    n: u64,
+    #[serde(default)]
+    reset: bool,
+}
+
+fn texts(values: HashMap<Cow<'_, str>, &RawValue>) -> HashMap<String, String> {
+    values.into_iter().map(|(name, value)| (name.into_owned(), value.get().to_owned())).collect()
+}
+
+/// The first message of a state.
+pub(super) fn snapshot(topic: &Topic, reply: &[u8]) -> Option<pb::SubscribeResponse> {
+    let StateJson { state, epoch, seq, .. } = serde_json::from_slice(reply).ok()?;
+    let snapshot = pb::StateSnapshot { epoch, seq, records: texts(state.unwrap_or_default()) };
+    Some(pb::SubscribeResponse { topic: topic.to_string(), message: Some(Message::State(snapshot)) })
+}
+
+/// The status in the reply to a join, if the state is a stale copy.
+pub(super) fn stale_since(reply: &[u8]) -> Option<Status> {
+    #[derive(Deserialize)]
+    struct Marked {
+        since_us: i64,
+    }
+    let Marked { since_us } = serde_json::from_slice(reply).ok()?;
+    Some(Status { state: State::Stale, since_us })
+}
+
+/// A change of a state.
+pub(super) fn event(topic: &Topic, payload: &[u8]) -> Option<pb::SubscribeResponse> {
+    let StateJson { put, patch, drop, epoch, seq, n, reset, .. } = serde_json::from_slice(payload).ok()?;
+    let patch = patch.into_iter().map(|(key, fields)| (key.into_owned(), pb::StatePatch { fields: texts(fields) }));
+    let change = pb::StateChange { epoch, seq, n, put: texts(put), patch: patch.collect(), drop, reset };
+    Some(pb::SubscribeResponse { topic: topic.to_string(), message: Some(Message::StateChange(change)) })
+}

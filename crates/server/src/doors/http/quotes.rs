@@ -1,0 +1,281 @@
+//! `/v1/quotes`: publishes quotes and returns the latest ones.
+
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
+
+use axum::{
+    body::Body,
+    extract::{Query, Request, State},
+    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
+    response::Response,
+};
+use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, future, stream};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tickwire_market::{
+    Batch, IngestReport, Latest, LatestError, Market, Rejected, Symbol,
+    decode::{BodyError, decode_csv, decode_json, decode_ndjson},
+};
+use tickwire_pubsub::{NodeId, json::append_members};
+use tickwire_sources::rename_reserved_publishers;
+
+use super::{Client, HttpState, PathText, Writer, body, limit, may_read, symbol};
+use crate::{
+    auth::Principal,
+    doors::problem::HttpProblem,
+    runtime::traces,
+    topics::{
+        derived::payload,
+        quotes::{LastDay, QuotesPage},
+    },
+};
+
+const ACCEPTED_TYPES: &str = "application/json, application/x-ndjson, text/csv";
+
+/// How many rejections a response lists. The rest is only counted.
+const REJECTIONS_MAX: usize = 1_000;
+
+/// The default number of quotes of a response.
+const LIMIT: usize = 500;
+
+/// How many quotes are sent at once, about 16 KiB.
+const CHUNK: usize = 64;
+
+/// The same in a cluster, where each chunk needs a request to every node.
+const CLUSTER_CHUNK: usize = 250;
+
+/// `POST /v1/quotes`.
+pub(super) async fn publish(
+    State(state): State<Arc<HttpState>>,
+    writer: Writer,
+    request: Request,
+) -> Result<Response, HttpProblem> {
+    let (Parts { headers, .. }, body) = request.into_parts();
+    let body = body::read(&headers, body, state.live.load().config.limits.body_bytes);
+    let mut response = json_answer(ingest(&state, &writer.principal, &headers, body).await?);
+    *response.status_mut() = StatusCode::ACCEPTED;
+    Ok(response)
+}
+
+/// Returns the JSON of the report. The body is read only if the request is allowed.
+pub(super) async fn ingest(
+    state: &HttpState,
+    principal: &Principal,
+    headers: &HeaderMap,
+    body: impl Future<Output = Result<Bytes, HttpProblem>>,
+) -> Result<String, HttpProblem> {
+    super::needs_core(state, "take quotes")?;
+    principal.may_publish()?;
+    let media_type = body::media_type(headers);
+    let decode: fn(&[u8], usize) -> Result<Batch, BodyError> = match media_type.as_str() {
+        "application/json" => decode_json,
+        "application/x-ndjson" | "application/ndjson" | "application/jsonl" => decode_ndjson,
+        "text/csv" => decode_csv,
+        seen => return Err(body::unsupported(seen, ACCEPTED_TYPES)),
+    };
+    let body = body.await?;
+    let mut batch = decode(&body, state.market.config().batch_max).map_err(refused_body)?;
+    batch = rename_reserved_publishers(batch);
+    if let Some(name) = principal.name() {
+        batch = batch.published_by(name);
+    }
+    // The owners of the symbols may take a while, so the memory of the body is freed now.
+    drop(body);
+    let traced = state.traces.as_ref().and_then(|traces| traces.request("publish", headers, principal));
+    let report = traces::ingest(&state.market, batch, traced).await;
+    if report.is_busy() {
+        let detail =
+            "The node is overloaded. Quotes that are not in `rejected` were accepted; send the others again later.";
+        let (accepted, duplicates, rejected, total) = parts(&report);
+        return Err(HttpProblem::busy(detail)
+            .with("accepted", accepted)
+            .with("duplicates", duplicates)
+            .with("rejected", rejected)
+            .with("rejected_total", total));
+    }
+    Ok(accepted_answer(&report))
+}
+
+fn accepted_answer(report: &IngestReport) -> String {
+    let IngestReport { accepted, duplicates, rejected } = report;
+    if rejected.is_empty() {
+        return format!(r#"{{"accepted":{accepted},"duplicates":{duplicates},"rejected":[],"rejected_total":0}}"#);
+    }
+    let (accepted, duplicates, rejected, total) = parts(report);
+    json!({"accepted": accepted, "duplicates": duplicates, "rejected": rejected, "rejected_total": total}).to_string()
+}
+
+fn refused_body(error: BodyError) -> HttpProblem {
+    match error {
+        BodyError::Malformed(_) => HttpProblem::bad_request(error.code(), format!("The body cannot be read: {error}.")),
+        BodyError::TooManyQuotes { .. } => {
+            HttpProblem::new(StatusCode::PAYLOAD_TOO_LARGE, error.code(), "The body is too large", format!("{error}."))
+        }
+    }
+}
+
+fn parts(report: &IngestReport) -> (Value, Value, Value, Value) {
+    let rejected: Vec<_> = report.rejected.iter().take(REJECTIONS_MAX).map(rejection).collect();
+    (json!(report.accepted), json!(report.duplicates), json!(rejected), json!(report.rejected.len()))
+}
+
+fn rejection(rejected: &Rejected) -> Value {
+    let Rejected { index, rejection } = rejected;
+    json!({"index": index, "error": rejection.to_string(), "code": rejection.code(), "retryable": rejection.retryable()})
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct ListParams {
+    after: Option<String>,
+    limit: Option<usize>,
+}
+
+/// `GET /v1/quotes`: the latest quotes of the whole cluster that the client may read, sorted by symbol.
+pub(super) async fn list(
+    State(state): State<Arc<HttpState>>,
+    client: Client,
+    params: Result<Query<ListParams>, axum::extract::rejection::QueryRejection>,
+) -> Result<Response, HttpProblem> {
+    client.principal.may_read()?;
+    let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
+    let limit = limit(params.limit, LIMIT, Market::LIST_MAX)?;
+    let after = params.after.as_deref().filter(|after| !after.is_empty());
+    if let Some(Err(error)) = after.map(tickwire_market::Symbol::new) {
+        return Err(HttpProblem::bad_request("invalid_params", format!("after: {error}.")));
+    }
+    let after = after.map(str::to_owned);
+    let mut listing = Listing {
+        state,
+        principal: client.principal,
+        after,
+        left: limit,
+        has_begun: false,
+        has_quotes: false,
+        missing: BTreeSet::new(),
+    };
+    let first = listing.next_chunk().await.unwrap_or_default();
+    if listing.left == 0 {
+        return Ok(json_answer(first));
+    }
+    let first = stream::iter([Ok::<_, Infallible>(first)]);
+    let rest = stream::unfold(listing, async |mut listing| Some((Ok(listing.next_chunk().await?), listing)));
+    Ok(json_answer(Body::from_stream(first.chain(rest))))
+}
+
+/// A list that is sent in chunks as the client reads them, so that a slow client needs little memory.
+struct Listing {
+    state: Arc<HttpState>,
+    principal: Principal,
+    /// The last symbol of the previous chunk.
+    after: Option<String>,
+    /// How many more symbols may follow. 0 when the response is complete.
+    left: usize,
+    has_begun: bool,
+    /// Whether the next quote needs a comma.
+    has_quotes: bool,
+    /// Nodes that did not answer.
+    missing: BTreeSet<NodeId>,
+}
+
+impl Listing {
+    /// The next part of the response. `None` after the last one.
+    async fn next_chunk(&mut self) -> Option<Bytes> {
+        if self.left == 0 {
+            return None;
+        }
+        let page = if self.state.quotes.peers.is_single_node() {
+            let limit = self.left.min(CHUNK);
+            let quotes = self.state.quotes.own_quotes(self.after.as_deref(), limit);
+            QuotesPage { is_last: quotes.len() < limit, quotes }
+        } else {
+            let limit = self.left.min(CLUSTER_CHUNK);
+            Box::pin(self.state.quotes.list(self.after.take(), limit, &mut self.missing)).await
+        };
+        Some(self.write(&page))
+    }
+
+    fn write(&mut self, QuotesPage { quotes, is_last }: &QuotesPage) -> Bytes {
+        let live = self.state.live.load();
+        let mut out = Vec::with_capacity(quotes.len() * 256 + 64);
+        if !std::mem::replace(&mut self.has_begun, true) {
+            out.extend_from_slice(b"{\"quotes\":[");
+        }
+        for quote in quotes {
+            if may_read(&live, &self.principal, &quote.latest.symbol).is_err() {
+                continue;
+            }
+            if std::mem::replace(&mut self.has_quotes, true) {
+                out.push(b',');
+            }
+            write_quote(&mut out, &quote.latest, &quote.statistics);
+        }
+        // The position counts all symbols, also those that the client may not read.
+        let last = quotes.last().filter(|_| !is_last).map(|last| last.latest.symbol.to_string());
+        self.left = if last.is_some() { self.left - quotes.len() } else { 0 };
+        if self.left == 0 {
+            out.extend_from_slice(b"],\"next\":");
+            out.extend_from_slice(json!(last).to_string().as_bytes());
+            if !self.missing.is_empty() {
+                let missing: Vec<_> = self.missing.iter().map(|node| &*node.name).collect();
+                out.extend_from_slice(format!(",\"missing\":{}", json!(missing)).as_bytes());
+            }
+            out.push(b'}');
+        }
+        self.after = last;
+        out.into()
+    }
+}
+
+/// `GET /v1/quotes/{symbol}`.
+pub(super) async fn one(
+    State(state): State<Arc<HttpState>>,
+    client: Client,
+    PathText(text): PathText,
+) -> Result<Response, HttpProblem> {
+    let symbol = symbol(&text)?;
+    may_read(&state.live.load(), &client.principal, &symbol)?;
+    let latest = state.market.latest(&symbol).wait();
+    let statistics = state.derived_source.statistics_of(&symbol).map(Ok);
+    match future::try_join(latest, statistics).await {
+        Ok((latest, statistics)) => {
+            let mut out = Vec::new();
+            write_quote(&mut out, &latest, &statistics);
+            Ok(json_answer(out))
+        }
+        Err(LatestError::UnknownSymbol) => Err(unknown_symbol(&symbol)),
+        Err(error @ LatestError::OwnerUnreachable) => Err(owner_unreachable(&error)),
+    }
+}
+
+/// Writes a quote with its last 24 hours, if these are known.
+pub(super) fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: &LastDay) {
+    let quote = latest.to_json();
+    if statistics.is_empty() {
+        return out.extend_from_slice(&quote);
+    }
+    append_members(out, &quote, |out| {
+        out.extend_from_slice(b"\"stats\":");
+        out.extend_from_slice(payload::statistics(statistics).as_bytes());
+    });
+}
+
+/// The response if there was no quote of a symbol.
+pub(super) fn unknown_symbol(symbol: &Symbol) -> HttpProblem {
+    let detail = format!("{symbol} has no quotes; GET /v1/quotes lists all symbols with quotes.");
+    HttpProblem::not_found("unknown_symbol", detail)
+}
+
+/// The response if the owner of a symbol does not answer.
+pub(super) fn owner_unreachable(error: &dyn std::error::Error) -> HttpProblem {
+    let title = "The value cannot be read at the moment";
+    HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, "owner_unreachable", title, format!("{error}."))
+        .header(header::RETRY_AFTER, HeaderValue::from_static("1"))
+}
+
+/// A JSON response that must not be cached.
+pub(super) fn json_answer(body: impl Into<Body>) -> Response {
+    let mut response = Response::new(body.into());
+    response.headers_mut().insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+    response.headers_mut().insert(header::CACHE_CONTROL, const { HeaderValue::from_static("no-store") });
+    response
+}

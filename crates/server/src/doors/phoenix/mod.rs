@@ -1,0 +1,4 @@
+//! The parts of Phoenix sockets that belong to no single kind of topic.
+
+pub(crate) mod demo;
+pub(crate) mod renewal;

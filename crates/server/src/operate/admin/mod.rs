@@ -1,0 +1,408 @@
+//! The admin port: health, metrics and administration.
+
+mod calls;
+#[cfg(heap_profile)]
+mod heap;
+mod logic;
+mod messages;
+mod observe;
+mod retirement;
+mod rewind;
+
+use std::{collections::BTreeMap, fmt::Write as _, net::IpAddr, sync::Arc, time::Duration};
+
+use axum::{
+    Router,
+    body::Body,
+    extract::{FromRequestParts, Request, State},
+    http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header, request::Parts, uri::Authority},
+    middleware::{Next, from_fn_with_state},
+    response::{IntoResponse, Response},
+    routing::{delete, get, post},
+};
+use serde_json::json;
+use tickwire_cluster::MemberReport;
+use tickwire_market::feed::FeedStatus;
+use tickwire_pubsub::MemberState;
+
+use crate::{
+    access::{admission::ConnectionLimiter, disconnect::Disconnects, live::LiveSettings},
+    config::DrainConfig,
+    doors::{
+        feeds::RunningFeeds,
+        http::{page, path},
+        problem::{self, HttpProblem},
+    },
+    operate::observe::{Observer, is_ready},
+    programs::logic::Logic,
+    reading::streams::StreamRegistry,
+    runtime::{
+        cluster::{ClusterMode, wire::NodeLoad},
+        lifecycle::{Check, Lifecycle, TaskCount},
+        telemetry::{self, truncated},
+    },
+    storage::{persistence::Persistence, stored_data::export_stream},
+};
+
+/// How long `/cluster` waits for the loads of the other nodes.
+const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The parts that the handlers of the admin port use.
+#[derive(Debug)]
+pub(crate) struct AdminState {
+    pub(crate) live: LiveSettings,
+    pub(crate) mode: ClusterMode,
+    pub(crate) observer: Arc<Observer>,
+    pub(crate) disconnects: Arc<Disconnects>,
+    pub(crate) limiter: Arc<ConnectionLimiter>,
+    pub(crate) streams: Arc<StreamRegistry>,
+    pub(crate) feeds: Arc<RunningFeeds>,
+    pub(crate) sinks: Arc<tickwire_sinks::sink::Sinks>,
+    pub(crate) logic: Arc<Logic>,
+    pub(crate) persistence: Arc<Persistence>,
+    pub(crate) lifecycle: Lifecycle,
+}
+
+/// The router of the admin port. Empty path segments are ignored, as on the public port.
+pub(crate) fn router(state: AdminState) -> Router {
+    let state = Arc::new(state);
+    let tidied = routes().fallback(problem::not_found).with_state(Arc::clone(&state));
+    let unrouted = |request: Request| path::serve_unrouted(tidied, request);
+    let refuse_web_pages = from_fn_with_state(Arc::clone(&state), refuse_web_pages);
+    routes().fallback(unrouted).layer(refuse_web_pages).with_state(state)
+}
+
+fn routes() -> Router<Arc<AdminState>> {
+    let router = Router::new();
+    #[cfg(heap_profile)]
+    let router = router.route("/debug/heap", get(heap::profile));
+    router
+        .route("/", get(page::admin_index))
+        .route("/assets/{*name}", get(page::admin_asset))
+        .route("/startupz", get(startup))
+        .route("/livez", get(alive))
+        .route("/readyz", get(ready))
+        .route("/metrics", get(metrics))
+        .route("/cluster", get(describe_cluster))
+        .route("/store", get(store))
+        .route("/store/export", get(export_store))
+        .route("/store/nodes/{node}", delete(retirement::forget))
+        .route("/retire", get(retirement::progress).post(retirement::retire))
+        .route("/debug/memory", get(memory))
+        .route("/debug/tasks", get(tasks))
+        .route("/observe/messages", get(messages::follow))
+        .route("/observe/{view}", get(observe::show))
+        .route("/observe/sockets/{node}/{socket}", delete(observe::disconnect))
+        .route("/rewind", post(rewind::run))
+        .route("/calls/{name}", post(calls::run))
+        .route("/logic", get(logic::list))
+        .route("/logic/{name}", post(logic::push).delete(logic::remove))
+        .route("/logic/{name}/use", post(logic::use_version))
+        .route("/logic/{name}/back", post(logic::back))
+        .route("/drain", post(drain))
+        .method_not_allowed_fallback(problem::wrong_method)
+}
+
+/// Refuses requests from web pages of other hosts, because the browser of an operator can reach this port on loopback.
+async fn refuse_web_pages(State(state): State<Arc<AdminState>>, request: Request, next: Next) -> Response {
+    match state.check_page(&request) {
+        Ok(()) => next.run(request).await,
+        Err(refused) => refused.into_response(),
+    }
+}
+
+/// Whether a page comes from the host that it asks.
+fn is_of_host(origin: &HeaderValue, request: &Request) -> bool {
+    let origin = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+    origin.is_some_and(|(_, origin)| host(request.uri(), request.headers()).is_some_and(|host| host == origin))
+}
+
+/// The host and port that the client has asked for.
+fn host<'a>(uri: &'a Uri, headers: &'a HeaderMap) -> Option<&'a str> {
+    uri.authority().map(Authority::as_str).or_else(|| headers.get(header::HOST)?.to_str().ok())
+}
+
+impl AdminState {
+    /// Whether clients need no key.
+    fn is_open(&self) -> bool {
+        self.live.load().config.listen.admin.ip().is_loopback()
+    }
+
+    fn check_page(&self, request: &Request) -> Result<(), HttpProblem> {
+        let headers = request.headers();
+        // A link on another page may lead to the page of this port, which cannot be read from there.
+        let is_link =
+            request.uri().path() == "/" && headers.get("sec-fetch-dest").is_some_and(|dest| dest == "document");
+        let is_cross_site = headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none");
+        let is_cross_site = is_cross_site && !is_link;
+        let origin = headers.get(header::ORIGIN);
+        let is_foreign = origin.is_some_and(|origin| request.method() != Method::GET && !is_of_host(origin, request));
+        if is_cross_site || is_foreign {
+            return Err(HttpProblem::forbidden("origin_not_allowed", "Web pages may not use the admin port."));
+        }
+        origin.map_or(Ok(()), |_| self.check_host(host(request.uri(), headers)))
+    }
+
+    /// A web page can give its own name the address of this machine, and would then pass as a page of this port. So a node that asks for no key
+    /// answers only to addresses and `localhost`.
+    fn check_host(&self, host: Option<&str>) -> Result<(), HttpProblem> {
+        let Some(host) = host.filter(|_| self.is_open()) else { return Ok(()) };
+        let name = host.rsplit_once(':').map_or(host, |(name, port)| if port.ends_with(']') { host } else { name });
+        let is_address = name.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
+        if is_address || name.eq_ignore_ascii_case("localhost") {
+            return Ok(());
+        }
+        telemetry::refused("host_not_allowed", "a request to the admin port is refused", &truncated(host));
+        let detail = "Without a key, the admin port answers only if it is called by its IP address or localhost.";
+        Err(HttpProblem::forbidden("host_not_allowed", detail))
+    }
+}
+
+/// A client that may change and debug the node. On loopback every client may, otherwise the client needs a key with the scope `admin`.
+struct Operator {
+    /// The name of the key. `None` on loopback.
+    name: Option<Arc<str>>,
+}
+
+impl FromRequestParts<Arc<AdminState>> for Operator {
+    type Rejection = HttpProblem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<AdminState>) -> Result<Self, HttpProblem> {
+        if state.is_open() {
+            return Ok(Self { name: None });
+        }
+        let principal = state.live.load().auth.identify_request(&parts.headers).await?;
+        principal.may_administer()?;
+        Ok(Self { name: principal.name().cloned() })
+    }
+}
+
+/// An operator who was not led here by the name of another host.
+struct CalledByAddress(Operator);
+
+impl FromRequestParts<Arc<AdminState>> for CalledByAddress {
+    type Rejection = HttpProblem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &Arc<AdminState>) -> Result<Self, HttpProblem> {
+        state.check_host(host(&parts.uri, &parts.headers))?;
+        Operator::from_request_parts(parts, state).await.map(Self)
+    }
+}
+
+/// Only fails for problems that a restart solves, so it never depends on other nodes.
+async fn alive(State(state): State<Arc<AdminState>>) -> Response {
+    checked(
+        &[Check::new(
+            "workers",
+            (!state.observer.workers.is_healthy()).then(|| "a socket worker has ended".to_owned()),
+        )],
+        false,
+    )
+}
+
+async fn startup(State(state): State<Arc<AdminState>>) -> Response {
+    checked(
+        &[Check::new("startup", (!state.lifecycle.health.is_started()).then(|| "still starting".to_owned()))],
+        false,
+    )
+}
+
+async fn ready(State(state): State<Arc<AdminState>>, request: Request) -> Response {
+    let verbose = request
+        .uri()
+        .query()
+        .is_some_and(|query| query.split('&').any(|pair| pair == "verbose" || pair.starts_with("verbose=")));
+    checked(&state.observer.checks(), verbose)
+}
+
+/// 200 or 503. Failed checks are always listed, the others only with `verbose`.
+fn checked(checks: &[Check], verbose: bool) -> Response {
+    let well = is_ready(checks);
+    let mut out = String::new();
+    for Check { name, problem, note, finding, .. } in checks {
+        match (problem, note, finding) {
+            (Some(problem), ..) => drop(writeln!(out, "[-] {name}: {problem}")),
+            (None, Some(note), _) if verbose => drop(writeln!(out, "[+] {name} ok, but {note}")),
+            (None, None, Some(finding)) if verbose => drop(writeln!(out, "[+] {name} ok: {finding}")),
+            (None, None, None) if verbose => drop(writeln!(out, "[+] {name} ok")),
+            (None, ..) => {}
+        }
+    }
+    out.push_str(if well { "ok\n" } else { "not ok\n" });
+    let status = if well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (status, [(header::CONTENT_TYPE, "text/plain; charset=utf-8"), (header::CACHE_CONTROL, "no-store")], out)
+        .into_response()
+}
+
+async fn metrics(State(state): State<Arc<AdminState>>) -> Response {
+    let headers =
+        [(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8"), (header::CACHE_CONTROL, "no-store")];
+    (headers, state.observer.metrics()).into_response()
+}
+
+async fn describe_cluster(State(state): State<Arc<AdminState>>) -> Response {
+    let report = state.mode.report();
+    let health = state.observer.cluster_health();
+    let loads = state.observer.loads(LOAD_TIMEOUT).await;
+    let load_of = |member: &MemberReport| {
+        let answer = loads.iter().find(|answer| answer.node == member.node)?;
+        answer.answer.ok()
+    };
+    let members: Vec<_> = report.members.iter().map(|member| member_json(&state, member, load_of(member))).collect();
+    let discovery = report.discovery.as_ref().map(|discovery| {
+        json!({
+            "kind": discovery.kind,
+            "found": discovery.found,
+            "last_answer_s": discovery.last_answer.map(|age| age.as_secs_f64()),
+            "error": discovery.error,
+        })
+    });
+    let mut feeds: Vec<_> = state.feeds.status().iter().map(feed_json).collect();
+    feeds.extend(state.feeds.sources.status().iter().map(source_json));
+    no_store(json!({
+        "cluster": state.live.load().config.cluster.name,
+        "node": &*state.observer.peers.local().name,
+        "version": env!("CARGO_PKG_VERSION"),
+        "expected": health.expected,
+        "seen": health.seen,
+        "linked": health.linked,
+        "concern": health.warning(),
+        "members": members,
+        "discovery": discovery,
+        "feeds": feeds,
+        "sinks": state.sinks.status(),
+    }))
+}
+
+fn source_json(feed: &tickwire_sources::SourceStatus) -> serde_json::Value {
+    let partitions = feed.partitions.iter().map(|partition| {
+        json!({
+            "topic": partition.topic,
+            "partition": partition.index,
+            "position": partition.position,
+            "committed": partition.committed,
+            "lag_records": partition.lag_records,
+        })
+    });
+    json!({
+        "name": feed.name,
+        "kind": feed.kind.name(),
+        "state": feed.state.name(),
+        "restarts": 0,
+        "reconnects": feed.reconnects,
+        "last_error": feed.last_error,
+        "bad_records": feed.bad_records,
+        "lag_seconds": feed.lag().as_secs_f64(),
+        "partitions": partitions.collect::<Vec<_>>(),
+    })
+}
+
+fn feed_json(feed: &FeedStatus) -> serde_json::Value {
+    json!({
+        "name": &*feed.name,
+        "kind": feed.kind,
+        "state": feed.state.name(),
+        "restarts": feed.restarts,
+        "reconnects": feed.reconnects,
+        "last_error": feed.last_error,
+    })
+}
+
+/// Describes a member. The load is missing if the member does not answer.
+fn member_json(state: &AdminState, member: &MemberReport, load: Option<NodeLoad>) -> serde_json::Value {
+    let is_self = member.node == *state.observer.peers.local();
+    let draining = is_self && state.lifecycle.health.is_draining();
+    let link = member.link.as_ref().map(|link| {
+        json!({
+            "through": link.through.as_ref().map(|node| &*node.name),
+            "up_s": link.up.as_secs_f64(),
+            "round_trip_us": link.round_trip.map(|time| u64::try_from(time.as_micros()).unwrap_or(u64::MAX)),
+            "sent_bytes": link.sent_bytes,
+            "received_bytes": link.received_bytes,
+        })
+    });
+    json!({
+        "node": &*member.node.name,
+        "self": is_self,
+        "zone": if is_self { state.live.load().config.node.zone.clone() } else { member.zone.to_string() },
+        "state": if draining { MemberState::Draining.as_str() } else { member.state.as_str() },
+        "incarnation": member.node.incarnation,
+        "version": member.version,
+        "address": (member.address.port() != 0).then_some(member.address),
+        "gossip": member.gossip,
+        "link": link,
+        "uptime_s": load.map(|load| load.uptime_s),
+        "connections": load.map(|load| load.connections),
+        "joins": load.map(|load| load.joins),
+        "symbols_owned": load.map(|load| load.symbols),
+    })
+}
+
+async fn store(State(state): State<Arc<AdminState>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
+    let described = state.persistence.describe(&state.observer.peers.view()).await;
+    described.map(no_store).map_err(|error| store_problem(&error))
+}
+
+fn store_problem(error: &tickwire_store::StoreError) -> HttpProblem {
+    let title = "The store does not answer";
+    HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, "store_unavailable", title, format!("{error}."))
+}
+
+async fn export_store(State(state): State<Arc<AdminState>>, _: CalledByAddress) -> Result<Response, HttpProblem> {
+    let store = state.persistence.store().ok_or_else(|| {
+        HttpProblem::not_found("no_store", "The node has no store, or has not opened it yet; see store.kind.")
+    })?;
+    let headers = [(header::CONTENT_TYPE, "application/x-ndjson"), (header::CACHE_CONTROL, "no-store")];
+    Ok((headers, Body::from_stream(export_stream(store))).into_response())
+}
+
+async fn memory(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
+    let resident = telemetry::resident_bytes();
+    let connections = state.observer.workers.connections();
+    let parts = state.observer.memory_parts();
+    let parts = parts.iter().map(|part| (part.name, json!({"bytes": part.bytes, "growth_bytes": part.growth})));
+    no_store(json!({
+        "resident_bytes": resident,
+        "parts": parts.collect::<BTreeMap<_, _>>(),
+        "connections": connections,
+        "joins": state.observer.workers.joins(),
+        "symbols": state.observer.market.symbols(),
+        "open_connections_max": state.limiter.open_max(),
+        "open_connections": state.limiter.open(),
+    }))
+}
+
+async fn tasks(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
+    let runtime = tokio::runtime::Handle::current().metrics();
+    let tasks: serde_json::Map<_, _> = state
+        .lifecycle
+        .backend
+        .counts()
+        .into_iter()
+        .map(|(name, count)| {
+            let TaskCount { running, started, panicked } = count;
+            (name.to_owned(), json!({"running": running, "started": started, "panicked": panicked}))
+        })
+        .collect();
+    no_store(json!({
+        "runtime": {"workers": runtime.num_workers(), "alive_tasks": runtime.num_alive_tasks(), "queued": runtime.global_queue_depth()},
+        "tasks": tasks,
+    }))
+}
+
+async fn drain(State(state): State<Arc<AdminState>>, _: Operator) -> Response {
+    let DrainConfig { delay, spread, deadline } = state.live.load().config.drain;
+    tracing::info!("drain requested over the admin port");
+    state.lifecycle.stop.drain();
+    let answer = json!({
+        "draining": true,
+        "delay_s": delay.as_secs_f64(),
+        "spread_s": spread.as_secs_f64(),
+        "deadline_s": deadline.as_secs_f64(),
+    });
+    (StatusCode::ACCEPTED, no_store(answer)).into_response()
+}
+
+fn no_store(answer: serde_json::Value) -> Response {
+    ([(header::CACHE_CONTROL, "no-store")], axum::Json(answer)).into_response()
+}

@@ -1,0 +1,5 @@
+//! The admin port, and the views and commands of operators.
+
+pub(crate) mod admin;
+pub(crate) mod observe;
+pub(crate) mod rewind;

@@ -1,0 +1,69 @@
+//! The checks of `/readyz`.
+
+use tickwire_market::feed::{FeedState, FeedStatus};
+use tickwire_sources::{SourceState, SourceStatus};
+
+use super::Observer;
+use crate::runtime::{
+    cluster::ClusterHealth,
+    lifecycle::Check,
+    telemetry::{printable, recorder_problem},
+};
+
+impl Observer {
+    /// All checks, in a stable order.
+    pub(crate) fn checks(&self) -> Vec<Check> {
+        let live = self.live.load();
+        let mut checks = self.lifecycle.health.checks();
+        checks.push(check(
+            "workers",
+            self.workers.is_healthy(),
+            "a socket worker has ended or crashes again and again",
+        ));
+        checks.push(check("market", self.market.is_healthy(), "crashes again and again"));
+        checks.push(check("bars", self.bars.is_healthy() && self.trade_bars.is_healthy(), "crashes again and again"));
+        checks.push(self.cluster_health().check(live.config.cluster.require));
+        if live.auth.has_key_url() {
+            // Without new keys the node still serves clients with older tokens, API keys or no credentials.
+            checks.push(Check::new("token keys", None).with_note(live.auth.note()));
+        }
+        checks.extend(recorder_problem().map(|problem| Check::optional("metrics", Some(problem.to_owned()))));
+        checks.extend(self.persistence.check());
+        checks.extend(self.site.iter().flat_map(|site| site.checks()));
+        // The node still serves its clients, and its sinks must go on to make room.
+        checks.extend(self.tick_log.iter().map(|log| Check::optional("tick log", log.status().error)));
+        checks.extend(self.feeds.status().iter().map(feed_check));
+        checks.extend(self.feeds.sources.status().iter().map(source_check));
+        // `/readyz` has a line for each check, and errors can quote other servers.
+        for text in
+            checks.iter_mut().flat_map(|check| [&mut check.problem, &mut check.note, &mut check.finding]).flatten()
+        {
+            *text = printable(text);
+        }
+        checks
+    }
+
+    pub(crate) fn cluster_health(&self) -> ClusterHealth {
+        self.mode.health(self.live.load().config.cluster.expect)
+    }
+}
+
+fn check(name: &str, is_healthy: bool, problem: &str) -> Check {
+    Check::new(name, (!is_healthy).then(|| problem.to_owned()))
+}
+
+/// A feed from a broker never gives up, so it never makes the node unready.
+fn source_check(feed: &SourceStatus) -> Check {
+    let works = matches!(feed.state, SourceState::Reading | SourceState::Standby);
+    let cause = feed.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+    Check::new(format!("feed {}", feed.name), None).with_note((!works).then(|| format!("{}{cause}", feed.state.name())))
+}
+
+/// A feed that reconnects does not make the node unready: its source may return at any moment, and is down for the other nodes too.
+fn feed_check(feed: &FeedStatus) -> Check {
+    let gave_up = || feed.last_error.clone().unwrap_or_else(|| "given up".to_owned());
+    let check = Check::new(format!("feed {}", feed.name), (feed.state == FeedState::Failed).then(gave_up));
+    let is_silent = matches!(feed.state, FeedState::Reconnecting | FeedState::Restarting);
+    let cause = feed.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
+    check.with_note(is_silent.then(|| format!("{}{cause}", feed.state.name())))
+}

@@ -1,0 +1,62 @@
+//! Moves a feed or a sink to another time. Each node moves its own partitions, or its own cursor.
+
+mod wire;
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use serde::Deserialize;
+use tickwire_connectors::Start;
+use tickwire_pubsub::requests::Handlers;
+use tickwire_sinks::sink::Sinks;
+use tickwire_sources::Sources;
+
+/// What is moved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum StreamKind {
+    Feed,
+    Sink,
+}
+
+/// The order of an operator.
+#[derive(Debug, Clone)]
+pub(crate) struct Rewind {
+    pub(crate) kind: StreamKind,
+    pub(crate) name: String,
+    /// The lowest number is the oldest record, and the highest is the next one.
+    pub(crate) time_us: i64,
+}
+
+/// Answers the orders that other nodes pass on.
+pub(crate) fn register(sources: &Arc<Sources>, sinks: &Arc<Sinks>, handlers: &mut Handlers) {
+    let sources = Arc::clone(sources);
+    let sinks = Arc::clone(sinks);
+    handlers.serve(move |_, order: Rewind| order.run(Arc::clone(&sources), Arc::clone(&sinks)));
+}
+
+impl Rewind {
+    /// Returns the result or the problem in words.
+    pub(crate) fn run(self, sources: Arc<Sources>, sinks: Arc<Sinks>) -> BoxFuture<'static, Result<String, String>> {
+        let Self { kind, name, time_us } = self;
+        let start = match time_us {
+            i64::MIN => Start::Oldest,
+            i64::MAX => Start::Newest,
+            _ => Start::Time(time_us),
+        };
+        Box::pin(async move {
+            let result = match kind {
+                StreamKind::Feed => tickwire_sources::unstable::rewind(&sources, &name, start).await,
+                StreamKind::Sink => tickwire_sinks::unstable::rewind(sinks, name.clone(), time_us).await,
+            };
+            tracing::info!(
+                ?kind,
+                name = crate::runtime::telemetry::truncated(&name),
+                ?start,
+                ?result,
+                "an operator has asked for a rewind"
+            );
+            result
+        })
+    }
+}

@@ -1,0 +1,138 @@
+//! Logic that changes while the node runs: the versions of scripts in the cluster, their inputs, and their effects. `scripts` runs the calls.
+
+mod apply;
+mod catalog;
+mod changes;
+mod channel;
+mod checks;
+mod command_turns;
+mod edge;
+mod loading;
+mod singleton;
+mod states;
+mod tap;
+pub(crate) mod wire;
+
+use std::{
+    collections::VecDeque,
+    fmt,
+    sync::{Arc, OnceLock},
+};
+
+use parking_lot::Mutex;
+use tickwire_logic::NO_ENGINES;
+use tickwire_pubsub::requests::Handlers;
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use self::{catalog::Catalog, command_turns::CommandTurns, states::StateCopies};
+pub(crate) use self::{changes::Changed, channel::GuardedKind, checks::LogicError, tap::ScriptTap};
+use crate::{
+    access::scripts::{Scripts, Version, Withdrawal},
+    programs::{effects::Publisher, singletons::Singletons},
+    reading::streams::StreamRegistry,
+    runtime::lifecycle::Tasks,
+    topics::{messages::Hub, state::States},
+};
+
+/// The withdrawals that can wait. A script has one at a time.
+const WITHDRAWALS_MAX: usize = 256;
+
+/// The parts of the node that scripts use. The hub has the settings, the market, the rooms and the other nodes.
+#[derive(Debug)]
+pub(crate) struct LogicParts {
+    pub(crate) scripts: Arc<Scripts>,
+    pub(crate) tap: Arc<ScriptTap>,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) states: Arc<States>,
+    pub(crate) streams: Arc<StreamRegistry>,
+    pub(crate) singletons: Arc<Singletons>,
+    pub(crate) tasks: Tasks,
+}
+
+/// The scripts of the cluster, as one node follows and changes them.
+pub(crate) struct Logic {
+    pub(crate) scripts: Arc<Scripts>,
+    tap: Arc<ScriptTap>,
+    hub: Arc<Hub>,
+    streams: Arc<StreamRegistry>,
+    singletons: Arc<Singletons>,
+    tasks: Tasks,
+    states: StateCopies,
+    /// Empty until the node has read the versions.
+    catalog: OnceLock<Catalog>,
+    /// The versions that were checked last, because they are about to run.
+    checked: Mutex<VecDeque<Arc<Version>>>,
+    /// Counts the rounds in which the node has loaded what the catalog says.
+    rounds: watch::Sender<u64>,
+    command_turns: CommandTurns,
+    withdrawals: mpsc::Sender<Withdrawal>,
+    waiting_withdrawals: tokio::sync::Mutex<mpsc::Receiver<Withdrawal>>,
+    publisher: Publisher,
+    draining: CancellationToken,
+}
+
+impl Logic {
+    pub(crate) fn new(parts: LogicParts) -> Self {
+        let LogicParts { scripts, tap, hub, states, streams, singletons, tasks } = parts;
+        let (withdrawals, waiting_withdrawals) = mpsc::channel(WITHDRAWALS_MAX);
+        Self {
+            scripts,
+            tap,
+            hub,
+            streams,
+            singletons,
+            tasks,
+            states: StateCopies::new(states),
+            catalog: OnceLock::new(),
+            checked: Mutex::default(),
+            rounds: watch::Sender::new(0),
+            command_turns: CommandTurns::default(),
+            withdrawals,
+            waiting_withdrawals: waiting_withdrawals.into(),
+            publisher: Publisher::new("tickwire-logic-"),
+            draining: CancellationToken::new(),
+        }
+    }
+
+    /// Answers the requests of other nodes.
+    pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
+        let logic = Arc::clone(self);
+        handlers.serve(move |_, request| Arc::clone(&logic).answer(request));
+    }
+
+    /// Follows the versions until the node ends. The node has joined its cluster.
+    pub(crate) async fn run(self: Arc<Self>, cancel: CancellationToken) {
+        if NO_ENGINES.is_some() {
+            return cancel.cancelled().await;
+        }
+        let work = async { tokio::join!(self.follow_catalog(), self.withdraw_failing(), self.tap.run(&self.scripts)) };
+        cancel.run_until_cancelled(work).await;
+    }
+
+    /// Waits until the node has loaded the scripts that the cluster had at its start.
+    pub(crate) async fn loaded(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.rounds.subscribe().wait_for(|rounds| *rounds > 0).await;
+    }
+
+    /// Lets timers and computed symbols move to other nodes.
+    pub(crate) fn begin_drain(&self) {
+        self.draining.cancel();
+    }
+
+    /// Runs a task until it ends or the node does.
+    fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        let ended = self.tasks.cancelled().clone();
+        let task = Box::pin(task);
+        self.tasks.spawn(name, async move {
+            ended.run_until_cancelled(task).await;
+        });
+    }
+}
+
+impl fmt::Debug for Logic {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Logic").field(&self.scripts).finish()
+    }
+}

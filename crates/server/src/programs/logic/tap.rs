@@ -1,0 +1,100 @@
+//! Brings the updates of this node's symbols to the hook `quote`.
+//!
+//! The market calls the tap under the lock of a shard, so it only merges into one place for each symbol. A task passes these on.
+
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use hashbrown::HashMap;
+use parking_lot::Mutex;
+use tickwire_logic::QuoteValue;
+use tickwire_market::{Symbol, TapUpdate, UpdateTap};
+use tokio::sync::{Notify, oneshot};
+
+use crate::access::scripts::{QuoteBatch, Scripts};
+
+/// The shortest time between two batches. The first update after a pause leaves at once.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+#[derive(Debug, Default)]
+pub(crate) struct ScriptTap {
+    /// Whether a script has the hook.
+    is_wanted: AtomicBool,
+    changes: Mutex<Changes>,
+    changed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Changes {
+    quotes: HashMap<Symbol, QuoteValue>,
+    gone: Vec<Symbol>,
+}
+
+impl ScriptTap {
+    pub(super) fn set_wanted(&self, is_wanted: bool) {
+        self.is_wanted.store(is_wanted, Relaxed);
+    }
+
+    pub(super) async fn run(&self, scripts: &Scripts) {
+        let mut taken = Changes::default();
+        loop {
+            self.changed.notified().await;
+            std::mem::swap(&mut *self.changes.lock(), &mut taken);
+            let quotes = taken.quotes.drain().map(|(_, quote)| quote).collect();
+            let (sender, is_taken) = oneshot::channel();
+            scripts.offer_quotes(QuoteBatch { quotes, gone: std::mem::take(&mut taken.gone), _taken: sender });
+            let _ = tokio::join!(is_taken, tokio::time::sleep(INTERVAL));
+        }
+    }
+}
+
+impl UpdateTap for ScriptTap {
+    fn offer(&self, updates: &[TapUpdate]) {
+        if !self.is_wanted.load(Relaxed) {
+            return;
+        }
+        let mut changes = self.changes.lock();
+        let was_empty = changes.quotes.is_empty();
+        for update in updates {
+            match changes.quotes.get_mut(&update.symbol) {
+                Some(quote) => merge(quote, update),
+                None => {
+                    let mut quote = QuoteValue { n: 0, ..QuoteValue::new(update.symbol.clone()) };
+                    merge(&mut quote, update);
+                    changes.quotes.insert(update.symbol.clone(), quote);
+                }
+            }
+        }
+        drop(changes);
+        if was_empty {
+            self.changed.notify_one();
+        }
+    }
+
+    fn is_idle(&self) -> bool {
+        !self.is_wanted.load(Relaxed)
+    }
+
+    fn forget(&self, symbol: &Symbol) {
+        if self.is_wanted.load(Relaxed) {
+            self.changes.lock().gone.push(symbol.clone());
+            self.changed.notify_one();
+        }
+    }
+}
+
+#[inline]
+fn merge(quote: &mut QuoteValue, update: &TapUpdate) {
+    quote.bid = update.bid;
+    quote.ask = update.ask;
+    quote.bid_size = update.bid_size;
+    quote.ask_size = update.ask_size;
+    quote.last = update.last.map(|last| last.price);
+    quote.last_size = update.last.and_then(|last| last.size);
+    quote.ts = Some(update.ts.unwrap_or(update.accepted_us));
+    quote.seq = update.stamp.seq;
+    quote.n += 1;
+    quote.widen(quote.bid.or(quote.last));
+}

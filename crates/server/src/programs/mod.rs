@@ -1,0 +1,6 @@
+//! Runs the code of users: own code in Rust, and scripts.
+
+pub(crate) mod effects;
+pub(crate) mod logic;
+pub mod own;
+pub(crate) mod singletons;

@@ -1,0 +1,101 @@
+//! The handle through which own code reaches the client of a channel.
+
+use std::{
+    fmt,
+    net::SocketAddr,
+    sync::{Arc, Weak},
+};
+
+use serde_json::Value;
+use tickwire_channels::{ChannelHandle, HandleError, SocketInfo, Stop};
+
+use super::{Error, Own, Payload};
+use crate::access::gate;
+use crate::programs::effects::check_event;
+
+/// A client on one topic. Cloning is cheap, so a task can keep it and push events later.
+#[derive(Clone)]
+pub struct Client {
+    pub(super) own: Arc<Own>,
+    pub(super) handle: ChannelHandle,
+    /// A socket counts towards the limits as long as this data exists, so a task must not keep it.
+    socket: Weak<SocketInfo>,
+    user: Option<Arc<str>>,
+}
+
+impl Client {
+    pub(super) fn new(own: Arc<Own>, handle: ChannelHandle, socket: &Arc<SocketInfo>) -> Self {
+        let user = gate::owner(socket).and_then(|owner| owner.principal().user().cloned());
+        Self { own, handle, socket: Arc::downgrade(socket), user }
+    }
+
+    /// The topic, such as `orders:fx`.
+    #[must_use]
+    pub fn topic(&self) -> &str {
+        self.handle.topic()
+    }
+
+    /// The user: the claim `sub` of the client's token.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+
+    /// All claims of the client's newest token, whose signature the node has verified. `null` without a token, and after the socket has closed.
+    #[must_use]
+    pub fn claims(&self) -> Value {
+        let principal = self.socket.upgrade().and_then(|socket| Some(gate::owner(&socket)?.principal()));
+        principal.and_then(|principal| serde_json::from_slice(principal.claims()?).ok()).unwrap_or_default()
+    }
+
+    /// The client's address. `None` after the socket has closed.
+    #[must_use]
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.socket.upgrade().map(|socket| socket.peer)
+    }
+
+    /// Sends an event to this client. Pushes keep their order, and follow the reply to the join or to the current event.
+    ///
+    /// # Errors
+    /// `gone` if the channel has ended; `busy` if 256 pushes are waiting; `invalid_event` if the event begins with `phx_`.
+    pub fn push(&self, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
+        check_event(event).map_err(Error::of_effect)?;
+        self.handle.push(event, payload.into().0).map_err(not_sent)
+    }
+
+    /// Sends an event to all clients on the topic, on all nodes.
+    ///
+    /// # Errors
+    /// Those of [`Node::broadcast`](super::Node::broadcast).
+    pub fn broadcast(&self, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
+        self.own.broadcast(self.handle.topic(), event, payload.into(), None)
+    }
+
+    /// The same without this client.
+    ///
+    /// # Errors
+    /// Those of [`Node::broadcast`](super::Node::broadcast).
+    pub fn broadcast_from(&self, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
+        self.own.broadcast(self.handle.topic(), event, payload.into(), Some(self.handle.origin()))
+    }
+
+    /// Ends the channel after the pushes so far. The client gets `phx_close`, and keeps its socket.
+    pub fn close(&self) {
+        if self.handle.stop(Stop::Normal) == Err(HandleError::Full) {
+            self.handle.interrupt();
+        }
+    }
+}
+
+fn not_sent(error: HandleError) -> Error {
+    match error {
+        HandleError::Full => Error::busy(error.to_string()),
+        HandleError::Gone => Error::new("gone", error.to_string()),
+    }
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Client").field("topic", &self.topic()).field("user", &self.user).finish_non_exhaustive()
+    }
+}

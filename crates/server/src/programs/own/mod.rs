@@ -1,0 +1,181 @@
+//! Own code: the channels, tasks and calls that a program adds to its nodes. The crate `tickwire` exports the public items, and only that crate may
+//! use them from here.
+//!
+//! A [`Program`] lists the functions. `Own` runs them on one node, each within a `Function`, which catches its panics and
+//! notices when it blocks. A node whose program adds nothing has no `Own`.
+
+pub(crate) mod calls;
+mod channel;
+mod client;
+mod compute;
+mod error;
+mod events;
+mod function;
+mod life;
+mod metrics;
+mod node;
+mod payload;
+mod ports;
+mod program;
+mod quotes;
+mod settings;
+mod singletons;
+mod spans;
+mod state;
+mod tasks;
+mod threads;
+pub(crate) mod wire;
+
+use std::{collections::BTreeMap, fmt, io, sync::Arc};
+
+use parking_lot::RwLock;
+use tickwire_market::Market;
+use tickwire_presence::Presence;
+use tickwire_pubsub::requests::{Handlers, PeerClient};
+use tokio::sync::Semaphore;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+pub use self::{
+    calls::{Answer, Call, CallEntry},
+    channel::{Channel, Joined, Reply},
+    client::Client,
+    error::Error,
+    metrics::{Counter, Gauge, Histogram},
+    node::Node,
+    payload::Payload,
+    program::{ChannelEntry, OwnFuture, Program, TaskEntry, Value},
+    settings::Live,
+};
+pub(crate) use self::{channel::OwnKind, settings::ApplySettings};
+use self::{
+    events::Events,
+    function::Functions,
+    metrics::Metrics,
+    ports::ConnectionList,
+    threads::{Threads, thread_count},
+};
+pub use self::{
+    ports::{Connection, Message, PortEntry, Session},
+    quotes::{QuotesEntry, Update},
+};
+pub(crate) use self::{
+    ports::{ConnectionReport, OwnGateway, OwnPort},
+    quotes::QuoteTap,
+};
+pub use crate::runtime::cluster::SimulatedCluster;
+use crate::{
+    access::live::LiveSettings,
+    programs::{
+        effects::Publisher,
+        singletons::{Election, Singletons},
+    },
+    runtime::{lifecycle::Lifecycle, traces::Traces},
+    topics::{room::Rooms, state::States},
+};
+
+/// The parts of the node that own code uses.
+#[derive(Debug)]
+pub(crate) struct OwnParts {
+    pub(crate) live: LiveSettings,
+    pub(crate) peers: PeerClient,
+    pub(crate) market: Market,
+    pub(crate) presence: Presence,
+    pub(crate) rooms: Arc<Rooms>,
+    pub(crate) states: Arc<States>,
+    pub(crate) traces: Option<Arc<Traces>>,
+    pub(crate) lifecycle: Lifecycle,
+    pub(crate) gateway: Arc<OwnGateway>,
+    pub(crate) singletons: Arc<Singletons>,
+    pub(crate) quote_taps: Vec<Arc<QuoteTap>>,
+}
+
+/// The own code of one node.
+pub(crate) struct Own {
+    program: Arc<Program>,
+    parts: OwnParts,
+    threads: Threads,
+    /// `None` if the program has no port.
+    port_threads: Option<Threads>,
+    /// Each task and singleton has a thread, by its kind and name. So an endless loop in one of them stops nothing else.
+    task_threads: BTreeMap<(&'static str, &'static str), Threads>,
+    /// The program's value, from the start to the drain. It usually holds the [`Node`], so it must be taken out to end the cycle.
+    value: RwLock<Option<Value>>,
+    functions: Functions,
+    metrics: Arc<Metrics>,
+    events: Arc<Events>,
+    elections: BTreeMap<&'static str, Arc<Election>>,
+    connections: ConnectionList,
+    publisher: Publisher,
+    /// The threads of [`Node::compute`], after its first job.
+    compute: parking_lot::Mutex<Option<crate::runtime::compute::Compute>>,
+    /// Everything that the drain waits for: the supervisors of tasks, calls, deferred replies and spawned work.
+    running: TaskTracker,
+    call_permits: Arc<Semaphore>,
+    job_permits: Arc<Semaphore>,
+    /// Cancelled when the node has joined its cluster.
+    joined: CancellationToken,
+    /// Cancelled when the drain begins.
+    draining: CancellationToken,
+    /// Cancelled when the drain has closed all sockets.
+    stopping: CancellationToken,
+}
+
+impl Own {
+    /// Starts the threads of own code. `None` if the program adds nothing.
+    pub(crate) fn new(program: &Arc<Program>, parts: OwnParts) -> io::Result<Option<Arc<Self>>> {
+        if !program.has_own_code() {
+            return Ok(None);
+        }
+        let metrics = Arc::new(Metrics::new());
+        let events = Arc::new(Events::new(&parts));
+        let functions = Functions::new(Arc::clone(&metrics), Arc::clone(&events));
+        // Operators see each function from the start.
+        for (kind, name) in program.names() {
+            functions.get(kind, name);
+        }
+        let threads = thread_count(&parts.live.load().config);
+        let task_thread = |task: &TaskEntry| Ok(((task.kind(), task.name), Threads::start("app-task", 1)?));
+        Ok(Some(Arc::new(Self {
+            threads: Threads::start("app", threads)?,
+            port_threads: (!program.ports.is_empty()).then(|| Threads::start("app-ports", threads)).transpose()?,
+            task_threads: program.tasks.iter().map(task_thread).collect::<io::Result<_>>()?,
+            elections: singletons::elections(program, &parts.singletons),
+            connections: ConnectionList::default(),
+            program: Arc::clone(program),
+            parts,
+            value: RwLock::new(None),
+            functions,
+            metrics,
+            events,
+            publisher: Publisher::new(quotes::PUBLISHER),
+            compute: None.into(),
+            running: TaskTracker::new(),
+            call_permits: Arc::new(Semaphore::new(calls::RUNNING_MAX)),
+            job_permits: Arc::new(Semaphore::new(tasks::JOBS_MAX)),
+            joined: CancellationToken::new(),
+            draining: CancellationToken::new(),
+            stopping: CancellationToken::new(),
+        })))
+    }
+
+    /// The version of the program.
+    pub(crate) fn version(&self) -> Option<&'static str> {
+        self.program.version
+    }
+
+    /// The program's value, for one of its functions.
+    pub(crate) fn value(&self) -> Result<Value, Error> {
+        self.value.read().clone().ok_or_else(|| Error::busy("the node is starting or stopping"))
+    }
+}
+
+impl fmt::Debug for Own {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Own").field("program", &self.program).finish_non_exhaustive()
+    }
+}
+
+/// Answers the requests of other nodes. A node without own code answers too, so that they do not count as unreadable.
+pub(crate) fn register(own: Option<&Arc<Own>>, handlers: &mut Handlers) {
+    calls::register(own.cloned(), handlers);
+}

@@ -1,0 +1,87 @@
+//! The handle through which own code uses its node.
+
+use std::{fmt, sync::Arc};
+
+use tickwire_market::{Answer, LatestError, Moment, Symbol};
+use tickwire_pubsub::{OriginId, Topic};
+
+use super::{Error, Own, Payload, calls::node_names};
+use crate::{access::live::Route, programs::effects::room_message, runtime::telemetry::truncated};
+
+/// The node that runs your program, and the way to the rest of the cluster. Cloning is cheap, and any thread can use it.
+#[derive(Clone)]
+pub struct Node(pub(super) Arc<Own>);
+
+impl Node {
+    /// The name of this node: the setting `node.id`.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.0.parts.peers.local().name
+    }
+
+    /// The names of all live nodes, this one included, in alphabetical order.
+    #[must_use]
+    pub fn nodes(&self) -> Vec<String> {
+        node_names(&self.0.parts.peers)
+    }
+
+    /// Sends an event to all clients on a topic of one of your channels, on all nodes.
+    ///
+    /// A client that may have missed a broadcast, for example after a network fault, gets `phx_error` and joins again.
+    ///
+    /// # Errors
+    /// Nothing is sent after any error: `busy` if the node is at capacity, or starts or stops; `unmatched_topic` if none of your channels has the
+    /// topic; `invalid_event` if the event begins with `phx_`; `message_too_big` if the payload exceeds `limits.outbox_bytes` or 8 MiB.
+    pub fn broadcast(&self, topic: &str, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
+        let is_own = matches!(self.0.parts.live.load().route_of(topic), Some(Route::Own(_)));
+        let unmatched = || format!("no channel of the program has the topic {:?}", truncated(topic));
+        let topic = Topic::new(topic).ok().filter(|_| is_own);
+        let topic = topic.ok_or_else(|| Error::reported("unmatched_topic", unmatched()))?;
+        self.0.broadcast(&topic, event, payload.into(), None)
+    }
+
+    /// The newest quote of a symbol, from whichever node owns it. It has the form of `GET /v1/quotes/SYMBOL`. `None` if the symbol has no quote.
+    ///
+    /// # Errors
+    /// `timeout` if the owner does not answer.
+    pub async fn latest(&self, symbol: &str) -> Result<Option<Payload>, Error> {
+        let Ok(symbol) = Symbol::new(symbol) else { return Ok(None) };
+        match self.0.parts.market.latest(&symbol).wait().await {
+            Ok(latest) => Ok(Some(Payload::json(latest.to_json()))),
+            Err(LatestError::UnknownSymbol) => Ok(None),
+            Err(error @ LatestError::OwnerUnreachable) => Err(Error::new("timeout", error.to_string())),
+        }
+    }
+
+    /// The users on a topic with `presence = true`, in the whole cluster. It has the form of the event `presence_state`: an object with a key for each
+    /// user.
+    #[must_use]
+    pub fn presence(&self, topic: &str) -> Payload {
+        let state = Topic::new(topic).map(|topic| self.0.parts.presence.roster(&topic).to_state());
+        Payload(state.unwrap_or_else(|_| tickwire_pubsub::Payload::empty()))
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Node").field(&self.name()).finish()
+    }
+}
+
+impl Own {
+    /// Sends a message by the rules of a room without a history.
+    pub(super) fn broadcast(
+        &self,
+        topic: &Topic,
+        event: &str,
+        payload: Payload,
+        except: Option<OriginId>,
+    ) -> Result<(), Error> {
+        let message = room_message(&self.parts.live.load(), event, payload.0).map_err(Error::of_effect)?;
+        match self.parts.rooms.publish(0, topic, message, except, Moment::now()) {
+            Answer::Ready(Err(_)) => Err(Error::busy("the node is at capacity, or it starts or stops")),
+            // Only rooms with a history wait for other nodes.
+            Answer::Ready(Ok(())) | Answer::Waiting(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,197 @@
+//! Converts the configuration to the settings of the parts of a node, which are types of other crates.
+
+use std::{num::NonZeroU32, sync::Arc, time::Duration};
+
+use rustix::process::{Resource, Rlimit};
+use tickwire_broker::rooms::RoomBounds;
+use tickwire_channels::{MountLimits, Pattern, WorkersConfig, websocket};
+use tickwire_market::{
+    AttractionConfig, Batch, Market, Quote, TRADES_PREFIX,
+    bars::{BarPrice, BarsConfig},
+    feed::{Offered, QuoteSink, SinkError},
+};
+
+use crate::{
+    config::{Config, SocketMount},
+    runtime::{
+        layout::Layout,
+        memory_budget::MemoryBudget,
+        traces::{self, Traces},
+    },
+};
+
+/// Raises the soft limit of open files to the hard limit, because each connection needs a file descriptor. Only the binary calls this: a library
+/// must not change the limits of its process.
+pub fn raise_open_files() {
+    let limit = rustix::process::getrlimit(Resource::Nofile);
+    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
+    if let Err(error) = rustix::process::setrlimit(Resource::Nofile, raised) {
+        tracing::debug!(%error, "cannot raise the limit of open files");
+    }
+}
+
+/// The maximum number of open files of the process.
+pub(crate) fn open_files() -> u64 {
+    rustix::process::getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// The number of symbols whose bars need at most a quarter of the memory. `None` if the system does not report its memory.
+fn symbols_fitting_memory(config: &Config) -> Option<usize> {
+    /// The most memory for the bars of a symbol.
+    const SYMBOL_BYTES: u64 = 180 << 10;
+    MemoryBudget::of(config).map(|memory| usize::try_from(memory.limit / 4 / SYMBOL_BYTES).unwrap_or(usize::MAX))
+}
+
+/// A node has half as many symbols again before it gives attracted ones back. These must have room, and get bars.
+pub(crate) fn attraction(config: &Config) -> AttractionConfig {
+    let mut attraction = AttractionConfig::default();
+    let fitting =
+        symbols_fitting_memory(config).unwrap_or(BarsConfig::default().symbols).min(config.market.symbols_max);
+    attraction.symbols_max = config.attract_max().unwrap_or(attraction.symbols_max).min(fitting / 2);
+    attraction
+}
+
+/// Gives the market the limits of `[trades]`, and logs the entry that keeps clients from the topics of trades.
+pub(crate) fn apply_trades(config: &Config, market: &Market) {
+    market.remember_trades(config.trades().unwrap_or_default());
+    let overlaps = |pattern: &&Pattern| {
+        let (Pattern::Exact(names) | Pattern::Prefix(names)) = pattern;
+        pattern.matches(TRADES_PREFIX) || names.starts_with(TRADES_PREFIX)
+    };
+    let entry = config.channels.iter().map(|rule| &rule.pattern).find(overlaps);
+    if let Some(pattern) = entry.filter(|_| !config.reserves_trade_topics() && market.upstream().is_none()) {
+        tracing::info!(
+            %pattern,
+            "a [[channel]] entry keeps the topics trades:SYMBOL for messages; set trades.topics = true to read trades there"
+        );
+    }
+}
+
+pub(crate) fn bars(config: &Config, layout: &Layout) -> BarsConfig {
+    series(config, layout, BarPrice::Mid)
+}
+
+fn series(config: &Config, layout: &Layout, price: BarPrice) -> BarsConfig {
+    let threads = layout.compute_threads().max(1);
+    let most = MemoryBudget::of(config).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
+    let default = BarsConfig::default();
+    let fitting = symbols_fitting_memory(config).unwrap_or(0).min(config.market.symbols_max);
+    BarsConfig {
+        // The threads do not have exactly the same number of symbols.
+        symbols: default.symbols.max((fitting + fitting / 16) / threads).min(most / threads),
+        threads: layout.compute_threads(),
+        is_saved: config.store.place.is_some(),
+        calendar: config.bars.calendar.clone(),
+        ..default
+    }
+}
+
+/// Trades come in larger bursts than quotes, and one that does not fit into the queue is missing in a volume.
+pub(crate) fn trade_bars(config: &Config, layout: &Layout) -> BarsConfig {
+    let bars = series(config, layout, BarPrice::Trade);
+    BarsConfig { queue: 4 * bars.queue, ..bars }
+}
+
+pub(crate) fn workers(config: &Config, layout: &Layout) -> WorkersConfig {
+    /// The market answers a slow join with local data at its own deadline. The workers' deadline is later and only ends joins that hang.
+    const JOIN_GRACE: Duration = Duration::from_secs(3);
+    WorkersConfig {
+        workers: layout.workers(),
+        conflate_after: config.delivery.conflate_after,
+        outbox_bytes_max: config.limits.outbox_bytes,
+        join_timeout: config.delivery.join_deadline + JOIN_GRACE,
+        joins_per_second: NonZeroU32::new(config.limits.joins_per_second),
+        on_thread_start: layout.on_worker_start(),
+        ..WorkersConfig::default()
+    }
+}
+
+/// The limits of the histories of rooms.
+pub(crate) fn room_bounds(config: &Config) -> RoomBounds {
+    let default = RoomBounds::default();
+    RoomBounds {
+        rooms_max: config.rooms_max().unwrap_or(default.rooms_max),
+        bytes_max: config.rooms_bytes().unwrap_or(default.bytes_max),
+        room_bytes_max: config.room_history_bytes().unwrap_or(default.room_bytes_max),
+        ..default
+    }
+}
+
+/// The limits of the sockets of a mount.
+pub(crate) fn mount_limits(config: &Config, mount: &SocketMount) -> MountLimits {
+    MountLimits {
+        idle_timeout: mount.idle_timeout,
+        websocket: websocket::Limits { frame_max: mount.max_frame, message_max: mount.max_message },
+        channels_max: mount.max_channels,
+        messages_per_second: NonZeroU32::new(config.limits.messages_per_second),
+    }
+}
+
+/// Creates the sinks of feeds.
+#[derive(Debug)]
+pub(crate) struct MarketSink {
+    pub(crate) market: Market,
+    pub(crate) traces: Option<Arc<Traces>>,
+}
+
+impl MarketSink {
+    /// The sink of the feed with this name.
+    pub(crate) fn of_feed(&self, name: &str) -> FeedSink {
+        FeedSink { market: self.market.clone(), feed: name.to_owned(), traces: self.traces.clone() }
+    }
+}
+
+/// Publishes the quotes of a feed in the market.
+#[derive(Debug)]
+pub(crate) struct FeedSink {
+    market: Market,
+    /// Its name, which is the publisher in the log and the metrics.
+    feed: String,
+    traces: Option<Arc<Traces>>,
+}
+
+impl QuoteSink for FeedSink {
+    async fn offer(&self, quotes: Vec<Quote>) -> Result<Offered, SinkError> {
+        // The copy is needed for retryable rejections, which the feed offers again.
+        let batch = Batch::from(quotes.clone()).published_by(&self.feed);
+        let traced = self.traces.as_ref().and_then(|traces| traces.feed());
+        let report = traces::ingest(&self.market, batch, traced).await;
+        let mut offered = Offered { accepted: report.accepted, ..Offered::default() };
+        let mut quotes: Vec<_> = quotes.into_iter().map(Some).collect();
+        for rejected in report.rejected {
+            match quotes.get_mut(rejected.index as usize).and_then(Option::take) {
+                Some(quote) if rejected.rejection.retryable() => offered.rest.push(quote),
+                _ => offered.rejected += 1,
+            }
+        }
+        Ok(offered)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use metrics_exporter_prometheus::PrometheusBuilder;
+    use tickwire_market::{Clock, MarketConfig, MarketSeams, QuoteFields};
+    use tickwire_pubsub::{LoneNode, NodeId, PubSub};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn feed_whose_times_are_ahead_is_named_in_the_metric() {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        let _local = metrics::set_default_local_recorder(&recorder);
+        let node = Arc::new(LoneNode::new(NodeId::new("test", 1)));
+        let pubsub = PubSub::new(node.clone());
+        let clock = Clock::system();
+        let ahead_us = clock.now().unix_us + 30_000_000;
+        let seams = MarketSeams { members: node.clone(), peers: node, pubsub, clock, taps: Vec::new() };
+        let market = MarketSink { market: Market::new(MarketConfig::default(), seams), traces: None };
+        let fields = QuoteFields::new("EURUSD".parse().unwrap());
+        let quote = QuoteFields { bid: Some("1.1".parse().unwrap()), ts: Some(ahead_us), ..fields };
+        let quote = Quote::new(quote).unwrap();
+        let offered = market.of_feed("recorded").offer(vec![quote]).await.unwrap();
+        assert_eq!(offered.accepted, 1);
+        let metrics = recorder.handle().render();
+        assert!(metrics.contains("tickwire_quotes_ahead_total{publisher=\"recorded\"} 1"), "{metrics}");
+    }
+}

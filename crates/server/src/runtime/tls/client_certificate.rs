@@ -1,0 +1,39 @@
+//! The certificates of clients.
+
+use std::{path::Path, sync::Arc};
+
+use ring::digest::{SHA256, digest};
+use rustls::{
+    RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject as _},
+    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
+};
+
+use crate::config::certificates::{IdentityError, check_authority, provider, read};
+
+const SETTING: &str = "client_ca";
+
+/// Checks the certificates of clients. A client may also connect without one.
+pub(super) struct ClientAuthority {
+    pub(super) verifier: Arc<dyn ClientCertVerifier>,
+    /// The digest of the file.
+    pub(super) digest: Vec<u8>,
+}
+
+impl ClientAuthority {
+    /// Reads the certificates of the authority.
+    pub(super) fn read(file: &Path) -> Result<Self, IdentityError> {
+        check_authority(SETTING, file)?;
+        let text = read(SETTING, file)?;
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&text).filter_map(Result::ok));
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+        let verifier = verifier.allow_unauthenticated().build().map_err(|error| IdentityError::WrongContent {
+            setting: SETTING,
+            file: file.to_owned(),
+            seen: format!("no usable authority ({error})"),
+            expected: "the certificates of the authorities that sign the certificates of clients",
+        })?;
+        Ok(Self { verifier, digest: digest(&SHA256, &text).as_ref().to_vec() })
+    }
+}

@@ -1,0 +1,509 @@
+//! Keeps the last values of symbols and their bars in a store, so that they survive restarts.
+//!
+//! The store never delays a quote: the market only notes which symbols have changed, and one task saves their newest values.
+
+mod background;
+mod bar_history;
+mod bars;
+mod cache;
+mod cluster;
+mod folders;
+mod free_space;
+mod pending;
+mod readable;
+mod recovery;
+mod removal;
+mod retirement;
+mod rooms;
+mod shared;
+mod sinks;
+mod status;
+mod union;
+pub(crate) mod wire;
+
+use std::{
+    collections::VecDeque,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use ::metrics::{counter, gauge};
+use futures_util::TryStreamExt as _;
+use parking_lot::Mutex;
+use tickwire_market::{Market, Symbol, UnsavedValues};
+use tickwire_pubsub::requests::PeerClient;
+use tickwire_store::{Change, Store, StoreError, StoreStamp};
+use tickwire_timing::Backoff;
+use tokio::{sync::watch, time::MissedTickBehavior};
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    background::Background,
+    bars::NewestTradeRows,
+    cache::QuoteCache,
+    folders::Folders,
+    pending::{PendingChanges, quote_change},
+};
+pub(crate) use self::{
+    bar_history::{StoredHistory, decode_rows as decode_bar_rows},
+    bars::BarRows,
+    pending::QUOTES,
+    readable::is_readable,
+    rooms::RoomRows,
+    shared::SharedRows,
+    status::describe,
+    union::add_rows,
+};
+use crate::{
+    config::StoreSettings,
+    runtime::{metrics, saved_rows::SavedRows},
+};
+
+/// How often changed values are saved. After a crash, the changes of this time are missing.
+const SAVE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How often a node continues from later values that others have saved. Two nodes that both own a symbol would otherwise alternate without a pause.
+const RESTORE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// How often the size of the store is read.
+const STATUS_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The pauses between attempts while the store does not work.
+const RETRY: Backoff = Backoff { first: Duration::from_millis(200), cap: Duration::from_secs(10) };
+
+/// The most rows that wait to be saved. Later changes stay where they are.
+const WAITING_ROWS_MAX: usize = 5_000;
+
+/// How many rows are saved between two saves of the last values.
+const ROWS_PER_SAVE: usize = 10_000;
+
+/// The most rows that wait for an absent database while others work. When it returns, all rows are saved again.
+const HELD_UP_ROWS_MAX: usize = 20_000;
+
+/// How long a node that stops waits for a store that accepts nothing.
+const LAST_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The same for the cache.
+const LAST_CACHE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// No row has this key. Deleting it changes nothing, and fails if the store refuses changes.
+const PROBE_KEY: &str = "probe";
+
+/// The store of a node and its state.
+#[derive(Debug)]
+pub(crate) struct Persistence {
+    settings: StoreSettings,
+    market: Market,
+    /// What is saved beside the quotes.
+    rows: Vec<Box<dyn SavedRows>>,
+    store: Mutex<Option<Arc<dyn Store>>>,
+    cache: Option<Arc<QuoteCache>>,
+    state: Mutex<State>,
+    /// The number of successful saves.
+    saves: watch::Sender<u64>,
+    /// Changes of the register of folders are saved one at a time.
+    register_turn: tokio::sync::Mutex<()>,
+    /// It is locked while rows of another node are saved.
+    is_retiring: tokio::sync::Mutex<bool>,
+    /// When the node has started.
+    began: Instant,
+    /// The nodes of the cluster.
+    peers: PeerClient,
+    /// Where values are encoded and saved. `None` without a store.
+    background: Option<Background>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    is_loaded: bool,
+    /// Whether one of several databases was absent when the values were loaded.
+    lacks_database: bool,
+    /// Whether the store has accepted a commit since the start and since its last failure.
+    is_writable: bool,
+    /// The number of batches that the store has accepted.
+    commits: u64,
+    /// Why the last attempt failed.
+    problem: Option<String>,
+    /// What operators should know although the store works. `None` until the status was read once.
+    warnings: Option<Vec<String>>,
+    quotes: PendingChanges,
+    /// In the order of [`Persistence::rows`].
+    rows: Vec<PendingChanges>,
+    /// Another node has saved values of a later epoch, and this node must continue from there.
+    is_outdated: bool,
+    restored_at: Option<Instant>,
+    folders: Folders,
+    /// Symbols that were removed and still have rows.
+    removed: VecDeque<Symbol>,
+    /// Whether the store has reached `store.bytes`.
+    is_full: bool,
+    /// [`tickwire_store::Status::returned_databases`] at the last look.
+    returned_databases: u64,
+    /// [`tickwire_store::Status::resets`] at the last look.
+    resets: Option<u64>,
+}
+
+impl State {
+    /// How long the oldest change has been waiting, in seconds.
+    fn lag(&self, now: Instant) -> f64 {
+        let lags = self.rows.iter().chain([&self.quotes]).map(|pending| pending.lag(now));
+        lags.max().unwrap_or_default().as_secs_f64()
+    }
+}
+
+impl Persistence {
+    pub(crate) fn new(
+        settings: StoreSettings,
+        market: Market,
+        rows: Vec<Box<dyn SavedRows>>,
+        peers: PeerClient,
+    ) -> std::io::Result<Self> {
+        let background = settings.place.is_some().then(Background::new).transpose()?;
+        if settings.place.is_some() {
+            market.expect_saved();
+        }
+        let pending = rows.iter().map(|_| PendingChanges::default()).collect();
+        let state = State { rows: pending, ..State::default() }.into();
+        let cache = settings.cache.clone().map(QuoteCache::new).map(Arc::new);
+        Ok(Self {
+            settings,
+            market,
+            rows,
+            store: Mutex::default(),
+            cache,
+            state,
+            saves: watch::Sender::new(0),
+            register_turn: tokio::sync::Mutex::default(),
+            is_retiring: tokio::sync::Mutex::default(),
+            began: Instant::now(),
+            peers,
+            background,
+        })
+    }
+
+    /// How long the oldest change has been waiting, in seconds. Until the store is open, that is every change since the start.
+    fn lag(&self) -> f64 {
+        match &*self.store.lock() {
+            Some(_) => self.state.lock().lag(Instant::now()),
+            None => self.began.elapsed().as_secs_f64(),
+        }
+    }
+
+    /// Whether a store is configured.
+    pub(crate) fn is_configured(&self) -> bool {
+        self.settings.place.is_some()
+    }
+
+    /// Loads the values before the node is ready. If this takes too long, [`run`](Self::run) does it later.
+    pub(crate) async fn load_at_start(&self) {
+        if !self.is_configured() {
+            return;
+        }
+        let timeout = self.settings.load_timeout;
+        if self.load_from_cache(timeout).await {
+            return;
+        }
+        match tokio::time::timeout(timeout, self.load()).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => {
+                self.failed(&error);
+                tracing::error!(%error, "the store cannot be read: the node starts without the saved values");
+            }
+            Err(_) => {
+                self.state.lock().problem = Some("no answer in time".to_owned());
+                tracing::error!(load_timeout = ?timeout, "the store does not answer in time: the node starts without the saved values");
+            }
+        }
+    }
+
+    /// Loads the values from the cache. If it has all of them, the node is ready, and [`run`](Self::run) loads the store later.
+    async fn load_from_cache(&self, timeout: Duration) -> bool {
+        let Some(cache) = &self.cache else { return false };
+        let began = Instant::now();
+        match tokio::time::timeout(timeout, cache.load(&self.market)).await {
+            Ok(Ok(Some(symbols))) => {
+                tracing::info!(symbols, took = ?began.elapsed(), "loaded the last values from the cache");
+                return true;
+            }
+            Ok(Ok(None)) => tracing::info!("the cache does not have all values: the node reads the store first"),
+            Ok(Err(error)) => tracing::warn!(%error, "the cache cannot be read: the node reads the store first"),
+            Err(_) => tracing::warn!("the cache does not answer in time: the node reads the store first"),
+        }
+        false
+    }
+
+    async fn load(&self) -> Result<(), StoreError> {
+        let Some(place) = &self.settings.place else { return Ok(()) };
+        let began = Instant::now();
+        let store = self.store.lock().clone();
+        let store = match store {
+            Some(store) => store,
+            None => tickwire_store::open(place.clone()).await?,
+        };
+        *self.store.lock() = Some(Arc::clone(&store));
+        self.load_nodes(&*store).await?;
+        let symbols = self.restore(&*store).await?;
+        self.end_loading(&*store).await?;
+        for rows in &self.rows {
+            counter!(metrics::STORE_UNREADABLE).increment(rows.load(&store).await? as u64);
+        }
+        {
+            let mut state = self.state.lock();
+            (state.is_loaded, state.problem) = (true, None);
+        }
+        self.rows.iter().for_each(|rows| rows.all_loaded());
+        gauge!(metrics::STORE_UP).set(1.0);
+        tracing::info!(symbols, took = ?began.elapsed(), "loaded the saved values");
+        Ok(())
+    }
+
+    /// Passes all saved values to the market. Returns their number.
+    async fn restore(&self, store: &dyn Store) -> Result<usize, StoreError> {
+        let is_shared = self.is_shared();
+        let traded = Arc::new(NewestTradeRows::read(store).await?);
+        let mut entries = store.scan(QUOTES);
+        let (mut next, mut symbols) = (entries.try_next().await?, 0);
+        while let Some(chunk) = next {
+            symbols += chunk.len();
+            if let Some(cache) = &self.cache {
+                cache.add_saved(&chunk);
+            }
+            let market = self.market.clone();
+            let traded = Arc::clone(&traded);
+            let values = chunk.into_iter().map(|entry| entry.value);
+            let restore = move || market.restore_traded(values, is_shared, |symbol| traded.until(symbol));
+            // The store reads the next values in the meantime.
+            let (restored, following) = tokio::join!(tokio::task::spawn_blocking(restore), entries.try_next());
+            // A panic counts as one unreadable value.
+            counter!(metrics::STORE_UNREADABLE).increment(restored.unwrap_or(1) as u64);
+            next = following?;
+        }
+        if let Some(cache) = &self.cache {
+            cache.filled();
+        }
+        Ok(symbols)
+    }
+
+    /// Saves changed values until cancelled, and once more then.
+    pub(crate) async fn run(self: Arc<Self>, cancel: CancellationToken) {
+        if !self.is_configured() {
+            return cancel.cancelled().await;
+        }
+        tokio::join!(
+            self.save_periodically(&cancel),
+            self.watch_store(&cancel),
+            cancel.run_until_cancelled(self.read_for_lost_owners())
+        );
+    }
+
+    /// Reads the status of the store, and removes what is no longer needed, until cancelled.
+    async fn watch_store(self: &Arc<Self>, cancel: &CancellationToken) {
+        let mut saves = self.saves.subscribe();
+        // The first save opens the store.
+        if !matches!(cancel.run_until_cancelled(saves.changed()).await, Some(Ok(()))) {
+            return;
+        }
+        // When a machine starts, its clock can be wrong for some minutes, and other nodes may be starting too. So no symbol expires at once.
+        let mut tidied_at = Instant::now();
+        while !cancel.is_cancelled() {
+            let store = self.store.lock().clone();
+            if let Some(store) = store.filter(|_| self.state.lock().problem.is_none()) {
+                cancel.run_until_cancelled(self.read_status(&*store)).await;
+                if tidied_at.elapsed() >= self.expiry_interval() {
+                    tidied_at = Instant::now();
+                    cancel.run_until_cancelled(self.tidy(store)).await;
+                }
+            }
+            cancel.run_until_cancelled(tokio::time::sleep(STATUS_INTERVAL.min(self.expiry_interval()))).await;
+        }
+    }
+
+    async fn save_periodically(self: &Arc<Self>, cancel: &CancellationToken) {
+        let mut ticks = tokio::time::interval(SAVE_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut failures, mut is_stuck) = (0, false);
+        while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
+            let mut save = Box::pin(self.save(false));
+            let Some(saved) = cancel.run_until_cancelled(&mut save).await else {
+                // This save has values that the last one will not have.
+                is_stuck = self.unless_stuck(save).await.is_none();
+                break;
+            };
+            if let Err(error) = saved {
+                if failures == 0 {
+                    tracing::error!(%error, "the store does not work: quotes flow on, and their newest values wait to be saved");
+                }
+                self.failed(&error);
+                cancel.run_until_cancelled(tokio::time::sleep(RETRY.steady_delay_at(failures, fastrand::f64()))).await;
+                failures = failures.saturating_add(1);
+                continue;
+            }
+            if std::mem::take(&mut failures) > 0 {
+                tracing::info!("the store works again");
+            }
+            self.state.lock().problem = None;
+            gauge!(metrics::STORE_UP).set(1.0);
+        }
+        // A store that does not answer must not delay the end of the node.
+        let is_saved = !is_stuck && matches!(self.unless_stuck(Box::pin(self.save(true))).await, Some(Ok(())));
+        let values = self.state.lock().quotes.len();
+        if !is_saved || values > 0 {
+            tracing::error!(values, "the last values could not be saved");
+        }
+        if let Some(cache) = &self.cache {
+            // A node that starts reads the store as well, so this may fail.
+            tokio::time::timeout(LAST_CACHE_TIMEOUT, cache.write(false)).await.ok();
+        }
+    }
+
+    /// Waits for a save as long as the store accepts its batches. The drain has the deadline.
+    async fn unless_stuck<T>(&self, mut save: impl Future<Output = T> + Unpin) -> Option<T> {
+        loop {
+            let commits = self.state.lock().commits;
+            let saved = tokio::time::timeout(LAST_SAVE_TIMEOUT, &mut save).await.ok();
+            if saved.is_some() || self.state.lock().commits == commits {
+                return saved;
+            }
+        }
+    }
+
+    /// Writes changed values to the cache until cancelled.
+    pub(crate) async fn run_cache(self: Arc<Self>, cancel: CancellationToken) {
+        let (Some(cache), Some(background)) = (&self.cache, &self.background) else {
+            return cancel.cancelled().await;
+        };
+        while !cancel.is_cancelled() {
+            let (cache, cancelled) = (Arc::clone(cache), cancel.clone());
+            if background.run(async move { cache.run(cancelled).await }).await.is_none() {
+                // It panicked.
+                cancel.run_until_cancelled(tokio::time::sleep(RETRY.cap)).await;
+            }
+        }
+    }
+
+    /// Removes symbols that are no longer needed.
+    async fn tidy(self: &Arc<Self>, store: Arc<dyn Store>) {
+        let Some(background) = &self.background else { return };
+        let this = Arc::clone(self);
+        if let Some(Err(error)) = background.run(async move { this.remove_expired(&*store).await }).await {
+            self.failed(&error);
+        }
+    }
+
+    /// Saves everything that has changed since the last call. `is_last` means that the node stops.
+    async fn save(self: &Arc<Self>, is_last: bool) -> Result<(), StoreError> {
+        let is_loaded = self.state.lock().is_loaded;
+        if !is_loaded {
+            // New epochs must be later than the saved ones, so the saved values come first.
+            self.load().await?;
+        }
+        let (Some(store), Some(background)) = (self.store.lock().clone(), &self.background) else { return Ok(()) };
+        // This locks the shards for a moment, so it must not happen at a low priority.
+        let unsaved = self.market.take_unsaved();
+        self.rows.iter().for_each(|rows| rows.collect_unsaved());
+        let (this, values_store) = (Arc::clone(self), Arc::clone(&store));
+        let save = async move { this.save_values(&*values_store, unsaved, is_last).await };
+        let saved = background.run(save).await;
+        if saved.transpose()?.unwrap_or(false) {
+            self.restore(&*store).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether this node has to continue from values that others have saved.
+    async fn save_values(&self, store: &dyn Store, unsaved: UnsavedValues, is_last: bool) -> Result<bool, StoreError> {
+        let changed = unsaved.encode();
+        let quotes = {
+            let (mut state, now) = (self.state.lock(), Instant::now());
+            let removed = changed.iter().filter(|saved| saved.value.is_none()).map(|saved| saved.symbol.clone());
+            self.note_removed(&mut state, removed);
+            for change in changed.into_iter().map(quote_change) {
+                self.cache.iter().for_each(|cache| cache.add(&change));
+                state.quotes.add(change, now);
+            }
+            state.quotes.batches(now, usize::MAX)
+        };
+        for changes in quotes {
+            let outdated = self.commit(store, changes, |state| &mut state.quotes).await?;
+            self.state.lock().is_outdated |= outdated > 0;
+        }
+        self.remove_rows(store).await?;
+        let is_removing = !self.state.lock().removed.is_empty() && !is_last;
+        for (index, rows) in self.rows.iter().enumerate() {
+            let changes = {
+                let (mut state, now) = (self.state.lock(), Instant::now());
+                let is_full = state.is_full;
+                let pending = &mut state.rows[index];
+                // New rows of a symbol must not be saved before its old ones are deleted.
+                if !is_removing && (is_last || pending.due() < WAITING_ROWS_MAX) {
+                    let mut changes = rows.take_unsaved(is_last);
+                    if is_full && !rows.is_saved_when_full() {
+                        let before = changes.len();
+                        // The newest bars of a symbol replace their row, and the ages of its other rows count from them.
+                        changes.retain(|change| match change {
+                            Change::Delete { .. } => true,
+                            Change::Put { key, .. } => bars::is_newest_row(key),
+                        });
+                        counter!(metrics::STORE_DROPPED).increment((before - changes.len()) as u64);
+                    }
+                    changes.into_iter().for_each(|change| pending.add(change, now));
+                    let dropped = pending.drop_held_up(HELD_UP_ROWS_MAX);
+                    counter!(metrics::STORE_DROPPED).increment(dropped as u64);
+                }
+                // Much history can arrive at once. The last values of all symbols must not wait for it.
+                pending.batches(now, if is_last { usize::MAX } else { ROWS_PER_SAVE })
+            };
+            for changes in changes {
+                self.commit(store, changes, |state| &mut state.rows[index]).await?;
+            }
+        }
+        if !is_last {
+            self.probe(store).await?;
+        }
+        self.saves.send_modify(|saves| *saves += 1);
+        let mut state = self.state.lock();
+        let is_due = state.restored_at.is_none_or(|at| at.elapsed() >= RESTORE_INTERVAL);
+        state.is_outdated |= self.cache.as_ref().is_some_and(|cache| cache.is_lost());
+        let must_restore = state.is_outdated && is_due && !is_last;
+        if must_restore {
+            (state.is_outdated, state.restored_at) = (false, Some(Instant::now()));
+        }
+        Ok(must_restore)
+    }
+
+    /// Finds out whether the store accepts changes. Otherwise, a node with nothing to save would report every store as working.
+    async fn probe(&self, store: &dyn Store) -> Result<(), StoreError> {
+        let is_writable = self.state.lock().is_writable;
+        if !is_writable {
+            store.commit(vec![Change::Delete { key: PROBE_KEY.into(), stamp: StoreStamp::MAX }]).await?;
+            self.state.lock().is_writable = true;
+        }
+        Ok(())
+    }
+
+    /// Saves a batch. Returns how many values were older than the saved ones.
+    async fn commit(
+        &self,
+        store: &dyn Store,
+        changes: Vec<Change>,
+        pending: impl Fn(&mut State) -> &mut PendingChanges,
+    ) -> Result<usize, StoreError> {
+        let committed = store.commit(changes.clone()).await?;
+        let mut state = self.state.lock();
+        pending(&mut state).committed(&changes, &committed.unsaved, Instant::now());
+        state.is_writable = true;
+        state.commits += 1;
+        drop(state);
+        counter!(metrics::STORE_SAVED).increment(committed.stored as u64);
+        Ok(committed.outdated)
+    }
+
+    fn failed(&self, error: &StoreError) {
+        gauge!(metrics::STORE_UP).set(0.0);
+        counter!(metrics::STORE_ERRORS).increment(1);
+        let mut state = self.state.lock();
+        state.is_writable = false;
+        // PostgreSQL adds lines with details, and the health list has one line for each check.
+        state.problem = Some(error.to_string().replace('\n', " "));
+    }
+}
