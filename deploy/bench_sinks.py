@@ -1,4 +1,4 @@
-"""Measures an HTTP sink: bench_sinks.py TICKWIRE. Run it with a Python that has chdb, which `tests/install-streams` installs.
+"""Measures an HTTP sink: bench_sinks.py TICKWIRE. Run it with a Python that has chdb, which `tests/install/streams` installs.
 
 ROWS=2000000 quotes are accepted while the receiver is down; 36000000 is an hour at 10,000 quotes per second. Then ClickHouse's engine starts, and the
 sink catches up. The anchors are a node without a sink for the memory, and the engine for the processor time. It needs Linux.

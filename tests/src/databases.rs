@@ -1,4 +1,4 @@
-//! PostgreSQL and Redis servers for the stores of real nodes. `tests/install-databases` installs them.
+//! PostgreSQL and Redis servers for the stores of real nodes. `tests/install/databases` installs them.
 
 use std::{
     fs::{self, File},

@@ -55,6 +55,6 @@ fn write_zone(folder: &TempDir, nodes: &[SocketAddr]) {
 fn binary() -> PathBuf {
     let target = || env::current_exe().unwrap().ancestors().nth(3).unwrap().join("tools");
     let binary = env::var_os("TICKWIRE_TOOLS").map_or_else(target, PathBuf::from).join("coredns");
-    assert!(binary.exists(), "{} is missing: run tests/install-coredns", binary.display());
+    assert!(binary.exists(), "{} is missing: run tests/install/coredns", binary.display());
     binary
 }

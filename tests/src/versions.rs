@@ -1,4 +1,4 @@
-//! Released versions, each built from its commit by `tests/install-versions`.
+//! Released versions, each built from its commit by `tests/install/versions`.
 
 use std::{env, path::PathBuf};
 
@@ -63,6 +63,6 @@ fn built(name: String) -> Version {
     // …/target/debug/deps/faults-0123
     let target = env::current_exe().unwrap().ancestors().nth(3).unwrap().join("versions");
     let program = target.join(&name).join("tickwire");
-    assert!(program.is_file(), "{} is missing: tests/install-versions builds it", program.display());
+    assert!(program.is_file(), "{} is missing: tests/install/versions builds it", program.display());
     Version { name, program }
 }

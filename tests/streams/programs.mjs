@@ -1,4 +1,4 @@
-// Finds and runs the programs that tests/install-streams has installed.
+// Finds and runs the programs that tests/install/streams has installed.
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- Names Californium; tests/install-coap copies it to where the tests find it. -->
+<!-- Names Californium; tests/install/coap copies it to where the tests find it. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>tickwire.invalid</groupId>

@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The Kafka broker and its tools. tests/install-maven copies them with their libraries. -->
+<!-- The Kafka broker and its tools. tests/install/maven copies them with their libraries. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>tickwire.invalid</groupId>
