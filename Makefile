@@ -70,7 +70,7 @@ cluster: ## Start three nodes with quotes playing, from FIRST_PORT=4000. BALANCE
 edge: ## Start a core with quotes playing, and a site at the end of a slow line, which a key press cuts. Needs python3
 	@test -e "$(TARGET)/quick/tickwire" || echo "building tickwire (usually 6 minutes the first time)"
 	$(CARGO) build --profile quick --bin tickwire
-	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); exec python3 deploy/run_edge.py "$(TARGET)/quick/tickwire" "$$feed"
+	@feed=$$(deploy/feed "$(FEED)" "$(DATA)" "$(SPEED)"); exec python3 bench/run_edge.py "$(TARGET)/quick/tickwire" "$$feed"
 
 # The crate whose tests run, without `tickwire-`.
 CRATE ?=
@@ -365,7 +365,7 @@ chart: ## Regenerate the schema of the chart's `config`, its README and the snap
 
 .PHONY: bench
 bench: dist ## Measure fan-out, ingest and links on this machine: half an hour (ONLY=fan-out, RUNS=5)
-	deploy/bench-local "$(TARGET)/dist/tickwire" "$(TARGET)/bench"
+	bench/bench-local "$(TARGET)/dist/tickwire" "$(TARGET)/bench"
 
 .PHONY: bench-micro
 bench-micro: ## Run small benchmarks of codec, registry, outbox, aggregator, decimals, decoders and links (ONLY=pattern)
@@ -384,35 +384,35 @@ guard: guard-binary guard-program tools-guard ## Compare instructions per delive
 hot-functions: ## Profile a release, and list the functions that the next one links side by side. Needs two cores
 	@$(DEBIAN) perf linux-perf "20 s"
 	CARGO_PROFILE_RELEASE_STRIP=debuginfo $(CARGO) build --release --bin tickwire
-	python3 deploy/hot_functions.py "$(TARGET)/release/tickwire"
+	python3 bench/hot_functions.py "$(TARGET)/release/tickwire"
 
 .PHONY: bench-peers
 bench-peers: dist ## Compare with NATS, Centrifugo and Socket.IO under the same load, as ratios (an hour)
-	deploy/install-peers "$(PEERS)"
-	deploy/bench-peers "$(TARGET)/dist/tickwire" "$(PEERS)" "$(TARGET)/bench"
+	bench/install-peers "$(PEERS)"
+	bench/bench-peers "$(TARGET)/dist/tickwire" "$(PEERS)" "$(TARGET)/bench"
 
 SCALE := $(TARGET)/profiling/examples/scale
 
 .PHONY: bench-bars
 bench-bars: build ## Compare with DuckDB and PostgreSQL how long it takes to read a year of bars, and how much space it needs (3 minutes)
-	deploy/bench-bars "$(TARGET)/release/tickwire" "$(TARGET)/tools/bench-bars"
+	bench/bench-bars "$(TARGET)/release/tickwire" "$(TARGET)/tools/bench-bars"
 
 .PHONY: bench-mqtt
 bench-mqtt: build ## Compare the memory of devices and the CPU time of their messages with Mosquitto, and time a change of nodes (3 minutes)
 	@$(MOSQUITTO)
-	ulimit -n "$$(ulimit -Hn)"; python3 deploy/peers/mqtt.py "$(TARGET)/release/tickwire"
+	ulimit -n "$$(ulimit -Hn)"; python3 bench/peers/mqtt.py "$(TARGET)/release/tickwire"
 
 .PHONY: bench-coap
 bench-coap: build ## Measure CoAP: forwarded messages and their CPU time beside a bare UDP loop, idle clients, and commands (1 minute)
-	python3 deploy/bench_coap.py "$(TARGET)/release/tickwire"
+	python3 bench/bench_coap.py "$(TARGET)/release/tickwire"
 
 .PHONY: bench-trades
 bench-trades: build ## Measure the latency of trades on 100 sockets, and check a reader that stalls (1 minute)
-	python3 deploy/bench_trades.py "$(TARGET)/release/tickwire"
+	python3 bench/bench_trades.py "$(TARGET)/release/tickwire"
 
 .PHONY: bench-memory
 bench-memory: build ## Play two market days of 10,000 symbols through three nodes with 1 GiB each, and kill one (10 minutes)
-	python3 deploy/bench_memory.py "$(TARGET)/release/tickwire"
+	python3 bench/bench_memory.py "$(TARGET)/release/tickwire"
 
 .PHONY: bench-kafka
 bench-kafka: dist $(STREAMS)/$(NODE_MODULES) ## Compare the CPU time of a feed from Kafka with kcat, which only reads the same topic (2 minutes)
@@ -422,27 +422,27 @@ bench-kafka: dist $(STREAMS)/$(NODE_MODULES) ## Compare the CPU time of a feed f
 
 .PHONY: bench-tick-log
 bench-tick-log: build ## Measure the CPU time and the size of a tick in the log, the latency beside it, and the start with a large log (needs TICKWIRE_DATA)
-	python3 deploy/bench_tick_log.py "$(TARGET)/release/tickwire" "$(TICKWIRE_DATA)"
+	python3 bench/bench_tick_log.py "$(TARGET)/release/tickwire" "$(TICKWIRE_DATA)"
 
 .PHONY: bench-sinks
 bench-sinks: build ## Measure the memory of a sink that is down, its time to catch up, and its CPU time beside ClickHouse's (ROWS=36000000 for an hour)
 	@tests/install/streams "$(TARGET)/tools"
-	"$(TARGET)/tools/analytics/bin/python" deploy/bench_sinks.py "$(TARGET)/release/tickwire"
+	"$(TARGET)/tools/analytics/bin/python" bench/bench_sinks.py "$(TARGET)/release/tickwire"
 
 .PHONY: bench-own
 bench-own: ## Measure own code: an endless loop beside tickers, calls, idle sockets, and the start of a test (3 minutes after the builds)
 	$(CARGO) build --release --bin tickwire --bin example
-	ulimit -n "$$(ulimit -Hn)"; python3 deploy/bench_own.py "$(TARGET)/release/tickwire" "$(TARGET)/release/example"
+	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_own.py "$(TARGET)/release/tickwire" "$(TARGET)/release/example"
 	$(CARGO) test --quiet --workspace --all-features --bench start
 
 .PHONY: bench-logic
 bench-logic: dist ## Measure scripts: an endless loop beside tickers, the cost of a guard, quotes with a hook, and the time of a push (3 minutes)
-	ulimit -n "$$(ulimit -Hn)"; python3 deploy/bench_logic.py "$(TARGET)/dist/tickwire"
+	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_logic.py "$(TARGET)/dist/tickwire"
 
 .PHONY: bench-edge
 bench-edge: build ## Measure edge nodes: joins, delay, cuts, bytes beside a NATS leaf node, and the cost of sites (3 minutes; DATA=path; ONLY="join bytes")
-	deploy/install-peers "$(PEERS)" nats
-	TICKWIRE_DATA="$(DATA)" python3 deploy/bench_edge.py "$(TARGET)/release/tickwire" "$(PEERS)/nats" $(ONLY)
+	bench/install-peers "$(PEERS)" nats
+	TICKWIRE_DATA="$(DATA)" python3 bench/bench_edge.py "$(TARGET)/release/tickwire" "$(PEERS)/nats" $(ONLY)
 
 .PHONY: scale
 scale: ## Write docs/scale.md: clusters of 3 to 200 nodes by a model with measured costs (some minutes)

@@ -1,4 +1,4 @@
-//! The whole way of a quote in the rows `batches` and `batches-cluster` of `deploy/bench-peers`, without bars and timers.
+//! The whole way of a quote in the rows `batches` and `batches-cluster` of `bench/bench-peers`, without bars and timers.
 
 use std::path::Path;
 

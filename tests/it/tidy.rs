@@ -286,8 +286,8 @@ fn names(text: &str) -> BTreeSet<String> {
 #[test]
 fn no_absolute_paths_of_a_machine() {
     let root = root();
-    let folders =
-        ["crates", "examples", "tests", "fuzz", "docs", "deploy", "proto", "config"].map(|folder| root.join(folder));
+    let folders = ["crates", "examples", "tests", "fuzz", "docs", "deploy", "bench", "proto", "config"]
+        .map(|folder| root.join(folder));
     for suffix in [".rs", ".md", ".toml", ".ts", ".mjs", ".proto", ".json"] {
         for path in folders.iter().flat_map(|folder| files(folder, suffix)) {
             let text = fs::read_to_string(&path).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Tests of the bench with other servers, if `deploy/install-peers` has installed them. All quotes must arrive once, in order and in time.
+//! Tests of the bench with other servers, if `bench/install-peers` has installed them. All quotes must arrive once, in order and in time.
 #![allow(
     clippy::unwrap_used,
     clippy::print_stdout,
@@ -39,7 +39,7 @@ fn target() -> PathBuf {
 fn installed(name: &str) -> Option<PathBuf> {
     let path = target().join("peers").join(name);
     if !path.exists() {
-        println!("skipped: {name} is not installed; run deploy/install-peers");
+        println!("skipped: {name} is not installed; run bench/install-peers");
         return None;
     }
     Some(path)

@@ -1,5 +1,5 @@
 //! Socket.IO with version 5 of its protocol, only over WebSocket: <https://socket.io/docs/v4/socket-io-protocol/>. The server is
-//! `deploy/peers/server.mjs`. A socket names its rooms when it connects, and each room receives the updates that are published for it.
+//! `bench/peers/server.mjs`. A socket names its rooms when it connects, and each room receives the updates that are published for it.
 
 use std::{
     collections::VecDeque,

@@ -37,7 +37,7 @@ def samples_of(binary: str) -> Counter[str]:
     with tempfile.TemporaryDirectory() as folder:
         profile = f"{folder}/profile"
         record = ["perf", "record", "--quiet", "--no-buildid-cache", "--sample-cpu", "--freq=10000", f"--output={profile}"]
-        subprocess.run([*record, ROOT / "deploy/bench-peers", binary, folder, folder], env=os.environ | LOADS, check=True)
+        subprocess.run([*record, ROOT / "bench/bench-peers", binary, folder, folder], env=os.environ | LOADS, check=True)
         samples = output_fields("perf", "script", f"--input={profile}", "--cpu=0", "--no-demangle", "--fields=ip,sym")
     return Counter(without_hash(fields[1]) for fields in samples if len(fields) == 2)
 

@@ -1,4 +1,4 @@
-"""Reads the same bars from Tickwire, DuckDB and PostgreSQL: bars.py BINARY. deploy/bench-bars installs what this needs."""
+"""Reads the same bars from Tickwire, DuckDB and PostgreSQL: bars.py BINARY. bench/bench-bars installs what this needs."""
 
 import contextlib
 import glob
