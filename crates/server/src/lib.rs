@@ -11,6 +11,10 @@ pub mod auth;
 pub mod config;
 mod doors;
 mod operate;
+#[doc(hidden)]
+pub mod own {
+    pub use crate::programs::own::*;
+}
 mod programs;
 mod reading;
 mod runtime;
@@ -24,8 +28,6 @@ pub use app::testing;
 pub use app::{Addresses, App, BuildError};
 pub use config::{certificates::IdentityError, network::Network};
 pub use doors::listener::BindError;
-#[doc(hidden)]
-pub use programs::own;
 pub use runtime::{
     layout::Layout,
     lifecycle::{Failed, Stop},

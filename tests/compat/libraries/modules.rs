@@ -134,7 +134,7 @@ impl Modules {
         for item in items.into_iter().filter(|item| !is_optional(attributes(item))) {
             match item {
                 Item::Use(item) => {
-                    let is_public = is_public(&item.vis) && !is_hidden(&item.attrs);
+                    let is_public = is_public(&item.vis);
                     add_imports(&item.tree, &mut Vec::new(), is_public, &mut content.imports);
                 }
                 Item::Impl(item) => self.impls.entry(String::new()).or_default().push((module.to_owned(), item)),

@@ -2,5 +2,5 @@
 
 pub(crate) mod effects;
 pub(crate) mod logic;
-pub mod own;
+pub(crate) mod own;
 pub(crate) mod singletons;
