@@ -26,8 +26,12 @@ fn bindings_match_the_proto_files() {
     let descriptors = protox::compile(PROTOS, [root.join("../../proto")]).unwrap();
     fs::write(fresh.path().join("descriptors.bin"), descriptors.encode_to_vec()).unwrap();
     // The server routes the public API itself, without a generated trait.
-    let (public, mesh): (Vec<_>, Vec<_>) =
+    let (mut public, mesh): (Vec<_>, Vec<_>) =
         descriptors.file.into_iter().partition(|file| file.package() == "tickwire.v1");
+    // A new variant would break programs that match the released enum. `EventResponse` has this field.
+    let mut messages = public.iter_mut().flat_map(|file| &mut file.message_type);
+    let response = messages.find(|message| message.name() == "SubscribeResponse").unwrap();
+    response.field.retain(|field| field.name() != "event");
     for (file, has_server) in [(public, false), (mesh, true)] {
         let bindings = tonic_prost_build::configure().out_dir(fresh.path()).bytes(".").build_server(has_server);
         bindings.compile_fds(FileDescriptorSet { file }).unwrap();

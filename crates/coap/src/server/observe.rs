@@ -120,7 +120,8 @@ impl Server {
         let observers = &self.clients[index].observers;
         let mut own = observers.iter().filter(|it| it.peer == wish.peer).flat_map(|it| &it.observations);
         let same = own.find(|it| it.saved.token == wish.saved.token && it.saved.filter == wish.saved.filter);
-        match same.map(|observation| observation.live.as_ref().is_some_and(|live| live.is_ticker)) {
+        match same.map(|observation| observation.live.as_ref().is_some_and(|live| live.is_ticker || live.has_snapshot))
+        {
             // The client renews its observation. Nothing that waits for it may be lost.
             Some(false) => return self.confirm_observation(index, &wish, self.retained_for(&wish), false),
             None if observers.iter().map(|it| it.observations.len()).sum::<usize>() >= OBSERVATIONS_MAX => {
@@ -139,7 +140,9 @@ impl Server {
                     let waker =
                         LiveWaker { inbox: Arc::clone(&server.inbox), client: index, is_ready: AtomicBool::new(true) };
                     let unverified = server.clients[index].unverified.clone();
-                    let live = Live { topic, waker: Arc::new(waker), is_ticker, unverified };
+                    let has_snapshot = !is_ticker && first.is_some();
+                    let unsent = first.clone().filter(|_| has_snapshot && wish.reply.is_none());
+                    let live = Live { topic, waker: Arc::new(waker), is_ticker, has_snapshot, unsent, unverified };
                     server.add(index, &wish, Some(Box::new(live)), first);
                 }
                 Err(refusal) => wish.refuse(server, &refusal),

@@ -73,11 +73,15 @@ pub(super) struct Observation {
     pub(super) _counted: Counted,
 }
 
-/// An observed ticker or room.
+/// An observed topic whose messages do not come from the session.
 pub(super) struct Live {
     pub(super) topic: Box<dyn LiveTopic>,
     pub(super) waker: Arc<LiveWaker>,
     pub(super) is_ticker: bool,
+    /// Whether an observation begins with the whole value, which later messages only change.
+    pub(super) has_snapshot: bool,
+    /// That value, if the observation has moved to this node and the client has not got it yet.
+    pub(super) unsent: Option<Bytes>,
     /// Counts it until the address of its anonymous client is verified.
     pub(super) unverified: Option<Counted>,
 }
@@ -221,7 +225,11 @@ impl Observer {
                 return None;
             }
             let waker = Waker::from(Arc::clone(&live.waker));
-            let Poll::Ready(next) = live.topic.poll_next(&mut Context::from_waker(&waker)) else { return None };
+            let polled = match live.unsent.take() {
+                Some(snapshot) => Poll::Ready(Ok(snapshot)),
+                None => live.topic.poll_next(&mut Context::from_waker(&waker)),
+            };
+            let Poll::Ready(next) = polled else { return None };
             live.waker.is_ready.store(true, Ordering::Release);
             if live.is_ticker && !self.peer.transport.is_reliable() {
                 // One in a round trip (RFC 7641, section 4.5.1). While that time is unknown, each is confirmable.

@@ -1057,7 +1057,7 @@ pub struct FromCore {
 pub mod from_core {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Body {
-        /// messages of followed tickers and trades; docs/edge.md has their format
+        /// messages of followed tickers and trades; README.md has their format
         #[prost(bytes, tag = "1")]
         Frames(::prost::bytes::Bytes),
         #[prost(message, tag = "2")]
@@ -2291,7 +2291,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 22, 23, 24, 25, 26"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 22, 23, 24, 25, 26, 27, 28, 29, 30"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -2354,13 +2354,24 @@ pub mod server_request {
         Progress(super::ServerProgressRequest),
         #[prost(message, tag = "26")]
         Folder(super::ServerFolderRequest),
+        #[prost(message, tag = "27")]
+        Disconnects(super::ServerDisconnectsRequest),
+        /// only from edge nodes
+        #[prost(message, tag = "28")]
+        OpenTopic(super::ServerOpenTopic),
+        /// only from edge nodes
+        #[prost(message, tag = "29")]
+        LeaveTopic(super::ServerLeaveTopic),
+        /// only to edge nodes
+        #[prost(message, tag = "30")]
+        TopicMessages(super::ServerTopicMessages),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 21, 22, 23, 24, 25"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 21, 22, 23, 24, 25, 26, 27"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -2421,6 +2432,10 @@ pub mod server_response {
         Progress(super::ServerProgress),
         #[prost(message, tag = "25")]
         Folder(super::ServerFolder),
+        #[prost(message, tag = "26")]
+        Disconnects(super::ServerDisconnects),
+        #[prost(message, tag = "27")]
+        TopicOpened(super::ServerTopicOpened),
     }
 }
 /// A message to one node that needs no answer.
@@ -2686,6 +2701,9 @@ pub struct ServerLoad {
 /// Closes the sockets of a user, or the sockets with an id.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ServerDisconnect {
+    /// grows with each disconnect of the same clients; 0 from release 0.4.0
+    #[prost(sint64, tag = "4")]
+    pub version: i64,
     #[prost(oneof = "server_disconnect::Whose", tags = "1, 2, 3")]
     pub whose: ::core::option::Option<server_disconnect::Whose>,
 }
@@ -2700,6 +2718,74 @@ pub mod server_disconnect {
         #[prost(message, tag = "3")]
         Socket(super::ServerSocketNumber),
     }
+}
+/// Asks for the disconnects that the sender may have missed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerDisconnectsRequest {
+    #[prost(uint64, tag = "1")]
+    pub within_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerDisconnects {
+    #[prost(message, repeated, tag = "1")]
+    pub past: ::prost::alloc::vec::Vec<server_disconnects::Past>,
+    /// the node has all disconnects of this age or less
+    #[prost(uint64, tag = "2")]
+    pub complete_ms: u64,
+}
+/// Nested message and enum types in `ServerDisconnects`.
+pub mod server_disconnects {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Past {
+        #[prost(message, optional, tag = "1")]
+        pub disconnect: ::core::option::Option<super::ServerDisconnect>,
+        #[prost(uint64, tag = "2")]
+        pub age_ms: u64,
+    }
+}
+/// Reads the first value of a topic. The core sends its later messages until the edge node leaves it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerOpenTopic {
+    /// the same for all readers of the topic at the edge node
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    /// of the first value: 0 join reply, 1 stream, 2 observation, 3 retained message, 4 single read of a device
+    #[prost(uint32, tag = "3")]
+    pub form: u32,
+    #[prost(uint64, optional, tag = "4")]
+    pub limit: ::core::option::Option<u64>,
+    #[prost(string, tag = "5")]
+    pub since_epoch: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "6")]
+    pub since_seq: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerTopicOpened {
+    #[prost(bytes = "bytes", optional, tag = "1")]
+    pub first: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, optional, tag = "2")]
+    pub floor: ::core::option::Option<Stamp>,
+    /// a code
+    #[prost(string, tag = "3")]
+    pub refusal: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerLeaveTopic {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerTopicMessages {
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// without their topic
+    #[prost(message, repeated, tag = "2")]
+    pub messages: ::prost::alloc::vec::Vec<Broadcast>,
+    /// messages may be missing from now on
+    #[prost(bool, tag = "3")]
+    pub ended: bool,
 }
 /// A socket of the node that gets the request.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

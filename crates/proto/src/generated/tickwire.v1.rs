@@ -334,6 +334,29 @@ pub mod subscribe_response {
         Active(super::Active),
     }
 }
+/// A message as sockets get it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Event {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// the payload, if it is JSON
+    #[prost(string, tag = "2")]
+    pub json: ::prost::alloc::string::String,
+    /// the payload otherwise
+    #[prost(bytes = "bytes", tag = "3")]
+    pub binary: ::prost::bytes::Bytes,
+    /// the number of messages merged into this one, including itself
+    #[prost(uint64, tag = "4")]
+    pub n: u64,
+}
+/// A `SubscribeResponse` that has an `event`. The Rust bindings of `SubscribeResponse` lack this member, because programs may match all of its members.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EventResponse {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "16")]
+    pub event: ::core::option::Option<Event>,
+}
 /// The latest value of a symbol. An empty string means that the field is unknown.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Update {

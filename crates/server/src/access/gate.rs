@@ -8,7 +8,7 @@ use std::{
 use http::StatusCode;
 use parking_lot::Mutex;
 use tickwire_auth::{digest_of, digests_equal};
-use tickwire_channels::{Pattern, SocketInfo, handshake::AuthToken};
+use tickwire_channels::{SocketInfo, handshake::AuthToken};
 use tickwire_timing::RateLimit;
 
 use crate::{
@@ -57,10 +57,6 @@ pub(crate) struct Gate {
     /// Whether topics of devices and users belong to them alone.
     has_owners: bool,
 }
-
-/// The gates of all routes, in their order. Routes that are not `[[channel]]` entries have none. Clones share them.
-#[derive(Debug, Clone)]
-pub(crate) struct Gates(Arc<[(Pattern, Option<Gate>)]>);
 
 /// A socket may send five new tokens at once and then one a second, because verifying a token costs as much as a hundred messages.
 const TOKEN_LIMIT: RateLimit = RateLimit::every(Duration::from_secs(1), 5);
@@ -171,11 +167,6 @@ impl Gate {
         TopicOwner::of(topic).filter(|_| self.has_owners)
     }
 
-    /// Whether the user of a socket may join a topic.
-    pub(crate) fn may_join(&self, socket: &SocketInfo, topic: &str) -> bool {
-        owner(socket).is_some_and(|owner| self.check_join(&owner.principal(), topic).is_ok())
-    }
-
     /// Whether the user of a socket may send on a topic.
     pub(crate) fn may_write(&self, socket: &SocketInfo, topic: &str) -> bool {
         owner(socket).is_some_and(|owner| self.check_send(&owner.principal(), topic).is_ok())
@@ -212,19 +203,6 @@ impl<'a> TopicOwner<'a> {
             Self::User(user) => (user, principal.user()),
         };
         !owner.is_empty() && name.is_some_and(|name| **name == *owner)
-    }
-}
-
-impl Gates {
-    /// The gate of a topic. `None` if no `[[channel]]` entry serves it.
-    pub(crate) fn find(&self, topic: &str) -> Option<&Gate> {
-        self.0.iter().find(|(pattern, _)| pattern.matches(topic)).and_then(|(_, gate)| gate.as_ref())
-    }
-}
-
-impl FromIterator<(Pattern, Option<Gate>)> for Gates {
-    fn from_iter<I: IntoIterator<Item = (Pattern, Option<Gate>)>>(gates: I) -> Self {
-        Self(gates.into_iter().collect())
     }
 }
 

@@ -12,16 +12,16 @@ use tickwire_market::Symbol;
 use tickwire_pubsub::{Pattern, Payload};
 use tokio::sync::watch;
 
-pub(crate) use self::routes::Route;
 use self::routes::Routes;
+pub(crate) use self::routes::{FamilyPattern, Precedence, Route};
 use crate::{
     access::{
         gate::{Denied, Gate},
         mount::{Mount, Transport},
         scripts::{GuardRefusal, Scripts, client_of},
-        topic_names::DerivedTopic,
+        topic_names::{ALL_TICKERS, DEVICE_PREFIX},
     },
-    auth::{Auth, AuthError, Identity, MissingPermission, Principal, TokenError, is_credential},
+    auth::{Auth, AuthError, Identity, Principal, TokenError, is_credential},
     config::{
         Access, AnonymousRights, AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig,
         StateConfig, edge::SiteKey,
@@ -88,9 +88,19 @@ pub(crate) struct Snapshot {
     pub(crate) channels: Vec<ChannelSetting>,
     /// The rules of the program's own channels, in their order. Only Phoenix clients can use their topics.
     pub(crate) own_channels: Vec<ChannelRule>,
+    pub(crate) fixed: FixedParts,
     routes: Routes,
     /// The rule of the room with the events of the cluster.
     events: Arc<RoomRule>,
+}
+
+/// The parts of a snapshot that no reload changes.
+#[derive(Debug, Clone)]
+pub(crate) struct FixedParts {
+    /// The patterns of the program's own channels.
+    pub(crate) own_patterns: Vec<Pattern>,
+    pub(crate) families: Vec<FamilyPattern>,
+    pub(crate) scripts: Arc<Scripts>,
 }
 
 /// A `[[channel]]` entry, ready for use.
@@ -119,31 +129,25 @@ pub(crate) struct RoomRule {
 }
 
 impl Snapshot {
-    /// `own` has the patterns of the program's own channels.
-    pub(crate) fn new(
-        config: Config,
-        core_rules: Option<Arc<Rules>>,
-        auth: Arc<Auth>,
-        own: Vec<Pattern>,
-        scripts: Arc<Scripts>,
-    ) -> Self {
+    pub(crate) fn new(config: Config, core_rules: Option<Arc<Rules>>, auth: Arc<Auth>, fixed: FixedParts) -> Self {
         let mounts = Mount::all(&config);
         let configured = config.own_channels();
         let rule = |pattern| {
             let rule = configured.iter().find(|rule| rule.pattern == pattern);
             rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
         };
-        let mut own_channels: Vec<_> = own.into_iter().map(rule).collect();
+        let mut own_channels: Vec<_> = fixed.own_patterns.iter().cloned().map(rule).collect();
         let (channels, routes) = match core_rules.as_deref() {
             None => {
                 let guards = config.channel_guards();
                 let setting = |rule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
-                (config.channels.iter().map(setting).collect(), Routes::new(&config, &own_channels))
+                (config.channels.iter().map(setting).collect(), Routes::new(&config, &fixed.families, &own_channels))
             }
             Some(core) => {
                 let (rules, guards): (Vec<_>, Vec<_>) = core_rules::channels(&config, core).into_iter().unzip();
                 let absent = core_rules::narrow_own_channels(&mut own_channels, core);
-                let routes = Routes::at_edge(&rules, &own_channels, absent, core_rules::has_trade_topics(core));
+                let routes =
+                    Routes::at_edge(&rules, &fixed.families, &own_channels, absent, core_rules::has_trade_topics(core));
                 (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
             }
         };
@@ -153,7 +157,8 @@ impl Snapshot {
             sites: config.site_keys(),
             rights_script: rights_script(&config, core_rules.as_deref()),
             core_rules,
-            scripts,
+            scripts: Arc::clone(&fixed.scripts),
+            fixed,
             config,
             auth,
             mounts,
@@ -179,8 +184,7 @@ impl Snapshot {
         match self.routes.find(topic)? {
             Route::Channel(index) => Some(&self.channels[index]),
             Route::Own(_)
-            | Route::Derived
-            | Route::Trades
+            | Route::Family(_)
             | Route::Occupancy
             | Route::Operators
             | Route::Internal
@@ -190,12 +194,12 @@ impl Snapshot {
 
     /// The `[[channel]]` entry of a topic for MQTT clients.
     ///
-    /// MQTT has no derived topics and no occupancy, and devices use names such as `stats/cpu` for their messages. So a catch-all of the kind `topic`
+    /// Devices use names such as `stats/cpu` for their messages. So a catch-all of the kind `topic`
     /// covers these names here. Their messages must stay among MQTT clients.
     pub(crate) fn mqtt_channel_of(&self, topic: &str) -> Option<&ChannelSetting> {
         match self.routes.find(topic)? {
             Route::Channel(index) => Some(&self.channels[index]),
-            Route::Derived | Route::Trades | Route::Occupancy => {
+            Route::Family(_) | Route::Occupancy => {
                 let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
                 catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
             }
@@ -203,10 +207,27 @@ impl Snapshot {
         }
     }
 
+    /// The route and the plain name of a topic that a device names as `$PREFIX:REST`. `None` if an entry gives that name another meaning.
+    pub(crate) fn device_route<'n>(&self, name: &'n str) -> Option<(Route, &'n str)> {
+        let plain = name.strip_prefix(DEVICE_PREFIX)?;
+        let entry = self.channel_of(name);
+        let is_spelled_out = entry.is_some_and(|entry| entry.rule.pattern != Pattern::all());
+        let route = match self.fixed.families.iter().find(|names| names.pattern.matches(plain)) {
+            Some(names) if is_spelled_out && names.precedence == Precedence::BeforeCatchAll => return None,
+            Some(names) => Route::Family(names.family),
+            None if is_spelled_out || entry.is_some_and(|entry| entry.room.is_some()) => return None,
+            None if self.channel_of(plain).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. })) => {
+                return None;
+            }
+            None => self.route_of(plain)?,
+        };
+        Some((route, plain))
+    }
+
     /// Whether every client that may read all tickers may also read this one. An entry for some symbols can have another rule.
     pub(crate) fn is_for_readers_of_all_tickers(&self, symbol: &Symbol) -> bool {
         let join = |topic: &str| self.channel_of(topic).map(|setting| setting.rule.join);
-        join(&symbol.ticker_topic()) == join(&DerivedTopic::Movers.ticker_topic())
+        join(&symbol.ticker_topic()) == join(ALL_TICKERS)
     }
 
     /// Whether `limits.max_connection_age` applies to the sockets of the workers.
@@ -219,9 +240,7 @@ impl Snapshot {
         match self.routes.find(topic)? {
             Route::Channel(index) => self.channels[index].room.as_ref(),
             Route::Operators => Some(&self.events),
-            Route::Own(_) | Route::Derived | Route::Trades | Route::Occupancy | Route::Internal | Route::NotAtEdge => {
-                None
-            }
+            Route::Own(_) | Route::Family(_) | Route::Occupancy | Route::Internal | Route::NotAtEdge => None,
         }
     }
 
@@ -308,14 +327,6 @@ impl Snapshot {
     pub(crate) fn needs_new_join(&self, before: &Self, topic: &str) -> bool {
         let is_closed = |live: &Self| live.channel_of(topic).is_some_and(|setting| setting.rule.join == Access::Nobody);
         self.guard_of(topic) != before.guard_of(topic) || (is_closed(self) && !is_closed(before))
-    }
-
-    /// Checks that a client does not read the private state of a script, whatever the settings allow.
-    pub(crate) fn check_private(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
-        match self.scripts.hides(topic) && !principal.is_server() {
-            true => Err(AuthError::Forbidden(MissingPermission::Join)),
-            false => Ok(()),
-        }
     }
 
     /// Asks the guard of a topic whether a client of the HTTP API may read it once. To the script, the client joins and leaves.

@@ -1,10 +1,9 @@
 //! The names of the topics that the server serves itself. No `[[channel]]` entry applies to them.
 
-mod derived;
-
 pub(crate) use tickwire_broker::rooms::INTERNAL_PREFIX;
 
-pub(crate) use self::derived::{DerivedTopic, DerivedTopicError};
+/// Only clients that may read every ticker may read this topic.
+pub(crate) const ALL_TICKERS: &str = "ticker:*";
 
 /// The events of the cluster.
 pub(crate) const CLUSTER_EVENTS: &str = "events:cluster";
@@ -21,5 +20,5 @@ pub(crate) const SITES_STATE: &str = "\u{1}\u{1}sites";
 /// The events of devices, for API keys with the scope `devices`.
 pub(crate) const DEVICE_EVENTS: &str = "events:devices";
 
-/// The beginning of the names under which MQTT clients read trades. No client can publish on a topic that begins with `$`.
-pub(crate) const MQTT_TRADES_PREFIX: &str = "$trades:";
+/// Devices read the topic `PREFIX:REST` as `$PREFIX/REST`. No device can publish on such a name.
+pub(crate) const DEVICE_PREFIX: char = '$';

@@ -28,7 +28,7 @@ use crate::{
     access::{
         admission::ConnectionLimiter,
         disconnect::Disconnects,
-        live::{self, LiveSettings, Snapshot},
+        live::{self, FixedParts, LiveSettings, Snapshot},
         scripts::Scripts,
     },
     config::{Config, DevKey, certificates::IdentityError},
@@ -46,7 +46,7 @@ use crate::{
         own::{Own, OwnGateway, OwnParts, OwnPort, Program, QuoteTap},
         singletons::Singletons,
     },
-    reading::streams::{StreamParts, StreamRegistry},
+    reading::{Catalog, EntryFamilies, Family, streams::StreamRegistry},
     runtime::{
         cluster::{ClusterMode, Formation, SimulatedCluster, SimulatedNode, secrets},
         compute::Compute,
@@ -64,12 +64,15 @@ use crate::{
         persistence::{BarRows, Persistence, RoomRows, SharedRows},
     },
     topics::{
-        derived::{AbsentNodes, DerivedSource, DerivedTopics},
+        derived::{AbsentNodes, DerivedFamily, DerivedSource, DerivedTopics},
         doc::Documents,
-        messages::{BrokerRows, Hub, HubParts},
+        messages::{BrokerRows, Hub, HubParts, MessagesFamily},
+        occupancy::OccupancyFamily,
         quotes::Quotes,
-        room::Rooms,
-        state::States,
+        room::{RoomFamily, Rooms},
+        state::{StateFamily, States},
+        ticker::TickerFamily,
+        trades::TradesFamily,
     },
 };
 
@@ -260,10 +263,27 @@ impl Node {
         let auth = live::new_auth(&config, core_rules.as_deref(), development_key, None);
         let auth = Arc::new(if program.has_own_code() { auth.keeping_claims() } else { auth });
         let scripts = Arc::new(Scripts::new(config.logic()));
-        let snapshot = Snapshot::new(config, core_rules, auth, program.patterns(), Arc::clone(&scripts));
         let derived = DerivedTopics::new(pubsub.clone(), peers.local());
+        let messages = Arc::<MessagesFamily>::default();
+        let entries = EntryFamilies {
+            tickers: Arc::new(TickerFamily(market.clone())),
+            states: Arc::new(StateFamily(Arc::clone(&states))),
+            rooms: Arc::new(RoomFamily { rooms: Arc::clone(&rooms), is_single_node: peers.is_single_node() }),
+            occupancy: Arc::new(OccupancyFamily(presence.clone())),
+            messages: Arc::clone(&messages) as _,
+        };
+        let named: Vec<Arc<dyn Family>> =
+            vec![Arc::new(TradesFamily(market.clone())), Arc::new(DerivedFamily(Arc::clone(&derived)))];
+        let catalog = Arc::new(Catalog { market: market.clone(), entries, named });
+        let fixed = FixedParts {
+            own_patterns: program.patterns(),
+            families: catalog.patterns(),
+            scripts: Arc::clone(&scripts),
+        };
+        let snapshot = Snapshot::new(config, core_rules, auth, fixed);
         let live = LiveSettings::new(snapshot);
         let parts = HubParts {
+            catalog: Arc::clone(&catalog),
             live: live.clone(),
             pubsub: pubsub.clone(),
             market: market.clone(),
@@ -273,6 +293,7 @@ impl Node {
         };
         let coap = live.load().config.coap();
         let hub = Arc::new(Hub::new(parts, live.load().config.has_mqtt() || coap.is_some() || program.has_own_code()));
+        messages.read_from(&hub.broker);
         if let Some(site) = site.clone() {
             hub.broker.set_core_queue(site.outgoing());
             let following = Arc::clone(&site);
@@ -280,15 +301,13 @@ impl Node {
             site.restore(&states);
         }
         let coap = coap.map(|config| CoapGateway::new(Arc::clone(&hub), config));
-        let streams = StreamParts {
-            live: live.clone(),
-            market: market.clone(),
-            derived: Arc::clone(&derived),
-            remote_rooms: (!peers.is_single_node()).then(|| Arc::clone(&rooms)),
-            states: Arc::clone(&states),
-            limiter: Arc::clone(&limiter),
-        };
-        let streams = Arc::new(StreamRegistry::new(&pubsub, io_threads, streams));
+        let streams = Arc::new(StreamRegistry::new(
+            &pubsub,
+            io_threads,
+            Arc::clone(&catalog),
+            live.clone(),
+            Arc::clone(&limiter),
+        ));
         let singletons = Arc::new(Singletons::new(live.clone(), mode.clone(), peers.clone()));
         let logic = Arc::new(Logic::new(LogicParts {
             scripts,
@@ -316,8 +335,7 @@ impl Node {
         let own = Own::new(&program, parts).map_err(|cause| BuildError::Threads { what: "own code", cause })?;
         let channels = ChannelParts {
             own: own.clone(),
-            market: market.clone(),
-            derived: Arc::clone(&derived),
+            catalog,
             rooms: Arc::clone(&rooms),
             states: Arc::clone(&states),
             documents: Arc::clone(&documents),

@@ -2,40 +2,34 @@
 
 use std::sync::Arc;
 
-use tickwire_channels::{JoinRequest, Joining, Kind, Refusal, Router};
-use tickwire_market::Market;
+use tickwire_channels::{Kind, Router};
 use tickwire_presence::Presence;
 
 use crate::{
     access::{
-        gate::{Gate, Gates},
+        gate::Gate,
         live::{ChannelSetting, Route, Snapshot},
     },
     config::{ChannelKind, ChannelRule},
-    doors::phoenix::{demo, renewal::Renewer},
+    doors::phoenix::{demo, reading::FamilyKind, renewal::Renewer},
     programs::{
         logic::GuardedKind,
         own::{Own, OwnKind},
     },
-    runtime::telemetry,
+    reading::Catalog,
     topics::{
-        derived::{DerivedKind, DerivedTopics},
         doc::{DocKind, Documents},
         messages::{Hub, MessagesKind},
-        occupancy::OccupancyKind,
         presence::TrackedKind,
         room::{RoomKind, Rooms},
-        state::{StateKind, States, refuse},
-        ticker::TickerKind,
-        trades::TradesKind,
+        state::{StateKind, States},
     },
 };
 
 /// The parts of the node that channels use.
 #[derive(Debug, Clone)]
 pub(super) struct ChannelParts {
-    pub(super) market: Market,
-    pub(super) derived: Arc<DerivedTopics>,
+    pub(super) catalog: Arc<Catalog>,
     pub(super) rooms: Arc<Rooms>,
     pub(super) states: Arc<States>,
     pub(super) documents: Arc<Documents>,
@@ -48,31 +42,13 @@ impl ChannelParts {
     /// The routes from topics to channels, for the socket workers.
     pub(super) fn router(&self, live: &Arc<Snapshot>) -> Router {
         let demo = demo::routes(&live.config, &self.presence);
-        let gate_of = |route| match route {
-            Route::Channel(index) => Some(live.channels[index].gate),
-            Route::Own(index) => Some(Gate::new(&live.own_channels[index])),
-            Route::Derived
-            | Route::Trades
-            | Route::Occupancy
-            | Route::Operators
-            | Route::Internal
-            | Route::NotAtEdge => None,
-        };
-        let gates: Gates = live.routes().map(|(pattern, route)| (pattern, gate_of(route))).collect();
-        let renewer = Renewer::new(Arc::clone(live), gates.clone(), demo.clone());
-        let trades: Arc<dyn Kind> = Arc::new(TradesKind { market: self.market.clone(), gates: gates.clone() });
-        let derived: Arc<dyn Kind> =
-            Arc::new(DerivedKind { topics: Arc::clone(&self.derived), market: self.market.clone(), gates });
+        let renewer = Renewer::new(Arc::clone(live), Arc::clone(&self.catalog), demo.clone());
         live.routes().fold(demo.common(Arc::new(renewer)), |router, (pattern, route)| {
+            let family = FamilyKind { catalog: Arc::clone(&self.catalog), live: Arc::clone(live), route };
             let kind: Arc<dyn Kind> = match route {
-                Route::Channel(index) => self.guarded_kind(live, &live.channels[index]),
-                Route::Own(index) => self.own_kind(index, &live.own_channels[index]),
-                Route::Derived => Arc::clone(&derived),
-                Route::Trades => Arc::clone(&trades),
-                // Sockets have no scope. API keys can follow the events over event streams and gRPC.
-                Route::Operators => Arc::new(RefusingKind("unauthorized")),
-                Route::NotAtEdge => Arc::new(CoreKind),
-                Route::Occupancy | Route::Internal => Arc::new(RefusingKind("unmatched topic")),
+                Route::Channel(index) => self.entry_kind(family, &live.channels[index]),
+                Route::Own(index) => family.check_for(self.own_kind(index, &live.own_channels[index])),
+                _ => Arc::new(family),
             };
             router.route(pattern, kind)
         })
@@ -86,52 +62,38 @@ impl ChannelParts {
         if rule.presence { Arc::new(TrackedKind::new(kind, self.presence.clone(), gate)) } else { kind }
     }
 
-    /// The kind of channel for a `[[channel]]` entry, behind its guard.
-    fn guarded_kind(&self, live: &Snapshot, setting: &ChannelSetting) -> Arc<dyn Kind> {
-        let kind = self.kind(live, setting);
-        let Some(script) = &setting.guard else { return kind };
-        Arc::new(GuardedKind::new(kind, &live.scripts, script, setting))
+    /// The kind of channel for a `[[channel]]` entry, with its presence and its guard.
+    fn entry_kind(&self, family: FamilyKind, setting: &ChannelSetting) -> Arc<dyn Kind> {
+        let writable = self.writable_kind(&family.live, setting);
+        // A guard has effects, so it must not run for a client that is refused anyway.
+        let needs_check = writable.is_some() || setting.guard.is_some();
+        let mut kind = writable.unwrap_or_else(|| Arc::new(family.clone()));
+        if setting.rule.presence {
+            kind = Arc::new(TrackedKind::new(kind, self.presence.clone(), setting.gate));
+        }
+        if let Some(script) = &setting.guard {
+            kind = Arc::new(GuardedKind::new(kind, &family.live.scripts, script, setting));
+        }
+        if needs_check { family.check_for(kind) } else { kind }
     }
 
-    /// The kind of channel that serves the topics of a `[[channel]]` entry.
-    fn kind(&self, live: &Snapshot, setting: &ChannelSetting) -> Arc<dyn Kind> {
-        let Self { market, rooms, states, documents, presence, hub, .. } = self;
+    /// `None` if clients only read the topics of the entry.
+    fn writable_kind(&self, live: &Snapshot, setting: &ChannelSetting) -> Option<Arc<dyn Kind>> {
+        let Self { rooms, states, documents, hub, .. } = self;
         let gate = setting.gate;
-        let kind: Arc<dyn Kind> = match (&setting.room, &setting.rule.kind) {
-            (Some(rule), _) => Arc::new(RoomKind { rooms: Arc::clone(rooms), rule: Arc::clone(rule), gate }),
-            (None, ChannelKind::Occupancy) => Arc::new(OccupancyKind { presence: presence.clone(), gate }),
-            (None, ChannelKind::State(rule)) => {
+        Some(match &setting.rule.kind {
+            ChannelKind::Room { .. } => {
+                Arc::new(RoomKind { rooms: Arc::clone(rooms), rule: setting.room.clone()?, gate })
+            }
+            ChannelKind::State(rule) => {
                 let scripts = Arc::clone(&live.scripts);
                 Arc::new(StateKind { states: Arc::clone(states), rule: Arc::new(rule.clone()), gate, scripts })
             }
-            (None, ChannelKind::Doc(rule)) => {
+            ChannelKind::Doc(rule) => {
                 Arc::new(DocKind { documents: Arc::clone(documents), rule: Arc::new(*rule), gate })
             }
-            (None, ChannelKind::Topic { .. }) => Arc::new(MessagesKind { hub: Arc::clone(hub) }),
-            (None, _) => Arc::new(TickerKind { market: market.clone(), gate }),
-        };
-        if setting.rule.presence { Arc::new(TrackedKind::new(kind, presence.clone(), gate)) } else { kind }
-    }
-}
-
-/// Refuses every join with this reason.
-#[derive(Debug)]
-struct RefusingKind(&'static str);
-
-impl Kind for RefusingKind {
-    fn join(&self, _: JoinRequest) -> Joining {
-        Refusal::reason(self.0).into()
-    }
-}
-
-/// Refuses the topics that an edge node does not serve.
-#[derive(Debug)]
-struct CoreKind;
-
-impl Kind for CoreKind {
-    fn join(&self, _: JoinRequest) -> Joining {
-        let message = "an edge node has no rooms, documents or presence; connect to the core";
-        telemetry::refused("not_at_edge", "join refused", &message);
-        refuse("not_at_edge", message).into()
+            ChannelKind::Topic { .. } => Arc::new(MessagesKind { hub: Arc::clone(hub) }),
+            ChannelKind::Ticker | ChannelKind::Occupancy => return None,
+        })
     }
 }

@@ -189,8 +189,7 @@ impl Reloader {
             }
         };
         let level_changed = config.log.level != old.config.log.level;
-        let snapshot =
-            Arc::new(Snapshot::new(config, core_rules, auth, self.program.patterns(), Arc::clone(&old.scripts)));
+        let snapshot = Arc::new(Snapshot::new(config, core_rules, auth, old.fixed.clone()));
         let router = self.channels.router(&snapshot);
         if let Some(tls) = &self.tls {
             // The configuration has just checked the files. If they have changed since, the next periodic check reports it.

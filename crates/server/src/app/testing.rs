@@ -9,7 +9,7 @@ use tickwire_pubsub::NodeId;
 use crate::{
     access::admission,
     doors::{grpc, http::longpoll::SessionTokens},
-    topics::ticker::read_max_rate,
+    reading::params::read_max_rate,
 };
 
 static SESSION_TOKENS: LazyLock<SessionTokens> =

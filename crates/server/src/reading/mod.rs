@@ -1,4 +1,21 @@
-//! The way in which all doors read topics.
+//! The one way in which all doors read topics.
+//!
+//! A door asks the [`Catalog`] for a [`ReadPermit`], subscribes to the permit's topic, opens it, sends the first value, and starts the subscription
+//! at the floor. The [`Family`] of the topic does everything that depends on its kind.
 
-pub(crate) mod followed;
+mod catalog;
+mod error;
+mod family;
+pub(crate) mod params;
+mod reader;
 pub(crate) mod streams;
+mod wire;
+
+pub(crate) use self::{
+    catalog::{Catalog, EntryFamilies, ReadPermit},
+    error::{ReadError, TOPICS_COUNTED, TOPICS_MAX},
+    family::{Family, Form, Hold, Interrupt, OpenRequest, Opened, Opening, Subject, Updates, is_quote, wait_for},
+    params::ReadParams,
+    reader::Reader,
+    wire::GrpcMessage,
+};

@@ -6,112 +6,42 @@ use std::{
     net::IpAddr,
     panic::AssertUnwindSafe,
     pin::Pin,
-    sync::Arc,
-    task::{Context, Poll},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    task::{Context, Poll, Waker},
     time::{Duration, Instant},
 };
 
 use ::metrics::{Counter, Histogram, counter, histogram};
-use bytes::Bytes;
+use futures_util::task::AtomicWaker;
+use hashbrown::HashMap;
 use tickwire_faults::{Unit, point};
 use tickwire_logic::Client;
-use tickwire_market::{
-    JoinRequest, JoinSnapshot, JoinedTrades, Market, Since, Symbol, TICKER_PREFIX, TRADES_PREFIX, TradeJoin,
-    TradeReader,
-};
-use tickwire_pubsub::{Delivery, Payload, PubSub, ReaderEnd, ReaderHub, ReaderQueue, Topic};
+use tickwire_market::Since;
+use tickwire_pubsub::{Class, Delivery, Payload, PubSub, ReaderEnd, ReaderHub, ReaderQueue, Stamp, Topic};
 use tokio::time::Sleep;
 
+use super::{
+    Catalog, Form, Hold, Opened, ReadError, ReadParams, ReadPermit, Reader, TOPICS_COUNTED, TOPICS_MAX, Updates,
+};
 use crate::{
     access::{
         admission::{ConnectionLimiter, ConnectionPermit},
         gate,
-        live::{ChannelSetting, LiveSettings, Route, Snapshot},
-        scripts::{GuardRefusal, Member, client_of},
-        topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, DerivedTopicError},
+        live::{LiveSettings, Snapshot},
+        scripts::client_of,
     },
-    auth::{AuthError, Principal},
-    config::ChannelKind,
+    auth::Principal,
     runtime::{
         metrics::{self, Counted},
         telemetry,
     },
-    topics::{
-        derived::{DerivedError, DerivedReader, DerivedSnapshot, DerivedTopics},
-        room::{Rooms, StreamRooms},
-        state::{StateGuard, StateSnapshot, States},
-        trades::SNAPSHOT_TRADES,
-    },
 };
-
-/// The maximum number of topics of one stream.
-pub(crate) const TOPICS_MAX: usize = 1_000;
-
-/// How far the topics of a request are counted for the error message about too many topics.
-pub(crate) const TOPICS_COUNTED: usize = 100_000;
 
 /// How many room messages may wait for a slow reader. They cannot be merged, so a stream with more of them is closed.
 const LOSSLESS_MAX: usize = 1_024;
-
-/// A subscription is refused.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum SubscribeError {
-    #[error("no topic in the request; expected for example topics=ticker:EURUSD,ticker:GBPUSD")]
-    NoTopic,
-    #[error("{}{seen} topics in the request, at most {TOPICS_MAX} are allowed; open several streams", if *seen >= TOPICS_COUNTED { "at least " } else { "" })]
-    TooMany { seen: usize },
-    #[error("{topic:?} matches no [[channel]] of this server; the topics of quotes are ticker:SYMBOL")]
-    Unmatched { topic: String },
-    #[error("{topic:?} is a document, which only client libraries of Yjs can follow")]
-    Document { topic: String },
-    #[error("{topic:?} is not served by an edge node; connect to the core")]
-    NotAtEdge { topic: String },
-    #[error("{topic:?}: {cause}")]
-    NotDerived { topic: String, cause: DerivedTopicError },
-    #[error("{topic:?}: {cause}")]
-    NotJoined { topic: Topic, cause: DerivedError },
-    #[error("{topic:?}: {cause}")]
-    UnknownSymbol { topic: String, cause: String },
-    #[error("the node has as many streams as limits.connections allows; try again later or at another node")]
-    TooManyStreams,
-    #[error("the node has too many states; try again at another node")]
-    TooManyStates,
-    #[error("{topic:?}: {cause}")]
-    Denied { topic: String, cause: AuthError },
-    /// It has been counted and logged.
-    #[error("{topic:?}: {cause}")]
-    Guard { topic: Topic, cause: GuardRefusal },
-}
-
-impl SubscribeError {
-    /// The stable code of `docs/codes.md`.
-    pub(crate) fn code(&self) -> &'static str {
-        match self {
-            Self::NoTopic => "no_topic",
-            Self::TooMany { .. } => "too_many_topics",
-            Self::Unmatched { .. } | Self::Document { .. } => "unmatched_topic",
-            Self::NotAtEdge { .. } => "not_at_edge",
-            Self::UnknownSymbol { .. } => "unknown_symbol",
-            Self::NotDerived { cause, .. } => cause.code(),
-            Self::NotJoined { cause, .. } => cause.code(),
-            Self::TooManyStreams => "too_many_streams",
-            Self::TooManyStates => "too_many_states",
-            Self::Denied { cause, .. } => cause.code(),
-            Self::Guard { cause, .. } => cause.code(),
-        }
-    }
-
-    /// The topic, if the cause is that no client can follow a topic of this name.
-    pub(crate) fn wrong_name(&self) -> Option<&str> {
-        match self {
-            Self::Unmatched { topic }
-            | Self::Document { topic }
-            | Self::NotDerived { topic, .. }
-            | Self::UnknownSymbol { topic, .. } => Some(topic),
-            _ => None,
-        }
-    }
-}
 
 /// Why the server closes a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -143,86 +73,32 @@ impl StreamEnd {
     }
 }
 
-/// A topic that a client may read.
-#[derive(Debug, Clone)]
-pub(crate) struct ReadableTopic {
-    pub(crate) topic: Topic,
-    pub(crate) source: TopicSource,
-    /// The script that must let the client in, and the client.
-    guard: Option<Box<(Arc<str>, Client)>>,
-}
-
-impl ReadableTopic {
-    /// A topic for a part of the server.
-    pub(crate) fn unguarded(topic: Topic, source: TopicSource) -> Self {
-        Self { topic, source, guard: None }
-    }
-}
-
-/// Where the messages of a topic come from.
-#[derive(Debug, Clone)]
-pub(crate) enum TopicSource {
-    Ticker(Symbol),
-    Trades(Symbol),
-    Derived(DerivedTopic),
-    State,
-    /// Rooms and occupancy. These topics have no snapshot.
-    Others,
-}
-
-/// The first value of a topic.
-#[derive(Debug)]
-pub(crate) enum TopicSnapshot {
-    Ticker(JoinSnapshot),
-    /// The join reply of trades.
-    Trades(Bytes),
-    /// The join reply of a derived topic.
-    Derived(Bytes),
-    /// The join reply of a state.
-    State(Bytes),
-}
-
-/// All event streams and gRPC subscriptions of a node, and the parts that they read from.
+/// All streams of a node.
 #[derive(Debug)]
 pub(crate) struct StreamRegistry {
+    pub(crate) catalog: Arc<Catalog>,
     readers: ReaderHub,
     live: LiveSettings,
-    market: Market,
-    derived: Arc<DerivedTopics>,
-    /// The rooms, whose messages may come from other nodes. `None` on a single node.
-    remote_rooms: Option<Arc<Rooms>>,
-    states: Arc<States>,
     limiter: Arc<ConnectionLimiter>,
     deliveries: Counter,
     lag: Histogram,
 }
 
-/// The parts that a [`StreamRegistry`] uses.
-#[derive(Debug)]
-pub(crate) struct StreamParts {
-    pub(crate) live: LiveSettings,
-    pub(crate) market: Market,
-    pub(crate) derived: Arc<DerivedTopics>,
-    pub(crate) remote_rooms: Option<Arc<Rooms>>,
-    pub(crate) states: Arc<States>,
-    pub(crate) limiter: Arc<ConnectionLimiter>,
-}
-
 impl StreamRegistry {
     /// A registry whose streams are served by this many threads.
-    pub(crate) fn new(pubsub: &PubSub, threads: usize, parts: StreamParts) -> Self {
-        let StreamParts { live, market, derived, remote_rooms, states, limiter } = parts;
-        let readers = ReaderHub::new(pubsub, threads);
-        let deliveries = counter!(tickwire_channels::metrics::DELIVERIES);
+    pub(crate) fn new(
+        pubsub: &PubSub,
+        threads: usize,
+        catalog: Arc<Catalog>,
+        live: LiveSettings,
+        limiter: Arc<ConnectionLimiter>,
+    ) -> Self {
         Self {
-            readers,
+            catalog,
+            readers: ReaderHub::new(pubsub, threads),
             live,
-            market,
-            derived,
-            remote_rooms,
-            states,
             limiter,
-            deliveries,
+            deliveries: counter!(tickwire_channels::metrics::DELIVERIES),
             lag: histogram!(metrics::STREAM_LAG),
         }
     }
@@ -240,12 +116,12 @@ impl StreamRegistry {
         &self,
         principal: &Principal,
         topics: impl Iterator<Item = &'a str>,
-    ) -> Result<Vec<ReadableTopic>, SubscribeError> {
+    ) -> Result<Vec<ReadPermit>, ReadError> {
         let (topics, wrong_names) = self.existing_topics(principal, topics)?;
         wrong_names.into_iter().next().map_or(Ok(topics), Err)
     }
 
-    /// Like [`readable_topics`](Self::readable_topics), but returns the errors of [wrong names](SubscribeError::wrong_name) beside the other topics.
+    /// Like [`readable_topics`](Self::readable_topics), but returns the errors of [wrong names](ReadError::wrong_name) beside the other topics.
     ///
     /// # Errors
     /// If there is no existing topic or too many, or one of them may not be read.
@@ -253,94 +129,25 @@ impl StreamRegistry {
         &self,
         principal: &Principal,
         topics: impl Iterator<Item = &'a str>,
-    ) -> Result<(Vec<ReadableTopic>, Vec<SubscribeError>), SubscribeError> {
+    ) -> Result<(Vec<ReadPermit>, Vec<ReadError>), ReadError> {
         let live = self.live.load();
         let (names, seen) = distinct(topics);
         if seen > TOPICS_MAX {
-            return Err(SubscribeError::TooMany { seen });
+            return Err(ReadError::TooMany { seen });
         }
         let mut topics = Vec::new();
         let mut wrong_names = Vec::new();
         for name in names {
-            match self.readable_topic(&live, Some(principal), name) {
+            match self.catalog.permit(&live, Reader::Client(principal), name) {
                 Ok(topic) => topics.push(topic),
                 Err(error) if error.wrong_name().is_some() => wrong_names.push(error),
                 Err(error) => return Err(error),
             }
         }
         if topics.is_empty() {
-            return Err(wrong_names.into_iter().next().unwrap_or(SubscribeError::NoTopic));
+            return Err(wrong_names.into_iter().next().unwrap_or(ReadError::NoTopic));
         }
         Ok((topics, wrong_names))
-    }
-
-    /// A topic for an operator, who may read all of them.
-    ///
-    /// # Errors
-    /// If there is no such topic.
-    pub(crate) fn topic_for_operator(&self, text: &str) -> Result<ReadableTopic, SubscribeError> {
-        self.readable_topic(&self.live.load(), None, text)
-    }
-
-    /// Finds a topic and checks the rights of a client.
-    fn readable_topic(
-        &self,
-        live: &Snapshot,
-        client: Option<&Principal>,
-        text: &str,
-    ) -> Result<ReadableTopic, SubscribeError> {
-        let shown = |text: &str| text.chars().take(100).collect::<String>();
-        let topic = || shown(text);
-        let unmatched = || SubscribeError::Unmatched { topic: topic() };
-        let unknown = |cause: &dyn ToString| SubscribeError::UnknownSymbol { topic: topic(), cause: cause.to_string() };
-        let may_join = |setting: &ChannelSetting, right: &str| {
-            // A reader of bars needs the right to read their ticker, so the answer names the ticker.
-            let denied = |cause| SubscribeError::Denied { topic: shown(right), cause };
-            let check =
-                |client| setting.gate.check_join(client, right).and_then(|()| live.check_private(client, right));
-            client.map_or(Ok(()), check).map_err(denied)
-        };
-        let source = if text == CLUSTER_EVENTS {
-            let denied = |cause| SubscribeError::Denied { topic: topic(), cause };
-            client.map_or(Ok(()), Principal::may_administer).map_err(denied)?;
-            TopicSource::Others
-        } else if text == DEVICE_EVENTS {
-            let denied = |cause| SubscribeError::Denied { topic: topic(), cause };
-            client.map_or(Ok(()), Principal::may_use_devices).map_err(denied)?;
-            TopicSource::Others
-        } else if let Some(setting) = live.channel_of(text) {
-            may_join(setting, text)?;
-            match setting.rule.kind {
-                ChannelKind::Ticker => {
-                    let symbol = Symbol::new(text.strip_prefix(TICKER_PREFIX).unwrap_or_default());
-                    TopicSource::Ticker(symbol.map_err(|error| unknown(&error))?)
-                }
-                ChannelKind::State(_) => TopicSource::State,
-                ChannelKind::Doc(_) => return Err(SubscribeError::Document { topic: topic() }),
-                ChannelKind::Room { .. } | ChannelKind::Occupancy | ChannelKind::Topic { .. } => TopicSource::Others,
-            }
-        } else if live.route_of(text) == Some(Route::NotAtEdge) {
-            return Err(SubscribeError::NotAtEdge { topic: topic() });
-        } else if live.route_of(text) == Some(Route::Trades) {
-            let symbol = Symbol::new(text.strip_prefix(TRADES_PREFIX).unwrap_or_default());
-            let symbol = symbol.map_err(|error| unknown(&error))?;
-            let ticker = symbol.ticker_topic();
-            may_join(live.channel_of(&ticker).ok_or_else(unmatched)?, &ticker)?;
-            TopicSource::Trades(symbol)
-        } else {
-            let derived = DerivedTopic::parse(text).ok_or_else(unmatched)?;
-            let derived = derived.map_err(|cause| SubscribeError::NotDerived { topic: topic(), cause })?;
-            let ticker = derived.ticker_topic();
-            may_join(live.channel_of(&ticker).ok_or_else(unmatched)?, &ticker)?;
-            TopicSource::Derived(derived)
-        };
-        if source.symbol().is_some_and(|symbol| !self.market.config().symbols.take(symbol)) {
-            return Err(unknown(&"this server does not accept the symbol; see market.symbols"));
-        }
-        source.symbol().map_or(Ok(()), |symbol| self.market.check_symbol(symbol)).map_err(|error| unknown(&error))?;
-        let guard = live.guard_of(text).zip(client.filter(|client| !client.is_server()));
-        let guard = guard.map(|(script, client)| Box::new((Arc::clone(script), client_of(client, None))));
-        Ok(ReadableTopic { topic: Topic::new(text).map_err(|_| unmatched())?, source, guard })
     }
 
     fn count(&self, deliveries: &[Delivery]) {
@@ -358,8 +165,7 @@ pub(crate) struct StreamSubscription {
     queue: ReaderQueue,
     registry: Arc<StreamRegistry>,
     transport: &'static str,
-    /// Whether missed updates are merged into one, because the client has limited its rate.
-    merge_missed: bool,
+    min_interval: Option<Duration>,
     expires_at: Option<Instant>,
     retires_at: Option<Instant>,
     /// After how much silence the stream sends a keep-alive.
@@ -368,17 +174,36 @@ pub(crate) struct StreamSubscription {
     active_at: Instant,
     /// Wakes the stream at the first time at which it has to act without a message. It is not moved with each message; see `wake_at`.
     timer: Option<Pin<Box<Sleep>>>,
-    address: Option<IpAddr>,
-    /// The guarded topics.
-    memberships: Vec<Member>,
+    /// The client as guards see it. `None` if guards do not check it.
+    client: Option<Box<Client>>,
     /// The topics that can get a guard, and the settings with which they were last checked.
     guardable: Option<Box<(Vec<Topic>, Arc<Snapshot>)>>,
-    rooms: StreamRooms,
-    states: Vec<StateGuard>,
-    trades: Vec<TradeReader>,
-    derived: DerivedReader,
+    holds: Vec<Hold>,
+    /// The positions of first values, while older messages of their topics may still arrive.
+    floors: HashMap<Topic, Stamp>,
+    interruption: OnceLock<Arc<Interruption>>,
     _counted: Counted,
     _permit: ConnectionPermit,
+}
+
+/// Notes that a message of a stream may be missing.
+#[derive(Debug, Default)]
+struct Interruption {
+    has_happened: AtomicBool,
+    waker: AtomicWaker,
+}
+
+impl Interruption {
+    fn happen(&self) {
+        self.has_happened.store(true, Ordering::Release);
+        self.waker.wake();
+    }
+
+    /// If it has not, `waker` is woken when it does.
+    fn has_happened(&self, waker: &Waker) -> bool {
+        self.waker.register(waker);
+        self.has_happened.load(Ordering::Acquire)
+    }
 }
 
 /// The next thing that a stream has to send.
@@ -390,37 +215,35 @@ pub(crate) enum ReaderEvent {
 }
 
 impl StreamSubscription {
-    /// A stream without topics.
+    /// A stream without topics. A part of the server has no principal.
     ///
     /// # Errors
     /// If the node has too many streams.
     pub(crate) fn new(
         registry: &Arc<StreamRegistry>,
-        principal: &Principal,
+        principal: Option<&Principal>,
         transport: &'static str,
         min_interval: Option<Duration>,
-    ) -> Result<Self, SubscribeError> {
+    ) -> Result<Self, ReadError> {
         let Some(permit) = registry.limiter.admit_stream() else {
-            telemetry::refused("streams", "stream refused", &SubscribeError::TooManyStreams);
-            return Err(SubscribeError::TooManyStreams);
+            telemetry::refused("streams", "stream refused", &ReadError::TooManyStreams);
+            return Err(ReadError::TooManyStreams);
         };
         Ok(Self {
             queue: registry.readers.queue(LOSSLESS_MAX, min_interval),
             registry: Arc::clone(registry),
             transport,
-            merge_missed: min_interval.is_some(),
-            expires_at: gate::expiry(principal),
+            min_interval,
+            expires_at: principal.and_then(gate::expiry),
             retires_at: registry.limiter.retires_at(),
             keep_alive: None,
             active_at: Instant::now(),
             timer: None,
-            address: None,
-            memberships: Vec::new(),
+            client: principal.filter(|client| !client.is_server()).map(|client| Box::new(client_of(client, None))),
             guardable: None,
-            rooms: StreamRooms::default(),
-            states: Vec::new(),
-            trades: Vec::new(),
-            derived: DerivedReader::default(),
+            holds: Vec::new(),
+            floors: HashMap::new(),
+            interruption: OnceLock::new(),
             _counted: Counted::new(metrics::STREAMS, "transport", transport),
             _permit: permit,
         })
@@ -432,8 +255,11 @@ impl StreamSubscription {
     }
 
     /// Sets the address of the client, for guards.
-    pub(crate) fn with_address(self, address: Option<IpAddr>) -> Self {
-        Self { address, ..self }
+    pub(crate) fn with_address(mut self, address: Option<IpAddr>) -> Self {
+        if let Some(client) = &mut self.client {
+            client.address = address.map(|it| it.to_canonical());
+        }
+        self
     }
 
     /// Reports [`ReaderEvent::KeepAlive`] after this much silence.
@@ -441,74 +267,39 @@ impl StreamSubscription {
         Self { keep_alive: Some(keep_alive), ..self }
     }
 
-    /// Adds a topic and returns its snapshot. Subscribing comes first, so that updates during the read follow the snapshot. Rooms have no
-    /// snapshot.
+    /// Adds a topic and returns its first value. The stream keeps the hold.
     ///
     /// # Errors
-    /// If a guard refuses the client, or the value of a derived topic cannot be read.
+    /// If a guard refuses the client, or the first value cannot be read.
     pub(crate) async fn add(
         &mut self,
-        ReadableTopic { topic, source, guard }: &ReadableTopic,
-        since: Option<&Since>,
-    ) -> Result<Option<TopicSnapshot>, SubscribeError> {
-        if matches!(source, TopicSource::State | TopicSource::Others) {
-            let live = self.registry.live.load();
-            self.guardable.get_or_insert_with(|| Box::new((Vec::new(), live))).0.push(topic.clone());
+        permit: &ReadPermit,
+        form: Form,
+        since: Option<Since>,
+    ) -> Result<Opened, ReadError> {
+        let live = self.registry.live.load();
+        let topic = permit.topic();
+        if permit.symbol().is_none() {
+            self.guardable.get_or_insert_with(|| Box::new((Vec::new(), Arc::clone(&live)))).0.push(topic.clone());
         }
-        if let Some((script, client)) = guard.as_deref() {
-            let scripts = Arc::clone(&self.registry.live.load().scripts);
-            let client = Client { address: self.address.map(|it| it.to_canonical()), ..client.clone() };
-            let admitted = Box::pin(scripts.join(script, client, topic, Payload::empty())).await;
-            self.memberships
-                .push(admitted.map_err(|cause| SubscribeError::Guard { topic: topic.clone(), cause })?.member);
+        if let Some((script, client)) = live.guard_of(topic).zip(self.client.as_deref()) {
+            let admitted = Box::pin(live.scripts.join(script, client.clone(), topic, Payload::empty())).await;
+            let admitted = admitted.map_err(|cause| ReadError::Guard { topic: topic.clone(), cause })?;
+            self.holds.push(Box::new(admitted.member));
         }
-        let history = self.registry.live.load().room_rule(topic).map(|rule| rule.history);
-        if let (Some(rooms), Some(history)) = (&self.registry.remote_rooms, history) {
-            self.rooms.join(rooms, history, topic).await;
+        let Some(subscription) = self.queue.subscribe(topic) else { return Ok(Opened::default()) };
+        let params = ReadParams { since, min_interval: self.min_interval, limit: None };
+        let opening = permit.open(&live, form, params, &|| {
+            let interruption = Arc::clone(self.interruption.get_or_init(Arc::default));
+            Box::new(move || interruption.happen())
+        });
+        let mut opened = opening.wait().await?;
+        subscription.start(opened.floor);
+        self.holds.extend(opened.hold.take());
+        if let Some(floor) = opened.floor.filter(|_| permit.family().updates() != Updates::Quotes) {
+            self.floors.insert(topic.clone(), floor);
         }
-        let Some(subscription) = self.queue.subscribe(topic) else { return Ok(None) };
-        let (snapshot, floor) = match source {
-            TopicSource::Ticker(symbol) => {
-                let request =
-                    JoinRequest { symbol: symbol.clone(), since: since.cloned(), merge_missed: self.merge_missed };
-                let snapshot = self.registry.market.join(request).wait().await.ok();
-                let floor = snapshot.as_ref().and_then(|snapshot| snapshot.floor);
-                (snapshot.map(TopicSnapshot::Ticker), floor)
-            }
-            TopicSource::Trades(symbol) => {
-                let since = since.cloned();
-                let join = TradeJoin { symbol: symbol.clone(), topic: topic.clone(), since, limit: SNAPSHOT_TRADES };
-                let joined = self.registry.market.join_trades(join).await;
-                let unreachable =
-                    |_| SubscribeError::NotJoined { topic: topic.clone(), cause: DerivedError::OwnerUnreachable };
-                let JoinedTrades { reply, floor, reader } = joined.map_err(unreachable)?;
-                self.trades.push(reader);
-                (Some(TopicSnapshot::Trades(reply)), Some(floor))
-            }
-            TopicSource::Derived(derived) => {
-                let joined = self.derived.join(&self.registry.derived, topic, derived).await;
-                let DerivedSnapshot { reply, floor } =
-                    joined.map_err(|cause| SubscribeError::NotJoined { topic: topic.clone(), cause })?;
-                (Some(TopicSnapshot::Derived(reply)), Some(floor))
-            }
-            TopicSource::State => {
-                let states = &self.registry.states;
-                let guard = states.enter(topic).ok_or(SubscribeError::TooManyStates)?;
-                if let Some(rule) = self.registry.live.load().state_rule(topic) {
-                    guard.read(|state| state.sent.set_tick(rule.tick));
-                }
-                states.ready(guard.topic()).wait().await;
-                if let Some(caught_up) = guard.caught_up(since) {
-                    caught_up.await;
-                }
-                let StateSnapshot { reply, floor } = StateSnapshot::read(&guard, since);
-                self.states.push(guard);
-                (Some(TopicSnapshot::State(reply)), Some(floor))
-            }
-            TopicSource::Others => (None, None),
-        };
-        subscription.start(floor);
-        Ok(snapshot)
+        Ok(opened)
     }
 
     /// Takes all waiting messages, or waits for the first one. A panic ends only this stream, because the connection may carry streams of other
@@ -530,7 +321,7 @@ impl StreamSubscription {
         if self.retires_at.is_some_and(|time| time <= now) {
             return Poll::Ready(Err(StreamEnd::MaxConnectionAge));
         }
-        if self.rooms.is_interrupted(context.waker()) || self.needs_new_join() {
+        if self.interruption.get().is_some_and(|it| it.has_happened(context.waker())) || self.needs_new_join() {
             return Poll::Ready(Err(StreamEnd::MessagesMissed));
         }
         let due = loop {
@@ -539,7 +330,7 @@ impl StreamSubscription {
                 ReaderEnd::Closed => StreamEnd::Shutdown,
             })?;
             // The queue wakes the task only after a call that found nothing.
-            if into.is_empty() || self.derived.retain_new(into) {
+            if into.is_empty() || self.retain_new(into) {
                 break due;
             }
         };
@@ -559,6 +350,22 @@ impl StreamSubscription {
             self.wake_at(first.into(), context);
         }
         Poll::Pending
+    }
+
+    /// Removes the messages that the first values already have. The queue does that only for updates. Returns whether a message is left.
+    fn retain_new(&mut self, deliveries: &mut Vec<Delivery>) -> bool {
+        if !self.floors.is_empty() {
+            deliveries.retain(|Delivery { message, .. }| {
+                let (Class::Lossless, Some(stamp)) = (message.class, message.stamp) else { return true };
+                let is_old = self.floors.get(&message.topic).is_some_and(|floor| stamp <= *floor);
+                if !is_old {
+                    // All later messages are newer too.
+                    self.floors.remove(&message.topic);
+                }
+                !is_old
+            });
+        }
+        !deliveries.is_empty()
     }
 
     /// Whether a reload has changed the guard of a topic. The stream notices it before its next message.
@@ -582,16 +389,6 @@ impl StreamSubscription {
                 return;
             }
             timer.as_mut().reset(time);
-        }
-    }
-}
-
-impl TopicSource {
-    fn symbol(&self) -> Option<&Symbol> {
-        match self {
-            Self::Ticker(symbol) | Self::Trades(symbol) => Some(symbol),
-            Self::Derived(derived) => derived.symbol(),
-            Self::State | Self::Others => None,
         }
     }
 }

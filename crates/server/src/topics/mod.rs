@@ -1,4 +1,4 @@
-//! The kinds of channels: what happens when a client joins a topic.
+//! The kinds of topics. Each has a family for its readers, and a kind of channel if clients can write there.
 
 pub(crate) mod derived;
 pub(crate) mod doc;

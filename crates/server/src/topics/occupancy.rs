@@ -4,39 +4,31 @@
 //! events.
 
 use serde_json::json;
-use tickwire_channels::{
-    Context, Flow, JoinRequest, Joined, Joining, Kind, Payload, Refusal, Status, channel::reason_payload,
-};
+use tickwire_market::Answer;
 use tickwire_presence::{OCCUPANCY_PREFIX, Presence};
 use tickwire_pubsub::Topic;
 
-use crate::access::gate::Gate;
+use crate::reading::{Family, Form, OpenRequest, Opened, Opening, ReadError, ReadParams};
 
-/// A channel of the kind `occupancy`.
 #[derive(Debug)]
-pub(crate) struct OccupancyKind {
-    /// The source of the occupancy.
-    pub(crate) presence: Presence,
-    /// Who may join.
-    pub(crate) gate: Gate,
-}
+pub(crate) struct OccupancyFamily(pub(crate) Presence);
 
-impl Kind for OccupancyKind {
-    fn join(&self, request: JoinRequest) -> Joining {
-        if !self.gate.may_join(&request.socket, &request.topic) {
-            return Refusal::reason("unauthorized").into();
+impl Family for OccupancyFamily {
+    fn read_params(&self, _: &[u8]) -> Result<ReadParams, String> {
+        Ok(ReadParams::default())
+    }
+
+    fn open(&self, OpenRequest { permit, form, .. }: OpenRequest<'_>) -> Opening {
+        if form == Form::Stream {
+            return Answer::Ready(Ok(Opened::default()));
         }
-        let Some(subject) = request.topic.strip_prefix(OCCUPANCY_PREFIX) else {
-            return Refusal::reason("unmatched topic").into();
+        let Some(subject) = permit.name().strip_prefix(OCCUPANCY_PREFIX) else {
+            return Answer::Ready(Err(ReadError::unmatched(permit.name())));
         };
         let reply = match Topic::new(subject) {
-            Ok(topic) if !subject.ends_with('*') => json!({"occupied": self.presence.is_occupied(&topic)}),
+            Ok(topic) if !subject.ends_with('*') => json!({"occupied": self.0.is_occupied(&topic)}),
             _ => json!({}),
         };
-        let reject_events = |_: &str, _: &Payload, context: &mut Context<'_>| {
-            context.reply(Status::Error, reason_payload("unhandled event"));
-            Flow::Continue
-        };
-        Joined::new(reject_events).reply(Payload::Json(reply.to_string().into())).into()
+        Answer::Ready(Ok(Opened { first: Some(reply.to_string().into()), ..Opened::default() }))
     }
 }

@@ -28,7 +28,7 @@ impl Request for SocketSelector {
                 Whose::Socket(pb::ServerSocketNumber { worker: worker.into(), number })
             }
         };
-        write_message(&pb::ServerDisconnect { whose: Some(whose) }, body);
+        write_message(&pb::ServerDisconnect { whose: Some(whose), version: 0 }, body);
     }
 
     fn decode(body: Bytes) -> Option<Self> {

@@ -1,11 +1,10 @@
 //! Finds the route of a topic: a `[[channel]]` entry or a part of the server. All transports use this one table, so they cannot disagree.
 
 use tickwire_channels::Pattern;
-use tickwire_market::TRADES_PREFIX;
 use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::{
-    access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, INTERNAL_PREFIX, OWN_STATE_PREFIX},
+    access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX},
     config::{ChannelKind, ChannelRule, Config},
 };
 
@@ -16,10 +15,8 @@ pub(crate) enum Route {
     Channel(usize),
     /// The own channel with this index in the program.
     Own(usize),
-    /// Bars, statistics and movers, which have the rights of their ticker.
-    Derived,
-    /// The trades of a symbol, which have the rights of its ticker.
-    Trades,
+    /// The family with this index in the catalog.
+    Family(usize),
     /// Events of presence that no entry of the kind `occupancy` offers to clients.
     Occupancy,
     /// Events that only API keys can follow.
@@ -30,19 +27,49 @@ pub(crate) enum Route {
     NotAtEdge,
 }
 
+/// Names that a family serves without a `[[channel]]` entry.
+#[derive(Debug, Clone)]
+pub(crate) struct FamilyPattern {
+    pub(crate) pattern: Pattern,
+    pub(crate) precedence: Precedence,
+    /// The index of the family in the catalog.
+    pub(crate) family: usize,
+}
+
+/// Decides between a family and an entry that match the same name.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Precedence {
+    /// Only an entry that spells out the first word takes the name.
+    BeforeCatchAll,
+    /// Every entry takes the name, unless `trades.topics` is set. Clients may have used it before the family existed.
+    AfterEntries,
+}
+
 /// The routes of all topics. The first one that matches a topic applies.
 #[derive(Debug)]
 pub(super) struct Routes(Vec<(Pattern, Route)>);
 
 impl Routes {
-    pub(super) fn new(config: &Config, own: &[ChannelRule]) -> Self {
+    pub(super) fn new(config: &Config, families: &[FamilyPattern], own: &[ChannelRule]) -> Self {
         let absent = config.own_channels().into_iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
-        Self::of(&config.channels, own, absent.map(|rule| rule.pattern).collect(), config.reserves_trade_topics())
+        Self::of(
+            &config.channels,
+            families,
+            own,
+            absent.map(|rule| rule.pattern).collect(),
+            config.reserves_trade_topics(),
+        )
     }
 
     /// The routes of an edge node, which serves only tickers, states and the messages of devices.
-    pub(super) fn at_edge(channels: &[ChannelRule], own: &[ChannelRule], absent: Vec<Pattern>, trades: bool) -> Self {
-        let mut routes = Self::of(channels, own, absent, trades);
+    pub(super) fn at_edge(
+        channels: &[ChannelRule],
+        families: &[FamilyPattern],
+        own: &[ChannelRule],
+        absent: Vec<Pattern>,
+        trades: bool,
+    ) -> Self {
+        let mut routes = Self::of(channels, families, own, absent, trades);
         for (_, route) in &mut routes.0 {
             if let Route::Channel(index) = *route
                 && !matches!(
@@ -57,7 +84,13 @@ impl Routes {
     }
 
     /// `absent` has the own channels that this program lacks.
-    fn of(channels: &[ChannelRule], own: &[ChannelRule], absent: Vec<Pattern>, reserves_trades: bool) -> Self {
+    fn of(
+        channels: &[ChannelRule],
+        families: &[FamilyPattern],
+        own: &[ChannelRule],
+        absent: Vec<Pattern>,
+        reserves_trades: bool,
+    ) -> Self {
         let mut routes = vec![
             (Pattern::Prefix(INTERNAL_PREFIX.into()), Route::Internal),
             (Pattern::Exact(CLUSTER_EVENTS.into()), Route::Operators),
@@ -66,11 +99,12 @@ impl Routes {
         routes.extend(own.iter().enumerate().map(|(index, rule)| (rule.pattern.clone(), Route::Own(index))));
         // Other nodes may have these channels, so a catch-all must not open their topics.
         routes.extend(absent.into_iter().map(|pattern| (pattern, Route::Internal)));
-        // Up to version 0.3.0, any entry that matches these names has served them.
-        let trades =
-            [(Pattern::Prefix(TRADES_PREFIX.into()), Route::Trades), (DerivedTopic::active_pattern(), Route::Derived)];
-        routes.extend(trades.iter().filter(|_| reserves_trades).cloned());
-        let mut built_in: Vec<_> = DerivedTopic::patterns().map(|pattern| (pattern, Route::Derived)).collect();
+        let named = |precedence| {
+            let names = families.iter().filter(move |names| names.precedence == precedence);
+            names.map(|names| (names.pattern.clone(), Route::Family(names.family)))
+        };
+        routes.extend(named(Precedence::AfterEntries).filter(|_| reserves_trades));
+        let mut built_in: Vec<_> = named(Precedence::BeforeCatchAll).collect();
         built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
         // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
         if channels.iter().chain(own).any(|rule| rule.presence) {
@@ -81,7 +115,7 @@ impl Routes {
             routes.push((rule.pattern.clone(), Route::Channel(index)));
         }
         routes.extend(built_in);
-        routes.extend(trades);
+        routes.extend(named(Precedence::AfterEntries));
         Self(routes)
     }
 
@@ -107,17 +141,35 @@ fn is_catch_all_for(entry: &Pattern, built_in: &Pattern) -> bool {
 mod tests {
     use super::*;
 
+    const TRADES: Route = Route::Family(0);
+    const DERIVED: Route = Route::Family(1);
+
+    fn families() -> [FamilyPattern; 5] {
+        [
+            ("trades:*", Precedence::AfterEntries, 0),
+            ("bars:*", Precedence::BeforeCatchAll, 1),
+            ("stats:*", Precedence::BeforeCatchAll, 1),
+            ("top:movers", Precedence::BeforeCatchAll, 1),
+            ("top:active", Precedence::AfterEntries, 1),
+        ]
+        .map(|(pattern, precedence, family)| FamilyPattern {
+            pattern: pattern.parse().unwrap(),
+            precedence,
+            family,
+        })
+    }
+
     fn routes(channels: &str) -> Routes {
-        Routes::new(&Config::parse("t.toml", &format!("channel = [{channels}]")).unwrap(), &[])
+        Routes::new(&Config::parse("t.toml", &format!("channel = [{channels}]")).unwrap(), &families(), &[])
     }
 
     #[test]
     fn built_in_names_match_before_a_catch_all() {
         let routes = routes("{pattern = 's*', kind = 'room'}, {pattern = '*', kind = 'state'}");
         for (topic, expected) in [
-            ("stats:EURUSD", Route::Derived),
-            ("bars:EURUSD:1m", Route::Derived),
-            ("top:movers", Route::Derived),
+            ("stats:EURUSD", DERIVED),
+            ("bars:EURUSD:1m", DERIVED),
+            ("top:movers", DERIVED),
             ("events:cluster", Route::Operators),
             ("events:devices", Route::Operators),
             ("\u{1}room:1", Route::Internal),
@@ -137,16 +189,16 @@ mod tests {
         );
         assert_eq!(routes.find("stats:cpu0"), Some(Route::Channel(0)));
         assert_eq!(routes.find("top:movers"), Some(Route::Channel(1)));
-        assert_eq!(routes.find("stats:EURUSD"), Some(Route::Derived));
+        assert_eq!(routes.find("stats:EURUSD"), Some(DERIVED));
     }
 
     #[test]
     fn entry_that_matches_the_topics_of_trades_keeps_them_until_they_are_reserved() {
-        assert_eq!(routes("{pattern = 'room:*', kind = 'room'}").find("trades:A"), Some(Route::Trades));
+        assert_eq!(routes("{pattern = 'room:*', kind = 'room'}").find("trades:A"), Some(TRADES));
         let catch_all = "channel = [{pattern = '*', kind = 'room'}]";
-        for (topics, expected) in [(false, Route::Channel(0)), (true, Route::Trades)] {
+        for (topics, expected) in [(false, Route::Channel(0)), (true, TRADES)] {
             let config = Config::parse("t.toml", &format!("{catch_all}\ntrades.topics = {topics}")).unwrap();
-            assert_eq!(Routes::new(&config, &[]).find("trades:A"), Some(expected));
+            assert_eq!(Routes::new(&config, &families(), &[]).find("trades:A"), Some(expected));
         }
     }
 

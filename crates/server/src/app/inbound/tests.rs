@@ -94,7 +94,7 @@ fn mqtt_message() -> pb::ServerMqttMessage {
 fn control_exchanges() -> Vec<Exchange> {
     use pb::server_disconnect::Whose;
     let done = || Answered::Done(pb::ServerDone {});
-    let disconnect = |whose| (Asked::Disconnect(pb::ServerDisconnect { whose: Some(whose) }), done());
+    let disconnect = |whose| (Asked::Disconnect(pb::ServerDisconnect { whose: Some(whose), version: 0 }), done());
     let refresh = |after, error: &str| {
         let refreshed = pb::ServerRefreshed { before: None, after, error: error.into() };
         (Asked::Refresh(pb::ServerRefreshRequest { symbol: "EURUSD".into() }), Answered::Refreshed(refreshed))
@@ -324,6 +324,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
         match exchange.1 {
             Asked::Load(_) => exchange.check::<ReadLoad>(),
             Asked::Disconnect(_) => exchange.check::<SocketSelector>(),
+            Asked::Disconnects(_) | Asked::OpenTopic(_) | Asked::LeaveTopic(_) | Asked::TopicMessages(_) => {}
             Asked::Refresh(_) => exchange.check::<Refresh>(),
             Asked::ClaimKey(_) => exchange.check::<ClaimKey>(),
             Asked::Poll(_) => exchange.check::<Poll>(),

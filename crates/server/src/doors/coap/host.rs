@@ -1,4 +1,4 @@
-//! Gives the gateway credentials, rights, tickers and rooms.
+//! Gives the gateway credentials, rights, and the topics of families.
 
 use std::{
     future::ready,
@@ -14,7 +14,7 @@ use futures_util::future::BoxFuture;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use tickwire_broker::{Credential, Filter, Message, Published, Route, SessionId, UserDelivery};
 use tickwire_coap::{Followed, Host, LiveTopic, Peer, Permit, Refusal, RefusalKind};
-use tickwire_market::{LatestError, Moment};
+use tickwire_market::Moment;
 use tickwire_mqtt::Reason;
 use tickwire_pubsub::{MemberState, NodeId, Topic};
 
@@ -23,17 +23,16 @@ use crate::{
         admission::{ConnectionLimiter, LimitExceeded},
         gate::Denied,
         live::RoomRule,
-        topic_names::MQTT_TRADES_PREFIX,
     },
     auth::{Auth, Identity, Principal, unix_now},
     reading::{
-        followed::FollowedTopic,
-        streams::{StreamEnd, StreamRegistry, StreamSubscription, SubscribeError, TopicSource},
+        Form, ReadError, ReadParams, ReadPermit, Updates,
+        streams::{StreamEnd, StreamRegistry, StreamSubscription},
     },
     runtime::telemetry,
     topics::messages::{
-        GUARD_MISSING, Hub, Place, RoomSender, ShownTopic, Topics, is_to_user, marked, name_of, principal_of,
-        room_event, route_of, session_id, with_sender,
+        FollowedTopic, GUARD_MISSING, Hub, RoomSender, ShownTopic, Topics, is_to_user, principal_of, room_event,
+        route_of, session_id, with_sender,
     },
 };
 
@@ -72,10 +71,10 @@ fn over_limit(exceeded: LimitExceeded) -> Refusal {
     RefusalKind::TooManyRequests.because(format!("{}; see {}", exceeded.code(), exceeded.key()))
 }
 
-fn not_followed(error: SubscribeError) -> Refusal {
+fn not_followed(error: ReadError) -> Refusal {
     let kind = match error {
-        SubscribeError::Denied { .. } => RefusalKind::Forbidden,
-        SubscribeError::Guard { ref cause, .. } if !cause.is_temporary() => RefusalKind::Forbidden,
+        ReadError::Denied { .. } => RefusalKind::Forbidden,
+        ReadError::Guard { ref cause, .. } if !cause.is_temporary() => RefusalKind::Forbidden,
         _ if error.wrong_name().is_some() => RefusalKind::NotFound,
         _ => RefusalKind::Busy,
     };
@@ -113,18 +112,27 @@ impl CoapHost {
         Some(Box::pin(async move { credential_of(live.apply_rights(principal, Some(peer.address.ip())).await) }))
     }
 
-    fn place_of(&self, credential: &Credential, filter: &Filter) -> Result<Place, Refusal> {
-        let live = self.hub.live();
-        let place = Topics(&live).may_subscribe(principal_of(credential), filter);
-        let place = place.map_err(|reason| denied(reason, filter.as_str()))?;
-        let is_live = !matches!(place, Place::Messages) || filter.levels().starts_with("ticker/");
+    /// `None` if the messages come from the broker.
+    fn permit(&self, credential: &Credential, filter: &Filter) -> Result<Option<ReadPermit>, Refusal> {
+        let permit = self.hub.may_subscribe(principal_of(credential), filter);
+        let permit = permit.map_err(|reason| denied(reason, filter.as_str()))?;
+        let is_live = permit.is_some() || filter.levels().starts_with("ticker/");
         if is_live && (filter.has_wildcard() || filter.group().is_some()) {
             return Err(RefusalKind::BadRequest.because("observe each ticker and room by its name"));
         }
-        if name_of(filter.levels()).is_some_and(|name| name.starts_with(MQTT_TRADES_PREFIX)) {
-            return Err(RefusalKind::NotFound.because("trades are not available over CoAP"));
-        }
-        Ok(place)
+        Ok(permit)
+    }
+
+    fn new_stream(
+        &self,
+        credential: &Credential,
+        filter: &Filter,
+    ) -> Result<(StreamSubscription, ReadPermit), Refusal> {
+        let permit = self.permit(credential, filter)?.ok_or_else(|| denied(Reason::NotAuthorized, filter.as_str()))?;
+        let streams = &self.parts.streams;
+        streams.catalog.check_symbol(&permit).map_err(not_followed)?;
+        let stream = StreamSubscription::new(streams, Some(principal_of(credential)), "coap", None);
+        Ok((stream.map_err(not_followed)?.without_max_age(), permit))
     }
 
     fn send(
@@ -254,42 +262,28 @@ impl Host for CoapHost {
     }
 
     fn route(&self, credential: &Credential, filter: &Filter) -> Result<Route, Refusal> {
-        Ok(route_of(principal_of(credential), filter, &self.place_of(credential, filter)?))
+        Ok(route_of(principal_of(credential), filter, self.permit(credential, filter)?.as_ref()))
     }
 
     fn newest(&self, credential: &Credential, filter: &Filter) -> Answer<Option<Bytes>> {
-        let place = self.place_of(credential, filter);
-        let room = name_of(filter.levels()).and_then(|name| Topic::new(&name).ok());
-        let hub = Arc::clone(&self.hub);
+        let permit = self.permit(credential, filter);
+        let catalog = Arc::clone(&self.parts.streams.catalog);
+        let live = self.hub.live();
         Box::pin(async move {
-            match (place?, room) {
-                (Place::Ticker(symbol), _) => match hub.parts.market.latest(&symbol).wait().await {
-                    Ok(latest) => Ok(Some(marked(latest.quote, latest.status))),
-                    Err(LatestError::UnknownSymbol) => Ok(None),
-                    Err(error @ LatestError::OwnerUnreachable) => Err(RefusalKind::Busy.because(error.to_string())),
-                },
-                (Place::Room(rule), Some(room)) if rule.history > 0 => {
-                    if !hub.parts.rooms.knows(rule.history, &room) {
-                        return Err(RefusalKind::Busy.because("the node waits for the other nodes of its cluster"));
-                    }
-                    let last = hub.parts.rooms.rules.recent(rule.history, &room).await.pop();
-                    Ok(last.map(|entry| entry.payload))
-                }
-                _ => Ok(None),
-            }
+            let Some(permit) = permit?.filter(|permit| catalog.check_symbol(permit).is_ok()) else { return Ok(None) };
+            permit.read(&live, Form::Value, ReadParams::default()).await.map_err(|error| match error {
+                ReadError::Unavailable { cause, .. } => RefusalKind::Busy.because(cause),
+                other => not_followed(other),
+            })
         })
     }
 
     fn follow(&self, credential: &Credential, filter: &Filter) -> Answer<Followed> {
-        let principal = principal_of(credential);
-        let streams = &self.parts.streams;
-        let found = FollowedTopic::find(streams, principal, filter).and_then(|topic| {
-            Ok((StreamSubscription::new(streams, principal, "coap", None)?.without_max_age(), topic))
-        });
+        let created = self.new_stream(credential, filter);
         Box::pin(async move {
-            let (stream, topic) = found.map_err(not_followed)?;
-            let is_ticker = matches!(topic.source, TopicSource::Ticker(_));
-            let mut topic = FollowedTopic::open(stream, topic).await.map_err(not_followed)?;
+            let (stream, permit) = created?;
+            let is_ticker = permit.family().updates() == Updates::Quotes;
+            let mut topic = FollowedTopic::open(stream, permit).await.map_err(not_followed)?;
             Ok(Followed { first: topic.payloads.pop_front(), is_ticker, topic: Box::new(topic) })
         })
     }

@@ -19,7 +19,7 @@ use super::{
     encode::{Answer, AnswerEncoder},
     error::GrpcError,
 };
-use crate::reading::streams::SubscribeError;
+use crate::reading::ReadError;
 
 /// A message or the reason why it is malformed. This is not an error of the transport, so that the method can still report what it did with
 /// earlier messages.
@@ -116,7 +116,7 @@ fn check_topics(mut message: &[u8], limit: usize) -> Result<(), GrpcError> {
         if (tag, wire_type) == (1, WireType::LengthDelimited) {
             seen += 1;
             if seen > limit {
-                return Err(SubscribeError::TooMany { seen: limit }.into());
+                return Err(ReadError::TooMany { seen: limit }.into());
             }
             let length = decode_varint(&mut message).map_err(|error| malformed(&error))?;
             let length = usize::try_from(length).ok().filter(|&length| length <= message.remaining());

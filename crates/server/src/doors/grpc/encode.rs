@@ -2,19 +2,20 @@
 
 use std::marker::PhantomData;
 
-use super::{derived, state, trades};
 use bytes::{BufMut as _, Bytes};
 use prost::{
     Message,
     encoding::{WireType, encode_key, encode_varint, encoded_len_varint},
 };
-use tickwire_market::{TRADES_EVENT, decode::update_from_json};
+use tickwire_market::decode::update_from_json;
 use tickwire_proto::v1::{self as pb, subscribe_response};
-use tickwire_pubsub::{Broadcast, Class, Delivery, FrameSlot, Role, Topic};
+use tickwire_pubsub::{Broadcast, Class, Delivery, FrameSlot, Payload, Role, Topic};
 use tonic::{
     Status,
     codec::{BufferSettings, EncodeBuf, Encoder},
 };
+
+use crate::reading::{Family, ReadPermit, is_quote};
 
 /// A message for a client.
 pub(super) trait Answer: Send + 'static {
@@ -72,30 +73,33 @@ pub(super) enum EncodedResponse {
 }
 
 impl EncodedResponse {
-    /// Encodes a delivery. `None` for room messages, which this API does not have.
-    pub(super) fn of(delivery: &Delivery) -> Option<Self> {
-        let message = &delivery.message;
-        if derived::is_event(&message.event) {
-            let build = || Some(derived::event(message)?.encode_to_vec().into());
-            return message.frame(FrameSlot::Grpc.index(), build).cloned().map(Self::Complete);
+    /// Encodes a delivery. `None` if a quote cannot be read.
+    pub(super) fn of<'f>(Delivery { message, n }: &Delivery, family: impl Fn() -> &'f dyn Family) -> Option<Self> {
+        let shared = FrameSlot::Grpc.index();
+        if is_quote(message) {
+            let build =
+                || Some(pb::Update { n: 0, ..update_from_json(message.payload.bytes()).ok()? }.encode_to_vec().into());
+            return Some(Self::Update {
+                topic: message.topic.clone(),
+                body: message.frame(shared, build)?.clone(),
+                n: *n,
+            });
         }
-        if message.merges.is_some() {
-            let convert = if &*message.event == TRADES_EVENT { trades::message } else { state::event };
-            let encode = |payload: &[u8]| Some(convert(&message.topic, payload)?.encode_to_vec().into());
-            return match message.merged_payload(delivery.n) {
-                Some(merged) => encode(merged.bytes()).map(Self::Complete),
-                None => {
-                    let build = || encode(message.payload.bytes());
-                    message.frame(FrameSlot::Grpc.index(), build).cloned().map(Self::Complete)
-                }
-            };
-        }
-        let Class::Latest(role) = message.class else { return None };
-        let frame = message.frame(FrameSlot::Grpc.index(), || build(role, message))?.clone();
-        Some(match role {
-            Role::Update => Self::Update { topic: message.topic.clone(), body: frame, n: delivery.n },
-            Role::Snapshot | Role::Status => Self::Complete(frame),
-        })
+        let build = |payload: &Payload| {
+            let typed = status_in(message)
+                .or_else(|| family().to_protobuf(&message.topic, Some(&message.event), payload.bytes()));
+            encode(&message.topic, typed.ok_or_else(|| event(&message.event, payload, *n)))
+        };
+        Some(Self::Complete(match n {
+            1 => message.frame(shared, || Some(build(&message.payload)))?.clone(),
+            _ => build(message.merged_payload(*n).as_ref().unwrap_or(&message.payload)),
+        }))
+    }
+
+    /// Encodes the first value of a topic.
+    pub(super) fn first(permit: &ReadPermit, json: Bytes) -> Self {
+        let typed = permit.family().to_protobuf(permit.name(), None, &json);
+        Self::Complete(encode(permit.name(), typed.ok_or_else(|| event("snapshot", &Payload::Json(json), 1))))
     }
 }
 
@@ -130,25 +134,30 @@ impl Answer for EncodedResponse {
     }
 }
 
-/// The bytes of an `Update`, or of the complete response for other messages.
-fn build(role: Role, broadcast: &Broadcast) -> Option<Bytes> {
-    let payload = broadcast.payload.bytes();
-    let message = match role {
-        Role::Update => {
-            let update = pb::Update { n: 0, ..update_from_json(payload).ok()? };
-            return Some(update.encode_to_vec().into());
-        }
-        Role::Snapshot => {
-            let snapshot: SnapshotJson = serde_json::from_slice(payload).ok()?;
-            subscribe_response::Message::Snapshot(snapshot.into_proto())
-        }
-        Role::Status => {
-            let status: StatusJson = serde_json::from_slice(payload).ok()?;
-            subscribe_response::Message::Status(pb::Status { state: status.state, since_us: status.since_us })
-        }
-    };
-    let response = pb::SubscribeResponse { topic: broadcast.topic.to_string(), message: Some(message) };
-    Some(response.encode_to_vec().into())
+/// A response with a typed message, or else with an event.
+fn encode(topic: &Topic, message: Result<subscribe_response::Message, pb::Event>) -> Bytes {
+    let topic = topic.to_string();
+    match message {
+        Ok(message) => pb::SubscribeResponse { topic, message: Some(message) }.encode_to_vec().into(),
+        Err(event) => pb::EventResponse { topic, event: Some(event) }.encode_to_vec().into(),
+    }
+}
+
+fn event(name: &str, payload: &Payload, n: u64) -> pb::Event {
+    let event = pb::Event { name: name.to_owned(), n, ..pb::Event::default() };
+    match payload {
+        Payload::Json(json) => pb::Event { json: String::from_utf8_lossy(json).into_owned(), ..event },
+        Payload::Binary(bytes) => pb::Event { binary: bytes.clone(), ..event },
+    }
+}
+
+/// A status has the same form in all families.
+fn status_in(message: &Broadcast) -> Option<subscribe_response::Message> {
+    if message.class != Class::Latest(Role::Status) || &*message.event != "status" {
+        return None;
+    }
+    let StatusJson { state, since_us } = serde_json::from_slice(message.payload.bytes()).ok()?;
+    Some(subscribe_response::Message::Status(pb::Status { state, since_us }))
 }
 
 /// The payload of a status.
@@ -161,32 +170,22 @@ pub(super) struct StatusJson {
 /// The payload of a snapshot.
 #[derive(serde::Deserialize)]
 pub(super) struct SnapshotJson {
-    quote: Option<Box<serde_json::value::RawValue>>,
-    epoch: String,
-    seq: u64,
     pub(super) status: String,
-}
-
-impl SnapshotJson {
-    fn into_proto(self) -> pb::Snapshot {
-        let quote = self.quote.and_then(|quote| update_from_json(&quote.get().as_bytes().to_vec().into()).ok());
-        pb::Snapshot { quote, epoch: self.epoch, seq: self.seq, state: self.status }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use std::time::Instant;
 
-    use tickwire_pubsub::{Epoch, Payload, Stamp};
+    use tickwire_pubsub::{Epoch, Stamp};
     use tonic::codec::Codec as _;
 
     use super::*;
-    use crate::doors::grpc::codec::Codec;
+    use crate::{doors::grpc::codec::Codec, topics::messages::MessagesFamily};
 
     /// Decodes a delivery as a client does.
     fn read(delivery: &Delivery) -> pb::SubscribeResponse {
-        let message = EncodedResponse::of(delivery).unwrap();
+        let message = EncodedResponse::of(delivery, || unreachable!("quotes and statuses need no family")).unwrap();
         let mut codec = Codec::<EncodedResponse, pb::SubscribeRequest>::new(0);
         let body = futures_util::stream::iter([Ok(message)]);
         let body = tonic::codec::EncodeBody::new_server(codec.encoder(), body, None, Default::default(), None);
@@ -199,7 +198,8 @@ mod tests {
         let stamp = Stamp { epoch: Epoch { clock: 1, incarnation: 2, node: 3 }, seq: 7 };
         let (topic, payload) =
             (Topic::new("ticker:EURUSD").unwrap(), Payload::Json(Bytes::copy_from_slice(json.as_bytes())));
-        Delivery { message: Broadcast::latest(topic, "update".into(), payload, role, stamp, Instant::now()).into(), n }
+        let event = if role == Role::Status { "status" } else { "update" };
+        Delivery { message: Broadcast::latest(topic, event.into(), payload, role, stamp, Instant::now()).into(), n }
     }
 
     #[test]
@@ -214,12 +214,18 @@ mod tests {
     }
 
     #[test]
-    fn status_is_encoded_and_room_message_is_not() {
+    fn status_has_its_type_and_other_messages_are_events() {
         let status = read(&delivery(Role::Status, r#"{"state":"stale","since_us":5}"#, 1));
         let expected = pb::Status { state: "stale".to_owned(), since_us: 5 };
         assert_eq!(status.message, Some(subscribe_response::Message::Status(expected)));
         let topic = Topic::new("room:a").unwrap();
         let message = Broadcast::lossless(topic, "x".into(), Payload::empty(), Instant::now()).into();
-        assert!(EncodedResponse::of(&Delivery { message, n: 1 }).is_none());
+        let family = MessagesFamily::default();
+        let Some(EncodedResponse::Complete(bytes)) = EncodedResponse::of(&Delivery { message, n: 1 }, || &family)
+        else {
+            panic!("no response")
+        };
+        let event = pb::EventResponse::decode(bytes).unwrap().event.unwrap();
+        assert_eq!((&*event.name, &*event.json), ("x", "{}"));
     }
 }

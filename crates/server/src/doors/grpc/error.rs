@@ -12,7 +12,7 @@ use crate::{
         gate::{self, Denied},
     },
     auth::AuthError,
-    reading::streams::{StreamEnd, SubscribeError},
+    reading::{ReadError, streams::StreamEnd},
     runtime::telemetry,
 };
 
@@ -164,21 +164,21 @@ impl From<Denied> for GrpcError {
     }
 }
 
-impl From<SubscribeError> for GrpcError {
-    fn from(error: SubscribeError) -> Self {
+impl From<ReadError> for GrpcError {
+    fn from(error: ReadError) -> Self {
         let (reason, message) = (error.code(), error.to_string());
         match error {
-            SubscribeError::Denied { cause, .. } => Self::denied(&cause.into(), message),
-            SubscribeError::Guard { cause, .. } => Self::of_denied(&cause.into(), message),
-            SubscribeError::UnknownSymbol { .. }
-            | SubscribeError::Unmatched { .. }
-            | SubscribeError::Document { .. }
-            | SubscribeError::NotDerived { .. } => Self::new(Code::NotFound, reason, message),
-            SubscribeError::NotAtEdge { .. } => Self::not_at_edge(&message),
-            SubscribeError::NotJoined { .. } => Self::new(Code::Unavailable, reason, message).retryable(),
-            SubscribeError::TooManyStates => Self::new(Code::ResourceExhausted, reason, message).retryable(),
-            SubscribeError::TooManyStreams => Self::quota("limits.connections", reason, message).retryable(),
-            SubscribeError::NoTopic | SubscribeError::TooMany { .. } => Self::field("topics", reason, message),
+            ReadError::Denied { cause, .. } => Self::denied(&cause.into(), message),
+            ReadError::Guard { cause, .. } => Self::of_denied(&cause.into(), message),
+            ReadError::SymbolNotAccepted { .. }
+            | ReadError::Unmatched { .. }
+            | ReadError::Document { .. }
+            | ReadError::WrongName { .. } => Self::new(Code::NotFound, reason, message),
+            ReadError::NotAtEdge { .. } => Self::not_at_edge(&message),
+            ReadError::Unavailable { .. } => Self::new(Code::Unavailable, reason, message).retryable(),
+            ReadError::TooManyStates => Self::new(Code::ResourceExhausted, reason, message).retryable(),
+            ReadError::TooManyStreams => Self::quota("limits.connections", reason, message).retryable(),
+            ReadError::NoTopic | ReadError::TooMany { .. } => Self::field("topics", reason, message),
         }
     }
 }

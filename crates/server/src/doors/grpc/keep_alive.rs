@@ -19,10 +19,8 @@ pub(super) struct RepeatedStatus {
 }
 
 impl RepeatedStatus {
-    /// Begins with the status in the snapshot of the topic. Without a snapshot, nothing is known about the symbol.
-    pub(super) fn new(topic: Topic, snapshot: Option<Status>) -> Self {
-        let Status { state, since_us } =
-            snapshot.unwrap_or_else(|| Status { state: State::Stale, since_us: Moment::now().unix_us });
+    /// Begins with the status in the snapshot of the topic.
+    pub(super) fn new(topic: Topic, Status { state, since_us }: Status) -> Self {
         Self { topic, status: pb::Status { state: state.as_str().to_owned(), since_us } }
     }
 
@@ -38,7 +36,7 @@ impl RepeatedStatus {
             // An update makes a stale value live. Its status may have been sent before this call began.
             Role::Update => self.set_state(State::Ok.as_str().to_owned()),
             Role::Snapshot => {
-                if let Ok(SnapshotJson { status, .. }) = serde_json::from_slice(payload) {
+                if let Ok(SnapshotJson { status }) = serde_json::from_slice(payload) {
                     self.set_state(status);
                 }
             }
@@ -90,7 +88,7 @@ mod tests {
     #[test]
     fn repeated_status_is_the_newest_one_of_its_topic() {
         let ok = Status { state: State::Ok, since_us: 5 };
-        let mut repeated = RepeatedStatus::new(Topic::new("ticker:A").unwrap(), Some(ok));
+        let mut repeated = RepeatedStatus::new(Topic::new("ticker:A").unwrap(), ok);
         let expected = |state: &str, since_us| ("ticker:A".to_owned(), state.to_owned(), since_us);
         assert_eq!(read(&repeated), expected("ok", 5));
         repeated.observe(&delivery("ticker:B", Role::Status, r#"{"state":"stale","since_us":6}"#));
@@ -105,10 +103,5 @@ mod tests {
         repeated.observe(&delivery("ticker:A", Role::Status, r#"{"state":"stale","since_us":8}"#));
         repeated.observe(&delivery("ticker:A", Role::Update, r#"{"bid":"2"}"#));
         assert_eq!(read(&repeated).1, "ok");
-    }
-
-    #[test]
-    fn symbol_without_a_snapshot_is_stale() {
-        assert_eq!(read(&RepeatedStatus::new(Topic::new("ticker:A").unwrap(), None)).1, "stale");
     }
 }

@@ -4,7 +4,6 @@
 
 mod call;
 mod codec;
-mod derived;
 mod devices;
 mod edge;
 mod encode;
@@ -16,7 +15,6 @@ mod read;
 mod state;
 #[cfg(test)]
 mod tests;
-mod trades;
 
 use std::{pin::Pin, sync::Arc};
 
@@ -49,7 +47,7 @@ use self::{
 use crate::{
     access::live::LiveSettings,
     doors::edge::SiteLinks,
-    reading::streams::{StreamRegistry, TOPICS_COUNTED},
+    reading::{TOPICS_COUNTED, streams::StreamRegistry},
     runtime::{idempotency::IdempotencyKeys, lifecycle::Lifecycle, traces::Traces},
     topics::{messages::Hub, state::States},
 };

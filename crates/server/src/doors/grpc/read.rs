@@ -1,4 +1,4 @@
-//! `Subscribe` and `GetQuote`: send quotes to clients.
+//! `Subscribe` and `GetQuote`: send topics and quotes to clients.
 
 use std::{
     pin::Pin,
@@ -8,8 +8,9 @@ use std::{
 };
 
 use futures_util::{Stream, stream};
-use tickwire_market::{JoinSnapshot, Moment, State, Symbol, decode::update_from_json};
-use tickwire_proto::v1::{self as pb, subscribe_response::Message};
+use hashbrown::HashMap;
+use tickwire_market::{Moment, State, Symbol, decode::update_from_json};
+use tickwire_proto::v1 as pb;
 use tickwire_pubsub::{Delivery, Topic};
 use tokio::time::Sleep;
 use tonic::{Code, Request, Status};
@@ -17,16 +18,17 @@ use tonic::{Code, Request, Status};
 use super::{
     Answers, GrpcState, Incoming,
     call::Call,
-    derived,
     encode::EncodedResponse,
     error::GrpcError,
     keep_alive::{self, RepeatedStatus},
-    state,
 };
 use crate::{
     access::admission::Connection,
-    reading::streams::{ReadableTopic, ReaderEvent, StreamSubscription, SubscribeError, TopicSnapshot, TopicSource},
-    topics::ticker::MAX_RATE_LONGEST,
+    reading::{
+        Family, Form, Opened, ReadError, ReadPermit, Reader, Updates,
+        params::MAX_RATE_LONGEST,
+        streams::{ReaderEvent, StreamSubscription},
+    },
 };
 
 /// `Subscribe`: a snapshot for each topic, then its updates. The stream ends when the client disconnects, its deadline or token expires, or the
@@ -40,15 +42,8 @@ pub(super) async fn subscribe(
     let principal = state.live.load().identify_request(request.metadata().as_ref(), address).await?;
     let request = call.with_deadline(only(request.into_inner())).await?;
     let topics = state.streams.readable_topics(&principal, request.topics.iter().map(String::as_str))?;
-    if let Some(other) = topics.iter().find(|topic| matches!(topic.source, TopicSource::Others)) {
-        let message = format!(
-            "{:?} has no quotes, but Subscribe only sends quotes; read this topic over a socket or /v1/stream",
-            other.topic.as_str()
-        );
-        return Err(GrpcError::field("topics", "invalid_params", message));
-    }
     let interval = min_interval(request.max_rate_ms)?;
-    let subscription = StreamSubscription::new(&state.streams, &principal, "grpc", interval)?;
+    let subscription = StreamSubscription::new(&state.streams, Some(&principal), "grpc", interval)?;
     let subscription = subscription.with_keep_alive(keep_alive::INTERVAL).with_address(address);
     let opened = async { Ok(SubscribeStream::open(subscription, &topics, call.timer()).await?) };
     Ok(Box::pin(call.with_deadline(opened).await?))
@@ -57,6 +52,7 @@ pub(super) async fn subscribe(
 /// The responses of one `Subscribe` call.
 pub(super) struct SubscribeStream {
     subscription: StreamSubscription,
+    families: Families,
     /// Snapshots that are not sent yet, in reverse order.
     snapshots: Vec<EncodedResponse>,
     /// Messages that are not sent yet, in reverse order.
@@ -65,6 +61,27 @@ pub(super) struct SubscribeStream {
     repeated: Option<RepeatedStatus>,
     deadline: Option<Pin<Box<Sleep>>>,
     ended: bool,
+}
+
+/// The family of each topic. Most subscriptions have only one, and need no table.
+struct Families {
+    first: Arc<dyn Family>,
+    others: HashMap<Topic, Arc<dyn Family>>,
+}
+
+impl Families {
+    fn of(topics: &[ReadPermit]) -> Option<Self> {
+        let first = Arc::clone(topics.first()?.family());
+        let others = topics.iter().filter(|permit| !Arc::ptr_eq(permit.family(), &first));
+        Some(Self {
+            others: others.map(|permit| (permit.name().clone(), Arc::clone(permit.family()))).collect(),
+            first,
+        })
+    }
+
+    fn get(&self, topic: &Topic) -> &dyn Family {
+        &**self.others.get(topic).unwrap_or(&self.first)
+    }
 }
 
 impl Stream for SubscribeStream {
@@ -111,36 +128,26 @@ impl SubscribeStream {
     /// Subscribes to the topics and takes their snapshots.
     pub(super) async fn open(
         mut subscription: StreamSubscription,
-        topics: &[ReadableTopic],
+        topics: &[ReadPermit],
         deadline: Option<Pin<Box<Sleep>>>,
-    ) -> Result<Self, SubscribeError> {
+    ) -> Result<Self, ReadError> {
         let mut snapshots = Vec::with_capacity(topics.len());
         let mut repeated = None;
-        for topic in topics {
-            let snapshot = subscription.add(topic, None).await?;
-            repeated.get_or_insert_with(|| RepeatedStatus::new(topic.topic.clone(), status_in(snapshot.as_ref())));
-            match snapshot {
-                Some(TopicSnapshot::Ticker(snapshot)) => {
-                    snapshots.push(snapshot_message(&topic.topic, &snapshot).into());
-                }
-                Some(TopicSnapshot::Derived(value)) => {
-                    snapshots.extend(derived::snapshot(&topic.topic, &topic.source, &value).map(Into::into));
-                }
-                Some(TopicSnapshot::Trades(value)) => {
-                    snapshots.extend(super::trades::message(&topic.topic, &value).map(Into::into));
-                }
-                Some(TopicSnapshot::State(value)) => {
-                    snapshots.extend(state::snapshot(&topic.topic, &value).map(Into::into));
-                    snapshots.extend(
-                        state::stale_since(&value)
-                            .map(|status| RepeatedStatus::new(topic.topic.clone(), Some(status)).message()),
-                    );
-                }
-                None => {}
+        for permit in topics {
+            let Opened { first, status, .. } = subscription.add(permit, Form::Stream, None).await?;
+            let status =
+                status.unwrap_or_else(|| tickwire_market::Status { state: State::Ok, since_us: Moment::now().unix_us });
+            let to_repeat = || RepeatedStatus::new(permit.name().clone(), status);
+            snapshots.extend(first.map(|first| EncodedResponse::first(permit, first)));
+            // Only the snapshot of a ticker has a field for its state.
+            if status.state != State::Ok && permit.family().updates() != Updates::Quotes {
+                snapshots.push(to_repeat().message());
             }
+            repeated.get_or_insert_with(to_repeat);
         }
+        let families = Families::of(topics).ok_or(ReadError::NoTopic)?;
         snapshots.reverse();
-        Ok(Self { subscription, snapshots, taken: Vec::new(), repeated, deadline, ended: false })
+        Ok(Self { subscription, families, snapshots, taken: Vec::new(), repeated, deadline, ended: false })
     }
 
     /// The next response that is ready.
@@ -154,7 +161,7 @@ impl SubscribeStream {
             return next;
         }
         while let Some(delivery) = self.taken.pop() {
-            if let Some(message) = EncodedResponse::of(&delivery) {
+            if let Some(message) = EncodedResponse::of(&delivery, || self.families.get(&delivery.message.topic)) {
                 return Some(message);
             }
         }
@@ -174,11 +181,7 @@ pub(super) async fn get_quote(
         live.identify_request(request.metadata().as_ref(), Connection::address_in(request.extensions())).await?;
     let request = call.with_deadline(only(request.into_inner())).await?;
     let symbol = Symbol::new(&request.symbol)?;
-    let topic = symbol.ticker_topic();
-    match live.channel_of(&topic) {
-        Some(setting) => principal.may_join(&topic, setting.rule.join)?,
-        None => principal.may_read().and_then(|()| principal.check_limit(&topic))?,
-    }
+    Reader::Client(&principal).check_symbol(&live, &symbol)?;
     let latest = call.with_deadline(async { Ok(state.market.latest(&symbol).wait().await?) }).await?;
     let quote = update_from_json(&latest.quote).map_err(|_| GrpcError::internal())?;
     let age_us = u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX);
@@ -200,26 +203,4 @@ fn min_interval(max_rate_ms: u32) -> Result<Option<Duration>, GrpcError> {
         return Err(GrpcError::field("max_rate_ms", "invalid_params", message));
     }
     Ok((!interval.is_zero()).then_some(interval))
-}
-
-/// The status that a snapshot contains. Bars, statistics and movers have none, so they count as live.
-fn status_in(snapshot: Option<&TopicSnapshot>) -> Option<tickwire_market::Status> {
-    match snapshot? {
-        TopicSnapshot::Ticker(snapshot) => Some(snapshot.status),
-        TopicSnapshot::State(reply) if let Some(status) = state::stale_since(reply) => Some(status),
-        TopicSnapshot::Trades(_) | TopicSnapshot::Derived(_) | TopicSnapshot::State(_) => {
-            Some(tickwire_market::Status { state: State::Ok, since_us: Moment::now().unix_us })
-        }
-    }
-}
-
-fn snapshot_message(topic: &Topic, snapshot: &JoinSnapshot) -> pb::SubscribeResponse {
-    let quote = snapshot.quote.as_ref().and_then(|quote| update_from_json(quote).ok());
-    let snapshot = pb::Snapshot {
-        quote,
-        epoch: snapshot.epoch.as_str().to_owned(),
-        seq: snapshot.seq,
-        state: snapshot.status.state.as_str().to_owned(),
-    };
-    pb::SubscribeResponse { topic: topic.to_string(), message: Some(Message::Snapshot(snapshot)) }
 }

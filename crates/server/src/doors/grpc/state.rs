@@ -1,17 +1,15 @@
-//! States: `ChangeState`, and the messages of `Subscribe`.
+//! `ChangeState`: changes the records of a state.
 
 use std::{
-    borrow::Cow,
     collections::{BTreeMap, HashMap},
     sync::Arc,
 };
 
 use futures_util::stream;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::value::RawValue;
 use tickwire_channels::json::canonical;
-use tickwire_market::{State, Status};
-use tickwire_proto::v1::{self as pb, subscribe_response::Message};
+use tickwire_proto::v1 as pb;
 use tickwire_pubsub::Topic;
 use tonic::{Code, Request};
 
@@ -102,52 +100,4 @@ fn not_changed(problem: ChangeProblem) -> GrpcError {
         Some(current) => error.with_fact("see the metadata for the record", "current", current.to_string()),
         None => error,
     }
-}
-
-/// The payload of a change, or the reply to a join.
-#[derive(Deserialize)]
-struct StateJson<'a> {
-    #[serde(borrow)]
-    state: Option<HashMap<Cow<'a, str>, &'a RawValue>>,
-    #[serde(borrow, default)]
-    put: HashMap<Cow<'a, str>, &'a RawValue>,
-    #[serde(borrow, default)]
-    patch: HashMap<Cow<'a, str>, HashMap<Cow<'a, str>, &'a RawValue>>,
-    #[serde(default)]
-    drop: Vec<String>,
-    epoch: String,
-    seq: u64,
-    #[serde(default)]
-    n: u64,
-    #[serde(default)]
-    reset: bool,
-}
-
-fn texts(values: HashMap<Cow<'_, str>, &RawValue>) -> HashMap<String, String> {
-    values.into_iter().map(|(name, value)| (name.into_owned(), value.get().to_owned())).collect()
-}
-
-/// The first message of a state.
-pub(super) fn snapshot(topic: &Topic, reply: &[u8]) -> Option<pb::SubscribeResponse> {
-    let StateJson { state, epoch, seq, .. } = serde_json::from_slice(reply).ok()?;
-    let snapshot = pb::StateSnapshot { epoch, seq, records: texts(state.unwrap_or_default()) };
-    Some(pb::SubscribeResponse { topic: topic.to_string(), message: Some(Message::State(snapshot)) })
-}
-
-/// The status in the reply to a join, if the state is a stale copy.
-pub(super) fn stale_since(reply: &[u8]) -> Option<Status> {
-    #[derive(Deserialize)]
-    struct Marked {
-        since_us: i64,
-    }
-    let Marked { since_us } = serde_json::from_slice(reply).ok()?;
-    Some(Status { state: State::Stale, since_us })
-}
-
-/// A change of a state.
-pub(super) fn event(topic: &Topic, payload: &[u8]) -> Option<pb::SubscribeResponse> {
-    let StateJson { put, patch, drop, epoch, seq, n, reset, .. } = serde_json::from_slice(payload).ok()?;
-    let patch = patch.into_iter().map(|(key, fields)| (key.into_owned(), pb::StatePatch { fields: texts(fields) }));
-    let change = pb::StateChange { epoch, seq, n, put: texts(put), patch: patch.collect(), drop, reset };
-    Some(pb::SubscribeResponse { topic: topic.to_string(), message: Some(Message::StateChange(change)) })
 }

@@ -21,6 +21,7 @@ mod quotes;
 mod search;
 mod state;
 mod stream;
+mod topics;
 mod trades;
 mod udf;
 mod unread;
@@ -65,7 +66,7 @@ use crate::{
         phoenix::demo::DisconnectGuard,
         problem::{self, HttpProblem},
     },
-    reading::streams::StreamRegistry,
+    reading::{Reader, streams::StreamRegistry},
     runtime::{idempotency::IdempotencyKeys, lifecycle::Tasks, metrics, telemetry, traces::Traces},
     storage::{bar_history::BarReader, persistence::Persistence},
     topics::{derived::DerivedSource, doc::DocSockets, quotes::Quotes, room::Rooms, state::States},
@@ -128,7 +129,7 @@ fn routes() -> Router<Arc<HttpState>> {
         .route("/v1/bars/{*symbol}", get(bars::read))
         .route("/v1/trades/{*symbol}", get(trades::read))
         .route("/v1/stream", get(stream::follow))
-        .route("/v1/topics/{*rest}", post(broadcast::publish))
+        .route("/v1/topics/{*rest}", get(topics::read).post(broadcast::publish))
         .route("/v1/state/{*name}", get(state::read).patch(state::change))
         .route("/v1/presence/{*topic}", get(presence::read))
         .route("/v1/devices", get(devices::list))
@@ -272,12 +273,7 @@ fn host(headers: &HeaderMap, uri: &Uri) -> Option<Vec<u8>> {
 
 /// Checks that a client may read the quotes of a symbol. The rule is the same as for joining its topic.
 fn may_read(live: &Snapshot, principal: &Principal, symbol: &Symbol) -> Result<(), HttpProblem> {
-    let topic = symbol.ticker_topic();
-    match live.channel_of(&topic) {
-        Some(setting) => principal.may_join(&topic, setting.rule.join)?,
-        None => principal.may_read().and_then(|()| principal.check_limit(&topic))?,
-    }
-    Ok(())
+    Ok(Reader::Client(principal).check_symbol(live, symbol)?)
 }
 
 /// Refuses a request at an edge node.

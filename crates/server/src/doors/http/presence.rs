@@ -16,6 +16,7 @@ use crate::{
     access::live::Snapshot,
     auth::Principal,
     doors::{phoenix::demo, problem::HttpProblem},
+    reading::Reader,
 };
 
 /// The default and the maximum number of keys of a response.
@@ -67,7 +68,7 @@ fn may_see(live: &Snapshot, principal: &Principal, topic: &Topic) -> Result<(), 
         let detail = "This topic has no presence; set presence = true in its [[channel]].";
         return Err(HttpProblem::not_found("no_presence", detail));
     };
-    Ok(setting.gate.check_join(principal, topic)?)
+    Ok(Reader::Client(principal).check_entry(live, setting, topic)?)
 }
 
 fn page(roster: &Roster, topic: &str, after: Option<&str>, limit: usize) -> String {

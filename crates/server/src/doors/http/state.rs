@@ -22,6 +22,7 @@ use crate::{
     access::live::Snapshot,
     config::StateConfig,
     doors::problem::HttpProblem,
+    reading::Reader,
     runtime::{
         idempotency::{Key, UNFINISHED_MAX, fingerprint},
         telemetry::truncated,
@@ -44,8 +45,7 @@ pub(super) async fn read(
     let (topic, _) = topic_of(&state.live.load(), &name)?;
     let live = state.live.load();
     let setting = live.channel_of(&topic).ok_or_else(HttpProblem::internal)?;
-    setting.gate.check_join(&client.principal, &topic)?;
-    live.check_private(&client.principal, &topic)?;
+    Reader::Client(&client.principal).check_entry(&live, setting, &topic)?;
     live.pass_guard(&client.principal, client.address, &topic).await?;
     let guard = open(&state, &topic).await?;
     Ok(json_answer(StateSnapshot::read(&guard, None).reply))

@@ -12,26 +12,29 @@ use std::{
 use axum::{
     body::{Body, HttpBody},
     extract::{Query, State, rejection::QueryRejection},
-    http::{HeaderMap, HeaderValue, StatusCode, header},
+    http::HeaderMap,
     response::Response,
 };
 use bytes::Bytes;
 use hyper::body::Frame;
 use serde::Deserialize;
 use tickwire_channels::json;
-use tickwire_market::{JoinSnapshot, Since};
+use tickwire_market::Since;
 use tickwire_pubsub::{
     Broadcast, Class, Delivery, FrameSlot, Payload, Role, Topic,
     json::{append_members, prepend_members},
 };
 
-use super::{Client, HttpState};
+use super::{Client, HttpState, topics::refusal};
 use crate::{
     access::event_source,
     doors::{listener::EndlessBody, problem::HttpProblem},
-    reading::streams::{ReadableTopic, ReaderEvent, StreamSubscription, SubscribeError, TopicSnapshot},
+    reading::{
+        Form, ReadError, ReadPermit, is_quote,
+        params::read_max_rate,
+        streams::{ReaderEvent, StreamSubscription},
+    },
     runtime::telemetry,
-    topics::{state::event_position, ticker::read_max_rate},
 };
 
 /// The end of an event.
@@ -65,7 +68,7 @@ pub(crate) async fn follow(
         None => None,
     };
     let since = last_event(&headers, &topics);
-    let subscription = StreamSubscription::new(&state.streams, &client.principal, "sse", min_interval);
+    let subscription = StreamSubscription::new(&state.streams, Some(&client.principal), "sse", min_interval);
     let mut subscription = subscription.map_err(refusal)?.with_keep_alive(KEEP_ALIVE).with_address(client.address);
     let mut events = Vec::from(&b"retry: 1000\n\n"[..]);
     for error in &wrong_names {
@@ -73,20 +76,11 @@ pub(crate) async fn follow(
         write_refused(&mut events, error);
     }
     for topic in &topics {
-        let snapshot = subscription.add(topic, since.as_ref()).await.map_err(refusal)?;
-        match snapshot {
-            Some(TopicSnapshot::Ticker(snapshot)) => write_snapshot(&mut events, &topic.topic, &snapshot),
-            Some(TopicSnapshot::State(value) | TopicSnapshot::Trades(value)) => {
-                events.extend_from_slice(b"event: snapshot\n");
-                write_state_event(&mut events, &topic.topic, &value);
-                events.extend_from_slice(END);
-            }
-            Some(TopicSnapshot::Derived(value)) => {
-                events.extend_from_slice(b"event: snapshot\ndata: ");
-                write_with_topic(&mut events, &topic.topic, &value);
-                events.extend_from_slice(END);
-            }
-            None => {}
+        let opened = subscription.add(topic, Form::Stream, since.clone()).await.map_err(refusal)?;
+        if let Some(first) = opened.first {
+            events.extend_from_slice(b"event: snapshot\n");
+            write_with_position(&mut events, topic.name(), &first);
+            events.extend_from_slice(END);
         }
     }
     events.shrink_to_fit();
@@ -95,31 +89,9 @@ pub(crate) async fn follow(
     Ok(response)
 }
 
-fn refusal(error: SubscribeError) -> HttpProblem {
-    let (code, detail) = (error.code(), error.to_string());
-    match error {
-        SubscribeError::Denied { cause, .. } => HttpProblem::denied(&cause.into(), detail),
-        SubscribeError::Guard { cause, .. } => HttpProblem::of_denied(&cause.into(), detail),
-        SubscribeError::UnknownSymbol { .. }
-        | SubscribeError::Unmatched { .. }
-        | SubscribeError::Document { .. }
-        | SubscribeError::NotDerived { .. } => HttpProblem::not_found(code, detail),
-        SubscribeError::NotAtEdge { .. } => super::not_at_edge(detail),
-        SubscribeError::NotJoined { .. } => {
-            HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, code, "A topic cannot be read at the moment", detail)
-                .header(header::RETRY_AFTER, HeaderValue::from_static("1"))
-        }
-        SubscribeError::TooManyStreams | SubscribeError::TooManyStates => {
-            HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, code, "Too many streams", detail)
-                .header(header::RETRY_AFTER, HeaderValue::from_static("1"))
-        }
-        SubscribeError::NoTopic | SubscribeError::TooMany { .. } => HttpProblem::bad_request(code, detail),
-    }
-}
-
 /// Where the stream of a reconnecting client resumes. An event id is a position in the updates of one symbol, so a stream with several topics
 /// starts again with snapshots. An unknown id is ignored, because a browser never reconnects after a refusal.
-fn last_event(headers: &HeaderMap, topics: &[ReadableTopic]) -> Option<Since> {
+fn last_event(headers: &HeaderMap, topics: &[ReadPermit]) -> Option<Since> {
     let [_] = topics else { return None };
     let (epoch, seq) = headers.get("last-event-id")?.to_str().ok()?.rsplit_once('/')?;
     Since::new(epoch, seq.parse().ok()?).ok()
@@ -251,7 +223,7 @@ fn build(message: &Broadcast) -> Option<Bytes> {
     let Payload::Json(payload) = &message.payload else { return None };
     let mut out = Vec::with_capacity(payload.len() + 96);
     match (message.class, message.stamp) {
-        (Class::Latest(Role::Update), Some(stamp)) => {
+        (_, Some(stamp)) if is_quote(message) => {
             out.extend_from_slice(format!("event: update\nid: {}/{}\ndata: ", stamp.epoch.tag(), stamp.seq).as_bytes());
             out.extend_from_slice(payload);
         }
@@ -280,18 +252,18 @@ fn build(message: &Broadcast) -> Option<Bytes> {
     Some(out.into())
 }
 
-/// Encodes a change of a state, or trades, as an event.
+/// Encodes a message that its family merges itself, such as a change of a state.
 fn build_change(message: &Broadcast, payload: &Payload) -> Option<Bytes> {
     let Payload::Json(payload) = payload else { return None };
     let mut out = Vec::with_capacity(payload.len() + 96);
     out.extend_from_slice(format!("event: {}\n", message.event).as_bytes());
-    write_state_event(&mut out, &message.topic, payload);
+    write_with_position(&mut out, &message.topic, payload);
     out.extend_from_slice(END);
     Some(out.into())
 }
 
 /// Writes the id and the data of an event whose payload has its position.
-fn write_state_event(out: &mut Vec<u8>, topic: &Topic, payload: &[u8]) {
+fn write_with_position(out: &mut Vec<u8>, topic: &Topic, payload: &[u8]) {
     if let Some(position) = event_position(payload) {
         out.extend_from_slice(format!("id: {position}\n").as_bytes());
     }
@@ -300,16 +272,21 @@ fn write_state_event(out: &mut Vec<u8>, topic: &Topic, payload: &[u8]) {
 }
 
 /// Writes the event for a topic that the stream leaves out. It is not named `error`, because browsers use that name for a lost connection.
-fn write_refused(out: &mut Vec<u8>, error: &SubscribeError) {
+fn write_refused(out: &mut Vec<u8>, error: &ReadError) {
     let data = serde_json::json!({"topic": error.wrong_name(), "code": error.code(), "detail": error.to_string()});
     out.extend_from_slice(format!("event: refused\ndata: {data}").as_bytes());
     out.extend_from_slice(END);
 }
 
-fn write_snapshot(out: &mut Vec<u8>, topic: &Topic, snapshot: &JoinSnapshot) {
-    out.extend_from_slice(format!("event: snapshot\nid: {}/{}\ndata: ", snapshot.epoch, snapshot.seq).as_bytes());
-    write_with_topic(out, topic, &snapshot.to_json());
-    out.extend_from_slice(END);
+/// The position in a payload, as the id of an event.
+fn event_position(payload: &[u8]) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Position<'a> {
+        epoch: &'a str,
+        seq: u64,
+    }
+    let Position { epoch, seq } = serde_json::from_slice(payload).ok()?;
+    Some(format!("{epoch}/{seq}"))
 }
 
 /// Adds the topic to an object as its first member, because a stream may have several topics.

@@ -181,7 +181,8 @@ impl Turn<'_> {
             let topic = topic_of(&name);
             let selecting = || wildcards.iter().filter(|subscribed| subscribed.filter.matches(&topic));
             if selecting().next().is_some()
-                && let (Ok(filter), Ok(place)) = (Filter::new(&topic), Topics(&live).may_read(&client.principal, &name))
+                && let Ok(filter) = Filter::new(&topic)
+                && let Ok(Some(permit)) = Topics(&live).may_read(&self.mqtt.hub.parts.catalog, &client.principal, &name)
             {
                 let subscription = LiveSubscription {
                     filter,
@@ -189,7 +190,7 @@ impl Turn<'_> {
                     wants_retained: selecting().any(|subscribed| subscribed.wants_retained(true)),
                     numbers: selecting().filter_map(|subscribed| subscribed.number).collect(),
                 };
-                self.follow_unless_known(key, subscription, place);
+                self.follow_unless_known(key, subscription, &permit);
             }
         }
         self.schedule_symbols(key);

@@ -2,14 +2,12 @@
 
 use bytes::Bytes;
 use tickwire_broker::{Address, Signal};
-use tickwire_market::{JoinRefusal, JoinSnapshot, Symbol};
+use tickwire_market::Symbol;
 use tickwire_mqtt::Reason;
 use tickwire_workers::CommandQueue;
 
-use super::{
-    live_topics::{JoinedTradesOf, LiveSubscription},
-    subscribe::NewSubscription,
-};
+use super::{live_topics::LiveSubscription, subscribe::NewSubscription};
+use crate::reading::{Opened, ReadError};
 
 /// The commands of one worker, each with its connection.
 #[derive(Debug)]
@@ -29,10 +27,10 @@ pub(super) enum Command {
     FollowSymbols,
     /// For all connections: the settings have changed, so a room may have a new guard.
     Reloaded,
-    /// A ticker has answered.
-    Joined { slot: u32, joined: Box<(LiveSubscription, Result<JoinSnapshot, JoinRefusal>)> },
-    /// The owner of a symbol has answered a subscription to its trades.
-    TradesJoined { slot: u32, joined: Box<JoinedTradesOf> },
+    /// A family has answered.
+    Opened { slot: u32, opened: Box<(LiveSubscription, Result<Opened, ReadError>)> },
+    /// A topic was interrupted, or could not be read.
+    OpenAgain { slot: u32, subscription: Box<LiveSubscription> },
 }
 
 impl WorkerQueue {

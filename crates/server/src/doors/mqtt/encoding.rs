@@ -1,14 +1,15 @@
-//! Messages of tickers and rooms as MQTT packets. All sockets with the same version share them.
+//! Messages of families as MQTT packets. All sockets with the same version share them.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tickwire_market::TICKER_PREFIX;
 use tickwire_mqtt::{Message, Packet, Qos, Version, write};
-use tickwire_pubsub::{Broadcast, Class, RARE_FRAME_SLOTS};
+use tickwire_pubsub::{Broadcast, Class, RARE_FRAME_SLOTS, Role};
 use tickwire_workers::{ENCODINGS, Encoding};
 
 use super::websocket;
-use crate::topics::messages::{content, topic_of, with_n};
+use crate::topics::messages::{content, merged_content, topic_of};
 
 /// The encodings and slots before these belong to the Phoenix protocol.
 const FIRST: usize = 6;
@@ -33,18 +34,15 @@ fn frame(number: usize, message: &Broadcast) -> Option<&Bytes> {
 }
 
 fn merged_frame(number: usize, message: &Broadcast, n: u64) -> Option<Bytes> {
-    match message.merged_payload(n) {
-        Some(merged) => encode(number, message, merged.bytes().clone()),
-        None => encode(number, message, with_n(content(message)?, n)),
-    }
+    encode(number, message, merged_content(message, n)?)
 }
 
 fn encode(number: usize, message: &Broadcast, payload: Bytes) -> Option<Bytes> {
     let (version, is_websocket) = (number - FIRST, number - FIRST >= 2);
     let version = if version % 2 == 1 { Version::V5 } else { Version::V3 };
     let properties = match message.class {
-        Class::Lossless => event_property(&message.event),
-        Class::Latest(_) => Bytes::new(),
+        Class::Latest(role) if role == Role::Update || message.topic.starts_with(TICKER_PREFIX) => Bytes::new(),
+        _ => event_property(&message.event),
     };
     let topic = Arc::from(topic_of(message.topic.trim_start_matches(crate::access::topic_names::INTERNAL_PREFIX)));
     let message = Message::new(topic, payload, properties, Qos::AtMostOnce, false);
@@ -52,15 +50,14 @@ fn encode(number: usize, message: &Broadcast, payload: Bytes) -> Option<Bytes> {
     Some(if is_websocket { websocket::frame(packet) } else { packet.clone() })
 }
 
-/// A shared frame of version 5 with the subscription identifiers of one client.
-pub(super) fn with_numbers(frame: &[u8], is_websocket: bool, numbers: &[u32]) -> Bytes {
+/// A shared frame with the topic and the subscription identifiers of one client.
+pub(super) fn rewritten(frame: &[u8], version: Version, is_websocket: bool, topic: &str, numbers: &[u32]) -> Bytes {
     let packet = if is_websocket { websocket::content(frame) } else { frame };
-    let Ok(Packet::Publish(publish)) = Packet::read(Version::V5, packet) else { return Bytes::copy_from_slice(frame) };
+    let Ok(Packet::Publish(publish)) = Packet::read(version, packet) else { return Bytes::copy_from_slice(frame) };
     let payload = Bytes::copy_from_slice(publish.payload);
-    let message =
-        Message::new(publish.topic.into(), payload, publish.forwarded().unwrap_or_default(), Qos::AtMostOnce, false);
+    let message = Message::new(topic.into(), payload, publish.forwarded().unwrap_or_default(), Qos::AtMostOnce, false);
     let packet =
-        write::publish(Version::V5, &message, write::Publishing { subscription_ids: numbers, ..Default::default() });
+        write::publish(version, &message, write::Publishing { subscription_ids: numbers, ..Default::default() });
     if is_websocket { websocket::frame(&packet) } else { packet }
 }
 
@@ -74,7 +71,7 @@ pub(super) fn event_property(event: &str) -> Bytes {
 mod tests {
     use std::time::Instant;
 
-    use tickwire_pubsub::{Epoch, Payload, Role, Stamp, Topic};
+    use tickwire_pubsub::{Epoch, Payload, Stamp, Topic};
 
     use super::*;
 
@@ -112,8 +109,8 @@ mod tests {
                 &message,
                 write::Publishing { subscription_ids: &[300], ..Default::default() },
             );
-            assert_eq!(with_numbers(shared, false, &[300]), own);
-            assert_eq!(with_numbers(&websocket::frame(shared), true, &[300]), websocket::frame(&own));
+            assert_eq!(rewritten(shared, Version::V5, false, "a", &[300]), own);
+            assert_eq!(rewritten(&websocket::frame(shared), Version::V5, true, "a", &[300]), websocket::frame(&own));
         }
     }
 

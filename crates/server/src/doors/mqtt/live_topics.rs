@@ -1,25 +1,25 @@
-//! Tickers, trades and rooms. The worker delivers their messages to the socket directly, and merges the updates of tickers for slow clients.
+//! The topics of families. The worker delivers their messages to the socket directly, and merges updates for slow clients.
 
-use std::{sync::Arc, time::Instant};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use hashbrown::HashMap;
 use smallvec::SmallVec;
-use tickwire_broker::{Subscribed, rooms::RoomGuard};
-use tickwire_market::{
-    Answer, JoinRefusal, JoinRequest, JoinSnapshot, JoinedTrades, LatestError, Symbol, TradeJoin, TradeReader,
-};
+use tickwire_broker::Subscribed;
+use tickwire_market::Answer;
 use tickwire_mqtt::{Filter, Message, Qos, Reason, write};
-use tickwire_pubsub::{OriginId, Stamp, Topic};
+use tickwire_pubsub::OriginId;
 
 use super::{all_tickers::SymbolQueue, client::MqttClient, command::Command, encoding, protocol::Turn};
 use crate::{
-    access::topic_names::{INTERNAL_PREFIX, MQTT_TRADES_PREFIX},
-    topics::{
-        messages::{GUARD_MISSING, Place, Topics, marked, name_of},
-        trades::SNAPSHOT_TRADES,
-    },
+    access::{live::Route, topic_names::DEVICE_PREFIX},
+    reading::{Form, Hold, Interrupt, Opened, ReadError, ReadParams, ReadPermit, wait_for},
+    runtime::telemetry,
+    topics::messages::{GUARD_MISSING, Topics, name_of},
 };
+
+/// The pause before a topic is opened again after a failure.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// No message excludes this receiver.
 const NOBODY: OriginId = OriginId(0);
@@ -29,14 +29,14 @@ pub(super) fn origin_of(client: &MqttClient) -> OriginId {
     OriginId(u64::MAX - client.connection.number())
 }
 
-/// How a client wants the messages of one ticker or room.
+/// How a client wants the messages of one topic.
 #[derive(Debug, Clone)]
 pub(super) struct LiveSubscription {
     /// The topic.
     pub(super) filter: Filter,
     /// Whether the client does not want its own messages.
     pub(super) no_local: bool,
-    /// Whether it wants the newest value of a ticker, as its retained message.
+    /// Whether it wants the first value, as its retained message.
     pub(super) wants_retained: bool,
     /// The subscription identifiers that the messages carry.
     pub(super) numbers: SmallVec<[u32; 1]>,
@@ -53,15 +53,7 @@ impl LiveSubscription {
     }
 }
 
-/// The answer to a subscription to trades.
-#[derive(Debug)]
-pub(super) struct JoinedTradesOf {
-    subscription: LiveSubscription,
-    symbol: Symbol,
-    answer: Result<JoinedTrades, LatestError>,
-}
-
-/// The tickers and rooms that a connection follows, each in a slot of its worker.
+/// The topics that a connection follows, each in a slot of its worker.
 #[derive(Debug, Default)]
 pub(super) struct FollowedTopics(Option<Box<Slots>>);
 
@@ -71,9 +63,8 @@ struct Slots {
     filters: Vec<Option<Filter>>,
     free: Vec<u32>,
     symbols: SymbolQueue,
-    /// By slot. Without a guard, a node gets no messages of a room with a history from its home.
-    rooms: HashMap<u32, RoomGuard>,
-    trades: HashMap<u32, TradeReader>,
+    /// By slot.
+    holds: HashMap<u32, Hold>,
 }
 
 impl FollowedTopics {
@@ -113,113 +104,118 @@ impl FollowedTopics {
         (slot, known.is_some())
     }
 
-    fn hold_room(&mut self, slot: u32, guard: RoomGuard) {
-        self.0.get_or_insert_default().rooms.insert(slot, guard);
+    fn hold(&mut self, slot: u32, hold: Hold) {
+        self.0.get_or_insert_default().holds.insert(slot, hold);
     }
 
     fn remove(&mut self, filter: &Filter) -> Option<u32> {
         let slots = self.0.as_mut()?;
         let slot = slots.by_filter.remove(filter)?;
         slots.filters[slot as usize] = None;
-        slots.rooms.remove(&slot);
-        slots.trades.remove(&slot);
+        slots.holds.remove(&slot);
         slots.free.push(slot);
         Some(slot)
     }
 }
 
 impl Turn<'_> {
-    /// Follows a ticker or a room, unless the client has it already.
-    pub(super) fn follow_unless_known(&mut self, key: usize, subscription: LiveSubscription, place: Place) {
+    /// Follows a topic, unless the client has it already.
+    pub(super) fn follow_unless_known(&mut self, key: usize, subscription: LiveSubscription, permit: &ReadPermit) {
         if self.mqtt.socket(key).is_some_and(|socket| !socket.followed.contains(&subscription.filter)) {
-            self.follow(key, subscription, place);
+            self.follow(key, subscription, permit);
         }
     }
 
-    /// Follows a ticker or a room. A ticker's newest value arrives as its retained message.
-    pub(super) fn follow(&mut self, key: usize, subscription: LiveSubscription, place: Place) {
-        let Some(mut name) = name_of(subscription.filter.levels()) else { return };
-        let is_trades = name.starts_with(MQTT_TRADES_PREFIX);
-        if is_trades {
-            // A catch-all would let Phoenix clients use the plain name, without the rights of the ticker.
-            name = format!("{INTERNAL_PREFIX}{INTERNAL_PREFIX}{name}").into();
-        }
-        let Ok(topic) = Topic::new(&name) else { return };
-        let Some(socket) = self.mqtt.socket(key) else { return };
-        // A client that subscribes again wants the newest value again.
-        let (slot, was_known) = socket.followed.add(&subscription.filter);
-        let client = &socket.client;
-        let address = client.address(key);
-        if was_known {
-            self.worker.unsubscribe(key, slot);
-        }
-        self.worker.subscribe(key, slot, &topic, if subscription.no_local { origin_of(client) } else { NOBODY });
-        if !subscription.numbers.is_empty() {
-            let numbers = subscription.numbers.clone();
-            let is_websocket = client.is_websocket;
-            self.worker.rewrite_frames(key, slot, move |frame| encoding::with_numbers(frame, is_websocket, &numbers));
-        }
-        if let Place::Room(rule) = &place
-            && let Some(guard) = self.mqtt.hub.parts.rooms.subscribe(rule.history, &topic, Instant::now())
-            && let Some(socket) = self.mqtt.socket(key)
-        {
-            socket.followed.hold_room(slot, guard);
-        }
-        let Place::Ticker(symbol) = place else { return self.worker.start(key, slot, None, None) };
-        if is_trades {
-            let join = TradeJoin { symbol: symbol.clone(), topic, since: None, limit: SNAPSHOT_TRADES };
-            let market = self.mqtt.hub.parts.market.clone();
-            let queue = Arc::clone(&self.mqtt.queue);
-            self.mqtt.handle.spawn(async move {
-                let joined = JoinedTradesOf { subscription, symbol, answer: market.join_trades(join).await };
-                queue.send(address, Command::TradesJoined { slot, joined: Box::new(joined) });
-            });
-            return;
-        }
-        match self.mqtt.hub.parts.market.join(JoinRequest { symbol, since: None, merge_missed: false }) {
-            Answer::Ready(answer) => self.joined(key, slot, &subscription, answer),
-            Answer::Waiting(answer) => {
+    /// Follows a topic. Its first value arrives as its retained message.
+    pub(super) fn follow(&mut self, key: usize, subscription: LiveSubscription, permit: &ReadPermit) {
+        let Some(address) = self.mqtt.socket(key).map(|socket| socket.client.address(key)) else { return };
+        let Some(slot) = self.subscribe_slot(key, &subscription, permit) else { return };
+        let queue = Arc::clone(&self.mqtt.queue);
+        let new_interrupt = || -> Interrupt {
+            let queue = Arc::clone(&queue);
+            let subscription = Box::new(LiveSubscription { wants_retained: true, ..subscription.clone() });
+            Box::new(move || queue.send(address, Command::OpenAgain { slot, subscription: subscription.clone() }))
+        };
+        let opening = match self.mqtt.hub.parts.catalog.check_symbol(permit) {
+            Ok(()) => permit.open(&self.mqtt.hub.live(), Form::Retained, ReadParams::default(), &new_interrupt),
+            Err(error) => Answer::Ready(Err(error)),
+        };
+        match opening {
+            Answer::Ready(opened) => self.topic_opened(key, slot, subscription, opened),
+            Answer::Waiting(opening) => {
                 self.owner_asked(key);
-                let queue = Arc::clone(&self.mqtt.queue);
+                let name = permit.name().clone();
                 self.mqtt.handle.spawn(async move {
-                    let answer = answer.await;
-                    queue.send(address, Command::Joined { slot, joined: Box::new((subscription, answer)) });
+                    let opened = Box::new((subscription, wait_for(&name, opening).await));
+                    queue.send(address, Command::Opened { slot, opened });
                 });
             }
         }
     }
 
-    /// Sends the newest value of a ticker, and then every later one.
-    pub(super) fn joined(
+    /// Has the worker keep the messages of a topic for a socket.
+    fn subscribe_slot(&mut self, key: usize, subscription: &LiveSubscription, permit: &ReadPermit) -> Option<u32> {
+        let socket = self.mqtt.socket(key)?;
+        // A client that subscribes again wants the newest value again.
+        let (slot, was_known) = socket.followed.add(&subscription.filter);
+        let client = &socket.client;
+        if was_known {
+            self.worker.unsubscribe(key, slot);
+        }
+        self.worker.subscribe(
+            key,
+            slot,
+            permit.topic(),
+            if subscription.no_local { origin_of(client) } else { NOBODY },
+        );
+        let is_renamed = subscription.filter.levels().starts_with(DEVICE_PREFIX) && permit.topic() == permit.name();
+        if is_renamed || !subscription.numbers.is_empty() {
+            let LiveSubscription { filter, numbers, .. } = subscription.clone();
+            let MqttClient { version, is_websocket, .. } = **client;
+            let rewrite =
+                move |frame: &[u8]| encoding::rewritten(frame, version, is_websocket, filter.levels(), &numbers);
+            self.worker.rewrite_frames(key, slot, rewrite);
+        }
+        Some(slot)
+    }
+
+    /// Begins to send a topic. The client has its acknowledgement and would not subscribe again, so the node repeats a failed read.
+    pub(super) fn topic_opened(
         &mut self,
         key: usize,
         slot: u32,
-        subscription: &LiveSubscription,
-        answer: Result<JoinSnapshot, JoinRefusal>,
+        subscription: LiveSubscription,
+        opened: Result<Opened, ReadError>,
     ) {
-        // A symbol without a quote may get one later.
-        let floor = answer.as_ref().ok().and_then(|snapshot| snapshot.floor);
-        let quote = answer.ok().and_then(|snapshot| Some(marked(snapshot.quote?, snapshot.status)));
-        if self.still_follows(key, slot, subscription) {
-            self.start_with(key, slot, subscription, quote, floor);
-        }
-    }
-
-    /// Sends the newest trades, and then every later one.
-    pub(super) fn trades_joined(&mut self, key: usize, slot: u32, joined: JoinedTradesOf) {
-        let JoinedTradesOf { subscription, symbol, answer } = joined;
         if !self.still_follows(key, slot, &subscription) {
             return;
         }
-        match answer {
-            Ok(JoinedTrades { reply, floor, reader }) => {
-                let Some(socket) = self.mqtt.socket(key) else { return };
-                socket.followed.0.get_or_insert_default().trades.insert(slot, reader);
-                self.start_with(key, slot, &subscription, Some(reply), Some(floor));
+        let error = match opened {
+            Ok(opened) => return self.start_with(key, slot, &subscription, opened),
+            Err(error) => error,
+        };
+        telemetry::refused(error.code(), "a topic of an MQTT client cannot be read", &error);
+        if error.wrong_name().is_some() {
+            return self.worker.start(key, slot, None, None);
+        }
+        let Some(address) = self.mqtt.socket(key).map(|socket| socket.client.address(key)) else { return };
+        let queue = Arc::clone(&self.mqtt.queue);
+        self.mqtt.handle.spawn(async move {
+            tokio::time::sleep(RETRY_PAUSE).await;
+            queue.send(address, Command::OpenAgain { slot, subscription: Box::new(subscription) });
+        });
+    }
+
+    /// Opens a topic after a failure or an interruption.
+    pub(super) fn open_again(&mut self, key: usize, slot: u32, subscription: LiveSubscription) {
+        // With a new filter, late answers to the earlier attempt are ignored.
+        let Ok(filter) = Filter::new(subscription.filter.as_str()) else { return };
+        let Some(client) = self.mqtt.socket(key).map(|socket| Arc::clone(&socket.client)) else { return };
+        if self.still_follows(key, slot, &subscription) {
+            match self.mqtt.hub.may_subscribe(&client.principal, &filter) {
+                Ok(Some(permit)) => self.follow(key, LiveSubscription { filter, ..subscription }, &permit),
+                Ok(None) | Err(_) => self.close(key, Reason::NotAuthorized),
             }
-            // The client has its acknowledgement already, and would not subscribe again.
-            Err(LatestError::OwnerUnreachable) => self.follow(key, subscription, Place::Ticker(symbol)),
-            Err(LatestError::UnknownSymbol) => self.worker.start(key, slot, None, None),
         }
     }
 
@@ -235,10 +231,12 @@ impl Turn<'_> {
         key: usize,
         slot: u32,
         subscription: &LiveSubscription,
-        first: Option<Bytes>,
-        floor: Option<Stamp>,
+        Opened { first, floor, hold, .. }: Opened,
     ) {
         let Some(socket) = self.mqtt.socket(key) else { return };
+        if let Some(hold) = hold {
+            socket.followed.hold(slot, hold);
+        }
         let client = &socket.client;
         if let Some(first) = first.filter(|_| subscription.wants_retained) {
             let message = Message::new(subscription.filter.levels().into(), first, Bytes::new(), Qos::AtMostOnce, true);
@@ -248,18 +246,21 @@ impl Turn<'_> {
         self.worker.start(key, slot, floor, None);
     }
 
-    /// Ends those subscriptions that are to tickers or rooms.
+    /// Ends the subscriptions that the worker delivers.
     pub(super) fn unfollow(&mut self, key: usize, filters: &[Filter]) {
         let Some(socket) = self.mqtt.socket(key) else { return };
         let slots: Vec<u32> = filters.iter().filter_map(|filter| socket.followed.remove(filter)).collect();
         self.worker.unsubscribe_slots(key, &slots);
     }
 
-    /// Closes the connection if it follows a room whose guard it cannot pass.
+    /// Closes the connection if it follows a topic whose guard it cannot pass.
     pub(super) fn check_guards(&mut self, key: usize) {
         let live = self.mqtt.hub.live();
         let Some(socket) = self.mqtt.socket(key) else { return };
-        let is_refused = |name: &str| Topics(&live).check_guard(&socket.client.principal, name).is_err();
+        let is_refused = |name: &str| {
+            let entry = live.device_route(name).filter(|(route, _)| !matches!(route, Route::Family(_)));
+            Topics(&live).check_guard(&socket.client.principal, entry.map_or(name, |(_, plain)| plain)).is_err()
+        };
         let has_guards = live.channels.iter().any(|setting| setting.guard.is_some());
         if has_guards
             && socket.followed.filters().filter_map(|filter| name_of(filter.levels())).any(|name| is_refused(&name))
@@ -268,7 +269,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Follows the tickers and rooms of a session that continues on this connection.
+    /// Follows the topics of a session that continues on this connection.
     pub(super) fn follow_again(&mut self, key: usize) {
         let Some(client) = self.mqtt.socket(key).map(|socket| Arc::clone(&socket.client)) else { return };
         let mut subscriptions = Vec::new();
@@ -278,10 +279,10 @@ impl Turn<'_> {
                 self.watch_tickers(key, &subscribed.filter);
                 continue;
             }
-            match Topics(&self.mqtt.hub.live()).may_subscribe(&client.principal, &subscribed.filter) {
+            match self.mqtt.hub.may_subscribe(&client.principal, &subscribed.filter) {
                 Err(GUARD_MISSING) => return self.close(key, Reason::ServerBusy),
-                Ok(Place::Messages) | Err(_) => {}
-                Ok(place) => self.follow_unless_known(key, LiveSubscription::of(&subscribed, true), place),
+                Ok(None) | Err(_) => {}
+                Ok(Some(permit)) => self.follow_unless_known(key, LiveSubscription::of(&subscribed, true), &permit),
             }
         }
     }

@@ -249,10 +249,10 @@ impl Turn<'_> {
             Command::Subscribed { answer, added } => self.subscribed(key, answer, added),
             Command::Symbols(symbols) => self.add_symbols(key, symbols),
             Command::FollowSymbols => self.follow_symbols(key),
-            Command::TradesJoined { slot, joined } => self.trades_joined(key, slot, *joined),
-            Command::Joined { slot, joined } => {
-                let (subscription, answer) = *joined;
-                self.joined(key, slot, &subscription, answer);
+            Command::OpenAgain { slot, subscription } => self.open_again(key, slot, *subscription),
+            Command::Opened { slot, opened } => {
+                let (subscription, opened) = *opened;
+                self.topic_opened(key, slot, subscription, opened);
                 self.owner_answered(key);
             }
         }

@@ -8,18 +8,19 @@ use tickwire_broker::{Added, SubscribeRefusal, Subscribed};
 use tickwire_mqtt::{Filter, Qos, Reason, Subscribe, SubscribeOptions, has_too_many_levels, write};
 
 use super::{client::MqttClient, command::Command, live_topics::LiveSubscription, protocol::Turn};
-use crate::topics::messages::{Place, Topics, route_of};
+use crate::{reading::ReadPermit, topics::messages::route_of};
 
 /// An accepted subscription whose messages have not begun.
 pub(super) struct NewSubscription {
     subscribed: Subscribed,
-    place: Place,
+    /// `None` if the messages come from the broker.
+    permit: Option<ReadPermit>,
     added: Added,
 }
 
 impl NewSubscription {
     fn granted_qos(&self) -> Qos {
-        if matches!(self.place, Place::Messages) { self.subscribed.qos } else { Qos::AtMostOnce }
+        if self.permit.is_none() { self.subscribed.qos } else { Qos::AtMostOnce }
     }
 }
 
@@ -59,12 +60,12 @@ impl Turn<'_> {
     pub(super) fn subscribed(&mut self, key: usize, answer: Bytes, added: Vec<NewSubscription>) {
         self.worker.push(key, answer);
         let Some(client) = self.mqtt.socket(key).map(|socket| Arc::clone(&socket.client)) else { return };
-        for NewSubscription { subscribed, place, added } in added {
-            if matches!(place, Place::Messages) {
+        for NewSubscription { subscribed, permit, added } in added {
+            if let Some(permit) = permit {
+                self.follow(key, LiveSubscription::of(&subscribed, added.is_new), &permit);
+            } else {
                 self.watch_tickers(key, &subscribed.filter);
                 client.connection.start(subscribed, added.is_new);
-            } else {
-                self.follow(key, LiveSubscription::of(&subscribed, added.is_new), place);
             }
         }
     }
@@ -80,16 +81,16 @@ impl Turn<'_> {
         if has_too_many_levels(filter.levels()) {
             return Err(Reason::InvalidFilter);
         }
-        let place = Topics(&self.mqtt.hub.live()).may_subscribe(&client.principal, &filter)?;
+        let permit = self.mqtt.hub.may_subscribe(&client.principal, &filter)?;
         let is_shared = filter.group().is_some();
-        if is_shared && (!matches!(place, Place::Messages) || filter.levels().starts_with("ticker/")) {
+        if is_shared && (permit.is_some() || filter.levels().starts_with("ticker/")) {
             return Err(Reason::SharedSubscriptionsNotSupported);
         }
-        let route = route_of(&client.principal, &filter, &place);
+        let route = route_of(&client.principal, &filter, permit.as_ref());
         let SubscribeOptions { qos, no_local, retain_as_published, retain_handling } = options;
         let subscribed = Subscribed { filter, qos, no_local, retain_as_published, retain_handling, number };
         match client.connection.subscribe(subscribed.clone(), route) {
-            Ok(added) => Ok(NewSubscription { subscribed, place, added }),
+            Ok(added) => Ok(NewSubscription { subscribed, permit, added }),
             Err(SubscribeRefusal::TooMany) => Err(Reason::QuotaExceeded),
             Err(SubscribeRefusal::Closed) => Err(Reason::SessionTakenOver),
         }

@@ -7,16 +7,15 @@ use std::{sync::Arc, time::Instant};
 use serde::Deserialize;
 use serde_json::json;
 use tickwire_channels::{Common, Context, Flow, Renewal, Router, Status};
-use tickwire_market::{TICKER_PREFIX, TRADES_PREFIX};
 use tickwire_pubsub::{Payload, Topic};
 
 use crate::{
     access::{
-        gate::{self, Denied, Gate, Gates, SocketOwner},
+        gate::{self, Denied, SocketOwner},
         live::Snapshot,
-        topic_names::DerivedTopic,
     },
     auth::{Principal, is_credential, unix_now},
+    reading::{Catalog, Reader},
     runtime::{metrics, telemetry},
 };
 
@@ -27,8 +26,8 @@ const EVENT: &str = "access_token";
 #[derive(Debug, Clone)]
 pub(crate) struct Renewer {
     live: Arc<Snapshot>,
-    gates: Gates,
-    /// Topics of the demo endpoint. They take precedence over those of the gates and have no access rules.
+    catalog: Arc<Catalog>,
+    /// Topics of the demo endpoint. They take precedence over all others and have no access rules.
     exempt: Router,
 }
 
@@ -64,25 +63,14 @@ impl RenewalError {
 }
 
 impl Renewer {
-    /// Accepts the tokens that the settings accept, and closes topics whose gate refuses the new rights. Topics without a gate and topics of `exempt`
-    /// stay open.
-    pub(crate) fn new(live: Arc<Snapshot>, gates: Gates, exempt: Router) -> Self {
-        Self { live, gates, exempt }
+    /// Accepts the tokens that the settings accept, and closes the topics that the new rights do not cover. Topics of `exempt` stay open.
+    pub(crate) fn new(live: Arc<Snapshot>, catalog: Arc<Catalog>, exempt: Router) -> Self {
+        Self { live, catalog, exempt }
     }
 
-    /// The gate of a topic, and the topic that the token of the client must cover.
-    fn gate(&self, topic: &Topic) -> Option<(&Gate, String)> {
-        if self.exempt.find(topic).is_some() {
-            return None;
-        }
-        if let Some(gate) = self.gates.find(topic) {
-            return Some((gate, topic.to_string()));
-        }
-        let ticker = match topic.strip_prefix(TRADES_PREFIX) {
-            Some(symbol) => format!("{TICKER_PREFIX}{symbol}"),
-            None => DerivedTopic::parse(topic)?.ok()?.ticker_topic(),
-        };
-        Some((self.gates.find(&ticker)?, ticker))
+    fn covers(&self, principal: &Principal, topic: &Topic) -> bool {
+        let has_right = |route| self.catalog.check_right(&self.live, route, Reader::Client(principal), topic).is_ok();
+        self.exempt.find(topic).is_some() || self.live.route_of(topic).is_some_and(has_right)
     }
 
     /// Checks that the token belongs to the user of the socket, and applies its rights.
@@ -100,7 +88,7 @@ impl Renewer {
         let principal = owner.renew(principal, token);
         let renewer = self.clone();
         let keeps = move |topic: &Topic| {
-            let covered = renewer.gate(topic).is_none_or(|(gate, right)| gate.check_join(&principal, &right).is_ok());
+            let covered = renewer.covers(&principal, topic);
             if !covered {
                 metrics::refused("rights_withdrawn");
             }
@@ -160,10 +148,9 @@ impl Renewer {
 
 impl Common for Renewer {
     fn handle(&self, event: &str, payload: &Payload, context: &mut Context<'_>) -> Option<Flow> {
-        if event != EVENT {
+        if event != EVENT || self.exempt.find(context.topic()).is_some() {
             return None;
         }
-        self.gate(context.topic())?;
         if let Err(error) = self.take(payload, context) {
             context.reply(Status::Error, refusal(&error));
         }

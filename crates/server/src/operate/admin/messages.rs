@@ -18,7 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{AdminState, CalledByAddress, Operator};
 use crate::{
     doors::problem::HttpProblem,
-    reading::streams::{StreamSubscription, SubscribeError},
+    reading::{Form, ReadError, Reader, streams::StreamSubscription},
 };
 
 /// How long the messages are shown, and how many of them in a second.
@@ -43,14 +43,14 @@ pub(super) async fn follow(
     if names.is_empty() || names.len() > TOPICS_MAX {
         return Err(invalid(format!("The parameter topic is needed 1 to {TOPICS_MAX} times.")));
     }
-    let refused = |error: SubscribeError| HttpProblem::not_found(error.code(), error.to_string());
-    let anyone = state.live.load().auth.anonymous();
-    let mut subscription = StreamSubscription::new(&state.streams, &anyone, "observe", None).map_err(refused)?;
+    let refused = |error: ReadError| HttpProblem::not_found(error.code(), error.to_string());
+    let live = state.live.load();
+    let mut subscription = StreamSubscription::new(&state.streams, None, "observe", None).map_err(refused)?;
     let (mut read, mut problem) = (Vec::new(), None);
     for name in names {
         // A socket can have topics without messages of their own, such as those of the demo.
-        let added = match state.streams.topic_for_operator(&name) {
-            Ok(topic) => subscription.add(&topic, None).await.map(drop),
+        let added = match state.streams.catalog.permit(&live, Reader::Server, &name) {
+            Ok(permit) => subscription.add(&permit, Form::Stream, None).await.map(drop),
             Err(error) => Err(error),
         };
         match added {

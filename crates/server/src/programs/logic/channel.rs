@@ -58,9 +58,7 @@ fn client(socket: &SocketInfo) -> Option<Client> {
 
 impl Kind for GuardedKind {
     fn join(&self, mut request: JoinRequest) -> Joining {
-        // A hook has effects, so it must not run for a client that is refused anyway.
-        let Some(client) = client(&request.socket).filter(|_| self.0.gate.may_join(&request.socket, &request.topic))
-        else {
+        let Some(client) = client(&request.socket) else {
             return Refusal::reason("unauthorized").into();
         };
         let guarded = Arc::clone(&self.0);

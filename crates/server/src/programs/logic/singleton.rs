@@ -20,7 +20,7 @@ use crate::{
         effects::{EffectError, accepted},
         singletons::SCRIPT_PREFIX,
     },
-    reading::streams::{ReadableTopic, StreamSubscription, TopicSnapshot, TopicSource},
+    reading::{Form, streams::StreamSubscription},
     topics::messages::content,
 };
 
@@ -101,16 +101,13 @@ impl Logic {
         for (index, formula) in formulas.iter().enumerate() {
             formula.from.iter().for_each(|input| users.entry(input).or_default().push(index));
         }
-        let stream = StreamSubscription::new(&self.streams, &self.hub.live().auth.anonymous(), "logic", None);
+        let stream = StreamSubscription::new(&self.streams, None, "logic", None);
         let mut stream = Box::new(stream.map_err(|error| error.to_string())?.without_max_age());
         let mut updates = Vec::new();
         for symbol in users.keys() {
-            let topic = ReadableTopic::unguarded(symbol.ticker_topic(), TopicSource::Ticker((*symbol).clone()));
-            if let Some(TopicSnapshot::Ticker(snapshot)) =
-                stream.add(&topic, None).await.map_err(|error| error.to_string())?
-            {
-                updates.extend(snapshot.quote);
-            }
+            let permit = self.streams.catalog.permit_ticker(symbol);
+            updates
+                .extend(stream.add(&permit, Form::Observation, None).await.map_err(|error| error.to_string())?.first);
         }
         let mut values = BTreeMap::new();
         let mut deliveries = Vec::new();

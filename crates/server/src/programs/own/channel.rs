@@ -115,9 +115,6 @@ impl OwnKind {
 
 impl Kind for OwnKind {
     fn join(&self, JoinRequest { topic, params, socket, handle }: JoinRequest) -> Joining {
-        if !self.gate.may_join(&socket, &topic) {
-            return Refusal::reason("unauthorized").into();
-        }
         let client = Client::new(Arc::clone(&self.own), handle.clone(), &socket);
         // The client is a member before the program reads any data for it, so it learns of each broadcast that it misses afterwards.
         let member = self.own.parts.rooms.rules.join(0, &topic, Instant::now(), move || handle.interrupt(), |_| ());

@@ -14,8 +14,9 @@ use super::{
     settings::{self, ApplySettings, ReadSettings},
 };
 use crate::{
-    access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, DerivedTopic, INTERNAL_PREFIX, OWN_STATE_PREFIX},
+    access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX},
     config::{Config, ConfigErrors, Origin, Problem, Sources},
+    topics::derived::DerivedTopic,
 };
 
 /// The value that a program creates for each node.
@@ -168,7 +169,7 @@ fn check_pattern(text: &str) -> Result<(), String> {
     let prefixes = prefixes.map(|prefix| Pattern::Prefix(prefix.into()));
     let events = [CLUSTER_EVENTS, DEVICE_EVENTS].map(|topic| Pattern::Exact(topic.into()));
     let covers = |one: &Pattern, (Pattern::Exact(other) | Pattern::Prefix(other)): &Pattern| one.matches(other);
-    let mut reserved = prefixes.into_iter().chain(events).chain(DerivedTopic::patterns());
+    let mut reserved = prefixes.into_iter().chain(events).chain(DerivedTopic::reserved_patterns());
     match reserved.find(|reserved| covers(reserved, &pattern) || covers(&pattern, reserved)) {
         Some(reserved) => Err(format!(
             "the program's channel {text:?} overlaps {:?}, which Tickwire serves itself; choose another pattern",

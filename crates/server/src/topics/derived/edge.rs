@@ -8,11 +8,10 @@ use tickwire_market::Symbol;
 use tickwire_pubsub::requests::Handlers;
 
 use super::{
-    DerivedTopic,
     source::{DerivedAnswer, DerivedQuery, DerivedSource},
     wire::ReadDerived,
 };
-use crate::topics::quotes::MayRead;
+use crate::{access::topic_names::ALL_TICKERS, topics::quotes::MayRead};
 
 /// The most bars or symbols in the answer to one query of an edge node.
 const LIMIT_MAX: usize = 1_000;
@@ -35,7 +34,7 @@ impl DerivedSource {
                 DerivedQuery::Bars(bars) => bars.query.limit <= LIMIT_MAX && may_read(&bars.symbol.ticker_topic()),
                 DerivedQuery::Statistics(symbol) => may_read(&symbol.ticker_topic()),
                 DerivedQuery::Movers { limit } | DerivedQuery::Active { limit } => {
-                    *limit <= LIMIT_MAX && may_read(&DerivedTopic::Movers.ticker_topic())
+                    *limit <= LIMIT_MAX && may_read(ALL_TICKERS)
                 }
             };
             let reads = queries.into_iter().enumerate().filter(is_allowed).collect();

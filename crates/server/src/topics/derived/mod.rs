@@ -8,10 +8,11 @@
 mod active;
 mod board;
 mod edge;
-mod kind;
+mod family;
 mod movers;
+mod name;
 pub(crate) mod payload;
-mod reader;
+mod protobuf;
 mod sent_bars;
 mod source;
 #[cfg(test)]
@@ -37,11 +38,11 @@ use self::{
 };
 pub(crate) use self::{
     board::{DerivedError, DerivedSnapshot},
-    kind::DerivedKind,
-    reader::DerivedReader,
+    family::DerivedFamily,
+    name::DerivedTopic,
     source::{AbsentNodes, DerivedSource},
 };
-use crate::{access::topic_names::DerivedTopic, runtime::telemetry};
+use crate::runtime::telemetry;
 
 /// How long a client waits for its snapshot while the symbol has no reachable owner.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(2);

@@ -55,9 +55,6 @@ pub(crate) struct DocKind {
 
 impl Kind for DocKind {
     fn join(&self, request: JoinRequest) -> Joining {
-        if !self.gate.may_join(&request.socket, &request.topic) {
-            return Refusal::reason("unauthorized").into();
-        }
         if gate::owner(&request.socket).is_none_or(gate::SocketOwner::is_polling) {
             let message = "documents need binary messages; connect with a WebSocket and vsn=2.0.0";
             telemetry::refused("binary_needed", "join refused", &message);

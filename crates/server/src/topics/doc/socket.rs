@@ -37,6 +37,7 @@ use crate::{
     access::{disconnect::SocketSelector, gate, live::LiveSettings, mount::Library},
     auth::Principal,
     config::ChannelKind,
+    reading::Reader,
     runtime::telemetry,
 };
 
@@ -338,7 +339,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         }
         let setting = live.channel_of(&topic).ok_or_else(|| unmatched(format!("{topic:?} matches no [[channel]]")))?;
         let rule = live.doc_rule(&topic).ok_or_else(|| unmatched(format!("{topic:?} is not a document")))?;
-        setting.gate.check_join(&principal, &topic).map_err(|error| unauthorized(&error))?;
+        Reader::Client(&principal).check_entry(&live, setting, &topic).map_err(|error| unauthorized(&error))?;
         let scope = match setting.gate.check_send(&principal, &topic) {
             Ok(()) => Scope::ReadWrite,
             Err(_) => Scope::ReadOnly,

@@ -105,8 +105,8 @@ impl Host for NodeHost {
 
     fn route(&self, credential: &Credential, filter: &Filter) -> Option<Route> {
         let principal = principal_of(credential);
-        match Topics(&self.parts.live.load()).may_subscribe(principal, filter) {
-            Ok(place) => Some(route_of(principal, filter, &place)),
+        match Topics(&self.parts.live.load()).may_subscribe(&self.parts.catalog, principal, filter) {
+            Ok(permit) => Some(route_of(principal, filter, permit.as_ref())),
             // The session keeps the room. Its gateway checks again before it follows it.
             Err(super::GUARD_MISSING) => Some(Route::Gateway),
             Err(_) => None,
@@ -116,7 +116,7 @@ impl Host for NodeHost {
     fn may_read(&self, credential: &Credential, topic: &str) -> bool {
         let live = self.parts.live.load();
         let topics = Topics(&live);
-        topics.name_for_rights(topic).is_some_and(|name| topics.may_read(principal_of(credential), &name).is_ok())
+        topics.name_for_rights(topic).is_some_and(|name| topics.may_receive(principal_of(credential), &name).is_ok())
     }
 
     fn save_rights(&self, credential: &Credential) -> SavedRights {

@@ -14,19 +14,22 @@ use tickwire_broker::{
     unstable::{overrun_slow_clients, slow_clients},
 };
 use tickwire_market::Market;
+use tickwire_mqtt::{Filter, Reason};
 use tickwire_pubsub::{Broadcast, PubSub, Sink, Subscription, Topic, requests::PeerClient};
 
 use super::{
     host::{NodeHost, principal_of},
     metrics,
-    rights::name_of,
+    rights::{Topics, name_of},
 };
 use crate::{
     access::{
         disconnect::SocketSelector,
         live::{LiveSettings, Snapshot},
     },
+    auth::Principal,
     config::MqttConfig,
+    reading::{Catalog, ReadPermit},
     runtime::lifecycle::Tasks,
     topics::room::Rooms,
 };
@@ -39,6 +42,7 @@ pub(crate) const COMMAND_DEADLINE_MAX: Duration = Duration::from_secs(300);
 #[derive(Debug, Clone)]
 pub(crate) struct HubParts {
     pub(crate) live: LiveSettings,
+    pub(crate) catalog: Arc<Catalog>,
     pub(crate) pubsub: PubSub,
     pub(crate) market: Market,
     pub(crate) rooms: Arc<Rooms>,
@@ -108,6 +112,11 @@ impl Hub {
     /// The settings in force.
     pub(crate) fn live(&self) -> Arc<Snapshot> {
         self.parts.live.load()
+    }
+
+    /// Checks whether a device may subscribe to a filter. There is no permit if the messages come from the broker.
+    pub(crate) fn may_subscribe(&self, principal: &Principal, filter: &Filter) -> Result<Option<ReadPermit>, Reason> {
+        Topics(&self.live()).may_subscribe(&self.parts.catalog, principal, filter)
     }
 
     /// Closes the connections of a user or device, or of a client identifier, and ends their CoAP logins.

@@ -1,9 +1,11 @@
 //! Messages of devices and users. This module connects the broker with rights, Phoenix clients, rooms, metrics and the store.
 //!
 //! `ticker/EURUSD` is the topic `ticker:EURUSD` of all other protocols. Its `[[channel]]` sets its kind. Only topics of the kind `topic` have sessions and
-//! retained messages. Tickers and rooms send their messages to the socket directly, as they do to Phoenix clients.
+//! retained messages. All other topics send their messages to the socket directly, as they do to Phoenix clients.
 
 mod channel;
+mod family;
+mod followed;
 mod host;
 mod hub;
 pub(crate) mod metrics;
@@ -15,9 +17,11 @@ mod users;
 
 pub(crate) use self::{
     channel::MessagesKind,
+    family::MessagesFamily,
+    followed::FollowedTopic,
     host::{fingerprint_of_symbols, principal_of, session_id},
     hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Hub, HubParts},
-    payload::{content, marked, with_n},
+    payload::{content, marked, merged_content},
     rights::{GUARD_MISSING, Place, ShownTopic, Topics, name_of, route_of, topic_of},
     rooms::{RoomSender, room_event},
     rows::BrokerRows,

@@ -1,13 +1,20 @@
-//! The payloads that devices get from tickers and rooms.
+//! The payloads that devices get from the topics of families.
 
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tickwire_market::{State, Status};
+use tickwire_market::{State, Status, TICKER_PREFIX};
 use tickwire_pubsub::{Broadcast, Class, Payload, Role, json::append_members};
 
-/// The payload of an update that stands for `n` updates.
-pub(crate) fn with_n(payload: Bytes, n: u64) -> Bytes {
+/// The payload of a message that stands for `n` updates.
+pub(crate) fn merged_content(message: &Broadcast, n: u64) -> Option<Bytes> {
+    match message.merged_payload(n) {
+        Some(merged) => Some(merged.bytes().clone()),
+        None => Some(with_n(content(message)?, n)),
+    }
+}
+
+fn with_n(payload: Bytes, n: u64) -> Bytes {
     if n == 1 {
         return payload;
     }
@@ -42,6 +49,7 @@ pub(crate) fn content(message: &Broadcast) -> Option<Bytes> {
     };
     match message.class {
         Class::Latest(Role::Update) => Some(payload.clone()),
+        Class::Latest(_) if !message.topic.starts_with(TICKER_PREFIX) => Some(payload.clone()),
         Class::Latest(role) => {
             let Snapshot { quote, status } = serde_json::from_slice(payload).ok()?;
             let quote = quote?.get().as_bytes();

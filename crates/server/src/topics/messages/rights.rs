@@ -8,22 +8,22 @@ use tickwire_mqtt::{Filter, LEVELS_MAX, Reason, has_too_many_levels};
 
 use crate::{
     access::{
-        gate::{Gate, TopicOwner},
-        live::{RoomRule, Snapshot},
-        topic_names::MQTT_TRADES_PREFIX,
+        gate::TopicOwner,
+        live::{ChannelSetting, RoomRule, Snapshot},
     },
     auth::Principal,
     config::ChannelKind,
+    reading::{Catalog, ReadError, ReadPermit, Reader},
 };
 
 /// The node does not have the guard of a room yet. Of the codes that SUBACK and PUBACK allow, only this one asks the client to try again.
 pub(crate) const GUARD_MISSING: Reason = Reason::QuotaExceeded;
 
-/// The kind of a topic, from its `[[channel]]`.
+/// The kind of a topic that devices use by its plain name, from its `[[channel]]`.
 #[derive(Debug, Clone)]
 pub(crate) enum Place {
-    /// The quotes of a symbol, or its trades.
-    Ticker(Symbol),
+    /// The quotes of a symbol.
+    Ticker,
     /// A room, whose messages have events.
     Room(Arc<RoomRule>),
     /// Messages of any form.
@@ -40,7 +40,7 @@ pub(crate) fn name_of(topic: &str) -> Option<Cow<'_, str>> {
 }
 
 /// Whether a text is the name of a topic. Others, such as `device/7`, would have the same MQTT topic as the name `device:7`, but not its owner.
-fn is_name(text: &str) -> bool {
+pub(super) fn is_name(text: &str) -> bool {
     text.find([':', '/']).is_none_or(|first| text[first..].starts_with(':'))
 }
 
@@ -69,7 +69,7 @@ impl fmt::Display for ShownTopic<'_> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Topics<'a>(pub(crate) &'a Snapshot);
 
-impl Topics<'_> {
+impl<'a> Topics<'a> {
     /// The name by which the rights to a topic are checked. Other protocols have no name for a topic with a colon in its first level, such as a MAC
     /// address. It gets one with `%3A` instead, unless it looks like a name with its own rules: `ticker:EURUSD` is a mistake for `ticker/EURUSD`.
     pub(crate) fn name_for_rights(self, topic: &str) -> Option<Cow<'_, str>> {
@@ -84,18 +84,38 @@ impl Topics<'_> {
         is_ordinary.then_some(Cow::Owned(name))
     }
 
-    /// Checks whether a client may receive the messages of a topic, by its name.
+    /// Checks whether a device may read a topic, by its name. There is no permit if the messages come from the broker.
     ///
     /// # Errors
     /// If it may not, or if the topic does not exist.
-    pub(crate) fn may_read(self, principal: &Principal, name: &str) -> Result<Place, Reason> {
-        if let Some(symbol) = name.strip_prefix(MQTT_TRADES_PREFIX) {
-            let ticker = self.may_read(principal, &format!("{TICKER_PREFIX}{symbol}"))?;
-            return if matches!(ticker, Place::Ticker(_)) { Ok(ticker) } else { Err(Reason::NotAuthorized) };
-        }
-        let (place, gate) = self.find(name)?;
-        gate.check_join(principal, name).map_err(|_| Reason::NotAuthorized)?;
-        self.check_guard(principal, name).map(|()| place)
+    pub(crate) fn may_read(
+        self,
+        catalog: &Catalog,
+        principal: &Principal,
+        name: &str,
+    ) -> Result<Option<ReadPermit>, Reason> {
+        let (route, name) = match self.0.device_route(name) {
+            Some(found) => found,
+            None if matches!(self.find(name)?.0, Place::Messages) => {
+                return self.may_receive(principal, name).map(|()| None);
+            }
+            None => (self.0.route_of(name).ok_or(Reason::NotAuthorized)?, name),
+        };
+        let permit = catalog.permit_device(self.0, route, principal, name).map_err(|error| match error {
+            ReadError::WrongName { .. } => Reason::InvalidTopic,
+            _ => Reason::NotAuthorized,
+        })?;
+        self.check_guard(principal, permit.topic()).map(|()| Some(permit))
+    }
+
+    /// Checks whether a device may get a message from the broker.
+    ///
+    /// # Errors
+    /// If it may not.
+    pub(super) fn may_receive(self, principal: &Principal, name: &str) -> Result<(), Reason> {
+        let (_, entry) = self.find(name)?;
+        Reader::Client(principal).check_entry(self.0, entry, name).map_err(|_| Reason::NotAuthorized)?;
+        self.check_guard(principal, name)
     }
 
     /// Checks whether a client may send on a topic.
@@ -103,8 +123,8 @@ impl Topics<'_> {
     /// # Errors
     /// If it may not, or if the topic does not exist.
     pub(crate) fn may_send(self, principal: &Principal, name: &str) -> Result<Place, Reason> {
-        let (place, gate) = self.find(name)?;
-        gate.check_send(principal, name).map_err(|_| Reason::NotAuthorized)?;
+        let (place, entry) = self.find(name)?;
+        entry.gate.check_send(principal, name).map_err(|_| Reason::NotAuthorized)?;
         self.check_guard(principal, name).map(|()| place)
     }
 
@@ -120,7 +140,7 @@ impl Topics<'_> {
         let name = self.name_for_rights(topic).filter(|_| !topic.starts_with('$') && !has_too_many_levels(topic));
         let name = name.ok_or(Reason::InvalidTopic)?;
         match self.may_send(principal, &name)? {
-            Place::Ticker(_) => Err(Reason::NotAuthorized),
+            Place::Ticker => Err(Reason::NotAuthorized),
             Place::Room(rule) => Ok((name, Some(rule))),
             Place::Messages => Ok((name, None)),
         }
@@ -130,12 +150,17 @@ impl Topics<'_> {
     ///
     /// # Errors
     /// If it may not, or if the filter does not name a topic.
-    pub(crate) fn may_subscribe(self, principal: &Principal, filter: &Filter) -> Result<Place, Reason> {
+    pub(crate) fn may_subscribe(
+        self,
+        catalog: &Catalog,
+        principal: &Principal,
+        filter: &Filter,
+    ) -> Result<Option<ReadPermit>, Reason> {
         if filter.has_wildcard() {
             let owned_by_another = owned_below(filter.prefix(), |owner| !owner.admits(principal));
-            return if owned_by_another { Err(Reason::NotAuthorized) } else { Ok(Place::Messages) };
+            return if owned_by_another { Err(Reason::NotAuthorized) } else { Ok(None) };
         }
-        self.may_read(principal, &self.name_for_rights(filter.levels()).ok_or(Reason::InvalidFilter)?)
+        self.may_read(catalog, principal, &self.name_for_rights(filter.levels()).ok_or(Reason::InvalidFilter)?)
     }
 
     /// Subscriptions of devices cannot wait for `join`, and their messages need no subscription.
@@ -150,8 +175,8 @@ impl Topics<'_> {
         if admits { Ok(()) } else { Err(Reason::NotAuthorized) }
     }
 
-    /// Finds the kind of a topic and its rights.
-    fn find(self, name: &str) -> Result<(Place, Gate), Reason> {
+    /// Finds the kind of a topic and its entry.
+    fn find(self, name: &str) -> Result<(Place, &'a ChannelSetting), Reason> {
         if !is_name(name) {
             return Err(Reason::InvalidTopic);
         }
@@ -161,21 +186,21 @@ impl Topics<'_> {
             (None, ChannelKind::Topic { .. }) => Place::Messages,
             (None, ChannelKind::Ticker) => {
                 let symbol = name.strip_prefix(TICKER_PREFIX).and_then(|symbol| Symbol::new(symbol).ok());
-                Place::Ticker(symbol.ok_or(Reason::InvalidTopic)?)
+                symbol.map(|_| Place::Ticker).ok_or(Reason::InvalidTopic)?
             }
             (None, _) => return Err(Reason::NotAuthorized),
         };
-        Ok((place, setting.gate))
+        Ok((place, setting))
     }
 }
 
 /// How the messages of a subscription reach a client that may have it.
-pub(crate) fn route_of(principal: &Principal, filter: &Filter, place: &Place) -> Route {
+pub(crate) fn route_of(principal: &Principal, filter: &Filter, permit: Option<&ReadPermit>) -> Route {
     let has_all = |owner: TopicOwner<'_>| owner.admits(principal) && !principal.is_limited();
-    match place {
-        Place::Ticker(_) | Place::Room(_) => Route::Gateway,
-        Place::Messages if filter.has_wildcard() && !owned_below(filter.prefix(), has_all) => Route::Checked,
-        Place::Messages => Route::Session,
+    match permit {
+        Some(_) => Route::Gateway,
+        None if filter.has_wildcard() && !owned_below(filter.prefix(), has_all) => Route::Checked,
+        None => Route::Session,
     }
 }
 

@@ -1,9 +1,9 @@
 //! The `room` kind: a plain channel of a Phoenix application. For each client event, the configuration says whether it is sent to everyone else,
 //! returned to the client, or both. Clients that join get the recent messages. [`tickwire_broker::rooms`] has the rules.
 
+mod family;
 mod host;
 mod rooms;
-mod stream;
 #[cfg(test)]
 mod tests;
 
@@ -12,15 +12,15 @@ use std::{sync::Arc, time::Instant};
 use tickwire_broker::rooms::{JoinedHistory, MaybeReady, RoomGuard};
 pub(crate) use tickwire_broker::rooms::{PublishError, RoomMessage};
 use tickwire_channels::{
-    Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload, json,
+    Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Status, channel::reason_payload, json,
 };
 use tickwire_market::{Answer, Moment};
 use tickwire_pubsub::{Payload, Stamp};
 
 pub(crate) use self::{
+    family::RoomFamily,
     host::{ReadSaved, to_now},
     rooms::Rooms,
-    stream::StreamRooms,
 };
 use crate::access::{gate::Gate, live::RoomRule};
 
@@ -31,15 +31,12 @@ pub(crate) struct RoomKind {
     pub(crate) rooms: Arc<Rooms>,
     /// The settings of the `[[channel]]` entry.
     pub(crate) rule: Arc<RoomRule>,
-    /// Who may join and send.
+    /// Who may send.
     pub(crate) gate: Gate,
 }
 
 impl Kind for RoomKind {
     fn join(&self, request: JoinRequest) -> Joining {
-        if !self.gate.may_join(&request.socket, &request.topic) {
-            return Refusal::reason("unauthorized").into();
-        }
         let rooms = Arc::clone(&self.rooms);
         let rule = Arc::clone(&self.rule);
         let gate = self.gate;

@@ -3,38 +3,36 @@
 mod change;
 mod content;
 mod ending;
+mod family;
+mod protobuf;
 mod sent;
 mod stale;
 #[cfg(test)]
 mod tests;
 mod wire;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use serde_json::json;
 use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, ReservedReply, Status, channel::reason_payload,
 };
-use tickwire_market::{Answer, Since};
+use tickwire_market::Answer;
 use tickwire_pubsub::{Payload, Stamp};
 use tickwire_state::{Action, Change, Fold as _, KeyRule, Operation, Records, Writer};
 
 pub(crate) use self::{
     change::{ChangeProblem, change_id, read_change},
-    sent::{StateSnapshot, event_position, position_json as position_of},
+    family::StateFamily,
+    sent::{StateSnapshot, position_json as position_of},
     wire::{writer_from_wire, writer_to_wire},
 };
 use self::{ending::EndingRecords, sent::Reply};
-use super::{
-    shared::{SharedTopic, SharedTopics, SubmitError, TopicGuard},
-    ticker::read_params,
-};
+use super::shared::{SharedTopic, SharedTopics, SubmitError, TopicGuard};
 use crate::{
-    access::{
-        gate::{self, Gate},
-        scripts::Scripts,
-    },
+    access::{gate::Gate, scripts::Scripts},
     config::StateConfig,
+    reading::ReadParams,
     runtime::telemetry,
 };
 
@@ -59,44 +57,30 @@ pub(crate) struct StateKind {
 
 impl Kind for StateKind {
     fn join(&self, request: JoinRequest) -> Joining {
-        let is_server = || gate::owner(&request.socket).is_some_and(|owner| owner.principal().is_server());
-        if !self.gate.may_join(&request.socket, &request.topic) || (self.scripts.hides(&request.topic) && !is_server())
-        {
-            return Refusal::reason("unauthorized").into();
-        }
-        let (since, min_interval) = match read_params(request.params.bytes()) {
+        let ReadParams { since, min_interval, .. } = match ReadParams::read(request.params.bytes()) {
             Ok(params) => params,
             Err(message) => return refuse("invalid_params", &message).into(),
         };
-        let Some(guard) = self.states.enter(&request.topic) else {
-            telemetry::refused("too_many_states", "join refused", &"the node has too many states");
-            return Refusal::reason("too_many_states").into();
-        };
-        guard.read(|state| state.sent.set_tick(self.rule.tick));
         let writer = self.states.writer(request.handle.origin().0, request.socket.user.as_deref());
-        let topic = Arc::clone(guard.topic());
         let rule = Arc::clone(&self.rule);
         let scripts = Arc::clone(&self.scripts);
-        let caught_up = guard.caught_up(since.as_ref());
-        let channel = StateChannel { guard, rule, gate: self.gate, scripts, writer, ending: EndingRecords::default() };
-        let Some(caught_up) = caught_up else {
-            return self.states.join(&topic, move || joined(channel, since.as_ref(), min_interval));
+        let gate = self.gate;
+        let joined = move |guard, StateSnapshot { reply, floor, .. }| {
+            let channel = StateChannel { guard, rule, gate, scripts, writer, ending: EndingRecords::default() };
+            let joined = Joined::new(channel).reply(Payload::Json(reply)).floor(floor);
+            Ok(match min_interval {
+                Some(interval) => joined.min_interval(interval),
+                None => joined,
+            })
         };
-        let ready = self.states.ready(&topic);
-        Joining::later(async move {
-            ready.wait().await;
-            caught_up.await;
-            Ok(joined(channel, since.as_ref(), min_interval))
-        })
-    }
-}
-
-fn joined(channel: StateChannel, since: Option<&Since>, min_interval: Option<Duration>) -> Joined {
-    let StateSnapshot { reply, floor } = StateSnapshot::read(&channel.guard, since);
-    let joined = Joined::new(channel).reply(Payload::Json(reply)).floor(floor);
-    match min_interval {
-        Some(interval) => joined.min_interval(interval),
-        None => joined,
+        match self.states.open(&request.topic, self.rule.tick, since, joined) {
+            Some(Answer::Ready(joined)) => Joining::Ready(joined),
+            Some(Answer::Waiting(joined)) => Joining::Pending(joined),
+            None => {
+                telemetry::refused("too_many_states", "join refused", &"the node has too many states");
+                Refusal::reason("too_many_states").into()
+            }
+        }
     }
 }
 

@@ -7,7 +7,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use serde::Deserialize;
 use tickwire_channels::{ReservedReply, Status};
 use tickwire_market::{Since, State, Status as CopyStatus};
 use tickwire_pubsub::{Broadcast, Epoch, EpochClock, MergedUpdates, Payload, Role, Stamp};
@@ -198,6 +197,8 @@ pub(crate) struct StateSnapshot {
     pub(crate) reply: Bytes,
     /// The newest message that the reply includes.
     pub(crate) floor: Stamp,
+    /// The status of a stale copy.
+    pub(crate) stale: Option<CopyStatus>,
 }
 
 impl StateSnapshot {
@@ -215,7 +216,8 @@ impl StateSnapshot {
             }
             reply.push(b',');
             write_position(&mut reply, log.position());
-            if let CopyStatus { state: State::Stale, since_us } = state.sent.status {
+            let stale = Some(state.sent.status).filter(|status| status.state == State::Stale);
+            if let Some(CopyStatus { since_us, .. }) = stale {
                 reply.extend_from_slice(format!(",\"status\":\"stale\",\"since_us\":{since_us}").as_bytes());
             }
             let (is_recovered, missed) = (recovered.is_some(), recovered.unwrap_or_default());
@@ -223,7 +225,7 @@ impl StateSnapshot {
             reply.extend_from_slice(&missed);
             reply.extend_from_slice(b"]}");
             let floor = Stamp { epoch: state.sent.epoch, seq: state.sent.number };
-            Self { reply: reply.into(), floor }
+            Self { reply: reply.into(), floor, stale }
         })
     }
 }
@@ -250,17 +252,6 @@ pub(crate) fn position_json(position: Stamp) -> Vec<u8> {
     write_position(&mut json, position);
     json.push(b'}');
     json
-}
-
-/// The position in the payload of a change, as the id of an event.
-pub(crate) fn event_position(payload: &[u8]) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Position<'a> {
-        epoch: &'a str,
-        seq: u64,
-    }
-    let Position { epoch, seq } = serde_json::from_slice(payload).ok()?;
-    Some(format!("{epoch}/{seq}"))
 }
 
 fn write_position(out: &mut Vec<u8>, Stamp { epoch, seq }: Stamp) {

@@ -16,9 +16,10 @@ use tokio_util::sync::DropGuard;
 use super::{Link, LinkEnd, SiteLinks, may_read_ticker};
 use crate::{
     access::topic_names::{OWN_STATE_PREFIX, SCRIPTS_STATE},
-    config::{Access, ChannelKind, edge::is_listed},
+    config::{Access, ChannelKind},
+    reading::{Reader, params::MAX_RATE_LONGEST},
     runtime::telemetry::{self, truncated},
-    topics::{shared::encode_update, state::StateGuard, ticker::MAX_RATE_LONGEST},
+    topics::{shared::encode_update, state::StateGuard},
 };
 
 /// The states of one link. Each keeps a copy on this node.
@@ -36,7 +37,7 @@ pub(in crate::doors::edge) const FOLLOWS_MAX: usize = 2_000;
 /// The pause before the trades of a symbol are asked for again.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// The kinds of topics that a site can follow.
+/// The ways in which the core keeps the copy of a site up to date.
 enum Source {
     Ticker(Symbol),
     Trades(Symbol),
@@ -123,7 +124,7 @@ impl Interest {
             None if topic.starts_with(OWN_STATE_PREFIX) => false,
             None => return Err("unmatched_topic"),
         };
-        let is_allowed = live.sites.get(site).is_some_and(|key| is_listed(&key.allow, topic));
+        let is_allowed = Reader::Site(site).check_name(&live, topic).is_ok();
         let may_read = is_allowed && (!is_private || self.links.parts.logic.is_used_at_edge(topic));
         may_read.then_some(Source::State).ok_or("forbidden")
     }

@@ -22,8 +22,8 @@ pub(crate) use self::link::{Arrival, LinkEnd};
 pub(super) use self::{interest::FOLLOWS_MAX, messages::may_cross_line};
 use crate::{
     access::{disconnect::Disconnects, live::Snapshot},
-    config::{ChannelKind, edge::is_listed},
     programs::logic::Logic,
+    reading::Reader,
     runtime::{cluster::Formation, lifecycle::Lifecycle},
     storage::bar_history::BarReader,
     topics::{
@@ -102,6 +102,5 @@ impl SiteLinks {
 
 /// Whether a site may read a ticker, and so its trades, bars and statistics.
 fn may_read_ticker(live: &Snapshot, site: &str, topic: &str) -> bool {
-    live.sites.get(site).is_some_and(|key| is_listed(&key.allow, topic))
-        && live.channel_of(topic).is_some_and(|setting| setting.rule.kind == ChannelKind::Ticker)
+    Reader::Site(site).check_ticker(live, topic).is_ok()
 }

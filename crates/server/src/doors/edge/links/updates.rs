@@ -14,7 +14,7 @@ use tickwire_edge::{
 use tickwire_pubsub::{Broadcast, Sink};
 use tokio::sync::Notify;
 
-use crate::topics::ticker::MAX_RATE_LONGEST;
+use crate::reading::params::MAX_RATE_LONGEST;
 
 /// Waits for the line beside the updates.
 #[derive(Debug)]

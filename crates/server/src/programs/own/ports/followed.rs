@@ -1,4 +1,4 @@
-//! The tickers and rooms of a session.
+//! The topics of families that a session follows.
 
 use std::{
     collections::VecDeque,
@@ -14,9 +14,10 @@ use crate::{
     auth::Principal,
     programs::own::Error,
     reading::{
-        followed::FollowedTopic,
-        streams::{StreamEnd, StreamRegistry, StreamSubscription, SubscribeError},
+        ReadError, ReadPermit,
+        streams::{StreamEnd, StreamRegistry, StreamSubscription},
     },
+    topics::messages::FollowedTopic,
 };
 
 /// Each topic is polled whenever the session wakes, so their number is small.
@@ -26,17 +27,17 @@ const TOPICS_MAX: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct FollowedTopics(VecDeque<(Filter, FollowedTopic)>);
 
-/// Subscribes to a ticker or a room.
+/// Subscribes to a topic.
 pub(super) async fn follow(
     streams: Arc<StreamRegistry>,
     principal: Arc<Principal>,
-    filter: Filter,
+    permit: ReadPermit,
 ) -> Result<FollowedTopic, Error> {
-    let refused = |error: SubscribeError| Error::reported(error.code(), error.to_string());
-    let topic = FollowedTopic::find(&streams, &principal, &filter).map_err(refused)?;
-    let stream = StreamSubscription::new(&streams, &principal, "app", None);
+    let refused = |error: ReadError| Error::reported(error.code(), error.to_string());
+    streams.catalog.check_symbol(&permit).map_err(refused)?;
+    let stream = StreamSubscription::new(&streams, Some(&principal), "app", None);
     let stream = stream.map_err(|error| Error::new(error.code(), error.to_string()))?;
-    FollowedTopic::open(stream, topic).await.map_err(refused)
+    FollowedTopic::open(stream, permit).await.map_err(refused)
 }
 
 impl FollowedTopics {

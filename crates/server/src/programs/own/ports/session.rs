@@ -36,8 +36,9 @@ use crate::{
     },
     auth::Principal,
     programs::own::Error,
+    reading::ReadPermit,
     topics::messages::{
-        GUARD_MISSING, Place, ShownTopic, Topics, is_to_user, metrics::COUNTERS, route_of, session_id, with_sender,
+        GUARD_MISSING, ShownTopic, Topics, is_to_user, metrics::COUNTERS, route_of, session_id, with_sender,
     },
 };
 
@@ -189,7 +190,8 @@ impl Session {
 
     /// Subscribes to a topic, or to a filter with `+` and `#`. When this returns, the messages of all nodes arrive. Retained messages come first.
     ///
-    /// A session can follow 256 tickers and rooms, each by its name. A ticker begins with its newest value, and merges updates for a slow client.
+    /// A session can follow 256 other topics, each by its name: `ticker/EURUSD`, `room/lobby`, `$trades/IBM`, `$state/board`. Except for rooms,
+    /// they begin with their present value, and merge updates for a slow client.
     ///
     /// # Errors
     /// `forbidden`, `invalid_topic`, `unknown_symbol`, `too_many_topics`, `too_many_streams`, or the end of the session.
@@ -198,17 +200,17 @@ impl Session {
         let filter = parse_filter(filter)?;
         let client = Arc::clone(&self.client);
         let gateway = &self.client.gateway;
-        let place = client.may_subscribe(&filter).map_err(|reason| denied(reason, filter.as_str()))?;
-        let is_live = !matches!(place, Place::Messages);
+        let permit = client.may_subscribe(&filter).map_err(|reason| denied(reason, filter.as_str()))?;
+        let is_live = permit.is_some();
         if (is_live || filter.levels().starts_with("ticker/")) && (filter.has_wildcard() || filter.group().is_some()) {
             let detail = format!("{}: subscribe to each ticker and room by its name", ShownTopic(filter.as_str()));
             return Err(Error::reported("invalid_topic", detail));
         }
-        if !is_live {
+        let Some(permit) = permit else {
             return gateway.on_node(async move { client.subscribe(filter).await }).await?;
-        }
+        };
         self.followed.check_room(&filter)?;
-        let opening = follow(Arc::clone(&gateway.streams), Arc::clone(&client.principal), filter.clone());
+        let opening = follow(Arc::clone(&gateway.streams), Arc::clone(&client.principal), permit);
         self.followed.insert(filter, gateway.on_node(opening).await??);
         Ok(())
     }
@@ -352,8 +354,8 @@ impl LoggedIn {
         topic.strip_prefix("device/")?.strip_prefix(self.device()?)?.strip_prefix("/commands/")?.parse().ok()
     }
 
-    fn may_subscribe(&self, filter: &Filter) -> Result<Place, Reason> {
-        Topics(&self.gateway.hub.live()).may_subscribe(&self.principal, filter)
+    fn may_subscribe(&self, filter: &Filter) -> Result<Option<ReadPermit>, Reason> {
+        self.gateway.hub.may_subscribe(&self.principal, filter)
     }
 
     /// Checks the right to send on a topic. Returns whether the topic belongs to a user.
@@ -378,7 +380,7 @@ impl LoggedIn {
 
     /// Subscribes to topics of the kind `topic`, which the client may read.
     async fn subscribe(&self, filter: Filter) -> Result<(), Error> {
-        let route = route_of(&self.principal, &filter, &Place::Messages);
+        let route = route_of(&self.principal, &filter, None);
         let subscribed = Subscribed {
             filter,
             qos: Qos::AtLeastOnce,

@@ -2,39 +2,19 @@
 
 use serde::{Deserialize, de::DeserializeOwned};
 use tickwire_proto::v1::{self as pb, subscribe_response::Message};
-use tickwire_pubsub::{Broadcast, Topic};
 
-use crate::{access::topic_names::DerivedTopic, reading::streams::TopicSource};
+use super::DerivedTopic;
 
-/// Whether an event belongs to a derived topic. Rooms cannot be subscribed to over gRPC, so their events do not matter.
-pub(super) fn is_event(event: &str) -> bool {
-    matches!(event, "bar_update" | "bar" | "stats" | "movers" | "active")
-}
-
-/// The message for an event.
-pub(super) fn event(broadcast: &Broadcast) -> Option<pb::SubscribeResponse> {
-    let payload = broadcast.payload.bytes();
-    let message = match &*broadcast.event {
-        "bar_update" => Message::BarUpdate(read::<Bar>(payload)?.into()),
-        "bar" => Message::Bar(read::<Bar>(payload)?.into()),
-        "stats" => Message::Statistics(read::<Statistics>(payload)?.into()),
-        "movers" => Message::Movers(read::<Movers>(payload)?.into()),
-        "active" => Message::Active(read::<Active>(payload)?.into()),
-        _ => return None,
-    };
-    Some(pb::SubscribeResponse { topic: broadcast.topic.to_string(), message: Some(message) })
-}
-
-/// The first message of a topic. `value` is the join reply.
-pub(super) fn snapshot(topic: &Topic, source: &TopicSource, value: &[u8]) -> Option<pb::SubscribeResponse> {
-    let TopicSource::Derived(source) = source else { return None };
-    let message = match source {
-        DerivedTopic::Bars { .. } => Message::Bars(read::<Bars>(value)?.into()),
-        DerivedTopic::Statistics { .. } => Message::Statistics(read::<Statistics>(value)?.into()),
-        DerivedTopic::Movers => Message::Movers(read::<Movers>(value)?.into()),
-        DerivedTopic::Active => Message::Active(read::<Active>(value)?.into()),
-    };
-    Some(pb::SubscribeResponse { topic: topic.to_string(), message: Some(message) })
+/// The message for an event, or without one for the join reply.
+pub(super) fn message(topic: &DerivedTopic, event: Option<&str>, json: &[u8]) -> Option<Message> {
+    Some(match (topic, event) {
+        (DerivedTopic::Bars { .. }, None) => Message::Bars(read::<Bars>(json)?.into()),
+        (DerivedTopic::Bars { .. }, Some("bar_update")) => Message::BarUpdate(read::<Bar>(json)?.into()),
+        (DerivedTopic::Bars { .. }, Some(_)) => Message::Bar(read::<Bar>(json)?.into()),
+        (DerivedTopic::Statistics { .. }, _) => Message::Statistics(read::<Statistics>(json)?.into()),
+        (DerivedTopic::Movers, _) => Message::Movers(read::<Movers>(json)?.into()),
+        (DerivedTopic::Active, _) => Message::Active(read::<Active>(json)?.into()),
+    })
 }
 
 fn read<T: DeserializeOwned>(json: &[u8]) -> Option<T> {

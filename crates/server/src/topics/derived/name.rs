@@ -2,9 +2,11 @@
 
 use tickwire_channels::Pattern;
 use tickwire_market::{
-    Symbol, SymbolError, TICKER_PREFIX,
+    Symbol, SymbolError,
     bars::{BarPrice, Interval, IntervalError},
 };
+
+use crate::access::live::Precedence;
 
 const BARS_PREFIX: &str = "bars:";
 const STATISTICS_PREFIX: &str = "stats:";
@@ -44,15 +46,16 @@ impl DerivedTopicError {
 }
 
 impl DerivedTopic {
-    /// The patterns of the derived topics that a catch-all does not match.
-    pub(crate) fn patterns() -> impl Iterator<Item = Pattern> {
+    /// The patterns that neither a catch-all nor own code can take.
+    pub(crate) fn reserved_patterns() -> impl Iterator<Item = Pattern> {
         let prefixes = [BARS_PREFIX, STATISTICS_PREFIX].map(|prefix| Pattern::Prefix(prefix.into()));
         prefixes.into_iter().chain([Pattern::Exact(MOVERS.into())])
     }
 
-    /// The pattern of `top:active`. Clients of 0.3.0 can use this name for messages, so an entry that matches it keeps it until `trades.topics` is set.
-    pub(crate) fn active_pattern() -> Pattern {
-        Pattern::Exact(ACTIVE.into())
+    /// The patterns of all derived topics.
+    pub(super) fn patterns() -> Vec<(Pattern, Precedence)> {
+        let reserved = Self::reserved_patterns().map(|pattern| (pattern, Precedence::BeforeCatchAll));
+        reserved.chain([(Pattern::Exact(ACTIVE.into()), Precedence::AfterEntries)]).collect()
     }
 
     /// Parses a topic. `None` if it is not a derived one.
@@ -95,12 +98,6 @@ impl DerivedTopic {
             Self::Movers | Self::Active => None,
         }
     }
-
-    /// The ticker topic whose readers may read this topic. Only clients that may read every ticker may read `ticker:*`.
-    pub(crate) fn ticker_topic(&self) -> String {
-        let symbol = self.symbol().map_or("*", Symbol::as_str);
-        format!("{TICKER_PREFIX}{symbol}")
-    }
 }
 
 #[cfg(test)]
@@ -116,7 +113,7 @@ mod tests {
             assert_eq!(topic, DerivedTopic::Bars { symbol: symbol.clone(), interval, price: None });
             let trades = DerivedTopic::parse(&format!("bars:{name}:1m:trade")).unwrap().unwrap();
             assert_eq!(trades, DerivedTopic::Bars { symbol, interval, price: Some(BarPrice::Trade) });
-            assert_eq!(topic.ticker_topic(), format!("ticker:{name}"));
+            assert_eq!(topic.symbol().map(Symbol::as_str), Some(name));
         }
     }
 
@@ -138,6 +135,6 @@ mod tests {
         for topic in ["ticker:EURUSD", "top:", "top:movers:x", "bar:EURUSD:1m", "stats", ""] {
             assert_eq!(DerivedTopic::parse(topic), None, "{topic}");
         }
-        assert_eq!(DerivedTopic::parse("top:movers").unwrap().unwrap().ticker_topic(), "ticker:*");
+        assert_eq!(DerivedTopic::parse("top:movers").unwrap().unwrap().symbol(), None);
     }
 }

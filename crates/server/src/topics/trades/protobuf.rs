@@ -3,17 +3,16 @@
 use serde::Deserialize;
 use tickwire_market::TradeEffect;
 use tickwire_proto::v1::{self as pb, subscribe_response::Message};
-use tickwire_pubsub::Topic;
 
 /// The message for a join reply or an event.
-pub(super) fn message(topic: &Topic, payload: &[u8]) -> Option<pb::SubscribeResponse> {
+pub(super) fn message(payload: &[u8]) -> Option<Message> {
     let Trades { trades, epoch, seq, n } = serde_json::from_slice(payload).ok()?;
     let trade = |Trade { trade, price, size, side, effect, action, ts }| {
         let effect = effect.unwrap_or_else(|| TradeEffect::All.as_str().to_owned());
         pb::Trade { trade, price, size, side, effect, action, ts }
     };
     let trades = pb::Trades { trades: trades.into_iter().map(trade).collect(), epoch, seq, n };
-    Some(pb::SubscribeResponse { topic: topic.to_string(), message: Some(Message::Trades(trades)) })
+    Some(Message::Trades(trades))
 }
 
 #[derive(Deserialize)]

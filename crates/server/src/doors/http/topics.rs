@@ -1,0 +1,68 @@
+//! `GET /v1/topics/{topic}`: the join reply of any topic.
+
+use std::sync::Arc;
+
+use axum::{
+    extract::{Query, State, rejection::QueryRejection},
+    http::{HeaderValue, Method, StatusCode, Uri, header},
+    response::Response,
+};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::{Client, HttpState, PathText, quotes::json_answer};
+use crate::{
+    doors::problem::{self, HttpProblem},
+    reading::{Form, ReadError, Reader},
+};
+
+#[derive(Debug, Deserialize, Serialize)]
+pub(super) struct TopicParams {
+    limit: Option<u64>,
+}
+
+pub(super) async fn read(
+    State(state): State<Arc<HttpState>>,
+    method: Method,
+    uri: Uri,
+    client: Result<Client, HttpProblem>,
+    PathText(name): PathText,
+    params: Result<Query<TopicParams>, QueryRejection>,
+) -> Result<Response, HttpProblem> {
+    if uri.path().trim_end_matches('/').ends_with("/broadcast") {
+        return Err(problem::wrong_method(method, uri).await.header(header::ALLOW, HeaderValue::from_static("POST")));
+    }
+    let Client { principal, address } = client?;
+    let invalid = |message: String| HttpProblem::bad_request("invalid_params", message);
+    let Query(params) = params.map_err(|error| invalid(error.body_text()))?;
+    // Some programs end all paths with a slash. A topic that ends with one has it as `%2F`.
+    let name = if uri.path().ends_with('/') { name.trim_end_matches('/') } else { &name };
+    let live = state.live.load();
+    let permit = state.streams.catalog.permit(&live, Reader::Client(&principal), name).map_err(refusal)?;
+    let params = permit.family().read_params(&serde_json::to_vec(&params).unwrap_or_default()).map_err(invalid)?;
+    live.pass_guard(&principal, address, name).await?;
+    let reply = permit.read(&live, Form::Reply, params).await.map_err(refusal)?;
+    Ok(json_answer(reply.unwrap_or(Bytes::from_static(b"{}"))))
+}
+
+pub(super) fn refusal(error: ReadError) -> HttpProblem {
+    let (code, detail) = (error.code(), error.to_string());
+    match error {
+        ReadError::Denied { cause, .. } => HttpProblem::denied(&cause.into(), detail),
+        ReadError::Guard { cause, .. } => HttpProblem::of_denied(&cause.into(), detail),
+        ReadError::SymbolNotAccepted { .. }
+        | ReadError::Unmatched { .. }
+        | ReadError::Document { .. }
+        | ReadError::WrongName { .. } => HttpProblem::not_found(code, detail),
+        ReadError::NotAtEdge { .. } => super::not_at_edge(detail),
+        ReadError::Unavailable { .. } => {
+            HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, code, "A topic cannot be read at the moment", detail)
+                .header(header::RETRY_AFTER, HeaderValue::from_static("1"))
+        }
+        ReadError::TooManyStreams | ReadError::TooManyStates => {
+            HttpProblem::new(StatusCode::SERVICE_UNAVAILABLE, code, "Too many streams", detail)
+                .header(header::RETRY_AFTER, HeaderValue::from_static("1"))
+        }
+        ReadError::NoTopic | ReadError::TooMany { .. } => HttpProblem::bad_request(code, detail),
+    }
+}

@@ -1,0 +1,239 @@
+//! Finds the family of a topic, and gives readers their permits.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tickwire_market::{Market, Symbol};
+use tickwire_pubsub::Topic;
+
+use super::{
+    Family, Form, Interrupt, OpenRequest, Opening, ReadError, ReadParams, Reader, Subject, error::shown,
+    reader::FORBIDDEN, wait_for,
+};
+use crate::{
+    access::{
+        gate::Gate,
+        live::{FamilyPattern, Route, Snapshot},
+        topic_names::{ALL_TICKERS, CLUSTER_EVENTS, DEVICE_PREFIX, INTERNAL_PREFIX},
+    },
+    auth::Principal,
+    config::ChannelKind,
+};
+
+/// All families of a node.
+#[derive(Debug)]
+pub(crate) struct Catalog {
+    pub(crate) market: Market,
+    pub(crate) entries: EntryFamilies,
+    /// The families that have [patterns](Family::patterns) of their own.
+    pub(crate) named: Vec<Arc<dyn Family>>,
+}
+
+/// The families that serve the kinds of `[[channel]]` entries.
+#[derive(Debug)]
+pub(crate) struct EntryFamilies {
+    pub(crate) tickers: Arc<dyn Family>,
+    pub(crate) states: Arc<dyn Family>,
+    pub(crate) rooms: Arc<dyn Family>,
+    pub(crate) occupancy: Arc<dyn Family>,
+    pub(crate) messages: Arc<dyn Family>,
+}
+
+/// The proof that a reader may read a topic. Only the [`Catalog`] creates one. The guard of the topic has not been asked yet.
+#[derive(Debug, Clone)]
+pub(crate) struct ReadPermit {
+    family: Arc<dyn Family>,
+    name: Topic,
+    alias: Option<Topic>,
+    symbol: Option<Symbol>,
+}
+
+impl Catalog {
+    /// The names of all families, for the table of routes.
+    pub(crate) fn patterns(&self) -> Vec<FamilyPattern> {
+        let of_family = |(family, served): (usize, &Arc<dyn Family>)| {
+            served.patterns().into_iter().map(move |(pattern, precedence)| FamilyPattern {
+                pattern,
+                precedence,
+                family,
+            })
+        };
+        self.named.iter().enumerate().flat_map(of_family).collect()
+    }
+
+    /// # Errors
+    /// If there is no such topic, or the reader has no right to it.
+    pub(crate) fn permit(&self, live: &Snapshot, reader: Reader<'_>, name: &str) -> Result<ReadPermit, ReadError> {
+        let route = live.route_of(name).ok_or_else(|| ReadError::unmatched(name))?;
+        self.permit_on(live, route, reader, name)
+    }
+
+    /// The same for a door that knows the route.
+    pub(crate) fn permit_on(
+        &self,
+        live: &Snapshot,
+        route: Route,
+        reader: Reader<'_>,
+        name: &str,
+    ) -> Result<ReadPermit, ReadError> {
+        let permit = self.permit_any_symbol(live, route, reader, name)?;
+        self.check_symbol(&permit)?;
+        Ok(permit)
+    }
+
+    /// The same for a device. The session of a device keeps a subscription to any symbol, so call [`check_symbol`](Self::check_symbol) later.
+    pub(crate) fn permit_device(
+        &self,
+        live: &Snapshot,
+        route: Route,
+        device: &Principal,
+        name: &str,
+    ) -> Result<ReadPermit, ReadError> {
+        let mut permit = self.permit_any_symbol(live, route, Reader::Client(device), name)?;
+        if let Route::Family(_) = route {
+            let is_ticker = |topic: &str| live.channel_of(topic).is_some_and(|it| it.rule.kind == ChannelKind::Ticker);
+            if permit.symbol.as_ref().is_some_and(|symbol| !is_ticker(&symbol.ticker_topic())) {
+                return Err(ReadError::unmatched(name));
+            }
+            // A catch-all can give the plain name to other clients, which lack the right.
+            let alias = format!("{INTERNAL_PREFIX}{INTERNAL_PREFIX}{DEVICE_PREFIX}{name}");
+            permit.alias = Some(Topic::new(&alias).map_err(|_| ReadError::unmatched(name))?);
+        }
+        Ok(permit)
+    }
+
+    /// The ticker of a symbol for a part of the server, which needs no entry for it.
+    pub(crate) fn permit_ticker(&self, symbol: &Symbol) -> ReadPermit {
+        ReadPermit {
+            family: Arc::clone(&self.entries.tickers),
+            name: symbol.ticker_topic(),
+            alias: None,
+            symbol: Some(symbol.clone()),
+        }
+    }
+
+    /// Checks that the market accepts the symbol of a topic.
+    pub(crate) fn check_symbol(&self, ReadPermit { name, symbol, .. }: &ReadPermit) -> Result<(), ReadError> {
+        let Some(symbol) = symbol else { return Ok(()) };
+        if !self.market.config().symbols.take(symbol) {
+            return Err(ReadError::SymbolNotAccepted { topic: shown(name) });
+        }
+        self.market.check_symbol(symbol).map_err(|cause| ReadError::unknown_symbol(name, cause))
+    }
+
+    /// Checks only the right. Unlike a permit, this also covers documents and own channels, which have no family.
+    pub(crate) fn check_right(
+        &self,
+        live: &Snapshot,
+        route: Route,
+        reader: Reader<'_>,
+        name: &str,
+    ) -> Result<(), ReadError> {
+        let checked = match (route, reader) {
+            (Route::Channel(index), _) => reader.check_entry(live, &live.channels[index], name),
+            (Route::Family(index), _) => match self.named[index].resolve(name)? {
+                Subject::Itself => reader.check_name(live, name),
+                Subject::Symbol(symbol) => return self.check_ticker(live, reader, &symbol.ticker_topic(), name),
+                Subject::AllSymbols => return self.check_ticker(live, reader, ALL_TICKERS, name),
+            },
+            (Route::Own(index), Reader::Client(client)) => {
+                Gate::new(&live.own_channels[index]).check_join(client, name)
+            }
+            (Route::Operators, Reader::Client(client)) if name == CLUSTER_EVENTS => client.may_administer(),
+            (Route::Operators, Reader::Client(client)) => client.may_use_devices(),
+            (Route::Own(_) | Route::Operators, Reader::Site(_)) => Err(FORBIDDEN),
+            (Route::Own(_) | Route::Operators, Reader::Server) => Ok(()),
+            (Route::NotAtEdge, _) => return Err(ReadError::NotAtEdge { topic: shown(name) }),
+            (Route::Occupancy | Route::Internal, _) => return Err(ReadError::unmatched(name)),
+        };
+        checked.map_err(|cause| ReadError::Denied { topic: shown(name), cause })
+    }
+
+    /// The refusal names the ticker, because the reader lacks the right to that topic.
+    fn check_ticker(&self, live: &Snapshot, reader: Reader<'_>, ticker: &str, name: &str) -> Result<(), ReadError> {
+        match live.route_of(ticker) {
+            Some(route @ (Route::Channel(_) | Route::Own(_))) => self.check_right(live, route, reader, ticker),
+            _ => Err(ReadError::unmatched(name)),
+        }
+    }
+
+    fn permit_any_symbol(
+        &self,
+        live: &Snapshot,
+        route: Route,
+        reader: Reader<'_>,
+        name: &str,
+    ) -> Result<ReadPermit, ReadError> {
+        if let Route::Own(_) = route {
+            return Err(ReadError::unmatched(name));
+        }
+        self.check_right(live, route, reader, name)?;
+        let family = self.family_of(live, route).ok_or_else(|| ReadError::Document { topic: shown(name) })?;
+        let symbol = match family.resolve(name)? {
+            Subject::Symbol(symbol) => Some(symbol),
+            Subject::Itself | Subject::AllSymbols => None,
+        };
+        let name = Topic::new(name).map_err(|_| ReadError::unmatched(name))?;
+        Ok(ReadPermit { family: Arc::clone(family), name, alias: None, symbol })
+    }
+
+    fn family_of(&self, live: &Snapshot, route: Route) -> Option<&Arc<dyn Family>> {
+        let EntryFamilies { tickers, states, rooms, occupancy, messages } = &self.entries;
+        match route {
+            Route::Channel(index) => match live.channels[index].rule.kind {
+                ChannelKind::Ticker => Some(tickers),
+                ChannelKind::State(_) => Some(states),
+                ChannelKind::Room { .. } => Some(rooms),
+                ChannelKind::Occupancy => Some(occupancy),
+                ChannelKind::Topic { .. } => Some(messages),
+                ChannelKind::Doc(_) => None,
+            },
+            Route::Family(index) => Some(&self.named[index]),
+            Route::Operators => Some(rooms),
+            Route::Own(_) | Route::Occupancy | Route::Internal | Route::NotAtEdge => None,
+        }
+    }
+}
+
+impl ReadPermit {
+    pub(crate) fn family(&self) -> &Arc<dyn Family> {
+        &self.family
+    }
+
+    /// The topic as Phoenix clients write it.
+    pub(crate) fn name(&self) -> &Topic {
+        &self.name
+    }
+
+    /// The topic of this node that carries the messages. For devices it can differ from the name.
+    pub(crate) fn topic(&self) -> &Topic {
+        self.alias.as_ref().unwrap_or(&self.name)
+    }
+
+    /// The symbol that the family has found in the name.
+    pub(crate) fn symbol(&self) -> Option<&Symbol> {
+        self.symbol.as_ref()
+    }
+
+    /// Reads the first value. Subscribe to the [topic](Self::topic) first, so that no message falls between the two.
+    pub(crate) fn open(
+        &self,
+        live: &Snapshot,
+        form: Form,
+        params: ReadParams,
+        new_interrupt: &(dyn Fn() -> Interrupt + Sync),
+    ) -> Opening {
+        self.family.open(OpenRequest { live, permit: self, form, params, new_interrupt })
+    }
+
+    /// Reads only the first value.
+    pub(crate) async fn read(
+        &self,
+        live: &Snapshot,
+        form: Form,
+        params: ReadParams,
+    ) -> Result<Option<Bytes>, ReadError> {
+        let opening = self.open(live, form, params, &|| Box::new(|| ()));
+        Ok(wait_for(&self.name, opening.wait()).await?.first)
+    }
+}

@@ -1,0 +1,131 @@
+//! The interface of a kind of topic.
+
+use std::{fmt, time::Duration};
+
+use bytes::Bytes;
+use tickwire_market::{Answer, Status, Symbol};
+use tickwire_pubsub::{Broadcast, Class, Pattern, Role, Stamp, Topic};
+
+use super::{ReadError, ReadParams, ReadPermit, wire::GrpcMessage};
+use crate::access::live::{Precedence, Snapshot};
+
+/// How long a door without a time limit of its own waits for a first value.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// All topics of one kind. The methods run on the threads of sockets, so they must not block.
+pub(crate) trait Family: fmt::Debug + Send + Sync {
+    /// The names that the family serves without a `[[channel]]` entry.
+    fn patterns(&self) -> Vec<(Pattern, Precedence)> {
+        Vec::new()
+    }
+
+    /// Parses a name.
+    fn resolve(&self, _name: &str) -> Result<Subject, ReadError> {
+        Ok(Subject::Itself)
+    }
+
+    /// Reads the parameters of a join. The error is a message for the client.
+    fn read_params(&self, json: &[u8]) -> Result<ReadParams, String> {
+        ReadParams::read(json)
+    }
+
+    /// Reads the first value. Until the hold is dropped, the family publishes the later messages on [`ReadPermit::topic`].
+    fn open(&self, request: OpenRequest<'_>) -> Opening;
+
+    fn updates(&self) -> Updates {
+        Updates::Changes
+    }
+
+    /// An event, or without one the first value, as a typed message of gRPC. After `None`, the client gets the JSON.
+    fn to_protobuf(&self, _name: &str, _event: Option<&str>, _json: &Bytes) -> Option<GrpcMessage> {
+        None
+    }
+}
+
+/// The thing that a topic is about. It decides which right a reader needs.
+#[derive(Debug)]
+pub(crate) enum Subject {
+    /// The right to the topic itself.
+    Itself,
+    /// The right to the ticker of this symbol.
+    Symbol(Symbol),
+    /// The right to all tickers.
+    AllSymbols,
+}
+
+/// How the messages of a topic relate to each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Updates {
+    /// Each one replaces the earlier ones.
+    Quotes,
+    /// The reader needs all of them, but a new first value makes up for missed ones.
+    Changes,
+    /// A new first value lacks missed ones, so a returning reader must name its position.
+    Log,
+}
+
+/// The first value that a door needs. Most families return the join reply for all forms.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Form {
+    /// The reply to a join or to an HTTP request.
+    Reply,
+    /// The first event of an event stream or of a gRPC subscription.
+    Stream,
+    /// The first message of a device that waits for it.
+    Observation,
+    /// The retained message of a device whose subscription is confirmed already.
+    Retained,
+    /// The answer to a single read of a device.
+    Value,
+}
+
+/// Tells a reader that messages may be missing, so that it opens the topic again.
+pub(crate) type Interrupt = Box<dyn Fn() + Send + Sync>;
+
+/// Dropping it ends the interest of a reader.
+pub(crate) type Hold = Box<dyn fmt::Debug + Send + Sync>;
+
+/// A reader that is subscribed to its topic, and needs the first value.
+pub(crate) struct OpenRequest<'a> {
+    pub(crate) live: &'a Snapshot,
+    pub(crate) permit: &'a ReadPermit,
+    pub(crate) form: Form,
+    pub(crate) params: ReadParams,
+    /// Few families need an interrupt, so it is created on demand.
+    pub(crate) new_interrupt: &'a (dyn Fn() -> Interrupt + Sync),
+}
+
+/// The beginning of a topic for one reader.
+#[derive(Debug, Default)]
+pub(crate) struct Opened {
+    /// For [`Form::Reply`] and [`Form::Stream`], it is a JSON object.
+    pub(crate) first: Option<Bytes>,
+    /// The first value contains the messages up to this position.
+    pub(crate) floor: Option<Stamp>,
+    /// `None` means that the value is live.
+    pub(crate) status: Option<Status>,
+    pub(crate) hold: Option<Hold>,
+}
+
+impl Opened {
+    pub(crate) fn new(first: Bytes, floor: Stamp, hold: impl fmt::Debug + Send + Sync + 'static) -> Self {
+        Self { first: Some(first), floor: Some(floor), status: None, hold: Some(Box::new(hold)) }
+    }
+}
+
+/// The result of [`Family::open`].
+pub(crate) type Opening = Answer<Result<Opened, ReadError>>;
+
+/// Waits for a first value for a limited time.
+pub(crate) async fn wait_for<T>(
+    topic: &Topic,
+    opening: impl Future<Output = Result<T, ReadError>>,
+) -> Result<T, ReadError> {
+    let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await;
+    opened.unwrap_or_else(|_| Err(ReadError::unavailable(topic, "busy", "the topic cannot be read yet")))
+}
+
+/// Whether a message is the update of a ticker. Doors encode these on a shorter way.
+pub(crate) fn is_quote(message: &Broadcast) -> bool {
+    message.class == Class::Latest(Role::Update) && message.merges.is_none() && &*message.event == "update"
+}

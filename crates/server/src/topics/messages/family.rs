@@ -1,0 +1,38 @@
+//! The family of the kind `topic`, for clients that only read. Devices get these messages from the broker.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use bytes::Bytes;
+use tickwire_broker::Broker;
+use tickwire_market::Answer;
+use tickwire_pubsub::Payload;
+
+use super::{channel::to_payload, topic_of};
+use crate::reading::{Family, Form, OpenRequest, Opened, Opening};
+
+/// The broker needs the families to check subscriptions, so this family gets the broker later.
+#[derive(Debug, Default)]
+pub(crate) struct MessagesFamily(OnceLock<Weak<Broker>>);
+
+impl MessagesFamily {
+    pub(crate) fn read_from(&self, broker: &Arc<Broker>) {
+        self.0.get_or_init(|| Arc::downgrade(broker));
+    }
+
+    fn retained(&self, name: &str) -> Option<Bytes> {
+        let broker = self.0.get()?.upgrade()?;
+        let message = broker.retained_on(&topic_of(name)).filter(|message| !message.is_expired(broker.after(0)))?;
+        Some(match to_payload(&message.payload) {
+            Payload::Json(json) => [b"{\"retained\":", &*json, b"}"].concat().into(),
+            Payload::Binary(bytes) => format!("{{\"retained_base64\":\"{}\"}}", STANDARD.encode(bytes)).into(),
+        })
+    }
+}
+
+impl Family for MessagesFamily {
+    fn open(&self, OpenRequest { permit, form, .. }: OpenRequest<'_>) -> Opening {
+        let first = if form == Form::Reply { self.retained(permit.name()) } else { None };
+        Answer::Ready(Ok(Opened { first, ..Opened::default() }))
+    }
+}
