@@ -1,4 +1,4 @@
-//! The messages of followed topics on the line. `docs/edge.md` describes the bytes.
+//! The messages of followed topics on the line. `proto/tickwire/mesh/v1/README.md` describes the bytes.
 
 use std::time::Duration;
 

@@ -13,7 +13,10 @@ use tickwire_pubsub::{Pattern, Payload};
 use tokio::sync::watch;
 
 use self::routes::Routes;
-pub(crate) use self::routes::{FamilyPattern, Precedence, Route};
+pub(crate) use self::{
+    core_rules::rooms_in,
+    routes::{FamilyPattern, Precedence, Route},
+};
 use crate::{
     access::{
         gate::{Denied, Gate},
@@ -188,6 +191,7 @@ impl Snapshot {
             | Route::Occupancy
             | Route::Operators
             | Route::Internal
+            | Route::CoreRoom(_)
             | Route::NotAtEdge => None,
         }
     }
@@ -203,7 +207,7 @@ impl Snapshot {
                 let catch_all = self.channels.iter().find(|setting| setting.rule.pattern.matches(topic));
                 catch_all.filter(|setting| matches!(setting.rule.kind, ChannelKind::Topic { .. }))
             }
-            Route::Own(_) | Route::Operators | Route::Internal | Route::NotAtEdge => None,
+            Route::Own(_) | Route::Operators | Route::Internal | Route::CoreRoom(_) | Route::NotAtEdge => None,
         }
     }
 
@@ -240,7 +244,12 @@ impl Snapshot {
         match self.routes.find(topic)? {
             Route::Channel(index) => self.channels[index].room.as_ref(),
             Route::Operators => Some(&self.events),
-            Route::Own(_) | Route::Family(_) | Route::Occupancy | Route::Internal | Route::NotAtEdge => None,
+            Route::Own(_)
+            | Route::Family(_)
+            | Route::Occupancy
+            | Route::Internal
+            | Route::CoreRoom(_)
+            | Route::NotAtEdge => None,
         }
     }
 

@@ -23,7 +23,11 @@ use tickwire_store::StoreConfig;
 use tickwire_workers::{Protocol, WorkerHandle};
 use tokio::runtime::Handle;
 
-use super::{Addresses, App, DevelopmentKey, Node, channels::ChannelParts};
+use super::{
+    Addresses, App, DevelopmentKey, Node,
+    channels::ChannelParts,
+    families::{FAMILIES, FamilyParts, NewFamily},
+};
 use crate::{
     access::{
         admission::ConnectionLimiter,
@@ -46,7 +50,7 @@ use crate::{
         own::{Own, OwnGateway, OwnParts, OwnPort, Program, QuoteTap},
         singletons::Singletons,
     },
-    reading::{Catalog, EntryFamilies, Family, streams::StreamRegistry},
+    reading::streams::StreamRegistry,
     runtime::{
         cluster::{ClusterMode, Formation, SimulatedCluster, SimulatedNode, secrets},
         compute::Compute,
@@ -64,15 +68,12 @@ use crate::{
         persistence::{BarRows, Persistence, RoomRows, SharedRows},
     },
     topics::{
-        derived::{AbsentNodes, DerivedFamily, DerivedSource, DerivedTopics},
+        derived::{AbsentNodes, DerivedSource, DerivedTopics},
         doc::Documents,
         messages::{BrokerRows, Hub, HubParts, MessagesFamily},
-        occupancy::OccupancyFamily,
         quotes::Quotes,
-        room::{RoomFamily, Rooms},
-        state::{StateFamily, States},
-        ticker::TickerFamily,
-        trades::TradesFamily,
+        room::Rooms,
+        state::States,
     },
 };
 
@@ -128,11 +129,16 @@ impl App {
             Some(cluster) => ClusterMode::Simulated(SimulatedNode::new(&cluster.0, &id)),
             None => ClusterMode::bind(&config, &id).await?,
         };
-        Self::build_in(mode, config, Arc::new(program))
+        Self::build_in(mode, config, Arc::new(program), FAMILIES)
     }
 
     /// Builds a node that runs alone or in this cluster.
-    pub(crate) fn build_in(mode: ClusterMode, config: Config, program: Arc<Program>) -> Result<Self, BuildError> {
+    pub(crate) fn build_in(
+        mode: ClusterMode,
+        config: Config,
+        program: Arc<Program>,
+        families: &[NewFamily],
+    ) -> Result<Self, BuildError> {
         describe_metrics();
         let bind = |kind: PortKind, address| listener::bind(kind.setting(), address);
         let http = bind(PortKind::Http, config.listen.http)?;
@@ -164,7 +170,8 @@ impl App {
         };
         let development_key = DevelopmentKey::create(&config, &addresses);
         let root = Tasks::new();
-        let node = Arc::new(Node::build(mode, config, program, addresses.admin, development_key.key(), &root)?);
+        let node =
+            Arc::new(Node::build(mode, config, program, families, addresses.admin, development_key.key(), &root)?);
         node.close_streams_on_drain();
         let limits = &node.live.load().config.limits;
         let parts = PortParts {
@@ -209,6 +216,7 @@ impl Node {
         mode: ClusterMode,
         config: Config,
         program: Arc<Program>,
+        families: &[NewFamily],
         admin: std::net::SocketAddr,
         development_key: Option<&DevKey>,
         root: &Tasks,
@@ -265,16 +273,18 @@ impl Node {
         let scripts = Arc::new(Scripts::new(config.logic()));
         let derived = DerivedTopics::new(pubsub.clone(), peers.local());
         let messages = Arc::<MessagesFamily>::default();
-        let entries = EntryFamilies {
-            tickers: Arc::new(TickerFamily(market.clone())),
-            states: Arc::new(StateFamily(Arc::clone(&states))),
-            rooms: Arc::new(RoomFamily { rooms: Arc::clone(&rooms), is_single_node: peers.is_single_node() }),
-            occupancy: Arc::new(OccupancyFamily(presence.clone())),
-            messages: Arc::clone(&messages) as _,
+        let parts = FamilyParts {
+            pubsub: pubsub.clone(),
+            peers: peers.clone(),
+            market: market.clone(),
+            derived: Arc::clone(&derived),
+            rooms: Arc::clone(&rooms),
+            states: Arc::clone(&states),
+            presence: presence.clone(),
+            messages: Arc::clone(&messages),
+            site: site.clone(),
         };
-        let named: Vec<Arc<dyn Family>> =
-            vec![Arc::new(TradesFamily(market.clone())), Arc::new(DerivedFamily(Arc::clone(&derived)))];
-        let catalog = Arc::new(Catalog { market: market.clone(), entries, named });
+        let catalog = Arc::new(parts.catalog(families));
         let fixed = FixedParts {
             own_patterns: program.patterns(),
             families: catalog.patterns(),
@@ -285,7 +295,7 @@ impl Node {
         let parts = HubParts {
             catalog: Arc::clone(&catalog),
             live: live.clone(),
-            pubsub: pubsub.clone(),
+            pubsub: parts.pubsub,
             market: market.clone(),
             rooms: Arc::clone(&rooms),
             peers: peers.clone(),
@@ -424,6 +434,7 @@ impl Node {
         let derived_source = Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone(), absent_nodes));
         rooms.wait_for(Arc::clone(&formation));
         let site_links = SiteLinks::new(LinkParts {
+            streams: Arc::clone(&streams),
             formation: Arc::clone(&formation),
             hub: Arc::clone(&mqtt.hub),
             bars: Arc::clone(&bar_reader),

@@ -10,6 +10,7 @@ mod deadline;
 mod development_key;
 mod drain;
 mod edge;
+pub(crate) mod families;
 mod housekeeping;
 mod inbound;
 mod join;

@@ -87,7 +87,7 @@ pub(crate) fn topic_message(hub: &Hub, name: &str, payload: &[u8]) -> Result<Mes
 /// A topic takes no messages from the server.
 pub(crate) fn unmatched(live: &Snapshot, name: &str) -> EffectError {
     let name_shown = truncated(name);
-    if live.route_of(name) == Some(Route::NotAtEdge) {
+    if matches!(live.route_of(name), Some(Route::CoreRoom(_) | Route::NotAtEdge)) {
         return EffectError::new("not_at_edge", format!("{name_shown:?} is not served by an edge node"));
     }
     let expected = "expected a room, or a topic of MQTT outside of user: and device:";

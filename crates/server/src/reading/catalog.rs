@@ -2,12 +2,11 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use tickwire_market::{Market, Symbol};
 use tickwire_pubsub::Topic;
 
 use super::{
-    Family, Form, Interrupt, OpenRequest, Opening, ReadError, ReadParams, Reader, Subject, error::shown,
+    Family, Form, Interrupt, OpenRequest, Opened, Opening, ReadError, ReadParams, Reader, Subject, error::shown,
     reader::FORBIDDEN, wait_for,
 };
 use crate::{
@@ -35,6 +34,8 @@ pub(crate) struct EntryFamilies {
     pub(crate) tickers: Arc<dyn Family>,
     pub(crate) states: Arc<dyn Family>,
     pub(crate) rooms: Arc<dyn Family>,
+    /// The rooms of operators. Unlike other rooms, they are local at a site.
+    pub(crate) events: Arc<dyn Family>,
     pub(crate) occupancy: Arc<dyn Family>,
     pub(crate) messages: Arc<dyn Family>,
 }
@@ -130,7 +131,9 @@ impl Catalog {
         name: &str,
     ) -> Result<(), ReadError> {
         let checked = match (route, reader) {
-            (Route::Channel(index), _) => reader.check_entry(live, &live.channels[index], name),
+            (Route::Channel(index) | Route::CoreRoom(index), _) => {
+                reader.check_entry(live, &live.channels[index], name)
+            }
             (Route::Family(index), _) => match self.named[index].resolve(name)? {
                 Subject::Itself => reader.check_name(live, name),
                 Subject::Symbol(symbol) => return self.check_ticker(live, reader, &symbol.ticker_topic(), name),
@@ -178,7 +181,7 @@ impl Catalog {
     }
 
     fn family_of(&self, live: &Snapshot, route: Route) -> Option<&Arc<dyn Family>> {
-        let EntryFamilies { tickers, states, rooms, occupancy, messages } = &self.entries;
+        let EntryFamilies { tickers, states, rooms, events, occupancy, messages } = &self.entries;
         match route {
             Route::Channel(index) => match live.channels[index].rule.kind {
                 ChannelKind::Ticker => Some(tickers),
@@ -189,7 +192,8 @@ impl Catalog {
                 ChannelKind::Doc(_) => None,
             },
             Route::Family(index) => Some(&self.named[index]),
-            Route::Operators => Some(rooms),
+            Route::CoreRoom(_) => Some(rooms),
+            Route::Operators => Some(events),
             Route::Own(_) | Route::Occupancy | Route::Internal | Route::NotAtEdge => None,
         }
     }
@@ -215,6 +219,11 @@ impl ReadPermit {
         self.symbol.as_ref()
     }
 
+    /// Checks a limit that has not come as JSON. The error is a message for the client.
+    pub(crate) fn params_with(&self, limit: Option<u64>) -> Result<ReadParams, String> {
+        self.family.read_params(serde_json::json!({ "limit": limit }).to_string().as_bytes())
+    }
+
     /// Reads the first value. Subscribe to the [topic](Self::topic) first, so that no message falls between the two.
     pub(crate) fn open(
         &self,
@@ -226,14 +235,9 @@ impl ReadPermit {
         self.family.open(OpenRequest { live, permit: self, form, params, new_interrupt })
     }
 
-    /// Reads only the first value.
-    pub(crate) async fn read(
-        &self,
-        live: &Snapshot,
-        form: Form,
-        params: ReadParams,
-    ) -> Result<Option<Bytes>, ReadError> {
+    /// Reads the first value without a subscription.
+    pub(crate) async fn read(&self, live: &Snapshot, form: Form, params: ReadParams) -> Result<Opened, ReadError> {
         let opening = self.open(live, form, params, &|| Box::new(|| ()));
-        Ok(wait_for(&self.name, opening.wait()).await?.first)
+        wait_for(&self.name, opening.wait()).await
     }
 }

@@ -36,6 +36,11 @@ pub(crate) trait Family: fmt::Debug + Send + Sync {
         Updates::Changes
     }
 
+    /// Whether [`open`](Self::open) works at an edge node, from copies that the family keeps there. Otherwise the core opens the topic for the site.
+    fn has_copies_at_sites(&self) -> bool {
+        false
+    }
+
     /// An event, or without one the first value, as a typed message of gRPC. After `None`, the client gets the JSON.
     fn to_protobuf(&self, _name: &str, _event: Option<&str>, _json: &Bytes) -> Option<GrpcMessage> {
         None

@@ -3,7 +3,7 @@
 use tickwire_market::Symbol;
 
 use crate::{
-    access::live::{ChannelSetting, Snapshot},
+    access::live::{ChannelSetting, Snapshot, rooms_in},
     auth::{AuthError, MissingPermission, Principal},
     config::{Access, ChannelKind, edge::is_listed},
 };
@@ -31,7 +31,13 @@ impl Reader<'_> {
                 if is_private && !client.is_server() { Err(FORBIDDEN) } else { Ok(()) }
             }
             Self::Site(_) if entry.rule.kind == ChannelKind::Ticker => self.check_name(live, topic),
-            Self::Site(_) => Err(FORBIDDEN),
+            Self::Site(site) => {
+                let is_room = matches!(entry.rule.kind, ChannelKind::Room { .. } | ChannelKind::Occupancy);
+                let is_open = entry.guard.is_none() && entry.rule.join != Access::Nobody;
+                let is_named =
+                    live.sites.get(site).is_some_and(|key| rooms_in(&key.allow).any(|room| room.matches(topic)));
+                if is_room && is_open && is_named { Ok(()) } else { Err(FORBIDDEN) }
+            }
             Self::Server => Ok(()),
         }
     }

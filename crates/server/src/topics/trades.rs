@@ -55,6 +55,10 @@ impl Family for TradesFamily {
         Updates::Log
     }
 
+    fn has_copies_at_sites(&self) -> bool {
+        true
+    }
+
     fn to_protobuf(&self, _: &str, _: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
         protobuf::message(json)
     }

@@ -15,6 +15,15 @@ use crate::config::{
 /// The kind of the channels of own code.
 const OWN: &str = "app";
 
+/// The kind of the rooms that a site reads from the core. The core applies their real settings.
+const CORE_ROOM: ChannelKind =
+    ChannelKind::Room { broadcast: Vec::new(), echo: Vec::new(), history: 0, history_keep: Duration::ZERO };
+
+/// The patterns in the list `allow` of a site that apply to rooms. A bare `*` does not, because rooms can be private conversations.
+pub(crate) fn rooms_in(allow: &[Pattern]) -> impl Iterator<Item = &Pattern> {
+    allow.iter().filter(|pattern| **pattern != Pattern::all())
+}
+
 impl Snapshot {
     /// Whether this is an edge node whose key may not read a topic.
     pub(crate) fn is_closed_to_site(&self, topic: &str) -> bool {
@@ -121,6 +130,10 @@ pub(super) fn channels(config: &Config, core: &Rules) -> Vec<(ChannelRule, Optio
                 let allowed = core.allow.iter().filter_map(|allowed| common(&rule.pattern, allowed));
                 entries.extend(allowed.map(|pattern| (ChannelRule { pattern, ..rule.clone() }, guard.clone())));
                 rule.join = Access::Nobody;
+            }
+            if matches!(&*channel.kind, "room" | "occupancy") && guard.is_none() {
+                let named = rooms_in(&core.allow).filter_map(|allowed| common(&rule.pattern, allowed));
+                entries.extend(named.map(|pattern| (ChannelRule { pattern, kind: CORE_ROOM, ..rule.clone() }, None)));
             }
             entries.push((rule, guard.clone()));
         }

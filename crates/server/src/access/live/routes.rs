@@ -23,7 +23,9 @@ pub(crate) enum Route {
     Operators,
     /// Messages of the server that no client may read or send.
     Internal,
-    /// Rooms, documents and occupancy at an edge node.
+    /// At an edge node, the entry with this index, whose rooms clients can only read.
+    CoreRoom(usize),
+    /// All other rooms, documents and occupancy at an edge node.
     NotAtEdge,
 }
 
@@ -61,7 +63,7 @@ impl Routes {
         )
     }
 
-    /// The routes of an edge node, which serves only tickers, states and the messages of devices.
+    /// The routes of an edge node.
     pub(super) fn at_edge(
         channels: &[ChannelRule],
         families: &[FamilyPattern],
@@ -71,13 +73,11 @@ impl Routes {
     ) -> Self {
         let mut routes = Self::of(channels, families, own, absent, trades);
         for (_, route) in &mut routes.0 {
-            if let Route::Channel(index) = *route
-                && !matches!(
-                    channels[index].kind,
-                    ChannelKind::Ticker | ChannelKind::State(_) | ChannelKind::Topic { .. }
-                )
-            {
-                *route = Route::NotAtEdge;
+            let Route::Channel(index) = *route else { continue };
+            match channels[index].kind {
+                ChannelKind::Ticker | ChannelKind::State(_) | ChannelKind::Topic { .. } => {}
+                ChannelKind::Room { .. } => *route = Route::CoreRoom(index),
+                ChannelKind::Doc(_) | ChannelKind::Occupancy => *route = Route::NotAtEdge,
             }
         }
         routes

@@ -24,7 +24,10 @@ use super::*;
 use crate::{
     access::disconnect::SocketSelector,
     doors::{
-        edge::wire::SiteRequest,
+        edge::{
+            relay::wire::{LeaveTopic, OpenTopic, TopicMessages},
+            wire::SiteRequest,
+        },
         http::longpoll::wire::{Poll, PollLeft, PollPublish},
     },
     operate::{observe::ViewQuery, rewind::Rewind},
@@ -277,6 +280,29 @@ fn site_exchanges() -> Vec<Exchange> {
     ]
 }
 
+fn relay_exchanges() -> Vec<Exchange> {
+    let open = pb::ServerOpenTopic {
+        id: 1,
+        topic: "room:a".into(),
+        form: 3,
+        limit: Some(0),
+        since_epoch: "e".into(),
+        since_seq: 2,
+    };
+    let opened = |first, refusal: &str| {
+        let opened = pb::ServerTopicOpened { first, floor: None, refusal: refusal.into() };
+        Exchange(Lane::Bulk, Asked::OpenTopic(open.clone()), Answered::TopicOpened(opened))
+    };
+    let messages = pb::ServerTopicMessages { id: 1, messages: vec![pb::Broadcast::default()], ended: true };
+    let told = |request| Exchange(Lane::Bulk, request, Answered::Done(pb::ServerDone {}));
+    vec![
+        opened(Some("{}".into()), ""),
+        opened(None, "forbidden"),
+        told(Asked::LeaveTopic(pb::ServerLeaveTopic { id: 1 })),
+        told(Asked::TopicMessages(messages)),
+    ]
+}
+
 fn start_exchanges() -> Vec<Exchange> {
     let progress = pb::ServerProgress { started: true, formed: false };
     let losses = vec![pb::folder_register::Loss { returned: 7, lacked: 6 }];
@@ -311,6 +337,7 @@ fn exchanges() -> impl Iterator<Item = Exchange> {
         rewind_exchanges,
         own_exchanges,
         site_exchanges,
+        relay_exchanges,
         start_exchanges,
     ]
     .into_iter()
@@ -324,7 +351,10 @@ fn messages_have_the_bytes_of_the_generated_types() {
         match exchange.1 {
             Asked::Load(_) => exchange.check::<ReadLoad>(),
             Asked::Disconnect(_) => exchange.check::<SocketSelector>(),
-            Asked::Disconnects(_) | Asked::OpenTopic(_) | Asked::LeaveTopic(_) | Asked::TopicMessages(_) => {}
+            Asked::Disconnects(_) => {}
+            Asked::OpenTopic(_) => exchange.check::<OpenTopic>(),
+            Asked::LeaveTopic(_) => exchange.check::<LeaveTopic>(),
+            Asked::TopicMessages(_) => exchange.check::<TopicMessages>(),
             Asked::Refresh(_) => exchange.check::<Refresh>(),
             Asked::ClaimKey(_) => exchange.check::<ClaimKey>(),
             Asked::Poll(_) => exchange.check::<Poll>(),

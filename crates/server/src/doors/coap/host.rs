@@ -271,9 +271,11 @@ impl Host for CoapHost {
         let live = self.hub.live();
         Box::pin(async move {
             let Some(permit) = permit?.filter(|permit| catalog.check_symbol(permit).is_ok()) else { return Ok(None) };
-            permit.read(&live, Form::Value, ReadParams::default()).await.map_err(|error| match error {
-                ReadError::Unavailable { cause, .. } => RefusalKind::Busy.because(cause),
-                other => not_followed(other),
+            permit.read(&live, Form::Value, ReadParams::default()).await.map(|opened| opened.first).map_err(|error| {
+                match error {
+                    ReadError::Unavailable { cause, .. } => RefusalKind::Busy.because(cause),
+                    other => not_followed(other),
+                }
             })
         })
     }

@@ -7,11 +7,21 @@ use futures_util::future::BoxFuture;
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_edge::Call;
-use tickwire_pubsub::RequestError;
+use tickwire_pubsub::{
+    RequestError,
+    requests::{Request, encode_request},
+};
 use tokio::sync::oneshot;
 
 /// The most requests that are under way in one direction.
 pub(super) const CALLS_MAX: usize = 1_024;
+
+/// The number of a call whose answer nobody awaits.
+pub(super) const UNANSWERED: u64 = 0;
+
+pub(super) fn unanswered(request: &impl Request) -> Call {
+    Call { number: UNANSWERED, is_for_trades: false, body: encode_request(request) }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Calls(Mutex<Waiting>);

@@ -5,6 +5,7 @@
 mod calls;
 mod links;
 pub(crate) mod metrics;
+pub(crate) mod relay;
 mod site;
 pub(crate) mod wire;
 

@@ -8,7 +8,7 @@ use axum::{
     response::Response,
 };
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::{Client, HttpState, PathText, quotes::json_answer};
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
     reading::{Form, ReadError, Reader},
 };
 
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Deserialize)]
 pub(super) struct TopicParams {
     limit: Option<u64>,
 }
@@ -39,9 +39,9 @@ pub(super) async fn read(
     let name = if uri.path().ends_with('/') { name.trim_end_matches('/') } else { &name };
     let live = state.live.load();
     let permit = state.streams.catalog.permit(&live, Reader::Client(&principal), name).map_err(refusal)?;
-    let params = permit.family().read_params(&serde_json::to_vec(&params).unwrap_or_default()).map_err(invalid)?;
+    let params = permit.params_with(params.limit).map_err(invalid)?;
     live.pass_guard(&principal, address, name).await?;
-    let reply = permit.read(&live, Form::Reply, params).await.map_err(refusal)?;
+    let reply = permit.read(&live, Form::Reply, params).await.map_err(refusal)?.first;
     Ok(json_answer(reply.unwrap_or(Bytes::from_static(b"{}"))))
 }
 

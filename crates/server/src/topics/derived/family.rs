@@ -45,6 +45,10 @@ impl Family for DerivedFamily {
         }
     }
 
+    fn has_copies_at_sites(&self) -> bool {
+        true
+    }
+
     fn to_protobuf(&self, name: &str, event: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
         protobuf::message(&parse(name).ok()?, event, json)
     }

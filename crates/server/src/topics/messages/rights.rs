@@ -9,7 +9,7 @@ use tickwire_mqtt::{Filter, LEVELS_MAX, Reason, has_too_many_levels};
 use crate::{
     access::{
         gate::TopicOwner,
-        live::{ChannelSetting, RoomRule, Snapshot},
+        live::{self, ChannelSetting, RoomRule, Snapshot},
     },
     auth::Principal,
     config::ChannelKind,
@@ -96,6 +96,7 @@ impl<'a> Topics<'a> {
     ) -> Result<Option<ReadPermit>, Reason> {
         let (route, name) = match self.0.device_route(name) {
             Some(found) => found,
+            None if let Some(route @ live::Route::CoreRoom(_)) = self.0.route_of(name) => (route, name),
             None if matches!(self.find(name)?.0, Place::Messages) => {
                 return self.may_receive(principal, name).map(|()| None);
             }

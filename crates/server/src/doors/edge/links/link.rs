@@ -30,7 +30,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast::error::RecvError, 
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    SiteLinks,
+    LinkParts, SiteLinks,
     interest::Interest,
     may_read_ticker,
     messages::BATCH_MAX,
@@ -39,7 +39,10 @@ use super::{
 use crate::{
     access::{disconnect::SocketSelector, gate::Denied, live::Snapshot},
     auth::{AuthError, Identity, unix_now},
-    doors::edge::calls::{CALLS_MAX, Calls},
+    doors::edge::{
+        calls::{CALLS_MAX, Calls, unanswered},
+        relay::Relay,
+    },
     runtime::telemetry,
     topics::quotes::MayRead,
 };
@@ -126,12 +129,12 @@ impl LinkEnd {
 }
 
 #[derive(Debug)]
-pub(super) struct Link {
+pub(in crate::doors::edge) struct Link {
     pub(super) number: u32,
     /// The name of the key.
-    pub(super) site: Arc<str>,
+    pub(in crate::doors::edge) site: Arc<str>,
     pub(super) address: Option<IpAddr>,
-    pub(super) hello: Hello,
+    pub(in crate::doors::edge) hello: Hello,
     pub(super) opened_at: Instant,
     /// Since when it carries updates. The second uplink of an edge node does not.
     pub(super) active_since: OnceLock<Instant>,
@@ -143,7 +146,7 @@ pub(super) struct Link {
     heartbeat_interval: OnceLock<Duration>,
     heard_at: Mutex<Instant>,
     pub(super) updates: Arc<Updates>,
-    pub(super) ended: CancellationToken,
+    pub(in crate::doors::edge) ended: CancellationToken,
     pub(super) messages: mpsc::Sender<ToSite>,
     calls: Arc<Calls>,
 }
@@ -175,6 +178,11 @@ impl Link {
     /// Waits for room. A link that has ended drops the message.
     pub(super) async fn send(&self, message: impl Into<ToSite>) {
         let _ = self.messages.send(message.into()).await;
+    }
+
+    /// Sends a request that needs no answer.
+    pub(in crate::doors::edge) async fn tell<R: Request<Answer = ()> + Sync>(&self, request: &R) {
+        self.send(FromCore::Call(unanswered(request))).await;
     }
 
     /// Asks the edge node. `None` without an answer.
@@ -433,13 +441,21 @@ impl SiteLinks {
     }
 
     /// The only requests of the mesh that a site can send. Each checks its key.
-    async fn answer_calls(&self, link: &Link, mut calls: mpsc::Receiver<(Call, OwnedSemaphorePermit)>) -> LinkEnd {
+    async fn answer_calls(&self, link: &Arc<Link>, mut calls: mpsc::Receiver<(Call, OwnedSemaphorePermit)>) -> LinkEnd {
         let (live, site) = (self.parts.hub.parts.live.clone(), Arc::clone(&link.site));
         let may_read: MayRead = Arc::new(move |topic| may_read_ticker(&live.load(), &site, topic));
         let mut handlers = Handlers::default();
         self.parts.bars.quotes.serve_site(Arc::clone(&may_read), &mut handlers);
         self.parts.bars.serve_site(Arc::clone(&may_read), &mut handlers);
         self.parts.derived.serve_site(Arc::clone(&may_read), &mut handlers);
+        let LinkParts { hub, streams, lifecycle, .. } = &self.parts;
+        Relay::serve(
+            Arc::clone(link),
+            hub.parts.live.clone(),
+            Arc::clone(streams),
+            lifecycle.frontend.clone(),
+            &mut handlers,
+        );
         let from = NodeId::new(&format!("site {}", link.site), 0);
         let market = &self.parts.hub.parts.market;
         let answer = |(call, room): (Call, OwnedSemaphorePermit)| {
@@ -482,8 +498,7 @@ impl SiteLinks {
                         Ok(SocketSelector::Number(_)) => {}
                         // Nobody waits for the answer.
                         Ok(selector) => {
-                            let call = Call { number: 0, is_for_trades: false, body: encode_request(&selector) };
-                            link.send(FromCore::Call(call)).await;
+                            link.tell(&selector).await;
                         }
                         Err(RecvError::Lagged(missed)) => {
                             telemetry::refused("site_limit", "a site has missed disconnects of users", &missed);

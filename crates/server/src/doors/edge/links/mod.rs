@@ -17,13 +17,12 @@ use parking_lot::Mutex;
 use tickwire_market::Symbol;
 use tokio::sync::Semaphore;
 
-use self::link::Link;
 pub(crate) use self::link::{Arrival, LinkEnd};
-pub(super) use self::{interest::FOLLOWS_MAX, messages::may_cross_line};
+pub(super) use self::{interest::FOLLOWS_MAX, link::Link, messages::may_cross_line};
 use crate::{
     access::{disconnect::Disconnects, live::Snapshot},
     programs::logic::Logic,
-    reading::Reader,
+    reading::{Reader, streams::StreamRegistry},
     runtime::{cluster::Formation, lifecycle::Lifecycle},
     storage::bar_history::BarReader,
     topics::{
@@ -43,6 +42,7 @@ pub(crate) struct LinkParts {
     pub(crate) bars: Arc<BarReader>,
     pub(crate) derived: Arc<DerivedSource>,
     pub(crate) states: Arc<States>,
+    pub(crate) streams: Arc<StreamRegistry>,
     pub(crate) logic: Arc<Logic>,
     pub(crate) disconnects: Arc<Disconnects>,
     pub(crate) formation: Arc<Formation>,

@@ -31,7 +31,7 @@ use tickwire_pubsub::{Member, MemberState, NodeId, PubSub, View};
 use tokio::sync::{Notify, mpsc, watch};
 
 use self::{outgoing::Outgoing, queue::DiskQueue, requests::RecentReads, saved::Saved, tickers::Followed};
-use super::{calls::Calls, metrics};
+use super::{calls::Calls, metrics, relay::RelayedTopics};
 use crate::{
     access::disconnect::Disconnects,
     config::edge::EdgeConfig,
@@ -51,6 +51,7 @@ pub(crate) struct Site {
     core: NodeId,
     pubsub: PubSub,
     followed: Mutex<Followed>,
+    pub(super) relayed: Mutex<RelayedTopics>,
     has_new_interest: Notify,
     is_linked: AtomicBool,
     /// The way to the active link.
@@ -118,6 +119,7 @@ impl Site {
             core,
             pubsub,
             followed: Mutex::new(Followed::new(market.clone())),
+            relayed: Mutex::default(),
             has_new_interest: Notify::new(),
             is_linked: AtomicBool::new(false),
             link: Mutex::default(),

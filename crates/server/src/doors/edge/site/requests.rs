@@ -13,9 +13,13 @@ use futures_util::{
 use hashbrown::HashMap;
 use tickwire_edge::{Call, FromSite};
 use tickwire_market::Upstream as _;
-use tickwire_pubsub::{Lane, Members, NodeId, Part, Peers, RequestError, SendError, View};
+use tickwire_pubsub::{
+    Lane, Members, NodeId, Part, Peers, RequestError, SendError, View,
+    requests::{CallError, Request, decode_answer, encode_request},
+};
 
 use super::Site;
+use crate::doors::edge::calls::unanswered;
 
 /// For this long, clients that read the same share one request. So the traffic on the line does not grow with their number.
 const SHARED_FOR: Duration = Duration::from_millis(200);
@@ -29,6 +33,25 @@ pub(super) struct RecentReads(HashMap<Bytes, (Instant, Shared<Answered>)>);
 impl RecentReads {
     pub(super) fn expire(&mut self) {
         self.0.retain(|_, (asked_at, _)| asked_at.elapsed() < SHARED_FOR);
+    }
+}
+
+impl Site {
+    /// Sends a request to the core at once. No other caller shares its answer.
+    pub(in crate::doors::edge) fn ask<R: Request>(
+        &self,
+        request: &R,
+        deadline: Duration,
+    ) -> BoxFuture<'static, Result<R::Answer, CallError>> {
+        let call =
+            |number| self.send(FromSite::Call(Call { number, is_for_trades: false, body: encode_request(request) }));
+        let answer = self.calls.ask(deadline + self.round_trip(), call);
+        Box::pin(async move { decode_answer::<R>(answer.await?).ok_or(CallError::NotUnderstood) })
+    }
+
+    /// Sends a request that needs no answer, if the link has room.
+    pub(in crate::doors::edge) fn tell(&self, request: &impl Request<Answer = ()>) {
+        self.send(FromSite::Call(unanswered(request)));
     }
 }
 

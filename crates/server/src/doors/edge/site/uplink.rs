@@ -86,7 +86,7 @@ impl Site {
         let (events, mut received) = mpsc::channel(EVENTS_MAX);
         let started_at = Instant::now();
         let mut task = Task {
-            handlers: received::handlers(&parts, started_at),
+            handlers: received::handlers(Arc::clone(&self), &parts, started_at),
             uplinks: with_heartbeat(Uplinks::new(self.config.core.len(), Instant::now()), self.config.heartbeat),
             site: Arc::clone(&self),
             parts,
@@ -231,6 +231,7 @@ impl Task {
         self.active = None;
         *self.site.link.lock() = None;
         self.site.calls.fail_all();
+        self.site.interrupt_relayed();
     }
 
     fn mark_stale(&self) {

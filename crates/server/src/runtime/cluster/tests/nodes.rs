@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 use super::older_node::OlderNode;
 use crate::{
     Addresses, App, Failed,
-    app::Node,
+    app::{Node, families::FAMILIES},
     auth::{Grant, mint, unix_now},
     config::{Config, Sources},
     runtime::cluster::{ClusterMode, SimulatedNode, wire::ReadLoad},
@@ -79,7 +79,7 @@ impl TestCluster {
         if is_older {
             simulated.disguise = |inbound| Arc::new(OlderNode(inbound));
         }
-        let app = App::build_in(ClusterMode::Simulated(simulated), config, Arc::default()).unwrap();
+        let app = App::build_in(ClusterMode::Simulated(simulated), config, Arc::default(), FAMILIES).unwrap();
         let (node, addresses) = (Arc::clone(app.node()), app.addresses());
         self.nodes.push(TestNode { id, node, addresses, ended: TaskTracker::new().spawn(app.run()) });
     }

@@ -18,7 +18,10 @@ use super::Task;
 use crate::{
     config::edge::is_listed,
     doors::edge::{
-        SiteParts, metrics,
+        Site, SiteParts,
+        calls::UNANSWERED,
+        metrics,
+        relay::wire::TopicMessages,
         wire::{SiteAnswer, SiteRequest},
     },
     runtime::telemetry,
@@ -26,9 +29,13 @@ use crate::{
 };
 
 /// The requests that the core can send. The clock of the heartbeats counts from `started_at`.
-pub(super) fn handlers(parts: &SiteParts, started_at: Instant) -> Handlers {
+pub(super) fn handlers(site: Arc<Site>, parts: &SiteParts, started_at: Instant) -> Handlers {
     let mut handlers = Handlers::default();
     parts.disconnects.register(&mut handlers);
+    handlers.serve(move |_, messages: TopicMessages| {
+        site.pubsub.dispatch(&site.receive_relayed(messages));
+        std::future::ready(())
+    });
     let broker = Arc::clone(&parts.broker);
     handlers.serve(move |_, request: SiteRequest| {
         let broker = Arc::clone(&broker);
@@ -178,6 +185,10 @@ impl Task {
     fn answer(&self, call: Call) {
         let Some(link) = self.active.as_ref().and_then(|active| self.links.get(&active.number)) else { return };
         let answer = self.handlers.request(self.site.node(), call.body.clone());
+        // The handlers of such calls have done their work when they return.
+        if call.number == UNANSWERED {
+            return;
+        }
         let outgoing = link.outgoing.clone();
         self.spawn(&link.ended, async move {
             let _ = outgoing.send(FromSite::Answer(Call { body: answer.await, ..call }).into_packet()).await;

@@ -1,0 +1,11 @@
+//! Brings the topics of any family to a site that keeps no copy of them.
+//!
+//! Each reader gets its first value from the core. The later messages cross the line once for all readers. When the link ends, the site interrupts
+//! the readers, so they miss nothing without notice.
+
+mod at_core;
+mod at_site;
+pub(crate) mod wire;
+
+pub(crate) use self::at_site::RelayedFamily;
+pub(super) use self::{at_core::Relay, at_site::RelayedTopics};
