@@ -1,5 +1,7 @@
 //! `GET /v1/stream`: the updates of topics as server-sent events.
 
+mod positions;
+
 use std::{
     convert::Infallible,
     io::Write as _,
@@ -19,12 +21,12 @@ use bytes::Bytes;
 use hyper::body::Frame;
 use serde::Deserialize;
 use tickwire_channels::json;
-use tickwire_market::Since;
 use tickwire_pubsub::{
     Broadcast, Class, Delivery, FrameSlot, Payload, Role, Topic,
     json::{append_members, prepend_members},
 };
 
+use self::positions::{Positions, needs_position, read_position};
 use super::{Client, HttpState, topics::refusal};
 use crate::{
     access::event_source,
@@ -67,7 +69,8 @@ pub(crate) async fn follow(
         Some(text) => read_max_rate(text).map_err(|message| HttpProblem::bad_request("invalid_params", message))?,
         None => None,
     };
-    let since = last_event(&headers, &topics);
+    let last_id = headers.get("last-event-id").and_then(|id| id.to_str().ok()).unwrap_or_default();
+    let mut positions = positions_of(&topics, last_id);
     let subscription = StreamSubscription::new(&state.streams, Some(&client.principal), "sse", min_interval);
     let mut subscription = subscription.map_err(refusal)?.with_keep_alive(KEEP_ALIVE).with_address(client.address);
     let mut events = Vec::from(&b"retry: 1000\n\n"[..]);
@@ -76,25 +79,37 @@ pub(crate) async fn follow(
         write_refused(&mut events, error);
     }
     for topic in &topics {
-        let opened = subscription.add(topic, Form::Stream, since.clone()).await.map_err(refusal)?;
-        if let Some(first) = opened.first {
-            events.extend_from_slice(b"event: snapshot\n");
-            write_with_position(&mut events, topic.name(), &first);
-            events.extend_from_slice(END);
+        let since = match &positions {
+            Some(positions) => positions.of(topic.name()),
+            None => read_position(last_id).filter(|_| topics.len() == 1),
+        };
+        let Some(first) = subscription.add(topic, Form::Stream, since).await.map_err(refusal)?.first else { continue };
+        let mut event = b"event: snapshot\n".to_vec();
+        write_with_position(&mut event, topic.name(), &first);
+        event.extend_from_slice(END);
+        match &mut positions {
+            Some(positions) => positions.write(&mut events, topic.name(), &event),
+            None => events.append(&mut event),
         }
     }
     events.shrink_to_fit();
-    let mut response = event_source::stream(Body::new(EventStream::new(subscription, events.into())));
+    let mut response = event_source::stream(Body::new(EventStream::new(subscription, positions, events.into())));
     response.extensions_mut().insert(EndlessBody);
     Ok(response)
 }
 
-/// Where the stream of a reconnecting client resumes. An event id is a position in the updates of one symbol, so a stream with several topics
-/// starts again with snapshots. An unknown id is ignored, because a browser never reconnects after a refusal.
-fn last_event(headers: &HeaderMap, topics: &[ReadPermit]) -> Option<Since> {
-    let [_] = topics else { return None };
-    let (epoch, seq) = headers.get("last-event-id")?.to_str().ok()?.rsplit_once('/')?;
-    Since::new(epoch, seq.parse().ok()?).ok()
+/// The positions of a stream, if the id of a single topic is not enough to resume it.
+fn positions_of(topics: &[ReadPermit], last_id: &str) -> Option<Box<Positions>> {
+    let names: Vec<_> = topics.iter().filter(|topic| needs_position(topic)).map(|topic| topic.name().clone()).collect();
+    if names.len() > positions::TOPICS_MAX {
+        if !last_id.is_empty() {
+            let cause =
+                format_args!("it has more than {} topics of trades; open several streams", positions::TOPICS_MAX);
+            telemetry::refused("not_resumed", "an event stream begins again with snapshots", &cause);
+        }
+        return None;
+    }
+    (topics.len() > 1 && !names.is_empty()).then(|| Box::new(Positions::new(names, last_id)))
 }
 
 /// How many bytes are sent at once. A single event may be longer.
@@ -104,6 +119,7 @@ const CHUNK_BYTES: usize = 16 * 1024;
 #[derive(Debug)]
 struct EventStream {
     subscription: StreamSubscription,
+    positions: Option<Box<Positions>>,
     /// The next bytes to send: first the snapshots, then chunks of events.
     next: Bytes,
     /// Messages that are not written yet, in reverse order.
@@ -112,8 +128,8 @@ struct EventStream {
 }
 
 impl EventStream {
-    fn new(subscription: StreamSubscription, first: Bytes) -> Self {
-        Self { subscription, next: first, taken: Vec::new(), ended: false }
+    fn new(subscription: StreamSubscription, positions: Option<Box<Positions>>, first: Bytes) -> Self {
+        Self { subscription, positions, next: first, taken: Vec::new(), ended: false }
     }
 
     /// Encodes the next messages as one chunk.
@@ -122,7 +138,13 @@ impl EventStream {
         while chunk.len() < CHUNK_BYTES
             && let Some(delivery) = self.taken.pop()
         {
-            chunk.push(&delivery);
+            let Some(positions) = &mut self.positions else {
+                chunk.push(&delivery);
+                continue;
+            };
+            let mut event = Chunk::default();
+            event.push(&delivery);
+            positions.write(&mut chunk.joined, &delivery.message.topic, &event.into_bytes());
         }
         if self.taken.is_empty() {
             // Frees the memory while the stream is idle.
