@@ -23,6 +23,8 @@ mod refresh;
 mod secret;
 mod settings;
 mod signing;
+#[doc(hidden)]
+pub mod unstable;
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -51,10 +51,7 @@ impl Auth {
                 let is_site = principal.is_limited() && !principal.awaits_limit();
                 Some(if is_site { principal } else { principal.limited_to(patterns(limit)) })
             }
-            SavedLogin::Key(name, print) => {
-                let mut digests = self.secrets.get(&name)?.iter().flat_map(Secret::accepted).map(digest_of);
-                self.key_of_digest(&digests.find(|digest| key_print(digest) == print)?, now).ok()
-            }
+            SavedLogin::Key(name, print) => self.key_of_print(&name, print, now),
             SavedLogin::Token(user, expires_at, allow, publish) => {
                 let rights = TokenRights { user, expires_at, allow: patterns(allow), publish: patterns(publish) };
                 (now < expires_at).then(|| self.as_client(Principal::of_token(rights, self.scopes(&[]), None)))
@@ -62,6 +59,11 @@ impl Auth {
             SavedLogin::Certificate(name) => Some(Principal::of_certificate(name)),
             SavedLogin::Anonymous => None,
         }
+    }
+
+    pub(super) fn key_of_print(&self, name: &str, print: u32, now: u64) -> Option<Principal> {
+        let mut digests = self.secrets.get(name)?.iter().flat_map(Secret::accepted).map(digest_of);
+        self.key_of_digest(&digests.find(|digest| key_print(digest) == print)?, now).ok()
     }
 
     /// The secret and the owner of the first valid API key with this name.

@@ -24,6 +24,8 @@ pub struct Principal {
     /// Whether it has an API key with scopes.
     is_server: bool,
     limit: Limit,
+    /// See [`generation_of`](crate::unstable::generation_of).
+    pub(super) generation: u64,
 }
 
 /// The topics that the script of `auth.logic` allows, in addition to all other rules.
@@ -91,6 +93,7 @@ impl Principal {
             claims: None,
             key_print: 0,
             is_server: false,
+            generation: 0,
             limit: Limit::None,
         }
     }
@@ -109,6 +112,7 @@ impl Principal {
             claims: None,
             key_print,
             is_server: false,
+            generation: 0,
             limit: Limit::None,
         }
     }
@@ -154,6 +158,28 @@ impl Principal {
         }
     }
 
+    /// The name and the print of its API key. The rights of an offline client have no print.
+    pub(super) fn key(&self) -> Option<(&str, u32)> {
+        let Identity::ApiKey(name) = &self.identity else { return None };
+        (self.key_print != 0 || self.generation != 0).then_some((name, self.key_print))
+    }
+
+    /// Whether a key still has all rights that it had `before`. A script's limit is not compared, because the settings do not have it.
+    pub(super) fn has_rights_of(&self, before: &Self) -> bool {
+        let has_topics = match (&self.limit, &before.limit) {
+            (Limit::To(now), Limit::To(before)) => {
+                before.iter().all(|pattern| contains_topic(now, &pattern.to_string()))
+            }
+            (Limit::To(_), _) => false,
+            (Limit::None | Limit::Unknown, _) => true,
+        };
+        let end = |principal: &Self| principal.expires_at.unwrap_or(u64::MAX);
+        has_topics
+            && end(self) >= end(before)
+            && self.is_server >= before.is_server
+            && before.scopes.iter().all(|scope| self.scopes.contains(scope))
+    }
+
     /// The patterns of its limit, if it has one.
     pub(super) fn limit_texts(&self) -> Option<Vec<String>> {
         match &self.limit {
@@ -179,6 +205,7 @@ impl Principal {
             claims,
             key_print: 0,
             is_server: false,
+            generation: 0,
             limit: Limit::None,
         }
     }
@@ -196,6 +223,7 @@ impl Principal {
             claims: None,
             key_print: 0,
             is_server: false,
+            generation: 0,
             limit: Limit::None,
         }
     }
@@ -249,6 +277,7 @@ impl Principal {
             claims: None,
             key_print: 0,
             is_server: false,
+            generation: 0,
             limit,
         }
     }

@@ -6,6 +6,7 @@
 //! [`Mirror`], from which it serves its clients. [`Uplinks`] decides which link carries the updates. A [`Receipt`] lets the core publish each message
 //! of a site once.
 
+mod disconnects;
 mod frame;
 mod lag;
 mod message;

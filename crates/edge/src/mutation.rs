@@ -37,4 +37,10 @@ tickwire_faults::mutations! {
     EmptyCoreBelieved,
     /// The messages of a restored folder get the identities of earlier ones.
     RunIgnored,
+    /// Each new link applies the recent disconnects again.
+    DisconnectRepeated,
+    /// A missed disconnect is ignored if its user has had an earlier one.
+    SecondDisconnectMissed,
+    /// The version of a disconnect is only the time of a clock that may be behind.
+    DisconnectByClock,
 }

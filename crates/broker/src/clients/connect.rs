@@ -92,7 +92,7 @@ impl Broker {
                 None => Box::pin(self.silence(&session, client.is_clean)).await,
             }
         };
-        let connection = Connection::new(Arc::clone(self), Arc::clone(&session), number, client.window);
+        let connection = Connection::new(Arc::clone(self), Arc::clone(&session), number, &client);
         drop(opening);
         // The client may connect to another node as soon as it has the answer. That node must find the session, here or through its former holder.
         // If the client has just connected to another node too, the two nodes find each other now.

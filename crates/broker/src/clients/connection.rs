@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use super::{ClientSession, SessionId, SessionState, state::ConnectionPlace};
+use super::{ClientSession, SessionId, SessionState, connect::Connecting, state::ConnectionPlace};
 use crate::{Broker, Credential, Refusal};
 
 /// Serves the connections of one protocol.
@@ -56,11 +56,13 @@ pub struct Connection {
     number: u64,
     /// How many messages with QoS 1 and 2 the client accepts before it acknowledges one.
     pub(super) window: u16,
+    /// Whether the session can have messages that were queued for a credential with more rights.
+    pub(super) is_resumed: bool,
 }
 
 impl Connection {
-    pub(super) fn new(broker: Arc<Broker>, session: Arc<ClientSession>, number: u64, window: u16) -> Self {
-        Self { broker, session, number, window }
+    pub(super) fn new(broker: Arc<Broker>, session: Arc<ClientSession>, number: u64, client: &Connecting) -> Self {
+        Self { broker, session, number, window: client.window, is_resumed: !client.is_clean }
     }
 
     /// No other connection of this node has this number.
@@ -135,7 +137,7 @@ impl Broker {
     pub fn close_connections(&self, is_selected: impl Fn(&SessionId, &Credential) -> bool) {
         for session in self.sessions_where(|_| true) {
             let state = session.state.lock();
-            if is_selected(&session.id, &state.credential) {
+            if state.has_connection() && is_selected(&session.id, &state.credential) {
                 state.signal(Signal::Close(CloseCause::Operator));
             }
         }

@@ -70,7 +70,11 @@ impl Connection {
                         // With another packet identifier, the client would take a repeat for a new message.
                         broker.save_delivery(&self.session, &mut state, &queued, packet_id);
                     }
-                    if !outlet.send(&queued, packet_id, dup, now)
+                    let is_allowed = !self.is_resumed || broker.host.may_read(&state.credential, &queued.message.topic);
+                    if !is_allowed {
+                        broker.dropped(DropReason::Refused, 1, &self.session.id.client_id);
+                    }
+                    if !(is_allowed && outlet.send(&queued, packet_id, dup, now))
                         && let Some(packet_id) = packet_id
                     {
                         state.messages.finish(packet_id);

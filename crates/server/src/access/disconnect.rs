@@ -1,95 +1,207 @@
-//! Closes the connections that an operator selects, on any node.
+//! Closes the connections that an operator selects, on any node, and the connections whose API key was withdrawn.
 
+mod catch_up;
 #[cfg(test)]
 mod tests;
-mod wire;
+pub(crate) mod wire;
 
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures_util::future::ready;
+use hashbrown::HashSet;
+use parking_lot::Mutex;
 use tickwire_channels::{CloseReason, SocketInfo, Workers, survey::SocketNumber};
+use tickwire_edge::unstable::DisconnectLog;
+use tickwire_market::Moment;
 use tickwire_pubsub::requests::{CallError, Handlers, NodeAnswer, PeerClient};
 use tokio::sync::broadcast;
+use tokio_util::sync::CancellationToken;
 
-use crate::runtime::cluster::find_node;
+use self::catch_up::NewPeers;
+pub(crate) use self::catch_up::OVERLAP;
+use super::{gate, live::LiveSettings};
+use crate::{auth::Principal, runtime::cluster::find_node};
 
-/// The disconnected users that a busy socket may have to catch up with.
-const DISCONNECTS_MAX: usize = 256;
+/// The disconnects that wait for the link of a site. A link that is further behind reads the log.
+const WAITING_MAX: usize = 256;
 
-/// Selects the sockets to close. It is also the request to another node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum SocketSelector {
-    /// All sockets of a user, by the `sub` of their tokens.
-    User(String),
-    /// All sockets with an id such as `users_socket:ann`.
-    Id(String),
-    /// One socket of the node that gets the request.
-    Number(SocketNumber),
+/// The disconnects in the log. Each takes about 200 bytes.
+const REMEMBERED_MAX: usize = 100_000;
+
+/// The sockets of a user have this id, followed by the user.
+pub(crate) const USER_ID_PREFIX: &str = "users_socket:";
+
+/// Selects the connections to close.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(crate) enum Clients {
+    /// By the `sub` of their tokens, or the name of their key or certificate.
+    User(Arc<str>),
+    /// By the id of a socket, or the client identifier of a device.
+    Id(Arc<str>),
 }
 
-/// Closes the sockets of this node, and asks other nodes to close theirs.
+/// A request to another node or to a site.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Disconnect {
+    /// With the version for the [log](DisconnectLog).
+    Clients(Clients, i64),
+    /// One socket of the node that gets the request.
+    Socket(SocketNumber),
+}
+
+/// The clients of several disconnects, which one pass over all connections closes.
+#[derive(Debug, Default)]
+pub(crate) struct Selection {
+    pub(crate) users: HashSet<Arc<str>>,
+    pub(crate) ids: HashSet<Arc<str>>,
+}
+
+/// The connections of devices, which belong to a higher layer.
+pub(crate) trait Sessions: Send + Sync {
+    /// Closes connections, and ends their logins.
+    fn disconnect(&self, selection: &Selection);
+
+    fn close_where(&self, has_ended: &dyn Fn(&Principal) -> bool);
+}
+
+/// Closes the connections of this node, and asks other nodes to close theirs.
 pub(crate) struct Disconnects {
     peers: PeerClient,
     workers: Workers,
-    close_sessions: Box<dyn Fn(&SocketSelector) + Send + Sync>,
-    /// For the sockets that no worker serves.
-    pub(crate) selected: broadcast::Sender<SocketSelector>,
+    live: LiveSettings,
+    sessions: Arc<dyn Sessions>,
+    log: Mutex<DisconnectLog<Clients>>,
+    started_at: Instant,
+    new_peers: NewPeers,
+    /// For the links of sites.
+    pub(crate) news: broadcast::Sender<Disconnect>,
 }
 
 impl Disconnects {
-    /// `close_sessions` closes the connections of other protocols than Phoenix Channels.
-    pub(crate) fn new(
-        peers: PeerClient,
-        workers: Workers,
-        close_sessions: impl Fn(&SocketSelector) + Send + Sync + 'static,
-    ) -> Self {
-        let selected = broadcast::Sender::new(DISCONNECTS_MAX);
-        Self { peers, workers, close_sessions: Box::new(close_sessions), selected }
+    pub(crate) fn new(peers: PeerClient, workers: Workers, live: LiveSettings, sessions: Arc<dyn Sessions>) -> Self {
+        Self {
+            peers,
+            workers,
+            live,
+            sessions,
+            log: Mutex::new(DisconnectLog::new(REMEMBERED_MAX)),
+            started_at: Instant::now(),
+            new_peers: NewPeers::default(),
+            news: broadcast::Sender::new(WAITING_MAX),
+        }
     }
 
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
         let disconnects = Arc::clone(self);
-        handlers.serve(move |_, selector: SocketSelector| {
-            disconnects.close_here(selector);
+        handlers.serve(move |_, request: Disconnect| {
+            disconnects.apply(request);
             ready(())
         });
+        self.serve_log(handlers);
+        let disconnects = Arc::clone(self);
+        handlers.on_linked(move |peer| disconnects.new_peers.add(peer));
     }
 
-    /// Closes sockets on all nodes. The deadline applies to each node.
-    pub(crate) async fn close_everywhere(&self, selector: SocketSelector, deadline: Duration) -> Vec<NodeAnswer<()>> {
-        self.close_here(selector.clone());
-        self.peers.ask_all(&selector, Box::pin(ready(())), deadline).await
+    /// Catches up with new peers, and closes the sockets that a disconnect has missed.
+    pub(crate) async fn run(self: Arc<Self>, cancel: CancellationToken) {
+        let revocations = Arc::clone(&self.live.load().fixed.revocations);
+        let close_late_sockets = async {
+            loop {
+                revocations.has_late_socket.notified().await;
+                self.close_ended();
+            }
+        };
+        cancel.run_until_cancelled(async { tokio::join!(self.catch_up_with_peers(), close_late_sockets) }).await;
     }
 
-    /// Closes sockets on the node with this name. `None` if there is no such node.
+    /// Closes connections on all nodes. The deadline applies to each node.
+    pub(crate) async fn close_everywhere(&self, clients: Clients, deadline: Duration) -> Vec<NodeAnswer<()>> {
+        let version = self.log.lock().next_version(&clients, Moment::now().unix_us);
+        let request = Disconnect::Clients(clients, version);
+        self.apply(request.clone());
+        self.peers.ask_all(&request, Box::pin(ready(())), deadline).await
+    }
+
+    /// Closes a socket of the node with this name. `None` if there is no such node.
     pub(crate) async fn close_on(
         &self,
         name: &str,
-        selector: SocketSelector,
+        socket: SocketNumber,
         deadline: Duration,
     ) -> Option<Result<(), CallError>> {
         let node = find_node(&self.peers, name)?;
         if node != *self.peers.local() {
-            return Some(self.peers.ask(&node, &selector, deadline).await);
+            return Some(self.peers.ask(&node, &Disconnect::Socket(socket), deadline).await);
         }
-        self.close_here(selector);
+        self.apply(Disconnect::Socket(socket));
         Some(Ok(()))
     }
 
-    fn close_here(&self, selector: SocketSelector) {
-        (self.close_sessions)(&selector);
-        // There may be no such sockets.
-        let _ = self.selected.send(selector.clone());
-        let selects: Box<dyn Fn(&SocketInfo) -> bool + Send + Sync> = match selector {
-            SocketSelector::User(user) => Box::new(move |socket| socket.user.as_deref() == Some(&user)),
-            SocketSelector::Number(socket) => {
-                self.workers.disconnect(socket);
-                return;
-            }
-            SocketSelector::Id(id) => Box::new(move |socket| socket.id.as_deref() == Some(&id)),
-        };
+    /// Closes all connections of this node whose rights have ended.
+    pub(crate) fn close_ended(&self) {
+        let live = self.live.load();
+        live.fixed.revocations.check_all(|principal| live.end_of(principal));
+        let has_ended =
+            move |principal: &Principal| live.end_of(principal).inspect(|end| end.report(principal)).is_some();
+        self.sessions.close_where(&has_ended);
+        let selects = move |socket: &SocketInfo| gate::owner(socket).is_some_and(|owner| has_ended(&owner.principal()));
         self.workers.close_where(selects, CloseReason::Disconnected);
+    }
+
+    /// Closes connections of this node.
+    pub(crate) fn close_here(&self, clients: &[Clients]) {
+        if clients.is_empty() {
+            return;
+        }
+        let selection = Selection::of(clients);
+        let live = self.live.load();
+        selection.users.iter().for_each(|user| live.fixed.revocations.disconnect(user));
+        self.sessions.disconnect(&selection);
+        self.workers.close_where(move |socket| selection.has_socket(socket), CloseReason::Disconnected);
+    }
+
+    fn apply(&self, request: Disconnect) {
+        match &request {
+            Disconnect::Socket(socket) => _ = self.workers.disconnect(*socket),
+            Disconnect::Clients(clients, version) => {
+                if self.log.lock().add(clients.clone(), *version, self.uptime()) {
+                    self.close_here(std::slice::from_ref(clients));
+                    // The node may have no links of sites.
+                    let _ = self.news.send(request);
+                }
+            }
+        }
+    }
+}
+
+impl Selection {
+    fn of(clients: &[Clients]) -> Self {
+        let mut selection = Self::default();
+        for clients in clients {
+            match clients {
+                Clients::User(user) => _ = selection.users.insert(Arc::clone(user)),
+                Clients::Id(id) => {
+                    selection.ids.insert(Arc::clone(id));
+                    selection.users.extend(id.strip_prefix(USER_ID_PREFIX).map(Arc::from));
+                }
+            }
+        }
+        selection
+    }
+
+    fn has_socket(&self, socket: &SocketInfo) -> bool {
+        let has_user = match socket.user.as_deref() {
+            Some(user) => self.users.contains(user),
+            None => gate::owner(socket).map(|owner| owner.principal()).is_some_and(|client| {
+                !client.is_server() && client.name().is_some_and(|name| self.users.contains(name))
+            }),
+        };
+        has_user || socket.id.as_deref().is_some_and(|id| self.ids.contains(id))
     }
 }
 

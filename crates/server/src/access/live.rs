@@ -7,6 +7,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use http::HeaderMap;
+use tickwire_auth::unstable::is_key_withdrawn;
 use tickwire_edge::Rules;
 use tickwire_market::Symbol;
 use tickwire_pubsub::{Pattern, Payload};
@@ -21,6 +22,7 @@ use crate::{
     access::{
         gate::{Denied, Gate},
         mount::{Mount, Transport},
+        revocations::{Revocations, RightsEnd, RightsWatch},
         scripts::{GuardRefusal, Scripts, client_of},
         topic_names::{ALL_TICKERS, DEVICE_PREFIX},
     },
@@ -63,6 +65,11 @@ impl LiveSettings {
         self.reloads.send_replace(());
     }
 
+    /// Reports the end of a client's rights, also one that has happened since its login.
+    pub(crate) fn watch_rights(&self, principal: &Principal) -> Option<RightsWatch> {
+        self.load().fixed.revocations.watch(principal, |principal| self.load().end_of(principal))
+    }
+
     /// Changes with each later reload.
     pub(crate) fn reloads(&self) -> watch::Receiver<()> {
         self.reloads.subscribe()
@@ -103,6 +110,7 @@ pub(crate) struct FixedParts {
     /// The patterns of the program's own channels.
     pub(crate) own_patterns: Vec<Pattern>,
     pub(crate) families: Vec<FamilyPattern>,
+    pub(crate) revocations: Arc<Revocations>,
     pub(crate) scripts: Arc<Scripts>,
 }
 
@@ -297,7 +305,7 @@ impl Snapshot {
     ) -> Result<Option<Principal>, Denied> {
         let principal = match (token.filter(|token| is_credential(token)), certificate) {
             (Some(token), _) => Box::pin(self.identify_token(token, address)).await?,
-            (None, Some(name)) => Principal::of_certificate(name.into()),
+            (None, Some(name)) => self.fixed.revocations.identified(Principal::of_certificate(name.into())),
             (None, None) => self.auth.anonymous(),
         };
         let rights = self.anonymous;
@@ -319,12 +327,25 @@ impl Snapshot {
         principal: Principal,
         address: Option<IpAddr>,
     ) -> Result<Principal, Denied> {
+        let principal = self.fixed.revocations.identified(principal);
         let Some(script) = self.rights_script.as_ref().filter(|_| principal.awaits_limit()) else {
             return Ok(principal);
         };
         // Nodes without the script must not pay for the size of this future.
         let patterns = Box::pin(self.scripts.rights(script, &principal, address)).await?;
+        if self.fixed.revocations.is_disconnected(&principal) {
+            // The script may have read the rights that have just ended. The client tries again.
+            return Err(GuardRefusal::Busy.into());
+        }
         Ok(self.auth.apply_limit(principal, patterns))
+    }
+
+    /// Why the rights of a client have ended since its login.
+    pub(crate) fn end_of(&self, principal: &Principal) -> Option<RightsEnd> {
+        if is_key_withdrawn(&self.auth, principal) {
+            return Some(RightsEnd::KeyWithdrawn);
+        }
+        self.fixed.revocations.is_disconnected(principal).then_some(RightsEnd::Disconnected)
     }
 
     /// The guard of a topic.

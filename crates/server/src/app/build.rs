@@ -288,6 +288,7 @@ impl Node {
         let fixed = FixedParts {
             own_patterns: program.patterns(),
             families: catalog.patterns(),
+            revocations: Arc::default(),
             scripts: Arc::clone(&scripts),
         };
         let snapshot = Snapshot::new(config, core_rules, auth, fixed);
@@ -429,7 +430,7 @@ impl Node {
         );
         let feeds = Arc::new(feeds);
         let hub = Arc::clone(&mqtt.hub);
-        let disconnects = Disconnects::new(peers.clone(), workers.clone(), move |selector| hub.disconnect(selector));
+        let disconnects = Disconnects::new(peers.clone(), workers.clone(), live.clone(), hub);
         let disconnects = Arc::new(disconnects);
         let derived_source = Arc::new(DerivedSource::new(Arc::clone(&quotes), live.clone(), absent_nodes));
         rooms.wait_for(Arc::clone(&formation));

@@ -31,6 +31,8 @@ impl Node {
         self.supervise("presence", move |cancel| presence.clone().run(cancel));
         let market = self.market.clone();
         self.supervise("market sweep", move |cancel| market.clone().run(cancel));
+        let disconnects = Arc::clone(&self.disconnects);
+        self.supervise("disconnects", move |cancel| Arc::clone(&disconnects).run(cancel));
         let derived = Arc::clone(&self.derived);
         let source = Arc::clone(&self.derived_source);
         self.supervise("derived topics", move |cancel| Arc::clone(&derived).run(Arc::clone(&source), cancel));

@@ -210,6 +210,7 @@ fn start_reloads(node: &Node, development_key: &DevelopmentKey, sources: Sources
         live: node.live.clone(),
         channels: node.channels.clone(),
         workers: node.workers.clone(),
+        disconnects: Arc::clone(&node.disconnects),
         limiter: Arc::clone(&node.limiter),
         feeds: Arc::clone(&node.feeds),
         sinks: Arc::clone(&node.sinks),

@@ -112,7 +112,6 @@ impl Node {
                 documents: Arc::clone(&self.documents),
                 live: self.live.clone(),
                 readers: ReaderHub::new(&self.pubsub, 1),
-                disconnects: self.disconnects.selected.clone(),
             }),
             peers: self.peers.clone(),
             quotes: Arc::clone(&self.quotes),

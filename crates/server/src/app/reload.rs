@@ -20,6 +20,7 @@ use super::channels::ChannelParts;
 use crate::{
     access::{
         admission::ConnectionLimiter,
+        disconnect::Disconnects,
         live::{self, LiveSettings, Snapshot},
     },
     config::{Config, ConfigErrors, DevKey, Entry, Origin, Problem, Sources},
@@ -115,6 +116,7 @@ pub(super) struct Reloader {
     pub(super) live: LiveSettings,
     pub(super) channels: ChannelParts,
     pub(super) workers: Workers,
+    pub(super) disconnects: Arc<Disconnects>,
     pub(super) limiter: Arc<ConnectionLimiter>,
     pub(super) feeds: Arc<RunningFeeds>,
     pub(super) sinks: Arc<Sinks>,
@@ -159,6 +161,9 @@ impl Reloader {
         self.limiter.set(limits.connections_for(part_settings::open_files()), limits);
         let before = self.live.load();
         self.live.replace(Arc::clone(&snapshot));
+        if !Arc::ptr_eq(&snapshot.auth, &before.auth) {
+            self.disconnects.close_ended();
+        }
         // A channel keeps the rules of its join.
         self.workers.interrupt_where(move |topic| snapshot.needs_new_join(&before, topic));
         apply_own();

@@ -31,6 +31,7 @@ use crate::{
         admission::{ConnectionLimiter, ConnectionPermit},
         gate,
         live::{LiveSettings, Snapshot},
+        revocations::{RightsEnd, RightsWatch},
         scripts::client_of,
     },
     auth::Principal,
@@ -49,6 +50,7 @@ pub(crate) enum StreamEnd {
     /// Too many messages that cannot be merged are waiting for the reader.
     SlowConsumer,
     TokenExpired,
+    Revoked(RightsEnd),
     /// The stream has reached `limits.max_connection_age`. The client may reconnect to another node.
     MaxConnectionAge,
     /// Messages of a room may be missing, because of a fault in the cluster. Or a topic has a new guard.
@@ -65,6 +67,7 @@ impl StreamEnd {
         match self {
             Self::SlowConsumer => "slow_consumer",
             Self::TokenExpired => "token_expired",
+            Self::Revoked(end) => end.code(),
             Self::MaxConnectionAge => "max_connection_age",
             Self::MessagesMissed => "messages_missed",
             Self::Shutdown => "shutdown",
@@ -167,6 +170,7 @@ pub(crate) struct StreamSubscription {
     transport: &'static str,
     min_interval: Option<Duration>,
     expires_at: Option<Instant>,
+    rights: Option<RightsWatch>,
     retires_at: Option<Instant>,
     /// After how much silence the stream sends a keep-alive.
     keep_alive: Option<Duration>,
@@ -235,6 +239,7 @@ impl StreamSubscription {
             transport,
             min_interval,
             expires_at: principal.and_then(gate::expiry),
+            rights: principal.and_then(|principal| registry.live.watch_rights(principal)),
             retires_at: registry.limiter.retires_at(),
             keep_alive: None,
             active_at: Instant::now(),
@@ -317,6 +322,9 @@ impl StreamSubscription {
         let now = Instant::now();
         if self.expires_at.is_some_and(|time| time <= now) {
             return Poll::Ready(Err(StreamEnd::TokenExpired));
+        }
+        if let Some(Poll::Ready(end)) = self.rights.as_ref().map(|rights| rights.poll_end(context)) {
+            return Poll::Ready(Err(StreamEnd::Revoked(end)));
         }
         if self.retires_at.is_some_and(|time| time <= now) {
             return Poll::Ready(Err(StreamEnd::MaxConnectionAge));

@@ -22,7 +22,7 @@ use tickwire_pubsub::{
 
 use super::*;
 use crate::{
-    access::disconnect::SocketSelector,
+    access::disconnect::{Disconnect, wire::ReadDisconnects},
     doors::{
         edge::{
             relay::wire::{LeaveTopic, OpenTopic, TopicMessages},
@@ -303,6 +303,13 @@ fn relay_exchanges() -> Vec<Exchange> {
     ]
 }
 
+fn catch_up_exchanges() -> Vec<Exchange> {
+    let disconnect = pb::ServerDisconnect { whose: Some(pb::server_disconnect::Whose::User("ann".into())), version: 7 };
+    let past = vec![pb::server_disconnects::Past { disconnect: Some(disconnect), age_ms: 2 }];
+    let request = Asked::Disconnects(pb::ServerDisconnectsRequest { within_ms: 5 });
+    vec![Exchange(Lane::Bulk, request, Answered::Disconnects(pb::ServerDisconnects { past, complete_ms: 4 }))]
+}
+
 fn start_exchanges() -> Vec<Exchange> {
     let progress = pb::ServerProgress { started: true, formed: false };
     let losses = vec![pb::folder_register::Loss { returned: 7, lacked: 6 }];
@@ -338,6 +345,7 @@ fn exchanges() -> impl Iterator<Item = Exchange> {
         own_exchanges,
         site_exchanges,
         relay_exchanges,
+        catch_up_exchanges,
         start_exchanges,
     ]
     .into_iter()
@@ -350,8 +358,8 @@ fn messages_have_the_bytes_of_the_generated_types() {
     for exchange in exchanges() {
         match exchange.1 {
             Asked::Load(_) => exchange.check::<ReadLoad>(),
-            Asked::Disconnect(_) => exchange.check::<SocketSelector>(),
-            Asked::Disconnects(_) => {}
+            Asked::Disconnect(_) => exchange.check::<Disconnect>(),
+            Asked::Disconnects(_) => exchange.check::<ReadDisconnects>(),
             Asked::OpenTopic(_) => exchange.check::<OpenTopic>(),
             Asked::LeaveTopic(_) => exchange.check::<LeaveTopic>(),
             Asked::TopicMessages(_) => exchange.check::<TopicMessages>(),

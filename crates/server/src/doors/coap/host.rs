@@ -23,6 +23,7 @@ use crate::{
         admission::{ConnectionLimiter, LimitExceeded},
         gate::Denied,
         live::RoomRule,
+        revocations::{RightsEnd, RightsWatch},
     },
     auth::{Auth, Identity, Principal, unix_now},
     reading::{
@@ -65,6 +66,13 @@ fn denied(reason: Reason, topic: &str) -> Refusal {
         GUARD_MISSING => RefusalKind::Busy.because(format!("the node does not have the guard of {topic}")),
         _ => RefusalKind::BadRequest.because(format!("{topic} is not a topic such as \"ticker/EURUSD\"")),
     }
+}
+
+fn revoked(end: RightsEnd) -> Refusal {
+    RefusalKind::Unauthorized.because(match end {
+        RightsEnd::Disconnected => "an operator has ended the login",
+        RightsEnd::KeyWithdrawn => "the API key was removed or has fewer rights",
+    })
 }
 
 fn over_limit(exceeded: LimitExceeded) -> Refusal {
@@ -112,9 +120,29 @@ impl CoapHost {
         Some(Box::pin(async move { credential_of(live.apply_rights(principal, Some(peer.address.ip())).await) }))
     }
 
+    /// Reports when the script must be asked again for the rights of a pre-shared key.
+    pub(super) fn watch_rights(&self, credential: &Credential) -> Option<RightsWatch> {
+        self.hub.parts.live.watch_rights(principal_of(credential))
+    }
+
+    /// Asks the script again after a disconnect. A withdrawn key gets no new rights.
+    pub(super) fn renew_rights(&self, rights: &RightsWatch, peer: Peer) -> Option<Answer<Credential>> {
+        let before = rights.end().map(|_| rights.principal())?;
+        let is_valid = self.hub.live().end_of(before) != Some(RightsEnd::KeyWithdrawn);
+        let (_, key) = self.pre_shared_key(before.name().filter(|_| is_valid)?)?;
+        Some(self.apply_rights(&key, peer).unwrap_or_else(|| Box::pin(ready(Ok(key)))))
+    }
+
+    /// A client whose session is on another node has no connection here that a reload could close.
+    fn client_of<'c>(&self, credential: &'c Credential) -> Result<&'c Principal, Refusal> {
+        let principal = principal_of(credential);
+        let is_withdrawn = self.hub.live().end_of(principal) == Some(RightsEnd::KeyWithdrawn);
+        if is_withdrawn { Err(revoked(RightsEnd::KeyWithdrawn)) } else { Ok(principal) }
+    }
+
     /// `None` if the messages come from the broker.
     fn permit(&self, credential: &Credential, filter: &Filter) -> Result<Option<ReadPermit>, Refusal> {
-        let permit = self.hub.may_subscribe(principal_of(credential), filter);
+        let permit = self.hub.may_subscribe(self.client_of(credential)?, filter);
         let permit = permit.map_err(|reason| denied(reason, filter.as_str()))?;
         let is_live = permit.is_some() || filter.levels().starts_with("ticker/");
         if is_live && (filter.has_wildcard() || filter.group().is_some()) {
@@ -142,7 +170,7 @@ impl CoapHost {
         event: Option<&str>,
         address: IpAddr,
     ) -> Result<Answer<()>, Refusal> {
-        let principal = principal_of(credential);
+        let principal = self.client_of(credential)?;
         let topic = Arc::clone(&message.topic);
         let live = self.hub.live();
         let (name, room) = Topics(&live).may_publish(principal, &topic).map_err(|reason| denied(reason, &topic))?;
@@ -233,7 +261,8 @@ impl Host for CoapHost {
     }
 
     fn restore(&self, saved: &[u8]) -> Option<Credential> {
-        Some(Arc::new(self.hub.live().auth.restore_login(saved, unix_now())?))
+        let live = self.hub.live();
+        Some(Arc::new(live.fixed.revocations.identified(live.auth.restore_login(saved, unix_now())?)))
     }
 
     fn pace_login(&self, address: SocketAddr) -> Result<(), Refusal> {
@@ -316,6 +345,7 @@ impl LiveTopic for FollowedTopic {
     fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Bytes, Refusal>> {
         Self::poll_next(self, context).map_err(|end| match end {
             StreamEnd::TokenExpired => RefusalKind::Unauthorized.because("the token has expired; log in again"),
+            StreamEnd::Revoked(end) => revoked(end),
             end => RefusalKind::Busy.because(format!("{}; observe again", end.as_str())),
         })
     }

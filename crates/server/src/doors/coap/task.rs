@@ -27,7 +27,7 @@ use super::{
     datagrams::DatagramSocket,
     host::{CoapHost, CoapParts},
 };
-use crate::runtime::telemetry;
+use crate::{access::revocations::RightsWatch, runtime::telemetry};
 
 /// How many batches of datagrams are read before other tasks have their turn.
 const BATCHES_PER_TURN: usize = 8;
@@ -61,6 +61,8 @@ struct SecurePort {
     tick_at: Instant,
     /// The connections whose rights a script decides at the moment, with their first messages.
     unchecked: HashMap<Peer, Vec<Vec<u8>>>,
+    /// The connections that have their rights from the script.
+    limited: HashMap<Peer, RightsWatch>,
     checks: FuturesUnordered<BoxFuture<'static, (Peer, Result<Credential, Refusal>)>>,
 }
 
@@ -86,7 +88,14 @@ impl CoapTask {
             let host = Arc::clone(&host);
             let now = Instant::now();
             let dtls = DtlsListener::new(shared.config.dtls, Box::new(move |name| host.pre_shared_key(name)), now);
-            SecurePort { socket, dtls, tick_at: now, unchecked: HashMap::new(), checks: FuturesUnordered::new() }
+            SecurePort {
+                socket,
+                dtls,
+                tick_at: now,
+                unchecked: HashMap::new(),
+                limited: HashMap::new(),
+                checks: FuturesUnordered::new(),
+            }
         });
         Ok(Self {
             server: Server::new(Arc::clone(&shared.hub.broker), Arc::clone(&host) as _, settings),
@@ -169,13 +178,14 @@ impl CoapTask {
 
     /// Gives the gateway the connections that have their rights now. Returns whether there were any.
     fn open_checked(&mut self, context: &mut Context<'_>) -> bool {
-        let Some(SecurePort { dtls, unchecked, checks, .. }) = &mut self.secure else { return false };
+        let Some(SecurePort { dtls, unchecked, checks, limited, .. }) = &mut self.secure else { return false };
         let mut has_input = false;
         while let Poll::Ready(Some((peer, checked))) = checks.poll_next_unpin(context) {
             let Some(messages) = unchecked.remove(&peer) else { continue };
             has_input = true;
             guarded(|| match checked {
                 Ok(identity) => {
+                    limited.extend(self.host.watch_rights(&identity).map(|rights| (peer, rights)));
                     self.server.link_opened(peer, Some(identity));
                     messages.iter().for_each(|message| self.server.receive(peer, message));
                 }
@@ -190,7 +200,7 @@ impl CoapTask {
 
     /// Returns whether the gateway has got anything.
     fn handle_dtls_events(&mut self) -> bool {
-        let Some(SecurePort { socket, dtls, unchecked, checks, .. }) = &mut self.secure else { return false };
+        let Some(SecurePort { socket, dtls, unchecked, checks, limited, .. }) = &mut self.secure else { return false };
         let mut has_input = false;
         while let Some(event) = dtls.next_event() {
             has_input |= !matches!(event, DtlsEvent::Send(..));
@@ -208,9 +218,15 @@ impl CoapTask {
                     Some(_) => self
                         .host
                         .refused(peer.address, &RefusalKind::Busy.because("the rights of the key are not known yet")),
+                    None if let Some(checked) = limited.get(&peer).and_then(|it| self.host.renew_rights(it, peer)) => {
+                        self.server.link_closed(peer);
+                        unchecked.insert(peer, vec![message]);
+                        checks.push(checked.map(move |checked| (peer, checked)).boxed());
+                    }
                     None => self.server.receive(peer, &message),
                 },
                 DtlsEvent::Closed(peer) => {
+                    limited.remove(&peer);
                     unchecked.remove(&peer);
                     self.server.link_closed(peer);
                 }

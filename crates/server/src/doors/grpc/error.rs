@@ -10,6 +10,7 @@ use crate::{
     access::{
         admission::LimitExceeded,
         gate::{self, Denied},
+        revocations::RightsEnd,
     },
     auth::AuthError,
     reading::{ReadError, streams::StreamEnd},
@@ -225,6 +226,14 @@ impl From<StreamEnd> for GrpcError {
             StreamEnd::TokenExpired => {
                 Self::new(Code::Unauthenticated, ended.as_str(), "token_expired: get a new token and call again")
             }
+            StreamEnd::Revoked(RightsEnd::Disconnected) => {
+                Self::new(Code::Unavailable, ended.as_str(), "disconnected: an operator has ended the call").retryable()
+            }
+            StreamEnd::Revoked(RightsEnd::KeyWithdrawn) => Self::new(
+                Code::Unauthenticated,
+                ended.as_str(),
+                "key_withdrawn: the API key was removed or has fewer rights",
+            ),
             StreamEnd::MaxConnectionAge => Self::new(
                 Code::Unavailable,
                 ended.as_str(),

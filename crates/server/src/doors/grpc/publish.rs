@@ -4,6 +4,7 @@ use std::{
     collections::VecDeque,
     pin::pin,
     sync::Arc,
+    task::Poll,
     time::{Duration, Instant},
 };
 
@@ -22,8 +23,9 @@ use tonic::{Code, Request};
 
 use super::{Answers, GrpcState, Incoming, call::Call, error::GrpcError};
 use crate::{
-    access::gate,
+    access::{gate, revocations::RightsWatch},
     auth::{Identity, Principal},
+    reading::streams::StreamEnd,
     runtime::traces,
 };
 
@@ -76,7 +78,7 @@ pub(super) async fn acked(
     })))
 }
 
-/// The batches of a publisher. They end with the stream, when the node drains, when the credential expires or at the deadline of the call.
+/// The batches of a publisher. They end with the stream, when the node drains, with the credential, or at the deadline of the call.
 struct Batches {
     state: Arc<GrpcState>,
     incoming: Incoming<Batch>,
@@ -98,11 +100,13 @@ impl Batches {
         }
         let principal = state.live.load().auth.identify_request(request.metadata().as_ref()).await?;
         principal.may_publish()?;
+        let principal = state.live.load().fixed.revocations.identified(principal);
         let expired = if matches!(principal.identity(), Identity::ApiKey(_)) { "key_expired" } else { "token_expired" };
         let ended = Box::pin(ended(
             state.lifecycle.frontend.cancelled().clone(),
             gate::expiry(&principal),
             expired,
+            state.live.watch_rights(&principal),
             call.clone(),
         ));
         let (metadata, _, incoming) = request.into_parts();
@@ -180,11 +184,12 @@ impl Batches {
     }
 }
 
-/// Waits until the node drains, the credential expires or the deadline of the call passes. `reason` is the code for an expired credential.
+/// Waits until the node drains, the credential ends or the deadline of the call passes. `reason` is the code for an expired credential.
 async fn ended(
     cancelled: CancellationToken,
     expires_at: Option<Instant>,
     reason: &'static str,
+    rights: Option<RightsWatch>,
     call: Call,
 ) -> GrpcError {
     let expired = async {
@@ -193,10 +198,13 @@ async fn ended(
             None => std::future::pending().await,
         }
     };
+    let revoked =
+        std::future::poll_fn(|context| rights.as_ref().map_or(Poll::Pending, |rights| rights.poll_end(context)));
     tokio::select! {
         biased;
         () = cancelled.cancelled() => GrpcError::draining(),
         () = expired => expired_error(reason),
+        end = revoked => StreamEnd::Revoked(end).into(),
         () = call.deadline() => GrpcError::deadline(),
     }
 }

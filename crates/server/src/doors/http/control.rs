@@ -18,7 +18,7 @@ use super::{
     quotes::{json_answer, unknown_symbol},
     symbol,
 };
-use crate::{access::disconnect::SocketSelector, doors::problem::HttpProblem, topics::quotes::Refreshed};
+use crate::{access::disconnect::Clients, doors::problem::HttpProblem, topics::quotes::Refreshed};
 
 /// How long each node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -33,7 +33,7 @@ struct DisconnectParams {
     id: Option<String>,
 }
 
-/// `POST /v1/disconnect`: closes the sockets of a user or of a socket id with 1001. The user's token stays valid, so the user can connect again
+/// `POST /v1/disconnect`: closes all connections of a user, or the sockets with an id. The user's token stays valid, so the user can connect again
 /// until the token expires or the secret changes.
 pub(super) async fn disconnect(
     State(state): State<Arc<HttpState>>,
@@ -44,16 +44,16 @@ pub(super) async fn disconnect(
     writer.principal.may_administer()?;
     let DisconnectParams { user, id } =
         body::read_json(&headers, body, state.live.load().config.limits.body_bytes).await?;
-    let selector = match (user, id) {
-        (Some(user), None) if !user.is_empty() => SocketSelector::User(user),
-        (None, Some(id)) if !id.is_empty() => SocketSelector::Id(id),
+    let clients = match (user, id) {
+        (Some(user), None) if !user.is_empty() => Clients::User(user.into()),
+        (None, Some(id)) if !id.is_empty() => Clients::Id(id.into()),
         _ => {
             let detail = "Expected either user, the `sub` of a token, or id, a socket id such as \"users_socket:ann\", and a value that is not empty.";
             return Err(HttpProblem::bad_request("invalid_user", detail));
         }
     };
     tracing::info!(by = ?writer.principal.identity(), "disconnecting sockets");
-    let answers = state.disconnects.close_everywhere(selector, DEADLINE).await;
+    let answers = state.disconnects.close_everywhere(clients, DEADLINE).await;
     let nodes: Vec<_> =
         answers.iter().map(|answer| json!({"node": answer.node.name, "result": result(answer)})).collect();
     Ok((StatusCode::ACCEPTED, json_answer(json!({"nodes": nodes}).to_string())).into_response())

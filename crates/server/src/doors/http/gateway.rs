@@ -17,6 +17,7 @@ use super::longpoll::SessionTokens;
 use crate::{
     access::{
         admission::{Connection, ConnectionLimiter, LimitExceeded},
+        disconnect::USER_ID_PREFIX,
         gate::{self, Denied, SocketOwner},
         live::{LiveSettings, Snapshot},
         mount::Mount,
@@ -137,7 +138,7 @@ impl SocketGateway {
 
 /// The id of all sockets of a user.
 fn socket_id(user: &str) -> String {
-    format!("users_socket:{user}")
+    format!("{USER_ID_PREFIX}{user}")
 }
 
 /// Whether a request has credentials that must be verified.

@@ -285,6 +285,10 @@ impl Protocol for MqttWorker {
         if !is_current {
             return turn.close(key, Reason::SessionTakenOver);
         }
+        // The rights can have ended before the connection reached its worker.
+        if turn.mqtt.hub.live().end_of(&client.principal).is_some() {
+            return turn.close(key, Reason::AdministrativeAction);
+        }
         turn.follow_again(key);
         turn.flush(key);
         if let Some(packets) = first {

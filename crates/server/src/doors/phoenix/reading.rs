@@ -40,7 +40,13 @@ impl FamilyKind {
     }
 
     fn client_of(&self, request: &JoinRequest) -> Result<Arc<Principal>, Refusal> {
-        Ok(gate::owner(&request.socket).ok_or_else(|| Refusal::reason("unauthorized"))?.principal())
+        let client = gate::owner(&request.socket).ok_or_else(|| Refusal::reason("unauthorized"))?.principal();
+        // The rights can have ended before the socket reached its worker.
+        if self.live.end_of(&client).is_some() {
+            self.live.fixed.revocations.has_late_socket.notify_one();
+            return Err(Refusal::reason("unauthorized"));
+        }
+        Ok(client)
     }
 
     fn check(&self, request: &JoinRequest) -> Result<(), Refusal> {

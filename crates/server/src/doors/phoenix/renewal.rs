@@ -111,6 +111,7 @@ impl Renewer {
         }
         match self.live.auth.try_token(&token, unix_now()) {
             Ok(principal) if !principal.awaits_limit() => {
+                let principal = self.live.fixed.revocations.identified(principal);
                 let (renewal, reply) = self.accept(owner, &token, principal)?;
                 context.reply(Status::Ok, reply);
                 context.renew(renewal);

@@ -34,7 +34,7 @@ const TOPICS_MAX: usize = 5;
 /// Sends a JSON object for each message, one on each line.
 pub(super) async fn follow(
     State(state): State<Arc<AdminState>>,
-    CalledByAddress(Operator { name }): CalledByAddress,
+    CalledByAddress(Operator { key }): CalledByAddress,
     params: Result<Query<Vec<(String, String)>>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
     let invalid = |detail: String| HttpProblem::bad_request("invalid_params", detail);
@@ -45,7 +45,7 @@ pub(super) async fn follow(
     }
     let refused = |error: ReadError| HttpProblem::not_found(error.code(), error.to_string());
     let live = state.live.load();
-    let mut subscription = StreamSubscription::new(&state.streams, None, "observe", None).map_err(refused)?;
+    let mut subscription = StreamSubscription::new(&state.streams, key.as_ref(), "observe", None).map_err(refused)?;
     let (mut read, mut problem) = (Vec::new(), None);
     for name in names {
         // A socket can have topics without messages of their own, such as those of the demo.
@@ -62,7 +62,8 @@ pub(super) async fn follow(
         return Err(refused(error));
     }
     let topics = read.join(" ");
-    tracing::info!(topics, key = name.as_deref().unwrap_or("none"), "an operator reads the messages of clients");
+    let key = key.as_ref().and_then(|key| key.name()).map_or("none", |name| name);
+    tracing::info!(topics, key, "an operator reads the messages of clients");
     let now = Instant::now();
     let watching = Watching { subscription, ends_at: now + DURATION, second: now, shown: 0, left_out: 0 };
     let lines = stream::unfold(watching, async |mut watching| {

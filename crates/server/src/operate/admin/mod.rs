@@ -27,6 +27,7 @@ use tickwire_pubsub::MemberState;
 
 use crate::{
     access::{admission::ConnectionLimiter, disconnect::Disconnects, live::LiveSettings},
+    auth::Principal,
     config::DrainConfig,
     doors::{
         feeds::RunningFeeds,
@@ -160,8 +161,8 @@ impl AdminState {
 
 /// A client that may change and debug the node. On loopback every client may, otherwise the client needs a key with the scope `admin`.
 struct Operator {
-    /// The name of the key. `None` on loopback.
-    name: Option<Arc<str>>,
+    /// `None` on loopback.
+    key: Option<Principal>,
 }
 
 impl FromRequestParts<Arc<AdminState>> for Operator {
@@ -169,11 +170,11 @@ impl FromRequestParts<Arc<AdminState>> for Operator {
 
     async fn from_request_parts(parts: &mut Parts, state: &Arc<AdminState>) -> Result<Self, HttpProblem> {
         if state.is_open() {
-            return Ok(Self { name: None });
+            return Ok(Self { key: None });
         }
         let principal = state.live.load().auth.identify_request(&parts.headers).await?;
         principal.may_administer()?;
-        Ok(Self { name: principal.name().cloned() })
+        Ok(Self { key: Some(principal) })
     }
 }
 

@@ -13,7 +13,6 @@ use tickwire_channels::survey::SocketNumber;
 
 use super::{AdminState, CalledByAddress, no_store};
 use crate::{
-    access::disconnect::SocketSelector,
     doors::{http::limit, problem::HttpProblem},
     operate::observe::{Observed, View, ViewQuery},
     runtime::telemetry::truncated,
@@ -73,8 +72,7 @@ pub(super) async fn disconnect(
     let unknown = || HttpProblem::not_found("no_such_socket", format!("There is no socket {:?}.", truncated(&socket)));
     let (worker, number) = socket.split_once('-').ok_or_else(unknown)?;
     let (worker, number) = (worker.parse().map_err(|_| unknown())?, number.parse().map_err(|_| unknown())?);
-    let selector = SocketSelector::Number(SocketNumber { worker, number });
-    let answer = state.disconnects.close_on(&node, selector, DISCONNECT_TIMEOUT).await;
+    let answer = state.disconnects.close_on(&node, SocketNumber { worker, number }, DISCONNECT_TIMEOUT).await;
     let Some(answer) = answer else {
         return Err(HttpProblem::not_found("no_such_socket", format!("There is no node {:?}.", truncated(&node))));
     };

@@ -2,8 +2,10 @@
 
 use std::{
     collections::{HashMap, HashSet},
+    future::poll_fn,
     io,
     sync::{Arc, atomic::Ordering},
+    task::Poll,
     time::Duration,
 };
 
@@ -23,7 +25,6 @@ use tickwire_yjs::{
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite},
-    sync::broadcast::{self, error::RecvError},
     time::Instant,
 };
 use tokio_tungstenite::{
@@ -34,7 +35,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{DocProblem, DocSession, Documents, End, Reaction};
 use crate::{
-    access::{disconnect::SocketSelector, gate, live::LiveSettings, mount::Library},
+    access::{gate, live::LiveSettings, mount::Library, revocations::RightsWatch},
     auth::Principal,
     config::ChannelKind,
     reading::Reader,
@@ -71,8 +72,6 @@ pub(crate) struct DocSockets {
     pub(crate) documents: Arc<Documents>,
     pub(crate) live: LiveSettings,
     pub(crate) readers: ReaderHub,
-    /// The users that an operator disconnects.
-    pub(crate) disconnects: broadcast::Sender<SocketSelector>,
 }
 
 /// An edit that a client has sent.
@@ -90,23 +89,17 @@ type Changed = BoxFuture<'static, (SentEdit, Result<(), DocProblem>)>;
 enum Rare {
     /// This time has come.
     Timer(Instant),
-    /// An operator disconnects some clients.
-    Disconnect(Result<SocketSelector, RecvError>, broadcast::Receiver<SocketSelector>),
     /// It is time to ask for the edits that this document lacks.
     Question(String),
     /// The node stops.
     Shutdown,
 }
 
-async fn next_disconnect(mut disconnects: broadcast::Receiver<SocketSelector>) -> Rare {
-    let selector = disconnects.recv().await;
-    Rare::Disconnect(selector, disconnects)
-}
-
 /// A document that a client has opened.
 struct Open {
     session: DocSession,
     principal: Principal,
+    rights: Option<RightsWatch>,
     /// When the token for this document expires.
     expires_at: Option<std::time::Instant>,
     /// The changes that Hocuspocus counts as unsaved, except changes that are being applied. Its next answer to a question contains them all.
@@ -134,6 +127,7 @@ struct DocSocket<'a, S> {
     socket: &'a mut WebSocketStream<S>,
     library: Library,
     client: SocketInfo,
+    rights: Option<RightsWatch>,
     queue: ReaderQueue,
     /// They cost time only when they happen. Without this set, each message would register all of them again.
     rare: FuturesUnordered<BoxFuture<'static, Rare>>,
@@ -173,7 +167,7 @@ impl DocSockets {
     ) -> Option<End> {
         let queue = self.readers.queue(MESSAGES_MAX, None);
         let rare = FuturesUnordered::new();
-        rare.push(next_disconnect(self.disconnects.subscribe()).boxed());
+        let rights = gate::owner(&client).and_then(|owner| self.live.watch_rights(&owner.principal()));
         rare.push(cancelled.cancelled_owned().map(|()| Rare::Shutdown).boxed());
         let (sessions, changes) = (HashMap::new(), FuturesOrdered::new());
         let now = Instant::now();
@@ -182,6 +176,7 @@ impl DocSockets {
             socket,
             library,
             client,
+            rights,
             queue,
             rare,
             timer_at: None,
@@ -206,7 +201,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         }
         self.set_timer();
         loop {
+            let revoked = poll_fn(|context| {
+                let mut all = self.sessions.values().map(|open| &open.rights).chain([&self.rights]).flatten();
+                if all.any(|rights| rights.poll_end(context).is_ready()) { Poll::Ready(()) } else { Poll::Pending }
+            });
             let step = tokio::select! {
+                () = revoked => Err(End::new(1001, "disconnected")),
                 received = self.socket.next() => match received {
                     Some(Ok(WebSocketMessage::Binary(bytes))) => match self.count_message() {
                         Ok(()) => self.receive(&bytes).await,
@@ -249,13 +249,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
                 let question = self.sessions.get(&name).map(|open| open.session.question());
                 self.send_about(&name, question.into_iter().collect()).await
             }
-            Rare::Disconnect(Ok(selector), disconnects) if !self.is_selected(&selector) => {
-                self.rare.push(next_disconnect(disconnects).boxed());
-                Ok(())
-            }
-            // After too many at once, this client may have been among them. It can connect again if it was not.
-            Rare::Disconnect(Ok(_) | Err(RecvError::Lagged(_)), _) => Err(End::new(1001, "disconnected")),
-            Rare::Disconnect(Err(RecvError::Closed), _) | Rare::Shutdown => Err(End::new(1012, "shutdown")),
+            Rare::Shutdown => Err(End::new(1012, "shutdown")),
         }
     }
 
@@ -282,17 +276,6 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         let first = (idle_at, Some((1002, "idle_timeout")));
         ends.chain([(self.sent_at + KEEP_ALIVE, None)])
             .fold(first, |first, next| if next.0 < first.0 { next } else { first })
-    }
-
-    fn is_selected(&self, selector: &SocketSelector) -> bool {
-        let users = self.sessions.values().filter_map(|open| open.principal.user());
-        let mut users = users.map(|user| &**user).chain(self.client.user.as_deref());
-        match selector {
-            SocketSelector::User(user) => users.any(|known| known == user),
-            SocketSelector::Id(id) => self.client.id.as_deref() == Some(id),
-            // Only sockets of workers have numbers.
-            SocketSelector::Number(_) => false,
-        }
     }
 
     /// Applies the limits of the mount to a message.
@@ -345,12 +328,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
             Err(_) => Scope::ReadOnly,
         };
         let expires_at = gate::expiry(&principal);
+        let rights = self.parts.live.watch_rights(&principal);
         let user = principal.user().map(|user| user.to_string());
         if let Some(open) =
             self.sessions.get_mut(name).filter(|open| open.session.writer.user.as_deref() == user.as_deref())
         {
             // The client has a newer token.
-            (open.principal, open.expires_at) = (principal, expires_at);
+            open.principal = principal;
+            open.rights = rights;
+            open.expires_at = expires_at;
             self.set_timer();
             return Ok(scope);
         }
@@ -372,7 +358,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> DocSocket<'_, S> {
         }
         let session =
             DocSession { guard, rule: Arc::new(rule), writer, has_cursors: false, lacks_edits: Arc::default() };
-        self.sessions.insert(name.to_owned(), Open { session, principal, expires_at, unsaved: 1 });
+        self.sessions.insert(name.to_owned(), Open { session, principal, rights, expires_at, unsaved: 1 });
         self.set_timer();
         Ok(scope)
     }

@@ -10,7 +10,7 @@ use ::metrics::gauge;
 use futures_util::future::join_all;
 use hashbrown::HashSet;
 use tickwire_broker::{
-    Broker, BrokerParts, Credential, Limits, Published, SessionId, StoreKind,
+    Broker, BrokerParts, Limits, Published, SessionId, StoreKind,
     unstable::{overrun_slow_clients, slow_clients},
 };
 use tickwire_market::Market;
@@ -24,7 +24,7 @@ use super::{
 };
 use crate::{
     access::{
-        disconnect::SocketSelector,
+        disconnect::{Selection, Sessions},
         live::{LiveSettings, Snapshot},
     },
     auth::Principal,
@@ -119,34 +119,6 @@ impl Hub {
         Topics(&self.live()).may_subscribe(&self.parts.catalog, principal, filter)
     }
 
-    /// Closes the connections of a user or device, or of a client identifier, and ends their CoAP logins.
-    pub(crate) fn disconnect(&self, selector: &SocketSelector) {
-        let is_selected = |id: &SessionId, credential: &Credential| match selector {
-            SocketSelector::User(name) => principal_of(credential).name().is_some_and(|known| **known == *name),
-            SocketSelector::Id(client_id) => *id.client_id == *client_id,
-            // Its worker closes it.
-            SocketSelector::Number(_) => false,
-        };
-        self.end_logins(selector);
-        self.broker.close_connections(is_selected);
-    }
-
-    fn end_logins(&self, selector: &SocketSelector) {
-        let selector = selector.clone();
-        let has_login = move |id: &SessionId| match &selector {
-            SocketSelector::User(name) => id.owner.split_once(':').is_some_and(|(_, known)| known == name),
-            SocketSelector::Id(client_id) => *id.client_id == **client_id,
-            SocketSelector::Number(_) => false,
-        };
-        let removals = tickwire_coap::end_logins(&self.broker, has_login);
-        if !removals.is_empty() {
-            // Each node removes the same logins, also one that it has just renewed. So a failure needs no repeat.
-            self.parts.tasks.spawn("disconnect", async move {
-                join_all(removals.into_iter().map(Published::result)).await;
-            });
-        }
-    }
-
     /// The topics with subscribers by name, by their names elsewhere, and how many there are. Those with most subscribers come first.
     pub(crate) fn topics(&self, filter: &str, only: Option<&HashSet<Topic>>, limit: usize) -> Vec<(Topic, usize)> {
         let mut topics = Vec::new();
@@ -180,6 +152,26 @@ impl Hub {
         ] {
             gauge!(name).set(value as f64);
         }
+    }
+}
+
+impl Sessions for Hub {
+    fn disconnect(&self, Selection { users, ids }: &Selection) {
+        let has_login = |id: &SessionId| {
+            ids.contains(&*id.client_id) || id.owner.split_once(':').is_some_and(|(_, name)| users.contains(name))
+        };
+        let removals = tickwire_coap::end_logins(&self.broker, has_login);
+        if !removals.is_empty() {
+            // Each node removes the same logins, also one that it has just renewed. So a failure needs no repeat.
+            self.parts.tasks.spawn("disconnect", async move {
+                join_all(removals.into_iter().map(Published::result)).await;
+            });
+        }
+        self.broker.close_connections(|id, _| has_login(id));
+    }
+
+    fn close_where(&self, has_ended: &dyn Fn(&Principal) -> bool) {
+        self.broker.close_connections(|_, credential| has_ended(principal_of(credential)));
     }
 }
 

@@ -67,6 +67,10 @@ impl SentChanges {
         }
     }
 
+    pub(super) fn is_stale(&self) -> bool {
+        self.status.state == State::Stale
+    }
+
     pub(super) fn mark(&mut self, is_stale: bool, now_us: i64) {
         let state = if is_stale { State::Stale } else { State::Ok };
         if state != self.status.state {
@@ -216,7 +220,7 @@ impl StateSnapshot {
             }
             reply.push(b',');
             write_position(&mut reply, log.position());
-            let stale = Some(state.sent.status).filter(|status| status.state == State::Stale);
+            let stale = state.sent.is_stale().then_some(state.sent.status);
             if let Some(CopyStatus { since_us, .. }) = stale {
                 reply.extend_from_slice(format!(",\"status\":\"stale\",\"since_us\":{since_us}").as_bytes());
             }

@@ -13,6 +13,10 @@ impl States {
         }
     }
 
+    pub(crate) fn has_stale_copy(&self, is_meant: impl Fn(&Topic) -> bool) -> bool {
+        self.all().iter().any(|topic| is_meant(&topic.name) && topic.read(|state| state.sent.is_stale()))
+    }
+
     pub(crate) fn mark_copies(self: &Arc<Self>, is_stale: impl Fn(&Topic) -> bool) {
         for topic in self.all() {
             self.mark_copy(&topic.name, is_stale(&topic.name));

@@ -37,7 +37,7 @@ use super::{
     updates::{ToSite, Updates},
 };
 use crate::{
-    access::{disconnect::SocketSelector, gate::Denied, live::Snapshot},
+    access::{disconnect::Disconnect, gate::Denied, live::Snapshot},
     auth::{AuthError, Identity, unix_now},
     doors::edge::{
         calls::{CALLS_MAX, Calls, unanswered},
@@ -448,6 +448,7 @@ impl SiteLinks {
         self.parts.bars.quotes.serve_site(Arc::clone(&may_read), &mut handlers);
         self.parts.bars.serve_site(Arc::clone(&may_read), &mut handlers);
         self.parts.derived.serve_site(Arc::clone(&may_read), &mut handlers);
+        self.parts.disconnects.serve_log(&mut handlers);
         let LinkParts { hub, streams, lifecycle, .. } = &self.parts;
         Relay::serve(
             Arc::clone(link),
@@ -485,23 +486,24 @@ impl SiteLinks {
         if is_active.await.is_err() {
             return LinkEnd::Closed;
         }
-        let mut disconnects = self.parts.disconnects.selected.subscribe();
+        let mut disconnects = self.parts.disconnects.news.subscribe();
+        let mut all_sent_at = Instant::now();
         let mut reloads = self.parts.hub.parts.live.reloads();
         let mut told = Told::default();
         let mut tick = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
+            if disconnects.is_empty() {
+                all_sent_at = Instant::now();
+            }
             tokio::select! {
                 () = &mut tick => {}
                 Ok(()) = reloads.changed() => {}
-                selector = disconnects.recv() => {
-                    match selector {
-                        Ok(SocketSelector::Number(_)) => {}
-                        // Nobody waits for the answer.
-                        Ok(selector) => {
-                            link.tell(&selector).await;
-                        }
-                        Err(RecvError::Lagged(missed)) => {
-                            telemetry::refused("site_limit", "a site has missed disconnects of users", &missed);
+                disconnect = disconnects.recv() => {
+                    match disconnect {
+                        Ok(disconnect) => link.tell(&disconnect).await,
+                        Err(RecvError::Lagged(_)) => {
+                            disconnects = disconnects.resubscribe();
+                            self.send_disconnects(link, std::mem::replace(&mut all_sent_at, Instant::now())).await;
                         }
                         Err(RecvError::Closed) => return LinkEnd::Closed,
                     }
@@ -510,6 +512,13 @@ impl SiteLinks {
             }
             tick.as_mut().reset(tokio::time::Instant::now() + HEARTBEAT_INTERVAL);
             self.send_changes(link, &mut told).await;
+        }
+    }
+
+    /// The site ignores the disconnects that it has already.
+    async fn send_disconnects(&self, link: &Link, since: Instant) {
+        for past in self.parts.disconnects.recent(since.elapsed() + HEARTBEAT_INTERVAL).past {
+            link.tell(&Disconnect::Clients(past.whose, past.version)).await;
         }
     }
 

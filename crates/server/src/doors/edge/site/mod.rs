@@ -3,6 +3,7 @@
 //! Everything local runs as on a single node: sessions, own channels, tasks and timers. The market, the states and the readers of bars get their
 //! values from the core through [`Site`].
 
+mod disconnects;
 mod grpc;
 mod outgoing;
 mod queue;
@@ -17,7 +18,7 @@ use std::{
         Arc, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use ::metrics::gauge;
@@ -33,7 +34,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use self::{outgoing::Outgoing, queue::DiskQueue, requests::RecentReads, saved::Saved, tickers::Followed};
 use super::{calls::Calls, metrics, relay::RelayedTopics};
 use crate::{
-    access::disconnect::Disconnects,
+    access::{disconnect::Disconnects, scripts::Scripts},
     config::edge::EdgeConfig,
     runtime::lifecycle::{Check, Tasks},
     topics::state::States,
@@ -66,6 +67,8 @@ pub(crate) struct Site {
     saved: Option<Saved>,
     queue: Option<Arc<DiskQueue>>,
     line: Mutex<Line>,
+    /// The site has all disconnects until this time. `None` before its first link.
+    caught_up_at: Mutex<Option<Instant>>,
 }
 
 /// The parts of the node that the messages of the core reach.
@@ -77,6 +80,7 @@ pub(crate) struct SiteParts {
     /// Whether devices can connect.
     pub(crate) has_devices: bool,
     pub(crate) disconnects: Arc<Disconnects>,
+    pub(crate) scripts: Arc<Scripts>,
     pub(crate) workers: Workers,
     pub(crate) tasks: Tasks,
 }
@@ -130,6 +134,7 @@ impl Site {
             saved,
             queue,
             line: Mutex::default(),
+            caught_up_at: Mutex::default(),
         }))
     }
 

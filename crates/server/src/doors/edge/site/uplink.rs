@@ -218,6 +218,7 @@ impl Task {
         let (outgoing, ended) = (link.outgoing.clone(), link.ended.clone());
         let failed = self.send_interest(Vec::new(), true);
         self.site.is_linked.store(true, Relaxed);
+        self.spawn(&ended, Arc::clone(&self.site).catch_up(self.parts.clone()));
         if let Some(queue) = &self.site.queue {
             self.spawn(&ended, Arc::clone(queue).send(outgoing, confirmations));
         }

@@ -77,6 +77,7 @@ fn close_reason(end: StreamEnd) -> CloseReason {
         StreamEnd::SlowConsumer => CloseReason::SlowConsumer,
         StreamEnd::TokenExpired => CloseReason::TokenExpired,
         StreamEnd::MaxConnectionAge => CloseReason::MaxConnectionAge,
+        StreamEnd::Revoked(_) => CloseReason::Disconnected,
         StreamEnd::Shutdown => CloseReason::Shutdown,
         StreamEnd::MessagesMissed | StreamEnd::Crashed => CloseReason::InternalError,
     }

@@ -162,7 +162,7 @@ impl Session {
         };
         let connected = gateway.hub.broker.connect(connecting).await;
         let (connection, _) = connected.map_err(|refusal| Error::busy(refusal.to_string()))?;
-        if !connection.open(Arc::clone(&inbox) as _, 0) {
+        if !connection.open(Arc::clone(&inbox) as _, 0) || gateway.hub.live().end_of(&principal).is_some() {
             return Err(closed(CloseReason::Disconnected));
         }
         let client = Arc::new(LoggedIn { gateway, principal, connection, inbox, _permit: permit });

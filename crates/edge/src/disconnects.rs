@@ -1,0 +1,129 @@
+//! The recent disconnects of users, for sites and nodes that have missed some while they were cut off.
+
+use std::{collections::BTreeMap, hash::Hash, time::Duration};
+
+use hashbrown::HashMap;
+use tickwire_faults::mutated;
+
+use crate::EdgeMutation;
+
+/// How long a disconnect is remembered.
+pub const DISCONNECTS_KEPT: Duration = Duration::from_hours(24);
+
+/// One disconnect in the answer of another node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PastDisconnect<K> {
+    /// The clients that it selects.
+    pub whose: K,
+    /// Grows with each disconnect of these clients.
+    pub version: i64,
+    /// The time since it happened.
+    pub age: Duration,
+}
+
+/// The answer to a node that catches up.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecentDisconnects<K> {
+    /// The oldest one comes first.
+    pub past: Vec<PastDisconnect<K>>,
+    /// The list has all disconnects of this age or less.
+    pub complete_for: Duration,
+}
+
+/// The last disconnect of each user. All methods take the time since the start of this node.
+#[derive(Debug)]
+pub struct DisconnectLog<K> {
+    capacity: usize,
+    known: HashMap<K, Known>,
+    by_time: BTreeMap<Order, K>,
+    last_number: u64,
+    /// No disconnect after this time is missing.
+    complete_since: Duration,
+}
+
+/// The time of a disconnect, and a number that makes it unique. Times count from [`DISCONNECTS_KEPT`] before the start of the node.
+type Order = (Duration, u64);
+
+#[derive(Debug)]
+struct Known {
+    version: i64,
+    order: Order,
+}
+
+impl<K: Clone + Eq + Hash> DisconnectLog<K> {
+    /// Beyond `capacity`, the oldest disconnects are forgotten.
+    #[must_use]
+    pub fn new(capacity: usize) -> Self {
+        Self {
+            capacity,
+            known: HashMap::new(),
+            by_time: BTreeMap::new(),
+            last_number: 0,
+            complete_since: DISCONNECTS_KEPT,
+        }
+    }
+
+    /// The version for a disconnect that begins at this node. It is higher than the known one, even if the clocks of nodes differ.
+    pub fn next_version(&self, whose: &K, unix_us: i64) -> i64 {
+        let known = self.known.get(whose).filter(|_| !mutated(EdgeMutation::DisconnectByClock));
+        known.map_or(unix_us, |known| unix_us.max(known.version.saturating_add(1)))
+    }
+
+    /// Notes a disconnect that happens now. Returns whether it is new. Release 0.4.0 sends the version 0 each time.
+    pub fn add(&mut self, whose: K, version: i64, uptime: Duration) -> bool {
+        let version = match self.known.get(&whose) {
+            Some(known) if known.version == version && version != 0 => return false,
+            Some(known) => version.max(known.version.saturating_add(1)),
+            None => version,
+        };
+        self.insert(PastDisconnect { whose, version, age: Duration::ZERO }, uptime);
+        true
+    }
+
+    /// The disconnects up to an age.
+    pub fn recent(&self, within: Duration, uptime: Duration) -> RecentDisconnects<K> {
+        let now = DISCONNECTS_KEPT + uptime;
+        let since = now.saturating_sub(within.min(DISCONNECTS_KEPT));
+        let past = |(&(at, _), whose): (&Order, &K)| PastDisconnect {
+            whose: whose.clone(),
+            version: self.known[whose].version,
+            age: now.saturating_sub(at),
+        };
+        RecentDisconnects {
+            past: self.by_time.range((since, 0)..).map(past).collect(),
+            complete_for: now.saturating_sub(since.max(self.complete_since)),
+        }
+    }
+
+    /// Takes over the disconnects of another node. Returns the ones that this node did not know.
+    pub fn merge(&mut self, other: RecentDisconnects<K>, uptime: Duration) -> Vec<PastDisconnect<K>> {
+        let now = DISCONNECTS_KEPT + uptime;
+        // A full log has applied and forgotten the disconnects up to this time.
+        let forgotten_until = (self.known.len() >= self.capacity).then_some(self.complete_since);
+        let is_new = |past: &PastDisconnect<K>| match self.known.get(&past.whose) {
+            Some(_) if mutated(EdgeMutation::DisconnectRepeated) => true,
+            Some(known) => known.version < past.version && !mutated(EdgeMutation::SecondDisconnectMissed),
+            None => Some(now.saturating_sub(past.age)) > forgotten_until,
+        };
+        let missed: Vec<_> = other.past.into_iter().filter(is_new).collect();
+        self.complete_since =
+            forgotten_until.unwrap_or(self.complete_since.min(now.saturating_sub(other.complete_for)));
+        missed.iter().for_each(|past| self.insert(past.clone(), uptime));
+        missed
+    }
+
+    fn insert(&mut self, PastDisconnect { whose, version, age }: PastDisconnect<K>, uptime: Duration) {
+        self.last_number += 1;
+        let order = ((DISCONNECTS_KEPT + uptime).saturating_sub(age), self.last_number);
+        if let Some(earlier) = self.known.insert(whose.clone(), Known { version, order }) {
+            self.by_time.remove(&earlier.order);
+        }
+        self.by_time.insert(order, whose);
+        while let Some(oldest) =
+            self.by_time.first_entry().filter(|it| it.key().0 < uptime || self.known.len() > self.capacity)
+        {
+            self.complete_since = self.complete_since.max(oldest.key().0);
+            self.known.remove(&oldest.remove());
+        }
+    }
+}
