@@ -1,4 +1,4 @@
-//! Writes docs/scale.md and its plots.
+//! Writes docs/scale.md with its plots, and the report on the model.
 
 use std::{fmt::Write as _, fs, path::Path};
 
@@ -13,8 +13,9 @@ use crate::{
 
 /// The text of the page, with placeholders for the tables and figures.
 const TEXT: &str = include_str!("page.md");
+const REPORT: &str = include_str!("report.in");
 
-/// Writes the page and its plots into the documentation folder.
+/// Writes the page and its plots into the documentation folder, and the report beside the model.
 pub(crate) fn write(docs: &Path, measured: &Measured, costs: &Costs, checks: &[Check], sizes: &[Forecast]) {
     let last = sizes[sizes.len() - 1];
     let changes = sizes.iter().flat_map(|size| [size.join, size.crash, size.heal]);
@@ -34,8 +35,9 @@ pub(crate) fn write(docs: &Path, measured: &Measured, costs: &Costs, checks: &[C
         ("{rest}", share(last.idle_us)),
         ("{queue}", sizes.iter().map(|size| size.all.longest_queue).max().unwrap_or_default().to_string()),
     ];
-    let text = tables.iter().fold(TEXT.to_owned(), |text, (mark, table)| text.replace(mark, table));
-    fs::write(docs.join("scale.md"), text).unwrap();
+    let fill = |text: &str| tables.iter().fold(text.to_owned(), |text, (mark, table)| text.replace(mark, table));
+    fs::write(docs.join("scale.md"), fill(TEXT)).unwrap();
+    fs::write(docs.join("../tests/scale/report.md"), fill(REPORT)).unwrap();
     let plots = docs.join("scale");
     fs::create_dir_all(&plots).unwrap();
     let grows = |label: &str, value: fn(&Forecast) -> f64| Growth {
