@@ -1,4 +1,4 @@
-"""Measures edge nodes: bench_edge.py TICKWIRE NATS [PART…]. docs/benchmarks.md explains the parts.
+"""Measures edge nodes: bench_edge.py TICKWIRE NATS [PART…]. bench/README.md explains the parts.
 
 TICKWIRE_DATA has the recorded quotes for the part `nats`. SMALL=1 takes small sizes, to try the program with a debug build.
 """
