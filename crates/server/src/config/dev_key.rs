@@ -17,7 +17,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use http::Uri;
 use ring::rand::{SecureRandom as _, SystemRandom};
 
-use super::settings::{ApiKeyConfig, AuthConfig, PublishMode, Scope, Secret};
+use super::sections::{ApiKeyConfig, AuthConfig, PublishMode, Scope, Secret};
 use super::{Config, JwtConfig};
 
 /// The key and secret that a loopback server shares with the command line.

@@ -26,7 +26,7 @@ mod read;
 mod reader;
 mod render;
 mod restart;
-mod settings;
+mod sections;
 mod sinks;
 mod sources;
 mod units;
@@ -46,7 +46,7 @@ pub use self::overrides::inside_quotes;
 pub use self::problem::{ConfigErrors, Origin, Problem};
 pub(crate) use self::read::DEFAULT_STATE;
 pub use self::reader::Entry;
-pub use self::settings::*;
+pub use self::sections::*;
 pub use self::units::{parse_duration, parse_size, show_duration, show_size};
 
 use self::file::parse_file;

@@ -32,7 +32,7 @@ pub(super) use self::channel::access_named;
 use super::Config;
 use super::layers::TreeNode;
 use super::reader::Section;
-use super::settings::*;
+use super::sections::*;
 use super::values::Setting;
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.

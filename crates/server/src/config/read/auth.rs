@@ -8,7 +8,7 @@ use tickwire_auth::digest_of;
 use tickwire_market::parse_ts;
 
 use crate::config::reader::Section;
-use crate::config::settings::{AnonymousRights, ApiKeyConfig, AuthConfig, PublishMode, Scope};
+use crate::config::sections::{AnonymousRights, ApiKeyConfig, AuthConfig, PublishMode, Scope};
 use crate::config::units::{UNIX_SECONDS_MAX, show_time};
 use crate::config::values::Setting;
 

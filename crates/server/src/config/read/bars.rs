@@ -9,7 +9,7 @@ use tickwire_market::{
 };
 
 use super::{DAY, Section, secs};
-use crate::config::{calendar::read_calendar, reader::nearest, settings::BarsSettings};
+use crate::config::{calendar::read_calendar, reader::nearest, sections::BarsSettings};
 
 pub(super) fn bars(s: &Section<'_>) -> BarsSettings {
     let age = |key, default| Some(s.between(key, default, secs(3600), 36_500 * DAY));

@@ -10,7 +10,7 @@ use tickwire_presence::OCCUPANCY_PREFIX;
 use super::{DAY, millis, secs};
 use crate::config::layers::TreeNode;
 use crate::config::reader::Section;
-use crate::config::settings::{
+use crate::config::sections::{
     Access, AnonymousRights, ChannelKind, ChannelRule, DocConfig, KeyAccess, KeyConfig, StateConfig,
 };
 use crate::config::values::{Setting, Size};

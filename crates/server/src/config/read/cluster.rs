@@ -13,7 +13,7 @@ use super::{HOUR, Section, millis, secs};
 use crate::config::certificates::{Identity, check_authority};
 use crate::config::interfaces;
 use crate::config::layers::TreeNode;
-use crate::config::settings::{ClusterConfig, TlsFiles};
+use crate::config::sections::{ClusterConfig, TlsFiles};
 use crate::config::values::Setting;
 
 /// The hint for a missing secret.

@@ -8,7 +8,7 @@ use super::Section;
 use crate::config::certificates::{Identity, check_authority};
 use crate::config::connection::{COMPRESSIONS, MECHANISMS, OAUTH};
 use crate::config::layers::{TreeNode, read_secret};
-use crate::config::settings::TlsFiles;
+use crate::config::sections::TlsFiles;
 use crate::config::values::Setting;
 
 /// A topic with the settings that name its broker.

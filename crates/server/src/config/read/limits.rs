@@ -11,7 +11,7 @@ use super::{DAY, HOUR, Section, millis, secs};
 use crate::config::certificates::{Identity, check_authority};
 use crate::config::layers::{Item, TreeNode};
 use crate::config::network::Network;
-use crate::config::settings::{LimitsConfig, TlsFiles};
+use crate::config::sections::{LimitsConfig, TlsFiles};
 use crate::config::values::{Setting, Size};
 
 pub(super) fn limits(s: &Section<'_>) -> LimitsConfig {

@@ -7,7 +7,7 @@ use tickwire_market::{AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbol
 
 use super::{DAY, millis, secs};
 use crate::config::reader::Section;
-use crate::config::settings::DeliveryConfig;
+use crate::config::sections::DeliveryConfig;
 use crate::config::values::Size;
 
 /// The defaults are those of the crate `tickwire-market`.

@@ -1,7 +1,7 @@
 //! `[mqtt]`: the bounds of MQTT clients.
 
 use super::{DAY, HOUR, Section, secs};
-use crate::config::{settings::MqttConfig, values::Size};
+use crate::config::{sections::MqttConfig, values::Size};
 
 pub(super) fn mqtt(s: &Section<'_>) -> MqttConfig {
     let count = |key, default| s.between(key, default, 1, 1_000_000_000);

@@ -8,7 +8,7 @@ use tickwire_channels::handshake::{OriginRule, Origins};
 use super::{DAY, millis, secs};
 use crate::config::layers::{Item, TreeNode};
 use crate::config::reader::Section;
-use crate::config::settings::SocketMount;
+use crate::config::sections::SocketMount;
 use crate::config::values::{Setting, Size};
 
 pub(super) fn sockets(root: &Section<'_>, http: SocketAddr) -> Vec<SocketMount> {

@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use tickwire_store::{EmbeddedConfig, PostgresConfig, RedisConfig, SecretUrl, ShardConfig, StoreConfig};
 
 use super::{DAY, Section, secs};
-use crate::config::{Secret, settings::StoreSettings, values::Size};
+use crate::config::{Secret, sections::StoreSettings, values::Size};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {

@@ -10,7 +10,7 @@ use tickwire_auth::{KeyError, STRONG_SECRET_BYTES, TokenAlgorithm, check_jwks_fi
 use crate::config::layers::{Item, TreeNode};
 use crate::config::read::{DAY, secs};
 use crate::config::reader::Section;
-use crate::config::settings::{JwtConfig, PemConfig};
+use crate::config::sections::{JwtConfig, PemConfig};
 use crate::config::values::Setting;
 
 /// The maximum number of PEM files. Rotating keys needs only a few.

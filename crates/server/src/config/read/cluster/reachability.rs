@@ -6,7 +6,7 @@ use tickwire_cluster::DiscoveryConfig;
 
 use super::Section;
 use crate::config::interfaces;
-use crate::config::settings::ClusterConfig;
+use crate::config::sections::ClusterConfig;
 use crate::config::values::Setting as _;
 
 /// Where the other nodes are, according to `cluster.discovery`.

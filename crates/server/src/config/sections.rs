@@ -1,4 +1,4 @@
-//! The types of all settings. Durations and sizes are plain values without a unit in the name: [`Duration`] and bytes. `default.toml` explains each
+//! The types of the fields of `Config`. Durations and sizes are plain values without a unit in the name: [`Duration`] and bytes. `default.toml` explains each
 //! key to users.
 
 use std::net::SocketAddr;
