@@ -93,17 +93,11 @@ pub fn show_duration(value: Duration) -> String {
 /// The last second of the year 9999. RFC 3339 has no form for later times.
 pub(crate) const UNIX_SECONDS_MAX: u64 = 253_402_300_799;
 
-/// Formats Unix seconds up to [`UNIX_SECONDS_MAX`] as RFC 3339. The date is computed as in Howard Hinnant, "chrono-Compatible Low-Level Date
-/// Algorithms": the year begins in March, so that the leap day is its last day.
+/// Formats Unix seconds up to [`UNIX_SECONDS_MAX`] as RFC 3339.
 pub(crate) fn show_time(unix_seconds: u64) -> String {
-    let (days, second) = (unix_seconds / 86_400 + 719_468, unix_seconds % 86_400);
-    let (era, day) = (days / 146_097, days % 146_097);
-    let year = (day - day / 1_460 + day / 36_524 - day / 146_096) / 365;
-    let day = day - (365 * year + year / 4 - year / 100);
-    let month = (5 * day + 2) / 153;
-    let (day, month) = (day - (153 * month + 2) / 5 + 1, if month < 10 { month + 3 } else { month - 9 });
-    let year = era * 400 + year + u64::from(month <= 2);
-    format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", second / 3_600, second / 60 % 60, second % 60)
+    // A `jiff::Timestamp` ends a day too early.
+    let epoch = jiff::civil::date(1970, 1, 1).at(0, 0, 0, 0);
+    format!("{}Z", epoch.saturating_add(Duration::from_secs(unix_seconds)))
 }
 
 /// Parses `"64KiB"`, `"1 MiB"`, `"500KB"`, `"512B"` or a plain number of bytes.
