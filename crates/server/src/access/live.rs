@@ -29,7 +29,7 @@ use crate::{
     auth::{Auth, AuthError, Identity, Principal, TokenError, is_credential},
     config::{
         Access, AnonymousRights, AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig,
-        StateConfig, edge::SiteKey,
+        Settings, StateConfig, edge::SiteKey,
     },
 };
 
@@ -80,6 +80,7 @@ impl LiveSettings {
 #[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) config: Config,
+    pub(crate) settings: Settings,
     /// `None` if the balance is turned off.
     pub(crate) balance: Option<BalanceConfig>,
     pub(crate) auth: Arc<Auth>,
@@ -140,9 +141,15 @@ pub(crate) struct RoomRule {
 }
 
 impl Snapshot {
-    pub(crate) fn new(config: Config, core_rules: Option<Arc<Rules>>, auth: Arc<Auth>, fixed: FixedParts) -> Self {
+    pub(crate) fn new(
+        config: Config,
+        settings: Settings,
+        core_rules: Option<Arc<Rules>>,
+        auth: Arc<Auth>,
+        fixed: FixedParts,
+    ) -> Self {
         let mounts = Mount::all(&config);
-        let configured = config.own_channels();
+        let configured = &settings.own_channels;
         let rule = |pattern| {
             let rule = configured.iter().find(|rule| rule.pattern == pattern);
             rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
@@ -150,12 +157,16 @@ impl Snapshot {
         let mut own_channels: Vec<_> = fixed.own_patterns.iter().cloned().map(rule).collect();
         let (channels, routes) = match core_rules.as_deref() {
             None => {
-                let guards = config.channel_guards();
+                let guards = &settings.channel_guards;
                 let setting = |rule| ChannelSetting::new(rule, guards.get(&rule.pattern.to_string()).cloned());
-                (config.channels.iter().map(setting).collect(), Routes::new(&config, &fixed.families, &own_channels))
+                (
+                    config.channels.iter().map(setting).collect(),
+                    Routes::new(&config, &settings, &fixed.families, &own_channels),
+                )
             }
             Some(core) => {
-                let (rules, guards): (Vec<_>, Vec<_>) = core_rules::channels(&config, core).into_iter().unzip();
+                let (rules, guards): (Vec<_>, Vec<_>) =
+                    core_rules::channels(&config, &settings, core).into_iter().unzip();
                 let absent = core_rules::narrow_own_channels(&mut own_channels, core);
                 let routes =
                     Routes::at_edge(&rules, &fixed.families, &own_channels, absent, core_rules::has_trade_topics(core));
@@ -163,14 +174,15 @@ impl Snapshot {
             }
         };
         Self {
-            balance: config.balance(),
-            anonymous: anonymous(&config, core_rules.as_deref()),
-            sites: config.site_keys(),
-            rights_script: rights_script(&config, core_rules.as_deref()),
+            balance: settings.balance,
+            anonymous: anonymous(&config, &settings, core_rules.as_deref()),
+            sites: settings.site_keys.clone(),
+            rights_script: rights_script(&settings, core_rules.as_deref()),
             core_rules,
             scripts: Arc::clone(&fixed.scripts),
             fixed,
             config,
+            settings,
             auth,
             mounts,
             channels,
@@ -416,26 +428,27 @@ impl ChannelSetting {
     }
 }
 
-fn anonymous(config: &Config, core_rules: Option<&Rules>) -> AnonymousRights {
-    core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, core))
+fn anonymous(config: &Config, settings: &Settings, core_rules: Option<&Rules>) -> AnonymousRights {
+    core_rules.map_or(config.auth.anonymous, |core| core_rules::anonymous(config, settings, core))
 }
 
-fn rights_script(config: &Config, core_rules: Option<&Rules>) -> Option<Arc<str>> {
-    core_rules.map_or_else(|| config.rights_script(), |core| core.rights_script.as_deref().map(Arc::from))
+fn rights_script(settings: &Settings, core_rules: Option<&Rules>) -> Option<Arc<str>> {
+    core_rules.map_or_else(|| settings.rights_script.clone(), |core| core.rights_script.as_deref().map(Arc::from))
 }
 
 /// Verifies the credentials that the node accepts. If no API key is configured, the development key is one of them.
 pub(crate) fn new_auth(
     config: &Config,
+    settings: &Settings,
     core_rules: Option<&Rules>,
     development_key: Option<&DevKey>,
     before: Option<&Auth>,
 ) -> Auth {
-    let mut accepted = AuthConfig { anonymous: anonymous(config, core_rules), ..config.auth.clone() };
+    let mut accepted = AuthConfig { anonymous: anonymous(config, settings, core_rules), ..config.auth.clone() };
     if let Some(key) = development_key.filter(|_| DevKey::is_wanted(config)) {
         key.allow(&mut accepted);
     }
-    let sites = config.site_keys().into_iter().map(|(name, site)| (name, site.allow)).collect();
+    let sites = settings.site_keys.iter().map(|(name, site)| (name.clone(), Arc::clone(&site.allow))).collect();
     let auth = before.map_or_else(|| Auth::new(&accepted), |before| before.with_config(&accepted));
-    auth.with_limits(rights_script(config, core_rules).is_some()).with_sites(sites)
+    auth.with_limits(rights_script(settings, core_rules).is_some()).with_sites(sites)
 }

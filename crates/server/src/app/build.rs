@@ -35,7 +35,7 @@ use crate::{
         live::{self, FixedParts, LiveSettings, Snapshot},
         scripts::Scripts,
     },
-    config::{Config, DevKey, certificates::IdentityError},
+    config::{Config, DevKey, Settings, certificates::IdentityError},
     doors::{
         coap::{CoapGateway, CoapParts, CoapTask},
         edge::{self, LinkParts, Site, SiteLinks},
@@ -89,7 +89,8 @@ pub enum BuildError {
     /// The system provides no random bytes for keys.
     #[error("cannot create keys: the system provides no random bytes")]
     Randomness,
-    /// The system has no thread or poll left, or the tick log or the queue for the core cannot be opened.
+    /// The system has no thread or poll left, or the tick log or the queue for the core cannot be opened, or a program has written an
+    /// invalid value into [`Config::entries`].
     #[error("cannot start {what}: {cause}")]
     Threads {
         /// The purpose of the threads.
@@ -140,13 +141,17 @@ impl App {
         families: &[NewFamily],
     ) -> Result<Self, BuildError> {
         describe_metrics();
+        let settings = Settings::of(&config).map_err(|errors| BuildError::Threads {
+            what: "with these settings",
+            cause: std::io::Error::other(errors),
+        })?;
         let bind = |kind: PortKind, address| listener::bind(kind.setting(), address);
         let http = bind(PortKind::Http, config.listen.http)?;
         let grpc = bind(PortKind::Grpc, config.listen.grpc)?;
         let admin = bind(PortKind::Admin, config.listen.admin)?;
         let mqtt = config.listen.mqtt.map(|address| bind(PortKind::Mqtt, address)).transpose()?;
         let mqtts = config.listen.mqtts.map(|address| bind(PortKind::Mqtts, address)).transpose()?;
-        let coap = config.coap();
+        let coap = &settings.coap;
         let bind_coap = |kind: PortKind, address: Option<_>, has_tcp| {
             address
                 .map(|address| listener::bind_datagrams(kind.setting(), address, has_tcp))
@@ -157,8 +162,8 @@ impl App {
         let has_certificate = config.listen.tls.is_some();
         let (dtls, coap_tls) = bind_coap(PortKind::Coaps, coap.as_ref().and_then(|coap| coap.secure), has_certificate)?;
         let mut own_ports = Vec::new();
-        for set in config.own_ports().into_iter().filter(|set| program.ports.iter().any(|port| port.name == set.name)) {
-            own_ports.push((listener::bind(&set.key(), set.address)?, set));
+        for set in settings.own_ports.iter().filter(|set| program.ports.iter().any(|port| port.name == set.name)) {
+            own_ports.push((listener::bind(&set.key(), set.address)?, set.clone()));
         }
         let addresses = Addresses {
             http: http.address,
@@ -170,8 +175,16 @@ impl App {
         };
         let development_key = DevelopmentKey::create(&config, &addresses);
         let root = Tasks::new();
-        let node =
-            Arc::new(Node::build(mode, config, program, families, addresses.admin, development_key.key(), &root)?);
+        let node = Arc::new(Node::build(
+            mode,
+            config,
+            settings,
+            program,
+            families,
+            addresses.admin,
+            development_key.key(),
+            &root,
+        )?);
         node.close_streams_on_drain();
         let limits = &node.live.load().config.limits;
         let parts = PortParts {
@@ -215,6 +228,7 @@ impl Node {
     fn build(
         mode: ClusterMode,
         config: Config,
+        settings: Settings,
         program: Arc<Program>,
         families: &[NewFamily],
         admin: std::net::SocketAddr,
@@ -233,16 +247,17 @@ impl Node {
         if let Some(traces) = &traces {
             pubsub.set_tracer(Arc::clone(traces) as Arc<dyn Tracer>);
         }
-        let prices = config.bar_prices();
-        let (bars, bars_workers) = Bars::start_for_quotes(&part_settings::bars(&config, &layout), &prices)
+        let prices = &settings.bar_prices;
+        let (bars, bars_workers) = Bars::start_for_quotes(&part_settings::bars(&config, &settings, &layout), prices)
             .map_err(|cause| BuildError::Threads { what: "the bars", cause })?;
-        let (trade_bars, trade_workers) = Bars::start_for_trades(&part_settings::trade_bars(&config, &layout), &prices)
-            .map_err(|cause| BuildError::Threads { what: "the bars", cause })?;
+        let (trade_bars, trade_workers) =
+            Bars::start_for_trades(&part_settings::trade_bars(&config, &settings, &layout), prices)
+                .map_err(|cause| BuildError::Threads { what: "the bars", cause })?;
         let quote_taps = QuoteTap::all(&program);
-        let tick_log = open_tick_log(&config, &pubsub)?;
+        let tick_log = open_tick_log(&settings, &pubsub)?;
         let recorder = tick_log.clone().map(|log| Arc::new(log) as _);
         let script_tap = Arc::<ScriptTap>::default();
-        let site = open_site(&config, &peers, &pubsub)?;
+        let site = open_site(&config, &settings, &peers, &pubsub)?;
         // An edge node reads quotes and bars from the core. For everything else it is a single node.
         let owners = site.clone().map_or_else(|| peers.clone(), |site| PeerClient::new(Arc::clone(&site) as _, site));
         let mut taps: Vec<Arc<dyn UpdateTap>> = Vec::new();
@@ -251,11 +266,11 @@ impl Node {
         }
         taps.extend(quote_taps.iter().map(|tap| Arc::clone(tap) as _));
         taps.extend(NO_ENGINES.is_none().then(|| Arc::clone(&script_tap) as _));
-        let market = market(&mode, site.as_ref(), &config, &pubsub, taps, recorder);
+        let market = market(&mode, site.as_ref(), &config, &settings, &pubsub, taps, recorder);
         let values = NodeValues { market: market.clone(), bars: bars.clone(), trade_bars: trade_bars.clone() };
         // A drain waits for sinks while the other tasks end.
         let sinks = sinks(tick_log.clone(), values, root);
-        let rooms = rooms(&pubsub, &peers, &config);
+        let rooms = rooms(&pubsub, &peers, &config, &settings);
         let is_saved = config.store.place.is_some() && site.is_none();
         let compute = Compute::start(layout.compute_threads())
             .map_err(|cause| BuildError::Threads { what: "computations", cause })?;
@@ -268,9 +283,9 @@ impl Node {
             ConnectionLimiter::new(config.limits.connections_for(part_settings::open_files()), &config.limits);
         let limiter = Arc::new(limiter);
         let core_rules = site.as_ref().map(|site| site.rules().borrow().clone().unwrap_or_default());
-        let auth = live::new_auth(&config, core_rules.as_deref(), development_key, None);
+        let auth = live::new_auth(&config, &settings, core_rules.as_deref(), development_key, None);
         let auth = Arc::new(if program.has_own_code() { auth.keeping_claims() } else { auth });
-        let scripts = Arc::new(Scripts::new(config.logic()));
+        let scripts = Arc::new(Scripts::new(settings.logic));
         let derived = DerivedTopics::new(pubsub.clone(), peers.local());
         let messages = Arc::<MessagesFamily>::default();
         let parts = FamilyParts {
@@ -291,7 +306,7 @@ impl Node {
             revocations: Arc::default(),
             scripts: Arc::clone(&scripts),
         };
-        let snapshot = Snapshot::new(config, core_rules, auth, fixed);
+        let snapshot = Snapshot::new(config, settings, core_rules, auth, fixed);
         let live = LiveSettings::new(snapshot);
         let parts = HubParts {
             catalog: Arc::clone(&catalog),
@@ -302,7 +317,7 @@ impl Node {
             peers: peers.clone(),
             tasks: lifecycle.backend.clone(),
         };
-        let coap = live.load().config.coap();
+        let coap = live.load().settings.coap.clone();
         let hub = Arc::new(Hub::new(parts, live.load().config.has_mqtt() || coap.is_some() || program.has_own_code()));
         messages.read_from(&hub.broker);
         if let Some(site) = site.clone() {
@@ -552,13 +567,19 @@ fn session_tokens(config: &Config, peers: &PeerClient) -> Option<SessionTokens> 
     Some(SessionTokens::new(secrets(config).keys(&[b"longpoll"]), id))
 }
 
-fn open_tick_log(config: &Config, pubsub: &PubSub) -> Result<Option<TickLog>, BuildError> {
-    let opened = config.tick_log().map(|config| TickLog::open(config, pubsub.pressure())).transpose();
+fn open_tick_log(settings: &Settings, pubsub: &PubSub) -> Result<Option<TickLog>, BuildError> {
+    let opened = settings.tick_log.clone().map(|config| TickLog::open(config, pubsub.pressure())).transpose();
     opened.map_err(|error| BuildError::Threads { what: "the tick log", cause: std::io::Error::other(error) })
 }
 
-fn open_site(config: &Config, peers: &PeerClient, pubsub: &PubSub) -> Result<Option<Arc<Site>>, BuildError> {
-    let site = config.edge().map(|edge| Site::open(edge, &config.market, peers.local().clone(), pubsub.clone()));
+fn open_site(
+    config: &Config,
+    settings: &Settings,
+    peers: &PeerClient,
+    pubsub: &PubSub,
+) -> Result<Option<Arc<Site>>, BuildError> {
+    let site =
+        settings.edge.clone().map(|edge| Site::open(edge, &config.market, peers.local().clone(), pubsub.clone()));
     site.transpose().map_err(|cause| BuildError::Threads { what: "the queue in edge.path", cause })
 }
 
@@ -571,6 +592,7 @@ fn market(
     mode: &ClusterMode,
     site: Option<&Arc<Site>>,
     config: &Config,
+    settings: &Settings,
     pubsub: &PubSub,
     taps: Vec<Arc<dyn UpdateTap>>,
     recorder: Option<Arc<dyn TickRecorder>>,
@@ -587,8 +609,8 @@ fn market(
     if let Some(site) = site {
         market.set_upstream(Arc::clone(site) as _);
     }
-    market.attract_symbols(part_settings::attraction(config));
-    part_settings::apply_trades(config, &market);
+    market.attract_symbols(part_settings::attraction(config, settings));
+    part_settings::apply_trades(config, settings, &market);
     market
 }
 
@@ -602,13 +624,13 @@ fn sources(market: &Market, peers: &PeerClient, tasks: &Tasks) -> Sources {
     })
 }
 
-fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config) -> Arc<Rooms> {
+fn rooms(pubsub: &PubSub, peers: &PeerClient, config: &Config, settings: &Settings) -> Arc<Rooms> {
     let saved_in = match &config.store.place {
         None => SavedIn::Nowhere,
         Some(store) if store.is_shared() && !peers.is_single_node() => SavedIn::SharedStore,
         Some(_) => SavedIn::OwnStore,
     };
-    Arc::new(Rooms::new(pubsub.clone(), peers.clone(), part_settings::room_bounds(config), saved_in))
+    Arc::new(Rooms::new(pubsub.clone(), peers.clone(), settings.room_bounds, saved_in))
 }
 
 fn workers(

@@ -56,8 +56,15 @@ impl Node {
             let changing = self.live.changing.lock().await;
             let old = self.live.load();
             if let Some(core) = core_rules.filter(|core| !old.core_rules.iter().any(|old| Arc::ptr_eq(old, core))) {
-                let auth = Arc::new(live::new_auth(&old.config, Some(&core), key.as_ref(), Some(&old.auth)));
-                let snapshot = Arc::new(Snapshot::new(old.config.clone(), Some(core), auth, old.fixed.clone()));
+                let auth =
+                    Arc::new(live::new_auth(&old.config, &old.settings, Some(&core), key.as_ref(), Some(&old.auth)));
+                let snapshot = Arc::new(Snapshot::new(
+                    old.config.clone(),
+                    old.settings.clone(),
+                    Some(core),
+                    auth,
+                    old.fixed.clone(),
+                ));
                 self.workers.route(self.channels.router(&snapshot));
                 self.live.replace(Arc::clone(&snapshot));
                 self.workers.interrupt_where(move |topic| snapshot.needs_new_join(&old, topic));

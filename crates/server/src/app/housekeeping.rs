@@ -42,7 +42,7 @@ impl Node {
         self.supervise("store cache", move |cancel| Arc::clone(&persistence).run_cache(cancel));
         let persistence = Arc::clone(&self.persistence);
         self.supervise("folders", move |cancel| Arc::clone(&persistence).watch_folders(cancel));
-        if let Some(budget) = MemoryBudget::of(&self.live.load().config) {
+        if let Some(budget) = MemoryBudget::of(&self.live.load().settings) {
             let histories = Histories {
                 market: self.market.clone(),
                 bars: self.quotes.bars.clone(),

@@ -136,7 +136,7 @@ impl App {
         node.load_saved().await;
         node.start_site(development_key.key().cloned()).await;
         // Before the first quote, which a new sink must not skip.
-        let sinks = node.live.load().config.sinks();
+        let sinks = node.live.load().settings.sinks.clone();
         tickwire_sinks::unstable::replace(&node.sinks, &sinks).await;
         serve(&node, public, &admin_tasks);
         node.start_housekeeping();
@@ -156,7 +156,7 @@ impl App {
         }
         let broker_feeds = Arc::clone(&node.feeds.sources);
         node.supervise("feeds from brokers", move |_| Arc::clone(&broker_feeds).run());
-        node.feeds.replace(&node.live.load().config).await;
+        node.feeds.replace(&node.live.load()).await;
         // A node that has not met the others would take the singletons.
         if let Some(own) = node.own.as_ref().filter(|_| has_joined) {
             own.start();

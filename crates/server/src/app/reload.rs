@@ -23,7 +23,7 @@ use crate::{
         disconnect::Disconnects,
         live::{self, LiveSettings, Snapshot},
     },
-    config::{Config, ConfigErrors, DevKey, Entry, Origin, Problem, Sources},
+    config::{Config, ConfigErrors, DevKey, Entry, Origin, Problem, Settings, Sources},
     doors::feeds::RunningFeeds,
     programs::own::{ApplySettings, Program},
     runtime::{lifecycle::Stop, metrics, part_settings, telemetry, tls::Tls},
@@ -156,7 +156,6 @@ impl Reloader {
             telemetry::set_level(&snapshot.config.log.level);
         }
         self.workers.route(router);
-        let sinks = snapshot.config.sinks();
         let limits = &snapshot.config.limits;
         self.limiter.set(limits.connections_for(part_settings::open_files()), limits);
         let before = self.live.load();
@@ -167,8 +166,9 @@ impl Reloader {
         // A channel keeps the rules of its join.
         self.workers.interrupt_where(move |topic| snapshot.needs_new_join(&before, topic));
         apply_own();
-        tickwire_sinks::unstable::replace(&self.sinks, &sinks).await;
-        self.feeds.replace(&self.live.load().config).await;
+        let live = self.live.load();
+        tickwire_sinks::unstable::replace(&self.sinks, &live.settings.sinks).await;
+        self.feeds.replace(&live).await;
         report(&applied, &waiting);
         Ok(())
     }
@@ -179,6 +179,7 @@ impl Reloader {
         let (new, apply_own) = self.program.prepare(self.sources.clone())?;
         let old = self.live.load();
         let Plan { config, applied, waiting } = plan(&old.config, new);
+        let settings = Settings::of(&config)?;
         for warning in &config.warnings {
             tracing::warn!("{warning}");
         }
@@ -186,15 +187,19 @@ impl Reloader {
             tracing::error!("{defect}");
         }
         let core_rules = old.core_rules.clone();
-        let is_same = config.auth == old.config.auth && config.rights_script() == old.rights_script;
-        let auth = match is_same && config.site_keys() == old.sites && core_rules.is_none() {
+        let is_same = config.auth == old.config.auth && settings.rights_script == old.rights_script;
+        let auth = match is_same && settings.site_keys == old.sites && core_rules.is_none() {
             true => Arc::clone(&old.auth),
-            false => {
-                Arc::new(live::new_auth(&config, core_rules.as_deref(), self.development_key.as_ref(), Some(&old.auth)))
-            }
+            false => Arc::new(live::new_auth(
+                &config,
+                &settings,
+                core_rules.as_deref(),
+                self.development_key.as_ref(),
+                Some(&old.auth),
+            )),
         };
         let level_changed = config.log.level != old.config.log.level;
-        let snapshot = Arc::new(Snapshot::new(config, core_rules, auth, old.fixed.clone()));
+        let snapshot = Arc::new(Snapshot::new(config, settings, core_rules, auth, old.fixed.clone()));
         let router = self.channels.router(&snapshot);
         if let Some(tls) = &self.tls {
             // The configuration has just checked the files. If they have changed since, the next periodic check reports it.
@@ -272,6 +277,21 @@ mod tests {
         assert_eq!((again.waiting.len(), again.applied.len()), (1, 0), "{again:?}");
         let back = plan(&again.config, config(&["market.ring=100"]));
         assert!(back.waiting.is_empty() && back.applied.is_empty(), "{back:?}");
+    }
+
+    #[test]
+    fn new_sink_applies_while_its_tick_log_waits_for_a_restart() {
+        let new = config(&["tick_log.path=ticks", "sink=[{kind='http', what='quotes', url='http://127.0.0.1:1'}]"]);
+        let settings = Settings::of(&plan(&config(&[]), new).config).unwrap();
+        assert_eq!((settings.tick_log, settings.sinks.len()), (None, 1));
+    }
+
+    #[test]
+    fn default_that_needs_a_restart_does_not_follow_a_reload() {
+        let coap = "listen.coap=127.0.0.1:1";
+        let new = config(&[coap, "channel=[{pattern='*', kind='topic'}]"]);
+        assert!(!Settings::of(&new).unwrap().reserves_trade_topics);
+        assert!(Settings::of(&plan(&config(&[coap]), new).config).unwrap().reserves_trade_topics);
     }
 
     #[test]

@@ -53,7 +53,7 @@ impl Node {
     fn has_unsent_ticks(&self) -> bool {
         let status = self.sinks.status();
         let is_done = |name: &str| status.iter().any(|sink| sink.name == name && sink.lag_ticks == Some(0));
-        self.live.load().config.sinks().iter().any(|sink| sink.config.what.reads_log() && !is_done(&sink.config.name))
+        self.live.load().settings.sinks.iter().any(|sink| sink.config.what.reads_log() && !is_done(&sink.config.name))
     }
 
     /// Keeps the process until it is asked to stop. Kubernetes or systemd would start it again, and it would get new symbols.

@@ -2,16 +2,15 @@
 //! all of them, reports all errors at once, and records the source of each value. No other module of this crate reads the environment or the
 //! arguments.
 //!
-//! A new setting needs a method in `added`, a line in `read`, and an explanation in `default.toml`.
+//! A new setting needs a field in `Settings`, a line in `read`, and an explanation in `default.toml`.
 
-mod added;
 mod app;
 mod calendar;
 pub(crate) mod certificates;
 mod coap;
-mod connection;
 mod dev_key;
 pub(crate) mod edge;
+mod entries;
 mod file;
 mod flow;
 mod interfaces;
@@ -27,8 +26,7 @@ mod reader;
 mod render;
 mod restart;
 mod sections;
-mod sinks;
-mod sources;
+mod settings;
 mod units;
 mod values;
 
@@ -37,7 +35,6 @@ use std::path::PathBuf;
 pub use tickwire_auth::files::read_bounded;
 use tickwire_auth::files::{read_file_of, unreadable};
 
-pub(crate) use self::added::BalanceConfig;
 pub(crate) use self::app::AppTable;
 pub(crate) use self::coap::CoapConfig;
 pub use self::dev_key::{DevKey, DevPort};
@@ -47,6 +44,7 @@ pub use self::problem::{ConfigErrors, Origin, Problem};
 pub(crate) use self::read::DEFAULT_STATE;
 pub use self::reader::Entry;
 pub use self::sections::*;
+pub(crate) use self::settings::{BalanceConfig, Settings};
 pub use self::units::{parse_duration, parse_size, show_duration, show_size};
 
 use self::file::parse_file;
@@ -135,11 +133,11 @@ impl Config {
     ///
     /// All errors of all sources. Each one names the key, what was found, what was expected and what to change.
     pub fn load(sources: Sources) -> Result<Self, ConfigErrors> {
-        Self::load_with_app(sources).0
+        Self::load_with_app(sources).0.map(|(config, _)| config)
     }
 
-    /// Reads all sources, and also returns the table of a program's own settings.
-    pub(crate) fn load_with_app(sources: Sources) -> (Result<Self, ConfigErrors>, AppTable) {
+    /// Reads all sources, and also returns the [`Settings`] and the table of a program's own settings.
+    pub(crate) fn load_with_app(sources: Sources) -> (Result<(Self, Settings), ConfigErrors>, AppTable) {
         let mut problems = Vec::new();
         let mut warnings = Vec::new();
         let mut tree = match &sources.file {
@@ -167,7 +165,7 @@ impl Config {
         let mut tree = parse_file(name, text, &mut problems);
         let app = AppTable::take(&mut tree);
         let syntax = problems.clone();
-        Self::read(&tree, &app, problems, &syntax, Vec::new())
+        Self::read(&tree, &app, problems, &syntax, Vec::new()).map(|(config, _)| config)
     }
 
     fn read(
@@ -176,9 +174,9 @@ impl Config {
         mut problems: Vec<Problem>,
         syntax: &[Problem],
         warnings: Vec<String>,
-    ) -> Result<Self, ConfigErrors> {
+    ) -> Result<(Self, Settings), ConfigErrors> {
         let reader = Reader::default();
-        let mut config = reader.root(tree, |root| read::config(root, warnings));
+        let (mut config, settings) = reader.root(tree, |root| read::config(root, warnings));
         let findings = reader.finish();
         problems.extend(findings.problems.into_iter().filter(|problem| !follows_from(syntax, problem)));
         if !problems.is_empty() {
@@ -202,7 +200,7 @@ impl Config {
         let place =
             |entry: &Entry| read::SECTIONS.iter().position(|name| entry.key.split(['.', '[']).next() == Some(name));
         config.entries.sort_by_cached_key(place);
-        Ok(config)
+        Ok((config, settings))
     }
 }
 

@@ -10,17 +10,17 @@ mod connection;
 mod edge;
 mod feed;
 mod limits;
+mod listen;
 mod logic;
 mod market;
 mod mqtt;
-mod own_ports;
 mod sink;
 mod socket;
 mod source;
 mod store;
 mod tick_log;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
@@ -28,12 +28,11 @@ use tickwire_presence::PresenceConfig;
 use tracing_subscriber::EnvFilter;
 
 pub(crate) use self::channel::STATE as DEFAULT_STATE;
-pub(super) use self::channel::access_named;
-use super::Config;
 use super::layers::TreeNode;
 use super::reader::Section;
 use super::sections::*;
 use super::values::Setting;
+use super::{Config, Settings};
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
 pub(super) const SECTIONS: [&str; 27] = [
@@ -53,56 +52,54 @@ fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Reads all settings, in the order in which they depend on each other.
-pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
-    let (listen, OtherPorts { has_coap, has_own }) = root.until_restart(|root| root.section("listen", listen));
-    let cluster = root.until_restart(|root| root.section("cluster", |s| cluster::cluster(s, listen.mesh)));
-    let node = root.until_restart(|root| root.section("node", |s| node(s, listen.mesh, cluster.discovery.is_some())));
-    let (auth, has_site_messages) = root.section("auth", auth::auth);
-    let limits = root.section("limits", limits::limits);
-    let drain = root.section("drain", |s| drain(s, cluster.discovery.is_some()));
-    root.section("balance", balance::balance);
-    let demo = root.section("demo", |s| DemoConfig { enabled: s.value("enabled", false) });
-    let examples = root.section("examples", |s| ExamplesConfig { enabled: s.value("enabled", false) });
-    let mut sockets = socket::sockets(root, listen.http);
+/// Reads all settings, in the order in which they depend on each other. `root` has the sources, or the entries for [`Settings::of`].
+pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, Settings) {
+    let (listen, ports) = root.fixed_section("listen", listen::listen);
+    let cluster =
+        root.field(|it| &it.cluster, |root| root.fixed_section("cluster", |s| cluster::cluster(s, listen.mesh)));
+    let in_cluster = cluster.discovery.is_some();
+    let node = root.field(|it| &it.node, |root| root.fixed_section("node", |s| node(s, listen.mesh, in_cluster)));
+    let (auth, rights) = root.section("auth", auth::auth);
+    let (limits, memory) = root.section("limits", limits::limits);
+    let drain = root.field(|it| &it.drain, |root| root.section("drain", |s| drain(s, in_cluster)));
+    let balance = root.section("balance", balance::balance);
+    let demo = root.field(|it| &it.demo, |root| DemoConfig { enabled: root.section("demo", is_enabled) });
+    let examples =
+        root.field(|it| &it.examples, |root| ExamplesConfig { enabled: root.section("examples", is_enabled) });
+    let mut sockets = root.field(|it| &it.sockets, |root| socket::sockets(root, listen.http));
     if let Some(first) = sockets.first_mut().filter(|_| examples.enabled) {
         // The text editor among the examples connects there.
         first.y_websocket.get_or_insert_with(|| "/yjs".to_owned());
     }
-    let mqtt = root.until_restart(|root| root.section("mqtt", mqtt::mqtt));
-    root.until_restart(|root| root.section("coap", coap::coap));
-    let has_mqtt = listen.mqtt.or(listen.mqtts).is_some() || mqtt.websocket;
+    let (mqtt, overruns_slow_clients) = root.fixed_section("mqtt", mqtt::mqtt);
+    let coap = root.fixed_section("coap", |s| coap::coap(s, &ports, &mqtt));
+    let gateways = channel::Gateways {
+        has_mqtt: listen.mqtt.or(listen.mqtts).is_some() || mqtt.websocket,
+        has_coap: coap.is_some(),
+        has_own_ports: !ports.own.is_empty(),
+        has_site_messages: rights.site_keys.values().any(|key| !key.publish.is_empty()),
+    };
     let example_channels = if examples.enabled { channel::example_channels() } else { Vec::new() };
     let is_edge = root.has("edge");
-    root.until_restart(|root| {
-        root.section("edge", |s| is_edge.then(|| edge::edge(s, has_mqtt || has_coap || has_own)))
+    let edge = root.fixed_section("edge", |s| is_edge.then(|| edge::edge(s, gateways.has_devices())));
+    let channels = channel::channels(root, auth.anonymous, gateways);
+    let presence = root.field(|it| &it.presence, |root| root.fixed_section("presence", presence));
+    let (attract_max, market, delivery) = root.fixed_section("market", |s| {
+        (market::attract_max(s), s.field(|it| &it.market, market::market), s.field(|it| &it.delivery, market::delivery))
     });
-    let has_other_gateways = has_coap || has_own || has_site_messages;
-    let channels = channel::channels(root, auth.anonymous, channel::Gateways { has_mqtt, has_other_gateways });
-    let channels = example_channels.into_iter().chain(channels).collect();
-    if demo.enabled && root.has_recorded(".logic") {
-        root.problem(
-            "demo.enabled",
-            "lets everybody broadcast on every topic, past the guards; remove it, or the settings `logic`",
-        );
-    }
-    let presence = root.until_restart(|root| root.section("presence", presence));
-    let (market, delivery) =
-        root.until_restart(|root| root.section("market", |s| (market::market(s), market::delivery(s))));
-    // No CoAP client of an earlier version has used these names, so the built-in catch-all for CoAP leaves them to the trades.
-    let has_trade_topics = has_coap && !has_mqtt && !root.has("channel");
-    root.until_restart(|root| root.section("trades", |s| market::trades(s, has_trade_topics)));
-    let store = root.until_restart(|root| root.section("store", store::store));
-    let tick_log = root.until_restart(|root| root.section("tick_log", tick_log::tick_log));
-    let written_topics = sink::sinks(root, tick_log.is_some());
-    let bars = root.until_restart(|root| root.section("bars", bars::bars));
-    root.until_restart(|root| root.section("logic", logic::logic));
-    let runtime = root.until_restart(|root| root.section("runtime", runtime));
-    let feeds = feed::feeds(root, source::Surroundings::new(tick_log, written_topics));
-    let log = root.section("log", log);
-    let otel = root.until_restart(|root| root.section("otel", otel));
+    let (reserves_trade_topics, trades) =
+        root.fixed_section("trades", |s| (market::reserves_trade_topics(s, gateways, &channels), market::trades(s)));
+    let store = root.field(|it| &it.store, |root| root.fixed_section("store", store::store));
+    let tick_log = root.fixed_section("tick_log", tick_log::tick_log);
+    let sinks = sink::sinks(root, tick_log.is_some());
+    let (bars, bar_prices) = root.fixed_section("bars", bars::bars);
+    let logic = root.fixed_section("logic", |s| logic::logic(s, limits.outbox_bytes));
+    let (runtime, app_threads) = root.fixed_section("runtime", runtime);
+    let (feeds, sources) = feed::feeds(root, source::Surroundings::new(tick_log.as_ref(), &sinks));
+    let log = root.field(|it| &it.log, |root| root.section("log", log));
+    let otel = root.field(|it| &it.otel, |root| root.fixed_section("otel", otel));
     warnings.extend(security_warnings(&auth, &listen, is_edge));
-    warnings.extend(cluster::warnings(&cluster, listen.mesh));
+    root.on_load(|| warnings.extend(cluster::warnings(&cluster, listen.mesh)));
     let entries = Vec::new();
     let config = Config {
         node,
@@ -114,7 +111,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
         demo,
         examples,
         sockets,
-        channels,
+        channels: example_channels.into_iter().chain(channels.rules).collect(),
         presence,
         feeds,
         market,
@@ -129,10 +126,49 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> Config {
         defects: Vec::new(),
         entries,
     };
-    if is_edge {
-        edge::check_others(root, &config);
+    let settings = Settings {
+        own_ports: ports.own,
+        coap,
+        edge,
+        site_keys: rights.site_keys,
+        rights_script: rights.script,
+        is_anonymous_write_set: rights.is_anonymous_write_set,
+        room_bounds: memory.rooms,
+        memory_limit: memory.process_bytes,
+        balance,
+        own_channels: channels.own,
+        channel_guards: channels.guards,
+        has_channel_entries: channels.has_entries,
+        sources,
+        attract_max,
+        trades,
+        reserves_trade_topics,
+        overruns_slow_clients,
+        tick_log,
+        sinks,
+        bar_prices,
+        logic,
+        app_threads,
+    };
+    root.on_load(|| check_sections(root, &config, &settings));
+    (config, settings)
+}
+
+/// Refuses sections that exclude each other.
+fn check_sections(root: &Section<'_>, config: &Config, settings: &Settings) {
+    if config.demo.enabled && logic::has_guards(settings) {
+        root.problem(
+            "demo.enabled",
+            "lets everybody broadcast on every topic, past the guards; remove it, or the settings `logic`",
+        );
     }
-    config
+    if settings.edge.is_some() {
+        edge::check_others(root, config, settings);
+    }
+}
+
+fn is_enabled(s: &Section<'_>) -> bool {
+    s.value("enabled", false)
 }
 
 /// Warnings about insecure settings, and about missing keys that make calls impossible.
@@ -160,58 +196,6 @@ fn security_warnings(auth: &AuthConfig, listen: &ListenConfig, is_edge: bool) ->
         );
     }
     warnings
-}
-
-/// Which of the ports are set that [`ListenConfig`] does not have.
-struct OtherPorts {
-    has_coap: bool,
-    has_own: bool,
-}
-
-fn listen(s: &Section<'_>) -> (ListenConfig, OtherPorts) {
-    let local = |port| SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port);
-    let listen = ListenConfig {
-        http: s.value("http", local(4000)),
-        grpc: s.value("grpc", local(4001)),
-        admin: s.value("admin", local(4040)),
-        mesh: s.value("mesh", local(4100)),
-        mqtt: s.option("mqtt"),
-        mqtts: s.option("mqtts"),
-        tls: None,
-    };
-    let mut named = vec![("http", listen.http), ("grpc", listen.grpc), ("admin", listen.admin), ("mesh", listen.mesh)];
-    named.extend(listen.mqtt.map(|address| ("mqtt", address)));
-    named.extend(listen.mqtts.map(|address| ("mqtts", address)));
-    let coap: Vec<_> = ["coap", "coaps"].into_iter().filter_map(|key| Some((key, s.option(key)?))).collect();
-    named.extend(&coap);
-    for (i, (name, address)) in named.iter().enumerate() {
-        if let Some((other, _)) = named[..i].iter().find(|(_, earlier)| conflicts(*earlier, *address)) {
-            // Report the address that the user has set. The other one is a default.
-            let (at, of) = if s.has(name) { (name, other) } else { (other, name) };
-            let message = format!("{} is also the address of {}; give each its own port", address.to_toml(), s.key(of));
-            s.problem(at, message);
-        }
-    }
-    let own_ports = own_ports::addresses(s, &named);
-    let tls = s.section("tls", limits::tls);
-    if own_ports.has_tls && tls.is_none() {
-        s.problem(
-            "app_tls",
-            "needs a certificate; set listen.tls.cert and listen.tls.key, or use listen.app without TLS",
-        );
-    }
-    if listen.mqtts.is_some() && tls.is_none() {
-        s.problem(
-            "mqtts",
-            "needs a certificate; set listen.tls.cert and listen.tls.key, or use listen.mqtt without TLS",
-        );
-    }
-    (ListenConfig { tls, ..listen }, OtherPorts { has_coap: !coap.is_empty(), has_own: own_ports.has_any })
-}
-
-/// Whether two listeners need the same port. An unspecified address such as `0.0.0.0` uses the port on all addresses.
-fn conflicts(a: SocketAddr, b: SocketAddr) -> bool {
-    a.port() != 0 && a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
 }
 
 fn node(s: &Section<'_>, mesh: SocketAddr, in_cluster: bool) -> NodeConfig {
@@ -257,11 +241,12 @@ fn presence(s: &Section<'_>) -> PresenceConfig {
     }
 }
 
-fn runtime(s: &Section<'_>) -> RuntimeConfig {
+/// Also returns the number of threads for own code.
+fn runtime(s: &Section<'_>) -> (RuntimeConfig, usize) {
     let workers = s.auto("workers", 1, 1_024);
     let compute_threads = s.between("compute_threads", 1, 1, 64);
-    s.between("app_threads", 4_usize, 1, 1_024);
-    RuntimeConfig { workers, compute_threads, pin: pin(s) }
+    let app_threads = s.between("app_threads", 4, 1, 1_024);
+    (RuntimeConfig { workers, compute_threads, pin: pin(s) }, app_threads)
 }
 
 fn pin(s: &Section<'_>) -> bool {

@@ -6,10 +6,10 @@ mod secret;
 use std::cell::{Cell, RefCell};
 use std::collections::HashSet;
 
-use super::PROBLEMS_MAX;
 use super::layers::{Item, TreeNode, excerpt};
 use super::problem::{Origin, Problem};
 use super::values::Setting;
+use super::{Config, PROBLEMS_MAX};
 
 /// A setting and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,9 @@ pub struct Entry {
 
 /// Collects the results while a configuration is read.
 #[derive(Debug, Default)]
-pub(super) struct Reader {
+pub(super) struct Reader<'c> {
+    /// The configuration whose entries are read. `None` while the sources are loaded.
+    loaded: Option<&'c Config>,
     problems: RefCell<Vec<Problem>>,
     /// The keys of the problems.
     invalid: RefCell<HashSet<String>>,
@@ -38,6 +40,9 @@ pub(super) struct Reader {
     /// All keys that exist, with `[]` for the index of a list.
     known: RefCell<Vec<String>>,
     unknown: RefCell<Vec<Unknown>>,
+    /// The keys that [`Section::has`] was asked for. A test finds those that do not exist.
+    #[cfg(test)]
+    asked: RefCell<HashSet<String>>,
 }
 
 #[derive(Debug)]
@@ -56,9 +61,16 @@ pub(super) struct Findings {
     pub(super) entries: Vec<Entry>,
     #[cfg(test)]
     pub(super) known: Vec<String>,
+    #[cfg(test)]
+    pub(super) asked: HashSet<String>,
 }
 
-impl Reader {
+impl<'c> Reader<'c> {
+    /// A reader for the entries of a configuration. It records nothing, and ignores the entries that no reader asks for.
+    pub(super) fn of_entries(config: &'c Config) -> Self {
+        Self { loaded: Some(config), ..Self::default() }
+    }
+
     /// Reports a problem with a setting.
     pub(super) fn problem(&self, key: impl Into<String>, origin: Origin, message: impl Into<String>) {
         let key = key.into();
@@ -88,7 +100,7 @@ impl Reader {
         let section =
             Section { reader: self, path, nodes, origin, known_keys: RefCell::default(), lacks_kind: Cell::new(false) };
         let value = read(&section);
-        section.report_unknown();
+        section.on_load(|| section.report_unknown());
         value
     }
 
@@ -106,6 +118,8 @@ impl Reader {
             entries: self.entries.into_inner(),
             #[cfg(test)]
             known,
+            #[cfg(test)]
+            asked: self.asked.into_inner(),
         }
     }
 }
@@ -156,7 +170,7 @@ fn without_indices(path: &str) -> String {
 
 /// One table of the configuration.
 pub(super) struct Section<'r> {
-    reader: &'r Reader,
+    reader: &'r Reader<'r>,
     path: String,
     nodes: &'r [(String, TreeNode)],
     origin: Origin,
@@ -190,7 +204,7 @@ impl<'r> Section<'r> {
         self.reader.warnings.borrow_mut().push(warning);
     }
 
-    /// Reports a value that is valid, but with which other nodes cannot reach this one. See [`Config::defects`](super::Config::defects).
+    /// Reports a value that is valid, but with which other nodes cannot reach this one. See [`Config::defects`].
     pub(super) fn defect(&self, key: &str, message: impl Into<String>) {
         let defect = Problem { key: self.key(key), origin: self.origin_of(key), message: message.into() };
         self.reader.defects.borrow_mut().push(defect);
@@ -218,19 +232,29 @@ impl<'r> Section<'r> {
         self.nodes.iter().any(|(name, node)| name == key && matches!(node.as_structure().item, Item::Table(_)))
     }
 
-    /// The value of a setting that was read before, as TOML. `key` is its whole path.
-    pub(super) fn recorded(&self, key: &str) -> Option<String> {
-        self.reader.entries.borrow().iter().rfind(|entry| entry.key == key)?.value.clone()
-    }
-
-    /// Whether a setting with this end of its path was read before, and has a value.
-    pub(super) fn has_recorded(&self, end: &str) -> bool {
-        self.reader.entries.borrow().iter().any(|entry| entry.key.ends_with(end) && entry.value.is_some())
-    }
-
-    /// Whether any source sets the key.
+    /// Whether any source sets the key. A recorded default does not count.
     pub(super) fn has(&self, key: &str) -> bool {
-        self.nodes.iter().any(|(name, _)| name == key)
+        #[cfg(test)]
+        self.reader.asked.borrow_mut().insert(without_indices(&self.key(key)));
+        self.nodes.iter().any(|(name, node)| name == key && node.origin != Origin::Default)
+    }
+
+    /// Whether this entry of a list is one that [`record_built_in`](Self::record_built_in) has added.
+    pub(super) fn is_built_in(&self) -> bool {
+        self.origin == Origin::Default
+    }
+
+    /// Runs only while the sources are loaded, and not when the entries are read.
+    ///
+    /// This is for files, which can be gone by then, and for secrets, which are masked. It is also for rules about other sections or about fields of
+    /// [`Config`]: a reload mixes old and new entries, and a program can change the fields.
+    pub(super) fn on_load<T>(&self, run: impl FnOnce() -> T) -> Option<T> {
+        self.reader.loaded.is_none().then(run)
+    }
+
+    /// Reads a field of [`Config`] from the sources. After that the field counts, and not its entries, because a program can change it.
+    pub(super) fn field<T: Clone>(&self, field: impl FnOnce(&Config) -> &T, read: impl FnOnce(&Self) -> T) -> T {
+        self.reader.loaded.map_or_else(|| read(self), |config| field(config).clone())
     }
 
     fn lookup(&self, key: &str) -> Option<&'r TreeNode> {
@@ -246,7 +270,9 @@ impl<'r> Section<'r> {
 
     fn record(&self, key: &str, value: Option<String>, origin: Origin) {
         let needs_restart = self.reader.needs_restart.get();
-        self.reader.entries.borrow_mut().push(Entry { key: self.key(key), value, origin, needs_restart });
+        self.on_load(|| {
+            self.reader.entries.borrow_mut().push(Entry { key: self.key(key), value, origin, needs_restart })
+        });
     }
 
     fn report_unknown(&self) {
@@ -278,6 +304,11 @@ impl<'r> Section<'r> {
     pub(super) fn section<T>(&self, key: &str, read: impl FnOnce(&Section<'_>) -> T) -> T {
         let node = self.lookup(key);
         self.reader.within(self.key(key), node, read)
+    }
+
+    /// Reads a nested table whose settings all need a restart.
+    pub(super) fn fixed_section<T>(&self, key: &str, read: impl FnOnce(&Section<'_>) -> T) -> T {
+        self.until_restart(|s| s.section(key, read))
     }
 
     /// Reads a list of tables. Returns `None` if it is not set.
@@ -448,13 +479,13 @@ impl<'r> Section<'r> {
     }
 
     /// Reads one of a few named values.
-    pub(super) fn choice<T: Copy + PartialEq>(&self, key: &str, default: T, choices: &[(&str, T)]) -> T {
+    pub(super) fn choice<T: Clone + PartialEq>(&self, key: &str, default: T, choices: &[(&str, T)]) -> T {
         let read = |node: &TreeNode| {
             String::read(node)?;
             choices
                 .iter()
                 .find(|(name, _)| node.is_word(name))
-                .map(|(_, value)| *value)
+                .map(|(_, value)| value.clone())
                 .ok_or_else(|| not_one_of(choices))
         };
         let show = |value: &T| {

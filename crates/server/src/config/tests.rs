@@ -12,18 +12,28 @@ use super::*;
 
 mod calendar;
 mod edge;
+mod settings;
 mod sizes;
 mod spellings;
 mod store;
 
-/// Loads a configuration from the text of a file, environment variables and values of `--set`.
+/// Loads a configuration from the text of a file, environment variables and values of `--set`. Checks that its entries give the same
+/// [`Settings`] as these sources.
 fn load(text: &str, env: &[(&str, &str)], sets: &[&str]) -> Result<Config, Vec<String>> {
     let file = written(text);
     let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
     let sets = sets.iter().map(|set| (*set).to_owned()).collect();
     let path = file.path().display().to_string();
-    let result = Config::load(Sources { file: Some(PathBuf::from(&path)), env, sets });
+    let (result, _) = Config::load_with_app(Sources { file: Some(PathBuf::from(&path)), env, sets });
+    let result = result.map(|(config, of_sources)| {
+        assert_eq!(format!("{:?}", Settings::of(&config).unwrap()), format!("{of_sources:?}"));
+        config
+    });
     result.map_err(|errors| errors.to_string().replace(&path, "t.toml").lines().map(str::to_owned).collect())
+}
+
+fn settings(text: &str, sets: &[&str]) -> Settings {
+    Settings::of(&load(text, &[], sets).unwrap()).unwrap()
 }
 
 fn written(text: &str) -> tempfile::NamedTempFile {
@@ -578,7 +588,7 @@ fn default_file_documents_every_key() {
         let inside = [format!("{key}."), format!("{key}[]")];
         written.iter().any(|name| name == key || inside.iter().any(|inside| name.starts_with(inside)))
     };
-    let missing: Vec<_> = findings.known.iter().filter(|key| !is_written(key)).collect();
+    let missing: Vec<_> = findings.known.iter().chain(&findings.asked).filter(|key| !is_written(key)).collect();
     assert!(missing.is_empty(), "not in default.toml: {missing:?}");
     let unknown: Vec<_> = findings.problems.iter().filter(|problem| problem.message.contains("unknown key")).collect();
     assert!(unknown.is_empty(), "{unknown:#?}");
@@ -721,7 +731,7 @@ fn issuer_is_one_text_or_a_list_in_every_source() {
 
 #[test]
 fn balance_is_on_by_default_and_follows_its_settings() {
-    let balance = |sets: &[&str]| load("", &[], sets).unwrap().balance();
+    let balance = |sets: &[&str]| settings("", sets).balance;
     let default = balance(&[]).unwrap();
     assert_eq!((default.rule, default.interval.as_secs(), default.replaces_max_age), (Default::default(), 30, false));
     let rule = balance(&["balance.delay=90s", "balance.step=1", "balance.tolerance=0"]).unwrap().rule;
@@ -731,9 +741,10 @@ fn balance_is_on_by_default_and_follows_its_settings() {
 
 #[test]
 fn history_of_a_room_must_fit_into_the_outbox() {
-    assert_eq!(Config::default().room_history_bytes(), Some(512 << 10));
-    assert_eq!(load("limits.outbox_bytes = '8MiB'", &[], &[]).unwrap().room_history_bytes(), Some(4 << 20));
-    assert_eq!(load("limits.outbox_bytes = '128KiB'", &[], &[]).unwrap().room_history_bytes(), Some(256 << 10));
-    assert_eq!(load("limits.room_history_bytes = 5001", &[], &[]).unwrap().room_history_bytes(), Some(5001));
+    let history_bytes = |text| settings(text, &[]).room_bounds.room_bytes_max;
+    assert_eq!(history_bytes(""), 512 << 10);
+    assert_eq!(history_bytes("limits.outbox_bytes = '8MiB'"), 4 << 20);
+    assert_eq!(history_bytes("limits.outbox_bytes = '128KiB'"), 256 << 10);
+    assert_eq!(history_bytes("limits.room_history_bytes = 5001"), 5001);
     check_problems("limits.room_history_bytes = '2MiB'", &[], &[], &["is more than limits.outbox_bytes"]);
 }

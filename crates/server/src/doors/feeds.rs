@@ -12,7 +12,7 @@ use tickwire_sources::Sources;
 
 pub(crate) use self::past::SavedMarket;
 use crate::{
-    config::Config,
+    access::live::Snapshot,
     runtime::{
         lifecycle::Tasks,
         part_settings::{FeedSink, MarketSink},
@@ -44,9 +44,9 @@ impl RunningFeeds {
     }
 
     /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
-    pub(crate) async fn replace(&self, config: &Config) {
-        self.replace_local(&config.feeds).await;
-        tickwire_sources::unstable::replace(&self.sources, &config.sources()).await;
+    pub(crate) async fn replace(&self, live: &Snapshot) {
+        self.replace_local(&live.config.feeds).await;
+        tickwire_sources::unstable::replace(&self.sources, &live.settings.sources).await;
     }
 
     /// The feeds that each node runs for itself.

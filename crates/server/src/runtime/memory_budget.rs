@@ -12,7 +12,7 @@ use tickwire_pubsub::unstable::ticks_every;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    config::Config,
+    config::Settings,
     runtime::{memory, metrics},
 };
 
@@ -46,8 +46,8 @@ pub(crate) struct Histories {
 
 impl MemoryBudget {
     /// `None` if neither the settings nor the system name a limit.
-    pub(crate) fn of(config: &Config) -> Option<Self> {
-        let limits = config.memory_limit().into_iter().chain(memory::usage().map(|usage| usage.limit));
+    pub(crate) fn of(settings: &Settings) -> Option<Self> {
+        let limits = settings.memory_limit.into_iter().chain(memory::usage().map(|usage| usage.limit));
         limits.min().map(|limit| Self { limit })
     }
 

@@ -3,7 +3,6 @@
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use rustix::process::{Resource, Rlimit};
-use tickwire_broker::rooms::RoomBounds;
 use tickwire_channels::{MountLimits, Pattern, WorkersConfig, websocket};
 use tickwire_market::{
     AttractionConfig, Batch, Market, Quote, TRADES_PREFIX,
@@ -12,7 +11,7 @@ use tickwire_market::{
 };
 
 use crate::{
-    config::{Config, SocketMount},
+    config::{Config, Settings, SocketMount},
     runtime::{
         layout::Layout,
         memory_budget::MemoryBudget,
@@ -36,30 +35,30 @@ pub(crate) fn open_files() -> u64 {
 }
 
 /// The number of symbols whose bars need at most a quarter of the memory. `None` if the system does not report its memory.
-fn symbols_fitting_memory(config: &Config) -> Option<usize> {
+fn symbols_fitting_memory(settings: &Settings) -> Option<usize> {
     /// The most memory for the bars of a symbol.
     const SYMBOL_BYTES: u64 = 180 << 10;
-    MemoryBudget::of(config).map(|memory| usize::try_from(memory.limit / 4 / SYMBOL_BYTES).unwrap_or(usize::MAX))
+    MemoryBudget::of(settings).map(|memory| usize::try_from(memory.limit / 4 / SYMBOL_BYTES).unwrap_or(usize::MAX))
 }
 
 /// A node has half as many symbols again before it gives attracted ones back. These must have room, and get bars.
-pub(crate) fn attraction(config: &Config) -> AttractionConfig {
+pub(crate) fn attraction(config: &Config, settings: &Settings) -> AttractionConfig {
     let mut attraction = AttractionConfig::default();
     let fitting =
-        symbols_fitting_memory(config).unwrap_or(BarsConfig::default().symbols).min(config.market.symbols_max);
-    attraction.symbols_max = config.attract_max().unwrap_or(attraction.symbols_max).min(fitting / 2);
+        symbols_fitting_memory(settings).unwrap_or(BarsConfig::default().symbols).min(config.market.symbols_max);
+    attraction.symbols_max = settings.attract_max.min(fitting / 2);
     attraction
 }
 
 /// Gives the market the limits of `[trades]`, and logs the entry that keeps clients from the topics of trades.
-pub(crate) fn apply_trades(config: &Config, market: &Market) {
-    market.remember_trades(config.trades().unwrap_or_default());
+pub(crate) fn apply_trades(config: &Config, settings: &Settings, market: &Market) {
+    market.remember_trades(settings.trades);
     let overlaps = |pattern: &&Pattern| {
         let (Pattern::Exact(names) | Pattern::Prefix(names)) = pattern;
         pattern.matches(TRADES_PREFIX) || names.starts_with(TRADES_PREFIX)
     };
     let entry = config.channels.iter().map(|rule| &rule.pattern).find(overlaps);
-    if let Some(pattern) = entry.filter(|_| !config.reserves_trade_topics() && market.upstream().is_none()) {
+    if let Some(pattern) = entry.filter(|_| !settings.reserves_trade_topics && market.upstream().is_none()) {
         tracing::info!(
             %pattern,
             "a [[channel]] entry keeps the topics trades:SYMBOL for messages; set trades.topics = true to read trades there"
@@ -67,15 +66,15 @@ pub(crate) fn apply_trades(config: &Config, market: &Market) {
     }
 }
 
-pub(crate) fn bars(config: &Config, layout: &Layout) -> BarsConfig {
-    series(config, layout, BarPrice::Mid)
+pub(crate) fn bars(config: &Config, settings: &Settings, layout: &Layout) -> BarsConfig {
+    series(config, settings, layout, BarPrice::Mid)
 }
 
-fn series(config: &Config, layout: &Layout, price: BarPrice) -> BarsConfig {
+fn series(config: &Config, settings: &Settings, layout: &Layout, price: BarPrice) -> BarsConfig {
     let threads = layout.compute_threads().max(1);
-    let most = MemoryBudget::of(config).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
+    let most = MemoryBudget::of(settings).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
     let default = BarsConfig::default();
-    let fitting = symbols_fitting_memory(config).unwrap_or(0).min(config.market.symbols_max);
+    let fitting = symbols_fitting_memory(settings).unwrap_or(0).min(config.market.symbols_max);
     BarsConfig {
         // The threads do not have exactly the same number of symbols.
         symbols: default.symbols.max((fitting + fitting / 16) / threads).min(most / threads),
@@ -87,8 +86,8 @@ fn series(config: &Config, layout: &Layout, price: BarPrice) -> BarsConfig {
 }
 
 /// Trades come in larger bursts than quotes, and one that does not fit into the queue is missing in a volume.
-pub(crate) fn trade_bars(config: &Config, layout: &Layout) -> BarsConfig {
-    let bars = series(config, layout, BarPrice::Trade);
+pub(crate) fn trade_bars(config: &Config, settings: &Settings, layout: &Layout) -> BarsConfig {
+    let bars = series(config, settings, layout, BarPrice::Trade);
     BarsConfig { queue: 4 * bars.queue, ..bars }
 }
 
@@ -103,17 +102,6 @@ pub(crate) fn workers(config: &Config, layout: &Layout) -> WorkersConfig {
         joins_per_second: NonZeroU32::new(config.limits.joins_per_second),
         on_thread_start: layout.on_worker_start(),
         ..WorkersConfig::default()
-    }
-}
-
-/// The limits of the histories of rooms.
-pub(crate) fn room_bounds(config: &Config) -> RoomBounds {
-    let default = RoomBounds::default();
-    RoomBounds {
-        rooms_max: config.rooms_max().unwrap_or(default.rooms_max),
-        bytes_max: config.rooms_bytes().unwrap_or(default.bytes_max),
-        room_bytes_max: config.room_history_bytes().unwrap_or(default.room_bytes_max),
-        ..default
     }
 }
 

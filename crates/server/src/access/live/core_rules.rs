@@ -8,7 +8,7 @@ use tickwire_pubsub::Pattern;
 
 use super::Snapshot;
 use crate::config::{
-    Access, AnonymousRights, ChannelKind, ChannelRule, Config, DEFAULT_STATE, StateConfig,
+    Access, AnonymousRights, ChannelKind, ChannelRule, Config, DEFAULT_STATE, Settings, StateConfig,
     edge::{SiteKey, is_listed},
 };
 
@@ -32,8 +32,8 @@ impl Snapshot {
 
     /// The rules that this node of the core gives a site.
     pub(crate) fn rules_for(&self, key: &SiteKey) -> Rules {
-        let configured = self.config.own_channels();
-        let own = self.own_channels.iter().chain(&configured).map(|rule| Channel { kind: OWN.into(), ..shown(rule) });
+        let configured = &self.settings.own_channels;
+        let own = self.own_channels.iter().chain(configured).map(|rule| Channel { kind: OWN.into(), ..shown(rule) });
         let entries = self.channels.iter();
         let entries = entries.map(|it| Channel { guard: it.guard.as_deref().map(str::to_owned), ..shown(&it.rule) });
         Rules {
@@ -41,7 +41,7 @@ impl Snapshot {
             anonymous_read: self.anonymous.read,
             anonymous_write: self.anonymous.write,
             rights_script: self.rights_script.as_deref().map(str::to_owned),
-            trade_topics: self.config.reserves_trade_topics(),
+            trade_topics: self.settings.reserves_trade_topics,
             allow: key.allow.to_vec(),
             publish: key.publish.to_vec(),
         }
@@ -97,22 +97,22 @@ fn common(one: &Pattern, other: &Pattern) -> Option<Pattern> {
 }
 
 /// The rights of clients without a token. The default of `write` is no wish of the site.
-pub(super) fn anonymous(config: &Config, core: &Rules) -> AnonymousRights {
+pub(super) fn anonymous(config: &Config, settings: &Settings, core: &Rules) -> AnonymousRights {
     let own = config.auth.anonymous;
-    let may_write = own.write || !config.is_set("auth.anonymous.write");
+    let may_write = own.write || !settings.is_anonymous_write_set;
     AnonymousRights { read: core.anonymous_read && own.read, write: core.anonymous_write && may_write }
 }
 
 /// The entries of an edge node, each with its guard. A topic gets the kind of the core's entry, and the narrower rights of both entries.
-pub(super) fn channels(config: &Config, core: &Rules) -> Vec<(ChannelRule, Option<Arc<str>>)> {
+pub(super) fn channels(config: &Config, settings: &Settings, core: &Rules) -> Vec<(ChannelRule, Option<Arc<str>>)> {
     if !are_known(core) {
         return Vec::new();
     }
     let open = Rules { anonymous_read: true, anonymous_write: true, ..Rules::default() };
-    let AnonymousRights { read, write } = anonymous(config, &open);
+    let AnonymousRights { read, write } = anonymous(config, settings, &open);
     let [join, write] = [read, write].map(|is_open| if is_open { Access::Anyone } else { Access::Token });
     let any = [ChannelRule { join, write, ..ChannelRule::of_own_channel(Pattern::all()) }];
-    let own = if config.has_channel_entries() { &config.channels[..] } else { &any };
+    let own = if settings.has_channel_entries { &config.channels[..] } else { &any };
     let mut entries = Vec::new();
     for channel in core.channels.iter().filter(|channel| channel.kind != OWN) {
         let kind = match &*channel.kind {
@@ -181,7 +181,8 @@ mod tests {
             allow: vec!["ticker:EUR*".parse().unwrap(), "ticker:VIP".parse().unwrap()],
             ..Rules::default()
         };
-        let entries = channels(&Config::parse("site", site).unwrap(), &rules);
+        let config = Config::parse("site", site).unwrap();
+        let entries = channels(&config, &Settings::of(&config).unwrap(), &rules);
         entries.iter().find(|(rule, _)| rule.pattern.matches(topic)).map(|(rule, _)| rule.join)
     }
 

@@ -5,7 +5,7 @@ use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::{
     access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX},
-    config::{ChannelKind, ChannelRule, Config},
+    config::{ChannelKind, ChannelRule, Config, Settings},
 };
 
 /// The entry or the part of the server that serves a topic.
@@ -52,14 +52,14 @@ pub(crate) enum Precedence {
 pub(super) struct Routes(Vec<(Pattern, Route)>);
 
 impl Routes {
-    pub(super) fn new(config: &Config, families: &[FamilyPattern], own: &[ChannelRule]) -> Self {
-        let absent = config.own_channels().into_iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
+    pub(super) fn new(config: &Config, settings: &Settings, families: &[FamilyPattern], own: &[ChannelRule]) -> Self {
+        let absent = settings.own_channels.iter().filter(|rule| own.iter().all(|it| it.pattern != rule.pattern));
         Self::of(
             &config.channels,
             families,
             own,
-            absent.map(|rule| rule.pattern).collect(),
-            config.reserves_trade_topics(),
+            absent.map(|rule| rule.pattern.clone()).collect(),
+            settings.reserves_trade_topics,
         )
     }
 
@@ -160,7 +160,8 @@ mod tests {
     }
 
     fn routes(channels: &str) -> Routes {
-        Routes::new(&Config::parse("t.toml", &format!("channel = [{channels}]")).unwrap(), &families(), &[])
+        let config = Config::parse("t.toml", &format!("channel = [{channels}]")).unwrap();
+        Routes::new(&config, &Settings::of(&config).unwrap(), &families(), &[])
     }
 
     #[test]
@@ -198,7 +199,10 @@ mod tests {
         let catch_all = "channel = [{pattern = '*', kind = 'room'}]";
         for (topics, expected) in [(false, Route::Channel(0)), (true, TRADES)] {
             let config = Config::parse("t.toml", &format!("{catch_all}\ntrades.topics = {topics}")).unwrap();
-            assert_eq!(Routes::new(&config, &families(), &[]).find("trades:A"), Some(expected));
+            assert_eq!(
+                Routes::new(&config, &Settings::of(&config).unwrap(), &families(), &[]).find("trades:A"),
+                Some(expected)
+            );
         }
     }
 

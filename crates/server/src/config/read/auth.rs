@@ -2,11 +2,13 @@
 
 mod jwt;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 
 use tickwire_auth::digest_of;
 use tickwire_market::parse_ts;
 
+use crate::config::edge::SiteKey;
 use crate::config::reader::Section;
 use crate::config::sections::{AnonymousRights, ApiKeyConfig, AuthConfig, PublishMode, Scope};
 use crate::config::units::{UNIX_SECONDS_MAX, show_time};
@@ -15,20 +17,26 @@ use crate::config::values::Setting;
 /// The minimum length of an API key. Shorter keys could be guessed over the network.
 const API_KEY_BYTES: usize = 16;
 
-/// Also returns whether a site may send messages.
-pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, bool) {
+/// The settings that [`AuthConfig`] does not have.
+pub(super) struct Rights {
+    pub(super) script: Option<Arc<str>>,
+    pub(super) site_keys: BTreeMap<String, SiteKey>,
+    pub(super) is_anonymous_write_set: bool,
+}
+
+pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, Rights) {
     let publish = s.choice("publish", PublishMode::Key, &[("key", PublishMode::Key), ("open", PublishMode::Open)]);
-    super::logic::guard(s);
-    let anonymous =
-        s.section("anonymous", |a| AnonymousRights { read: a.value("read", true), write: a.value("write", false) });
-    let jwt = s.section("jwt", jwt::jwt);
+    let script = super::logic::guard(s);
+    let (anonymous, is_anonymous_write_set) = s.section("anonymous", |a| {
+        (AnonymousRights { read: a.value("read", true), write: a.value("write", false) }, a.has("write"))
+    });
+    let jwt = s.field(|it| &it.auth.jwt, |s| s.section("jwt", jwt::jwt));
     let mut keys: Vec<ApiKeyConfig> = Vec::new();
     let mut names = HashSet::new();
     let mut secrets = HashSet::new();
-    let mut has_site_messages = false;
+    let mut site_keys = BTreeMap::new();
     s.sections("key", |k| {
-        let (key, sends_messages) = api_key(k)?;
-        has_site_messages |= sends_messages;
+        let key = api_key(k, &mut site_keys)?;
         if !names.insert(key.name.clone()) {
             k.problem("name", format!("{} is also the name of an earlier key; use a unique name", key.name.to_toml()));
         }
@@ -38,15 +46,16 @@ pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, bool) {
         keys.push(key);
         Some(())
     });
-    (AuthConfig { publish, anonymous, keys, jwt }, has_site_messages)
+    (AuthConfig { publish, anonymous, keys, jwt }, Rights { script, site_keys, is_anonymous_write_set })
 }
 
-fn api_key(s: &Section<'_>) -> Option<(ApiKeyConfig, bool)> {
+/// Adds the lists of a site's key to `site_keys`, also if its secret is masked.
+fn api_key(s: &Section<'_>, site_keys: &mut BTreeMap<String, SiteKey>) -> Option<ApiKeyConfig> {
     let name = s.option::<String>("name");
     if name.as_ref().is_some_and(|name| name.trim().is_empty()) {
         s.problem("name", "is empty; set the name of the key for the logs");
     }
-    let secret = s.secret("secret", API_KEY_BYTES);
+    let secret = s.on_load(|| s.secret("secret", API_KEY_BYTES)).flatten();
     // Programs match on `Scope`, so it cannot get another variant. `None` stands for the scope `edge`.
     let read_scope = |name: &String| match name.as_str() {
         "publish" => Ok(Some(Scope::Publish)),
@@ -72,15 +81,15 @@ fn api_key(s: &Section<'_>) -> Option<(ApiKeyConfig, bool)> {
         );
     }
     let expires = s.option_by("expires", |node| unix_seconds(&node.describe()), |seconds| show_time(*seconds));
-    let sends_messages = super::edge::site_key(s, is_site);
+    site_keys.extend(name.clone().zip(super::edge::site_key(s, is_site)));
     if !s.has("name") {
         s.problem("name", "is missing; set the name of the key for the logs");
     }
     if !s.has("secret") && !s.has("secret_file") {
-        s.problem("secret", "is missing; create one with: openssl rand -hex 32");
+        s.on_load(|| s.problem("secret", "is missing; create one with: openssl rand -hex 32"));
     }
     let scopes = scopes.into_iter().flatten().flatten().collect();
-    Some((ApiKeyConfig { name: name?, secret: secret?, scopes, expires }, sends_messages))
+    Some(ApiKeyConfig { name: name?, secret: secret?, scopes, expires })
 }
 
 /// Parses a time such as `2027-01-01T00:00:00Z`, with or without quotes, as Unix seconds.

@@ -4,14 +4,14 @@ use std::{path::PathBuf, sync::Arc};
 
 use tickwire_market::{
     Moment,
-    bars::{BarPrice, Interval},
+    bars::{BarPrice, BarPrices, Interval},
     calendar::{Calendar, UnknownMarket},
 };
 
 use super::{DAY, Section, secs};
 use crate::config::{calendar::read_calendar, reader::nearest, sections::BarsSettings};
 
-pub(super) fn bars(s: &Section<'_>) -> BarsSettings {
+pub(super) fn bars(s: &Section<'_>) -> (BarsSettings, BarPrices) {
     let age = |key, default| Some(s.between(key, default, secs(3600), 36_500 * DAY));
     let ages = Interval::ALL.map(|interval| match interval {
         Interval::Second => age("keep_1s", 2 * DAY),
@@ -20,12 +20,22 @@ pub(super) fn bars(s: &Section<'_>) -> BarsSettings {
         Interval::FiveMinutes => age("keep_5m", 730 * DAY),
         Interval::QuarterHour | Interval::Hour | Interval::Day => None,
     });
-    for (symbols, price) in s.string_map("price") {
-        if price != "both" && price.parse::<BarPrice>().is_err() {
+    let prices = prices(s);
+    let calendar = s.field(|it| &it.bars.calendar, |s| calendar(s).map(Arc::new));
+    (BarsSettings { ages, calendar }, prices)
+}
+
+fn prices(s: &Section<'_>) -> BarPrices {
+    let mut rules = s.string_map("price");
+    // The order of the file does not decide between patterns that are equally specific.
+    rules.sort();
+    BarPrices::new(rules.iter().map(|(symbols, price)| {
+        let only = price.parse::<BarPrice>().ok();
+        if only.is_none() && price != "both" {
             s.problem("price", format!("{symbols:?} has the price {price:?}, expected mid, trade or both"));
         }
-    }
-    BarsSettings { ages, calendar: calendar(s).map(Arc::new) }
+        (symbols.as_str(), only)
+    }))
 }
 
 fn calendar(s: &Section<'_>) -> Option<Calendar> {

@@ -1,6 +1,7 @@
 //! `[[channel]]`: which channel serves which topics.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tickwire_broker::rooms::HISTORY_KEEP;
@@ -29,8 +30,32 @@ impl Setting for Pattern {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Gateways {
     pub(super) has_mqtt: bool,
-    /// CoAP, ports of own code, or sites that send messages.
-    pub(super) has_other_gateways: bool,
+    pub(super) has_coap: bool,
+    pub(super) has_own_ports: bool,
+    /// Whether a site may send the messages of its devices.
+    pub(super) has_site_messages: bool,
+}
+
+impl Gateways {
+    /// Whether devices connect to this node.
+    pub(super) fn has_devices(self) -> bool {
+        self.has_mqtt || self.has_coap || self.has_own_ports
+    }
+}
+
+/// All `[[channel]]` entries.
+#[derive(Default)]
+pub(super) struct Channels {
+    /// The entries of the kind `app`.
+    pub(super) own: Vec<ChannelRule>,
+    /// The other entries, or the built-in ones.
+    pub(super) rules: Vec<ChannelRule>,
+    /// The scripts, by the pattern of their entry.
+    pub(super) guards: BTreeMap<String, Arc<str>>,
+    /// Whether a source sets the list, even an empty one.
+    pub(super) is_set: bool,
+    /// Whether `rules` has entries of the operator.
+    pub(super) has_entries: bool,
 }
 
 /// A ticker for every symbol, and rooms with the events that the generators of Phoenix use: `shout` and `new_msg` are sent to everyone else, `ping`
@@ -63,7 +88,7 @@ fn built_in_channels(rights: AnonymousRights, gateways: Gateways) -> Vec<Channel
             presence: false,
         }));
     }
-    if gateways.has_mqtt || gateways.has_other_gateways {
+    if gateways.has_devices() || gateways.has_site_messages {
         rules.extend(["device:*", "user:*", "*"].map(|text| ChannelRule {
             pattern: pattern(text),
             kind: ChannelKind::Topic { offline_messages: 0 },
@@ -112,13 +137,18 @@ pub(super) fn example_channels() -> Vec<ChannelRule> {
     rules.into_iter().map(rule).collect()
 }
 
-pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, gateways: Gateways) -> Vec<ChannelRule> {
+pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, gateways: Gateways) -> Channels {
+    let mut channels = Channels { is_set: root.has("channel"), ..Channels::default() };
     let mut patterns = HashSet::new();
-    let entries = root.sections("channel", |s| {
+    root.sections("channel", |s| {
+        if s.is_built_in() {
+            return None;
+        }
         let pattern = pattern(s);
         let kind = s.kind();
         let is_own = kind.as_deref() == Some("app");
-        let rule = if is_own { own_channel(s, pattern) } else { channel(s, pattern, kind.as_deref(), rights) }?;
+        let (rule, guard) =
+            if is_own { (own_channel(s, pattern)?, None) } else { channel(s, pattern, kind.as_deref(), rights)? };
         let pattern = rule.pattern.to_string();
         if patterns.contains(&pattern) {
             s.problem(
@@ -135,18 +165,20 @@ pub(super) fn channels(root: &Section<'_>, rights: AnonymousRights, gateways: Ga
                 format!("{pattern:?} has no effect, because the earlier {wider:?} matches all its topics; {cure}"),
             );
         }
+        channels.guards.extend(guard.map(|script| (pattern.clone(), script)));
         patterns.insert(pattern);
-        Some((rule, is_own))
+        let list = if is_own { &mut channels.own } else { &mut channels.rules };
+        list.push(rule);
+        Some(())
     });
-    let is_set = entries.is_some();
-    let (own, others): (Vec<_>, Vec<_>) = entries.into_iter().flatten().flatten().partition(|(_, is_own)| *is_own);
+    channels.has_entries = !channels.rules.is_empty();
     // Rights for an own channel must not take the tickers away.
-    if is_set && (own.is_empty() || !others.is_empty()) {
-        return others.into_iter().map(|(rule, _)| rule).collect();
+    let has_only_own = !channels.own.is_empty() && !channels.has_entries;
+    if !channels.is_set || has_only_own {
+        channels.rules = built_in_channels(rights, gateways);
+        root.record_built_in("channel", channels.own.len(), &channels.rules, show_channel);
     }
-    let rules = built_in_channels(rights, gateways);
-    root.record_built_in("channel", own.len(), &rules, show_channel);
-    rules
+    channels
 }
 
 /// The patterns that match all topics of a pattern: `*`, `a*` and `ab*` for `ab`.
@@ -219,7 +251,7 @@ fn pattern(s: &Section<'_>) -> Option<Pattern> {
     pattern
 }
 
-/// An entry of the kind `app`. [`ChannelKind`] cannot get another variant, so `Config::own_channels` finds it among the recorded settings.
+/// An entry of the kind `app`. [`ChannelKind`] cannot get another variant, so these entries have their own list.
 fn own_channel(s: &Section<'_>, pattern: Option<Pattern>) -> Option<ChannelRule> {
     let join = s.choice("join", Access::Token, &ACCESS[..2]);
     let write = s.choice("write", Access::Token, &ACCESS);
@@ -236,17 +268,13 @@ impl ChannelRule {
     }
 }
 
-/// The access with this name in the settings.
-pub(in crate::config) fn access_named(name: &str) -> Option<Access> {
-    ACCESS.iter().find(|(known, _)| *known == name).map(|(_, access)| *access)
-}
-
+/// Returns the rule and its guard.
 fn channel(
     s: &Section<'_>,
     pattern: Option<Pattern>,
     kind: Option<&str>,
     rights: AnonymousRights,
-) -> Option<ChannelRule> {
+) -> Option<(ChannelRule, Option<Arc<str>>)> {
     let (join, write) = default_access(rights);
     // Occupancy reveals the names of topics, so it needs a token by default.
     let join = if kind == Some("occupancy") { Access::Token } else { join };
@@ -295,8 +323,9 @@ fn channel(
     );
     let write = if can_send { s.choice("write", write, &ACCESS) } else { Access::Nobody };
     let presence = kind != ChannelKind::Occupancy && s.value("presence", false);
+    let mut guard = None;
     if s.has("logic") && matches!(kind, ChannelKind::Room { .. } | ChannelKind::State(_)) {
-        super::logic::guard(s);
+        guard = super::logic::guard(s);
     } else if s.has("logic") {
         s.option::<String>("logic");
         s.problem(
@@ -309,7 +338,7 @@ fn channel(
         ChannelKind::State(state) => ChannelKind::State(StateConfig { keys: keys(s), ..state }),
         kind => kind,
     };
-    Some(ChannelRule { pattern: pattern?, kind, join, write, presence })
+    Some((ChannelRule { pattern: pattern?, kind, join, write, presence }, guard))
 }
 
 fn room(s: &Section<'_>) -> ChannelKind {

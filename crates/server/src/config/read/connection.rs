@@ -2,25 +2,29 @@
 
 use std::path::PathBuf;
 
-use tickwire_connectors::{BrokerKind, unstable::Compression};
+use tickwire_connectors::unstable::{Compression, ConnectionOptions, OAuth, TokenSource};
+use tickwire_connectors::{BrokerKind, ClientCertificate, ConnectionSettings, Credentials, Mechanism, TlsSettings};
 
 use super::Section;
 use crate::config::certificates::{Identity, check_authority};
-use crate::config::connection::{COMPRESSIONS, MECHANISMS, OAUTH};
 use crate::config::layers::{TreeNode, read_secret};
 use crate::config::sections::TlsFiles;
 use crate::config::values::Setting;
 
-/// A topic with the settings that name its broker.
-#[derive(PartialEq, Eq, Hash)]
-pub(super) struct BrokerTopic(String, [Option<String>; 2]);
+const COMPRESSIONS: [(&str, Compression); 4] = [
+    ("lz4", Compression::Lz4),
+    ("gzip", Compression::Gzip),
+    ("snappy", Compression::Snappy),
+    ("none", Compression::None),
+];
 
-impl BrokerTopic {
-    /// Call it after [`connection`].
-    pub(super) fn new(s: &Section<'_>, topic: &str) -> Self {
-        Self(topic.to_owned(), ["servers", "virtual_host"].map(|key| s.recorded(&s.key(key))))
-    }
-}
+/// `None` stands for tokens.
+const MECHANISMS: [(&str, Option<Mechanism>); 4] = [
+    ("plain", Some(Mechanism::Plain)),
+    ("scram-sha-256", Some(Mechanism::ScramSha256)),
+    ("scram-sha-512", Some(Mechanism::ScramSha512)),
+    ("oauthbearer", None),
+];
 
 /// Reads the topic, subject or queue that gets records.
 pub(super) fn read_destination(node: &TreeNode, kind: BrokerKind) -> Result<String, String> {
@@ -45,22 +49,33 @@ pub(super) fn only_with(s: &Section<'_>, key: &str, setting: &str) {
     }
 }
 
-/// Checks and records the settings. It reads the table `tls`, so the other keys of the entry come before it.
-pub(super) fn connection(s: &Section<'_>, kind: BrokerKind) {
+/// It reads the table `tls`, so the other keys of the entry come before it.
+pub(super) fn connection(s: &Section<'_>, kind: BrokerKind) -> (ConnectionSettings, ConnectionOptions) {
     if let Err(error) = kind.check_built() {
         s.problem("kind", error.message);
     }
-    s.option_by("servers", |node| read_servers(node, kind), Vec::to_toml);
+    let servers = s.option_by("servers", |node| read_servers(node, kind), Vec::to_toml);
     if !s.has("servers") {
         s.problem("servers", format!("is missing; name at least one server, for example [\"{}\"]", example(kind)));
     }
-    login(s);
+    let mut settings = ConnectionSettings::new(kind, servers.unwrap_or_default());
+    let mut options = ConnectionOptions { starts_slowly: true, ..ConnectionOptions::default() };
+    let mut mechanism = Mechanism::Plain;
+    let login = login(s);
     match kind {
-        BrokerKind::Kafka => kafka(s),
-        BrokerKind::Nats => login_file(s, "creds_file"),
-        BrokerKind::RabbitMq => drop(s.value("virtual_host", "/".to_owned())),
+        BrokerKind::Kafka => {
+            options.compression = s.choice("compression", Compression::default(), &COMPRESSIONS);
+            match password_mechanism(s) {
+                Some(chosen) => mechanism = chosen,
+                None => options.oauth = oauth(s),
+            }
+        }
+        BrokerKind::Nats => options.creds_file = login_file(s, "creds_file"),
+        BrokerKind::RabbitMq => settings.virtual_host = s.value("virtual_host", "/".to_owned()),
     }
-    s.section("tls", tls);
+    settings.credentials = login.map(|(username, password_file)| Credentials { username, password_file, mechanism });
+    settings.tls = s.section("tls", tls);
+    (settings, options)
 }
 
 fn example(kind: BrokerKind) -> &'static str {
@@ -91,10 +106,10 @@ fn read_servers(node: &TreeNode, kind: BrokerKind) -> Result<Vec<String>, String
 }
 
 /// A user and the file with its password.
-pub(super) fn login(s: &Section<'_>) {
-    s.option::<String>("username");
+pub(super) fn login(s: &Section<'_>) -> Option<(String, PathBuf)> {
+    let username = s.option::<String>("username");
     let file = s.option::<PathBuf>("password_file");
-    match file.map(|file| read_secret(&file.to_string_lossy())) {
+    match file.as_ref().and_then(|file| s.on_load(|| read_secret(&file.to_string_lossy()))) {
         Some(Err(message)) => s.problem("password_file", message),
         Some(Ok(password)) if password.is_empty() => s.warn("password_file", "is empty, so the password is empty"),
         Some(Ok(password)) if password.trim() != password => {
@@ -103,62 +118,75 @@ pub(super) fn login(s: &Section<'_>) {
         _ => {}
     }
     both_or_neither(s, ["username", "password_file"]);
+    username.zip(file)
 }
 
 /// A file that replaces the user and the password.
-fn login_file(s: &Section<'_>, key: &str) {
-    if let Some(Err(message)) = s.option::<PathBuf>(key).map(|file| read_secret(&file.to_string_lossy())) {
+fn login_file(s: &Section<'_>, key: &str) -> Option<PathBuf> {
+    let file = s.option::<PathBuf>(key)?;
+    if let Some(Err(message)) = s.on_load(|| read_secret(&file.to_string_lossy())) {
         s.problem(key, message);
-    } else if s.has(key) && s.has("username") {
+    } else if s.has("username") {
         s.problem(key, format!("{} is also set; remove one of the two", s.key("username")));
     }
+    Some(file)
 }
 
-fn kafka(s: &Section<'_>) {
-    s.choice("compression", Compression::default(), &COMPRESSIONS);
-    let names: Vec<_> = MECHANISMS.iter().map(|(name, _)| *name).chain([OAUTH]).map(|name| (name, name)).collect();
-    if s.choice("mechanism", MECHANISMS[0].0, &names) == OAUTH {
-        return oauth(s);
-    }
+/// `None` if Kafka takes tokens instead of a password.
+fn password_mechanism(s: &Section<'_>) -> Option<Mechanism> {
+    let mechanism = s.choice("mechanism", Some(Mechanism::Plain), &MECHANISMS)?;
     if s.has("mechanism") && !s.has("username") {
         s.problem("mechanism", format!("is only used with {}; set that, or remove it", s.key("username")));
     }
     for key in ["token_url", "token_file", "scope", "extensions"] {
         only_with(s, key, "mechanism = \"oauthbearer\"");
     }
+    Some(mechanism)
 }
 
-fn oauth(s: &Section<'_>) {
-    login_file(s, "token_file");
-    s.string_map("extensions");
+fn oauth(s: &Section<'_>) -> Option<OAuth> {
+    let file = login_file(s, "token_file");
+    let extensions = s.string_map("extensions").into_iter().collect();
     let Some(url) = s.option::<String>("token_url") else {
         if !s.has("token_file") {
             s.problem("mechanism", "needs tokens; set token_url or token_file");
         }
-        return only_with(s, "scope", "token_url");
+        only_with(s, "scope", "token_url");
+        return Some(OAuth { tokens: TokenSource::File(file?), extensions });
     };
-    s.option::<String>("scope");
+    let scope = s.option("scope");
     if !url.starts_with("https://") || url.contains('@') {
         s.problem("token_url", "must begin with https://, and have no user");
     } else if !s.has("username") {
         s.problem("token_url", "needs the id of the client in username, and its secret in password_file");
     }
+    Some(OAuth { tokens: TokenSource::Endpoint { url, scope }, extensions })
 }
 
-fn tls(s: &Section<'_>) {
+fn tls(s: &Section<'_>) -> Option<TlsSettings> {
     let has_files = ["ca", "cert", "key"].into_iter().any(|key| s.has(key));
-    if !s.value("enabled", has_files) && has_files {
+    let is_enabled = s.value("enabled", has_files);
+    if !is_enabled && has_files {
         s.problem("enabled", "is false, so the files of TLS are not used; remove them, or remove this key");
     }
-    tls_files(s);
+    let files = tls_files(s);
+    is_enabled.then_some(files)
 }
 
 /// The keys `ca`, `cert` and `key` of a table `tls`.
-pub(super) fn tls_files(s: &Section<'_>) {
-    let authority = s.option::<PathBuf>("ca").map(|file| check_authority("ca", &file));
-    let files = s.option::<PathBuf>("cert").zip(s.option::<PathBuf>("key"));
+pub(super) fn tls_files(s: &Section<'_>) -> TlsSettings {
+    let ca = s.option("ca");
+    let client = s.option("cert").zip(s.option("key")).map(|(cert, key)| ClientCertificate { cert, key });
     both_or_neither(s, ["cert", "key"]);
-    let identity = files.map(|(cert, key)| Identity::read(&TlsFiles { cert, key, client_ca: None }).map(drop));
+    let files = TlsSettings { ca, client };
+    s.on_load(|| check_tls_files(s, &files));
+    files
+}
+
+fn check_tls_files(s: &Section<'_>, files: &TlsSettings) {
+    let authority = files.ca.as_ref().map(|file| check_authority("ca", file));
+    let read = |ClientCertificate { cert, key }| Identity::read(&TlsFiles { cert, key, client_ca: None }).map(drop);
+    let identity = files.client.clone().map(read);
     for error in [authority, identity].into_iter().flatten().filter_map(Result::err) {
         s.problem(error.setting(), error.to_string());
     }

@@ -1,4 +1,4 @@
-//! `[edge]`, and the lists of a site's key. `config::edge` returns them.
+//! `[edge]`, and the lists of a site's key.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -8,23 +8,45 @@ use tickwire_edge::unstable::HEARTBEAT_MAX;
 use tickwire_market::TICKER_PREFIX;
 use tickwire_pubsub::Pattern;
 
-use super::{Section, secs};
+use super::{Section, logic::has_guards, secs};
 use crate::config::{
-    Config, PublishMode,
-    edge::read_site_key,
+    Config, PublishMode, Settings,
+    edge::{EdgeConfig, SiteKey, read_site_key},
     layers::TreeNode,
     values::{Setting as _, Size},
 };
 
-pub(super) fn edge(s: &Section<'_>, has_devices: bool) {
-    s.option_by("core", addresses, Vec::to_toml);
+pub(super) fn edge(s: &Section<'_>, has_devices: bool) -> EdgeConfig {
+    let core = s.option_by("core", addresses, Vec::to_toml).unwrap_or_default();
     if !s.has("core") {
         s.problem(
             "core",
             "is missing; name the gRPC port of the core, for example [\"https://tickwire.example:4001\"]",
         );
     }
-    match s.option::<String>("key_file").map(|path| read_site_key(&path)) {
+    let edge = EdgeConfig {
+        core,
+        key_file: key_file(s),
+        ca: authority(s),
+        follow: follow(s),
+        interval: s.between("interval", Duration::ZERO, Duration::ZERO, secs(60)),
+        heartbeat: s.between("heartbeat", secs(1), secs(1), HEARTBEAT_MAX),
+        path: s.option("path"),
+        send: s.option_by("send", topics, Vec::to_toml),
+        queue_bytes: s.between("queue_bytes", Size(1 << 30), Size(1 << 20), Size(usize::MAX / 4)).0 as u64,
+        drops_oldest: s.choice("when_full", true, &[("drop", true), ("refuse", false)]),
+    };
+    if edge.path.is_none() && s.has("send") {
+        s.problem("send", "needs edge.path, the folder for the queue of these messages");
+    } else if has_devices && !s.has("path") {
+        s.warn("path", "is not set, so messages of devices for the core are refused, and a restart needs the line");
+    }
+    edge
+}
+
+fn key_file(s: &Section<'_>) -> String {
+    let path = s.option::<String>("key_file");
+    match path.as_ref().and_then(|path| s.on_load(|| read_site_key(path))) {
         Some(Err(message)) => s.problem("key_file", message),
         Some(Ok(key)) if key.is_empty() || !key.bytes().all(|byte| (b' '..=b'~').contains(&byte)) => {
             s.problem("key_file", "must have one line of ASCII: the secret of the site's [[auth.key]] in the core");
@@ -34,31 +56,32 @@ pub(super) fn edge(s: &Section<'_>, has_devices: bool) {
         }
         _ => {}
     }
-    match s.option::<PathBuf>("ca").map(|path| read_key_file(&path)) {
+    path.unwrap_or_default()
+}
+
+fn authority(s: &Section<'_>) -> Option<PathBuf> {
+    let path = s.option::<PathBuf>("ca")?;
+    match s.on_load(|| read_key_file(&path)) {
         Some(Err(message)) => s.problem("ca", message),
         Some(Ok(pem)) if !String::from_utf8_lossy(&pem).contains("-----BEGIN CERTIFICATE-----") => {
             s.problem("ca", "has no certificate; expected a file with -----BEGIN CERTIFICATE-----");
         }
         _ => {}
     }
+    Some(path)
+}
+
+fn follow(s: &Section<'_>) -> Vec<Pattern> {
     let is_followable = |pattern: &Pattern| match pattern {
         Pattern::Prefix(prefix) => prefix.starts_with(TICKER_PREFIX),
         Pattern::Exact(topic) => [TICKER_PREFIX, "state:", "app-state:"].iter().any(|kind| topic.starts_with(kind)),
     };
-    if let Some(wrong) = s.value("follow", Vec::<Pattern>::new()).iter().find(|pattern| !is_followable(pattern)) {
+    let follow = s.value("follow", Vec::<Pattern>::new());
+    if let Some(wrong) = follow.iter().find(|pattern| !is_followable(pattern)) {
         let expected = "expected tickers such as \"ticker:EUR*\", or single states such as \"state:limits\"";
         s.problem("follow", format!("contains {}; {expected}", wrong.to_toml()));
     }
-    s.between("interval", Duration::ZERO, Duration::ZERO, secs(60));
-    s.between("heartbeat", secs(1), secs(1), HEARTBEAT_MAX);
-    if s.option::<PathBuf>("path").is_none() && s.has("send") {
-        s.problem("send", "needs edge.path, the folder for the queue of these messages");
-    } else if has_devices && !s.has("path") {
-        s.warn("path", "is not set, so messages of devices for the core are refused, and a restart needs the line");
-    }
-    s.option_by("send", topics, Vec::to_toml);
-    s.between("queue_bytes", Size(1 << 30), Size(1 << 20), Size(usize::MAX / 4));
-    s.choice("when_full", true, &[("drop", true), ("refuse", false)]);
+    follow
 }
 
 fn addresses(node: &TreeNode) -> Result<Vec<String>, String> {
@@ -94,14 +117,14 @@ fn topics(node: &TreeNode) -> Result<Vec<Pattern>, String> {
     Vec::<String>::read(node)?.iter().map(read).collect()
 }
 
-/// Checks and records the lists of an `[[auth.key]]`. Returns whether messages can come from its site.
-pub(super) fn site_key(s: &Section<'_>, is_site: bool) -> bool {
+/// Reads the lists of an `[[auth.key]]`. Only the key of a site has them.
+pub(super) fn site_key(s: &Section<'_>, is_site: bool) -> Option<SiteKey> {
     if !is_site {
         for list in ["allow", "publish", "devices"].into_iter().filter(|list| s.has(list)) {
             s.option::<Vec<String>>(list);
             s.problem(list, "applies only to the key of a site; add scopes = [\"edge\"], or remove it");
         }
-        return false;
+        return None;
     }
     let allow = s.value_by("allow", Vec::new(), topics, Vec::to_toml);
     let publish = s.value_by("publish", Vec::new(), topics, Vec::to_toml);
@@ -109,11 +132,11 @@ pub(super) fn site_key(s: &Section<'_>, is_site: bool) -> bool {
     if allow.is_empty() && publish.is_empty() && devices.is_empty() {
         s.warn("allow", "is empty, so this site can read nothing; for all tickers, set it to [\"ticker:*\"]");
     }
-    !publish.is_empty()
+    Some(SiteKey { allow: allow.into(), publish: publish.into(), devices: devices.into() })
 }
 
 /// Refuses the settings that an edge node must not have.
-pub(super) fn check_others(root: &Section<'_>, config: &Config) {
+pub(super) fn check_others(root: &Section<'_>, config: &Config, settings: &Settings) {
     let Config { cluster, auth, demo, .. } = config;
     let alone = "an edge node is no member of a cluster, and must not have its secret";
     let signs = "with a shared secret, the site could sign tokens for all users; use public keys";
@@ -126,11 +149,11 @@ pub(super) fn check_others(root: &Section<'_>, config: &Config) {
         (auth.jwt.hs256_secret.is_some(), "auth.jwt.hs256_secret", signs),
         (has_jwks_secrets, "auth.jwt.jwks_file", signs),
         (auth.publish == PublishMode::Open, "auth.publish", "\"open\" would give everybody the rights of a server"),
-        (root.has_recorded(".logic"), "auth.logic", "the core names the guards, also those of channels"),
+        (has_guards(settings), "auth.logic", "the core names the guards, also those of channels"),
         (demo.enabled, "demo.enabled", "it would let everybody broadcast on every topic"),
-        (root.has_recorded("feed[0].kind"), "feed", at_core),
-        (root.has_recorded("sink[0].kind"), "sink", at_core),
-        (root.has_recorded("tick_log.path"), "tick_log", at_core),
+        (!config.feeds.is_empty() || !settings.sources.is_empty(), "feed", at_core),
+        (!settings.sinks.is_empty(), "sink", at_core),
+        (settings.tick_log.is_some(), "tick_log", at_core),
     ] {
         if is_set {
             root.problem(key, format!("is not possible with [edge]: {reason}"));

@@ -11,6 +11,7 @@ use tickwire_market::feed::replay::{ReplayConfig, SymbolMap};
 use tickwire_market::feed::simulated::SimulatedConfig;
 use tickwire_market::feed::{FeedConfig, FeedKind, RestartPolicy, Speed};
 use tickwire_market::table::{Columns, TableError};
+use tickwire_sources::SourceConfig;
 
 use super::source::{Surroundings, source};
 use super::{HOUR, secs};
@@ -20,25 +21,24 @@ use crate::config::values::Setting;
 
 const KINDS: &str = "\"replay\", \"binance\", \"simulated\", \"kafka\", \"nats\", \"rabbitmq\"";
 
-/// Returns all feeds but those from message brokers, which are only recorded.
-pub(super) fn feeds(root: &Section<'_>, mut surroundings: Surroundings) -> Vec<FeedConfig> {
+/// Returns the feeds that each node runs for itself, and those from message brokers.
+pub(super) fn feeds(root: &Section<'_>, mut surroundings: Surroundings<'_>) -> (Vec<FeedConfig>, Vec<SourceConfig>) {
     let mut names = HashSet::new();
-    let entries = root.sections("feed", |s| {
+    let mut feeds = Vec::new();
+    let mut sources = Vec::new();
+    root.sections("feed", |s| {
         let kind = s.kind();
         let name = s.value("name", kind.clone().unwrap_or_default());
-        let feed = match kind.as_deref().and_then(BrokerKind::named) {
-            Some(broker) => {
-                source(s, broker, &mut surroundings);
-                None
-            }
-            None => Some(feed(s, kind, name.clone())?),
-        };
+        match kind.as_deref().and_then(BrokerKind::named) {
+            Some(broker) => sources.push(source(s, broker, name.clone(), &mut surroundings)),
+            None => feeds.push(s.on_load(|| feed(s, kind, name.clone())).flatten()?),
+        }
         if !names.insert(name.clone()) {
             s.problem("name", format!("{} is also the name of an earlier [[feed]]; set a unique name", name.to_toml()));
         }
-        feed
+        Some(())
     });
-    entries.unwrap_or_default().into_iter().flatten().collect()
+    (feeds, sources)
 }
 
 fn feed(s: &Section<'_>, kind: Option<String>, name: String) -> Option<FeedConfig> {

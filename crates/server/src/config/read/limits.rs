@@ -14,10 +14,26 @@ use crate::config::network::Network;
 use crate::config::sections::{LimitsConfig, TlsFiles};
 use crate::config::values::{Setting, Size};
 
-pub(super) fn limits(s: &Section<'_>) -> LimitsConfig {
+/// The limits that [`LimitsConfig`] does not have.
+pub(super) struct MemoryLimits {
+    pub(super) rooms: RoomBounds,
+    /// `None` for `auto`.
+    pub(super) process_bytes: Option<u64>,
+}
+
+pub(super) fn limits(s: &Section<'_>) -> (LimitsConfig, MemoryLimits) {
+    let limits = s.field(|it| &it.limits, client_limits);
+    let memory = s.until_restart(|s| MemoryLimits {
+        rooms: room_bounds(s, limits.outbox_bytes),
+        process_bytes: s.auto("memory", Size(16 << 20), Size(1 << 44)).map(|size| size.0 as u64),
+    });
+    (limits, memory)
+}
+
+fn client_limits(s: &Section<'_>) -> LimitsConfig {
     let rate_max = 10_000_000;
     let outbox_bytes = Size(WorkersConfig::default().outbox_bytes_max);
-    let limits = LimitsConfig {
+    LimitsConfig {
         connections: s.auto("connections", 1, 10_000_000),
         connections_per_address: s.optional_limit("connections_per_address", 1, 10_000_000),
         connections_per_user: s.optional_limit("connections_per_user", 1, 10_000_000),
@@ -39,20 +55,16 @@ pub(super) fn limits(s: &Section<'_>) -> LimitsConfig {
             read_header,
             |header| header.as_str().to_owned().to_toml(),
         ),
-    };
-    s.until_restart(|s| room_limits(s, limits.outbox_bytes));
-    s.until_restart(|s| s.auto("memory", Size(16 << 20), Size(1 << 44)));
-    limits
+    }
 }
 
-/// Checks and records the limits of room histories. `config::added` returns them.
-fn room_limits(s: &Section<'_>, outbox_bytes: usize) {
+fn room_bounds(s: &Section<'_>, outbox_bytes: usize) -> RoomBounds {
     /// Nodes send a history to each other in one message, which can have 64 MiB.
     const HISTORY_BYTES_MAX: usize = 32 << 20;
     /// Version 0.3.0 kept this much whatever the outbox. A lower default would delete messages that it has saved.
     const DEFAULT_BYTES_MIN: usize = 256 << 10;
     let default = RoomBounds::default();
-    s.between("rooms", default.rooms_max, 1, 10_000_000);
+    let rooms_max = s.between("rooms", default.rooms_max, 1, 10_000_000);
     let half_outbox = Size((outbox_bytes / 2).clamp(DEFAULT_BYTES_MIN, HISTORY_BYTES_MAX));
     let history = s.between("room_history_bytes", half_outbox, Size(1 << 10), Size(HISTORY_BYTES_MAX));
     if history.0 > outbox_bytes.max(DEFAULT_BYTES_MIN) && s.is_valid("outbox_bytes") {
@@ -61,9 +73,10 @@ fn room_limits(s: &Section<'_>, outbox_bytes: usize) {
             "{} is more than {outbox}, which must hold a history for a joining client; raise that too",
             history.to_toml()
         );
-        s.problem("room_history_bytes", message);
+        s.on_load(|| s.problem("room_history_bytes", message));
     }
-    s.between("rooms_bytes", Size(default.bytes_max), Size(1 << 10), Size(1 << 40));
+    let bytes_max = s.between("rooms_bytes", Size(default.bytes_max), Size(1 << 10), Size(1 << 40)).0;
+    RoomBounds { rooms_max, bytes_max, room_bytes_max: history.0, ..default }
 }
 
 impl Setting for Network {

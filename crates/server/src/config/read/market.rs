@@ -5,6 +5,7 @@ use std::time::Duration;
 use tickwire_channels::WorkersConfig;
 use tickwire_market::{AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols, TradesConfig};
 
+use super::channel::{Channels, Gateways};
 use super::{DAY, millis, secs};
 use crate::config::reader::Section;
 use crate::config::sections::DeliveryConfig;
@@ -15,7 +16,6 @@ pub(super) fn market(s: &Section<'_>) -> MarketConfig {
     let default = MarketConfig::default();
     let million = 1_000_000;
     let lateness = [("reject", OutOfOrder::Reject), ("accept", OutOfOrder::Accept)];
-    s.between("attract_max", AttractionConfig::default().symbols_max, 0, 100 * million);
     MarketConfig {
         symbols: symbols(s),
         symbols_max: s.between("symbols_max", default.symbols_max, 1, 100 * million),
@@ -37,19 +37,33 @@ pub(super) fn market(s: &Section<'_>) -> MarketConfig {
     }
 }
 
-/// `has_topics` is the default of `trades.topics`.
-pub(super) fn trades(s: &Section<'_>, has_topics: bool) {
-    let default = TradesConfig::default();
+pub(super) fn attract_max(s: &Section<'_>) -> usize {
+    s.between("attract_max", AttractionConfig::default().symbols_max, 0, 100_000_000)
+}
+
+pub(super) fn reserves_trade_topics(s: &Section<'_>, gateways: Gateways, channels: &Channels) -> bool {
+    const KEY: &str = "topics";
+    // No CoAP client of an earlier version has used these names, so the built-in catch-all for CoAP leaves them to the trades.
+    let default = gateways.has_coap && !gateways.has_mqtt && !channels.is_set;
+    // The key of a site adds the built-in catch-all, also by a reload. That must not take these names from the clients of the core.
+    let is_for_sites = gateways.has_site_messages && !gateways.has_mqtt && !channels.has_entries;
+    s.value(KEY, default) || (is_for_sites && !s.has(KEY))
+}
+
+pub(super) fn trades(s: &Section<'_>) -> TradesConfig {
+    let mut trades = TradesConfig::default();
     // All trades of a symbol move in one request.
     let most = 200_000;
-    s.value("topics", has_topics);
-    let min = s.between("remembered_min", default.remembered_min, 1, most);
-    let max = s.between("remembered_max", default.remembered_max, 1, most);
+    let min = s.between("remembered_min", trades.remembered_min, 1, most);
+    let max = s.between("remembered_max", trades.remembered_max, 1, most);
     if max < min && s.is_valid("remembered_min") && s.is_valid("remembered_max") {
         s.problem("remembered_max", format!("is below {}; raise it to {min} or more", s.key("remembered_min")));
     }
-    s.between("remembered_age", default.age, secs(1), DAY);
-    s.between("memory", Size(default.bytes_max), Size(1 << 20), Size(1 << 40));
+    trades.remembered_min = min;
+    trades.remembered_max = max;
+    trades.age = s.between("remembered_age", trades.age, secs(1), DAY);
+    trades.bytes_max = s.between("memory", Size(trades.bytes_max), Size(1 << 20), Size(1 << 40)).0;
+    trades
 }
 
 fn symbols(s: &Section<'_>) -> Symbols {

@@ -3,10 +3,15 @@
 use super::{DAY, HOUR, Section, secs};
 use crate::config::{sections::MqttConfig, values::Size};
 
-pub(super) fn mqtt(s: &Section<'_>) -> MqttConfig {
+/// Also returns whether a slow subscriber loses messages at once.
+pub(super) fn mqtt(s: &Section<'_>) -> (MqttConfig, bool) {
+    let overruns_slow_clients = s.choice("when_slow", false, &[("wait", false), ("drop", true)]);
+    (s.field(|it| &it.mqtt, bounds), overruns_slow_clients)
+}
+
+fn bounds(s: &Section<'_>) -> MqttConfig {
     let count = |key, default| s.between(key, default, 1, 1_000_000_000);
     let bytes = |key, default, max| s.between(key, Size(default), Size(1 << 10), Size(max)).0;
-    s.choice("when_slow", true, &[("wait", true), ("drop", false)]);
     MqttConfig {
         websocket: s.value("websocket", false),
         proxy_protocol: s.value("proxy_protocol", false),

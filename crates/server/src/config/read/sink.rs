@@ -2,16 +2,20 @@
 
 use std::collections::HashSet;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use tickwire_connectors::BrokerKind;
+use tickwire_connectors::{BrokerKind, unstable::ConnectionOptions};
 use tickwire_market::Symbol;
 use tickwire_market::bars::Interval;
-use tickwire_sinks::sink::{check_headers, check_url, has_secret};
+use tickwire_pubsub::Pattern;
+use tickwire_sinks::sink::{
+    AllRefused, Destination, Format, HttpSettings, SinkConfig, SinkStart, UrlSetting, What, check_headers, check_url,
+    has_secret,
+};
+use tickwire_sinks::unstable::{PointTime, SinkSettings};
 
-use super::connection::{BrokerTopic, connection, login, only_with, read_destination, tls_files};
+use super::connection::{connection, login, only_with, read_destination, tls_files};
 use super::{HOUR, millis, secs};
-use crate::config::layers::{TreeNode, read_secret};
+use crate::config::layers::{BYTE_ORDER_MARK, TreeNode, read_secret};
 use crate::config::reader::Section;
 use crate::config::values::Setting;
 
@@ -21,21 +25,21 @@ const KINDS: &str = "\"http\", \"kafka\", \"nats\" or \"rabbitmq\"";
 const HTTP_ROWS_MAX: usize = 50_000;
 const BROKER_ROWS_MAX: usize = 10_000;
 
-/// Checks and records the settings. [`Config::sinks`](crate::config::Config::sinks) returns them. The result has the topics at brokers.
-pub(super) fn sinks(root: &Section<'_>, has_tick_log: bool) -> HashSet<BrokerTopic> {
+pub(super) fn sinks(root: &Section<'_>, has_tick_log: bool) -> Vec<SinkSettings> {
     let mut names = HashSet::new();
-    let mut topics = HashSet::new();
-    root.sections("sink", |s| {
+    let entries = root.sections("sink", |s| {
+        let sink = sink(s, has_tick_log)?;
+        let name = &sink.config.name;
         // On some systems, file names that differ only in case are the same.
-        if let Some(name) = sink(s, has_tick_log, &mut topics).filter(|name| !names.insert(name.to_ascii_lowercase())) {
+        if !names.insert(name.to_ascii_lowercase()) {
             s.problem("name", format!("{} is also the name of an earlier [[sink]]; set a unique name", name.to_toml()));
         }
+        Some(sink)
     });
-    topics
+    entries.into_iter().flatten().flatten().collect()
 }
 
-/// Returns the name.
-fn sink(s: &Section<'_>, has_tick_log: bool, topics: &mut HashSet<BrokerTopic>) -> Option<String> {
+fn sink(s: &Section<'_>, has_tick_log: bool) -> Option<SinkSettings> {
     let kind = s.kind();
     let broker = kind.as_deref().and_then(BrokerKind::named);
     if broker.is_none() && kind.as_deref() != Some("http") {
@@ -46,59 +50,73 @@ fn sink(s: &Section<'_>, has_tick_log: bool, topics: &mut HashSet<BrokerTopic>) 
         }
         return s.without_kind();
     }
-    let what = word(s, "what", &["quotes", "trades", "latest", "bars"]);
-    let name = s.value_by("name", what.to_owned(), read_name, String::to_toml);
-    rows(s, what, has_tick_log);
-    let reads_log = matches!(what, "quotes" | "trades");
-    let every = if broker.is_some() && reads_log { millis(100) } else { secs(1) };
-    s.between("every", every, millis(10), HOUR);
+    let choices = [What::Quotes, What::Trades, What::Latest, What::Bars(Interval::Minute)].map(|it| (word_of(it), it));
+    let mut what = s.choice("what", What::Quotes, &choices);
+    let name = s.value_by("name", word_of(what).to_owned(), read_name, String::to_toml);
+    let symbols = s.value_by("symbols", Vec::new(), read_symbols, Vec::to_toml);
+    match &mut what {
+        What::Bars(interval) => {
+            *interval = s.value_by("interval", *interval, read_interval, |it| format!("{:?}", it.name()))
+        }
+        _ => only_with(s, "interval", "what = \"bars\""),
+    }
+    let start = start(s, what, has_tick_log);
+    let (format, time) = format(s, what);
+    let every = if broker.is_some() && what.reads_log() { millis(100) } else { secs(1) };
+    let every = s.between("every", every, millis(10), HOUR);
     let rows_max = if broker.is_some() { BROKER_ROWS_MAX } else { HTTP_ROWS_MAX };
-    s.between("batch_rows", rows_max, 1, rows_max);
-    word(s, "all_refused", &["wait", "skip"]);
-    match broker {
-        Some(kind) => {
-            let topic = s.option_by("topic", |node| read_destination(node, kind), String::to_toml);
-            if !s.has("topic") {
-                s.problem("topic", "is missing; name the topic, the subject or the queue that gets the rows");
-            }
-            connection(s, kind);
-            topics.extend(topic.map(|topic| BrokerTopic::new(s, &topic)));
-        }
-        None => http(s),
-    }
-    Some(name)
+    let batch_rows = s.between("batch_rows", rows_max, 1, rows_max);
+    let all_refused =
+        s.choice("all_refused", AllRefused::Wait, &[("wait", AllRefused::Wait), ("skip", AllRefused::Skip)]);
+    let (destination, connection) = destination(s, broker);
+    let config = SinkConfig { name, what, symbols, format, every, batch_rows, start, all_refused, destination };
+    Some(SinkSettings { config, connection, time })
 }
 
-/// Reads one of a few words. The first one is the default.
-fn word(s: &Section<'_>, key: &str, words: &[&'static str]) -> &'static str {
-    s.choice(key, words[0], &words.iter().map(|word| (*word, *word)).collect::<Vec<_>>())
+fn word_of(what: What) -> &'static str {
+    match what {
+        What::Quotes => "quotes",
+        What::Trades => "trades",
+        What::Latest => "latest",
+        What::Bars(_) => "bars",
+    }
 }
 
-/// The settings that choose the rows and their format.
-fn rows(s: &Section<'_>, what: &'static str, has_tick_log: bool) {
-    s.value_by("symbols", Vec::new(), read_symbols, Vec::to_toml);
-    if what == "bars" {
-        s.value_by("interval", Interval::Minute, read_interval, |interval| format!("{:?}", interval.name()));
-    } else {
-        only_with(s, "interval", "what = \"bars\"");
+fn start(s: &Section<'_>, what: What, has_tick_log: bool) -> SinkStart {
+    if !what.reads_log() {
+        return SinkStart::Oldest;
     }
-    if matches!(what, "quotes" | "trades") {
-        word(s, "start", &["oldest", "newest"]);
-        if !has_tick_log && s.is_valid("what") {
-            s.problem("what", format!("{what:?} are read from the tick log; set tick_log.path"));
-        }
+    if !has_tick_log && s.is_valid("what") {
+        s.on_load(|| s.problem("what", format!("{:?} are read from the tick log; set tick_log.path", word_of(what))));
     }
-    let is_line = word(s, "format", &["json", "line", "protobuf"]) == "line";
-    if is_line && matches!(what, "quotes" | "trades") {
-        word(s, "time", &["accepted", "ts"]);
+    s.choice("start", SinkStart::Oldest, &[("oldest", SinkStart::Oldest), ("newest", SinkStart::Newest)])
+}
+
+fn format(s: &Section<'_>, what: What) -> (Format, PointTime) {
+    let line = Format::Line { table: word_of(what).to_owned() };
+    let formats = [("json", Format::Json), ("line", line), ("protobuf", Format::Protobuf)];
+    let mut format = s.choice("format", Format::Json, &formats);
+    let mut time = PointTime::Accepted;
+    if matches!(format, Format::Line { .. }) && what.reads_log() {
+        time = s.choice("time", time, &[("accepted", PointTime::Accepted), ("ts", PointTime::Published)]);
     } else {
         only_with(s, "time", "format = \"line\" for quotes or trades");
     }
-    if is_line {
-        s.value_by("table", what.to_owned(), read_name, String::to_toml);
-    } else {
-        only_with(s, "table", "format = \"line\"");
+    match &mut format {
+        Format::Line { table } => *table = s.value_by("table", table.clone(), read_name, String::to_toml),
+        _ => only_with(s, "table", "format = \"line\""),
     }
+    (format, time)
+}
+
+fn destination(s: &Section<'_>, broker: Option<BrokerKind>) -> (Destination, ConnectionOptions) {
+    let Some(kind) = broker else { return (Destination::Http(http(s)), ConnectionOptions::default()) };
+    let topic = s.option_by("topic", |node| read_destination(node, kind), String::to_toml).unwrap_or_default();
+    if !s.has("topic") {
+        s.problem("topic", "is missing; name the topic, the subject or the queue that gets the rows");
+    }
+    let (connection, options) = connection(s, kind);
+    (Destination::Broker { connection, topic }, options)
 }
 
 /// Many programs write a month as `1M`, so that is not a minute.
@@ -118,21 +136,32 @@ fn read_name(node: &TreeNode) -> Result<String, String> {
     Err("is not a valid name: expected 1 to 64 letters, digits, _ and -".to_owned())
 }
 
-fn read_symbols(node: &TreeNode) -> Result<Vec<String>, String> {
-    let patterns = Vec::<String>::read(node)?;
-    let is_valid = |text: &&String| *text == "*" || Symbol::new(text.strip_suffix('*').unwrap_or(text)).is_ok();
-    match patterns.iter().find(|text| !is_valid(text)) {
-        Some(text) => Err(format!("contains {text:?}, which is neither a symbol nor a prefix such as \"EUR*\"")),
-        None => Ok(patterns),
+fn read_symbols(node: &TreeNode) -> Result<Vec<Pattern>, String> {
+    let read = |text: &String| {
+        let is_valid = text == "*" || Symbol::new(text.strip_suffix('*').unwrap_or(text)).is_ok();
+        let pattern = text.parse().ok().filter(|_| is_valid);
+        pattern.ok_or_else(|| format!("contains {text:?}, which is neither a symbol nor a prefix such as \"EUR*\""))
+    };
+    Vec::<String>::read(node)?.iter().map(read).collect()
+}
+
+fn http(s: &Section<'_>) -> HttpSettings {
+    HttpSettings {
+        url: url(s),
+        headers_file: checked_file(s, "headers_file", check_headers),
+        login: login(s),
+        timeout: s.between("timeout", secs(30), millis(100), HOUR),
+        tls: s.section("tls", tls_files),
     }
 }
 
 /// Settings are shown and logged, so secrets must be in files. No message repeats the URL.
-fn http(s: &Section<'_>) {
-    if let Some(url) = s.option::<String>("url") {
-        if let Err(problem) = check_url(&url) {
+fn url(s: &Section<'_>) -> UrlSetting {
+    let text = s.option::<String>("url");
+    if let Some(url) = &text {
+        if let Err(problem) = check_url(url) {
             s.problem("url", problem);
-        } else if has_secret(&url) {
+        } else if has_secret(url) {
             let cure = format!("write it into a file, and name that in {}", s.key("url_file"));
             s.problem(
                 "url",
@@ -140,23 +169,20 @@ fn http(s: &Section<'_>) {
             );
         }
     }
-    check_file(s, "url_file", |text| check_url(text.trim()));
+    let file = checked_file(s, "url_file", |text| check_url(text.trim()));
     match (s.has("url"), s.has("url_file")) {
         (false, false) => s.problem("url", format!("is missing; set it, or {}", s.key("url_file"))),
         (true, true) => s.problem("url_file", format!("{} is also set; remove one of the two", s.key("url"))),
         _ => {}
     }
-    check_file(s, "headers_file", check_headers);
-    login(s);
-    s.between("timeout", secs(30), Duration::from_millis(100), HOUR);
-    s.section("tls", tls_files);
+    file.map_or_else(|| UrlSetting::Text(text.unwrap_or_default()), UrlSetting::File)
 }
 
-fn check_file(s: &Section<'_>, key: &str, check: impl FnOnce(&str) -> Result<(), String>) {
-    let Some(path) = s.option::<PathBuf>(key) else { return };
-    if let Err(problem) =
-        read_secret(&path.to_string_lossy()).and_then(|text| check(text.trim_start_matches('\u{feff}')))
-    {
+fn checked_file(s: &Section<'_>, key: &str, check: impl FnOnce(&str) -> Result<(), String>) -> Option<PathBuf> {
+    let path = s.option::<PathBuf>(key)?;
+    let read = || check(read_secret(&path.to_string_lossy())?.trim_start_matches(BYTE_ORDER_MARK));
+    if let Some(Err(problem)) = s.on_load(read) {
         s.problem(key, problem);
     }
+    Some(path)
 }

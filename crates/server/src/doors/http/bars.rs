@@ -151,7 +151,8 @@ async fn is_owner_full(state: &HttpState, symbol: &Symbol, price: BarPrice) -> b
         return false;
     }
     let load = state.peers.ask(&owner, &ReadLoad, DEADLINE).await;
-    let room = MemoryBudget::of(&state.live.load().config).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
+    let room =
+        MemoryBudget::of(&state.live.load().settings).map_or(usize::MAX, |budget| budget.symbols_with_bars(price));
     load.is_ok_and(|load| load.symbols > BarsConfig::default().symbols.min(room) as u64)
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Error, Node, Own, error::CRASHED, threads::thread_count};
+use super::{Error, Node, Own, error::CRASHED};
 use crate::runtime::compute::Compute;
 
 impl Node {
@@ -37,7 +37,7 @@ impl Own {
         if let Some(compute) = &*compute {
             return Ok(compute.clone());
         }
-        let threads = thread_count(&self.parts.live.load().config);
+        let threads = self.parts.live.load().settings.app_threads;
         Ok(compute.insert(Compute::start(threads)?).clone())
     }
 }

@@ -47,13 +47,7 @@ pub use self::{
     settings::Live,
 };
 pub(crate) use self::{channel::OwnKind, settings::ApplySettings};
-use self::{
-    events::Events,
-    function::Functions,
-    metrics::Metrics,
-    ports::ConnectionList,
-    threads::{Threads, thread_count},
-};
+use self::{events::Events, function::Functions, metrics::Metrics, ports::ConnectionList, threads::Threads};
 pub use self::{
     ports::{Connection, Message, PortEntry, Session},
     quotes::{QuotesEntry, Update},
@@ -133,7 +127,7 @@ impl Own {
         for (kind, name) in program.names() {
             functions.get(kind, name);
         }
-        let threads = thread_count(&parts.live.load().config);
+        let threads = parts.live.load().settings.app_threads;
         let task_thread = |task: &TaskEntry| Ok(((task.kind(), task.name), Threads::start("app-task", 1)?));
         Ok(Some(Arc::new(Self {
             threads: Threads::start("app", threads)?,

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX},
-    config::{Config, ConfigErrors, Origin, Problem, Sources},
+    config::{ChannelRule, Config, ConfigErrors, Origin, Problem, Sources},
     topics::derived::DerivedTopic,
 };
 
@@ -110,12 +110,12 @@ impl Program {
         let apply = self.settings.as_ref().map_or_else(|| Ok(Box::new(|| ()) as ApplySettings), |read| read(&table));
         let mistakes = self.mistakes();
         match (config, apply) {
-            (Ok(mut config), Ok(apply)) if mistakes.is_empty() => {
+            (Ok((mut config, settings)), Ok(apply)) if mistakes.is_empty() => {
                 if self.settings.is_none() && table.is_set() {
                     config.warnings.push("[app] has no effect, because this program has no own settings".to_owned());
                 }
-                config.warnings.extend(self.unused_rules(&config));
-                config.warnings.extend(address_warnings(&self.ports, &config));
+                config.warnings.extend(self.unused_rules(&settings.own_channels));
+                config.warnings.extend(address_warnings(&self.ports, &settings));
                 Ok((config, apply))
             }
             (config, apply) => {
@@ -150,9 +150,9 @@ impl Program {
         repeated.chain(patterns).map(problem).collect()
     }
 
-    fn unused_rules(&self, config: &Config) -> Vec<String> {
+    fn unused_rules(&self, rules: &[ChannelRule]) -> Vec<String> {
         let patterns = self.patterns();
-        let unused = config.own_channels().into_iter().filter(|rule| !patterns.contains(&rule.pattern));
+        let unused = rules.iter().filter(|rule| !patterns.contains(&rule.pattern));
         let warning = |pattern: String| {
             format!(
                 "the [[channel]] {pattern:?} has the kind \"app\", but the program has no channel with this pattern"

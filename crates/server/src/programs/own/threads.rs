@@ -14,11 +14,6 @@ use tokio::{
     task::JoinHandle,
 };
 
-use crate::config::Config;
-
-/// The default of `runtime.app_threads`.
-const THREADS: usize = 4;
-
 /// The threads are stalled if they have not run so many probes. A count instead of a time ignores pauses of the whole process.
 const PROBES_MAX: u32 = 3;
 
@@ -29,11 +24,6 @@ pub(super) struct Threads {
     runtime: Mutex<Option<Runtime>>,
     /// The probes since the last one that has run.
     waiting_probes: Arc<AtomicU32>,
-}
-
-/// `runtime.app_threads`.
-pub(super) fn thread_count(config: &Config) -> usize {
-    config.app_threads().unwrap_or(THREADS)
 }
 
 impl Threads {

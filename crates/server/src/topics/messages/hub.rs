@@ -89,7 +89,7 @@ impl Hub {
             has_gateways,
             store: store.map(|store| if store.is_shared() { StoreKind::Shared } else { StoreKind::Own }),
         });
-        if live.config.overruns_slow_clients() {
+        if live.settings.overruns_slow_clients {
             overrun_slow_clients(&broker);
         }
         let subscription = (has_gateways && !parts.peers.is_single_node()).then(|| {

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     access::admission,
-    config::Config,
+    config::Settings,
     programs::own::{Error, Own, OwnFuture, Value, function::Function},
     runtime::telemetry,
 };
@@ -168,8 +168,8 @@ async fn close(mut stream: Box<dyn ByteStream>) -> std::io::Result<()> {
 }
 
 /// Warnings about ports without an address, and about addresses without a port.
-pub(in crate::programs::own) fn address_warnings(ports: &[PortEntry], config: &Config) -> Vec<String> {
-    let addresses = config.own_ports();
+pub(in crate::programs::own) fn address_warnings(ports: &[PortEntry], settings: &Settings) -> Vec<String> {
+    let addresses = &settings.own_ports;
     let closed = ports.iter().filter(|port| addresses.iter().all(|set| set.name != port.name));
     let closed =
         closed.map(|PortEntry { name, .. }| format!("the program's port {name:?} is closed; set listen.app.{name}"));

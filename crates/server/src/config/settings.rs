@@ -1,0 +1,90 @@
+//! The settings that have no field in [`Config`].
+//!
+//! Programs can construct a [`Config`], so it cannot get another field. It carries these settings as text in [`Config::entries`].
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use tickwire_broker::rooms::RoomBounds;
+use tickwire_cluster::balance::BalanceRule;
+use tickwire_market::{TradesConfig, bars::BarPrices};
+use tickwire_sinks::{log::TickLogConfig, unstable::SinkSettings};
+use tickwire_sources::SourceConfig;
+
+use super::{
+    ChannelRule, CoapConfig, Config, ConfigErrors,
+    edge::{EdgeConfig, SiteKey},
+    entries,
+    logic::LogicConfig,
+    own_ports::OwnAddress,
+    read,
+    reader::Reader,
+};
+
+/// The typed values of the settings that have no field in [`Config`].
+#[derive(Debug, Clone)]
+pub(crate) struct Settings {
+    /// `listen.app`, and then `listen.app_tls`.
+    pub(crate) own_ports: Vec<OwnAddress>,
+    /// `None` if no port is set.
+    pub(crate) coap: Option<CoapConfig>,
+    /// `None` in the core.
+    pub(crate) edge: Option<EdgeConfig>,
+    /// The keys of sites, by their names.
+    pub(crate) site_keys: BTreeMap<String, SiteKey>,
+    /// `auth.logic`: the script that limits the topics of clients.
+    pub(crate) rights_script: Option<Arc<str>>,
+    /// Whether a source sets `auth.anonymous.write`.
+    pub(crate) is_anonymous_write_set: bool,
+    pub(crate) room_bounds: RoomBounds,
+    /// `limits.memory`, unless it is `auto`.
+    pub(crate) memory_limit: Option<u64>,
+    /// `None` if the balance is turned off.
+    pub(crate) balance: Option<BalanceConfig>,
+    /// The `[[channel]]` entries of the kind `app`.
+    pub(crate) own_channels: Vec<ChannelRule>,
+    /// The scripts that guard `[[channel]]` entries, by the pattern of the entry.
+    pub(crate) channel_guards: BTreeMap<String, Arc<str>>,
+    /// Whether [`Config::channels`] are entries of the operator, and not the built-in ones.
+    pub(crate) has_channel_entries: bool,
+    /// The feeds from message brokers, in the order of the file.
+    pub(crate) sources: Vec<SourceConfig>,
+    /// `market.attract_max`: up to how many symbols a node takes those whose quotes arrive at it.
+    pub(crate) attract_max: usize,
+    pub(crate) trades: TradesConfig,
+    /// `trades.topics`: whether `trades:SYMBOL` has trades even if a `[[channel]]` entry matches it.
+    pub(crate) reserves_trade_topics: bool,
+    /// `mqtt.when_slow`: whether a slow subscriber loses messages at once.
+    pub(crate) overruns_slow_clients: bool,
+    /// `None` without a path.
+    pub(crate) tick_log: Option<TickLogConfig>,
+    /// In the order of the file.
+    pub(crate) sinks: Vec<SinkSettings>,
+    /// `bars.price`: the series of bars that each symbol gets.
+    pub(crate) bar_prices: BarPrices,
+    pub(crate) logic: LogicConfig,
+    /// `runtime.app_threads`: the number of threads for own code.
+    pub(crate) app_threads: usize,
+}
+
+/// `[balance]`.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub(crate) struct BalanceConfig {
+    pub(crate) rule: BalanceRule,
+    /// The time between two rounds.
+    pub(crate) interval: Duration,
+    /// Whether `limits.max_connection_age` spares the sockets that the balance can move.
+    pub(crate) replaces_max_age: bool,
+}
+
+impl Settings {
+    /// Reads the entries with the readers that have recorded them. A setting without an entry has its default. No file is read.
+    ///
+    /// # Errors
+    /// If a program has written an invalid entry.
+    pub(crate) fn of(config: &Config) -> Result<Self, ConfigErrors> {
+        let reader = Reader::of_entries(config);
+        let (_, settings) = reader.root(&entries::to_tree(&config.entries), |root| read::config(root, Vec::new()));
+        let problems = reader.finish().problems;
+        if problems.is_empty() { Ok(settings) } else { Err(ConfigErrors(problems)) }
+    }
+}
