@@ -1,0 +1,280 @@
+//! Builds the upper layers of a node: storage, programs, doors, and the views of operators.
+
+use std::sync::Arc;
+
+use tickwire_channels::{Router as ChannelRouter, Workers};
+use tickwire_market::{Clock, Market};
+use tickwire_pubsub::requests::PeerClient;
+use tickwire_sinks::log::TickLog;
+use tickwire_sources::{SourceSeams, Sources};
+use tickwire_store::StoreConfig;
+use tickwire_workers::{Protocol, WorkerHandle};
+use tokio::runtime::Handle;
+
+use super::{BuildError, lower::Lower};
+use crate::{
+    access::disconnect::Disconnects,
+    app::channels::ChannelParts,
+    config::Config,
+    doors::{
+        coap::CoapGateway,
+        edge::{LinkParts, SiteLinks},
+        feeds::{RunningFeeds, SavedMarket},
+        http::{SocketGateway, longpoll::SessionTokens},
+        mqtt::{AllTickers, Gateway, MqttWorker},
+    },
+    operate::observe::{Departures, MemoryHistory, Observer},
+    programs::{
+        logic::{Logic, LogicParts},
+        own::{Own, OwnGateway, OwnParts},
+        singletons::Singletons,
+    },
+    runtime::{cluster::secrets, lifecycle::Lifecycle, part_settings, saved_rows::SavedRows},
+    storage::{
+        bar_history::BarReader,
+        persistence::{BarRows, Persistence, RoomRows, SharedRows},
+        sink_bars,
+    },
+    topics::{
+        derived::{AbsentNodes, DerivedSource},
+        messages::BrokerRows,
+    },
+};
+
+/// The store, and the readers that need it.
+pub(super) struct Storage {
+    pub(super) persistence: Arc<Persistence>,
+    pub(super) bars: Arc<BarReader>,
+    pub(super) derived_source: Arc<DerivedSource>,
+}
+
+impl Storage {
+    pub(super) fn build(Lower { plan, runtime, market, topics, access }: &Lower<'_>) -> Result<Self, BuildError> {
+        let Config { store, bars, .. } = &plan.config;
+        let is_shared = store.place.as_ref().is_some_and(StoreConfig::is_shared);
+        let has_other_writers = is_shared && !runtime.peers.is_single_node();
+        let bar_rows = Arc::new(BarRows::new(market.quotes.bars.clone(), market.market.clone(), is_shared, bars.ages));
+        let trade_rows =
+            Arc::new(BarRows::new(market.quotes.trade_bars.clone(), market.market.clone(), is_shared, bars.ages));
+        let mut saved_rows: Vec<Box<dyn SavedRows>> = vec![
+            Box::new(Arc::clone(&bar_rows)),
+            Box::new(Arc::clone(&trade_rows)),
+            Box::new(RoomRows::new(Arc::clone(&topics.rooms), access.live.clone())),
+            Box::new(SharedRows::new(Arc::clone(&topics.states), has_other_writers)),
+            Box::new(SharedRows::new(Arc::clone(&topics.documents), has_other_writers)),
+        ];
+        // The store of an edge node has only its sessions and retained messages.
+        saved_rows.retain(|_| market.site.is_none());
+        saved_rows.push(Box::new(BrokerRows(Arc::clone(&access.hub.broker))));
+        let persistence = Persistence::new(store.clone(), market.market.clone(), saved_rows, runtime.peers.clone());
+        let persistence = Arc::new(persistence.map_err(BuildError::of("the store"))?);
+        let Lifecycle { backend, stop, .. } = &runtime.lifecycle;
+        let saved = Arc::clone(&bar_rows);
+        let cancel = backend.cancelled().clone();
+        backend.supervise("bars", stop, move || Arc::clone(&saved).run(cancel.clone()));
+        let saved = Arc::clone(&trade_rows);
+        let cancel = backend.cancelled().clone();
+        backend.supervise("trade bars", stop, move || Arc::clone(&saved).run(cancel.clone()));
+        let bars = Arc::new(BarReader {
+            peers: runtime.peers.clone(),
+            quotes: Arc::clone(&market.quotes),
+            persistence: Arc::clone(&persistence),
+            bar_rows,
+            trade_rows,
+        });
+        sink_bars::connect(&market.sinks, &bars);
+        let absent_nodes = absent_nodes(&market.market, Arc::clone(&persistence));
+        let derived_source = DerivedSource::new(Arc::clone(&market.quotes), access.live.clone(), absent_nodes);
+        Ok(Self { persistence, bars, derived_source: Arc::new(derived_source) })
+    }
+}
+
+fn absent_nodes(market: &Market, persistence: Arc<Persistence>) -> AbsentNodes {
+    let core = market.upstream().cloned();
+    AbsentNodes(Box::new(move || match &core {
+        Some(core) => Vec::from_iter((!core.is_linked()).then(|| core.node().name.to_string())),
+        None => persistence.lately_missing_nodes(),
+    }))
+}
+
+/// Scripts and own code.
+pub(super) struct Programs {
+    pub(super) singletons: Arc<Singletons>,
+    pub(super) logic: Arc<Logic>,
+    pub(super) own: Option<Arc<Own>>,
+}
+
+impl Programs {
+    pub(super) fn build(Lower { plan, runtime, market, topics, access }: &Lower<'_>) -> Result<Self, BuildError> {
+        let singletons = Arc::new(Singletons::new(access.live.clone(), plan.mode.clone(), runtime.peers.clone()));
+        let logic = Arc::new(Logic::new(LogicParts {
+            scripts: Arc::clone(&access.live.load().scripts),
+            tap: Arc::clone(&market.script_tap),
+            hub: Arc::clone(&access.hub),
+            states: Arc::clone(&topics.states),
+            streams: Arc::clone(&access.streams),
+            singletons: Arc::clone(&singletons),
+            tasks: runtime.lifecycle.backend.clone(),
+        }));
+        let gateway = OwnGateway::new(
+            Arc::clone(&access.hub),
+            Arc::clone(&access.streams),
+            Arc::clone(&access.limiter),
+            runtime.lifecycle.clone(),
+        );
+        let parts = OwnParts {
+            live: access.live.clone(),
+            peers: runtime.peers.clone(),
+            market: market.market.clone(),
+            presence: topics.presence.clone(),
+            rooms: Arc::clone(&topics.rooms),
+            states: Arc::clone(&topics.states),
+            traces: runtime.traces.clone(),
+            lifecycle: runtime.lifecycle.clone(),
+            singletons: Arc::clone(&singletons),
+            quote_taps: market.quote_taps.clone(),
+            gateway: Arc::new(gateway),
+        };
+        let own = Own::new(&plan.program, parts).map_err(BuildError::of("own code"))?;
+        Ok(Self { singletons, logic, own })
+    }
+}
+
+/// The doors that have threads or tasks of their own.
+pub(super) struct Doors {
+    pub(super) channels: ChannelParts,
+    pub(super) workers: Workers,
+    pub(super) sockets: Arc<SocketGateway>,
+    pub(super) mqtt: Arc<Gateway>,
+    pub(super) coap: Option<CoapGateway>,
+    pub(super) feeds: Arc<RunningFeeds>,
+    pub(super) disconnects: Arc<Disconnects>,
+    pub(super) site_links: Arc<SiteLinks>,
+}
+
+impl Doors {
+    pub(super) fn build(lower: &Lower<'_>, storage: &Storage, programs: &Programs) -> Result<Self, BuildError> {
+        let Lower { plan, runtime, topics, access, .. } = lower;
+        let session_tokens = session_tokens(&plan.config, &runtime.peers).ok_or(BuildError::Randomness)?;
+        let channels = ChannelParts {
+            own: programs.own.clone(),
+            catalog: Arc::clone(&topics.catalog),
+            rooms: Arc::clone(&topics.rooms),
+            states: Arc::clone(&topics.states),
+            documents: Arc::clone(&topics.documents),
+            presence: topics.presence.clone(),
+            hub: Arc::clone(&access.hub),
+        };
+        let tickers = Arc::<AllTickers>::default();
+        let workers = lower.workers(channels.router(&access.live.load()), &tickers)?;
+        let sockets = Arc::new(SocketGateway {
+            live: access.live.clone(),
+            limiter: Arc::clone(&access.limiter),
+            workers: workers.clone(),
+            lifecycle: runtime.lifecycle.clone(),
+            peers: runtime.peers.clone(),
+            session_tokens,
+        });
+        let mqtt = Arc::new(Gateway {
+            hub: Arc::clone(&access.hub),
+            limiter: Arc::clone(&access.limiter),
+            workers: workers.clone(),
+            lifecycle: runtime.lifecycle.clone(),
+            tickers,
+        });
+        let coap = plan.settings.coap.clone().map(|config| CoapGateway::new(Arc::clone(&access.hub), config));
+        let sessions = Arc::clone(&access.hub);
+        let disconnects =
+            Arc::new(Disconnects::new(runtime.peers.clone(), workers.clone(), access.live.clone(), sessions));
+        let site_links = SiteLinks::new(LinkParts {
+            streams: Arc::clone(&access.streams),
+            formation: Arc::clone(&runtime.formation),
+            hub: Arc::clone(&access.hub),
+            bars: Arc::clone(&storage.bars),
+            derived: Arc::clone(&storage.derived_source),
+            states: Arc::clone(&topics.states),
+            logic: Arc::clone(&programs.logic),
+            disconnects: Arc::clone(&disconnects),
+            lifecycle: runtime.lifecycle.clone(),
+        });
+        Ok(Self { channels, workers, sockets, mqtt, coap, feeds: lower.feeds(storage), disconnects, site_links })
+    }
+}
+
+impl Lower<'_> {
+    fn workers(&self, router: ChannelRouter, tickers: &Arc<AllTickers>) -> Result<Workers, BuildError> {
+        let Self { plan, runtime, access, .. } = self;
+        let mut config = part_settings::workers(&plan.config, &runtime.layout);
+        let limiter = Arc::clone(&access.limiter);
+        config.join_limit = Some(Arc::new(move |socket, now| limiter.admission.join(socket, now)));
+        let mqtt = |worker: &WorkerHandle| {
+            let mqtt =
+                plan.config.has_mqtt().then(|| MqttWorker::new(Arc::clone(&access.hub), Arc::clone(tickers), worker));
+            mqtt.into_iter().map(|mqtt| Box::new(mqtt) as Box<dyn Protocol>).collect()
+        };
+        let tasks = runtime.lifecycle.backend.tracker();
+        Workers::start_with(config, router, &runtime.pubsub, &Handle::current(), tasks, mqtt)
+            .map_err(BuildError::of("the socket workers"))
+    }
+
+    fn feeds(&self, storage: &Storage) -> Arc<RunningFeeds> {
+        let Self { runtime, market, .. } = self;
+        let tasks = &runtime.lifecycle.backend;
+        let sources = Sources::new(SourceSeams {
+            market: market.market.clone(),
+            peers: runtime.peers.clone(),
+            tasks: tasks.tracker().clone(),
+            cancel: tasks.cancelled().clone(),
+            clock: Clock::system(),
+        });
+        let folder = market.tick_log.as_ref().map(TickLog::folder).or_else(|| storage.persistence.folder());
+        Arc::new(RunningFeeds::new(
+            part_settings::MarketSink { market: market.market.clone(), traces: runtime.traces.clone() },
+            SavedMarket {
+                formation: Arc::clone(&runtime.formation),
+                quotes: Arc::clone(&market.quotes),
+                bars: Arc::clone(&storage.bars),
+            },
+            tickwire_sources::unstable::with_bookmarks(sources, folder.map(|folder| folder.join("bookmarks.json"))),
+            tasks.branch(),
+        ))
+    }
+
+    pub(super) fn observer(&self, storage: &Storage, programs: &Programs, doors: &Doors) -> Arc<Observer> {
+        let Self { plan, runtime, market, topics, access } = self;
+        Arc::new(Observer {
+            admin: plan.admin,
+            mode: plan.mode.clone(),
+            peers: runtime.peers.clone(),
+            lifecycle: runtime.lifecycle.clone(),
+            market: market.market.clone(),
+            bars: market.quotes.bars.clone(),
+            trade_bars: market.quotes.trade_bars.clone(),
+            tick_log: market.tick_log.clone(),
+            sinks: Arc::clone(&market.sinks),
+            site: market.site.clone(),
+            rooms: Arc::clone(&topics.rooms),
+            states: Arc::clone(&topics.states),
+            documents: Arc::clone(&topics.documents),
+            live: access.live.clone(),
+            hub: Arc::clone(&access.hub),
+            persistence: Arc::clone(&storage.persistence),
+            own: programs.own.clone(),
+            workers: doors.workers.clone(),
+            coap: doors.coap.clone(),
+            feeds: Arc::clone(&doors.feeds),
+            site_links: Arc::clone(&doors.site_links),
+            memory: MemoryHistory::default(),
+            departures: Departures::default(),
+        })
+    }
+}
+
+/// The nodes of a cluster share the key of their session tokens. A single node uses a random key.
+fn session_tokens(config: &Config, peers: &PeerClient) -> Option<SessionTokens> {
+    let id = peers.local().clone();
+    if peers.is_single_node() {
+        return SessionTokens::random(id);
+    }
+    Some(SessionTokens::new(secrets(config).keys(&[b"longpoll"]), id))
+}
