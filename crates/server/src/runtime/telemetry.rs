@@ -5,6 +5,7 @@
 
 mod counters;
 mod escape;
+mod filter;
 mod labels;
 
 use std::{
@@ -65,8 +66,8 @@ pub enum TelemetryError {
 /// # Errors
 /// If the level is not valid, or the process already has a logger. In the second case, everything else is installed.
 pub fn init(config: &LogConfig, color: bool) -> Result<(), TelemetryError> {
-    let filter = EnvFilter::try_new(&config.level)
-        .map_err(|source| TelemetryError::Level { seen: config.level.clone(), source })?;
+    let filter =
+        filter::parse(&config.level).map_err(|source| TelemetryError::Level { seen: config.level.clone(), source })?;
     let text = match config.format {
         LogFormat::Auto => std::io::stderr().is_terminal(),
         LogFormat::Text => true,
@@ -146,7 +147,7 @@ static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 /// Changes the log level. The configuration has checked that it is valid.
 pub(crate) fn set_level(level: &str) {
     let Some(filter) = FILTER.get() else { return };
-    let changed = EnvFilter::try_new(level).map(|level| filter.reload(level));
+    let changed = filter::parse(level).map(|level| filter.reload(level));
     if !matches!(changed, Ok(Ok(()))) {
         tracing::error!(level, "cannot change the log level");
     }
