@@ -1,4 +1,4 @@
-//! The top-level modules of `server` have no import cycle, so each one can be understood without those above it.
+//! Each folder of `server` imports only the folders below it, so each one can be understood without the ones above.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -11,16 +11,22 @@ use syn::{
     visit_mut::{self, VisitMut},
 };
 
-/// For each top-level module, the others that it imports, each with the place of one such import.
+/// From the top down.
+const LAYERS: [&str; 11] =
+    ["app", "operate", "doors", "programs", "storage", "topics", "reading", "access", "runtime", "config", "auth"];
+
+/// For each module, the others that it imports, each with the place of one such import.
 type Graph = BTreeMap<String, BTreeMap<String, String>>;
+
+/// Each path with the module that contains it.
+type Paths = Vec<(Vec<String>, Vec<String>)>;
 
 /// Collects the paths in a crate, outside of its tests.
 struct PathCollector<'a> {
     /// Returns the code of a module that has its own file.
     read: &'a dyn Fn(&[String]) -> String,
     module: Vec<String>,
-    /// Each path with the module that contains it.
-    paths: Vec<(Vec<String>, Vec<String>)>,
+    paths: Paths,
 }
 
 impl PathCollector<'_> {
@@ -100,8 +106,8 @@ impl VisitMut for PathCollector<'_> {
     }
 }
 
-/// The first name below the root of the crate that a path leads to. `None` for paths that cannot leave their module.
-fn root_name(module: &[String], path: &[String]) -> Option<String> {
+/// A path from the root of the crate. `None` for paths that cannot leave their module.
+fn from_root(module: &[String], path: &[String]) -> Option<Vec<String>> {
     let mut absolute = module.to_vec();
     path.first().filter(|first| matches!(first.as_str(), "crate" | "super"))?;
     for segment in path {
@@ -111,23 +117,30 @@ fn root_name(module: &[String], path: &[String]) -> Option<String> {
             _ => absolute.push(segment.clone()),
         }
     }
-    absolute.into_iter().next()
+    Some(absolute)
 }
 
-fn imports(read: &dyn Fn(&[String]) -> String) -> Graph {
+fn paths(read: &dyn Fn(&[String]) -> String) -> Paths {
     let mut collector = PathCollector { read, module: Vec::new(), paths: Vec::new() };
     collector.visit_own_file();
-    let (of_root, of_modules): (Vec<_>, Vec<_>) = collector.paths.iter().partition(|(module, _)| module.is_empty());
+    collector.paths
+}
+
+/// The imports between the modules directly below `parent`.
+fn imports(parent: &[String], paths: &Paths) -> Graph {
+    let (of_root, of_modules): (Vec<_>, Vec<_>) = paths.iter().partition(|(module, _)| module.is_empty());
     // `crate::App` is an import of `app`, if the root exports it from there.
     let source = |path: &[String]| path.iter().find(|name| !matches!(name.as_str(), "crate" | "self")).cloned();
     let exports: BTreeMap<_, _> = of_root.iter().filter_map(|(_, path)| Some((path.last()?, source(path)?))).collect();
     let mut graph = Graph::new();
     for (module, path) in of_modules {
-        let Some(name) = root_name(module, path) else { continue };
-        let imported = exports.get(&name).cloned().unwrap_or(name);
-        if imported != module[0] {
+        let Some(target) = from_root(module, path) else { continue };
+        let child = |path: &[String]| path.strip_prefix(parent)?.first().cloned();
+        let Some((importer, name)) = child(module).zip(child(&target)) else { continue };
+        let imported = exports.get(&name).filter(|_| parent.is_empty()).cloned().unwrap_or(name);
+        if imported != importer {
             let place = format!("{} uses {}", module.join("::"), path.join("::"));
-            graph.entry(module[0].clone()).or_default().entry(imported).or_insert(place);
+            graph.entry(importer).or_default().entry(imported).or_insert(place);
         }
     }
     graph
@@ -157,29 +170,55 @@ fn shortest_cycle(graph: &Graph) -> Option<String> {
     cycles.min_by_key(Vec::len).map(|cycle| cycle.join(", "))
 }
 
-#[test]
-fn modules_of_the_server_have_no_import_cycle() {
+fn paths_of_the_server() -> Paths {
     let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("../crates/server/src");
-    let graph = imports(&|module| {
+    paths(&|module| {
         let name = if module.is_empty() { "lib".to_owned() } else { module.join("/") };
         let read = |suffix| fs::read_to_string(sources.join(format!("{name}{suffix}")));
         read(".rs").or_else(|_| read("/mod.rs")).unwrap_or_else(|error| panic!("{name}: {error}"))
-    });
+    })
+}
+
+#[test]
+fn layers_of_the_server_import_only_lower_ones() {
+    let mut graph = imports(&[], &paths_of_the_server());
     assert!(graph["app"].contains_key("config"), "no imports were found");
-    if let Some(cycle) = shortest_cycle(&graph) {
-        panic!("import cycle: {cycle}; move what they share to a module below them");
+    // It only keeps a released path.
+    graph.remove("own");
+    let depth = |name: &String| {
+        LAYERS.iter().position(|layer| layer == name).unwrap_or_else(|| panic!("{name} is in no layer"))
+    };
+    for (importer, imports) in &graph {
+        for (imported, place) in imports {
+            assert!(depth(importer) < depth(imported), "{place}, which is in a higher layer");
+        }
+    }
+}
+
+/// `app` and `config` are single subjects, whose files may use each other.
+#[test]
+fn modules_of_a_layer_have_no_import_cycle() {
+    let paths = paths_of_the_server();
+    assert!(imports(&["doors".to_owned()], &paths)["http"].contains_key("problem"), "no imports were found");
+    for layer in LAYERS.into_iter().filter(|layer| !["app", "config"].contains(layer)) {
+        if let Some(cycle) = shortest_cycle(&imports(&[layer.to_owned()], &paths)) {
+            panic!("import cycle: {cycle}; move the shared part to a module below them");
+        }
     }
 }
 
 #[test]
 fn cycle_is_found_in_every_form_of_import_but_not_in_tests() {
     let cycle_with = |code: &str| {
-        shortest_cycle(&imports(&|module| match module.join("::").as_str() {
-            "" => "mod a; mod b; mod c; pub use a::A;".to_owned(),
-            "a" => "use crate::{b::{self, B}, other};".to_owned(),
-            "b" => "mod inner { use super::super::c::*; }".to_owned(),
-            _ => code.to_owned(),
-        }))
+        shortest_cycle(&imports(
+            &[],
+            &paths(&|module| match module.join("::").as_str() {
+                "" => "mod a; mod b; mod c; pub use a::A;".to_owned(),
+                "a" => "use crate::{b::{self, B}, other};".to_owned(),
+                "b" => "mod inner { use super::super::c::*; }".to_owned(),
+                _ => code.to_owned(),
+            }),
+        ))
     };
     for (code, path) in [
         ("use crate::a;", "crate::a"),

@@ -1,9 +1,9 @@
 //! The server: configuration, HTTP, gRPC, topics, telemetry and lifecycle of a node.
 //!
 //! Start from [`App`]: [`App::build`] creates all parts from a [`config::Config`] and binds the ports, [`App::run`] serves until the node is
-//! drained. `topics` decides what happens when a client joins a topic. `http`, `grpc` and `admin` have the endpoints.
+//! drained. The folders are layers, which ARCHITECTURE.md lists in their order.
 //!
-//! This crate connects the other crates, which do not know each other. It has no protocol and no market logic of its own.
+//! This crate connects the other crates, which do not know each other.
 
 mod access;
 mod app;
