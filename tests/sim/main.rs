@@ -17,6 +17,7 @@ mod balance;
 mod broker;
 mod coap;
 mod detector;
+mod disconnects;
 mod disks;
 mod edge;
 mod final_checks;

@@ -37,6 +37,7 @@ pub struct DisconnectLog<K> {
     known: HashMap<K, Known>,
     by_time: BTreeMap<Order, K>,
     last_number: u64,
+    highest_version: i64,
     /// No disconnect after this time is missing.
     complete_since: Duration,
 }
@@ -59,14 +60,19 @@ impl<K: Clone + Eq + Hash> DisconnectLog<K> {
             known: HashMap::new(),
             by_time: BTreeMap::new(),
             last_number: 0,
+            highest_version: 0,
             complete_since: DISCONNECTS_KEPT,
         }
     }
 
-    /// The version for a disconnect that begins at this node. It is higher than the known one, even if the clocks of nodes differ.
-    pub fn next_version(&self, whose: &K, unix_us: i64) -> i64 {
-        let known = self.known.get(whose).filter(|_| !mutated(EdgeMutation::DisconnectByClock));
-        known.map_or(unix_us, |known| unix_us.max(known.version.saturating_add(1)))
+    /// The version for a disconnect that begins at this node. It is higher than all known ones, even if the clocks of nodes differ.
+    #[must_use]
+    pub fn next_version(&self, unix_us: i64) -> i64 {
+        if mutated(EdgeMutation::DisconnectByClock) {
+            unix_us
+        } else {
+            unix_us.max(self.highest_version.saturating_add(1))
+        }
     }
 
     /// Notes a disconnect that happens now. Returns whether it is new. Release 0.4.0 sends the version 0 each time.
@@ -114,6 +120,7 @@ impl<K: Clone + Eq + Hash> DisconnectLog<K> {
 
     fn insert(&mut self, PastDisconnect { whose, version, age }: PastDisconnect<K>, uptime: Duration) {
         self.last_number += 1;
+        self.highest_version = self.highest_version.max(version);
         let order = ((DISCONNECTS_KEPT + uptime).saturating_sub(age), self.last_number);
         if let Some(earlier) = self.known.insert(whose.clone(), Known { version, order }) {
             self.by_time.remove(&earlier.order);

@@ -121,7 +121,7 @@ impl Disconnects {
 
     /// Closes connections on all nodes. The deadline applies to each node.
     pub(crate) async fn close_everywhere(&self, clients: Clients, deadline: Duration) -> Vec<NodeAnswer<()>> {
-        let version = self.log.lock().next_version(&clients, Moment::now().unix_us);
+        let version = self.log.lock().next_version(Moment::now().unix_us);
         let request = Disconnect::Clients(clients, version);
         self.apply(request.clone());
         self.peers.ask_all(&request, Box::pin(ready(())), deadline).await
