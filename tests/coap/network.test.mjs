@@ -77,7 +77,9 @@ for (const seed of SEEDS) {
     for (let count = 1; !received.has("last"); count++) {
       const blocks = [(await inbox.notifications(count))[count - 1]];
       while (blocks.at(-1).number("Block2") & HAS_MORE) {
-        blocks.push(await device.request("GET", `/ps/${topic}?${token}`, "", { Block2: block(blocks.length, false) }));
+        // While the ACK of the first block is missing, the address is not proved and gets smaller blocks.
+        const last = blocks.at(-1).number("Block2");
+        blocks.push(await device.request("GET", `/ps/${topic}?${token}`, "", { Block2: block((last >> 4) + 1, false, last & 7) }));
       }
       received.add(blocks.map(({ payload }) => payload).join(""));
     }

@@ -63,9 +63,18 @@ impl Trust {
 }
 
 impl Endpoint {
+    pub(super) fn new(trust: Trust, next_id: u16) -> Self {
+        Self { trust, credit: 0, has_reset: false, next_id, strays: 0 }
+    }
+
     /// A message id that the endpoint has not had for 65,535 messages.
     pub(super) fn take_id(&mut self) -> u16 {
-        self.next_id = self.next_id.wrapping_add(1);
+        self.skip_ids(1)
+    }
+
+    /// Takes the id that is so far after the last one.
+    pub(super) fn skip_ids(&mut self, step: u16) -> u16 {
+        self.next_id = self.next_id.wrapping_add(step);
         self.next_id
     }
 
@@ -103,7 +112,7 @@ impl Addresses {
     pub(super) fn endpoint(&mut self, peer: Peer, trust: Trust, now: u64) -> &mut Endpoint {
         let digest = self.digest(peer);
         if self.endpoints.get(digest, now).is_none() {
-            let endpoint = Endpoint { trust, credit: 0, has_reset: false, next_id: self.random(), strays: 0 };
+            let endpoint = Endpoint::new(trust, self.random());
             self.endpoints.insert(digest, endpoint, now);
         }
         let endpoint = self.endpoints.renew(digest, now).expect("the endpoint is in the table");

@@ -21,6 +21,7 @@ mod resources;
 mod respond;
 mod timers;
 mod transfers;
+mod used_ids;
 mod wire;
 
 use std::{

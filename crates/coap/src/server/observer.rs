@@ -14,6 +14,7 @@ use super::{
     inbox::LiveWaker,
     record::SavedObservation,
     respond::{Content, PING_RESERVE, Room, Sender, Written},
+    used_ids::UsedIds,
 };
 use crate::{
     LiveTopic, Peer, Refusal,
@@ -64,6 +65,7 @@ pub(super) struct Observer {
     /// The position of the observation that is asked first for a message of a ticker or a room.
     pub(super) next_live: u16,
     last_number: i64,
+    used_ids: UsedIds,
 }
 
 pub(super) struct Observation {
@@ -186,6 +188,7 @@ impl Observer {
             is_lives_turn: false,
             next_live: 0,
             last_number: 0,
+            used_ids: UsedIds::default(),
         }
     }
 
@@ -281,7 +284,7 @@ impl Sender {
                     return None;
                 }
                 observer.unconfirmed += 1;
-                Some(Header { kind: Kind::NonConfirmable, message_id: endpoint.take_id() })
+                Some(Header { kind: Kind::NonConfirmable, message_id: observer.used_ids.take(endpoint, 0) })
             }
         };
         let written = self.write_notification(peer, header, observer.next_number(self.unix_us), &mut new);
@@ -321,7 +324,7 @@ impl Sender {
         let number = observer.next_number(self.unix_us);
         let Some(delivery) = observer.delivery.as_deref_mut() else { return };
         if delivery.notification.as_ref().is_some_and(|it| !it.has_expired(self.now)) {
-            let message_id = self.id_for(index, delivery, peer, trust, false);
+            let message_id = self.id_for(index, delivery, &mut observer.used_ids, peer, trust, false);
             let header = Some(Header { kind: Kind::Confirmable, message_id });
             let written = delivery.notification.as_mut().map(|notification| match delivery.last_block {
                 Some(last) => self.write_last_block(header, last, notification),
@@ -332,18 +335,27 @@ impl Sender {
                 return self.send(peer);
             }
         }
-        let message_id = self.id_for(index, delivery, peer, trust, true);
+        let message_id = self.id_for(index, delivery, &mut observer.used_ids, peer, trust, true);
         if self.addresses.endpoint(peer, trust, self.now).spend(4, 0) {
             self.send_empty(peer, Header { kind: Kind::Confirmable, message_id });
         }
     }
 
     /// Each address has its own ids, so that an acknowledgement proves that its sender can read at that address.
-    fn id_for(&mut self, index: usize, delivery: &mut Delivery, peer: Peer, trust: Trust, is_ping: bool) -> u16 {
+    fn id_for(
+        &mut self,
+        index: usize,
+        delivery: &mut Delivery,
+        used: &mut UsedIds,
+        peer: Peer,
+        trust: Trust,
+        is_ping: bool,
+    ) -> u16 {
         if let Some(sent) = delivery.sent.iter().find(|sent| sent.peer == peer && sent.is_ping == is_ping) {
             return sent.message_id;
         }
-        let message_id = self.addresses.endpoint(peer, trust, self.now).take_id();
+        let secret = if trust < Trust::Verified { self.addresses.digest((peer, self.now)).to_le_bytes()[0] } else { 0 };
+        let message_id = used.take(self.addresses.endpoint(peer, trust, self.now), secret.into());
         delivery.sent.push(SentId { peer, message_id, is_ping });
         self.awaited.insert((peer, message_id), index);
         message_id
