@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use ::metrics::{counter, gauge};
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use tickwire_timing::RateLimit;
+use tickwire_timing::unstable::Throttle;
 use tokio::sync::{Notify, watch};
 
 use super::jwks::{Jwks, JwksOrigin};
@@ -22,7 +22,7 @@ use crate::{JwtConfig, digest_of, metrics};
 const REFRESH_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// How often a failed fetch is logged. A metric counts all of them.
-const FAILURE_LOG: RateLimit = RateLimit::every(Duration::from_secs(60), 1);
+const FAILURE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Checks a PEM file with public keys, for the configuration.
 ///
@@ -64,8 +64,7 @@ pub(super) struct TokenKeys {
     files: Mutex<Vec<FileKeys>>,
     refresh: Mutex<Refresh>,
     last_error: Mutex<Option<String>>,
-    /// The state of [`FAILURE_LOG`].
-    logged_until: Mutex<Instant>,
+    failures_logged: Throttle,
     request: Notify,
     /// Counts the fetches of the URL that have ended.
     finished: watch::Sender<u64>,
@@ -98,7 +97,7 @@ impl TokenKeys {
             files: Mutex::new(vec![FileKeys::default(); count]),
             refresh: Mutex::new(refresh),
             last_error: Mutex::new(same.and_then(|before| before.last_error.lock().clone())),
-            logged_until: Mutex::new(now),
+            failures_logged: Throttle::new(FAILURE_LOG_INTERVAL),
             request: Notify::new(),
             finished: watch::Sender::new(0),
         };
@@ -210,9 +209,7 @@ impl TokenKeys {
             }
             Err(error) => {
                 counter!(metrics::TOKEN_KEY_LOADS, "source" => "url", "outcome" => "error").increment(1);
-                let mut logged_until = self.logged_until.lock();
-                if let Ok(until) = FAILURE_LOG.take(*logged_until, now, 1) {
-                    *logged_until = until;
+                if self.failures_logged.pass(now).is_some() {
                     tracing::error!(error, "auth.jwt.jwks_url cannot be fetched; the old keys stay in force");
                 }
                 *self.last_error.lock() = Some(error);

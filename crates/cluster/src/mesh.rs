@@ -17,6 +17,7 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_proto::mesh::v1::Refusal;
 use tickwire_pubsub::{Inbound, Member, MemberState, NodeId, View};
+use tickwire_timing::unstable::ThrottleByCode;
 use tokio::{
     sync::{Semaphore, mpsc, oneshot, watch},
     time::Instant,
@@ -86,7 +87,7 @@ pub(crate) struct Mesh {
     reserved_dials: Mutex<BTreeSet<NodeId>>,
     /// Links whose second stream has not arrived yet.
     pending_bulk: Mutex<BTreeMap<Transcript, oneshot::Sender<PeerStream>>>,
-    last_logged: Mutex<BTreeMap<&'static str, Instant>>,
+    failures_logged: ThrottleByCode,
 }
 
 impl Mesh {
@@ -129,7 +130,7 @@ impl Mesh {
             handshakes: Semaphore::new(HANDSHAKES_MAX),
             reserved_dials: Mutex::default(),
             pending_bulk: Mutex::default(),
-            last_logged: Mutex::default(),
+            failures_logged: ThrottleByCode::new(Duration::from_secs(10)),
         };
         mesh.node_infos.store(Arc::new(vec![(mesh.node_info(), true)]));
         mesh
@@ -317,7 +318,7 @@ impl Mesh {
         }
         let reason = failure.reason();
         counter!(metrics::REFUSED, "reason" => reason).increment(1);
-        if self.may_log(reason) {
+        if self.failures_logged.pass(reason, Instant::now().into_std()).is_some() {
             tracing::warn!(%address, reason, cause = %failure, fix = fix_for(reason), "no link to a node");
         }
     }
@@ -331,17 +332,6 @@ impl Mesh {
         } else {
             self.report_failure(failure, from);
         }
-    }
-
-    /// Whether this reason was not logged recently.
-    fn may_log(&self, reason: &'static str) -> bool {
-        const LOG_INTERVAL: Duration = Duration::from_secs(10);
-        let (now, mut last_logged) = (Instant::now(), self.last_logged.lock());
-        let is_due = last_logged.get(reason).is_none_or(|last| now.duration_since(*last) >= LOG_INTERVAL);
-        if is_due {
-            last_logged.insert(reason, now);
-        }
-        is_due
     }
 }
 

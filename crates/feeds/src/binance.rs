@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt, SinkExt, StreamExt, future::try_join_all};
 use parking_lot::Mutex;
 use tickwire_quotes::{Quote, QuoteFields, Symbol, internal::excerpt};
-use tickwire_timing::Backoff;
+use tickwire_timing::{Backoff, unstable::Throttle};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::{self, Message, protocol::WebSocketConfig};
@@ -177,7 +177,7 @@ pub(super) async fn run<S: QuoteSink>(
             has_all_instruments: url.contains("!bookTicker"),
             connections: 0,
             replaced_until: None,
-            log_limit: LogLimit::default(),
+            log_limit: Throttle::lines_per(5, Duration::from_secs(60)),
         };
         let mut rng = rng.fork();
         Box::pin(async move { reader.run(&mut rng, cancel).await })
@@ -252,7 +252,8 @@ struct StreamReader<'a, S> {
     connections: u64,
     /// Until this time, the connection can repeat updates that the one before it delivered.
     replaced_until: Option<Instant>,
-    log_limit: LogLimit,
+    /// If the venue changes its format, there can be thousands of malformed messages a second.
+    log_limit: Throttle,
 }
 
 type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
@@ -476,7 +477,7 @@ impl<S: QuoteSink> StreamReader<'_, S> {
 
     fn report_bad_message(&mut self, problem: &str, message: &[u8]) {
         self.delivery.bad_input("message");
-        if let Some(suppressed) = self.log_limit.admit(Instant::now()) {
+        if let Some(suppressed) = self.log_limit.pass(Instant::now().into_std()) {
             let feed = self.reporter.name();
             tracing::warn!(feed = &*feed, problem, message = excerpt(message), suppressed, "malformed feed message");
         }
@@ -496,33 +497,6 @@ async fn connect(config: &BinanceConfig, url: &str) -> Result<Socket, Disconnect
 /// Sends the close message without waiting for an answer, because the venue may be unresponsive.
 fn close(socket: &mut Socket) {
     let _ = socket.close(None).now_or_never();
-}
-
-/// Limits the log entries about malformed messages. If the venue changes its format, there can be thousands a second.
-#[derive(Debug, Default)]
-struct LogLimit {
-    window: Option<Instant>,
-    in_window: u32,
-    suppressed: u64,
-}
-
-impl LogLimit {
-    const WINDOW: Duration = Duration::from_secs(60);
-    const IN_WINDOW: u32 = 5;
-
-    /// Whether the next entry may be logged. If so, returns how many were suppressed since the last one.
-    fn admit(&mut self, now: Instant) -> Option<u64> {
-        if self.window.is_none_or(|began| now.duration_since(began) >= Self::WINDOW) {
-            self.window = Some(now);
-            self.in_window = 0;
-        }
-        self.in_window += 1;
-        if self.in_window <= Self::IN_WINDOW {
-            return Some(std::mem::take(&mut self.suppressed));
-        }
-        self.suppressed += 1;
-        None
-    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use tickwire_timing::unstable::Throttle;
 
 /// Counts the crashes of one unit, or of several units of a kind. It limits the log lines about them, and reports when there were so many that the
 /// node should take no new clients.
@@ -10,6 +11,7 @@ use parking_lot::Mutex;
 pub struct CrashBudget {
     max: u32,
     counts: Mutex<Option<Counts>>,
+    logged: Throttle,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -17,8 +19,6 @@ struct Counts {
     /// The time of the first crash in this window.
     window_start: Instant,
     crashes: u32,
-    second_start: Instant,
-    in_second: u32,
 }
 
 /// Crashes are counted for this long. A unit that crashes less often recovers alone.
@@ -29,22 +29,18 @@ impl CrashBudget {
     /// A budget of `max` crashes within ten minutes.
     #[must_use]
     pub const fn new(max: u32) -> Self {
-        Self { max, counts: Mutex::new(None) }
+        Self { max, counts: Mutex::new(None), logged: Throttle::lines_per(LOGGED_PER_SECOND, Duration::from_secs(1)) }
     }
 
     /// Counts a crash. Returns whether to log it.
     pub fn crashed(&self, now: Instant) -> bool {
         let mut counts = self.counts.lock();
-        let counts = counts.get_or_insert(Counts { window_start: now, crashes: 0, second_start: now, in_second: 0 });
+        let counts = counts.get_or_insert(Counts { window_start: now, crashes: 0 });
         if now.saturating_duration_since(counts.window_start) >= WINDOW {
-            *counts = Counts { window_start: now, crashes: 0, second_start: now, in_second: 0 };
-        }
-        if now.saturating_duration_since(counts.second_start) >= Duration::from_secs(1) {
-            (counts.second_start, counts.in_second) = (now, 0);
+            *counts = Counts { window_start: now, crashes: 0 };
         }
         counts.crashes = counts.crashes.saturating_add(1);
-        counts.in_second = counts.in_second.saturating_add(1);
-        counts.in_second <= LOGGED_PER_SECOND
+        self.logged.pass(now).is_some()
     }
 
     /// Whether there were more crashes than allowed. The count starts again ten minutes after the first crash.

@@ -2,10 +2,11 @@
 
 use std::{
     fmt::Display,
-    sync::atomic::{AtomicU64, Ordering},
+    time::{Duration, Instant},
 };
 
 use metrics::{Unit, counter, describe_counter, describe_gauge};
+use tickwire_timing::unstable::Throttle;
 
 use crate::{NodeId, Part};
 
@@ -70,13 +71,12 @@ pub fn dropped(reason: &'static str, messages: u64) {
     counter!(DROPPED, "reason" => reason).increment(messages);
 }
 
-/// Counts a message from another node that cannot be decoded. The first one is logged, then the second, the fourth, the eighth and so on.
+/// Counts a message from another node that cannot be decoded. At most one a minute is logged.
 pub fn skipped_message(from: &NodeId, part: Part, error: &dyn Display) {
-    static TOTAL: AtomicU64 = AtomicU64::new(0);
+    static LOGGED: Throttle = Throttle::new(Duration::from_secs(60));
     counter!(SKIPPED, "kind" => "message").increment(1);
-    let total = TOTAL.fetch_add(1, Ordering::Relaxed) + 1;
-    if total.is_power_of_two() {
-        tracing::warn!(node = %from, ?part, %error, total, "message from another node cannot be decoded and is skipped");
+    if let Some(held_back) = LOGGED.pass(Instant::now()) {
+        tracing::warn!(node = %from, ?part, %error, held_back, "message from another node cannot be decoded and is skipped");
     }
 }
 

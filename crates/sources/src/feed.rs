@@ -12,7 +12,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tickwire_connectors::{BrokerError, Connector, ErrorKind, Partition, Record, unstable::DELIVERY_COUNT};
-use tickwire_timing::{Backoff, RateLimit};
+use tickwire_timing::{Backoff, RateLimit, unstable::ThrottleByCode};
 use tokio::{
     sync::{Notify, watch},
     time::Instant,
@@ -39,7 +39,7 @@ const RETRIES: Backoff = Backoff { first: Duration::from_millis(100), cap: Durat
 const OFFER_QUOTES_MAX: u32 = 1_000;
 
 /// Limits the log lines about an error that lasts, about bad records, and about expired records.
-const LOG_LINES: RateLimit = RateLimit::every(Duration::from_secs(10), 1);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(crate) struct Feed {
@@ -52,7 +52,7 @@ pub(crate) struct Feed {
     pub(crate) suspects_connection: Notify,
     /// By the hashes of the partitions.
     pub(crate) rewinds: watch::Sender<BTreeMap<u64, Rewind>>,
-    began: Instant,
+    logged: ThrottleByCode,
     pace: Mutex<Pace>,
     facts: Mutex<Facts>,
 }
@@ -73,11 +73,6 @@ struct Facts {
     last_error: Option<String>,
     bad_records: u64,
     expired: u64,
-    /// The states of [`LOG_LINES`], since the start of the feed.
-    error_logged: Duration,
-    letter_logged: Duration,
-    expiry_logged: Duration,
-    redelivery_logged: Duration,
     /// The hashes of the partitions that this node cannot open.
     declined: BTreeSet<u64>,
     /// By the hashes of the partitions.
@@ -91,7 +86,7 @@ impl Feed {
             dead_letters: DeadLetters::new(&config.dead_letters, &config.name),
             suspects_connection: Notify::new(),
             rewinds: watch::Sender::default(),
-            began: Instant::now(),
+            logged: ThrottleByCode::new(LOG_INTERVAL),
             pace: Mutex::new(Pace { rate: config.rate, used_until: Instant::now() }),
             facts: Mutex::default(),
             config,
@@ -175,7 +170,7 @@ impl Feed {
     pub(crate) fn report(&self, error: &dyn std::fmt::Display) {
         let error = error.to_string();
         let mut facts = self.facts.lock();
-        if self.may_log(&mut facts.error_logged) {
+        if self.may_log("error") {
             tracing::warn!(feed = self.config.name, error, "feed cannot read from its broker");
         }
         facts.last_error = Some(error);
@@ -190,7 +185,7 @@ impl Feed {
         facts.bad_records += letters.len() as u64;
         facts.last_error =
             Some(format!("{}: {} ({topic}/{index}, offset {})", fault.code, fault.message, record.offset));
-        if self.may_log(&mut facts.letter_logged) {
+        if self.may_log("dead_letter") {
             let feed = &self.config.name;
             tracing::warn!(
                 feed,
@@ -212,7 +207,7 @@ impl Feed {
         self.metrics.expired.increment(records);
         let mut facts = self.facts.lock();
         facts.expired += records;
-        if self.may_log(&mut facts.expiry_logged) {
+        if self.may_log("expiry") {
             let feed = &self.config.name;
             tracing::error!(
                 feed,
@@ -237,7 +232,7 @@ impl Feed {
         let headers = records.iter().flat_map(|record| &record.headers);
         let messages = headers.filter(|(name, count)| name == DELIVERY_COUNT && count != "0").count();
         self.metrics.redelivered.increment(messages as u64);
-        if messages > 0 && self.may_log(&mut self.facts.lock().redelivery_logged) {
+        if messages > 0 && self.may_log("redelivery") {
             let feed = &self.config.name;
             tracing::warn!(feed, topic, messages, "messages come again; the queue drops them at its x-delivery-limit");
         }
@@ -256,8 +251,8 @@ impl Feed {
         self.facts.lock().partitions.len()
     }
 
-    fn may_log(&self, logged_until: &mut Duration) -> bool {
-        LOG_LINES.take(*logged_until, self.began.elapsed(), 1).map(|until| *logged_until = until).is_ok()
+    fn may_log(&self, subject: &'static str) -> bool {
+        self.logged.pass(subject, Instant::now().into_std()).is_some()
     }
 
     /// Changes the status of a partition that this node reads.

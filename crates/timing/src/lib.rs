@@ -6,6 +6,9 @@
 mod backoff;
 mod pause;
 mod rate_limit;
+mod throttle;
+#[doc(hidden)]
+pub mod unstable;
 
 pub use backoff::Backoff;
 pub use pause::PauseDetector;

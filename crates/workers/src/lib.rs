@@ -21,7 +21,6 @@ mod fixtures;
 mod inbox;
 mod lag_histogram;
 mod link;
-mod log;
 pub mod metrics;
 mod node;
 mod outbox;

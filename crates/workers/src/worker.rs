@@ -12,6 +12,7 @@ use metrics::{Counter, Gauge, counter, gauge};
 use mio::Registry;
 use smallvec::SmallVec;
 use tickwire_pubsub::{Broadcast, OriginId, PubSub, Stamp, Topic, unstable::SubscriptionKey};
+use tickwire_timing::unstable::{Throttle, ThrottleByCode};
 
 use crate::{
     client::Client,
@@ -20,7 +21,6 @@ use crate::{
     config::PoolConfig,
     inbox::Arrivals,
     link::CustomLink,
-    log::{LogBudget, RefusalLog},
     metrics as names,
     outbox::BurstId,
     pacer::WritePacer,
@@ -51,8 +51,8 @@ pub struct Worker {
     pub(crate) next_socket: u64,
     pub(crate) now: Instant,
     pub(crate) started_at: Instant,
-    log: LogBudget,
-    refusals: RefusalLog,
+    log: Throttle,
+    refusals: ThrottleByCode,
     pub(crate) meters: Meters,
 }
 
@@ -89,8 +89,8 @@ impl Worker {
             next_socket: 0,
             now: Instant::now(),
             started_at: Instant::now(),
-            log: LogBudget::default(),
-            refusals: RefusalLog::default(),
+            log: Throttle::lines_per(10, Duration::from_secs(1)),
+            refusals: ThrottleByCode::new(Duration::from_secs(1)),
             meters,
         }
     }
@@ -270,7 +270,7 @@ impl Worker {
 
     /// Logs the refusal of a client's request with its code. The caller updates the metric.
     pub fn log_refusal(&mut self, key: usize, code: &'static str, what: &'static str) {
-        let Some(held_back) = self.refusals.should_log(code, self.now) else { return };
+        let Some(held_back) = self.refusals.pass(code, self.now) else { return };
         if let Some(socket) = self.sockets.get_mut(key) {
             tracing::warn!(code, peer = %socket.client.peer(), user = socket.client.user(), held_back, "{what}");
         }
@@ -278,7 +278,7 @@ impl Worker {
 
     /// Whether one more line that clients can cause may be written to the log now.
     pub fn may_log(&mut self) -> bool {
-        self.log.allows(self.now)
+        self.log.pass(self.now).is_some()
     }
 
     /// Counts and logs a panic that belongs to one connection, and closes it.

@@ -17,6 +17,7 @@ use chitchat::{
     transport::{self, RecvOutcome, SendOutcome, Socket, Transport},
 };
 use parking_lot::Mutex;
+use tickwire_timing::unstable::ThrottleByCode;
 use tokio::{net::UdpSocket, time::timeout};
 use tracing::{debug, warn};
 
@@ -55,14 +56,14 @@ struct SealState {
     seal: Seal,
     /// The key that each address uses. During a rotation, nodes that do not have the new secret are answered with the old one.
     key_of_address: HashMap<SocketAddr, usize>,
-    /// When each reason was last logged, and how often it has occurred since.
-    log_states: HashMap<&'static str, (Instant, u64)>,
+    rejections_logged: ThrottleByCode,
 }
 
 impl GossipSocket {
     pub(super) fn new(socket: Box<dyn Datagrams>, secrets: &Secrets, session_id: SessionId) -> Arc<Self> {
         let seal = Seal::new(secrets, session_id);
-        let seals = SealState { seal, key_of_address: HashMap::new(), log_states: HashMap::new() };
+        let seals =
+            SealState { seal, key_of_address: HashMap::new(), rejections_logged: ThrottleByCode::new(LOG_INTERVAL) };
         Arc::new(Self {
             socket,
             seals: Mutex::new(seals),
@@ -120,14 +121,11 @@ impl SealState {
         }
     }
 
-    fn report_rejected(&mut self, from: SocketAddr, reason: &'static str, why: &dyn fmt::Display) {
+    fn report_rejected(&self, from: SocketAddr, reason: &'static str, why: &dyn fmt::Display) {
         metrics::rejected(reason);
-        let (last, unlogged) = self.log_states.entry(reason).or_insert((Instant::now(), 0));
-        if *unlogged == 0 || last.elapsed() >= LOG_INTERVAL {
-            warn!(%from, reason, repeated = *unlogged, "gossip rejected: {why}");
-            (*last, *unlogged) = (Instant::now(), 0);
+        if let Some(repeated) = self.rejections_logged.pass(reason, Instant::now()) {
+            warn!(%from, reason, repeated, "gossip rejected: {why}");
         }
-        *unlogged += 1;
     }
 }
 

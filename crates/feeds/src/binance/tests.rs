@@ -383,15 +383,6 @@ async fn instrument_with_a_chinese_name_does_not_disturb_the_others() {
     run.stop().await;
 }
 
-#[tokio::test(start_paused = true)]
-async fn log_limit_admits_five_a_minute_and_counts_the_rest() {
-    let mut log_limit = LogLimit::default();
-    let logged = (0..1_000).filter(|_| log_limit.admit(Instant::now()).is_some()).count();
-    assert_eq!(logged, 5);
-    tokio::time::advance(Duration::from_secs(61)).await;
-    assert_eq!(log_limit.admit(Instant::now()), Some(995));
-}
-
 #[tokio::test]
 async fn recorded_session_is_delivered_completely() {
     let Some(data) = recorded_data() else { return };

@@ -14,6 +14,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tickwire_pubsub::{CrashBudget, NodeId, Peers};
 use tickwire_timing::Backoff;
+use tickwire_timing::unstable::Throttle;
 
 use crate::metrics::gauge_value;
 use crate::{
@@ -110,8 +111,7 @@ struct Lane<B: SeriesBar> {
     bounds: Bounds,
     builder: Mutex<BarBuilder<B>>,
     crashes: CrashBudget,
-    /// When the worker last logged that it has no room for further symbols.
-    full_logged_at: Mutex<Option<Instant>>,
+    full_logged: Throttle,
 }
 
 /// Adds entries of the queue to the bars.
@@ -464,7 +464,7 @@ impl<B: SeriesBar> Lane<B> {
             bounds,
             builder: Mutex::new(builder.with_prices(prices.clone())),
             crashes: CrashBudget::new(CRASHES_MAX),
-            full_logged_at: Mutex::default(),
+            full_logged: Throttle::new(FULL_LOG_INTERVAL),
         }
     }
 
@@ -498,9 +498,7 @@ impl<B: SeriesBar> Lane<B> {
     }
 
     fn log_full(&self) {
-        let mut logged_at = self.full_logged_at.lock();
-        if logged_at.is_none_or(|at| at.elapsed() >= FULL_LOG_INTERVAL) {
-            *logged_at = Some(Instant::now());
+        if self.full_logged.pass(Instant::now()).is_some() {
             tracing::warn!(
                 symbols_per_thread = self.bounds.symbols,
                 "the memory for bars is full, so further symbols get none; give the node more memory, or add nodes"

@@ -8,6 +8,7 @@ use std::{
 use parking_lot::Mutex;
 use smol_str::SmolStr;
 use tickwire_quotes::internal::Indexed;
+use tickwire_timing::unstable::Throttle;
 
 use crate::metrics;
 
@@ -23,9 +24,9 @@ const ANONYMOUS: &str = "anonymous";
 /// The shortest time between two log entries about the same publisher.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The publishers whose clocks were ahead, with the times of the last log entries.
+/// The publishers whose clocks were ahead.
 #[derive(Debug, Default)]
-pub(super) struct PublisherClocks(Mutex<BTreeMap<SmolStr, Instant>>);
+pub(super) struct PublisherClocks(Mutex<BTreeMap<SmolStr, Throttle>>);
 
 impl PublisherClocks {
     /// Counts and logs quotes that are ahead, by publisher. `ahead` has their positions and leads. `sender` is the name that the entry point
@@ -58,11 +59,8 @@ impl PublisherClocks {
         let mut logged = self.0.lock();
         let is_known = logged.contains_key(publisher);
         let label = if is_known || logged.len() < PUBLISHERS_MAX { publisher } else { OTHERS };
-        let is_due = logged.get(label).is_none_or(|last| now.saturating_duration_since(*last) >= LOG_INTERVAL);
-        if is_due {
-            logged.insert(label.into(), now);
-        }
-        (label.into(), is_due)
+        let throttle = logged.entry(label.into()).or_insert_with(|| Throttle::new(LOG_INTERVAL));
+        (label.into(), throttle.pass(now).is_some())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use tickwire_timing::unstable::Throttle;
 
 use super::{BodyError, push};
 use crate::{
@@ -88,14 +88,8 @@ fn in_line(number: usize, rejection: Rejection) -> Rejection {
 
 /// Logs the unknown columns of a table. Publishers often send the same table many times a second, so there is at most one entry a minute.
 fn warn_about(ignored: &[String]) {
-    const PAUSE: Duration = Duration::from_secs(60);
-    static LAST: Mutex<Option<Instant>> = Mutex::new(None);
-    if ignored.is_empty() {
-        return;
-    }
-    let mut last = LAST.lock();
-    if last.is_none_or(|last| last.elapsed() >= PAUSE) {
-        *last = Some(Instant::now());
+    static LOGGED: Throttle = Throttle::new(Duration::from_secs(60));
+    if !ignored.is_empty() && LOGGED.pass(Instant::now()).is_some() {
         tracing::warn!(columns = ignored.join(", "), "a CSV body has unknown columns, which are ignored");
     }
 }

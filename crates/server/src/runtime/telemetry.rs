@@ -10,7 +10,6 @@ mod labels;
 
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
-    collections::BTreeMap,
     fmt,
     io::IsTerminal as _,
     panic::PanicHookInfo,
@@ -23,7 +22,8 @@ use std::{
 
 use ::metrics::counter;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
-use parking_lot::Mutex;
+pub(crate) use tickwire_timing::unstable::Throttle;
+use tickwire_timing::unstable::ThrottleByCode;
 use tracing::field::Field;
 use tracing_subscriber::{
     EnvFilter, Registry,
@@ -229,51 +229,8 @@ pub(crate) fn refused(code: &'static str, what: &'static str, reason: &dyn fmt::
 
 /// Logs something that clients can cause, at most once a second for each code. The caller counts it.
 pub(crate) fn warn(code: &'static str, what: &'static str, reason: &dyn fmt::Display) {
-    static LOGGED: Mutex<BTreeMap<&'static str, Throttle>> = Mutex::new(BTreeMap::new());
-    let passed =
-        LOGGED.lock().entry(code).or_insert_with(|| Throttle::new(Duration::from_secs(1))).pass(Instant::now());
-    if let Some(held_back) = passed {
+    static LOGGED: ThrottleByCode = ThrottleByCode::new(Duration::from_secs(1));
+    if let Some(held_back) = LOGGED.pass(code, Instant::now()) {
         tracing::warn!(code, %reason, held_back, "{what}");
-    }
-}
-
-/// Limits how often a log line is written and counts the suppressed ones, so that clients cannot fill the disk.
-#[derive(Debug)]
-pub(crate) struct Throttle {
-    interval: Duration,
-    last: Mutex<Option<Instant>>,
-    held_back: AtomicU64,
-}
-
-impl Throttle {
-    /// One line per `interval`.
-    pub(crate) const fn new(interval: Duration) -> Self {
-        Self { interval, last: Mutex::new(None), held_back: AtomicU64::new(0) }
-    }
-
-    /// Whether to write the line, and how many were held back since the last one.
-    pub(crate) fn pass(&self, now: Instant) -> Option<u64> {
-        let mut last = self.last.lock();
-        if last.is_some_and(|last| now.saturating_duration_since(last) < self.interval) {
-            self.held_back.fetch_add(1, Ordering::Relaxed);
-            return None;
-        }
-        *last = Some(now);
-        Some(self.held_back.swap(0, Ordering::Relaxed))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn throttled_line_reports_how_many_were_suppressed() {
-        let throttle = Throttle::new(Duration::from_secs(1));
-        let start = Instant::now();
-        assert_eq!(throttle.pass(start), Some(0));
-        assert_eq!(throttle.pass(start + Duration::from_millis(10)), None);
-        assert_eq!(throttle.pass(start + Duration::from_millis(999)), None);
-        assert_eq!(throttle.pass(start + Duration::from_secs(1)), Some(2));
     }
 }

@@ -9,7 +9,7 @@ use std::{
 
 use tickwire_market::Tick;
 use tickwire_store::segments::{Block, LogError, Repairs, SegmentWriter, unstable::Removal};
-use tickwire_timing::RateLimit;
+use tickwire_timing::unstable::Throttle;
 use tokio::sync::watch;
 
 use super::{
@@ -26,7 +26,7 @@ const TURN: Duration = Duration::from_millis(100);
 const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Limits the log lines about one problem. A nearly full disk takes every small block and refuses every large one.
-const LOG_LINES: RateLimit = RateLimit::every(Duration::from_secs(60), 1);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct Writer {
     segments: SegmentWriter,
@@ -41,10 +41,9 @@ pub(super) struct Writer {
     encoder: BlockEncoder,
     status: watch::Sender<LogStatus>,
     next_retention: Instant,
-    /// The states of [`LOG_LINES`].
-    write_logged: Instant,
-    queue_logged: Instant,
-    retention_logged: Instant,
+    write_logged: Throttle,
+    queue_logged: Throttle,
+    retention_logged: Throttle,
     /// Whether the log has reported a failed write, and not yet its end.
     is_failure_logged: bool,
 }
@@ -74,9 +73,9 @@ impl Writer {
             encoder: BlockEncoder::default(),
             status,
             next_retention: Instant::now(),
-            write_logged: Instant::now(),
-            queue_logged: Instant::now(),
-            retention_logged: Instant::now(),
+            write_logged: Throttle::new(LOG_INTERVAL),
+            queue_logged: Throttle::new(LOG_INTERVAL),
+            retention_logged: Throttle::new(LOG_INTERVAL),
             is_failure_logged: false,
         };
         (writer, receiver)
@@ -100,7 +99,7 @@ impl Writer {
             }
             if overflow > 0 {
                 self.drop_ticks(Loss::Queue, overflow);
-                if may_log(&mut self.queue_logged) {
+                if self.queue_logged.pass(Instant::now()).is_some() {
                     tracing::warn!(overflow, "the disk of the tick log is too slow, so ticks were dropped");
                 }
             }
@@ -144,7 +143,7 @@ impl Writer {
                     tracing::info!(dropped = self.status.borrow().dropped, "the tick log can be written again");
                 }
             }
-            Err(error) if may_log(&mut self.write_logged) => {
+            Err(error) if self.write_logged.pass(Instant::now()).is_some() => {
                 self.is_failure_logged = true;
                 match self.when_full {
                     WhenFull::Drop => tracing::error!(%error, "cannot write the tick log; ticks are dropped"),
@@ -194,7 +193,7 @@ impl Writer {
         let retained = match removal.apply(&mut self.segments, SystemTime::now()) {
             Ok(retained) => retained,
             Err(error) => {
-                if may_log(&mut self.retention_logged) {
+                if self.retention_logged.pass(Instant::now()).is_some() {
                     tracing::warn!(%error, "cannot remove old segments of the tick log");
                 }
                 return false;
@@ -209,11 +208,12 @@ impl Writer {
         });
         self.awaited_sink = slowest.filter(|_| keeps_excess && retained.bytes > self.bytes_max).map(|(sink, _)| sink);
         self.show_problem();
-        if let Some(sink) = self.awaited_sink.as_ref().filter(|_| may_log(&mut self.retention_logged)) {
+        if let Some(sink) = self.awaited_sink.as_ref().filter(|_| self.retention_logged.pass(Instant::now()).is_some())
+        {
             tracing::error!(sink, "unsent ticks fill the tick log; quotes are refused as busy");
         }
         let has_removed = retained.removed_by_age + retained.removed_by_size > 0;
-        if is_disk_full && has_removed && may_log(&mut self.retention_logged) {
+        if is_disk_full && has_removed && self.retention_logged.pass(Instant::now()).is_some() {
             tracing::warn!("the disk has less room than tick_log.bytes, so old ticks are removed early");
         }
         has_removed
@@ -222,10 +222,6 @@ impl Writer {
 
 fn is_disk_full(error: &LogError) -> bool {
     matches!(error, LogError::Io { cause, .. } if matches!(cause.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
-}
-
-fn may_log(logged_until: &mut Instant) -> bool {
-    LOG_LINES.take(*logged_until, Instant::now(), 1).map(|until| *logged_until = until).is_ok()
 }
 
 pub(super) fn report_repairs(folder: &Path, Repairs { cut_bytes, lost_records }: Repairs) {

@@ -1,15 +1,12 @@
 //! Tells operators how a sink is doing: in its status, its metrics and the log.
 
-use std::{
-    collections::HashMap,
-    time::{Duration, Instant},
-};
+use std::time::Duration;
 
 use metrics::{counter, gauge};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tickwire_market::Clock;
-use tickwire_timing::RateLimit;
+use tickwire_timing::unstable::ThrottleByCode;
 
 use super::{
     SinkConfig,
@@ -19,7 +16,7 @@ use super::{
 use crate::log::{Position, TickLog};
 
 /// How often a failure that continues is logged.
-const LOG_LINES: RateLimit = RateLimit::every(Duration::from_mins(1), 1);
+const LOG_INTERVAL: Duration = Duration::from_mins(1);
 
 /// A snapshot of a sink.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -104,15 +101,8 @@ struct Known {
     status: SinkStatus,
     /// When the oldest row that waits was accepted.
     oldest_us: Option<i64>,
-    /// The state of [`LOG_LINES`] for each code and each cause of a loss.
-    logged: HashMap<&'static str, Instant>,
-}
-
-impl Known {
-    fn may_log(&mut self, subject: &'static str, now: Instant) -> bool {
-        let logged_until = self.logged.entry(subject).or_insert(now);
-        LOG_LINES.take(*logged_until, now, 1).map(|until| *logged_until = until).is_ok()
-    }
+    /// By the code of a failure, or the cause of a loss.
+    logged: ThrottleByCode,
 }
 
 impl Progress {
@@ -138,7 +128,12 @@ impl Progress {
             lost: 0,
             last_error: None,
         };
-        Self { name, log, clock, known: Mutex::new(Known { status, oldest_us: None, logged: HashMap::new() }) }
+        Self {
+            name,
+            log,
+            clock,
+            known: Mutex::new(Known { status, oldest_us: None, logged: ThrottleByCode::new(LOG_INTERVAL) }),
+        }
     }
 
     pub(super) fn status(&self) -> SinkStatus {
@@ -194,7 +189,7 @@ impl Progress {
         known.status.last_error = Some(error);
         let has_worked = state.is_some() && known.status.state == SinkState::Ok;
         known.status.state = state.unwrap_or(known.status.state);
-        if known.may_log(code, now.instant) || has_worked {
+        if known.logged.pass(code, now.instant).is_some() || has_worked {
             tracing::warn!(sink = self.name, code, error = failure.message, "{summary}");
         }
     }
@@ -213,7 +208,7 @@ impl Progress {
         counter!(names::LOST, "sink" => self.name.clone(), "cause" => cause).increment(lost);
         let mut known = self.known.lock();
         known.status.lost += lost;
-        if known.may_log(cause, self.clock.now().instant) {
+        if known.logged.pass(cause, self.clock.now().instant).is_some() {
             tracing::error!(sink = self.name, cause, lost, "rows were gone before the sink could send them");
         }
     }

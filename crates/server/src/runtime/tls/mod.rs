@@ -4,7 +4,7 @@ mod client_certificate;
 
 use std::{
     sync::Arc,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use ::metrics::{counter, gauge};
@@ -17,6 +17,7 @@ use rustls::{
     sign::{CertifiedKey, SingleCertAndKey},
 };
 use tickwire_cluster::Validity;
+use tickwire_timing::unstable::Throttle;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
@@ -120,24 +121,21 @@ impl Tls {
     pub(crate) async fn watch(self: Arc<Self>, every: Duration, cancel: CancellationToken) {
         let mut ticks = tokio::time::interval(every);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut warned = None;
+        let warned = Throttle::new(Duration::from_hours(24));
         while cancel.run_until_cancelled(ticks.tick()).await.is_some() {
             let tls = Arc::clone(&self);
             // `reload` has logged the result.
             let _ = tokio::task::spawn_blocking(move || tls.reload()).await;
-            self.warn_before_expiry(&mut warned);
+            self.warn_before_expiry(&warned);
         }
     }
 
     /// Logs once a day that the certificate is about to expire.
-    fn warn_before_expiry(&self, warned: &mut Option<SystemTime>) {
+    fn warn_before_expiry(&self, warned: &Throttle) {
         const EARLY: Duration = Duration::from_secs(7 * 24 * 3600);
-        const AGAIN: Duration = Duration::from_secs(24 * 3600);
         let now = SystemTime::now();
         let left = self.served.load().validity.ends.saturating_sub(now.duration_since(UNIX_EPOCH).unwrap_or_default());
-        let recently = warned.is_some_and(|at| now.duration_since(at).is_ok_and(|ago| ago < AGAIN));
-        if left < EARLY && !recently {
-            *warned = Some(now);
+        if left < EARLY && warned.pass(Instant::now()).is_some() {
             let (cert, hours) = (self.files.cert.display(), left.as_secs() / 3600);
             if left.is_zero() {
                 tracing::error!(%cert, "the certificate of listen.tls has expired, and clients refuse to connect; renew it");
