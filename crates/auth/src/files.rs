@@ -1,10 +1,6 @@
 //! Reads files with keys, secrets and settings. Their size has a limit, so that a wrong path cannot fill the memory.
 
-use std::{
-    fs::File,
-    io::{self, Read as _},
-    path::Path,
-};
+use std::{io, path::Path};
 
 use crate::jwks::JWKS_BYTES_MAX;
 
@@ -13,12 +9,7 @@ use crate::jwks::JWKS_BYTES_MAX;
 /// # Errors
 /// If the file cannot be read. A file that is too large has the kind [`io::ErrorKind::FileTooLarge`].
 pub fn read_bounded(path: &Path, bytes_max: u64) -> io::Result<Vec<u8>> {
-    let mut contents = Vec::new();
-    File::open(path)?.take(bytes_max.saturating_add(1)).read_to_end(&mut contents)?;
-    if contents.len() as u64 > bytes_max {
-        return Err(io::Error::new(io::ErrorKind::FileTooLarge, format!("it has more than {bytes_max} bytes")));
-    }
-    Ok(contents)
+    tickwire_trust::unstable::read_bounded(path, bytes_max)
 }
 
 /// Like [`read_bounded`], with a message for operators. `expected` describes the right file in the message for a larger one.

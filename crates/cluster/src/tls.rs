@@ -1,23 +1,17 @@
 //! Mutual TLS between nodes. The files can be replaced while the node runs.
 
-use std::{
-    fs,
-    io::{self, Read as _},
-    net::IpAddr,
-    path::Path,
-    sync::Arc,
-    time::Duration,
-};
+use std::{io, net::IpAddr, path::Path, sync::Arc, time::Duration};
 
 use ::metrics::gauge;
 
 use arc_swap::ArcSwap;
 use ring::digest::{Context, SHA256};
 use rustls::{
-    ClientConfig, RootCertStore, ServerConfig,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
+    ClientConfig, ServerConfig,
+    pki_types::{PrivateKeyDer, ServerName, pem::PemObject as _},
     server::{ParsedCertificate, WebPkiClientVerifier},
 };
+use tickwire_trust::unstable::{BadAuthority, PEM_BYTES_MAX, parse_authorities, parse_certificates, read_bounded};
 use tokio::time::MissedTickBehavior;
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
@@ -177,13 +171,10 @@ impl LoadedFiles {
             digest.update(&(text.len() as u64).to_be_bytes());
             digest.update(text);
         }
-        let chain = chain(cert, &certificates)?;
+        let chain = parse_certificates(&certificates).map_err(|error| invalid(cert, &error))?;
         let validity = Validity::of_chain(&chain).map_err(|error| invalid(cert, &error))?;
         let private = PrivateKeyDer::from_pem_slice(&keys).map_err(|error| invalid(key, &error))?;
-        let mut roots = RootCertStore::empty();
-        for authority in self::chain(ca, &authorities)? {
-            roots.add(authority).map_err(|error| invalid(ca, &error))?;
-        }
+        let roots = parse_authorities(&authorities, BadAuthority::Refuse).map_err(|error| invalid(ca, &error))?;
         let (roots, provider) = (Arc::new(roots), Arc::new(rustls::crypto::ring::default_provider()));
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
         let verifier = verifier.build().map_err(|error| invalid(ca, &error))?;
@@ -212,28 +203,7 @@ impl LoadedFiles {
 }
 
 fn read((setting, file): (&'static str, &std::path::PathBuf)) -> Result<Vec<u8>, TlsError> {
-    read_bounded(file).map_err(|cause| TlsError::Unreadable { setting, file: name(file), cause })
-}
-
-/// Checks the size while reading, because pipes and devices have no size.
-fn read_bounded(file: &Path) -> io::Result<Vec<u8>> {
-    /// The bundle of all public authorities has 250 KiB.
-    const BYTES_MAX: u64 = 4 << 20;
-    let mut contents = Vec::new();
-    if fs::File::open(file)?.take(BYTES_MAX + 1).read_to_end(&mut contents)? as u64 > BYTES_MAX {
-        return Err(io::Error::other(format!("it has more than {BYTES_MAX} bytes")));
-    }
-    Ok(contents)
-}
-
-fn chain(
-    (setting, file): (&'static str, &std::path::PathBuf),
-    text: &[u8],
-) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(text)
-        .collect::<Result<_, _>>()
-        .map_err(|error| invalid((setting, file), &error))?;
-    if chain.is_empty() { Err(invalid((setting, file), &"it contains no certificate")) } else { Ok(chain) }
+    read_bounded(file, PEM_BYTES_MAX).map_err(|cause| TlsError::Unreadable { setting, file: name(file), cause })
 }
 
 fn invalid((setting, file): (&'static str, &std::path::PathBuf), cause: &impl ToString) -> TlsError {

@@ -4,12 +4,12 @@ use std::{fmt, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use reqwest::{StatusCode, header, redirect::Policy};
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject as _},
-};
+use rustls::{ClientConfig, pki_types::CertificateDer};
 use serde::Deserialize;
 use tickwire_server::config::{DevKey, parse_duration};
+use tickwire_trust::unstable::{
+    BadAuthority, CertificateError, PEM_BYTES_MAX, parse_authorities, parse_certificates, read_bounded,
+};
 
 use crate::{
     failure::Failure,
@@ -171,28 +171,21 @@ pub struct CaArg {
 impl CaArg {
     /// The certificates of the file, if one was given.
     pub fn certificates(&self) -> Result<Option<Vec<CertificateDer<'static>>>, Failure> {
-        let Some(file) = self.ca.as_deref().map(plain::path) else { return Ok(None) };
-        let expected = "expected PEM with -----BEGIN CERTIFICATE-----";
-        let bad = |seen: String| Failure::Usage(format!("--ca: {}: {seen}; {expected}", file.display()));
-        // The bundle of all public authorities has 250 KiB.
-        let text = tickwire_server::config::read_bounded(&file, 4 << 20).map_err(|error| bad(error.to_string()))?;
-        let certificates = CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>();
-        match certificates.map_err(|error| bad(error.to_string()))? {
-            certificates if certificates.is_empty() => Err(bad("the file contains no certificate".to_owned())),
-            certificates => Ok(Some(certificates)),
-        }
+        self.read(parse_certificates)
     }
 
     /// A TLS configuration that trusts only these authorities.
     pub fn tls(&self) -> Result<Option<Arc<ClientConfig>>, Failure> {
-        let Some(certificates) = self.certificates()? else { return Ok(None) };
-        let mut roots = RootCertStore::empty();
-        for certificate in certificates {
-            roots
-                .add(certificate)
-                .map_err(|error| Failure::Usage(format!("--ca: not a valid certificate authority: {error}")))?;
-        }
-        Ok(Some(Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())))
+        let roots = self.read(|pem| parse_authorities(pem, BadAuthority::Refuse))?;
+        Ok(roots.map(|roots| Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())))
+    }
+
+    fn read<T>(&self, parse: fn(&[u8]) -> Result<T, CertificateError>) -> Result<Option<T>, Failure> {
+        let Some(file) = self.ca.as_deref().map(plain::path) else { return Ok(None) };
+        let expected = "expected PEM with -----BEGIN CERTIFICATE-----";
+        let bad = |seen: &dyn fmt::Display| Failure::Usage(format!("--ca: {}: {seen}; {expected}", file.display()));
+        let pem = read_bounded(&file, PEM_BYTES_MAX).map_err(|error| bad(&error))?;
+        parse(&pem).map(Some).map_err(|error| bad(&error))
     }
 }
 

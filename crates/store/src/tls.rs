@@ -1,46 +1,28 @@
 //! The certificate authorities that sign the certificates of servers.
 
-use std::{fs::File, io::Read as _, path::Path};
+use std::{fmt::Display, path::Path};
 
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
+use rustls::RootCertStore;
+use tickwire_trust::unstable::{BadAuthority, PEM_BYTES_MAX, parse_authorities, read_bounded, system_authorities};
 
 use crate::StoreError;
 
-/// A bundle of all public authorities has about 250 KB.
-const FILE_BYTES_MAX: u64 = 4 << 20;
-
-/// Reads a file with certificates or a key. The size is checked while reading, because pipes and devices have no size.
+/// Reads a file with certificates or a key.
 pub(crate) fn read_pem(file: &Path) -> Result<Vec<u8>, StoreError> {
-    let mut pem = Vec::new();
-    let reason = match File::open(file).and_then(|open| open.take(FILE_BYTES_MAX + 1).read_to_end(&mut pem)) {
-        Ok(len) if len as u64 <= FILE_BYTES_MAX => return Ok(pem),
-        Ok(_) => format!("it has more than {FILE_BYTES_MAX} bytes"),
-        Err(error) => error.to_string(),
-    };
-    Err(StoreError::Config(format!("{}: {reason}", file.display())))
+    read_bounded(file, PEM_BYTES_MAX).map_err(|error| unusable(file, error))
 }
 
 /// The authorities in a PEM file. Without a file, the authorities of the system. It reads files, so it blocks.
 pub(crate) fn authorities(file: Option<&Path>) -> Result<RootCertStore, StoreError> {
-    let mut roots = RootCertStore::empty();
-    let Some(file) = file else {
-        // The system's folder can contain certificates that rustls does not accept.
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        if roots.is_empty() {
-            let reason =
-                "the system has no certificate authorities: install ca-certificates, or name a file with authorities";
-            return Err(StoreError::Config(reason.to_owned()));
-        }
-        return Ok(roots);
-    };
-    let invalid = |reason: &dyn ToString| StoreError::Config(format!("{}: {}", file.display(), reason.to_string()));
-    for certificate in CertificateDer::pem_slice_iter(&read_pem(file)?) {
-        roots.add(certificate.map_err(|error| invalid(&error))?).map_err(|error| invalid(&error))?;
+    let cure = "the system has no certificate authorities: install ca-certificates, or name a file with authorities";
+    match file {
+        Some(file) => parse_authorities(&read_pem(file)?, BadAuthority::Refuse).map_err(|error| unusable(file, error)),
+        None => system_authorities().ok_or_else(|| StoreError::Config(cure.to_owned())),
     }
-    if roots.is_empty() { Err(invalid(&"the file contains no certificate")) } else { Ok(roots) }
+}
+
+fn unusable(file: &Path, reason: impl Display) -> StoreError {
+    StoreError::Config(format!("{}: {reason}", file.display()))
 }
 
 #[test]

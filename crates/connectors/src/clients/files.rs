@@ -1,24 +1,14 @@
 //! Reads the files with passwords and certificates.
 
-use std::fs::File;
-use std::io::{self, Read as _};
 use std::path::Path;
+
+use tickwire_trust::unstable::{PEM_BYTES_MAX, read_bounded};
 
 use crate::{BrokerError, Credentials, ErrorKind};
 
-/// A bundle of all public authorities has about 250 KB.
-const FILE_BYTES_MAX: u64 = 4 << 20;
-
-/// The size is checked while reading, because pipes and devices have no size.
 pub(super) async fn read(file: &Path) -> Result<Vec<u8>, BrokerError> {
     let path = file.to_owned();
-    let reading = tokio::task::spawn_blocking(move || {
-        let mut bytes = Vec::new();
-        if File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > FILE_BYTES_MAX {
-            return Err(io::Error::other(format!("it has more than {FILE_BYTES_MAX} bytes")));
-        }
-        Ok(bytes)
-    });
+    let reading = tokio::task::spawn_blocking(move || read_bounded(&path, PEM_BYTES_MAX));
     reading.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| unusable(file, error))
 }
 

@@ -9,6 +9,7 @@ use lapin::{Connection, ConnectionProperties};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, RootCertStore};
+use tickwire_trust::unstable::{BadAuthority, parse_authorities, parse_certificates, system_authorities};
 
 use super::classify;
 use crate::clients::{CLIENT_NAME, files};
@@ -78,27 +79,16 @@ async fn tls_connector(tls: &TlsSettings) -> Result<RustlsConnector, BrokerError
 }
 
 async fn authorities(file: Option<&Path>) -> Result<RootCertStore, BrokerError> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(match file {
-        Some(file) => certificates(file).await?,
-        None => {
-            tokio::task::spawn_blocking(|| rustls_native_certs::load_native_certs().certs).await.unwrap_or_default()
-        }
-    });
-    // Otherwise the error would blame the broker's certificate.
-    match file {
-        _ if !roots.is_empty() => Ok(roots),
-        Some(file) => Err(files::unusable(file, "it contains no certificate")),
-        None => {
-            let cure = "the system has no certificate authorities; install ca-certificates, or set tls.ca";
-            Err(BrokerError::new(ErrorKind::Denied, cure))
-        }
-    }
+    let Some(file) = file else {
+        let cure = "the system has no certificate authorities; install ca-certificates, or set tls.ca";
+        let roots = tokio::task::spawn_blocking(system_authorities).await.unwrap_or_default();
+        return roots.ok_or_else(|| BrokerError::new(ErrorKind::Denied, cure));
+    };
+    parse_authorities(&files::read(file).await?, BadAuthority::Skip).map_err(|error| files::unusable(file, error))
 }
 
 async fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, BrokerError> {
-    let certificates: Result<_, _> = CertificateDer::pem_slice_iter(&files::read(file).await?).collect();
-    certificates.map_err(|_| files::unusable(file, "it is not PEM"))
+    parse_certificates(&files::read(file).await?).map_err(|error| files::unusable(file, error))
 }
 
 #[tokio::test]

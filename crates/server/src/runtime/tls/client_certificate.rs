@@ -1,13 +1,10 @@
 //! The certificates of clients.
 
-use std::{path::Path, sync::Arc};
+use std::{fmt::Display, path::Path, sync::Arc};
 
 use ring::digest::{SHA256, digest};
-use rustls::{
-    RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject as _},
-    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
-};
+use rustls::server::{WebPkiClientVerifier, danger::ClientCertVerifier};
+use tickwire_trust::unstable::{BadAuthority, parse_authorities};
 
 use crate::config::certificates::{IdentityError, check_authority, provider, read};
 
@@ -25,15 +22,15 @@ impl ClientAuthority {
     pub(super) fn read(file: &Path) -> Result<Self, IdentityError> {
         check_authority(SETTING, file)?;
         let text = read(SETTING, file)?;
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&text).filter_map(Result::ok));
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-        let verifier = verifier.allow_unauthenticated().build().map_err(|error| IdentityError::WrongContent {
+        let unusable = |error: &dyn Display| IdentityError::WrongContent {
             setting: SETTING,
             file: file.to_owned(),
             seen: format!("no usable authority ({error})"),
             expected: "the certificates of the authorities that sign the certificates of clients",
-        })?;
+        };
+        let roots = parse_authorities(&text, BadAuthority::Skip).map_err(|error| unusable(&error))?;
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
+        let verifier = verifier.allow_unauthenticated().build().map_err(|error| unusable(&error))?;
         Ok(Self { verifier, digest: digest(&SHA256, &text).as_ref().to_vec() })
     }
 }
