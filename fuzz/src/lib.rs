@@ -3,6 +3,9 @@
 mod json;
 pub mod quotes;
 
+use std::hash::Hasher as _;
+
+use fnv::FnvHasher;
 use peak_alloc::PeakAlloc;
 use tickwire_channels::websocket::{Decoder, Incoming, Limits, ProtocolError};
 
@@ -23,9 +26,9 @@ pub fn peak_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
 /// data.
 pub fn pieces(data: &[u8]) -> Vec<&[u8]> {
     // FNV-1a, because any hash with a good distribution works.
-    let mut state = data
-        .iter()
-        .fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01b3));
+    let mut hasher = FnvHasher::default();
+    hasher.write(data);
+    let mut state = hasher.finish();
     let (mut pieces, mut rest) = (Vec::new(), data);
     while !rest.is_empty() {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

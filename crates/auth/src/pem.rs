@@ -85,7 +85,7 @@ fn rsa_numbers(der: &[u8]) -> Option<(&[u8], &[u8])> {
     (numbers.0.is_empty() && outer.0.is_empty()).then_some((modulus, exponent))
 }
 
-/// The unread part of a DER document (X.690 §8.1, §10.1).
+/// The unread part of a DER document (X.690 §8.1, §10.1). Unlike `x509-cert`, it takes lengths that are not in their shortest form.
 struct Der<'a>(&'a [u8]);
 
 impl<'a> Der<'a> {
@@ -184,4 +184,17 @@ impl std::fmt::Debug for SigningKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SigningKey").field("algorithm", &self.algorithm()).finish_non_exhaustive()
     }
+}
+
+#[test]
+fn key_with_a_padded_length_is_accepted() {
+    use x509_cert::{der::Decode as _, spki::SubjectPublicKeyInfoRef};
+
+    let key = |length: &[u8]| {
+        [&[SEQUENCE], length, &[SEQUENCE, 5, OBJECT, 3], ED25519, &[BIT_STRING, 33, 0], &[7; 32]].concat()
+    };
+    assert!(public_key(&key(&[0x81, 42])).is_ok());
+    // If the library takes both, it can replace `Der`.
+    assert!(SubjectPublicKeyInfoRef::from_der(&key(&[42])).is_ok());
+    assert!(SubjectPublicKeyInfoRef::from_der(&key(&[0x81, 42])).is_err());
 }

@@ -1,5 +1,8 @@
 //! Checks every delivery. Each topic of each socket has its own state.
 
+use std::hash::Hasher as _;
+
+use fnv::FnvHasher;
 use serde::Serialize;
 
 /// The state of one symbol on one socket.
@@ -94,7 +97,9 @@ impl TopicState {
 /// A hash (FNV-1a) that distinguishes the few epochs of a run.
 #[inline]
 fn digest(text: &[u8]) -> u64 {
-    text.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+    let mut hasher = FnvHasher::default();
+    hasher.write(text);
+    hasher.finish()
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! A message on its way to subscribers.
 
+use std::hash::Hasher as _;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use fnv::FnvHasher;
 
 use crate::{Version, frame};
 
@@ -42,8 +44,9 @@ pub struct MessageId {
 /// A fingerprint of some data (FNV-1a). It is the same on every node and in every version.
 #[must_use]
 pub fn fingerprint(parts: &[&[u8]]) -> u64 {
-    let bytes = parts.iter().copied().flatten();
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+    let mut hasher = FnvHasher::default();
+    parts.iter().for_each(|part| hasher.write(part));
+    hasher.finish()
 }
 
 /// A published message, shared by all of its subscribers.

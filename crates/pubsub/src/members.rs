@@ -1,6 +1,8 @@
 //! The members of the cluster as one node sees them, and the preferred owner of each key. Pure.
 
-use std::{fmt::Debug, sync::Arc};
+use std::{fmt::Debug, hash::Hasher as _, sync::Arc};
+
+use fnv::FnvHasher;
 
 use crate::{NodeId, stamp::mix};
 
@@ -136,7 +138,9 @@ impl View {
 
 /// A 64-bit fingerprint of a text (FNV-1a). It is the same on every node and in every version.
 pub(crate) fn fingerprint(text: &str) -> u64 {
-    text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    let mut hasher = FnvHasher::default();
+    hasher.write(text.as_bytes());
+    hasher.finish()
 }
 
 /// The membership of the cluster.

@@ -2,6 +2,11 @@
 
 use std::ops::Range;
 
+use jiff::{
+    civil::{Date, Time},
+    tz::Offset,
+};
+
 use crate::{Rejection, decimal::Written};
 
 const RULE: &str = "must be the time since 1970 in seconds, milliseconds, microseconds or nanoseconds, or a date and time with a time zone \
@@ -177,9 +182,8 @@ fn date_time(text: &[u8]) -> Option<i64> {
     let minute = rest.number(2)?;
     let has_seconds = if has_colons { rest.skip(b":") } else { rest.0.first()?.is_ascii_digit() };
     let (second, micros) = if has_seconds { (rest.number(2)?, rest.fraction()?) } else { (0, 0) };
-    let in_range = (1..=12).contains(&month) && (1..=days_in_month(year, month)).contains(&day);
     // A leap second counts as the first second of the next minute.
-    if !in_range || hour > 23 || minute > 59 || second > 60 {
+    if civil_date(year, month, day).is_none() || hour > 23 || minute > 59 || second > 60 {
         return None;
     }
     let seconds = days_from_civil(year, month, day) * 86_400 + hour * 3_600 + minute * 60 + second - rest.offset()?;
@@ -250,25 +254,17 @@ fn is_zone_name(text: &[u8]) -> bool {
     (1..=5).contains(&name.len()) && name.iter().all(u8::is_ascii_uppercase)
 }
 
-fn days_in_month(year: i64, month: i64) -> i64 {
-    match month {
-        2 if year % 4 == 0 && (year % 100 != 0 || year % 400 == 0) => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
+fn civil_date(year: i64, month: i64, day: i64) -> Option<Date> {
+    Date::new(year.try_into().ok()?, month.try_into().ok()?, day.try_into().ok()?).ok()
 }
 
-/// The number of days from 1970-01-01 to a date of the Gregorian calendar. The algorithm is from Howard Hinnant, "chrono-Compatible
-/// Low-Level Date Algorithms". Its years start in March, so that the leap day comes last.
+/// The number of days from 1970-01-01 to a date of the Gregorian calendar. Days after the end of a month continue into the next one.
+/// The result is 0 if the month does not exist, or if the year has more than four digits.
 #[must_use]
 pub fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = if month <= 2 { year - 1 } else { year };
-    let era = year.div_euclid(400);
-    let year_of_era = year.rem_euclid(400);
-    let day_of_year = (153 * ((month + 9) % 12) + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
+    // The timestamps of jiff end before 9999-12-31, which clients write for "no end". The first of its month is in range.
+    let first = civil_date(year, month, 1).and_then(|date| Offset::UTC.to_timestamp(date.to_datetime(Time::MIN)).ok());
+    first.map_or(0, |first| first.as_second() / 86_400 + day - 1)
 }
 
 #[cfg(test)]
@@ -349,6 +345,12 @@ mod tests {
             ("2024-12-31T00:00:00Z", 1_735_603_200_000_000),
             ("1970-06-01T00:00:00Z", 13_046_400_000_000),
         ]);
+    }
+
+    #[test]
+    fn all_days_with_a_year_of_four_digits_are_counted() {
+        check(&[("0000-01-01T00:00:00Z", -62_167_219_200_000_000), ("9999-12-31T23:59:59Z", 253_402_300_799_000_000)]);
+        assert_eq!(days_from_civil(2023, 2, 31), days_from_civil(2023, 3, 3));
     }
 
     #[test]

@@ -1,7 +1,9 @@
 //! The numbers and names that stand for topics and partitions. They are the same on all nodes and in all versions.
 
 use std::collections::BTreeMap;
+use std::hash::Hasher as _;
 
+use fnv::FnvHasher;
 use smol_str::{SmolStr, format_smolstr};
 use tickwire_connectors::{Partition, Record};
 use tickwire_market::partition_publisher;
@@ -92,7 +94,9 @@ fn hash(parts: &[&str]) -> u64 {
 
 /// FNV-1a.
 fn fnv(bytes: impl Iterator<Item = u8>) -> u64 {
-    bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    let mut hasher = FnvHasher::default();
+    bytes.for_each(|byte| hasher.write_u8(byte));
+    hasher.finish()
 }
 
 #[cfg(test)]

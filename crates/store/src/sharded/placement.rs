@@ -1,8 +1,14 @@
 //! Decides in which database a key belongs. Pure.
 
+use std::hash::Hasher as _;
+
+use fnv::FnvHasher;
+
 /// A fingerprint of the name of a database or of a key (FNV-1a). It must never change, since all nodes and versions have to find the same database.
 pub(super) fn fingerprint(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+    let mut hasher = FnvHasher::default();
+    hasher.write(bytes);
+    hasher.finish()
 }
 
 /// The index of the database with the highest weight for a key: the first one in the rendezvous order. If a database is added, only the keys that move to
