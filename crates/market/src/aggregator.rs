@@ -193,6 +193,15 @@ impl SymbolState {
         }
     }
 
+    /// Adds the symbol to those whose replicas must be sent, once.
+    #[inline(always)]
+    fn mark_replica_due(&mut self, due: &mut Vec<Symbol>) {
+        if !self.replica_due {
+            self.replica_due = true;
+            due.push(self.symbol.clone());
+        }
+    }
+
     /// The JSON of an update in the current epoch.
     fn update_json(&self, seq: u64, value: &Value) -> Bytes {
         value.to_json(&self.symbol, seq, &self.tag)
@@ -413,6 +422,19 @@ impl Aggregator {
     ) -> Result<Applied, Rejection> {
         let state = &self.symbols[slot as usize];
         let serial = state.serial;
+        self.check_order(state, quote)?;
+        let value = state.value.with(quote);
+        out.cause = quote.trace();
+        self.stamp_live(slot, value, Some(quote), now, out);
+        if let Some(id) = quote.id() {
+            self.ids.insert(serial, id, now.instant);
+        }
+        Ok(Applied::Stamped(Slot(slot)))
+    }
+
+    /// Refuses a quote that is older than the value of its symbol, unless the settings permit it.
+    #[inline(always)]
+    fn check_order(&self, state: &SymbolState, quote: &Quote) -> Result<(), Rejection> {
         let current = state.value.is_known.then(|| state.event_us());
         if let (Some(seen), Some(current)) = (quote.ts(), current)
             && seen < current
@@ -421,13 +443,7 @@ impl Aggregator {
         {
             return Err(Rejection::OutOfOrder { seen, current });
         }
-        let value = state.value.with(quote);
-        out.cause = quote.trace();
-        self.stamp_live(slot, value, Some(quote), now, out);
-        if let Some(id) = quote.id() {
-            self.ids.insert(serial, id, now.instant);
-        }
-        Ok(Applied::Stamped(Slot(slot)))
+        Ok(())
     }
 
     /// Stamps a new value from a publisher, and ends the staleness of its symbol. `quote` is `None` if only trades have changed the value.
@@ -472,9 +488,8 @@ impl Aggregator {
         if let Some(mark) = mark {
             state.marks.note(mark);
         }
-        if self.directory.is_some() && !state.replica_due {
-            state.replica_due = true;
-            self.replicas_due.push(state.symbol.clone());
+        if self.directory.is_some() {
+            state.mark_replica_due(&mut self.replicas_due);
         }
         state.mark_unsaved(&mut self.unsaved);
         if state.withheld.is_none() {

@@ -64,30 +64,31 @@ pub(crate) fn log_late_sides(trade: &Quote, now: Moment, ticks: &mut Vec<Tick>) 
 
 /// The ticks of a record that gets no stamp here. A trade with bid and ask has two.
 pub(crate) fn unstamped_ticks(quote: &Quote, accepted_us: i64) -> impl Iterator<Item = Tick> {
-    let last = quote.last().copied();
-    let tick = |kind, ts, id| Tick {
-        symbol: quote.symbol().clone(),
-        stamp: Stamp::default(),
-        accepted_us,
-        ts,
-        id,
-        mark: quote.mark().cloned(),
-        source: quote.source(),
-        kind,
-    };
-    let sides = quote.sides().copied();
-    let Some(terms) = quote.trade() else {
-        return [Some(tick(TickKind::Quote { sides, last }, quote.ts(), quote.id().cloned())), None]
-            .into_iter()
-            .flatten();
-    };
-    let trade = TradeTick {
-        price: last.map_or(Decimal::ZERO, |last| last.price),
-        size: last.and_then(|last| last.size),
+    let tick = || quote_tick(quote, Stamp::default(), accepted_us);
+    let Some(terms) = quote.trade() else { return [Some(tick()), None].into_iter().flatten() };
+    let kind = TickKind::Trade(TradeTick {
+        price: quote.last().map_or(Decimal::ZERO, |last| last.price),
+        size: quote.last().and_then(|last| last.size),
         side: terms.side,
         effect: terms.effect.unwrap_or_default(),
         action: terms.action,
-    };
-    let trade = tick(TickKind::Trade(trade), quote.ts().or(Some(accepted_us)), quote.id().cloned());
-    [Some(trade), sides.map(|_| tick(TickKind::Quote { sides, last: None }, quote.ts(), None))].into_iter().flatten()
+    });
+    let trade = Tick { kind, ts: quote.ts().or(Some(accepted_us)), id: quote.id().cloned(), ..tick() };
+    [Some(trade), quote.sides().map(|_| tick())].into_iter().flatten()
+}
+
+/// The tick of a quote, or of the bid and ask that come with a trade.
+#[inline]
+pub(crate) fn quote_tick(quote: &Quote, stamp: Stamp, accepted_us: i64) -> Tick {
+    let is_trade = quote.trade().is_some();
+    Tick {
+        symbol: quote.symbol().clone(),
+        stamp,
+        accepted_us,
+        ts: quote.ts(),
+        id: quote.id().filter(|_| !is_trade).cloned(),
+        mark: quote.mark().cloned(),
+        source: quote.source(),
+        kind: TickKind::Quote { sides: quote.sides().copied(), last: quote.last().filter(|_| !is_trade).copied() },
+    }
 }

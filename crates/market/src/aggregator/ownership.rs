@@ -166,10 +166,7 @@ impl Aggregator {
 
     fn mark_replica_due(&mut self, symbol: &Symbol) {
         if let Some(&slot) = self.index.get(symbol) {
-            let state = &mut self.symbols[slot as usize];
-            if !std::mem::replace(&mut state.replica_due, true) {
-                self.replicas_due.push(symbol.clone());
-            }
+            self.symbols[slot as usize].mark_replica_due(&mut self.replicas_due);
         }
     }
 
@@ -179,8 +176,7 @@ impl Aggregator {
         for (_, state) in &mut self.symbols {
             self.trades.copy_again(&state.symbol, replica_node);
             if !state.replica_due && directory.replica_nodes(&state.symbol).any(|other| other == replica_node) {
-                state.replica_due = true;
-                self.replicas_due.push(state.symbol.clone());
+                state.mark_replica_due(&mut self.replicas_due);
             }
         }
     }

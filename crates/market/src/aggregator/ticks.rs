@@ -2,8 +2,8 @@
 
 use super::{Aggregator, Applied};
 use crate::{
-    Moment, Quote, Rejection, Tick, TickKind,
-    partitions::{is_overtaken, log_dropped, log_late_sides},
+    Moment, Quote, Rejection, Tick,
+    partitions::{is_overtaken, log_dropped, log_late_sides, quote_tick},
 };
 
 impl Aggregator {
@@ -34,8 +34,7 @@ impl Aggregator {
     }
 
     fn add_accepted(&self, quote: &Quote, applied: &Applied, now: Moment, ticks: &mut Vec<Tick>) {
-        let is_trade = quote.trade().is_some();
-        if is_trade {
+        if quote.trade().is_some() {
             ticks.extend(self.trades.get(quote.symbol()).and_then(|ledger| ledger.newest_tick(quote, now.unix_us)));
         }
         let Applied::Stamped(slot) = applied else {
@@ -44,15 +43,6 @@ impl Aggregator {
             }
             return;
         };
-        ticks.push(Tick {
-            symbol: quote.symbol().clone(),
-            stamp: self.symbols[slot.0 as usize].stamp,
-            accepted_us: now.unix_us,
-            ts: quote.ts(),
-            id: quote.id().filter(|_| !is_trade).cloned(),
-            mark: quote.mark().cloned(),
-            source: quote.source(),
-            kind: TickKind::Quote { sides: quote.sides().copied(), last: quote.last().filter(|_| !is_trade).copied() },
-        });
+        ticks.push(quote_tick(quote, self.symbols[slot.0 as usize].stamp, now.unix_us));
     }
 }

@@ -6,8 +6,8 @@ use tickwire_pubsub::Topic;
 
 use super::{Aggregator, Applied, Slot, SymbolState};
 use crate::{
-    Moment, OutOfOrder, Quote, Rejection, Sides, Symbol, TapTrades, TapUpdate, TradeAction, TradeChange, TradeMutation,
-    TradePage, TradeTerms, TradesConfig,
+    Moment, Quote, Rejection, Sides, Symbol, TapTrades, TapUpdate, TradeAction, TradeChange, TradeMutation, TradePage,
+    TradeTerms, TradesConfig,
     ownership::SymbolReplica,
     publication::Publications,
     trades::{SymbolTrades, Tenure, TradeQuery, TradeRun},
@@ -85,8 +85,7 @@ impl Aggregator {
     #[cold]
     fn apply_sides_of_trade(&mut self, slot: u32, quote: &Quote, now: Moment, out: &mut Publications<'_>) -> Applied {
         let state = &self.symbols[slot as usize];
-        let is_old = quote.ts().is_some_and(|ts| ts < state.event_us()) && !self.has_only_trades(state);
-        if is_old && state.value.is_known && self.config.out_of_order == OutOfOrder::Reject {
+        if self.check_order(state, quote).is_err() {
             return Applied::Traded(Slot(slot));
         }
         let sides = quote.sides().copied().unwrap_or_default();
@@ -123,8 +122,8 @@ impl Aggregator {
             if changed_after != Some(state.stamp.seq) {
                 // Replica nodes and the store need the trades, although the value stays.
                 state.mark_unsaved(&mut self.unsaved);
-                if self.directory.is_some() && !std::mem::replace(&mut state.replica_due, true) {
-                    self.replicas_due.push(state.symbol.clone());
+                if self.directory.is_some() {
+                    state.mark_replica_due(&mut self.replicas_due);
                 }
                 continue;
             }
