@@ -69,44 +69,18 @@ pub(crate) fn shared_frame(wire: Wire, message: &Broadcast) -> Option<&Bytes> {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        collections::HashSet,
-        sync::{Arc, OnceLock},
-        time::Instant,
-    };
+    use std::{collections::HashSet, time::Instant};
 
-    use tickwire_pubsub::{
-        Epoch, LoneNode, NodeId, Payload, PubSub, Role, Sink, Stamp, Topic,
-        unstable::{BatchSink, KeyedUpdate, PublicationList, Recipients, UpdateBatch, attach_batch_sink},
-    };
+    use tickwire_pubsub::{Epoch, Payload, Role, Stamp, Topic, unstable::batch_of};
 
     use super::*;
-
-    #[derive(Debug, Default)]
-    struct FirstBatch(OnceLock<Arc<UpdateBatch>>);
-
-    impl Sink for FirstBatch {
-        fn deliver(&self, _: &[Arc<Broadcast>]) {}
-    }
-
-    impl BatchSink for FirstBatch {
-        fn deliver_updates(&self, batch: &Arc<UpdateBatch>, _: &[KeyedUpdate]) {
-            self.0.get_or_init(|| Arc::clone(batch));
-        }
-    }
 
     /// After a partial write, a socket continues in the middle of the serializer's frame.
     #[test]
     fn batch_has_the_frames_of_the_serializer() {
-        let pubsub = PubSub::new(Arc::new(LoneNode::new(NodeId::new("a", 1))));
-        let (topic, sink) = (Topic::new("ticker:Az9._:/^=&-").unwrap(), Arc::new(FirstBatch::default()));
-        let _subscription = pubsub.subscribe(&topic, attach_batch_sink(&pubsub, Arc::clone(&sink) as _));
-        let mut list = PublicationList::new(&pubsub, Instant::now(), 0);
-        for len in 1..=300 {
-            list.push_update(&topic, &mut Recipients::default(), Stamp::default(), |out| out.extend(vec![b'1'; len]));
-        }
-        list.publish();
-        let (batch, wire) = (sink.0.get().unwrap(), Wire { format: WireFormat::V2, deflate: None });
+        let updates = (1..=300).map(|len| (Stamp::default(), "1".repeat(len)));
+        let batch = batch_of(&Topic::new("ticker:Az9._:/^=&-").unwrap(), updates).unwrap();
+        let wire = Wire { format: WireFormat::V2, deflate: None };
         for index in 0..300 {
             assert_eq!(shared_frame(wire, batch.broadcast(index)).unwrap(), batch.frame(index));
         }

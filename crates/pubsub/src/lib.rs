@@ -15,6 +15,8 @@ mod crashes;
 mod dense_map;
 mod drops;
 mod fanout;
+#[cfg(feature = "testing")]
+mod fixtures;
 mod interest;
 pub mod json;
 mod kept_value;

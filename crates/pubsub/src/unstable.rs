@@ -1,5 +1,7 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
+#[cfg(feature = "testing")]
+pub use crate::fixtures::batch_of;
 pub use crate::{
     batch::UpdateBatch,
     dense_map::{DenseMap, places_of},

@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use ::metrics::counter;
+use bytes::Bytes;
 use futures_util::{TryStreamExt as _, future::try_join_all};
 use tickwire_market::{
     Symbol,
     unstable::{give_up_unloaded, set_read, unread_symbols},
 };
 use tickwire_pubsub::unstable::ticks_every;
-use tickwire_store::{KeyRange, Store, StoreConfig, StoreError, Warning};
+use tickwire_store::{Store, StoreConfig, StoreError, Warning};
 
-use super::{Persistence, QUOTES};
+use super::{Persistence, QUOTES, union::key_range};
 use crate::runtime::metrics;
 
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -66,8 +67,8 @@ impl Persistence {
     /// Returns whether all rows were read.
     async fn read_symbols(&self, store: &dyn Store, symbols: &[Symbol]) -> Result<bool, StoreError> {
         let read = |symbol: &Symbol| {
-            let key = [QUOTES, symbol.as_str().as_bytes()].concat();
-            store.scan_range(KeyRange { end: Some([&key[..], &[0]].concat().into()), start: key.into() }).try_concat()
+            let key = Bytes::from([QUOTES, symbol.as_str().as_bytes()].concat());
+            store.scan_range(key_range(&key..=&key)).try_concat()
         };
         let mut without_row = Vec::new();
         for some in symbols.chunks(READS_MAX) {

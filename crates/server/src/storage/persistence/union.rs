@@ -38,7 +38,7 @@ async fn vacant_keys(store: &dyn Store, rows: &[Entry]) -> Result<Option<RangeIn
     Ok(is_vacant.then(|| first.clone()..=last.clone()))
 }
 
-fn key_range(keys: RangeInclusive<&Bytes>) -> KeyRange {
+pub(super) fn key_range(keys: RangeInclusive<&Bytes>) -> KeyRange {
     let (first, last) = keys.into_inner();
     KeyRange { start: first.clone(), end: Some([last, &[0][..]].concat().into()) }
 }
