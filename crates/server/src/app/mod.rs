@@ -19,6 +19,8 @@ pub(crate) mod reload;
 mod retirement;
 #[cfg(feature = "testing")]
 pub mod testing;
+#[cfg(test)]
+mod tests;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
