@@ -61,7 +61,7 @@ export const phoenix = (transport, event) => async (node, who, topic, payload) =
 
 export function request(node, who, path, options = {}) {
   const headers = { "content-type": "application/json", ...(who.secret && { authorization: `Bearer ${who.secret}` }) };
-  return fetch(node.url(path), { headers, ...options });
+  return fetch(node.url(path), { ...options, headers: { ...headers, ...options.headers } });
 }
 
 /** `pathOf` returns the path for a topic, and `bodyOf` the body for a payload. */
@@ -76,6 +76,7 @@ export const http = (method, pathOf, bodyOf = (payload) => payload) => async (no
 export const nameOf = (topic) => encodeURIComponent(topic.slice(topic.indexOf(":") + 1));
 
 export const eventStream = http("GET", (topic) => `/v1/stream?topics=${encodeURIComponent(topic)}`);
+export const getTopic = http("GET", (topic) => `/v1/topics/${encodeURIComponent(topic)}`);
 export const getState = http("GET", (topic) => `/v1/state/${nameOf(topic)}`);
 export const patchState = http("PATCH", (topic) => `/v1/state/${nameOf(topic)}`);
 export const getPresence = http("GET", (topic) => `/v1/presence/${encodeURIComponent(topic)}`);
@@ -86,18 +87,25 @@ export async function recordsOf(node, name) {
   return (await (await request(node, SERVER, `/v1/state/${name}`)).json()).state;
 }
 
-/** Follows topics as an event stream until the test `t` ends. Returns `{ events, hasEnded }`, with the data of each event. */
-export async function follow(t, node, who, ...topics) {
+/** Follows topics as an event stream until the test `t` ends. Returns `{ events, lastName, lastId, hasEnded }`, with the data of each event. */
+export const follow = (t, node, who, ...topics) => followAfter(t, node, who, topics);
+
+/** Like `follow`, but resumes after the id of an event. */
+export async function followAfter(t, node, who, topics, lastId) {
   const abort = new AbortController();
   t.after(() => abort.abort());
-  const answer = await request(node, who, `/v1/stream?topics=${topics.join(",")}`, { signal: abort.signal });
+  const answer = await request(node, who, `/v1/stream?topics=${topics.join(",")}`, { signal: abort.signal, headers: lastId && { "last-event-id": lastId } });
   if (!answer.ok) throw new Error(await answer.text());
-  const stream = { events: [], hasEnded: false };
+  const stream = { events: [], lastId, hasEnded: false };
   let rest = "";
   const write = (text) => {
-    const lines = (rest + text).split("\n");
-    rest = lines.pop();
-    stream.events.push(...lines.filter((line) => line.startsWith("data:")).map((line) => JSON.parse(line.slice(5))));
+    const blocks = (rest + text).split("\n\n");
+    rest = blocks.pop();
+    for (const [, field, value] of blocks.join("\n").matchAll(/^(\w+): ?([^\n]*)/gm)) {
+      if (field === "data") stream.events.push(JSON.parse(value));
+      if (field === "event") stream.lastName = value;
+      if (field === "id") stream.lastId = value;
+    }
   };
   const ended = () => { stream.hasEnded = true; };
   answer.body.pipeThrough(new TextDecoderStream()).pipeTo(new WritableStream({ write })).then(ended, ended);
@@ -106,8 +114,8 @@ export async function follow(t, node, who, ...topics) {
 
 const services = new Map();
 
-/** `begin` starts a call with the client and the metadata, and reports its first answer to a callback. */
-async function callGrpc(node, who, service, begin) {
+/** Returns a client of a service, and the metadata for its calls. */
+export async function openGrpc(node, who, service) {
   const address = `127.0.0.1:${node.grpc}`;
   if (!services.has(service)) {
     const descriptor = await new GrpcReflection(address, grpc.credentials.createInsecure()).getDescriptorBySymbol(`tickwire.v1.${service}`);
@@ -116,17 +124,31 @@ async function callGrpc(node, who, service, begin) {
   const client = new (services.get(service))(address, grpc.credentials.createInsecure());
   const metadata = new grpc.Metadata();
   if (who.secret) metadata.set("authorization", `Bearer ${who.secret}`);
+  return { client, metadata };
+}
+
+/** `begin` starts a call with the client and the metadata, and reports its first answer to a callback. */
+async function callGrpc(node, who, service, begin) {
+  const { client, metadata } = await openGrpc(node, who, service);
   let call;
   const error = await new Promise((resolve) => { call = begin(client, metadata, resolve); });
   call.cancel();
   client.close();
-  if (!error) return "ok";
+  return error ? grpcCodeOf(error) : "ok";
+}
+
+/** The code of Tickwire in an error of gRPC. */
+export function grpcCodeOf(error) {
   const details = error.metadata.get("grpc-status-details-bin")[0]?.toString("latin1");
   return details?.match(/ErrorInfo.*?([a-z_]{4,})..tickwire/s)?.[1] ?? error.message;
 }
 
 export const grpcSubscribe = (node, who, topic) => callGrpc(node, who, "MarketService", (client, metadata, done) =>
   client.Subscribe({ topics: [topic] }, metadata).on("error", done).on("data", () => done()));
+
+/** For topics that begin without a message. A refused call has only trailers, so headers show the success. */
+export const grpcListen = (node, who, topic) => callGrpc(node, who, "MarketService", (client, metadata, done) =>
+  client.Subscribe({ topics: [topic] }, metadata).on("error", done).on("metadata", () => done()));
 
 export const grpcGetQuote = (node, who, topic) => callGrpc(node, who, "MarketService", (client, metadata, done) =>
   client.GetQuote({ symbol: nameOf(topic) }, metadata, done));
