@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { eventually } from "../clients/eventually.mjs";
 import { keysOf } from "../coap/nodes.mjs";
 import {
-  DTLS, SERVER, TCP, UDP, broadcast, coap, eventStream, follow, getPresence, getState, grpcChangeState, grpcPublish, grpcSubscribe, http, levelsOf,
-  mqttPublish, mqttSubscribe, mqttWill, overWebSocket, patchState, phoenix, recordsOf, request, startWithDoors, user, withMqtt,
+  DTLS, SERVER, TCP, UDP, broadcast, coap, eventStream, follow, getPresence, getState, getTopic, grpcChangeState, grpcListen, grpcPublish, grpcSubscribe,
+  http, levelsOf, mqttPublish, mqttSubscribe, mqttWill, overWebSocket, patchState, phoenix, recordsOf, request, startWithDoors, user, withMqtt,
 } from "./doors.mjs";
 import { push, tickwire } from "./nodes.mjs";
 
@@ -92,12 +92,14 @@ const DOORS = [
   ]),
   ["event stream: follow a room", "room", eventStream, callsJoin("logic_refused")],
   ["event stream: follow a state", "state", eventStream, callsJoin("logic_refused")],
-  ["gRPC: subscribe to a room", "room", grpcSubscribe, refuses("invalid_params")],
+  ["gRPC: subscribe to a room", "room", grpcListen, callsJoin("logic_refused")],
   ["gRPC: subscribe to a state", "state", grpcSubscribe, callsJoin("logic_refused")],
   ["gRPC: change a state", "state", grpcChangeState, refuses("unauthorized")],
   ["gRPC: change a state while publishing is open", "state", grpcChangeState, refuses("unauthorized"), { isCareless: true }],
   ["gRPC: Publish", "room", grpcPublish("Publish"), refuses("unauthorized")],
   ["gRPC: PublishAcked", "room", grpcPublish("PublishAcked"), refuses("unauthorized")],
+  ["HTTP: read the topic of a room", "room", getTopic, callsJoin("logic_refused")],
+  ["HTTP: read the topic of a state", "state", getTopic, callsJoin("logic_refused")],
   ["HTTP: read a state", "state", getState, callsJoin("logic_refused")],
   ["HTTP: read the presence", "room", getPresence, callsJoin("logic_refused")],
   ["HTTP: count the presence", "room", http("GET", (topic) => `/v1/presence/${topic}/?count`), callsJoin("logic_refused")],
@@ -106,6 +108,7 @@ const DOORS = [
   ["HTTP: broadcast", "room", broadcast, refuses("unauthorized")],
   ["HTTP: broadcast while publishing is open", "room", broadcast, refuses("unauthorized"), { isCareless: true }],
   ["MQTT: subscribe to a room", "room", mqttSubscribe(), needsNoJoin("0x80")],
+  ["MQTT: subscribe to $state/NAME", "$state", mqttSubscribe(), needsNoJoin("0x80")],
   ["MQTT: subscribe in a group", "room", mqttSubscribe("$share/group/"), refuses("0x80", "0x9e")],
   ["MQTT: subscribe to room/+", "room", mqttWildcard("room/+"), refuses("nothing")],
   ["MQTT: subscribe to #", "room", mqttWildcard("#"), refuses("nothing")],
@@ -121,6 +124,8 @@ const DOORS = [
   ["MQTT over WebSocket: subscribe", "room", mqttSubscribe("", overWebSocket), needsNoJoin("0x80")],
   ["MQTT over WebSocket: publish", "room", mqttPublish({}, overWebSocket), callsMessage("0x87"), { writes: true }],
   ["CoAP: observe a room", "room", coap(UDP, "OBSERVE"), needsNoJoin("4.03")],
+  ["CoAP: observe $state/NAME", "$state", coap(UDP, "OBSERVE"), needsNoJoin("4.03")],
+  ["CoAP: get $state/NAME", "$state", coap(UDP, "GET"), needsNoJoin("4.03")],
   ["CoAP: get the last message", "room", coap(UDP, "GET"), needsNoJoin("4.03")],
   ["CoAP: get a state", "state", coap(UDP, "GET"), refuses("4.03")],
   ["CoAP: POST in a room", "room", coap(UDP, "POST"), callsMessage("4.03"), { writes: true }],

@@ -8,8 +8,8 @@ import { isDeepStrictEqual } from "node:util";
 import { eventually } from "../clients/eventually.mjs";
 import { keysOf } from "../coap/nodes.mjs";
 import {
-  ANONYMOUS, SERVER, UDP, WebSocket, broadcast, coap, device, eventStream, follow, getState, grpcChangeState, grpcSubscribe, mqttPublish, mqttSubscribe,
-  mqttWill, openCoap, openMqtt, patchState, phoenix, reasonOf, recordsOf, reload, startWithDoors, user,
+  ANONYMOUS, SERVER, UDP, WebSocket, broadcast, coap, device, eventStream, follow, getState, getTopic, grpcChangeState, grpcSubscribe, mqttPublish,
+  mqttSubscribe, mqttWill, openCoap, openMqtt, patchState, phoenix, reasonOf, recordsOf, reload, startWithDoors, user,
 } from "./doors.mjs";
 import { EXAMPLES, connect, fileWith, logic, push, pushExample, tokenOf } from "./nodes.mjs";
 
@@ -410,7 +410,7 @@ test("no catch-all opens the state that has the scripts", async (t) => {
   const [node] = await startWithDoors(t, open("state"));
   await push(node, "any", `return { ${TIMER} }`);
   // The routes of states put "state:" before the name, so they cannot reach it.
-  const doors = [phoenix("websocket"), phoenix("longpoll"), eventStream, grpcSubscribe, grpcChangeState, broadcast];
+  const doors = [phoenix("websocket"), phoenix("longpoll"), eventStream, getTopic, grpcSubscribe, grpcChangeState, broadcast];
   let kind = "state";
   for (const next of ["state", "doc", "room", "topic"]) {
     await reload(node, open(kind), open(next));

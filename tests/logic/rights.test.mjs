@@ -66,6 +66,7 @@ const DOORS = [
   ["gRPC: Subscribe to bars", at((symbol) => `bars:${symbol}:1m`, grpcSubscribe), ...API],
   ["gRPC: GetQuote", grpcGetQuote, ...API],
   ["/v1/quotes/SYMBOL", get((symbol) => `/v1/quotes/${symbol}`), ...API],
+  ["/v1/topics", get((symbol) => `/v1/topics/ticker:${symbol}`), ...API],
   ["/v1/quotes", listed(() => "/v1/quotes"), ...LIST],
   ["/v1/symbols?query", listed(() => "/v1/symbols?query=USD"), ...LIST],
   ["/v1/symbols?names", listed((symbol) => `/v1/symbols?names=${symbol}`), ...LIST],
@@ -77,9 +78,11 @@ const DOORS = [
   ["/udf/quotes", udfQuotes, ...API],
   ["MQTT", mqttSubscribe(), ...MQTT],
   ["MQTT: trades", at((symbol) => `$trades/${symbol}`, mqttSubscribe()), ...MQTT],
+  ["MQTT: statistics", at((symbol) => `$stats/${symbol}`, mqttSubscribe()), ...MQTT],
   ["MQTT: ticker/#", mqttWildcard, "left out", "0x88"],
   ["MQTT over WebSocket", mqttSubscribe("", overWebSocket), ...MQTT],
   ["CoAP: get", coap(UDP, "GET"), ...COAP],
+  ["CoAP: trades", at((symbol) => `$trades/${symbol}`, coap(UDP, "GET")), ...COAP],
   ["CoAP: observe", coap(UDP, "OBSERVE"), ...COAP],
 ];
 
