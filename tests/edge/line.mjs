@@ -34,9 +34,14 @@ export class Line {
     for (const deliver of this.#held.splice(0)) deliver();
   }
 
+  /** Ends all connections at once. What is on its way is lost. */
+  reset() {
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
   close() {
     this.server.close();
-    for (const socket of this.#sockets) socket.destroy();
+    this.reset();
   }
 
   #accept(site) {

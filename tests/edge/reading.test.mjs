@@ -3,7 +3,6 @@ import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { test } from "node:test";
 import { isDeepStrictEqual } from "node:util";
-import { eventually } from "../clients/eventually.mjs";
 import * as doors from "../logic/doors.mjs";
 import { connect, until } from "../logic/nodes.mjs";
 import { OPERATOR_KEY, PUBLIC_KEY, finalCode, hasUplinks, joinPatiently, openLine, payloadsOf, signedToken, siteKey, startCore, startEdge } from "./nodes.mjs";
@@ -315,11 +314,8 @@ async function disconnectsUsers(t, core, edge) {
   // Only one of these nodes has the active uplink.
   for (const node of [...core, edge]) {
     const joins = [socket, poll].map((topic) => topic.joins.length);
-    // A site misses a disconnect while it changes its link, as it can on a busy machine.
-    await until(`new joins after a disconnect at ${node.name}`, async () => {
-      assert.equal(await disconnect(node, SERVER, "", { user: "bob" }), "ok");
-      return eventually(() => socket.joins.length > joins[0] && poll.joins.length > joins[1]);
-    }, [edge]);
+    assert.equal(await disconnect(node, SERVER, "", { user: "bob" }), "ok");
+    await until(`new joins after a disconnect at ${node.name}`, () => socket.joins.length > joins[0] && poll.joins.length > joins[1], [edge]);
   }
   assert.equal(other.joins.length, 1);
 }
