@@ -109,6 +109,7 @@ const DOORS = [
   ["HTTP: broadcast while publishing is open", "room", broadcast, refuses("unauthorized"), { isCareless: true }],
   ["MQTT: subscribe to a room", "room", mqttSubscribe(), needsNoJoin("0x80")],
   ["MQTT: subscribe to $state/NAME", "$state", mqttSubscribe(), needsNoJoin("0x80")],
+  ["MQTT: subscribe to $room/NAME", "$room", mqttSubscribe(), needsNoJoin("0x80")],
   ["MQTT: subscribe in a group", "room", mqttSubscribe("$share/group/"), refuses("0x80", "0x9e")],
   ["MQTT: subscribe to room/+", "room", mqttWildcard("room/+"), refuses("nothing")],
   ["MQTT: subscribe to #", "room", mqttWildcard("#"), refuses("nothing")],
