@@ -102,6 +102,8 @@ class NodeCoap extends Client {
         const topic = response.options.filter(({ name }) => name === "Location-Path").map(({ value }) => value).join("/");
         responses.add({ code: response.code, topic, payload: String(body) });
       };
+      // The end of an observation has no number. The library takes that for 0, and has no event for it if 0 counts as older.
+      responses.lastCode = () => response.code;
       if (observe) response.on("data", add);
       else add(response.payload);
     });

@@ -32,6 +32,8 @@ export class Responses {
     }
   }
 
+  lastCode() { return this.all.at(-1)?.code; }
+
   first() { return this.until((all) => all[0]); }
 
   /** Waits for so many notifications, and returns all that are there. */

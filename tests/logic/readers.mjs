@@ -74,11 +74,12 @@ const overCoap = (open) => async (t, node, who, topic) => {
   const { client, code, query } = await open(node, who);
   t.after(() => client.close());
   assert.equal(code, "2.01");
-  const { all } = await client.observe(`/ps/${levelsOf(topic)}${query && `?${query}`}`);
+  const responses = await client.observe(`/ps/${levelsOf(topic)}${query && `?${query}`}`);
+  const { all } = responses;
   assert.equal(all[0].code, "2.05", all[0].payload);
   return {
     seen: () => all.filter(({ code, payload }) => code === "2.05" && payload).map(({ payload }) => JSON.parse(payload)),
-    ending: () => all.find(({ code }) => code !== "2.05")?.code,
+    ending: () => responses.lastCode() !== "2.05" && responses.lastCode(),
   };
 };
 
