@@ -10,7 +10,9 @@ const ann = user("ann");
 const DEVICES = ["MQTT 3.1.1", "MQTT 5", "CoAP", "CoAP over TCP"];
 const TOPICS = ["trades:AAPL", "bars:AAPL:1m", "stats:AAPL", "top:movers", "state:board"];
 const numbers = (count, first = 1) => Array.from({ length: count }, (_, index) => first + index);
-const membersOf = (payload) => Object.keys(payload).toSorted();
+/** These members appear as time passes, or for a slow reader. */
+const MOMENTARY = new Set(["spread_bp", "volatility", "n"]);
+const membersOf = (payload) => Object.keys(payload).filter((name) => !MOMENTARY.has(name)).toSorted();
 const read = async (node, path) => (await request(node, ann, `/v1/topics/${path}`)).json();
 const put = (node, name, records) => until("a change", async () => (await patchState(node, SERVER, `state:${name}`, { put: records })) === "ok");
 
