@@ -78,8 +78,10 @@ impl<K: Clone + Eq + Hash> DisconnectLog<K> {
     /// Notes a disconnect that happens now. Returns whether it is new. Release 0.4.0 sends the version 0 each time.
     pub fn add(&mut self, whose: K, version: i64, uptime: Duration) -> bool {
         let version = match self.known.get(&whose) {
-            Some(known) if known.version == version && version != 0 => return false,
-            Some(known) => version.max(known.version.saturating_add(1)),
+            Some(known) if version == 0 => known.version.saturating_add(1),
+            Some(known) if known.version == version => return false,
+            // Two disconnects of one user can cross.
+            Some(known) => known.version.max(version),
             None => version,
         };
         self.insert(PastDisconnect { whose, version, age: Duration::ZERO }, uptime);
@@ -99,6 +101,19 @@ impl<K: Clone + Eq + Hash> DisconnectLog<K> {
             past: self.by_time.range((since, 0)..).map(past).collect(),
             complete_for: now.saturating_sub(since.max(self.complete_since)),
         }
+    }
+
+    /// Grows with each disconnect that this node learns of.
+    #[must_use]
+    pub fn position(&self) -> u64 {
+        self.last_number
+    }
+
+    /// The disconnects that this node has learned of after a position, with their versions. The ones from before its start are left out.
+    #[must_use]
+    pub fn after(&self, position: u64) -> Vec<(K, i64)> {
+        let later = self.by_time.range((DISCONNECTS_KEPT, 0)..).filter(|((_, number), _)| *number > position);
+        later.map(|(_, whose)| (whose.clone(), self.known[whose].version)).collect()
     }
 
     /// Takes over the disconnects of another node. Returns the ones that this node did not know.

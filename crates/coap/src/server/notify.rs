@@ -9,7 +9,7 @@ use tickwire_faults::mutated;
 use super::{
     Server,
     addresses::Trust,
-    observer::{FIRST_BLOCK_WAIT_MS, Notification, Observer, SentId, Stage},
+    observer::{FIRST_BLOCK_WAIT_MS, Live, Notification, Observer, SentId, Stage},
     record::SavedObservation,
     request::TOPIC_BYTES_MAX,
     resources::format_of,
@@ -129,7 +129,8 @@ impl Server {
                 Some((number, Ok(body))) => {
                     let observation = &observer.observations[number];
                     let is_ticker = observation.live.as_ref().is_some_and(|live| live.is_ticker);
-                    let content = Content::new(body, format_of("", is_ticker));
+                    let is_json = observation.live.as_deref().is_some_and(Live::has_first_value);
+                    let content = Content::new(body, format_of("", is_json));
                     let observation = observation.saved.clone();
                     let notification = Notification {
                         observation,

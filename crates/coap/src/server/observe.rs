@@ -120,8 +120,7 @@ impl Server {
         let observers = &self.clients[index].observers;
         let mut own = observers.iter().filter(|it| it.peer == wish.peer).flat_map(|it| &it.observations);
         let same = own.find(|it| it.saved.token == wish.saved.token && it.saved.filter == wish.saved.filter);
-        match same.map(|observation| observation.live.as_ref().is_some_and(|live| live.is_ticker || live.has_snapshot))
-        {
+        match same.map(|observation| observation.live.as_deref().is_some_and(Live::has_first_value)) {
             // The client renews its observation. Nothing that waits for it may be lost.
             Some(false) => return self.confirm_observation(index, &wish, self.retained_for(&wish), false),
             None if observers.iter().map(|it| it.observations.len()).sum::<usize>() >= OBSERVATIONS_MAX => {
@@ -265,7 +264,8 @@ impl Server {
         let is_own = |peer: Peer, saved: &SavedObservation| peer == wish.peer && saved.token == wish.saved.token;
         let Some((position, number)) = self.find_observation(index, is_own) else { return };
         let observer = &mut self.clients[index].observers[position];
-        let mut content = Content::new(first.unwrap_or_default(), format_of(wish.saved.filter.levels(), is_ticker));
+        let is_json = observer.observations[number].live.as_deref().is_some_and(Live::has_first_value);
+        let mut content = Content::new(first.unwrap_or_default(), format_of(wish.saved.filter.levels(), is_json));
         let notification = |content, number| Notification {
             observation: wish.saved.clone(),
             topic: None,

@@ -88,6 +88,13 @@ pub(super) struct Live {
     pub(super) unverified: Option<Counted>,
 }
 
+impl Live {
+    /// Such topics have only JSON.
+    pub(super) fn has_first_value(&self) -> bool {
+        self.is_ticker || self.has_snapshot
+    }
+}
+
 /// A message for an observation.
 #[derive(Debug)]
 pub(super) struct Notification {

@@ -21,8 +21,8 @@ const DATAGRAM_BYTES_MAX: usize = 16 * 1024;
 const LINKS: &str = "</login>;rt=\"tickwire.login\",</ps>;rt=\"core.ps\";obs";
 
 /// The format of the messages of a topic, if it is known.
-pub(super) fn format_of(topic: &str, is_ticker: bool) -> Option<u32> {
-    (is_ticker || topic.starts_with("user/")).then_some(JSON)
+pub(super) fn format_of(topic: &str, is_json: bool) -> Option<u32> {
+    (is_json || topic.starts_with("user/")).then_some(JSON)
 }
 
 impl Server {
@@ -184,8 +184,9 @@ impl Server {
                     server.explain(&reply, &RefusalKind::NotFound.because("the topic has no value"));
                     return Ok(());
                 };
-                let format =
-                    format_of(filter.levels(), route == Route::Gateway && filter.levels().starts_with("ticker/"));
+                let topic = filter.levels();
+                let is_json = topic.starts_with("ticker/") || (topic.starts_with('$') && body.starts_with(b"{"));
+                let format = format_of(topic, route == Route::Gateway && is_json);
                 server.send_download(&reply, &filter, Content::new(body, format))
             });
             sent.unwrap_or_else(|refusal| server.refuse(&reply, &refusal));

@@ -77,7 +77,7 @@ pub(crate) struct Disconnects {
     log: Mutex<DisconnectLog<Clients>>,
     started_at: Instant,
     new_peers: NewPeers,
-    /// For the links of sites.
+    /// For the links of sites. It is written while the log is locked, so that both agree.
     pub(crate) news: broadcast::Sender<Disconnect>,
 }
 
@@ -169,10 +169,12 @@ impl Disconnects {
         match &request {
             Disconnect::Socket(socket) => _ = self.workers.disconnect(*socket),
             Disconnect::Clients(clients, version) => {
-                if self.log.lock().add(clients.clone(), *version, self.uptime()) {
-                    self.close_here(std::slice::from_ref(clients));
+                let mut log = self.log.lock();
+                if log.add(clients.clone(), *version, self.uptime()) {
                     // The node may have no links of sites.
-                    let _ = self.news.send(request);
+                    let _ = self.news.send(request.clone());
+                    drop(log);
+                    self.close_here(std::slice::from_ref(clients));
                 }
             }
         }

@@ -37,6 +37,7 @@ pub(crate) trait Family: fmt::Debug + Send + Sync {
     }
 
     /// Whether [`open`](Self::open) works at an edge node, from copies that the family keeps there. Otherwise the core opens the topic for the site.
+    /// A merged message can then overlap the first value of a reader, so applying a change twice must be harmless.
     fn has_copies_at_sites(&self) -> bool {
         false
     }

@@ -44,20 +44,36 @@ impl Disconnects {
         self.started_at.elapsed()
     }
 
-    pub(crate) fn recent(&self, within: Duration) -> RecentDisconnects<Clients> {
+    fn recent(&self, within: Duration) -> RecentDisconnects<Clients> {
         self.log.lock().recent(within, self.uptime())
+    }
+
+    pub(crate) fn position(&self) -> u64 {
+        self.log.lock().position()
+    }
+
+    /// The news after a [position](Self::position).
+    pub(crate) fn news_after(&self, position: u64) -> Vec<Disconnect> {
+        self.log
+            .lock()
+            .after(position)
+            .into_iter()
+            .map(|(clients, version)| Disconnect::Clients(clients, version))
+            .collect()
     }
 
     /// Closes the connections that missed disconnects select, and returns these selections.
     pub(crate) fn catch_up(&self, recent: RecentDisconnects<Clients>) -> Vec<Clients> {
         let uptime = self.uptime();
-        let unknown = self.log.lock().merge(recent, uptime);
+        let mut log = self.log.lock();
+        let unknown = log.merge(recent, uptime);
         let mut missed = Vec::new();
-        for PastDisconnect { whose, version, age } in unknown {
+        for PastDisconnect { whose, version, .. } in unknown.into_iter().filter(|past| past.age < uptime) {
             // The node may have no links of sites.
             let _ = self.news.send(Disconnect::Clients(whose.clone(), version));
-            missed.extend((age < uptime).then_some(whose));
+            missed.push(whose);
         }
+        drop(log);
         if !missed.is_empty() {
             tracing::info!(disconnects = missed.len(), "applying missed disconnects");
         }

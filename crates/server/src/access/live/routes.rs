@@ -71,16 +71,26 @@ impl Routes {
         absent: Vec<Pattern>,
         trades: bool,
     ) -> Self {
-        let mut routes = Self::of(channels, families, own, absent, trades);
-        for (_, route) in &mut routes.0 {
-            let Route::Channel(index) = *route else { continue };
+        let mut routes = Vec::new();
+        // Each room is a part of the next entry. If that is a catch-all, built-in names must come before the room too.
+        let mut rooms = Vec::new();
+        for (pattern, route) in Self::of(channels, families, own, absent, trades).0 {
+            let Route::Channel(index) = route else {
+                routes.push((pattern, route));
+                continue;
+            };
             match channels[index].kind {
-                ChannelKind::Ticker | ChannelKind::State(_) | ChannelKind::Topic { .. } => {}
-                ChannelKind::Room { .. } => *route = Route::CoreRoom(index),
-                ChannelKind::Doc(_) | ChannelKind::Occupancy => *route = Route::NotAtEdge,
+                ChannelKind::Ticker | ChannelKind::State(_) | ChannelKind::Topic { .. } => {
+                    routes.push((pattern, route))
+                }
+                ChannelKind::Room { .. } => rooms.push((pattern, Route::CoreRoom(index))),
+                ChannelKind::Doc(_) | ChannelKind::Occupancy => {
+                    routes.append(&mut rooms);
+                    routes.push((pattern, Route::NotAtEdge));
+                }
             }
         }
-        routes
+        Self(routes)
     }
 
     /// `absent` has the own channels that this program lacks.
@@ -204,6 +214,15 @@ mod tests {
                 Some(expected)
             );
         }
+    }
+
+    #[test]
+    fn room_of_a_catch_all_takes_no_built_in_name_at_a_site() {
+        let entries = "channel = [{pattern = 'bars*', kind = 'room'}, {pattern = '*', kind = 'doc'}]";
+        let routes =
+            Routes::at_edge(&Config::parse("t.toml", entries).unwrap().channels, &families(), &[], Vec::new(), false);
+        let found = ["bars:A:1m", "barstool", "other"].map(|topic| routes.find(topic).unwrap());
+        assert_eq!(found, [DERIVED, Route::CoreRoom(0), Route::NotAtEdge]);
     }
 
     #[test]

@@ -245,3 +245,17 @@ async fn site_reads_only_the_rooms_that_its_key_names() {
     eventually("the site has the new rules", async || refusal("room:a").await.contains("not_at_edge")).await;
     nodes.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn retained_message_of_a_device_is_hidden_under_both_of_its_names() {
+    let nodes = Nodes::start().await;
+    let node = &nodes.core[0];
+    let message = Message::new("device/7/config".into(), FIRST.into(), "".into(), Qos::AtLeastOnce, true);
+    node.node.mqtt.hub.broker.publish(message).result().await.unwrap();
+    for (name, code) in [("device:7/config", "forbidden"), ("device/7/config", "unmatched_topic")] {
+        assert!(Door::Http.read(node, READER_KEY, name).await.err().is_some_and(|it| it.contains(code)), "{name}");
+    }
+    let mut own = Door::Http.read(node, &nodes.token("7", "*", HOUR), "device:7/config").await.unwrap();
+    assert_eq!(own.next().await, Some(Ok(format!("{{\"retained\":{FIRST}}}"))));
+    nodes.end().await;
+}

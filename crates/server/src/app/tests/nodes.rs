@@ -38,6 +38,7 @@ channel = [
   {pattern = "hall:*", kind = "room", presence = true},
   {pattern = "occupancy:*", kind = "occupancy"},
   {pattern = "plant:*", kind = "topic"},
+  {pattern = "device*", kind = "topic"},
 ]
 "#;
 

@@ -148,6 +148,9 @@ impl CoapHost {
         if is_live && (filter.has_wildcard() || filter.group().is_some()) {
             return Err(RefusalKind::BadRequest.because("observe each ticker and room by its name"));
         }
+        if Topics(&self.hub.live()).is_family_wildcard(filter) {
+            return Err(RefusalKind::NotFound.because("wildcards select no topic with $; observe each by its name"));
+        }
         Ok(permit)
     }
 

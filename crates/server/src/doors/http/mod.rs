@@ -129,7 +129,7 @@ fn routes() -> Router<Arc<HttpState>> {
         .route("/v1/bars/{*symbol}", get(bars::read))
         .route("/v1/trades/{*symbol}", get(trades::read))
         .route("/v1/stream", get(stream::follow))
-        .route("/v1/topics/{*rest}", get(topics::read).post(broadcast::publish))
+        .route("/v1/topics/{*rest}", get(topics::read).post(broadcast::publish).fallback(topics::wrong_method))
         .route("/v1/state/{*name}", get(state::read).patch(state::change))
         .route("/v1/presence/{*topic}", get(presence::read))
         .route("/v1/devices", get(devices::list))

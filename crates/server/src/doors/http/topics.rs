@@ -29,8 +29,8 @@ pub(super) async fn read(
     PathText(name): PathText,
     params: Result<Query<TopicParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
-    if uri.path().trim_end_matches('/').ends_with("/broadcast") {
-        return Err(problem::wrong_method(method, uri).await.header(header::ALLOW, HeaderValue::from_static("POST")));
+    if is_broadcast(&uri) {
+        return Err(wrong_method(method, uri).await);
     }
     let Client { principal, address } = client?;
     let invalid = |message: String| HttpProblem::bad_request("invalid_params", message);
@@ -43,6 +43,16 @@ pub(super) async fn read(
     live.pass_guard(&principal, address, name).await?;
     let reply = permit.read(&live, Form::Reply, params).await.map_err(refusal)?.first;
     Ok(json_answer(reply.unwrap_or(Bytes::from_static(b"{}"))))
+}
+
+/// Reads and broadcasts share one route, because a topic can contain slashes.
+pub(super) async fn wrong_method(method: Method, uri: Uri) -> HttpProblem {
+    let allowed = if is_broadcast(&uri) { "POST" } else { "GET,HEAD" };
+    problem::wrong_method(method, uri).await.header(header::ALLOW, HeaderValue::from_static(allowed))
+}
+
+fn is_broadcast(uri: &Uri) -> bool {
+    uri.path().trim_end_matches('/').ends_with("/broadcast")
 }
 
 pub(super) fn refusal(error: ReadError) -> HttpProblem {

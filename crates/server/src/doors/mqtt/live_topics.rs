@@ -21,6 +21,9 @@ use crate::{
 /// The pause before a topic is opened again after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
+/// The same after a refusal by the core, which only an upgrade or a reload can end.
+const REFUSED_PAUSE: Duration = Duration::from_secs(30);
+
 /// No message excludes this receiver.
 const NOBODY: OriginId = OriginId(0);
 
@@ -200,8 +203,9 @@ impl Turn<'_> {
         }
         let Some(address) = self.mqtt.socket(key).map(|socket| socket.client.address(key)) else { return };
         let queue = Arc::clone(&self.mqtt.queue);
+        let is_refused = matches!(error, ReadError::NotAtEdge { .. } | ReadError::Denied { .. });
         self.mqtt.handle.spawn(async move {
-            tokio::time::sleep(RETRY_PAUSE).await;
+            tokio::time::sleep(if is_refused { REFUSED_PAUSE } else { RETRY_PAUSE }).await;
             queue.send(address, Command::OpenAgain { slot, subscription: Box::new(subscription) });
         });
     }

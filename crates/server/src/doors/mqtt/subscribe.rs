@@ -8,7 +8,11 @@ use tickwire_broker::{Added, SubscribeRefusal, Subscribed};
 use tickwire_mqtt::{Filter, Qos, Reason, Subscribe, SubscribeOptions, has_too_many_levels, write};
 
 use super::{client::MqttClient, command::Command, live_topics::LiveSubscription, protocol::Turn};
-use crate::{reading::ReadPermit, topics::messages::route_of};
+use crate::{
+    reading::ReadPermit,
+    runtime::telemetry,
+    topics::messages::{ShownTopic, Topics, route_of},
+};
 
 /// An accepted subscription whose messages have not begun.
 pub(super) struct NewSubscription {
@@ -85,6 +89,14 @@ impl Turn<'_> {
         let is_shared = filter.group().is_some();
         if is_shared && (permit.is_some() || filter.levels().starts_with("ticker/")) {
             return Err(Reason::SharedSubscriptionsNotSupported);
+        }
+        if Topics(&self.mqtt.hub.live()).is_family_wildcard(&filter) {
+            // A refusal would break clients that have such a filter in their list.
+            telemetry::warn(
+                "empty_filter",
+                "wildcards select no topic with $; subscribe to each by its name",
+                &ShownTopic(filter.as_str()),
+            );
         }
         let route = route_of(&client.principal, &filter, permit.as_ref());
         let SubscribeOptions { qos, no_local, retain_as_published, retain_handling } = options;

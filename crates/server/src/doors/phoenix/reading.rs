@@ -19,6 +19,8 @@ use crate::{
     topics::state::refuse,
 };
 
+const UNHANDLED: &str = "unhandled event";
+
 /// Serves the topics of one route through their family.
 #[derive(Debug, Clone)]
 pub(crate) struct FamilyKind {
@@ -31,6 +33,14 @@ pub(crate) struct FamilyKind {
 struct CheckedKind {
     topics: FamilyKind,
     kind: Arc<dyn Kind>,
+}
+
+/// How a channel answers the events of its client.
+#[derive(Clone, Copy)]
+enum Events {
+    Ping,
+    /// With this reason.
+    Refused(&'static str),
 }
 
 impl FamilyKind {
@@ -61,14 +71,18 @@ impl FamilyKind {
         let params = permit.family().read_params(request.params.bytes());
         let params = params.map_err(|message| refuse("invalid_params", &message))?;
         let min_interval = params.min_interval;
-        let updates = permit.family().updates();
+        let events = match self.route {
+            Route::CoreRoom(_) => Events::Refused("not_at_edge"),
+            _ if permit.family().updates() == Updates::Quotes => Events::Ping,
+            _ => Events::Refused(UNHANDLED),
+        };
         let opening = permit.open(&self.live, Form::Reply, params, &|| {
             let handle = request.handle.clone();
             Box::new(move || handle.interrupt())
         });
         Ok(match opening {
-            Answer::Ready(opened) => joined(opened, updates, min_interval).into(),
-            Answer::Waiting(opened) => Joining::later(async move { joined(opened.await, updates, min_interval) }),
+            Answer::Ready(opened) => joined(opened, events, min_interval).into(),
+            Answer::Waiting(opened) => Joining::later(async move { joined(opened.await, events, min_interval) }),
         })
     }
 }
@@ -90,13 +104,14 @@ impl Kind for CheckedKind {
 
 fn joined(
     opened: Result<Opened, ReadError>,
-    updates: Updates,
+    events: Events,
     min_interval: Option<Duration>,
 ) -> Result<Joined, Refusal> {
     let Opened { first, floor, hold, .. } = opened.map_err(refusal)?;
-    let mut joined = match hold {
-        None if updates == Updates::Quotes => Joined::new(QuotesChannel),
-        hold => Joined::new(ReadChannel { _hold: hold }),
+    let mut joined = match events {
+        Events::Ping if hold.is_none() => Joined::new(QuotesChannel),
+        Events::Ping => Joined::new(ReadChannel { reason: UNHANDLED, _hold: hold }),
+        Events::Refused(reason) => Joined::new(ReadChannel { reason, _hold: hold }),
     };
     if let Some(reply) = first {
         joined = joined.reply(Payload::Json(reply));
@@ -129,12 +144,13 @@ fn refusal(error: ReadError) -> Refusal {
 
 /// Keeps the messages coming until the client leaves.
 struct ReadChannel {
+    reason: &'static str,
     _hold: Option<Hold>,
 }
 
 impl Channel for ReadChannel {
     fn handle(&mut self, _event: &str, _payload: &Payload, context: &mut Context<'_>) -> Flow {
-        context.reply(Status::Error, reason_payload("unhandled event"));
+        context.reply(Status::Error, reason_payload(self.reason));
         Flow::Continue
     }
 }
@@ -148,7 +164,7 @@ impl Channel for QuotesChannel {
             let timestamp = Moment::now().unix_us / 1000;
             context.push("pong", Payload::Json(format!("{{\"timestamp\":{timestamp}}}").into()));
         } else {
-            context.reply(Status::Error, reason_payload("unhandled event"));
+            context.reply(Status::Error, reason_payload(UNHANDLED));
         }
         Flow::Continue
     }

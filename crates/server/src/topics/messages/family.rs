@@ -8,8 +8,8 @@ use tickwire_broker::Broker;
 use tickwire_market::Answer;
 use tickwire_pubsub::Payload;
 
-use super::{channel::to_payload, topic_of};
-use crate::reading::{Family, Form, OpenRequest, Opened, Opening};
+use super::{channel::to_payload, rights::is_name, topic_of};
+use crate::reading::{Family, Form, OpenRequest, Opened, Opening, ReadError};
 
 /// The broker needs the families to check subscriptions, so this family gets the broker later.
 #[derive(Debug, Default)]
@@ -32,7 +32,16 @@ impl MessagesFamily {
 
 impl Family for MessagesFamily {
     fn open(&self, OpenRequest { permit, form, .. }: OpenRequest<'_>) -> Opening {
-        let first = if form == Form::Reply { self.retained(permit.name()) } else { None };
+        let name = permit.name();
+        let first = match form {
+            // `device/7` has the MQTT topic of `device:7`, but not its owner.
+            Form::Reply if !is_name(name) => {
+                let cause = "write the first slash as a colon, as in plant:7/temperature";
+                return Answer::Ready(Err(ReadError::invalid_name(name, "unmatched_topic", cause)));
+            }
+            Form::Reply => self.retained(name),
+            _ => None,
+        };
         Answer::Ready(Ok(Opened { first, ..Opened::default() }))
     }
 }

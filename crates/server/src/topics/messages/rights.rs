@@ -164,6 +164,11 @@ impl<'a> Topics<'a> {
         self.may_read(catalog, principal, &self.name_for_rights(filter.levels()).ok_or(Reason::InvalidFilter)?)
     }
 
+    /// Whether a filter has a wildcard among the names of a family, as `$trades/#`. It selects nothing.
+    pub(crate) fn is_family_wildcard(self, filter: &Filter) -> bool {
+        filter.has_wildcard() && name_of(filter.levels()).is_some_and(|name| self.0.device_route(&name).is_some())
+    }
+
     /// Subscriptions of devices cannot wait for `join`, and their messages need no subscription.
     ///
     /// # Errors

@@ -37,7 +37,7 @@ use super::{
     updates::{ToSite, Updates},
 };
 use crate::{
-    access::{disconnect::Disconnect, gate::Denied, live::Snapshot},
+    access::{gate::Denied, live::Snapshot},
     auth::{AuthError, Identity, unix_now},
     doors::edge::{
         calls::{CALLS_MAX, Calls, unanswered},
@@ -487,13 +487,14 @@ impl SiteLinks {
             return LinkEnd::Closed;
         }
         let mut disconnects = self.parts.disconnects.news.subscribe();
-        let mut all_sent_at = Instant::now();
+        let mut sent_until = self.parts.disconnects.position();
         let mut reloads = self.parts.hub.parts.live.reloads();
         let mut told = Told::default();
         let mut tick = pin!(tokio::time::sleep(Duration::ZERO));
         loop {
+            let position = self.parts.disconnects.position();
             if disconnects.is_empty() {
-                all_sent_at = Instant::now();
+                sent_until = position;
             }
             tokio::select! {
                 () = &mut tick => {}
@@ -503,7 +504,11 @@ impl SiteLinks {
                         Ok(disconnect) => link.tell(&disconnect).await,
                         Err(RecvError::Lagged(_)) => {
                             disconnects = disconnects.resubscribe();
-                            self.send_disconnects(link, std::mem::replace(&mut all_sent_at, Instant::now())).await;
+                            // The site ignores the ones that it has already.
+                            for disconnect in self.parts.disconnects.news_after(sent_until) {
+                                link.tell(&disconnect).await;
+                            }
+                            sent_until = position;
                         }
                         Err(RecvError::Closed) => return LinkEnd::Closed,
                     }
@@ -512,13 +517,6 @@ impl SiteLinks {
             }
             tick.as_mut().reset(tokio::time::Instant::now() + HEARTBEAT_INTERVAL);
             self.send_changes(link, &mut told).await;
-        }
-    }
-
-    /// The site ignores the disconnects that it has already.
-    async fn send_disconnects(&self, link: &Link, since: Instant) {
-        for past in self.parts.disconnects.recent(since.elapsed() + HEARTBEAT_INTERVAL).past {
-            link.tell(&Disconnect::Clients(past.whose, past.version)).await;
         }
     }
 

@@ -201,9 +201,9 @@ impl Session {
         let client = Arc::clone(&self.client);
         let gateway = &self.client.gateway;
         let permit = client.may_subscribe(&filter).map_err(|reason| denied(reason, filter.as_str()))?;
-        let is_live = permit.is_some();
+        let is_live = permit.is_some() || Topics(&gateway.hub.live()).is_family_wildcard(&filter);
         if (is_live || filter.levels().starts_with("ticker/")) && (filter.has_wildcard() || filter.group().is_some()) {
-            let detail = format!("{}: subscribe to each ticker and room by its name", ShownTopic(filter.as_str()));
+            let detail = format!("{}: subscribe to each such topic by its name", ShownTopic(filter.as_str()));
             return Err(Error::reported("invalid_topic", detail));
         }
         let Some(permit) = permit else {
