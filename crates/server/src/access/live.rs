@@ -24,7 +24,7 @@ use crate::{
         mount::{Mount, Transport},
         revocations::{Revocations, RightsEnd, RightsWatch},
         scripts::{GuardRefusal, Scripts, client_of},
-        topic_names::{ALL_TICKERS, DEVICE_PREFIX},
+        topic_names::{ALL_TICKERS, DEVICE_PREFIX, INTERNAL_PREFIX},
     },
     auth::{Auth, AuthError, Identity, Principal, TokenError, is_credential},
     config::{
@@ -365,10 +365,20 @@ impl Snapshot {
         self.channel_of(topic)?.guard.as_ref()
     }
 
-    /// Whether the members of a topic must join again, because it has another guard than `before`, or is closed to clients now.
+    /// Whether the members of a topic must join again, because it has another guard than `before`, or may be closed to them now.
     pub(crate) fn needs_new_join(&self, before: &Self, topic: &str) -> bool {
         let is_closed = |live: &Self| live.channel_of(topic).is_some_and(|setting| setting.rule.join == Access::Nobody);
-        self.guard_of(topic) != before.guard_of(topic) || (is_closed(self) && !is_closed(before))
+        self.guard_of(topic) != before.guard_of(topic)
+            || (is_closed(self) && !is_closed(before))
+            || self.may_have_left_site(before, topic)
+    }
+
+    /// Whether the key of this site has lost a pattern, which a topic of a family may have needed. A new join decides that.
+    fn may_have_left_site(&self, before: &Self, topic: &str) -> bool {
+        let Some((now, before)) = self.core_rules.as_ref().zip(before.core_rules.as_ref()) else { return false };
+        let name = topic.trim_start_matches(INTERNAL_PREFIX).trim_start_matches(DEVICE_PREFIX);
+        self.fixed.families.iter().any(|names| names.pattern.matches(name))
+            && before.allow.iter().any(|pattern| !now.allow.contains(pattern))
     }
 
     /// Asks the guard of a topic whether a client of the HTTP API may read it once. To the script, the client joins and leaves.

@@ -155,6 +155,7 @@ impl Catalog {
     /// The refusal names the ticker, because the reader lacks the right to that topic.
     fn check_ticker(&self, live: &Snapshot, reader: Reader<'_>, ticker: &str, name: &str) -> Result<(), ReadError> {
         match live.route_of(ticker) {
+            Some(Route::Channel(_)) if live.is_closed_to_site(ticker) => Err(ReadError::forbidden(ticker)),
             Some(route @ (Route::Channel(_) | Route::Own(_))) => self.check_right(live, route, reader, ticker),
             _ => Err(ReadError::unmatched(name)),
         }

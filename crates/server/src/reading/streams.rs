@@ -180,7 +180,7 @@ pub(crate) struct StreamSubscription {
     timer: Option<Pin<Box<Sleep>>>,
     /// The client as guards see it. `None` if guards do not check it.
     client: Option<Box<Client>>,
-    /// The topics that can get a guard, and the settings with which they were last checked.
+    /// The topics that a reload can interrupt, and the settings with which they were last checked.
     guardable: Option<Box<(Vec<Topic>, Arc<Snapshot>)>>,
     holds: Vec<Hold>,
     /// The positions of first values, while older messages of their topics may still arrive.
@@ -284,7 +284,7 @@ impl StreamSubscription {
     ) -> Result<Opened, ReadError> {
         let live = self.registry.live.load();
         let topic = permit.topic();
-        if permit.symbol().is_none() {
+        if permit.family().updates() != Updates::Quotes {
             self.guardable.get_or_insert_with(|| Box::new((Vec::new(), Arc::clone(&live)))).0.push(topic.clone());
         }
         if let Some((script, client)) = live.guard_of(topic).zip(self.client.as_deref()) {
@@ -376,7 +376,7 @@ impl StreamSubscription {
         !deliveries.is_empty()
     }
 
-    /// Whether a reload has changed the guard of a topic. The stream notices it before its next message.
+    /// Whether a reload has changed the guard of a topic, or closed it. The stream notices it before its next message.
     fn needs_new_join(&mut self) -> bool {
         let Some((topics, checked)) = self.guardable.as_deref_mut() else { return false };
         let before = std::mem::replace(checked, self.registry.live.load());

@@ -81,7 +81,7 @@ fn over_limit(exceeded: LimitExceeded) -> Refusal {
 
 fn not_followed(error: ReadError) -> Refusal {
     let kind = match error {
-        ReadError::Denied { .. } => RefusalKind::Forbidden,
+        ReadError::Denied { .. } | ReadError::NotAtEdge { .. } => RefusalKind::Forbidden,
         ReadError::Guard { ref cause, .. } if !cause.is_temporary() => RefusalKind::Forbidden,
         _ if error.wrong_name().is_some() => RefusalKind::NotFound,
         _ => RefusalKind::Busy,

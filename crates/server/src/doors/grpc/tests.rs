@@ -28,7 +28,7 @@ async fn app(expires: Option<u64>) -> (App, MarketServiceClient<Router>) {
         "listen.admin=127.0.0.1:0",
         "market.batch_max=10",
         r#"auth.key=[{"name":"publisher","secret":"publisher-key-0123456789","scopes":["publish"]}]"#,
-        r#"channel=[{"pattern":"ticker:*","kind":"ticker"},{"pattern":"room:*","kind":"room","join":"token"},{"pattern":"open:*","kind":"room"}]"#,
+        r#"channel=[{"pattern":"ticker:*","kind":"ticker"},{"pattern":"room:*","kind":"room","join":"token"},{"pattern":"doc:*","kind":"doc"}]"#,
     ];
     let sets = sets.map(str::to_owned).to_vec();
     let mut config = Config::load(Sources { sets, ..Sources::default() }).unwrap_or_else(|errors| panic!("{errors}"));
@@ -94,7 +94,7 @@ async fn refusals_have_a_code_and_name_the_invalid_field() {
         (&["nothing:here"], 0, (Code::NotFound, "unmatched_topic", None)),
         (&["ticker:no symbol"], 0, (Code::NotFound, "unknown_symbol", None)),
         (&["room:a"], 0, (Code::Unauthenticated, "unauthorized", None)),
-        (&["ticker:EURUSD", "open:a"], 0, (Code::InvalidArgument, "invalid_params", Some("topics"))),
+        (&["ticker:EURUSD", "doc:a"], 0, (Code::NotFound, "unmatched_topic", None)),
     ] {
         let (code, reason, details) = reason_of(&subscribe(&mut client, topics, max_rate_ms).await);
         let wrong = details.bad_request().map(|_| field(&details));

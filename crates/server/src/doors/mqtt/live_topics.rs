@@ -12,10 +12,10 @@ use tickwire_pubsub::OriginId;
 
 use super::{all_tickers::SymbolQueue, client::MqttClient, command::Command, encoding, protocol::Turn};
 use crate::{
-    access::{live::Route, topic_names::DEVICE_PREFIX},
+    access::topic_names::DEVICE_PREFIX,
     reading::{Form, Hold, Interrupt, Opened, ReadError, ReadParams, ReadPermit, wait_for},
     runtime::telemetry,
-    topics::messages::{GUARD_MISSING, Topics, name_of},
+    topics::messages::{GUARD_MISSING, Topics, metrics::dropped, name_of},
 };
 
 /// The pause before a topic is opened again after a failure.
@@ -245,7 +245,13 @@ impl Turn<'_> {
         if let Some(first) = first.filter(|_| subscription.wants_retained) {
             let message = Message::new(subscription.filter.levels().into(), first, Bytes::new(), Qos::AtMostOnce, true);
             let how = write::Publishing { retain: true, subscription_ids: &subscription.numbers, ..Default::default() };
-            self.worker.push(key, client.frame(write::publish(client.version, &message, how)));
+            let packet = write::publish(client.version, &message, how);
+            // MQTT-3.1.2-25
+            if packet.len() > client.packet_max {
+                dropped("packet_too_large", 1);
+            } else {
+                self.worker.push(key, client.frame(packet));
+            }
         }
         self.worker.start(key, slot, floor, None);
     }
@@ -257,16 +263,17 @@ impl Turn<'_> {
         self.worker.unsubscribe_slots(key, &slots);
     }
 
-    /// Closes the connection if it follows a topic whose guard it cannot pass.
+    /// Closes the connection if it follows a topic whose guard it cannot pass, or which its site has lost.
     pub(super) fn check_guards(&mut self, key: usize) {
         let live = self.mqtt.hub.live();
+        let catalog = Arc::clone(&self.mqtt.hub.parts.catalog);
         let Some(socket) = self.mqtt.socket(key) else { return };
-        let is_refused = |name: &str| {
-            let entry = live.device_route(name).filter(|(route, _)| !matches!(route, Route::Family(_)));
-            Topics(&live).check_guard(&socket.client.principal, entry.map_or(name, |(_, plain)| plain)).is_err()
+        let is_refused = |name: &str| match name.starts_with(DEVICE_PREFIX) {
+            true => Topics(&live).may_read(&catalog, &socket.client.principal, name).is_err(),
+            false => Topics(&live).check_guard(&socket.client.principal, name).is_err(),
         };
         let has_guards = live.channels.iter().any(|setting| setting.guard.is_some());
-        if has_guards
+        if (has_guards || live.is_edge())
             && socket.followed.filters().filter_map(|filter| name_of(filter.levels())).any(|name| is_refused(&name))
         {
             self.close(key, Reason::NotAuthorized);

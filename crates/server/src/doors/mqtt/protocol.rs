@@ -17,7 +17,10 @@ use super::{
     publish::{PendingAck, SentTopic},
     websocket,
 };
-use crate::topics::messages::{Hub, ShownTopic, metrics};
+use crate::{
+    access::revocations::RightsEnd,
+    topics::messages::{Hub, ShownTopic, metrics},
+};
 
 /// The MQTT connections of one worker.
 pub(crate) struct MqttWorker {
@@ -307,6 +310,11 @@ impl Protocol for MqttWorker {
     fn closing(&mut self, _worker: &mut Worker, key: usize, reason: CloseReason) -> Option<Bytes> {
         let socket = self.sockets.get_mut(key)?.take()?;
         let client = &socket.client;
+        if socket.end == Some(Reason::AdministrativeAction)
+            && self.hub.live().end_of(&client.principal) == Some(RightsEnd::KeyWithdrawn)
+        {
+            client.connection.discard_will();
+        }
         client.connection.close();
         if socket.followed.is_used() {
             self.tickers.unwatch(client.connection.number());

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tickwire_market::{State, Status, TICKER_PREFIX};
+use tickwire_presence::OCCUPANCY_PREFIX;
 use tickwire_pubsub::{Broadcast, Class, Payload, Role, json::append_members};
 
 /// The payload of a message that stands for `n` updates.
@@ -29,9 +30,13 @@ pub(crate) fn marked(quote: Bytes, status: Status) -> Bytes {
 }
 
 fn with_status(quote: &[u8], status: &str) -> Bytes {
-    let mut marked = Vec::with_capacity(quote.len() + 20);
-    append_members(&mut marked, quote, |out| out.extend_from_slice(format!("\"status\":\"{status}\"").as_bytes()));
-    marked.into()
+    with_member(quote, &format!("\"status\":\"{status}\""))
+}
+
+fn with_member(object: &[u8], member: &str) -> Bytes {
+    let mut longer = Vec::with_capacity(object.len() + member.len() + 1);
+    append_members(&mut longer, object, |out| out.extend_from_slice(member.as_bytes()));
+    longer.into()
 }
 
 /// The payload of a message. `None` if devices do not get it: a status without a value, and the presence of a room, would look like its messages.
@@ -49,7 +54,11 @@ pub(crate) fn content(message: &Broadcast) -> Option<Bytes> {
     };
     match message.class {
         Class::Latest(Role::Update) => Some(payload.clone()),
-        Class::Latest(_) if !message.topic.starts_with(TICKER_PREFIX) => Some(payload.clone()),
+        Class::Latest(_) if !message.topic.starts_with(TICKER_PREFIX) => match payload.strip_prefix(b"{\"state\"") {
+            // Most devices get no names of events, and in a first value `state` has the records.
+            Some(rest) if &*message.event == "status" => Some([b"{\"status\"", rest].concat().into()),
+            _ => Some(payload.clone()),
+        },
         Class::Latest(role) => {
             let Snapshot { quote, status } = serde_json::from_slice(payload).ok()?;
             let quote = quote?.get().as_bytes();
@@ -59,6 +68,11 @@ pub(crate) fn content(message: &Broadcast) -> Option<Bytes> {
             })
         }
         Class::Lossless if message.event.starts_with("presence_") => None,
+        Class::Lossless
+            if matches!(&*message.event, "occupied" | "vacated") && message.topic.starts_with(OCCUPANCY_PREFIX) =>
+        {
+            Some(with_member(payload, &format!("\"occupied\":{}", &*message.event == "occupied")))
+        }
         Class::Lossless => Some(payload.clone()),
     }
 }

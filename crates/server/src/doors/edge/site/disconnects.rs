@@ -32,8 +32,14 @@ impl Site {
             let within = unknown_for.map_or(parts.disconnects.uptime(), |time| time.min(DISCONNECTS_KEPT)) + OVERLAP;
             let recent = match self.ask(&ReadDisconnects { within }, INTERVAL).await {
                 Ok(recent) => recent,
-                // The core has version 0.4.0.
-                Err(CallError::NotUnderstood) => return,
+                Err(CallError::NotUnderstood) => {
+                    let cause = "this node of the core has version 0.4.0, and remembers none";
+                    return telemetry::warn(
+                        "disconnects_unknown",
+                        "the site may have missed disconnects of users",
+                        &cause,
+                    );
+                }
                 Err(_) => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                     continue;
