@@ -16,9 +16,12 @@ use crate::{
     reading::{Form, ReadError, Reader},
 };
 
+/// The same for all topics, so that the OpenAPI document can state it.
+const LIMIT_MAX: usize = 1_000;
+
 #[derive(Debug, Deserialize)]
 pub(super) struct TopicParams {
-    limit: Option<u64>,
+    limit: Option<usize>,
 }
 
 pub(super) async fn read(
@@ -35,11 +38,12 @@ pub(super) async fn read(
     let Client { principal, address } = client?;
     let invalid = |message: String| HttpProblem::bad_request("invalid_params", message);
     let Query(params) = params.map_err(|error| invalid(error.body_text()))?;
+    let limit = params.limit.map(|asked| super::limit(Some(asked), asked, LIMIT_MAX)).transpose()?;
     // Some programs end all paths with a slash. A topic that ends with one has it as `%2F`.
     let name = if uri.path().ends_with('/') { name.trim_end_matches('/') } else { &name };
     let live = state.live.load();
     let permit = state.streams.catalog.permit(&live, Reader::Client(&principal), name).map_err(refusal)?;
-    let params = permit.params_with(params.limit).map_err(invalid)?;
+    let params = permit.params_with(limit.map(|limit| limit as u64)).map_err(invalid)?;
     live.pass_guard(&principal, address, name).await?;
     let reply = permit.read(&live, Form::Reply, params).await.map_err(refusal)?.first;
     Ok(json_answer(reply.unwrap_or(Bytes::from_static(b"{}"))))
