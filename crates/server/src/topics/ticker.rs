@@ -87,3 +87,15 @@ pub(super) fn not_read(name: &Topic, error: LatestError) -> ReadError {
         LatestError::OwnerUnreachable => ReadError::unavailable(name, "owner_unreachable", error),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn symbol_without_a_snapshot_is_stale() {
+        let name = Topic::new("ticker:A").unwrap();
+        let opened = to_opened(Err(JoinRefusal::UnknownSymbol), Form::Stream, &name).unwrap();
+        assert_eq!((opened.first, opened.status.unwrap().state), (None, State::Stale));
+    }
+}
