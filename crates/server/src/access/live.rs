@@ -3,7 +3,7 @@
 mod core_rules;
 mod routes;
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
 use http::HeaderMap;
@@ -28,8 +28,7 @@ use crate::{
     },
     auth::{Auth, AuthError, Identity, Principal, TokenError, is_credential},
     config::{
-        Access, AnonymousRights, AuthConfig, BalanceConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig,
-        Settings, StateConfig, edge::SiteKey,
+        Access, AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, Settings, StateConfig,
     },
 };
 
@@ -81,19 +80,13 @@ impl LiveSettings {
 pub(crate) struct Snapshot {
     pub(crate) config: Config,
     pub(crate) settings: Settings,
-    /// `None` if the balance is turned off.
-    pub(crate) balance: Option<BalanceConfig>,
     pub(crate) auth: Arc<Auth>,
     /// The rights of clients without a token.
     pub(crate) anonymous: AnonymousRights,
-    /// The keys of sites, by their names.
-    pub(crate) sites: BTreeMap<String, SiteKey>,
     /// At an edge node, the rules of the core. They allow nothing until the core has sent them.
     pub(crate) core_rules: Option<Arc<Rules>>,
     /// `auth.logic`
     pub(crate) rights_script: Option<Arc<str>>,
-    /// The scripts that the guards name. They change without a reload.
-    pub(crate) scripts: Arc<Scripts>,
     pub(crate) mounts: Vec<Arc<Mount>>,
     /// All `[[channel]]` entries. [`channel_of`](Self::channel_of) finds the entry of a topic.
     pub(crate) channels: Vec<ChannelSetting>,
@@ -112,6 +105,7 @@ pub(crate) struct FixedParts {
     pub(crate) own_patterns: Vec<Pattern>,
     pub(crate) families: Vec<FamilyPattern>,
     pub(crate) revocations: Arc<Revocations>,
+    /// The scripts that the guards name. They change without a reload.
     pub(crate) scripts: Arc<Scripts>,
 }
 
@@ -174,12 +168,9 @@ impl Snapshot {
             }
         };
         Self {
-            balance: settings.balance,
             anonymous: anonymous(&config, &settings, core_rules.as_deref()),
-            sites: settings.site_keys.clone(),
             rights_script: rights_script(&settings, core_rules.as_deref()),
             core_rules,
-            scripts: Arc::clone(&fixed.scripts),
             fixed,
             config,
             settings,
@@ -256,7 +247,7 @@ impl Snapshot {
 
     /// Whether `limits.max_connection_age` applies to the sockets of the workers.
     pub(crate) fn sockets_have_max_age(&self) -> bool {
-        !self.balance.is_some_and(|balance| balance.replaces_max_age)
+        !self.settings.balance.is_some_and(|balance| balance.replaces_max_age)
     }
 
     /// The settings of a room. `None` if the topic is not a room.
@@ -344,7 +335,7 @@ impl Snapshot {
             return Ok(principal);
         };
         // Nodes without the script must not pay for the size of this future.
-        let patterns = Box::pin(self.scripts.rights(script, &principal, address)).await?;
+        let patterns = Box::pin(self.fixed.scripts.rights(script, &principal, address)).await?;
         if self.fixed.revocations.is_disconnected(&principal) {
             // The script may have read the rights that have just ended. The client tries again.
             return Err(GuardRefusal::Busy.into());
@@ -389,13 +380,13 @@ impl Snapshot {
         topic: &str,
     ) -> Result<(), GuardRefusal> {
         let Some(guard) = self.guard_of(topic).filter(|_| !principal.is_server()) else { return Ok(()) };
-        self.scripts.join(guard, client_of(principal, address), topic, Payload::empty()).await.map(drop)
+        self.fixed.scripts.join(guard, client_of(principal, address), topic, Payload::empty()).await.map(drop)
     }
 
     /// Checks the right to write to a room or a state over the APIs, which call no guard. So `auth.publish = "open"` does not reach guarded topics,
     /// or the states of scripts.
     pub(crate) fn check_server(&self, principal: &Principal, topic: &str) -> Result<(), AuthError> {
-        match (self.guard_of(topic).is_some() || self.scripts.trusts(topic)) && !principal.is_server() {
+        match (self.guard_of(topic).is_some() || self.fixed.scripts.trusts(topic)) && !principal.is_server() {
             true => Err(AuthError::Unauthorized {
                 needed: "an API key with the scope \"publish\", because a script guards or uses the topic",
             }),

@@ -72,7 +72,7 @@ impl ChannelParts {
             kind = Arc::new(TrackedKind::new(kind, self.presence.clone(), setting.gate));
         }
         if let Some(script) = &setting.guard {
-            kind = Arc::new(GuardedKind::new(kind, &family.live.scripts, script, setting));
+            kind = Arc::new(GuardedKind::new(kind, &family.live.fixed.scripts, script, setting));
         }
         if needs_check { family.check_for(kind) } else { kind }
     }
@@ -86,7 +86,7 @@ impl ChannelParts {
                 Arc::new(RoomKind { rooms: Arc::clone(rooms), rule: setting.room.clone()?, gate })
             }
             ChannelKind::State(rule) => {
-                let scripts = Arc::clone(&live.scripts);
+                let scripts = Arc::clone(&live.fixed.scripts);
                 Arc::new(StateKind { states: Arc::clone(states), rule: Arc::new(rule.clone()), gate, scripts })
             }
             ChannelKind::Doc(rule) => {

@@ -25,7 +25,7 @@ impl Node {
             broker: Arc::clone(&self.mqtt.hub.broker),
             has_devices: self.mqtt.hub.has_gateways,
             disconnects: Arc::clone(&self.disconnects),
-            scripts: Arc::clone(&self.live.load().scripts),
+            scripts: Arc::clone(&self.live.load().fixed.scripts),
             workers: self.workers.clone(),
             tasks: self.lifecycle.backend.clone(),
         };

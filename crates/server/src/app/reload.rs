@@ -188,7 +188,7 @@ impl Reloader {
         }
         let core_rules = old.core_rules.clone();
         let is_same = config.auth == old.config.auth && settings.rights_script == old.rights_script;
-        let auth = match is_same && settings.site_keys == old.sites && core_rules.is_none() {
+        let auth = match is_same && settings.site_keys == old.settings.site_keys && core_rules.is_none() {
             true => Arc::clone(&old.auth),
             false => Arc::new(live::new_auth(
                 &config,

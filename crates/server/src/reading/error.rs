@@ -4,10 +4,8 @@ use std::fmt::Display;
 
 use tickwire_pubsub::Topic;
 
-use crate::{
-    access::scripts::GuardRefusal,
-    auth::{AuthError, MissingPermission},
-};
+use super::reader::FORBIDDEN;
+use crate::{access::scripts::GuardRefusal, auth::AuthError};
 
 /// The maximum number of topics of one stream.
 pub(crate) const TOPICS_MAX: usize = 1_000;
@@ -54,7 +52,7 @@ impl ReadError {
     }
 
     pub(crate) fn forbidden(name: &str) -> Self {
-        Self::Denied { topic: shown(name), cause: AuthError::Forbidden(MissingPermission::Join) }
+        Self::Denied { topic: shown(name), cause: FORBIDDEN }
     }
 
     /// The name has the prefix of a family, but the rest is wrong.

@@ -27,15 +27,18 @@ impl Reader<'_> {
             Self::Client(client) => {
                 entry.gate.check_join(client, topic)?;
                 // No setting opens the private state of a script.
-                let is_private = matches!(entry.rule.kind, ChannelKind::State(_)) && live.scripts.hides(topic);
+                let is_private = matches!(entry.rule.kind, ChannelKind::State(_)) && live.fixed.scripts.hides(topic);
                 if is_private && !client.is_server() { Err(FORBIDDEN) } else { Ok(()) }
             }
             Self::Site(_) if entry.rule.kind == ChannelKind::Ticker => self.check_name(live, topic),
             Self::Site(site) => {
                 let is_room = matches!(entry.rule.kind, ChannelKind::Room { .. } | ChannelKind::Occupancy);
                 let is_open = entry.guard.is_none() && entry.rule.join != Access::Nobody;
-                let is_named =
-                    live.sites.get(site).is_some_and(|key| rooms_in(&key.allow).any(|room| room.matches(topic)));
+                let is_named = live
+                    .settings
+                    .site_keys
+                    .get(site)
+                    .is_some_and(|key| rooms_in(&key.allow).any(|room| room.matches(topic)));
                 if is_room && is_open && is_named { Ok(()) } else { Err(FORBIDDEN) }
             }
             Self::Server => Ok(()),
@@ -49,7 +52,9 @@ impl Reader<'_> {
             Self::Client(client) => {
                 client.may_join(topic, if live.anonymous.read { Access::Anyone } else { Access::Token })
             }
-            Self::Site(site) if live.sites.get(site).is_none_or(|key| !is_listed(&key.allow, topic)) => Err(FORBIDDEN),
+            Self::Site(site) if live.settings.site_keys.get(site).is_none_or(|key| !is_listed(&key.allow, topic)) => {
+                Err(FORBIDDEN)
+            }
             Self::Site(_) | Self::Server => Ok(()),
         }
     }

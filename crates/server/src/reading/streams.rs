@@ -288,7 +288,7 @@ impl StreamSubscription {
             self.guardable.get_or_insert_with(|| Box::new((Vec::new(), Arc::clone(&live)))).0.push(topic.clone());
         }
         if let Some((script, client)) = live.guard_of(topic).zip(self.client.as_deref()) {
-            let admitted = Box::pin(live.scripts.join(script, client.clone(), topic, Payload::empty())).await;
+            let admitted = Box::pin(live.fixed.scripts.join(script, client.clone(), topic, Payload::empty())).await;
             let admitted = admitted.map_err(|cause| ReadError::Guard { topic: topic.clone(), cause })?;
             self.holds.push(Box::new(admitted.member));
         }

@@ -108,7 +108,7 @@ impl Programs {
     pub(super) fn build(Lower { plan, runtime, market, topics, access }: &Lower<'_>) -> Result<Self, BuildError> {
         let singletons = Arc::new(Singletons::new(access.live.clone(), plan.mode.clone(), runtime.peers.clone()));
         let logic = Arc::new(Logic::new(LogicParts {
-            scripts: Arc::clone(&access.live.load().scripts),
+            scripts: Arc::clone(&access.live.load().fixed.scripts),
             tap: Arc::clone(&market.script_tap),
             hub: Arc::clone(&access.hub),
             states: Arc::clone(&topics.states),

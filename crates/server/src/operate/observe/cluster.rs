@@ -129,7 +129,7 @@ impl Observer {
     fn add_absent_sites(&self, observed: &mut Observed) {
         let linked: HashSet<_> = observed.rows.iter().filter_map(|row| row.get("site")?.as_str()).collect();
         let live = self.live.load();
-        let absent = live.sites.keys().filter(|site| !linked.contains(site.as_str()));
+        let absent = live.settings.site_keys.keys().filter(|site| !linked.contains(site.as_str()));
         let absent: Vec<_> = absent.map(|site| super::rows::row(json!({"site": site, "state": "absent"}))).collect();
         observed.rows.extend(absent);
     }

@@ -15,7 +15,7 @@ impl Observer {
         let mut out = telemetry::recorder().render();
         self.workers.lag().write_prometheus(&mut out);
         self.mode.report().write_prometheus(self.peers.local(), &mut out);
-        self.live.load().scripts.write_prometheus(&mut out);
+        self.live.load().fixed.scripts.write_prometheus(&mut out);
         self.site_links.write_prometheus(&mut out);
         out.extend(self.own.as_ref().map(|own| own.render_metrics()));
         out

@@ -98,7 +98,7 @@ pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Re
     }
     let duties = Duties::of(live, name);
     let mut warnings = Vec::new();
-    if (duties.rights || duties.topics) && !manifest.is_for_edge && !live.sites.is_empty() {
+    if (duties.rights || duties.topics) && !manifest.is_for_edge && !live.settings.site_keys.is_empty() {
         warnings.push("the script has no edge = true, so sites refuse the clients that it would check".to_owned());
     }
     let has_topic_hooks = [Hook::Join, Hook::Message, Hook::Leave].into_iter().any(|hook| manifest.has(hook));

@@ -80,7 +80,7 @@ impl Hub {
         let broker = Broker::new(BrokerParts {
             host: Arc::new(NodeHost {
                 parts: parts.clone(),
-                scripts: Arc::clone(&live.scripts),
+                scripts: Arc::clone(&live.fixed.scripts),
                 runtime: tokio::runtime::Handle::current(),
                 started_at: Instant::now(),
             }),

@@ -59,7 +59,7 @@ impl Hub {
         let history = rule.history;
         let room = room.clone();
         // Futures of several messages would overtake each other, so the task of the script publishes them.
-        live.scripts.message(guard, guarded, Caller::InTask, move |decision, _| {
+        live.fixed.scripts.message(guard, guarded, Caller::InTask, move |decision, _| {
             drop(sender.send(match decision {
                 Ok(payload) => publish(&rooms, history, &room, RoomMessage { payload, ..message }, from.origin),
                 Err(refusal) if refusal.is_temporary() => Published::Now(Err(Refusal::NodeFull)),

@@ -34,7 +34,7 @@ impl SiteLinks {
     fn links_of(&self, device: Option<&str>) -> Vec<Arc<Link>> {
         let live = self.parts.hub.live();
         let may_have = |link: &Arc<Link>| {
-            let devices = live.sites.get(&*link.site).map_or(&[][..], |key| &key.devices);
+            let devices = live.settings.site_keys.get(&*link.site).map_or(&[][..], |key| &key.devices);
             let is_alive = link.active_since.get().is_some() && !link.is_silent();
             is_alive
                 && link.hello.has_devices
@@ -81,7 +81,11 @@ impl SiteLinks {
                 for (link, list) in links.iter().zip(lists) {
                     let is_of_site = |device: &String| {
                         is_device_name(device)
-                            && live.sites.get(&*link.site).is_some_and(|key| is_listed(&key.devices, device))
+                            && live
+                                .settings
+                                .site_keys
+                                .get(&*link.site)
+                                .is_some_and(|key| is_listed(&key.devices, device))
                     };
                     answer.devices.extend(list.into_iter().flat_map(|list| list.devices).filter(is_of_site));
                 }
@@ -97,7 +101,7 @@ impl SiteLinks {
     }
 
     async fn send_command(self: Arc<Self>, device: String, command: SiteRequest, deadline: Duration) -> CommandOutcome {
-        if !self.parts.hub.live().sites.values().any(|key| is_listed(&key.devices, &device)) {
+        if !self.parts.hub.live().settings.site_keys.values().any(|key| is_listed(&key.devices, &device)) {
             return CommandOutcome::Offline;
         }
         let found = self.ask_all(SiteRequest::Find(device), NODE_GRACE).await;
@@ -163,7 +167,7 @@ impl SiteDevices for SiteLinks {
 
     fn list(self: Arc<Self>) -> BoxFuture<'static, Vec<String>> {
         Box::pin(async move {
-            if self.parts.hub.live().sites.values().all(|key| key.devices.is_empty()) {
+            if self.parts.hub.live().settings.site_keys.values().all(|key| key.devices.is_empty()) {
                 return Vec::new();
             }
             let answers = self.ask_all(SiteRequest::List, LINE_GRACE + NODE_GRACE).await;

@@ -120,7 +120,7 @@ impl Interest {
         let rule = live.channel_of(topic).map(|setting| &setting.rule);
         let is_private = match rule.filter(|rule| matches!(rule.kind, ChannelKind::State(_))) {
             _ if topic.as_str() == SCRIPTS_STATE => return Ok(Source::State),
-            Some(rule) => rule.join == Access::Nobody || live.scripts.hides(topic),
+            Some(rule) => rule.join == Access::Nobody || live.fixed.scripts.hides(topic),
             None if topic.starts_with(OWN_STATE_PREFIX) => false,
             None => return Err("unmatched_topic"),
         };

@@ -283,7 +283,7 @@ impl SiteLinks {
         }
         let denied = |error: AuthError| LinkEnd::Denied(error.into());
         match live.auth.request(headers, unix_now()).map_err(denied)?.identity() {
-            Identity::ApiKey(name) if live.sites.contains_key(&**name) => Ok(Arc::clone(name)),
+            Identity::ApiKey(name) if live.settings.site_keys.contains_key(&**name) => Ok(Arc::clone(name)),
             Identity::Anonymous => Err(denied(AuthError::Unauthorized { needed: "the API key of a site" })),
             _ => Err(LinkEnd::NoSite),
         }
@@ -522,7 +522,7 @@ impl SiteLinks {
 
     async fn send_changes(&self, link: &Link, told: &mut Told) {
         let live = self.parts.hub.live();
-        let Some(key) = live.sites.get(&*link.site) else { return };
+        let Some(key) = live.settings.site_keys.get(&*link.site) else { return };
         let is_reloaded = told.live.replace(Arc::clone(&live)).is_none_or(|before| !Arc::ptr_eq(&before, &live));
         if is_reloaded {
             let message_bytes = self.parts.hub.limits.packet_bytes;

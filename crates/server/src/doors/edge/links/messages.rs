@@ -348,7 +348,7 @@ impl SiteLinks {
         let (live, topic) = (self.parts.hub.live(), &queued.topic);
         let is_valid = is_valid_topic(topic) && !has_too_many_levels(topic) && !topic.contains('\0');
         let name = name_of(topic).filter(|name| is_valid && name.len() <= Topic::MAX_BYTES).ok_or("invalid_topic")?;
-        let key = live.sites.get(&*link.site).ok_or("forbidden")?;
+        let key = live.settings.site_keys.get(&*link.site).ok_or("forbidden")?;
         let is_own_device = match TopicOwner::of(&name) {
             Some(TopicOwner::Device(device)) => is_listed(&key.devices, device),
             Some(TopicOwner::User(_)) | None => true,

@@ -79,7 +79,7 @@ impl Peers for Site {
             return Box::pin(ready(Err(RequestError::Unreachable)));
         }
         let is_for_trades = part == Part::Market;
-        let deadline = deadline + self.line.lock().round_trip;
+        let deadline = deadline + self.round_trip();
         let call = |number| Site::send(self, FromSite::Call(Call { number, is_for_trades, body: body.clone() }));
         // A client that is ahead needs an answer from after its arrival.
         if is_for_trades {
