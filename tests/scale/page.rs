@@ -15,7 +15,7 @@ use crate::{
 const TEXT: &str = include_str!("page.md");
 const REPORT: &str = include_str!("report.in");
 
-/// Writes the page and its plots into the documentation folder, and the report beside the model.
+/// Writes the page and its plots into the documentation folder, and the report next to the model.
 pub(crate) fn write(docs: &Path, measured: &Measured, costs: &Costs, checks: &[Check], sizes: &[Forecast]) {
     let last = sizes[sizes.len() - 1];
     let changes = sizes.iter().flat_map(|size| [size.join, size.crash, size.heal]);
