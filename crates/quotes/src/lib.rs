@@ -29,7 +29,7 @@ pub use quote::{LastTrade, PublisherMark, Quote, QuoteFields, Sides, Source};
 pub use rejection::{Field, Rejection};
 pub use symbol::{Symbol, SymbolError, TICKER_PREFIX};
 pub use timestamp::{TimeUnit, parse_ts, unix_us_of};
-pub use trade::{TradeAction, TradeEffect, TradeSide, TradeTerms};
+pub use trade::{Auction, TradeAction, TradeEffect, TradeSide, TradeTerms};
 pub use trade_bar::{AcceptedPeriod, TradeBar, TradeTotals};
 
 /// Parts that `tickwire-market`, `tickwire-feeds` and `tickwire-sources` share with this crate. Other programs have no use for them.

@@ -37,6 +37,16 @@ pub enum TradeAction {
     Cancel,
 }
 
+/// The auction of which a trade is the result.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[non_exhaustive]
+pub enum Auction {
+    /// The auction that opens a session.
+    Open,
+    /// The auction that closes a session.
+    Close,
+}
+
 /// Gives an enum its names in payloads, and a parser for them.
 macro_rules! named {
     ($kind:ident, $field:literal, $expected:literal, $($variant:ident = $name:literal),+) => {
@@ -68,6 +78,7 @@ macro_rules! named {
 named!(TradeSide, "side", "buy or sell", Buy = "buy", Sell = "sell");
 named!(TradeEffect, "effect", "all, volume or none", All = "all", Volume = "volume", None = "none");
 named!(TradeAction, "action", "new, correct or cancel", New = "new", Correct = "correct", Cancel = "cancel");
+named!(Auction, "auction", "open or close", Open = "open", Close = "close");
 
 #[cold]
 fn unknown_name(field: &str, expected: &str, seen: &[u8]) -> Rejection {
@@ -86,6 +97,8 @@ pub struct TradeTerms {
     pub effect: Option<TradeEffect>,
     /// Whether the publisher may have missed the trades before this one. The bars then get a gap.
     pub follows_gap: bool,
+    /// The auction of which the trade is the result.
+    pub auction: Option<Auction>,
 }
 
 impl TradeTerms {

@@ -41,6 +41,7 @@ impl TradeTexts<'_> {
             effect: present(self.effect).map(TradeEffect::parse).transpose()?,
             action: present(self.action).map(TradeAction::parse).transpose()?.unwrap_or_default(),
             follows_gap: false,
+            auction: None,
         })
     }
 
