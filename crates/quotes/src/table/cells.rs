@@ -2,7 +2,7 @@
 
 /// The character between two cells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Delimiter {
+pub(crate) enum Delimiter {
     /// A comma, semicolon, tab or pipe.
     Byte(u8),
     /// One or more blanks.
@@ -11,7 +11,7 @@ pub(super) enum Delimiter {
 
 /// The cells of a line, without white space and quotes around them.
 #[derive(Debug, Clone)]
-pub(super) struct Cells<'a> {
+pub(crate) struct Cells<'a> {
     /// The text after the last cell. `None` at the end of the line.
     rest: Option<&'a [u8]>,
     delimiter: Delimiter,
@@ -20,14 +20,14 @@ pub(super) struct Cells<'a> {
 }
 
 impl<'a> Cells<'a> {
-    pub(super) fn new(line: &'a [u8], delimiter: Delimiter) -> Self {
+    pub(crate) fn new(line: &'a [u8], delimiter: Delimiter) -> Self {
         let line = if delimiter == Delimiter::Blanks { line.trim_ascii() } else { line };
         Self { rest: Some(line), delimiter, has_stray_quote: false }
     }
 
     /// Whether every cell that begins with a quote also ends with one. Otherwise the quote is a part of the text, or the cell continues on the
     /// next line.
-    pub(super) fn are_complete(mut self) -> bool {
+    pub(crate) fn are_complete(mut self) -> bool {
         self.by_ref().for_each(drop);
         !self.has_stray_quote
     }
@@ -86,7 +86,7 @@ impl<'a> Iterator for Cells<'a> {
 }
 
 /// The record at the start of a text: a line, or up to `lines_max` lines if a cell in quotes has line breaks.
-pub(super) fn record(text: &[u8], delimiter: Delimiter, lines_max: usize) -> &[u8] {
+pub(crate) fn record(text: &[u8], delimiter: Delimiter, lines_max: usize) -> &[u8] {
     let has_odd_quotes = |line: &[u8]| memchr::memchr_iter(b'"', line).count() % 2 == 1;
     let are_complete = |record: &[u8]| Cells::new(record, delimiter).are_complete();
     let mut ends = memchr::memchr2_iter(b'\n', b'\r', text).chain([text.len()]);

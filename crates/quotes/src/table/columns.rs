@@ -15,7 +15,7 @@ use crate::Field;
 
 /// The content of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Column {
+pub(crate) enum Column {
     /// The column is not read.
     Skipped,
     Symbol,
@@ -36,12 +36,12 @@ pub(super) enum Column {
 
 impl Column {
     /// Whether the column has a time or a part of one.
-    pub(super) const fn is_time(self) -> bool {
+    pub(crate) const fn is_time(self) -> bool {
         matches!(self, Self::Time | Self::Ts | Self::Date | Self::Clock)
     }
 
     /// Whether a row without this last cell is probably cut off.
-    pub(super) const fn is_essential(self) -> bool {
+    pub(crate) const fn is_essential(self) -> bool {
         match self {
             Self::Symbol | Self::Time | Self::Ts | Self::Date | Self::Clock => true,
             Self::Number(field) => field.is_price(),
@@ -57,15 +57,15 @@ impl Column {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Columns {
     /// Empty if there are only settings.
-    pub(super) columns: Vec<Column>,
-    pub(super) trades: Option<TradeRows>,
-    pub(super) decimals: Option<Decimals>,
-    pub(super) dates: Option<DateOrder>,
+    pub(crate) columns: Vec<Column>,
+    pub(crate) trades: Option<TradeRows>,
+    pub(crate) decimals: Option<Decimals>,
+    pub(crate) dates: Option<DateOrder>,
     /// The time zone in minutes from UTC.
-    pub(super) zone: Option<i64>,
+    pub(crate) zone: Option<i64>,
     /// The number of decimal places by which prices are too large.
-    pub(super) shift: Option<u8>,
-    pub(super) small_times: Option<SmallTime>,
+    pub(crate) shift: Option<u8>,
+    pub(crate) small_times: Option<SmallTime>,
 }
 
 /// The names that an error lists.
@@ -139,7 +139,7 @@ impl Columns {
 }
 
 /// Parses `Z`, `+02:00`, `+0200` or `+02`.
-pub(super) fn zone_minutes(zone: &str) -> Option<i64> {
+pub(crate) fn zone_minutes(zone: &str) -> Option<i64> {
     if matches!(zone, "Z" | "z" | "UTC" | "GMT") {
         return Some(0);
     }

@@ -190,7 +190,7 @@ impl Meaning {
 }
 
 /// A name without blanks, punctuation and capital letters. Units in brackets are dropped.
-pub(super) fn normalized(name: &[u8]) -> SmallVec<[u8; 32]> {
+pub(crate) fn normalized(name: &[u8]) -> SmallVec<[u8; 32]> {
     let end = name.iter().position(|byte| *byte == b'(').unwrap_or(name.len());
     let kept = |byte: &&u8| byte.is_ascii_alphanumeric() || !byte.is_ascii();
     name[..end].iter().filter(kept).map(u8::to_ascii_lowercase).collect()

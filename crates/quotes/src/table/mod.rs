@@ -12,19 +12,19 @@
 //! A layout is recognised by the names of its columns, by a shape that can mean only one thing, or by its shape and the name of its file.
 //! Prices never decide which side is the bid. `docs/files.md` lists the layouts.
 
-mod cells;
-mod columns;
-mod detect;
+pub(crate) mod cells;
+pub(crate) mod columns;
+pub(crate) mod detect;
 mod error;
-mod header;
+pub(crate) mod header;
 mod keep;
-mod numbers;
+pub(crate) mod numbers;
 mod row;
 pub(crate) mod row_ids;
-mod scale;
+pub(crate) mod scale;
 mod shape;
-mod small_times;
-mod times;
+pub(crate) mod small_times;
+pub(crate) mod times;
 mod trades;
 
 use smol_str::SmolStr;
@@ -408,7 +408,7 @@ fn is_change(trade: Option<&TradeFields>) -> bool {
 }
 
 /// Refuses tables that are too wide, before their cells cost time.
-fn check_width(lines: &[&[u8]]) -> Result<(), TableError> {
+pub(crate) fn check_width(lines: &[&[u8]]) -> Result<(), TableError> {
     let has_many_cells =
         |line: &[u8]| b"\t;|,".iter().any(|&byte| Cells::new(line, Delimiter::Byte(byte)).nth(COLUMNS_MAX).is_some());
     let is_wide = |line: &[u8]| line.len() > LINE_BYTES_MAX || (line.len() > COLUMNS_MAX && has_many_cells(line));
@@ -422,7 +422,7 @@ fn check_width(lines: &[&[u8]]) -> Result<(), TableError> {
 }
 
 /// Whether a line never has data: an empty line, a comment, a line for Excel, or a ruler.
-fn is_filler(line: &[u8]) -> bool {
+pub(crate) fn is_filler(line: &[u8]) -> bool {
     let line = line.trim_ascii();
     // A spreadsheet writes these into a cell whose formula fails.
     let errors: [&[u8]; 7] = [b"#DIV/0!", b"#N/A", b"#NAME?", b"#NULL!", b"#NUM!", b"#REF!", b"#VALUE!"];
@@ -448,7 +448,7 @@ fn is_row_count(line: &[u8]) -> bool {
 }
 
 /// The text of a cell, if it is UTF-8. A quote within quotes is written twice.
-fn text(cell: &[u8]) -> Option<SmolStr> {
+pub(crate) fn text(cell: &[u8]) -> Option<SmolStr> {
     let text = std::str::from_utf8(cell).ok()?;
     Some(if cell.contains(&b'"') { text.replace("\"\"", "\"").into() } else { SmolStr::new(text) })
 }

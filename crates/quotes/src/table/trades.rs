@@ -11,7 +11,7 @@ use crate::{
 
 /// The rows of a table that are trades.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TradeRows {
+pub(crate) enum TradeRows {
     /// Rows with a value in the column `trade`, as in all other formats.
     Marked,
     /// All rows.
@@ -24,7 +24,7 @@ pub(super) enum TradeRows {
 
 /// A column that only trades have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TradeColumn {
+pub(crate) enum TradeColumn {
     Id,
     Side,
     /// True if the seller has started the trade.
