@@ -31,35 +31,35 @@ async function describeProblem(response: Response): Promise<string> {
 
 /** All methods reject with a `CatalogError`, or with the error of `fetch` if the server cannot be reached. */
 export class CatalogReader {
-  private readonly headers: Readonly<Record<string, string>>;
+  readonly #headers: Readonly<Record<string, string>>;
 
   constructor(token: string | null) {
-    this.headers = token === null ? {} : { authorization: `Bearer ${token}` };
+    this.#headers = token === null ? {} : { authorization: `Bearer ${token}` };
   }
 
   /** The first `max` symbols by name. */
   async first(max: number): Promise<Catalog> {
-    const page = await this.read("/v1/quotes", { limit: String(max) });
+    const page = await this.#read("/v1/quotes", { limit: String(max) });
     // A page of all quotes leaves out those that the token does not allow. A search skips them, but is more work for a cluster.
     return page.truncated && page.listings.length < max ? this.search("", max) : page;
   }
 
   /** The `max` symbols that match the words in `query` best. */
   search(query: string, max: number): Promise<Catalog> {
-    return this.read("/v1/symbols", { query, limit: String(max) });
+    return this.#read("/v1/symbols", { query, limit: String(max) });
   }
 
   /** Those of these symbols that the server has. */
   async named(symbols: readonly string[]): Promise<Listing[]> {
     const parts: Promise<Catalog>[] = [];
     for (let at = 0; at < symbols.length; at += NAMES_PER_REQUEST) {
-      parts.push(this.read("/v1/symbols", { names: symbols.slice(at, at + NAMES_PER_REQUEST).join(",") }));
+      parts.push(this.#read("/v1/symbols", { names: symbols.slice(at, at + NAMES_PER_REQUEST).join(",") }));
     }
     return (await Promise.all(parts)).flatMap((part) => part.listings);
   }
 
-  private async read(path: string, params: Readonly<Record<string, string>>): Promise<Catalog> {
-    const response = await fetch(`${path}?${new URLSearchParams(params)}`, { headers: this.headers });
+  async #read(path: string, params: Readonly<Record<string, string>>): Promise<Catalog> {
+    const response = await fetch(`${path}?${new URLSearchParams(params)}`, { headers: this.#headers });
     if (!response.ok) throw new CatalogError(await describeProblem(response), response.status === 401);
     const page = parseListingPage(await response.json().catch(() => null));
     if (page === null) throw new CatalogError(`the response of ${path} is not a list of quotes`);

@@ -3,115 +3,140 @@
 import { DEFAULT_INTERVAL, readSelection, withSelection, type Selection } from "./address";
 import { INTERVALS, PRICES } from "./chart/bars";
 import type { ChartPanel, PanelButtons, PanelElements, PanelSource } from "./chart/panel";
+import type { Ticker } from "./quotes";
 import { RadioButtons } from "./radio";
 
 export interface DockElements extends PanelElements {
   readonly title: HTMLElement;
+  readonly instrument: HTMLElement;
   readonly intervals: HTMLElement;
   readonly prices: HTMLElement;
   readonly close: HTMLButtonElement;
 }
 
 export class Dock {
-  private readonly elements: DockElements;
-  private readonly source: PanelSource;
-  private readonly changed: (symbol: string | null) => void;
-  private readonly buttons: PanelButtons;
-  private panel: Promise<ChartPanel> | null = null;
-  private selection: Selection | null = null;
+  readonly #elements: DockElements;
+  readonly #source: PanelSource;
+  readonly #changed: (symbol: string | null) => void;
+  readonly #buttons: PanelButtons;
+  #panel: Promise<ChartPanel> | null = null;
+  #selection: Selection | null = null;
+  /** What the adjusted prices of the chart depend on. */
+  #adjustment: string | null = null;
 
   /** Calls `changed` when another symbol is shown, and with `null` when the chart is closed. */
   constructor(elements: DockElements, source: PanelSource, changed: (symbol: string | null) => void) {
-    this.elements = elements;
-    this.source = source;
-    this.changed = changed;
+    this.#elements = elements;
+    this.#source = source;
+    this.#changed = changed;
     const prices = { name: "price", values: PRICES, labels: { mid: "Mid", trade: "Trades" } };
-    this.buttons = {
-      intervals: new RadioButtons(elements.intervals, { name: "interval", values: INTERVALS }, (interval) => this.choose({ interval })),
-      prices: new RadioButtons(elements.prices, prices, (price) => this.choose({ price })),
+    this.#buttons = {
+      intervals: new RadioButtons(elements.intervals, { name: "interval", values: INTERVALS }, (interval) => this.#choose({ interval })),
+      prices: new RadioButtons(elements.prices, prices, (price) => this.#choose({ price })),
     };
     elements.close.addEventListener("click", () => this.close());
     addEventListener("popstate", () => this.followAddress());
   }
 
   get isOpen(): boolean {
-    return this.selection !== null;
+    return this.#selection !== null;
   }
 
   /** The symbol whose chart is open. */
   get symbol(): string | null {
-    return this.selection?.symbol ?? null;
+    return this.#selection?.symbol ?? null;
   }
 
   /** Opens the chart of a symbol with the interval and the price of the last one, and moves the focus to it. */
   open(symbol: string): void {
-    const selection = { interval: DEFAULT_INTERVAL, price: null, ...this.selection, symbol };
+    const selection = { interval: DEFAULT_INTERVAL, price: null, ...this.#selection, symbol };
     const address = withSelection(location.href, selection);
     // The browser's button "Back" closes the chart.
-    if (this.selection === null) history.pushState({ opened: true }, "", address);
+    if (this.#selection === null) history.pushState({ opened: true }, "", address);
     else history.replaceState(history.state, "", address);
-    this.show(selection);
-    this.elements.section.focus({ preventScroll: true });
+    this.#show(selection);
+    this.#elements.section.focus({ preventScroll: true });
   }
 
   close(): void {
-    if (this.selection === null) return;
+    if (this.#selection === null) return;
     const { opened } = (history.state ?? {}) as { opened?: boolean };
-    this.show(null);
+    this.#show(null);
     if (opened === true) history.back();
     else history.replaceState(null, "", withSelection(location.href, null));
   }
 
   /** Shows the chart that the address names. */
   followAddress(): void {
-    this.show(readSelection(location.search));
+    this.#show(readSelection(location.search));
   }
 
   /** Draws with the colours of the current theme. */
   recolour(): void {
-    void this.panel?.then((panel) => panel.recolour());
+    void this.#panel?.then((panel) => panel.recolour());
   }
 
-  private choose(change: Partial<Selection>): void {
-    if (this.selection === null) return;
-    const selection = { ...this.selection, ...change };
+  /** Reads and draws the candles again. */
+  reload(): void {
+    void this.#panel?.then((panel) => panel.reload());
+  }
+
+  /** Shows the instrument of a symbol, if its chart is open. */
+  describe({ symbol, instrument, stats }: Ticker): void {
+    if (symbol !== this.symbol) return;
+    const { name, exchange, currency, tickSize, splits = [] } = instrument;
+    const hasSplits = splits.length > 0;
+    const text = [name, exchange, currency, tickSize && `tick ${tickSize}`, hasSplits && "adjusted for splits"].filter(Boolean).join(" · ");
+    if (this.#elements.instrument.textContent !== text) this.#elements.instrument.textContent = text;
+    // A split can be added, or its day can begin, while the chart is open.
+    const adjustment = hasSplits ? [splits, stats.day?.date].join() : "";
+    if (adjustment !== (this.#adjustment ?? adjustment)) this.reload();
+    this.#adjustment = adjustment;
+  }
+
+  #choose(change: Partial<Selection>): void {
+    if (this.#selection === null) return;
+    const selection = { ...this.#selection, ...change };
     history.replaceState(history.state, "", withSelection(location.href, selection));
-    this.show(selection);
+    this.#show(selection);
   }
 
-  private show(selection: Selection | null): void {
-    const before = this.selection;
+  #show(selection: Selection | null): void {
+    const before = this.#selection;
     if (before?.symbol === selection?.symbol && before?.interval === selection?.interval && before?.price === selection?.price) return;
-    this.selection = selection;
-    this.elements.section.hidden = selection === null;
+    this.#selection = selection;
+    this.#elements.section.hidden = selection === null;
     document.documentElement.toggleAttribute("data-chart", selection !== null);
-    this.elements.title.textContent = selection?.symbol ?? "";
-    this.buttons.intervals.mark(selection?.interval);
+    this.#elements.title.textContent = selection?.symbol ?? "";
+    this.#buttons.intervals.mark(selection?.interval);
+    void this.#draw(selection);
+    if (before?.symbol === selection?.symbol) return;
     // The panel offers them again if the symbol has trades.
-    if (before?.symbol !== selection?.symbol) this.buttons.prices.offer([]);
-    void this.draw(selection);
-    if (before?.symbol !== selection?.symbol) this.changed(selection?.symbol ?? null);
+    this.#buttons.prices.offer([]);
+    this.#elements.instrument.textContent = "";
+    this.#adjustment = null;
+    this.#changed(selection?.symbol ?? null);
   }
 
-  private async draw(selection: Selection | null): Promise<void> {
-    if (selection === null && this.panel === null) return;
-    const { status } = this.elements;
+  async #draw(selection: Selection | null): Promise<void> {
+    if (selection === null && this.#panel === null) return;
+    const { status } = this.#elements;
     try {
-      this.panel ??= this.load();
-      const panel = await this.panel;
+      this.#panel ??= this.#load();
+      const panel = await this.#panel;
       // Another one may have been selected while the library was loading.
-      if (selection !== this.selection) return;
+      if (selection !== this.#selection) return;
       if (selection === null) panel.close();
       else await panel.show(selection);
     } catch {
-      this.panel = null;
+      this.#panel = null;
       status.hidden = false;
       status.textContent = "The chart could not be loaded. Reload the page.";
     }
   }
 
-  private async load(): Promise<ChartPanel> {
+  async #load(): Promise<ChartPanel> {
     const { ChartPanel } = await import("./chart/panel");
-    return new ChartPanel(this.elements, this.buttons, this.source);
+    return new ChartPanel(this.#elements, this.#buttons, this.#source);
   }
 }

@@ -13,10 +13,20 @@ export function formatAge(ageMs: number): string {
 }
 
 /** Formats a percentage with its sign, so that the direction does not depend on colours. */
-export function formatPercent(percent: number): string {
-  const rounded = percent.toFixed(3);
-  if (Number(rounded) === 0) return "0.000%";
-  return percent > 0 ? `+${rounded}%` : rounded.replace("-", "−") + "%";
+export function formatPercent(percent: number, places = 3): string {
+  return `${withSign(percent.toFixed(places))}%`;
+}
+
+/** Gives a decimal its sign, unless it is zero. */
+export function withSign(decimal: string): string {
+  const value = Number(decimal);
+  return (value > 0 ? "+" : value < 0 ? "−" : "") + decimal.replace("-", "");
+}
+
+/** Rounds half up, like the chart. `toFixed` alone rounds the mid price 1.081815 down. */
+export function formatPrice(price: number, places: number): string {
+  const scale = 10 ** places;
+  return (Math.round(price * scale) / scale).toFixed(places);
 }
 
 /** Formats an integer with narrow spaces between groups of three digits. */

@@ -4,21 +4,25 @@
  */
 
 import { CatalogError, CatalogReader, type Catalog } from "./catalog";
+import { bindClock } from "./clock";
 import { Dock } from "./dock";
+import { lastTrade } from "./figures";
 import { formatCount, quoteForShell } from "./format";
 import { Grid } from "./grid";
 import { isShortcut } from "./keys";
+import { arrange, TABS, type Tab } from "./lists";
 import { RateMeter } from "./meter";
-import type { Listing } from "./protocol";
+import { parseRanking, parseStats, type Listing } from "./protocol";
 import { applySnapshot, applyState, applyUpdate, tickerFromListing, withListing, type TickerChange, type Ticker } from "./quotes";
+import { RadioButtons } from "./radio";
 import { describe, EMPTY_SUMMARY, isRecovered, withReply } from "./resume";
 import { Session, type Connection, type Rate } from "./session";
 import { SignIn } from "./signin";
-import { describeStatus, isFresh, SIGNED_OUT } from "./status";
+import { describeClosed, describeStatus, isFresh, SIGNED_OUT } from "./status";
 import { bindTheme } from "./theme";
 import { browserStorage, Watchlist } from "./watchlist";
 
-/** The most rows: of the list, of a search, and of watched symbols beyond both. Together they are below the number of channels that a socket may have. */
+/** The most rows: of the list, of a search, and of watched symbols beyond both. */
 const SYMBOLS_MAX = 500;
 const RESULTS_MAX = 100;
 const WATCHED_MAX = 300;
@@ -28,6 +32,11 @@ const SEARCH_DELAY_MS = 150;
 
 /** How often to look for new symbols. */
 const CATALOG_MS = 5000;
+
+/** How often to look for symbols without a quote, which is more work for a cluster. */
+const UNQUOTED_MS = 60_000;
+
+const NO_SYMBOLS: Catalog = { listings: [], truncated: false };
 
 function find<T extends HTMLElement>(id: string, kind: new () => T): T {
   const element = document.getElementById(id);
@@ -50,7 +59,6 @@ const page = {
   lost: find("lost", HTMLElement),
   card: find("card", HTMLElement),
   grid: find("grid", HTMLElement),
-  change: find("change", HTMLElement),
   nomatch: find("nomatch", HTMLElement),
   truncated: find("truncated", HTMLElement),
   empty: find("empty", HTMLElement),
@@ -71,14 +79,31 @@ const { token } = signIn;
 const catalog = new CatalogReader(token);
 const tickers = new Map<string, Ticker>();
 const watchlist = new Watchlist(browserStorage());
-const grid = new Grid(find("rows", HTMLElement), tickers, watchlist, (symbol) => dock.open(symbol));
+const zoneOf = bindClock(find("zone", HTMLSelectElement), () => {
+  for (const symbol of tickers.keys()) grid.invalidate(symbol);
+  dock.reload();
+  showStatus();
+});
+const grid = new Grid(find("rows", HTMLElement), tickers, watchlist, { open: (symbol) => dock.open(symbol), scrolled: joinVisible, zoneOf });
+const labels = { all: "All", movers: "Movers", active: "Most active" };
+const tabs = new RadioButtons(find("tabs", HTMLElement), { name: "tab", values: TABS, labels }, showTab);
+/** The joined symbols: how to leave their statistics, and whether these have arrived. */
+const joined = new Map<string, { leave(): void; hasStats: boolean }>();
 const meter = new RateMeter();
 const totals = { received: 0, conflated: 0, lost: 0 };
 let rejoins = EMPTY_SUMMARY;
 let connection: Connection = "connecting";
 let needsToken = false;
-/** The first symbols by name. If the server has more, the filter is also a search on the server. */
-let firstSymbols: Catalog = { listings: [], truncated: false };
+/** The first symbols by name with a quote, the first without one, and the results of the search. */
+let firstSymbols = NO_SYMBOLS;
+let unquoted = NO_SYMBOLS;
+let found = NO_SYMBOLS;
+let unquotedDueMs = 0;
+/** The symbols that got their rows for a search, a ranking, the watchlist or the chart. */
+const guests = new Set<string>();
+/** The symbols of the chosen tab, and what to say if there are none. `null` for all symbols. */
+let ranking: { symbols: readonly string[]; note: string } | null = null;
+let leaveRanking: (() => void) | undefined;
 /** The number of the newest search. Answers to earlier ones are ignored. */
 let searches = 0;
 let isSearching = false;
@@ -87,6 +112,7 @@ let searchTimer: ReturnType<typeof setTimeout> | undefined;
 function store(ticker: Ticker): void {
   tickers.set(ticker.symbol, ticker);
   grid.invalidate(ticker.symbol);
+  dock.describe(ticker);
 }
 
 /** Applies a message to its symbol. Returns the number of updates in it. */
@@ -117,9 +143,11 @@ function showRejoins(): void {
 }
 
 function showStatus(): void {
-  const newestAtMs = grid.newestPriceAtMs();
-  const ageMs = newestAtMs === null ? null : performance.now() - newestAtMs;
-  const { state, label, age } = needsToken ? SIGNED_OUT : describeStatus(connection, ageMs);
+  const visible = [...joined.keys()].flatMap((symbol) => tickers.get(symbol) ?? []);
+  const times = visible.flatMap((ticker) => ticker.acceptedAtMs ?? []);
+  const ageMs = times.length === 0 ? null : performance.now() - Math.max(...times);
+  const closed = connection === "connected" ? describeClosed(visible, zoneOf) : null;
+  const { state, label, age } = needsToken ? SIGNED_OUT : (closed ?? describeStatus(connection, ageMs));
   // Screen readers announce every write.
   if (page.connection.dataset.state !== state) page.connection.textContent = label;
   page.connection.dataset.state = state;
@@ -165,6 +193,7 @@ const dock = new Dock(
   {
     section: find("chart", HTMLElement),
     title: find("chart-title", HTMLElement),
+    instrument: find("chart-instrument", HTMLElement),
     intervals: find("intervals", HTMLElement),
     prices: find("prices", HTMLElement),
     tape: find("tape", HTMLElement),
@@ -174,36 +203,64 @@ const dock = new Dock(
     newest: find("newest", HTMLButtonElement),
     status: find("chart-status", HTMLElement),
   },
-  { token, channel: (topic, params) => session.channel(topic, params) },
+  { token, catalog, zoneOf, channel: (topic, params) => session.channel(topic, params) },
   (symbol) => {
     document.title = symbol === null ? "Tickwire" : `${symbol} – Tickwire`;
     grid.markOpen(symbol);
+    const ticker = tickers.get(symbol ?? "");
+    if (ticker !== undefined) dock.describe(ticker);
     if (symbol === null) grid.focus();
   },
 );
 
 bindTheme(find("theme", HTMLButtonElement), () => dock.recolour());
 
-function list(listing: Listing, nowMs: number): void {
-  const known = tickers.get(listing.symbol);
-  if (known !== undefined) {
-    store(withListing(known, listing, nowMs));
-    return;
-  }
-  const ticker = tickerFromListing(listing, nowMs);
-  grid.add(ticker.symbol).remember(ticker, nowMs);
-  store(ticker);
-  session.add(ticker.symbol);
+function join(symbol: string): void {
+  session.add(symbol);
+  const leave = session.follow(`stats:${symbol}`, "stats", (payload) => {
+    const ticker = tickers.get(symbol);
+    joined.set(symbol, { leave, hasStats: true });
+    if (ticker !== undefined) store({ ...ticker, stats: parseStats(payload) });
+  });
+  joined.set(symbol, { leave, hasStats: false });
 }
 
-/** Removes the rows of all other symbols, and leaves their channels. */
-function keepOnly(symbols: ReadonlySet<string>): void {
-  for (const symbol of tickers.keys()) {
-    if (symbols.has(symbol)) continue;
-    session.remove(symbol);
-    grid.remove(symbol);
-    tickers.delete(symbol);
-  }
+function leave(symbol: string): void {
+  session.remove(symbol);
+  joined.get(symbol)?.leave();
+  joined.delete(symbol);
+  const ticker = tickers.get(symbol);
+  // The updates until the next join are not wanted, so it must not resume.
+  if (ticker !== undefined) store({ ...ticker, position: null });
+}
+
+/** Joins the symbols in the window, and leaves all others. Their rows follow the catalog. */
+function joinVisible(): void {
+  for (const symbol of joined.keys()) if (!grid.inWindow.has(symbol)) leave(symbol);
+  for (const symbol of grid.inWindow) if (!joined.has(symbol)) join(symbol);
+  showStatus();
+}
+
+function list(listing: Listing, nowMs: number): void {
+  const { symbol } = listing;
+  const known = tickers.get(symbol);
+  // The statistics of a channel are newer than those of a list.
+  const { stats } = known !== undefined && joined.get(symbol)?.hasStats === true ? known : listing;
+  const ticker = known === undefined ? tickerFromListing(listing, nowMs) : withListing(known, { ...listing, stats }, nowMs);
+  const row = grid.row(symbol) ?? grid.add(symbol);
+  if (ticker.quote?.time !== known?.quote?.time) row.remember(ticker, nowMs);
+  store(ticker);
+}
+
+function unlist(symbol: string): void {
+  leave(symbol);
+  grid.remove(symbol);
+  tickers.delete(symbol);
+  guests.delete(symbol);
+}
+
+function symbolsOf(listings: readonly Listing[]): string[] {
+  return listings.map(({ symbol }) => symbol);
 }
 
 function showListings(listings: readonly Listing[]): void {
@@ -215,8 +272,9 @@ function showListings(listings: readonly Listing[]): void {
   page.simulated.hidden = simulated === 0;
   page.simulated.textContent = mixed ? "partly simulated" : "simulated market";
   page.grid.dataset.mixed = String(mixed);
-  const hasDays = all.some((ticker) => ticker.day !== null);
-  page.change.title = `Change of the mid price ${hasDays ? "in the last 24 hours" : "since this page was opened"}`;
+  // Columns without any value are left out.
+  page.grid.dataset.quoted = String(all.some(({ quote }) => (quote?.bid ?? quote?.ask) !== undefined));
+  page.grid.dataset.traded = String(all.some((ticker) => (lastTrade(ticker) ?? ticker.instrument.currency) !== undefined || ticker.acceptedAtMs === null));
   const isFirst = page.card.hidden && all.length > 0;
   page.card.hidden = all.length === 0;
   page.empty.hidden = all.length > 0;
@@ -225,33 +283,63 @@ function showListings(listings: readonly Listing[]): void {
   if (isFirst) grid.revealOpen();
 }
 
-/** Shows the symbols beyond the first ones that the user wants: those that match the filter, are watched or have the chart. */
+/** Shows the symbols beyond the first ones that the user wants: those that match the filter, are ranked, are watched or have the chart. */
 async function showFurtherSymbols(): Promise<void> {
   const search = ++searches;
   const query = page.filter.value.trim();
-  const first = new Set(firstSymbols.listings.map(({ symbol }) => symbol));
-  const wanted = [dock.symbol ?? [], watchlist.all].flat().filter((symbol) => !first.has(symbol));
-  const [found, named] = await Promise.all([
-    query === "" ? null : catalog.search(query, RESULTS_MAX),
-    catalog.named(wanted.slice(0, WATCHED_MAX)),
+  const first = new Set(symbolsOf([...firstSymbols.listings, ...unquoted.listings]));
+  const wanted = [dock.symbol ?? [], ranking?.symbols ?? [], watchlist.all.filter((symbol) => !first.has(symbol)).slice(0, WATCHED_MAX)];
+  const [results, named] = await Promise.all([
+    query === "" ? NO_SYMBOLS : catalog.search(query, RESULTS_MAX),
+    catalog.named(wanted.flat().filter((symbol) => !first.has(symbol))),
   ]);
   if (search !== searches) return;
   isSearching = false;
-  const further = [...(found?.listings ?? []), ...named];
-  keepOnly(new Set([...first, ...further.map(({ symbol }) => symbol)]));
-  page.truncated.hidden = found?.truncated === false || watchlist.only;
-  page.truncated.textContent =
-    found === null ? `The first ${SYMBOLS_MAX} symbols are shown. The search finds all others.` : "More symbols match. Type more of the name.";
+  found = results;
+  const further = [...found.listings, ...named];
+  const kept = new Set([...first, ...symbolsOf(further)]);
+  // A server that has just started may not have all symbols yet. Their rows stay as long as there is room.
+  for (const symbol of tickers.size > SYMBOLS_MAX ? tickers.keys() : guests) if (!kept.has(symbol)) unlist(symbol);
+  for (const symbol of kept) if (!tickers.has(symbol)) guests.add(symbol);
   showListings(further);
+}
+
+/** Fills the list with symbols that have only an instrument or imported bars. */
+async function refreshUnquoted(): Promise<void> {
+  const room = SYMBOLS_MAX - firstSymbols.listings.length;
+  const { listings, truncated } = room > 0 ? await catalog.search("", SYMBOLS_MAX) : NO_SYMBOLS;
+  unquoted = { listings: listings.filter(({ position }) => position === null).slice(0, room), truncated };
+  unquotedDueMs = performance.now() + UNQUOTED_MS;
+  showListings(unquoted.listings);
 }
 
 async function refreshCatalog(): Promise<void> {
   firstSymbols = await catalog.first(SYMBOLS_MAX);
-  showListings(firstSymbols.listings);
-  if (firstSymbols.truncated) return showFurtherSymbols();
-  // A server that has just started may not have all symbols yet. Their rows stay as long as there is room.
-  if (tickers.size > SYMBOLS_MAX) keepOnly(new Set(firstSymbols.listings.map(({ symbol }) => symbol)));
-  page.truncated.hidden = true;
+  if (firstSymbols.listings.length > 0) showListings(firstSymbols.listings);
+  if (tickers.size === 0 || performance.now() >= unquotedDueMs) await refreshUnquoted();
+  await showFurtherSymbols();
+}
+
+function showRanking(symbols: readonly string[], note: string): void {
+  const hasNew = symbols.some((symbol) => !tickers.has(symbol) && ranking?.symbols.includes(symbol) !== true);
+  ranking = { symbols, note };
+  if (hasNew) void reporting(showFurtherSymbols());
+  applyFilter();
+}
+
+function showTab(tab: Tab): void {
+  tabs.mark(tab);
+  leaveRanking?.();
+  leaveRanking = undefined;
+  ranking = null;
+  if (tab === "all") return applyFilter();
+  showRanking([], "Loading…");
+  leaveRanking = session.follow(
+    `top:${tab}:day`,
+    tab,
+    (payload) => showRanking(parseRanking(payload), tab === "movers" ? "No symbol has moved since its previous close." : "No symbol has trades."),
+    (reason) => showRanking([], `The server refused this list: ${reason}`),
+  );
 }
 
 /** Shows why a request for symbols has failed, or removes the last reason. */
@@ -281,15 +369,28 @@ async function pollCatalog(): Promise<void> {
 
 function filterChanged(): void {
   clearTimeout(searchTimer);
-  isSearching = firstSymbols.truncated;
-  if (isSearching) searchTimer = setTimeout(() => void reporting(showFurtherSymbols()), SEARCH_DELAY_MS);
+  searches += 1;
+  found = NO_SYMBOLS;
+  isSearching = true;
+  searchTimer = setTimeout(() => void reporting(showFurtherSymbols()), SEARCH_DELAY_MS);
   applyFilter();
 }
 
+function explainNoRows(query: string): string {
+  if (ranking?.symbols.length === 0) return ranking.note;
+  if (isSearching) return "Searching…";
+  if (watchlist.only) return "No watched symbol matches. The star of a row adds it to the watchlist.";
+  return query === "" ? "Loading…" : `No symbol ${ranking === null ? "" : "of this list "}matches the search.`;
+}
+
 function applyFilter(): void {
-  page.nomatch.hidden = grid.filter(page.filter.value) > 0 || tickers.size === 0;
-  const nothing = watchlist.only ? "No watched symbol matches. The star of a row adds it to the watchlist." : "No symbol matches the search.";
-  page.nomatch.textContent = isSearching ? "Searching…" : nothing;
+  const query = page.filter.value.trim();
+  page.nomatch.hidden = grid.show(arrange(tickers, { query, found: symbolsOf(found.listings), ranked: ranking?.symbols ?? null })) > 0;
+  page.nomatch.textContent = explainNoRows(query);
+  const hasMore = query === "" ? firstSymbols.truncated || unquoted.truncated : found.truncated;
+  page.truncated.hidden = !hasMore || watchlist.only || ranking !== null;
+  page.truncated.textContent =
+    query === "" ? `The first ${SYMBOLS_MAX} symbols are shown. The search finds all others.` : "More symbols match. Type more of the name.";
   page.watched.setAttribute("aria-pressed", String(watchlist.only));
   showStatus();
 }
@@ -344,6 +445,7 @@ setInterval(() => {
   showStatus();
 }, 1000);
 
+tabs.mark("all");
 session.connect();
 dock.followAddress();
 void pollCatalog();

@@ -1,5 +1,5 @@
 /**
- * Parses the payloads of `ticker` channels and of the lists of quotes.
+ * Parses the payloads of `ticker`, `stats` and `top` channels, and of the lists of quotes.
  *
  * A parser returns `null` for invalid data and ignores unknown fields, because the server can be newer than the page.
  */
@@ -20,6 +20,8 @@ export interface Quote {
   readonly bid?: string;
   readonly ask?: string;
   readonly last?: string;
+  /** The publisher's time, in seconds since 1970. */
+  readonly time?: number;
 }
 
 export interface Update {
@@ -40,16 +42,51 @@ export interface Snapshot {
   readonly state: FeedState | null;
 }
 
-/** The last 24 hours of a symbol. */
-export interface Day {
+export interface PriceRange {
   readonly open: string;
   readonly high: string;
   readonly low: string;
-  /** Whether quotes of this time may be missing. */
-  readonly gap: boolean;
 }
 
-/** An item of `GET /v1/quotes`. */
+/** The newest trading day of a symbol. */
+export interface Day extends PriceRange {
+  readonly date: string;
+  /** Whether the prices are those of trades, and not mid prices. */
+  readonly isTraded: boolean;
+  readonly last: string;
+  readonly volume: string | undefined;
+  readonly previousClose: string | undefined;
+}
+
+/** The trading hours of a symbol with a calendar. */
+export interface Hours {
+  readonly isOpen: boolean;
+  /** When the market opens or closes next, in seconds since 1970. */
+  readonly next: number | null;
+  readonly zone: string | undefined;
+}
+
+/** The statistics of a symbol. A server that has just started may have none. */
+export interface Stats {
+  readonly day?: Day | undefined;
+  /** The last 24 hours. */
+  readonly rolling?: PriceRange | undefined;
+  /** Whether quotes may be missing. */
+  readonly gap?: boolean;
+  readonly hours?: Hours | undefined;
+}
+
+/** What the operator's file says about a symbol. */
+export interface Instrument {
+  readonly name?: string | undefined;
+  readonly exchange?: string | undefined;
+  readonly currency?: string | undefined;
+  readonly tickSize?: string | undefined;
+  /** The dates of the splits. */
+  readonly splits?: readonly string[];
+}
+
+/** An item of `GET /v1/quotes` or `GET /v1/symbols`. A symbol without a quote has no position. */
 export interface Listing {
   readonly symbol: string;
   readonly position: Position | null;
@@ -58,8 +95,8 @@ export interface Listing {
   /** The time since the owner of the symbol accepted the newest quote. */
   readonly ageMs: number | null;
   readonly simulated: boolean;
-  /** `null` if the server has no statistics, because it is older than this page or has just started. */
-  readonly day: Day | null;
+  readonly stats: Stats;
+  readonly instrument: Instrument;
 }
 
 export interface ListingPage {
@@ -76,6 +113,19 @@ function fields(value: unknown): Fields | null {
   return typeof value === "object" && value !== null && !Array.isArray(value) ? (value as Fields) : null;
 }
 
+function text(value: unknown): string | undefined {
+  return typeof value === "string" && value !== "" ? value : undefined;
+}
+
+function decimal(value: unknown): string | undefined {
+  return typeof value === "string" && isDecimal(value) ? value : undefined;
+}
+
+/** The texts that the items of a list have in one field. */
+function column(list: unknown, name: string): string[] {
+  return Array.isArray(list) ? list.flatMap((item) => text(fields(item)?.[name]) ?? []) : [];
+}
+
 function parsePosition(from: Fields): Position | null {
   const { epoch, seq } = from;
   return typeof epoch === "string" && typeof seq === "number" ? { epoch, seq } : null;
@@ -83,10 +133,10 @@ function parsePosition(from: Fields): Position | null {
 
 function parseQuote(from: Fields): Quote {
   const price = (name: "bid" | "ask" | "last"): Quote => {
-    const value = from[name];
-    return typeof value === "string" && isDecimal(value) ? { [name]: value } : {};
+    const value = decimal(from[name]);
+    return value === undefined ? {} : { [name]: value };
   };
-  return { ...price("bid"), ...price("ask"), ...price("last") };
+  return { ...price("bid"), ...price("ask"), ...price("last"), ...(typeof from.ts === "number" && { time: from.ts / 1e6 }) };
 }
 
 /** Parses a state, which is a string in a list, or part of `{state, since_us}` in an event. */
@@ -117,12 +167,46 @@ export function parseSnapshot(payload: unknown): Snapshot | null {
   };
 }
 
-function parseDay(value: unknown): Day | null {
-  const from = fields(value);
-  if (!from) return null;
-  const { open, high, low, gap } = from;
-  const prices = [open, high, low].filter((price) => typeof price === "string" && isDecimal(price));
-  return prices.length === 3 ? { open: String(open), high: String(high), low: String(low), gap: gap === true } : null;
+function parseRange(from: Fields | null): PriceRange | undefined {
+  const [open, high, low] = [from?.open, from?.high, from?.low].map(decimal);
+  return open && high && low ? { open, high, low } : undefined;
+}
+
+function parseDay(from: Fields | null): Day | undefined {
+  const range = parseRange(from);
+  const date = text(from?.date);
+  const last = decimal(from?.last);
+  if (!from || !range || !date || !last) return undefined;
+  return { ...range, date, last, isTraded: from.price === "trade", volume: decimal(from.volume), previousClose: decimal(from.previous_close) };
+}
+
+function parseHours(from: Fields | null): Hours | undefined {
+  if (typeof from?.open !== "boolean") return undefined;
+  return { isOpen: from.open, next: typeof from.next === "number" ? from.next / 1e6 : null, zone: text(from.zone) };
+}
+
+export function parseStats(payload: unknown): Stats {
+  const from = fields(payload);
+  const day = fields(from?.day);
+  const traded = fields(from?.traded);
+  return {
+    day: parseDay(day),
+    // A symbol without quotes has only the figures of its trades.
+    rolling: parseRange(from) ?? parseRange(traded),
+    gap: [from, day, traded].some((part) => part?.gap === true),
+    hours: parseHours(fields(from?.session)),
+  };
+}
+
+/** The symbols of a `top` channel: from the largest rise to the largest fall, or the most active first. */
+export function parseRanking(payload: unknown): string[] {
+  const { up, down, symbols } = fields(payload) ?? {};
+  return [...column(up ?? symbols, "symbol"), ...column(down, "symbol").reverse()];
+}
+
+function parseInstrument(value: unknown): Instrument {
+  const { name, exchange, currency, tick_size, splits } = fields(value) ?? {};
+  return { name: text(name), exchange: text(exchange), currency: text(currency), tickSize: decimal(tick_size), splits: column(splits, "date") };
 }
 
 function parseListing(item: unknown): Listing | null {
@@ -135,8 +219,8 @@ function parseListing(item: unknown): Listing | null {
     state: parseFeedState(from.status),
     ageMs: typeof from.age_us === "number" ? from.age_us / 1000 : null,
     simulated: from.source === "simulated",
-    // A symbol without quotes has only the figures of its trades.
-    day: parseDay(from.stats) ?? parseDay(fields(from.stats)?.traded),
+    stats: parseStats(from.stats),
+    instrument: parseInstrument(from.instrument),
   };
 }
 
@@ -144,7 +228,7 @@ export function parseListingPage(body: unknown): ListingPage | null {
   const from = fields(body);
   if (!from || !Array.isArray(from.quotes)) return null;
   return {
-    quotes: from.quotes.map(parseListing).filter((listing) => listing !== null),
+    quotes: [from.quotes, from.unquoted].flat().map(parseListing).filter((listing) => listing !== null),
     next: typeof from.next === "string" ? from.next : null,
     more: from.more === true,
   };

@@ -5,7 +5,7 @@
  * step is larger than `n`, updates were lost. The page counts both.
  */
 
-import type { Day, FeedState, Listing, Position, Quote, Snapshot, Update } from "./protocol";
+import type { FeedState, Instrument, Listing, Position, Quote, Snapshot, Stats, Update } from "./protocol";
 
 export interface Ticker {
   readonly symbol: string;
@@ -20,8 +20,8 @@ export interface Ticker {
   readonly acceptedAtMs: number | null;
   /** The first mid price that this page received. */
   readonly firstMid: number | null;
-  /** The last 24 hours, as the server counts them. */
-  readonly day: Day | null;
+  readonly stats: Stats;
+  readonly instrument: Instrument;
   readonly simulated: boolean;
 }
 
@@ -52,26 +52,9 @@ export function middle(quote: Quote | null): number | null {
   return only === undefined ? null : Number(only);
 }
 
-/**
- * The change to the current mid price in percent: from the price 24 hours ago, or from the first price that this page
- * received if the server has no statistics.
- */
-export function changePercent(ticker: Ticker): number | null {
-  const mid = middle(ticker.quote);
-  const before = ticker.day === null ? ticker.firstMid : Number(ticker.day.open);
-  if (mid === null || before === null || before === 0) return null;
-  return (mid / before - 1) * 100;
-}
-
-/** Explains the change of a ticker. */
-export function explainChange({ day }: Ticker): string {
-  if (day === null) return "Since this page was opened";
-  const range = `Last 24 hours: open ${day.open}, high ${day.high}, low ${day.low}`;
-  return day.gap ? `${range}. Some quotes may be missing` : range;
-}
-
-/** The state to show. A price that the server no longer has is shown as stale. */
+/** The state to show. A closed market explains why no prices arrive. A price that the server no longer has is shown as stale. */
 export function shownState(ticker: Ticker): FeedState {
+  if (ticker.stats.hours?.isOpen === false) return "closed";
   return ticker.orphaned ? "stale" : ticker.state;
 }
 
@@ -91,15 +74,19 @@ export function tickerFromListing(listing: Listing, nowMs: number): Ticker {
     acceptedAtMs: listing.ageMs === null ? null : nowMs - listing.ageMs,
     firstMid: middle(listing.quote),
     simulated: listing.simulated,
-    day: listing.day,
+    stats: listing.stats,
+    instrument: listing.instrument,
   };
 }
 
-/** Updates the values that channels do not send: the source, the last 24 hours, and the exact age of the current quote. */
+/** Updates the values that a `ticker` channel does not send. A ticker that is not joined takes the quote too. */
 export function withListing(ticker: Ticker, listing: Listing, nowMs: number): Ticker {
+  if (ticker.position === null && listing.position !== null) {
+    return { ...tickerFromListing(listing, nowMs), firstMid: ticker.firstMid ?? middle(listing.quote) };
+  }
   const same = ticker.position?.epoch === listing.position?.epoch && ticker.position?.seq === listing.position?.seq;
   const acceptedAtMs = same && listing.ageMs !== null ? nowMs - listing.ageMs : ticker.acceptedAtMs;
-  return { ...ticker, acceptedAtMs, simulated: listing.simulated, day: listing.day };
+  return { ...ticker, acceptedAtMs, simulated: listing.simulated, stats: listing.stats, instrument: listing.instrument };
 }
 
 export function applyUpdate(ticker: Ticker, update: Update, nowMs: number): TickerChange {

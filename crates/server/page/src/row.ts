@@ -1,11 +1,14 @@
 /** One row of the grid. It creates its cells once, and then writes only changed values. */
 
-import { compare, shownScale, subtract, withScale } from "./decimal";
-import { formatAge, formatPercent } from "./format";
-import { changePercent, explainChange, middle, shownState, type Ticker } from "./quotes";
+import type { ZoneOf } from "./clock";
+import { compare, isDecimal, shownScale, subtract, withScale } from "./decimal";
+import { changeOf, lastMid, lastTrade } from "./figures";
+import { formatAge, formatPercent, formatPrice, formatVolume, withSign } from "./format";
+import { middle, shownState, type Ticker } from "./quotes";
 import { History, Sparkline } from "./sparkline";
+import { describeOpening } from "./status";
 
-type Side = "bid" | "ask";
+type Side = "bid" | "ask" | "last";
 
 /** How long a changed price is highlighted. */
 const HIGHLIGHT_MS = 280;
@@ -15,6 +18,8 @@ const DRAW_MS = 200;
 
 /** Prices with more characters get a smaller font on narrow screens. */
 const LONG_PRICE = 10;
+
+const MID_DIGITS = 10;
 
 const UNKNOWN = "–";
 
@@ -32,45 +37,57 @@ function write(element: HTMLElement, text: string): void {
   if (element.textContent !== text) element.textContent = text;
 }
 
+/** Writes the tooltip, or the small text beside a value. */
+function annotate(element: HTMLElement, attribute: "title" | "data-note", text = ""): void {
+  if (text === "") element.removeAttribute(attribute);
+  else if (element.getAttribute(attribute) !== text) element.setAttribute(attribute, text);
+}
+
 export class Row {
   readonly element = document.createElement("div");
   readonly symbol: string;
-  private readonly star = document.createElement("button");
-  private readonly mark = document.createElement("span");
-  private readonly cells = {
+  readonly #star = document.createElement("button");
+  readonly #mark = document.createElement("span");
+  readonly #fullName = document.createElement("bdi");
+  readonly #zoneOf: ZoneOf;
+  readonly #cells = {
+    last: cell("last"),
+    volume: cell("volume"),
     bid: cell("bid"),
     ask: cell("ask"),
     spread: cell("spread"),
     change: cell("change"),
-    age: cell("age"),
+    time: cell("time"),
   };
-  private readonly sparkline = new Sparkline();
-  private readonly history = new History();
-  private shown: Partial<Record<Side, string>> = {};
+  readonly #sparkline = new Sparkline();
+  readonly #history = new History();
+  #shown: Partial<Record<Side, string>> = {};
   /** When the highlight of a changed price ends. */
-  private readonly highlightedUntilMs = new Map<Side, number>();
+  readonly #highlightedUntilMs = new Map<Side, number>();
   /**
    * The largest number of decimal places in the prices of this symbol, without zeros at the end. All prices are shown
-   * with it, because some exchanges always send eight places.
+   * with it, because some exchanges always send eight places. A tick size replaces it.
    */
-  private priceScale = 0;
-  private refusal: string | null = null;
-  private drawnAtMs = Number.NEGATIVE_INFINITY;
-  private lineOutdated = false;
+  #priceScale = 0;
+  #refusal: string | null = null;
+  #drawnAtMs = Number.NEGATIVE_INFINITY;
+  #lineOutdated = false;
 
-  constructor(symbol: string) {
+  constructor(symbol: string, zoneOf: ZoneOf) {
+    this.#zoneOf = zoneOf;
     this.symbol = symbol;
-    const { element, cells } = this;
+    const element = this.element;
+    const cells = this.#cells;
     element.className = "row";
     element.tabIndex = -1;
     element.dataset.testid = `row-${symbol}`;
     element.dataset.symbol = symbol;
     element.setAttribute("role", "row");
 
-    this.star.type = "button";
-    this.star.className = "star";
-    this.star.tabIndex = -1;
-    this.star.setAttribute("aria-label", `Watch ${symbol}`);
+    this.#star.type = "button";
+    this.#star.className = "star";
+    this.#star.tabIndex = -1;
+    this.#star.setAttribute("aria-label", `Watch ${symbol}`);
     const name = document.createElement("button");
     name.type = "button";
     name.className = "name";
@@ -81,33 +98,34 @@ export class Row {
     simulated.className = "tag sim";
     simulated.textContent = "sim";
     simulated.title = "This price is simulated";
-    this.mark.className = "tag mark";
+    this.#mark.className = "tag mark";
     const head = cell("symbol", "rowheader");
-    head.append(this.star, name, simulated, this.mark);
+    this.#fullName.className = "full-name";
+    head.append(this.#star, name, simulated, this.#mark, this.#fullName);
 
     const trend = cell("trend");
     trend.setAttribute("aria-label", "recent prices");
-    trend.append(this.sparkline.element);
-    element.append(head, cells.bid, cells.ask, cells.spread, cells.change, trend, cells.age);
+    trend.append(this.#sparkline.element);
+    element.append(head, cells.last, cells.bid, cells.ask, cells.spread, cells.change, cells.volume, trend, cells.time);
   }
 
   /** Adds a price to the line. This also works in a hidden tab, where no frames are painted. */
   remember(ticker: Ticker, nowMs: number): void {
     const mid = middle(ticker.quote);
     if (mid === null) return;
-    this.history.add(mid, nowMs);
-    this.lineOutdated = true;
+    this.#history.add(mid, nowMs);
+    this.#lineOutdated = true;
   }
 
   /** Sets the reason why the server refused the symbol, or `null`. */
   refuse(reason: string | null): void {
-    this.refusal = reason;
+    this.#refusal = reason;
   }
 
   /** Shows whether the user watches the symbol. */
   showWatched(watched: boolean): void {
-    this.star.setAttribute("aria-pressed", String(watched));
-    this.star.title = watched ? "Remove from the watchlist" : "Add to the watchlist";
+    this.#star.setAttribute("aria-pressed", String(watched));
+    this.#star.title = watched ? "Remove from the watchlist" : "Add to the watchlist";
   }
 
   /** Shows whether the chart of the symbol is open. */
@@ -117,93 +135,132 @@ export class Row {
   }
 
   paint(ticker: Ticker, nowMs: number): void {
-    const { quote, position } = ticker;
+    const { position, stats, instrument } = ticker;
     const state = shownState(ticker);
-    // Without bid and ask, the last price takes their place.
-    const last = quote?.bid === undefined && quote?.ask === undefined ? quote?.last : undefined;
-    for (const price of [quote?.bid, quote?.ask, last]) {
-      if (price !== undefined) this.priceScale = Math.max(this.priceScale, shownScale(price));
-    }
-    this.paintPrice("bid", quote?.bid, nowMs, last === undefined ? UNKNOWN : "last");
-    this.paintPrice("ask", quote?.ask ?? last, nowMs, UNKNOWN);
-    this.cells.bid.classList.toggle("label", last !== undefined);
-    this.paintSpread(quote?.bid, quote?.ask);
-    this.paintChange(changePercent(ticker), explainChange(ticker));
-    if (nowMs - this.drawnAtMs >= DRAW_MS) this.draw(nowMs);
+    const volume = stats.day?.volume;
+    write(this.#fullName, instrument.name ?? "");
+    annotate(this.#fullName, "title", instrument.name);
+    this.#paintPrices(ticker, nowMs);
+    this.#paintChange(ticker);
+    write(this.#cells.volume, volume === undefined ? "" : formatVolume(Number(volume)));
+    annotate(this.#cells.volume, "title", volume);
+    if (nowMs - this.#drawnAtMs >= DRAW_MS) this.#draw(nowMs);
     this.element.dataset.state = state;
     this.element.dataset.simulated = String(ticker.simulated);
     if (position !== null) this.element.dataset.seq = String(position.seq);
-    write(this.mark, this.refusal ?? (state === "ok" ? "" : state));
+    write(this.#mark, this.#refusal ?? (state === "ok" ? "" : state));
+    annotate(this.#mark, "title", state === "stale" ? "No prices arrive" : state === "closed" ? describeOpening(stats, this.#zoneOf) : "");
     this.paintAge(ticker, nowMs);
   }
 
   /** Repaints the values that change without an update: the age, and the line if it was not drawn in the last frame. */
   paintAge(ticker: Ticker, nowMs: number): void {
-    const { acceptedAtMs } = ticker;
-    write(this.cells.age, acceptedAtMs === null ? UNKNOWN : formatAge(nowMs - acceptedAtMs));
-    if (this.lineOutdated && nowMs - this.drawnAtMs >= DRAW_MS) this.draw(nowMs);
+    const { acceptedAtMs, quote, stats } = ticker;
+    const zone = this.#zoneOf(stats);
+    const time = quote?.time;
+    const date = time === undefined ? "" : zone.date(time);
+    const age = acceptedAtMs !== null && shownState(ticker) === "stale" ? `${formatAge(nowMs - acceptedAtMs)} ago` : "";
+    write(this.#cells.time, time === undefined ? (stats.day?.date ?? UNKNOWN) : zone.clock(time));
+    annotate(this.#cells.time, "data-note", date === zone.date(Date.now() / 1000) ? age : date);
+    annotate(this.#cells.time, "title", time === undefined ? "" : zone.describe(time));
+    if (this.#lineOutdated && nowMs - this.#drawnAtMs >= DRAW_MS) this.#draw(nowMs);
   }
 
   /** Ends the highlights whose time is over. Returns whether others remain. */
   endHighlights(nowMs: number): boolean {
-    for (const [side, untilMs] of this.highlightedUntilMs) {
+    for (const [side, untilMs] of this.#highlightedUntilMs) {
       if (nowMs < untilMs) continue;
-      delete this.cells[side].dataset.highlight;
-      this.highlightedUntilMs.delete(side);
+      delete this.#cells[side].dataset.highlight;
+      this.#highlightedUntilMs.delete(side);
     }
-    return this.highlightedUntilMs.size > 0;
+    return this.#highlightedUntilMs.size > 0;
   }
 
-  private draw(nowMs: number): void {
-    this.sparkline.draw(this.history);
-    this.drawnAtMs = nowMs;
-    this.lineOutdated = false;
+  #draw(nowMs: number): void {
+    this.#sparkline.draw(this.#history);
+    this.#drawnAtMs = nowMs;
+    this.#lineOutdated = false;
   }
 
-  private paintPrice(side: Side, price: string | undefined, nowMs: number, instead: string): void {
-    const before = this.shown[side];
-    const element = this.cells[side];
-    const text = price === undefined ? instead : withScale(price, this.priceScale);
+  #paintPrices(ticker: Ticker, nowMs: number): void {
+    const { bid, ask } = ticker.quote ?? {};
+    const { tickSize, currency } = ticker.instrument;
+    const traded = lastTrade(ticker);
+    const prices = [bid, ask, traded ?? bid ?? ticker.stats.day?.last].filter((price) => price !== undefined);
+    this.#priceScale = tickSize === undefined ? Math.max(this.#priceScale, ...prices.map(shownScale)) : shownScale(tickSize);
+    const last = traded ?? this.#roundMid(lastMid(ticker), prices);
+    this.#paintPrice("bid", bid, nowMs);
+    this.#paintPrice("ask", ask, nowMs);
+    this.#paintPrice("last", last, nowMs);
+    this.#paintSpread(bid, ask);
+    annotate(this.#cells.last, "data-note", currency);
+    annotate(this.#cells.last, "title", last === traded ? "" : "Mid price");
+    this.element.dataset.quoted = String((bid ?? ask) !== undefined);
+  }
+
+  /** A mid price with the digits of the prices that it is made of. */
+  #roundMid(mid: number | null, prices: readonly string[]): string | undefined {
+    if (mid === null) return undefined;
+    const places = Math.max(this.#priceScale, ...prices.map(shownScale));
+    // Prices with floating-point noise have no known digits.
+    const rounded = places === 0 ? String(Number(mid.toPrecision(MID_DIGITS))) : formatPrice(mid, places);
+    return isDecimal(rounded) ? rounded : undefined;
+  }
+
+  #paintPrice(side: Side, price: string | undefined, nowMs: number): void {
+    const before = this.#shown[side];
+    const element = this.#cells[side];
+    const text = price === undefined ? UNKNOWN : withScale(price, this.#priceScale);
     write(element, text);
     if (price === before && price !== undefined) return;
     element.classList.toggle("long", text.length > LONG_PRICE);
     if (price === undefined) {
-      delete this.shown[side];
+      delete this.#shown[side];
       delete element.dataset.direction;
       return;
     }
-    this.shown[side] = price;
+    this.#shown[side] = price;
     const order = before === undefined ? 0 : compare(price, before);
-    if (order !== 0) this.highlight(side, order > 0 ? "up" : "down", nowMs);
+    if (order !== 0) this.#highlight(side, order > 0 ? "up" : "down", nowMs);
   }
 
   /** Highlights a changed price. It does not fade out, because a frame for each step would double the work of the page. */
-  private highlight(side: Side, direction: "up" | "down", nowMs: number): void {
-    const element = this.cells[side];
+  #highlight(side: Side, direction: "up" | "down", nowMs: number): void {
+    const element = this.#cells[side];
     // The arrow stays.
     element.dataset.direction = direction;
     if (reducedMotion.matches) return;
     element.dataset.highlight = direction;
-    this.highlightedUntilMs.set(side, nowMs + HIGHLIGHT_MS);
+    this.#highlightedUntilMs.set(side, nowMs + HIGHLIGHT_MS);
   }
 
-  private paintSpread(bid: string | undefined, ask: string | undefined): void {
-    const { spread } = this.cells;
+  #paintSpread(bid: string | undefined, ask: string | undefined): void {
+    const { spread } = this.#cells;
     if (bid === undefined || ask === undefined) {
       write(spread, UNKNOWN);
       return;
     }
-    const difference = withScale(subtract(ask, bid), this.priceScale);
+    const difference = withScale(subtract(ask, bid), this.#priceScale);
     write(spread, difference);
     spread.classList.toggle("crossed", difference.startsWith("-"));
     spread.title = difference.startsWith("-") ? "Crossed: the bid is above the ask" : "";
   }
 
-  private paintChange(percent: number | null, explanation: string): void {
-    const { change } = this.cells;
-    if (change.title !== explanation) change.title = explanation;
-    write(change, percent === null ? UNKNOWN : formatPercent(percent));
-    const shown = percent === null ? 0 : Number(percent.toFixed(3));
+  /** A close that was adjusted for a split can have many more digits than the prices. */
+  #roundAmount(amount: string): string {
+    return Number(amount).toFixed(Math.max(this.#priceScale, Math.min(shownScale(amount), 2), shownScale(this.#shown.last ?? "0")));
+  }
+
+  #paintChange(ticker: Ticker): void {
+    const { change } = this.#cells;
+    const { percent, amount, explanation } = changeOf(ticker);
+    // Exchanges show the amount and two places. Currencies move too little for that.
+    const isListed = amount !== undefined && (ticker.stats.hours ?? ticker.instrument.name) !== undefined;
+    const places = isListed ? 2 : 3;
+    annotate(change, "title", explanation);
+    annotate(change, "data-note", isListed ? withSign(this.#roundAmount(amount)) : "");
+    write(change, percent === null ? UNKNOWN : formatPercent(percent, places));
+    const shown = percent === null ? 0 : Number(percent.toFixed(places));
     const trend = shown > 0 ? "up" : shown < 0 ? "down" : "flat";
     if (change.dataset.direction !== trend) {
       change.dataset.direction = trend;

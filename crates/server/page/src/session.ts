@@ -54,106 +54,132 @@ function reconnectDelayMs(tries: number): number {
   return delay / 2 + (Math.random() * delay) / 2;
 }
 
+type Refusal = { reason?: unknown } | undefined;
+
+function reasonOf(reply: Refusal): string {
+  return String(reply?.reason ?? "refused");
+}
+
 export class Session {
-  private readonly socket: Socket;
-  private readonly channels = new Map<string, Channel>();
-  private readonly events: SessionEvents;
-  private rate: Rate;
-  private wasConnected = false;
-  private dropping = false;
+  readonly #socket: Socket;
+  readonly #channels = new Map<string, Channel>();
+  readonly #events: SessionEvents;
+  #rate: Rate;
+  #wasConnected = false;
+  #dropping = false;
 
   constructor(options: SessionOptions, events: SessionEvents) {
-    this.events = events;
-    this.rate = options.rate;
-    this.socket = new Socket(options.endpoint, {
-      reconnectAfterMs: (tries) => (this.dropping && tries === 1 ? DISCONNECT_PAUSE_MS : reconnectDelayMs(tries)),
+    this.#events = events;
+    this.#rate = options.rate;
+    this.#socket = new Socket(options.endpoint, {
+      reconnectAfterMs: (tries) => (this.#dropping && tries === 1 ? DISCONNECT_PAUSE_MS : reconnectDelayMs(tries)),
       // A parameter would be part of the URL, and so appear in the logs of proxies.
       ...(options.token === null ? {} : { authToken: options.token }),
       ...(options.transport === undefined ? {} : { transport: options.transport }),
     });
-    this.socket.onOpen(() => this.opened());
-    this.socket.onClose(() => this.closed());
-    this.socket.onError(() => this.closed());
+    this.#socket.onOpen(() => this.#opened());
+    this.#socket.onClose(() => this.#closed());
+    this.#socket.onError(() => this.#closed());
   }
 
   connect(): void {
     this.report();
-    this.socket.connect();
+    this.#socket.connect();
   }
 
   /** Reports the state again, for example when the browser goes online or offline. */
   report(): void {
-    this.events.connection(this.state());
+    this.#events.connection(this.#state());
   }
 
   add(symbol: string): void {
-    if (!this.channels.has(symbol)) this.join(symbol);
+    if (!this.#channels.has(symbol)) this.#join(symbol);
   }
 
   remove(symbol: string): void {
-    this.channels.get(symbol)?.leave();
-    this.channels.delete(symbol);
+    this.#channels.get(symbol)?.leave();
+    this.#channels.delete(symbol);
   }
 
   /** A channel for another topic. The caller joins and leaves it. */
   channel(topic: string, params: object): Channel {
-    return this.socket.channel(topic, params);
+    return this.#socket.channel(topic, params);
+  }
+
+  /** Follows a topic whose reply and whose `event` have its whole value, until the returned function is called. */
+  follow(topic: string, event: string, changed: (value: unknown) => void, refused?: (reason: string) => void): () => void {
+    const channel = this.#socket.channel(topic);
+    let hasEnded = false;
+    const receive = (value: unknown): void => {
+      if (!hasEnded) changed(value);
+    };
+    channel.on(event, receive);
+    channel
+      .join()
+      .receive("ok", receive)
+      .receive("error", (reply: Refusal) => {
+        if (!hasEnded) refused?.(reasonOf(reply));
+      });
+    return () => {
+      hasEnded = true;
+      channel.leave();
+    };
   }
 
   /** Leaves and joins all channels, because `max_rate` is a parameter of a join. */
   setRate(rate: Rate): void {
-    if (rate === this.rate) return;
-    this.rate = rate;
-    this.events.interrupted();
-    for (const [symbol, channel] of this.channels) {
+    if (rate === this.#rate) return;
+    this.#rate = rate;
+    this.#events.interrupted();
+    for (const [symbol, channel] of this.#channels) {
       channel.leave();
-      this.join(symbol);
+      this.#join(symbol);
     }
   }
 
   /** Closes the connection like a network failure, so that the client reconnects. */
   drop(): void {
-    this.dropping = true;
+    this.#dropping = true;
     // The client documents `conn`, but its type definitions do not contain it.
-    const { conn } = this.socket as unknown as { conn: { close(code: number, reason: string): void } | null };
+    const { conn } = this.#socket as unknown as { conn: { close(code: number, reason: string): void } | null };
     conn?.close(CLOSED_BY_USER, "closed by the user");
   }
 
   disconnect(): void {
-    this.socket.disconnect();
+    this.#socket.disconnect();
   }
 
-  private state(): Connection {
+  #state(): Connection {
     // A socket stays open for a minute after the network is gone.
     if (globalThis.navigator?.onLine === false) return "offline";
-    if (this.socket.isConnected()) return "connected";
-    return this.wasConnected ? "reconnecting" : "connecting";
+    if (this.#socket.isConnected()) return "connected";
+    return this.#wasConnected ? "reconnecting" : "connecting";
   }
 
-  private opened(): void {
-    this.wasConnected = true;
-    this.dropping = false;
-    this.events.interrupted();
+  #opened(): void {
+    this.#wasConnected = true;
+    this.#dropping = false;
+    this.#events.interrupted();
     this.report();
   }
 
-  private closed(): void {
+  #closed(): void {
     this.report();
   }
 
-  private join(symbol: string): void {
-    const { events } = this;
+  #join(symbol: string): void {
+    const events = this.#events;
     let resuming = false;
     const params = (): object => {
       const since = events.position(symbol);
       resuming = since !== null;
-      return { ...(since && { since }), ...(this.rate !== "raw" && { max_rate: this.rate }) };
+      return { ...(since && { since }), ...(this.#rate !== "raw" && { max_rate: this.#rate }) };
     };
-    const channel = this.socket.channel(`ticker:${symbol}`, params);
-    this.channels.set(symbol, channel);
+    const channel = this.#socket.channel(`ticker:${symbol}`, params);
+    this.#channels.set(symbol, channel);
     // Broadcasts have no join reference. Before the reply to this join, they belong to the previous join, and the reply
     // contains the same updates. After leaving, they are ignored.
-    const current = (): boolean => channel.state === "joined" && this.channels.get(symbol) === channel;
+    const current = (): boolean => channel.state === "joined" && this.#channels.get(symbol) === channel;
     const on = <T>(event: string, parse: (payload: unknown) => T | null, handle: (value: T) => void): void => {
       channel.on(event, (payload: unknown) => {
         const value = current() ? parse(payload) : null;
@@ -169,8 +195,8 @@ export class Session {
         const snapshot = current() ? parseSnapshot(reply) : null;
         if (snapshot !== null) events.joined(symbol, snapshot, resuming);
       })
-      .receive("error", (reply: { reason?: unknown } | undefined) => {
-        if (this.channels.get(symbol) === channel) events.refused(symbol, String(reply?.reason ?? "refused"));
+      .receive("error", (reply: Refusal) => {
+        if (this.#channels.get(symbol) === channel) events.refused(symbol, reasonOf(reply));
       });
   }
 }

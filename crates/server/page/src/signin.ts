@@ -18,55 +18,55 @@ export function parseToken(text: string): string | null {
 export class SignIn {
   /** The token in the address, or the one that the user has entered. */
   readonly token: string | null;
-  private readonly elements: SignInElements;
-  private isDemanded = false;
+  readonly #elements: SignInElements;
+  #isDemanded = false;
 
   constructor(elements: SignInElements) {
-    this.elements = elements;
+    this.#elements = elements;
     this.token = parseToken(new URLSearchParams(location.search).get("token") ?? readSaved());
     const { button, form, field } = elements;
     button.textContent = this.token === null ? "Sign in" : "Sign out";
     button.addEventListener("click", () => {
-      if (this.token !== null) this.reloadWith(null);
-      else if (form.hidden) this.show();
+      if (this.token !== null) this.#reloadWith(null);
+      else if (form.hidden) this.#show();
       else form.hidden = true;
     });
     form.addEventListener("submit", (event) => {
       event.preventDefault();
       const token = parseToken(field.value);
-      if (token === null) this.explain("This is not a token: a token has only ASCII letters, digits and punctuation.");
-      else this.reloadWith(token);
+      if (token === null) this.#explain("This is not a token: a token has only ASCII letters, digits and punctuation.");
+      else this.#reloadWith(token);
     });
   }
 
   /** Shows the form because the server has refused a request with this message. */
   demand(message: string): void {
-    if (this.isDemanded) return;
-    this.isDemanded = true;
-    this.elements.button.hidden = this.token === null;
-    this.explain(this.token === null ? "This server shows its prices only with a token." : `The token was refused. ${message}`);
-    this.show();
+    if (this.#isDemanded) return;
+    this.#isDemanded = true;
+    this.#elements.button.hidden = this.token === null;
+    this.#explain(this.token === null ? "This server shows its prices only with a token." : `The token was refused. ${message}`);
+    this.#show();
   }
 
   /** Hides a demanded form, because the server answers again. */
   withdraw(): void {
-    if (this.isDemanded) this.elements.form.hidden = true;
-    this.elements.button.hidden = false;
-    this.isDemanded = false;
+    if (this.#isDemanded) this.#elements.form.hidden = true;
+    this.#elements.button.hidden = false;
+    this.#isDemanded = false;
   }
 
-  private show(): void {
-    this.elements.form.hidden = false;
-    this.elements.field.focus();
+  #show(): void {
+    this.#elements.form.hidden = false;
+    this.#elements.field.focus();
   }
 
-  private explain(text: string): void {
-    this.elements.reason.textContent = text;
+  #explain(text: string): void {
+    this.#elements.reason.textContent = text;
   }
 
-  private reloadWith(token: string | null): void {
+  #reloadWith(token: string | null): void {
     if (!save(token) && token !== null) {
-      this.explain("The browser does not let this page keep a token. Allow site data for it, or add ?token= to its address.");
+      this.#explain("The browser does not let this page keep a token. Allow site data for it, or add ?token= to its address.");
       return;
     }
     const address = new URL(location.href);

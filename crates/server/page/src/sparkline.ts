@@ -15,17 +15,17 @@ const MARGIN = 3;
 
 /** The recent prices of a symbol. When it is full, the oldest point is removed. */
 export class History {
-  private readonly points: number[] = [];
-  private pointStartMs = Number.NEGATIVE_INFINITY;
+  readonly #points: number[] = [];
+  #pointStartMs = Number.NEGATIVE_INFINITY;
 
   add(price: number, nowMs: number): void {
-    if (nowMs - this.pointStartMs < POINT_MS) {
-      this.points[this.points.length - 1] = price;
+    if (nowMs - this.#pointStartMs < POINT_MS) {
+      this.#points[this.#points.length - 1] = price;
       return;
     }
-    this.pointStartMs = nowMs;
-    this.points.push(price);
-    if (this.points.length > POINTS_MAX) this.points.shift();
+    this.#pointStartMs = nowMs;
+    this.#points.push(price);
+    if (this.#points.length > POINTS_MAX) this.#points.shift();
   }
 
   /**
@@ -33,11 +33,11 @@ export class History {
    * is in the middle.
    */
   path(): { readonly x: number; readonly y: number }[] {
-    const low = Math.min(...this.points);
-    const span = Math.max(...this.points) - low;
+    const low = Math.min(...this.#points);
+    const span = Math.max(...this.#points) - low;
     const step = (WIDTH - 2 * MARGIN) / (POINTS_MAX - 1);
-    const first = POINTS_MAX - this.points.length;
-    return this.points.map((price, index) => ({
+    const first = POINTS_MAX - this.#points.length;
+    return this.#points.map((price, index) => ({
       x: MARGIN + (first + index) * step,
       y: span === 0 ? HEIGHT / 2 : MARGIN + (1 - (price - low) / span) * (HEIGHT - 2 * MARGIN),
     }));
@@ -47,9 +47,9 @@ export class History {
 /** The SVG element. It uses `currentColor`, so it follows the theme without a new drawing. */
 export class Sparkline {
   readonly element: SVGSVGElement;
-  private readonly area: SVGPathElement;
-  private readonly line: SVGPathElement;
-  private readonly dot: SVGCircleElement;
+  readonly #area: SVGPathElement;
+  readonly #line: SVGPathElement;
+  readonly #dot: SVGCircleElement;
 
   constructor() {
     this.element = document.createElementNS(SVG, "svg");
@@ -57,14 +57,14 @@ export class Sparkline {
     this.element.setAttribute("preserveAspectRatio", "xMaxYMid meet");
     this.element.setAttribute("class", "spark");
     this.element.setAttribute("aria-hidden", "true");
-    this.area = document.createElementNS(SVG, "path");
-    this.area.setAttribute("class", "spark-area");
-    this.line = document.createElementNS(SVG, "path");
-    this.line.setAttribute("class", "spark-line");
-    this.dot = document.createElementNS(SVG, "circle");
-    this.dot.setAttribute("class", "spark-dot");
-    this.dot.setAttribute("r", "2");
-    this.element.append(this.area, this.line, this.dot);
+    this.#area = document.createElementNS(SVG, "path");
+    this.#area.setAttribute("class", "spark-area");
+    this.#line = document.createElementNS(SVG, "path");
+    this.#line.setAttribute("class", "spark-line");
+    this.#dot = document.createElementNS(SVG, "circle");
+    this.#dot.setAttribute("class", "spark-dot");
+    this.#dot.setAttribute("r", "2");
+    this.element.append(this.#area, this.#line, this.#dot);
   }
 
   draw(history: History): void {
@@ -73,9 +73,9 @@ export class Sparkline {
     const first = path[0];
     if (last === undefined || first === undefined) return;
     const line = `M${path.map(({ x, y }) => `${x.toFixed(1)} ${y.toFixed(1)}`).join("L")}`;
-    this.line.setAttribute("d", line);
-    this.area.setAttribute("d", `${line}V${HEIGHT}H${first.x.toFixed(1)}Z`);
-    this.dot.setAttribute("cx", last.x.toFixed(1));
-    this.dot.setAttribute("cy", last.y.toFixed(1));
+    this.#line.setAttribute("d", line);
+    this.#area.setAttribute("d", `${line}V${HEIGHT}H${first.x.toFixed(1)}Z`);
+    this.#dot.setAttribute("cx", last.x.toFixed(1));
+    this.#dot.setAttribute("cy", last.y.toFixed(1));
   }
 }

@@ -1,13 +1,16 @@
 /** The status in the header. An open socket alone is not "live": prices must arrive too. */
 
+import type { ZoneOf } from "./clock";
 import { formatAge } from "./format";
+import type { Stats } from "./protocol";
+import { shownState, type Ticker } from "./quotes";
 import type { Connection } from "./session";
 
 /** The prices count as stopped when the newest one is this old. */
 const QUIET_MS = 5000;
 
 export interface Status {
-  readonly state: Connection | "live" | "quiet" | "signed-out";
+  readonly state: Connection | "live" | "quiet" | "closed" | "signed-out";
   /** The state in words. */
   readonly label: string;
   /** How old the prices are. It changes every second, so screen readers do not announce it. */
@@ -28,4 +31,19 @@ export function describeStatus(connection: Connection, ageMs: number | null): St
   if (connection !== "connected") return { state: connection, label: connection, age: `prices ${age} old` };
   if (!isFresh(ageMs)) return { state: "quiet", label: "no new prices", age: `for ${age}` };
   return { state: "live", label: "live", age: `prices ${age} old` };
+}
+
+/** When a closed market opens. */
+export function describeOpening(stats: Stats, zoneOf: ZoneOf): string {
+  const next = stats.hours?.next ?? null;
+  return next === null ? "" : `opens ${zoneOf(stats).describe(next)}`;
+}
+
+/** The status if the markets of all these symbols are closed. An open market without prices has a dead feed instead. */
+export function describeClosed(tickers: readonly Ticker[], zoneOf: ZoneOf): Status | null {
+  const opening = ({ stats }: Ticker): number => stats.hours?.next ?? Number.MAX_VALUE;
+  const known = tickers.filter(({ acceptedAtMs, stats }) => acceptedAtMs !== null || stats.hours !== undefined);
+  const [first] = known.sort((one, other) => opening(one) - opening(other));
+  if (first === undefined || known.some((ticker) => shownState(ticker) !== "closed")) return null;
+  return { state: "closed", label: "closed", age: describeOpening(first.stats, zoneOf) };
 }

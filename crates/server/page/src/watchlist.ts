@@ -20,46 +20,46 @@ export function parseWatchlist(text: string | null): Saved {
 }
 
 export class Watchlist {
-  private readonly symbols: Set<string>;
-  private readonly storage: Storage | null;
-  private isOnly: boolean;
+  readonly #symbols: Set<string>;
+  readonly #storage: Storage | null;
+  #isOnly: boolean;
 
   /** `storage` is `null` if the browser allows none. Then the list lasts until the page is closed. */
   constructor(storage: Storage | null) {
-    this.storage = storage;
+    this.#storage = storage;
     const saved = parseWatchlist(storage?.getItem(KEY) ?? null);
-    this.symbols = new Set(saved.symbols);
-    this.isOnly = saved.only;
+    this.#symbols = new Set(saved.symbols);
+    this.#isOnly = saved.only;
   }
 
   get only(): boolean {
-    return this.isOnly;
+    return this.#isOnly;
   }
 
   set only(only: boolean) {
-    this.isOnly = only;
-    this.save();
+    this.#isOnly = only;
+    this.#save();
   }
 
   get all(): string[] {
-    return [...this.symbols];
+    return [...this.#symbols];
   }
 
   has(symbol: string): boolean {
-    return this.symbols.has(symbol);
+    return this.#symbols.has(symbol);
   }
 
   /** Adds or removes a symbol. Returns whether it is watched now. */
   toggle(symbol: string): boolean {
-    if (!this.symbols.delete(symbol)) this.symbols.add(symbol);
-    this.save();
-    return this.symbols.has(symbol);
+    if (!this.#symbols.delete(symbol)) this.#symbols.add(symbol);
+    this.#save();
+    return this.#symbols.has(symbol);
   }
 
-  private save(): void {
-    const saved: Saved = { symbols: [...this.symbols].sort(), only: this.isOnly };
+  #save(): void {
+    const saved: Saved = { symbols: [...this.#symbols].sort(), only: this.#isOnly };
     try {
-      this.storage?.setItem(KEY, JSON.stringify(saved));
+      this.#storage?.setItem(KEY, JSON.stringify(saved));
     } catch {
       // The storage is full. The list lasts until the page is closed.
     }

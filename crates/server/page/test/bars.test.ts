@@ -2,6 +2,7 @@ import { expect, it } from "vitest";
 import { merge, parseBar, parseBars, pause, type Bar } from "../src/chart/bars";
 import { describeBar, formatTime, readAloud } from "../src/chart/legend";
 import { parseHistory, parseSymbol } from "../src/chart/udf";
+import { zoneNamed } from "../src/zone";
 
 const bar = (time: number, close = 1): Bar => ({ time, open: 1, high: 2, low: 0.5, close, count: 3, gap: false });
 
@@ -14,8 +15,8 @@ it("parses a history of columns", () => {
 
 it("parses the digits and the intervals of a symbol", () => {
   const info = { pricescale: 100_000, supported_resolutions: ["1S", "1", "30", "60", "1D", "1W"], prices: ["trade"] };
-  expect(parseSymbol(info)).toEqual({ places: 5, intervals: ["1s", "1m", "1h", "1d"], prices: ["trade"] });
-  expect(parseSymbol({})).toEqual({ places: 0, intervals: [], prices: [] });
+  expect(parseSymbol(info)).toEqual({ places: 5, intervals: ["1s", "1m", "1h", "1d"], prices: ["trade"], evening: 0 });
+  expect(parseSymbol({})).toEqual({ places: 0, intervals: [], prices: [], evening: 0 });
 });
 
 it("parses the bars of a channel", () => {
@@ -44,6 +45,6 @@ it("describes a bar in text", () => {
     "2024-05-01 09:31 UTC, Open 1.00, High 2.00, Low 0.50, Close 1.10, +10.000%, 3 quotes, some may be missing",
   );
   expect(describeBar(bar(60, 1.081815), "1m", 5).prices[3]).toEqual(["Close", "1.08182"]);
-  expect(formatTime(1_714_555_861, "1s")).toBe("2024-05-01 09:31:01");
-  expect(formatTime(1_714_521_600, "1d")).toBe("2024-05-01");
+  expect(formatTime(1_714_555_861, "1s", zoneNamed("America/New_York"))).toBe("2024-05-01 05:31:01 EDT");
+  expect(formatTime(1_714_521_600, "1d", zoneNamed("America/New_York"))).toBe("2024-05-01");
 });

@@ -2,8 +2,8 @@ import { expect, it } from "vitest";
 import { parseFeedState, parseListingPage, parseSnapshot, parseUpdate } from "../src/protocol";
 
 it("parses an update, with 1 as default for n", () => {
-  const payload = { symbol: "X", bid: "1.10", ask: "1.20", ts: 1, epoch: "a", seq: 3 };
-  expect(parseUpdate(payload)).toEqual({ position: { epoch: "a", seq: 3 }, quote: { bid: "1.10", ask: "1.20" }, n: 1 });
+  const payload = { symbol: "X", bid: "1.10", ask: "1.20", ts: 2_000_000, epoch: "a", seq: 3 };
+  expect(parseUpdate(payload)).toEqual({ position: { epoch: "a", seq: 3 }, quote: { bid: "1.10", ask: "1.20", time: 2 }, n: 1 });
   expect(parseUpdate({ ...payload, n: 7 })?.n).toBe(7);
 });
 
@@ -32,12 +32,12 @@ it("parses a list and skips invalid items", () => {
 });
 
 it("parses the statistics of a symbol", () => {
-  const day = (stats: unknown) => parseListingPage({ quotes: [{ symbol: "A", stats }], next: null })?.quotes[0]?.day;
+  const parsed = (stats: unknown) => parseListingPage({ quotes: [{ symbol: "A", stats }], next: null })?.quotes[0]?.stats;
   const stats = { open: "1.0", high: "1.2", low: "0.9", change: "0.1", change_percent: "10", updates: 7 };
-  expect(day(stats)).toEqual({ open: "1.0", high: "1.2", low: "0.9", gap: false });
-  expect(day({ ...stats, gap: true })?.gap).toBe(true);
-  expect(day({ ...stats, open: 1 })).toBeNull();
-  expect(day(undefined)).toBeNull();
+  expect(parsed(stats)).toEqual({ rolling: { open: "1.0", high: "1.2", low: "0.9" }, gap: false });
+  expect(parsed({ ...stats, gap: true })?.gap).toBe(true);
+  expect(parsed({ ...stats, open: 1 })).toEqual({ gap: false });
+  expect(parsed(undefined)).toEqual({ gap: false });
 });
 
 it.each([null, undefined, 5, "x", [], {}])("rejects %j", (payload) => {

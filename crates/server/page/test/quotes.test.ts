@@ -1,11 +1,10 @@
 import { describe, expect, it } from "vitest";
+import { changeOf } from "../src/figures";
 import type { Listing, Snapshot, Update } from "../src/protocol";
 import {
   applySnapshot,
   applyState,
   applyUpdate,
-  changePercent,
-  explainChange,
   tickerFromListing,
   withListing,
   shownState,
@@ -19,7 +18,8 @@ const listing: Listing = {
   state: "ok",
   ageMs: 300,
   simulated: false,
-  day: null,
+  stats: {},
+  instrument: {},
 };
 
 function update(seq: number, n = 1, epoch = "a"): Update {
@@ -116,16 +116,16 @@ describe("other values", () => {
   it("computes the change from the first mid price", () => {
     const ticker = joined();
     expect(ticker.firstMid).toBeCloseTo(1.1);
-    expect(changePercent(ticker)).toBeCloseTo((2 / 1.1 - 1) * 100);
-    expect(changePercent(tickerFromListing({ ...listing, quote: {} }, 0))).toBeNull();
+    expect(changeOf(ticker).percent).toBeCloseTo((2 / 1.1 - 1) * 100);
+    expect(changeOf(tickerFromListing({ ...listing, quote: {} }, 0)).percent).toBeNull();
   });
 
   it("computes the change from the price 24 hours ago if the server has it", () => {
-    const day = { open: "1.0", high: "3", low: "1", gap: false };
-    const ticker = withListing(joined(), { ...listing, day }, 0);
-    expect(changePercent(ticker)).toBeCloseTo(100);
-    expect(explainChange(ticker)).toBe("Last 24 hours: open 1.0, high 3, low 1");
-    expect(explainChange(joined())).toBe("Since this page was opened");
+    const stats = { rolling: { open: "1.0", high: "3", low: "1" } };
+    const ticker = withListing(joined(), { ...listing, stats }, 0);
+    expect(changeOf(ticker).percent).toBeCloseTo(100);
+    expect(changeOf(ticker).explanation).toBe("Last 24 hours: open 1.0, high 3, low 1");
+    expect(changeOf(joined()).explanation).toBe("Since this page was opened");
   });
 
   it("updates the age only from a list with the same quote", () => {

@@ -31,7 +31,7 @@ beforeEach(async () => {
   node = new MockNode();
   node.publish(SYMBOL, { bid: "1.0", ask: "1.2" });
   const port = await node.listen();
-  const nothing = { symbol: SYMBOL, position: null, quote: {}, state: null, ageMs: null, simulated: false, day: null };
+  const nothing = { symbol: SYMBOL, position: null, quote: {}, state: null, ageMs: null, simulated: false, stats: {}, instrument: {} };
   ticker = tickerFromListing(nothing, 0);
   connection = "connecting";
   replies = [];
@@ -123,15 +123,19 @@ describe("bars", () => {
   let polls: number;
   let stop: () => void;
 
-  function follow(): void {
+  const outdated = vi.fn();
+
+  function follow(adjustedUntil = 0): void {
+    outdated.mockClear();
     seen = [];
     polls = 0;
     const newest = async (): Promise<Bar[]> => {
       polls += 1;
       return [{ time: 60, open: 1, high: 2, low: 1, close: 7, count: 1, gap: false }];
     };
-    const source = { channel: (topic: string, params: object) => session.channel(topic, params), newest };
-    stop = followBars(source, { symbol: SYMBOL, interval: "1m", price: "mid" }, (bars) => seen.push(...bars.map(({ time, close }) => [time, close] as const)));
+    const source = { channel: (topic: string, params: object) => session.channel(topic, params), newest, range: newest };
+    const changed = (bars: readonly Bar[]) => seen.push(...bars.map(({ time, close }) => [time, close] as const));
+    stop = followBars(source, { symbol: SYMBOL, interval: "1m", price: "mid", adjustedUntil }, { changed, outdated });
   }
 
   afterEach(() => stop());
@@ -148,6 +152,16 @@ describe("bars", () => {
     node.publishBar(topic, "bar", bar(120, "1.7"));
     await vi.waitFor(() => expect(seen.at(-1)).toEqual([120, 1.7]), WITHIN);
     expect(polls).toBe(0);
+    expect(outdated).toHaveBeenCalledOnce();
+  });
+
+  it("reads the bars before a split, which the channel has not adjusted", async () => {
+    const topic = `bars:${SYMBOL}:1m:mid`;
+    node.publishBar(topic, "bar", bar(60, "28"));
+    follow(120);
+    await vi.waitFor(() => expect(seen).toEqual([[60, 7]]), WITHIN);
+    node.publishBar(topic, "bar_update", bar(120, "8"));
+    await vi.waitFor(() => expect(seen).toEqual([[60, 7], [120, 8]]), WITHIN);
   });
 
   it("asks for the newest bars if the server has no channel for them", async () => {

@@ -14,7 +14,7 @@ it("is live only while prices arrive on an open socket", () => {
 });
 
 it("does not take the price in a snapshot for a new one", () => {
-  const listed = tickerFromListing({ symbol: "A", position: null, quote: { bid: "1" }, state: null, ageMs: 0, simulated: false, day: null }, 100);
+  const listed = tickerFromListing({ symbol: "A", position: null, quote: { bid: "1" }, state: null, ageMs: 0, simulated: false, stats: {}, instrument: {} }, 100);
   const ticker = { ...listed, position: { epoch: "before", seq: 1 } };
   const acceptedAtMs = (reply: object) => applySnapshot(ticker, parseSnapshot({ epoch: "after", seq: 1, ...reply })!, 9000).ticker.acceptedAtMs;
   expect(acceptedAtMs({ quote: { bid: "1" } })).toBe(100);

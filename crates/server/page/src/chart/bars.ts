@@ -21,7 +21,7 @@ export type Price = (typeof PRICES)[number];
 /** The sums of some trades. */
 export interface Traded {
   readonly volume: number;
-  /** The sum of price times size. */
+  /** The sum of price times size. It is `NaN` if an imported bar has none, and so is each sum with that bar. */
   readonly turnover: number;
 }
 
@@ -74,7 +74,7 @@ export function parseBar(payload: unknown): Bar | null {
     close: prices[3]!,
     count: Number(trades ?? count ?? 0),
     gap: gap === true,
-    ...(typeof volume === "string" && { traded: { volume: Number(volume), turnover: Number(turnover) } }),
+    ...(typeof volume === "string" && { traded: { volume: Number(volume), turnover: Number(turnover ?? Number.NaN) } }),
   };
 }
 

@@ -3,7 +3,7 @@
 import {
   CandlestickSeries,
   ColorType,
-  createChart,
+  createChartEx,
   CrosshairMode,
   LineStyle,
   MismatchDirection,
@@ -15,9 +15,12 @@ import {
   type UTCTimestamp,
   type WhitespaceData,
 } from "lightweight-charts";
+import { UTC, type Zone } from "../zone";
+import { ZonedAxis } from "./axis";
 import { pause, type Bar, type Interval, type Price } from "./bars";
 import { readColours, type Colours } from "./colours";
 import { VolumeSeries, type Drawn } from "./volume";
+import { UTC_DAYS } from "./vwap";
 
 /** More bars are loaded when fewer than this are left before or after the visible ones. */
 const AHEAD = 50;
@@ -30,7 +33,7 @@ const WIDTH_MAX = 60;
 /** The empty places to the right of the newest candle. */
 const RIGHT_PLACES = 4;
 
-const NOTHING: Drawn = { bars: [], vwaps: [] };
+const NOTHING: Drawn = { bars: [], vwaps: [], dayOf: UTC_DAYS };
 
 type Item = CandlestickData<UTCTimestamp> | WhitespaceData<UTCTimestamp>;
 
@@ -42,6 +45,7 @@ export interface CandlesEvents {
 }
 
 export class Candles {
+  private readonly axis = new ZonedAxis();
   private readonly chart: IChartApi;
   private readonly series: ISeriesApi<"Candlestick">;
   /** The newest price. The line of the library would have the colour of the inside of a candle, which is not visible. */
@@ -55,7 +59,7 @@ export class Candles {
   private next: number | null = null;
 
   constructor(element: HTMLElement, events: CandlesEvents) {
-    this.chart = createChart(element, {
+    this.chart = createChartEx<Time, ZonedAxis>(element, this.axis, {
       autoSize: true,
       // The page shows the notice of the library below the chart. The library's own logo needs a style that the page forbids.
       layout: { attributionLogo: false, fontFamily: getComputedStyle(document.body).fontFamily },
@@ -80,6 +84,21 @@ export class Candles {
     this.series.priceScale().applyOptions({ autoScale: true });
     this.chart.applyOptions({ timeScale: { timeVisible: interval !== "1d", secondsVisible: interval.endsWith("s") } });
     this.clear();
+  }
+
+  /** Sets the zone of the time axis. Days keep their dates. */
+  setZone(zone: Zone): void {
+    const wanted = this.interval === "1d" ? UTC : zone;
+    if (wanted === this.axis.zone) return;
+    const { drawn, place } = this;
+    const scale = this.chart.timeScale();
+    const { barSpacing } = scale.options();
+    // The library places the marks only for new times.
+    this.clear();
+    this.axis.zone = wanted;
+    this.show(drawn);
+    scale.applyOptions({ barSpacing });
+    this.scrollTo(place);
   }
 
   clear(): void {

@@ -1,12 +1,12 @@
 /** Describes a bar in text, for the line above the chart and for screen readers. */
 
-import { formatPercent, formatVolume } from "../format";
+import { formatPercent, formatPrice, formatVolume } from "../format";
+import { UTC, type Zone } from "../zone";
 import type { Bar, Interval } from "./bars";
 
-/** The time of a bar in UTC, as precise as the interval needs. */
-export function formatTime(time: number, interval: Interval): string {
-  const [date = "", clock = ""] = new Date(time * 1000).toISOString().split("T");
-  return interval === "1d" ? date : `${date} ${clock.slice(0, interval.endsWith("s") ? 8 : 5)}`;
+/** The time of a bar, as precise as the interval needs. A day has the same date in all zones. */
+export function formatTime(time: number, interval: Interval, zone: Zone): string {
+  return interval === "1d" ? UTC.date(time) : zone.describe(time, interval.endsWith("s"));
 }
 
 export interface Legend {
@@ -19,19 +19,14 @@ export interface Legend {
   readonly note: string;
 }
 
-/** Rounds half up, like the chart. `toFixed` alone rounds the mid price 1.081815 down. */
-function formatPrice(price: number, places: number): string {
-  const scale = 10 ** places;
-  return (Math.round(price * scale) / scale).toFixed(places);
-}
-
-export function describeBar(bar: Bar, interval: Interval, places: number, vwap: number | null = null): Legend {
+export function describeBar(bar: Bar, interval: Interval, places: number, vwap: number | null = null, zone = UTC): Legend {
   const { open, high, low, close, count, gap, traded } = bar;
   const names = { Open: open, High: high, Low: low, Close: close };
   const change = open === 0 ? "" : formatPercent((close / open - 1) * 100);
-  const counted = `${count} ${traded === undefined ? "quote" : "trade"}${count === 1 ? "" : "s"}`;
+  // A table of bars seldom has the number of trades.
+  const counted = Number.isNaN(traded?.turnover) ? "imported" : `${count} ${traded === undefined ? "quote" : "trade"}${count === 1 ? "" : "s"}`;
   return {
-    time: formatTime(bar.time, interval),
+    time: formatTime(bar.time, interval, zone),
     prices: Object.entries(names).map(([name, price]) => [name, formatPrice(price, places)] as const),
     change,
     direction: change.startsWith("+") ? "up" : change.startsWith("−") ? "down" : "flat",
@@ -46,5 +41,5 @@ export function describeBar(bar: Bar, interval: Interval, places: number, vwap: 
 /** The same as a sentence. */
 export function readAloud({ time, prices, change, figures, note }: Legend): string {
   const named = (values: Legend["prices"]): string[] => values.map((pair) => pair.join(" "));
-  return [`${time} UTC`, ...named(prices), change, ...named(figures), note].join(", ");
+  return [time, ...named(prices), change, ...named(figures), note].join(", ");
 }

@@ -1,7 +1,7 @@
 /** Follows the newest bars of a symbol. */
 
 import type { Channel } from "phoenix";
-import { parseBar, parseBars, type Bar, type Interval, type Price } from "./bars";
+import { parseBar, parseBars, SECONDS, type Bar, type Interval, type Price } from "./bars";
 
 /** How often to ask for the newest bars if the server has no channel for them. */
 const POLL_MS = 2000;
@@ -11,6 +11,14 @@ export interface BarSource {
   channel(topic: string, params: object): Channel;
   /** Reads the newest bars. */
   newest(): Promise<readonly Bar[]>;
+  /** Reads the bars that begin in a range. */
+  range(from: number, to: number): Promise<readonly Bar[]>;
+}
+
+export interface BarEvents {
+  changed(bars: readonly Bar[]): void;
+  /** Any bar may have changed or been removed. */
+  outdated(): void;
 }
 
 /** The bars of one length and one price. */
@@ -18,20 +26,48 @@ export interface Series {
   readonly symbol: string;
   readonly interval: Interval;
   readonly price: Price;
+  /** A time after the last split. Channels have the bars as they were traded, so earlier ones are read instead. */
+  readonly adjustedUntil: number;
+}
+
+/** A time at which the day of the last split has begun in every zone. Announced splits do not count before their eve. */
+export function endOfSplits(dates: readonly string[], now: number): number {
+  const day = SECONDS["1d"];
+  return Math.max(...dates.map((date) => Date.parse(date) / 1000).filter((time) => time < now + day)) + day / 2;
 }
 
 /**
- * Calls `changed` with new and changed bars until the returned function is called. The reply to each join has the newest
- * bars, so nothing is missed after a reconnect.
+ * Reports new and changed bars until the returned function is called. The reply to each join has the newest bars, so none
+ * is missed after a reconnect.
  */
-export function followBars(
-  source: BarSource,
-  { symbol, interval, price }: Series,
-  changed: (bars: readonly Bar[]) => void,
-): () => void {
+export function followBars(source: BarSource, { symbol, interval, price, adjustedUntil }: Series, { changed, outdated }: BarEvents): () => void {
   const channel = source.channel(`bars:${symbol}:${interval}:${price}`, {});
   let timer: ReturnType<typeof setTimeout> | undefined;
   let ended = false;
+  let wasJoined = false;
+  let isReading = false;
+  const unread = new Set<number>();
+
+  const readAdjusted = async (): Promise<void> => {
+    isReading = true;
+    while (unread.size > 0) {
+      const request = source.range(Math.min(...unread), Math.max(...unread) + 1);
+      unread.clear();
+      const bars = await request.catch(() => null);
+      if (ended) return;
+      if (bars === null) outdated();
+      else changed(bars);
+    }
+    isReading = false;
+  };
+
+  const receive = (bars: readonly Bar[]): void => {
+    if (ended) return;
+    // A bar must not overtake a request, whose older answer would replace it.
+    if (!isReading && bars.every(({ time }) => time >= adjustedUntil)) return changed(bars);
+    for (const { time } of bars) unread.add(time);
+    if (!isReading) void readAdjusted();
+  };
 
   const poll = async (): Promise<void> => {
     // A request that fails is repeated with the next one.
@@ -44,13 +80,17 @@ export function followBars(
   for (const event of ["bar_update", "bar"]) {
     channel.on(event, (payload: unknown) => {
       const bar = parseBar(payload);
-      if (bar !== null && !ended) changed([bar]);
+      if (bar !== null) receive([bar]);
     });
   }
+  channel.on("history", outdated);
   channel
     .join()
     .receive("ok", (reply: unknown) => {
-      if (!ended) changed(parseBars(reply));
+      receive(parseBars(reply));
+      // The reply does not tell of an import during the interruption.
+      if (wasJoined) outdated();
+      wasJoined = true;
     })
     .receive("error", () => {
       channel.leave();

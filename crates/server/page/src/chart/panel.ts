@@ -4,18 +4,21 @@
  */
 
 import type { Channel } from "phoenix";
-import type { Selection } from "../address";
+import { DEFAULT_INTERVAL, type Selection } from "../address";
+import { CatalogError, type CatalogReader } from "../catalog";
+import { exchangeZone, type ZoneOf } from "../clock";
 import { isShortcut } from "../keys";
 import type { RadioButtons } from "../radio";
+import type { Zone } from "../zone";
 import { PRICES, SECONDS, type Bar, type Interval, type Price } from "./bars";
 import { Candles } from "./candles";
 import { BarHistory } from "./history";
 import { describeBar, readAloud, type Legend } from "./legend";
-import { followBars } from "./live";
+import { endOfSplits, followBars } from "./live";
 import { Tape } from "./tape";
 import { seriesName, Udf, UdfError, type SymbolInfo } from "./udf";
 import type { Drawn } from "./volume";
-import { firstWholeMinute, readDayStart, startOf, vwaps, type DayStart } from "./vwap";
+import { firstWholeMinute, readDayStart, startOf, tradingDays, UTC_DAYS, vwaps, type DayOf, type DayStart } from "./vwap";
 
 /** The number of bars that are loaded at once. */
 const PAGE_BARS = 500;
@@ -28,6 +31,12 @@ const FUTURE = 4_102_444_800;
 
 /** How long to wait before a failed request is repeated. */
 const RETRY_MS = 5000;
+
+/** How long to collect reasons for a reload. An import comes in many parts. */
+const RELOAD_MS = 300;
+
+/** Splits make old prices small. Below this price, the legend has two more digits for them. */
+const SMALL_PRICE = 10;
 
 /** How many bars Page Up and Page Down skip. */
 const SKIPPED = 10;
@@ -48,6 +57,8 @@ export interface PanelButtons {
 
 export interface PanelSource {
   readonly token: string | null;
+  readonly catalog: CatalogReader;
+  readonly zoneOf: ZoneOf;
   channel(topic: string, params: object): Channel;
 }
 
@@ -59,6 +70,10 @@ interface Shown {
   readonly price: Price;
   readonly interval: Interval;
   readonly info: SymbolInfo;
+  readonly zone: Zone;
+  readonly dayOf: DayOf;
+  /** A time after the last split. */
+  readonly adjustedUntil: number;
   readonly history: BarHistory;
   readonly signal: AbortSignal;
 }
@@ -74,12 +89,16 @@ export class ChartPanel {
   private dayStart: DayStart | null = null;
   private dayStartWanted: number | null = null;
   private vwaps: Drawn["vwaps"] = [];
+  private selection: Selection | null = null;
   private shown: Shown | null = null;
   private running = new AbortController();
   private isLoading = false;
   /** The bar that the pointer or the keyboard has selected. */
   private selected: Bar | null = null;
   private framePending = false;
+  private reloadTimer: ReturnType<typeof setTimeout> | undefined;
+  /** Whether the chart may change to longer candles if it has none. That ends when the user chooses some. */
+  private mayLengthen = false;
 
   constructor(elements: PanelElements, buttons: PanelButtons, source: PanelSource) {
     this.elements = elements;
@@ -112,20 +131,33 @@ export class ChartPanel {
    * symbol is shown.
    */
   async show(selection: Selection): Promise<void> {
-    const { shown } = this;
-    const end = shown?.selection.symbol === selection.symbol && !this.isAtNewest ? this.candles.visibleEnd : null;
-    const to = shown === null || end === null ? FUTURE : end + SECONDS[shown.interval];
+    const isSameSymbol = this.shown?.selection.symbol === selection.symbol;
+    const to = isSameSymbol ? this.visibleUntil : FUTURE;
+    this.mayLengthen = !isSameSymbol && selection.interval === DEFAULT_INTERVAL;
     this.stop();
     this.tape.follow(selection.symbol);
-    const { signal } = this.running;
     this.report("Loading…");
+    await this.load(selection, to);
+  }
+
+  /** Reads the bars again soon. The chart keeps its place and its zoom. */
+  reload(): void {
+    this.reloadTimer ??= setTimeout(() => {
+      this.abort();
+      if (this.selection !== null) void this.load(this.selection, this.visibleUntil);
+    }, RELOAD_MS);
+  }
+
+  private async load(selection: Selection, to: number): Promise<void> {
+    const { signal } = this.running;
+    this.selection = selection;
     while (!signal.aborted) {
       try {
         await this.start(selection, to, signal);
         return;
       } catch (error) {
         if (signal.aborted) return;
-        this.report(error instanceof UdfError ? error.message : "The server cannot be reached. Trying again…");
+        this.report(error instanceof UdfError || error instanceof CatalogError ? error.message : "The server cannot be reached. Trying again…");
         await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
       }
     }
@@ -137,16 +169,21 @@ export class ChartPanel {
     this.tape.follow(null);
   }
 
-  private stop(): void {
+  private abort(): void {
     this.running.abort();
     this.running = new AbortController();
+    clearTimeout(this.reloadTimer);
+    this.reloadTimer = undefined;
+  }
+
+  private stop(): void {
+    this.abort();
+    this.selection = null;
     this.shown = null;
     this.selected = null;
-    this.isLoading = false;
     this.elements.legend.replaceChildren();
+    delete this.elements.plot.dataset.bars;
     this.elements.newest.hidden = true;
-    this.dayStart = null;
-    this.dayStartWanted = null;
     this.candles.clear();
     this.candles.markPrice(undefined);
   }
@@ -163,36 +200,79 @@ export class ChartPanel {
     return this.shown?.history.hasNewer !== true && this.candles.isAtEnd;
   }
 
+  /** The end of the last visible bar, unless the chart follows the newest one. */
+  private get visibleUntil(): number {
+    const end = this.isAtNewest ? null : this.candles.visibleEnd;
+    return this.shown === null || end === null ? FUTURE : end + SECONDS[this.shown.interval];
+  }
+
   /** Loads the bars before `to`, and follows the newest ones. */
   private async start(selection: Selection, to: number, signal: AbortSignal): Promise<void> {
     const { symbol, interval } = selection;
-    const known = await this.udf.symbol(symbol, signal);
+    const [known, [listing]] = await Promise.all([this.udf.symbol(symbol, signal), this.source.catalog.named([symbol])]);
     // Trades come first, because only they have a volume.
     const prices = known.prices.length === 0 && this.tape.hasTrades ? (["trade"] as const) : known.prices;
     const price = [selection.price, "trade" as const].find((price) => price !== null && prices.includes(price)) ?? "mid";
     const name = seriesName(symbol, price);
-    const newest = (count: number): Promise<Bar[]> => this.udf.bars(name, interval, FUTURE, count, signal);
-    const [info, found] = await Promise.all([
-      price === "mid" ? known : this.udf.symbol(name, signal),
-      to < FUTURE ? this.udf.bars(name, interval, to, PAGE_BARS, signal) : newest(PAGE_BARS),
-    ]);
+    // A reload must reach back to the first visible bar.
+    const count = Math.min(RANGE_MAX, Math.max(PAGE_BARS, this.indexAt(to - 1) + 1));
+    const [info, found] = await Promise.all([price === "mid" ? known : this.udf.symbol(name, signal), this.udf.bars(name, interval, to, count, signal)]);
     // Short bars are not kept for years.
     const isOlder = to < FUTURE && found.length > 0;
-    const bars = to === FUTURE || isOlder ? found : await newest(PAGE_BARS);
+    const bars = to === FUTURE || isOlder ? found : await this.udf.bars(name, interval, FUTURE, PAGE_BARS, signal);
+    const shortest = bars.length === 0 ? await this.shortestInterval(name, signal) : null;
     if (signal.aborted) return;
-    this.shown = { selection, name, price, interval, info, history: new BarHistory(bars, isOlder), signal };
-    this.buttons.intervals.offer(info.intervals);
+    const longer = shortest !== null && SECONDS[shortest] > SECONDS[interval] ? shortest : null;
+    if (longer !== null && this.mayLengthen) return this.buttons.intervals.choose(longer);
+    const stats = listing?.stats ?? {};
+    const zone = this.source.zoneOf(stats);
+    const dayOf = tradingDays(exchangeZone(stats), info.evening);
+    const adjustedUntil = endOfSplits(listing?.instrument.splits ?? [], Date.now() / 1000);
     this.buttons.prices.offer(prices.includes("trade") ? prices : []);
+    this.tape.setFormat(zone, listing?.instrument.tickSize);
+    this.begin({ selection, name, price, interval, info, zone, dayOf, adjustedUntil, history: new BarHistory(bars, isOlder), signal });
+    if (longer !== null) this.report(`No candles of ${interval}. Choose ${longer}.`);
+  }
+
+  /** The shortest of the lasting intervals that has bars. An imported history often has only days. */
+  private async shortestInterval(name: string, signal: AbortSignal): Promise<Interval | null> {
+    let shortest: Interval | null = null;
+    for (const interval of ["1d", "1h", "15m", "5m", "1m"] as const) {
+      if ((await this.udf.bars(name, interval, FUTURE, 1, signal)).length === 0) break;
+      shortest = interval;
+    }
+    return shortest;
+  }
+
+  /** Draws a new or reloaded chart. */
+  private begin(shown: Shown): void {
+    const { price, interval, info, history } = shown;
+    const isSame = this.shown?.price === price && this.shown.info.places === info.places;
+    this.shown = shown;
+    this.isLoading = false;
+    this.dayStart = null;
+    this.dayStartWanted = null;
+    this.buttons.intervals.offer(info.intervals);
     this.buttons.prices.mark(price);
     this.elements.section.dataset.price = price;
-    this.candles.begin(interval, price, info.places);
-    this.draw(bars.length === 0 ? `No candles yet. The first one appears with the next ${price === "mid" ? "quote" : "trade"}.` : "");
-    const { source } = this;
+    if (!isSame) this.candles.begin(interval, price, info.places);
+    this.draw(history.bars.length === 0 ? `No candles yet. The first one appears with the next ${price === "mid" ? "quote" : "trade"}.` : "");
+    this.candles.setZone(shown.zone);
+    this.follow(shown);
+  }
+
+  private follow({ selection: { symbol }, name, interval, price, adjustedUntil, signal }: Shown): void {
     const feed = {
-      channel: (topic: string, params: object) => source.channel(topic, params),
-      newest: () => newest(SKIPPED),
+      channel: (topic: string, params: object) => this.source.channel(topic, params),
+      newest: () => this.udf.bars(name, interval, FUTURE, SKIPPED, signal),
+      range: (from: number, to: number) => this.udf.range(name, interval, from, to, signal),
     };
-    signal.addEventListener("abort", followBars(feed, { symbol, interval, price }, (changed) => this.apply(changed)));
+    const events = { changed: (bars: readonly Bar[]) => this.apply(bars), outdated: () => this.reload() };
+    signal.addEventListener("abort", followBars(feed, { symbol, interval, price, adjustedUntil }, events));
+    // An empty chart gets no push if another price or interval is imported.
+    setTimeout(() => {
+      if (!signal.aborted && this.bars.length === 0) this.reload();
+    }, RETRY_MS);
   }
 
   /** Offers the candles of trades, if the first trade of the symbol came after the chart was opened. An empty chart changes to them. */
@@ -220,13 +300,13 @@ export class ChartPanel {
     // The bars after these sums are no longer loaded.
     if (this.dayStart !== null && this.dayStart.until < startOf("1m", bars[0]?.time ?? 0)) this.dayStart = null;
     if (hasTrades && shown.interval !== "1d" && until !== this.dayStartWanted) void this.loadDayStart(shown, until);
-    this.vwaps = hasTrades ? vwaps(bars, shown.interval, this.dayStart) : [];
-    return { bars, vwaps: this.vwaps };
+    this.vwaps = hasTrades ? vwaps(bars, shown.interval, this.dayStart, shown.dayOf) : [];
+    return { bars, vwaps: this.vwaps, dayOf: shown?.dayOf ?? UTC_DAYS };
   }
 
-  private async loadDayStart({ name, signal }: Shown, until: number): Promise<void> {
+  private async loadDayStart({ name, dayOf, signal }: Shown, until: number): Promise<void> {
     this.dayStartWanted = until;
-    const start = await readDayStart((interval, from, to) => this.udf.range(name, interval, from, to, signal), until).catch(() => null);
+    const start = await readDayStart((interval, from, to) => this.udf.range(name, interval, from, to, signal), until, dayOf).catch(() => null);
     if (signal.aborted || this.dayStartWanted !== until) return;
     if (start === null) {
       // The next change of a bar repeats the request.
@@ -340,7 +420,7 @@ export class ChartPanel {
   private writeLegend(): void {
     const { shown } = this;
     const bar = this.current();
-    if (shown === null || bar === undefined) return;
+    if (shown === null || bar === undefined) return this.elements.legend.replaceChildren();
     const { time, prices, change, direction, figures, note } = this.legendOf(shown, bar);
     const part = (name: string, text: string): HTMLElement => {
       const element = document.createElement("span");
@@ -361,12 +441,13 @@ export class ChartPanel {
     });
     const changed = part("move", change);
     changed.dataset.direction = direction;
-    this.elements.legend.replaceChildren(part("time", `${time} UTC`), ...labelled, changed, ...traded, part("quotes", note));
+    this.elements.legend.replaceChildren(part("time", time), ...labelled, changed, ...traded, part("quotes", note));
     this.elements.plot.dataset.bars = String(this.bars.length);
   }
 
-  private legendOf({ interval, info }: Shown, bar: Bar): Legend {
-    return describeBar(bar, interval, info.places, this.vwaps[this.bars.lastIndexOf(bar)]);
+  private legendOf({ interval, info, zone, adjustedUntil }: Shown, bar: Bar): Legend {
+    const places = info.places + (bar.time < adjustedUntil && bar.close < SMALL_PRICE ? 2 : 0);
+    return describeBar(bar, interval, places, this.vwaps[this.bars.lastIndexOf(bar)], zone);
   }
 
   private current(): Bar | undefined {

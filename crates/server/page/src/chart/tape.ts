@@ -2,6 +2,7 @@
 
 import type { Channel } from "phoenix";
 import { shownScale, withScale } from "../decimal";
+import { UTC, type Zone } from "../zone";
 import { applyTrades, TRADES_MAX, type Trade } from "./trades";
 
 /** People cannot read a faster table. */
@@ -20,6 +21,8 @@ export class Tape {
   private channel: Channel | null = null;
   private symbol: string | null = null;
   private trades: readonly Trade[] = [];
+  private zone = UTC;
+  private tickSize = "1";
 
   /** Calls `appeared` with the first trades of a symbol. */
   constructor(element: HTMLElement, source: TapeSource, appeared: () => void) {
@@ -50,24 +53,32 @@ export class Tape {
     channel.join().receive("ok", (reply: unknown) => apply([], reply));
   }
 
+  /** Sets the zone of the times, and the tick size, whose digits all prices get. */
+  setFormat(zone: Zone, tickSize = "1"): void {
+    this.zone = zone;
+    this.tickSize = tickSize;
+    this.show(this.trades);
+  }
+
   private show(trades: readonly Trade[]): void {
     const isFirst = this.trades.length === 0 && trades.length > 0;
     this.trades = trades;
     this.element.hidden = trades.length === 0;
     // All numbers of a column have the same places, so that their points are in line.
     const places = (name: "price" | "size"): number => Math.max(0, ...trades.map((trade) => shownScale(trade[name] ?? "0")));
-    const scales = { price: places("price"), size: places("size") };
+    const scales = { price: Math.max(places("price"), shownScale(this.tickSize)), size: places("size") };
     const row = ({ ts, price, size, side, action }: Trade): HTMLElement => {
       const element = document.createElement("tr");
-      const time = new Date(ts / 1000).toISOString().slice(11, 19);
+      const time = this.zone.clock(ts / 1e6);
       for (const text of [time, withScale(price, scales.price), size === null ? "–" : withScale(size, scales.size)]) {
         element.insertCell().textContent = text;
       }
       if (side !== null) element.dataset.side = side;
       element.dataset.action = action;
-      element.title = [side ?? [], action === "correct" ? "corrected" : []].flat().join(", ");
+      element.title = [this.zone.date(ts / 1e6), side ?? [], action === "correct" ? "corrected" : []].flat().join(", ");
       return element;
     };
+    this.element.querySelector("th")?.replaceChildren(`Time (${this.zone.label((trades[0]?.ts ?? 0) / 1e6)})`);
     this.body.replaceChildren(...trades.map(row));
     if (isFirst) this.appeared();
   }

@@ -1,4 +1,4 @@
-/** Reads the history of a symbol from `/udf`, TradingView's protocol for charts. */
+/** Reads the history of a symbol from `/udf`, TradingView's protocol for charts. Bars are adjusted for splits. */
 
 import { INTERVALS, PRICES, type Bar, type Interval, type Price } from "./bars";
 
@@ -24,6 +24,8 @@ export interface SymbolInfo {
   readonly intervals: readonly Interval[];
   /** The prices for which the server has bars. */
   readonly prices: readonly Price[];
+  /** How many seconds before midnight a trading day with a night session begins. */
+  readonly evening: number;
 }
 
 /** The name under which the protocol has the bars of a price. */
@@ -48,8 +50,18 @@ export function parseHistory(body: Fields): Bar[] {
     close: Number(close?.[index]),
     count: Number((hasTrades ? trades : volume)?.[index] ?? 0),
     gap: gap?.[index] === true,
-    ...(hasTrades && { traded: { volume: Number(volume?.[index]), turnover: Number(turnover?.[index]) } }),
+    ...(hasTrades && { traded: { volume: Number(volume?.[index]), turnover: Number(turnover?.[index] ?? Number.NaN) } }),
   }));
+}
+
+/** Reads sessions such as `1700-1600` or `2100-0230,0900-1500:23456`. */
+function parseEvening(sessions: string): number {
+  const evenings = sessions.split("|").map((group) => {
+    const [, start = "", end = ""] = /^(\d{4})[^:]*(\d{4})/.exec(group) ?? [];
+    const isOvernight = start > "1200" && start >= end && end !== "0000";
+    return isOvernight ? (24 - Number(start.slice(0, 2))) * 3600 - Number(start.slice(2)) * 60 : 0;
+  });
+  return Math.max(...evenings);
 }
 
 export function parseSymbol(body: Fields): SymbolInfo {
@@ -59,6 +71,7 @@ export function parseSymbol(body: Fields): SymbolInfo {
     places: Math.max(0, Math.round(Math.log10(scale))),
     intervals: INTERVALS.filter((interval) => names.includes(RESOLUTIONS[interval])),
     prices: PRICES.filter((price) => Array.isArray(body.prices) && body.prices.includes(price)),
+    evening: parseEvening(String(body.session)),
   };
 }
 
@@ -76,13 +89,13 @@ export class Udf {
   /** The `count` newest bars that begin before `to`, oldest first. The list is empty if there are no older ones. */
   async bars(symbol: string, interval: Interval, to: number, count: number, signal: AbortSignal): Promise<Bar[]> {
     const params = { symbol, resolution: RESOLUTIONS[interval], from: "0", to: String(to), countback: String(count) };
-    return parseHistory(await this.read("history", params, signal));
+    return parseHistory(await this.read("history", { ...params, adjusted: "true" }, signal));
   }
 
   /** The bars that begin in a range, oldest first. It must be shorter than 5,000 bars. */
   async range(symbol: string, interval: Interval, from: number, to: number, signal: AbortSignal): Promise<Bar[]> {
     const params = { symbol, resolution: RESOLUTIONS[interval], from: String(from), to: String(to) };
-    return parseHistory(await this.read("history", params, signal));
+    return parseHistory(await this.read("history", { ...params, adjusted: "true" }, signal));
   }
 
   private async read(path: string, params: Readonly<Record<string, string>>, signal: AbortSignal): Promise<Fields> {

@@ -4,7 +4,7 @@ import { HistogramSeries, LineSeries, type IChartApi, type ISeriesApi, type UTCT
 import { formatVolume } from "../format";
 import type { Bar, Interval } from "./bars";
 import type { Colours } from "./colours";
-import { startOf } from "./vwap";
+import type { DayOf } from "./vwap";
 
 /** The height of the volume, compared with that of the candles. */
 const HEIGHT_SHARE = 0.25;
@@ -13,6 +13,7 @@ const HEIGHT_SHARE = 0.25;
 export interface Drawn {
   readonly bars: readonly Bar[];
   readonly vwaps: readonly (number | null)[];
+  readonly dayOf: DayOf;
 }
 
 export class VolumeSeries {
@@ -46,7 +47,7 @@ export class VolumeSeries {
     const index = drawn.bars.length - 1;
     const newest = drawn.bars[index];
     if (newest === undefined) return;
-    if (this.endsDay(drawn, index - 1)) return this.show(drawn, colours);
+    if (this.endsLine(drawn, index - 1)) return this.show(drawn, colours);
     this.columns.update(this.column(newest, colours));
     this.line.update(this.point(drawn, index));
   }
@@ -65,12 +66,13 @@ export class VolumeSeries {
   private point(drawn: Drawn, index: number) {
     const time = drawn.bars[index]?.time as UTCTimestamp;
     const value = drawn.vwaps[index] ?? null;
-    // The colour of a point is that of the line to the next one. The averages of two days are not connected.
-    return value === null ? { time } : { time, value, ...(this.endsDay(drawn, index) && { color: "transparent" }) };
+    // The colour of a point is that of the line to the next one. The line ends with the day, and before a bar without an average.
+    return value === null ? { time } : { time, value, ...(this.endsLine(drawn, index) && { color: "transparent" }) };
   }
 
-  private endsDay({ bars }: Drawn, index: number): boolean {
+  private endsLine({ bars, vwaps, dayOf }: Drawn, index: number): boolean {
     const [bar, next] = [bars[index], bars[index + 1]];
-    return this.interval !== "1d" && bar !== undefined && next !== undefined && startOf("1d", bar.time) !== startOf("1d", next.time);
+    if (bar === undefined || next === undefined || vwaps[index] === null) return false;
+    return vwaps[index + 1] === null || (this.interval !== "1d" && dayOf(bar.time) !== dayOf(next.time));
   }
 }
