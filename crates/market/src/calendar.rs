@@ -4,8 +4,10 @@
 //! [`Period`] of a time, in which the market is either open or closed. Callers keep the period, so that they need the time zone only when it ends.
 
 mod chart_zones;
+pub(crate) mod dates;
 mod file;
 mod hours;
+pub(crate) mod listed;
 mod sessions;
 mod steps;
 #[cfg(test)]
@@ -13,6 +15,8 @@ mod tests;
 mod values;
 
 use std::{collections::HashMap, fmt, sync::Arc};
+
+use smol_str::SmolStr;
 
 use crate::Symbol;
 
@@ -31,6 +35,8 @@ pub struct Calendar {
     patterns: Vec<(Pattern, Arc<MarketHours>)>,
     /// The market of each symbol that is not named like an entry, the most specific pattern first.
     markets: Vec<(Pattern, String)>,
+    /// The markets of instruments, where they differ from `markets`.
+    listed: hashbrown::HashMap<Symbol, SmolStr>,
     unknown_fields: Vec<String>,
 }
 
@@ -60,10 +66,14 @@ impl Calendar {
     #[must_use]
     pub fn hours(&self, symbol: &Symbol) -> Option<&Arc<MarketHours>> {
         let symbol = symbol.as_str();
-        match self.markets.iter().find(|(pattern, _)| pattern.matches(symbol)) {
-            Some((_, market)) => self.entries.get(market).or_else(|| self.entry(&format!("{market}-{symbol}"))),
+        match self.listed.get(symbol).map(SmolStr::as_str).or_else(|| self.market_of(symbol)) {
+            Some(market) => self.entries.get(market).or_else(|| self.entry(&format!("{market}-{symbol}"))),
             None => self.entry(symbol),
         }
+    }
+
+    fn market_of(&self, symbol: &str) -> Option<&str> {
+        self.markets.iter().find(|(pattern, _)| pattern.matches(symbol)).map(|(_, market)| market.as_str())
     }
 
     fn entry(&self, name: &str) -> Option<&Arc<MarketHours>> {

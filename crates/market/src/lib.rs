@@ -16,6 +16,7 @@ mod dedupe;
 #[cfg(test)]
 mod fixtures;
 mod history_share;
+mod instruments;
 mod market;
 pub mod metrics;
 mod older_nodes;

@@ -2,8 +2,14 @@
 
 pub use crate::{
     bars::row_union::ArchivedRow,
+    calendar::{
+        dates::{first_bar_of_day, parse_day, start_of_day},
+        listed::{list_instruments, lists_same_markets},
+    },
     history_share::HistoryShare,
+    instruments::{Instrument, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
     market::unstable::{await_folders, give_up_unloaded, limit_memory, set_read, shorten_bars, unread_symbols},
+    trades::range::{TradeRange, TradeRangeQuery},
 };
 
 tickwire_faults::mutations! {

@@ -55,7 +55,13 @@ impl Calendar {
             let place = format!(" at line {line} column {column}");
             CalendarError { line, column, message: message.strip_suffix(&place).unwrap_or(&message).to_owned() }
         })?;
-        let mut calendar = Self { entries: HashMap::new(), patterns: Vec::new(), markets: Vec::new(), unknown_fields };
+        let mut calendar = Self {
+            entries: HashMap::new(),
+            patterns: Vec::new(),
+            markets: Vec::new(),
+            listed: hashbrown::HashMap::new(),
+            unknown_fields,
+        };
         let mut distinct = HashMap::new();
         for (name, entry) in &entries {
             let market = name.match_indices('-').nth(1).map(|(end, _)| format!("{}{ALL_SYMBOLS}", &name[..end]));

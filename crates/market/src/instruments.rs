@@ -1,0 +1,111 @@
+//! What is known about symbols apart from their prices: names, tick sizes, markets and splits. Pure.
+
+mod code_page;
+mod file;
+mod header;
+mod splits;
+#[cfg(test)]
+mod tests;
+
+use std::fmt;
+
+use hashbrown::HashMap;
+use serde::{Serialize, Serializer};
+use smol_str::SmolStr;
+
+pub use self::{
+    file::{InstrumentsError, InstrumentsFile},
+    splits::{SplitRatio, Splits},
+};
+use crate::{Decimal, Symbol};
+
+/// The description of a symbol. Unknown texts are empty.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct Instrument {
+    /// For example `Apple Inc.`.
+    #[serde(skip_serializing_if = "str::is_empty", serialize_with = "as_text")]
+    pub name: SmolStr,
+    /// For example `stock`.
+    #[serde(rename = "type", skip_serializing_if = "str::is_empty", serialize_with = "as_text")]
+    pub kind: SmolStr,
+    /// For example `NASDAQ`.
+    #[serde(skip_serializing_if = "str::is_empty", serialize_with = "as_text")]
+    pub exchange: SmolStr,
+    /// The currency of the prices.
+    #[serde(skip_serializing_if = "str::is_empty", serialize_with = "as_text")]
+    pub currency: SmolStr,
+    /// The smallest step of the price, without zeros at its end. It is only for display.
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "as_optional_text")]
+    pub tick_size: Option<Decimal>,
+    /// The entry of the calendar.
+    #[serde(skip_serializing_if = "str::is_empty", serialize_with = "as_text")]
+    pub market: SmolStr,
+    /// Past and announced splits.
+    #[serde(skip_serializing_if = "Splits::is_empty")]
+    pub splits: Splits,
+}
+
+/// The instruments of a node, by their symbols.
+#[derive(Default, PartialEq, Eq)]
+pub struct Instruments(HashMap<Symbol, Box<Instrument>>);
+
+impl Instruments {
+    /// The instrument of a symbol.
+    #[must_use]
+    pub fn get(&self, symbol: &Symbol) -> Option<&Instrument> {
+        self.0.get(symbol).map(Box::as_ref)
+    }
+
+    /// The splits of a symbol. An unknown symbol has none.
+    #[must_use]
+    pub fn splits(&self, symbol: &Symbol) -> &Splits {
+        static NONE: Splits = Splits::NONE;
+        self.get(symbol).map_or(&NONE, |instrument| &instrument.splits)
+    }
+
+    /// All instruments in no order.
+    pub fn iter(&self) -> impl ExactSizeIterator<Item = (&Symbol, &Instrument)> {
+        self.0.iter().map(|(symbol, instrument)| (symbol, instrument.as_ref()))
+    }
+
+    /// Whether there are no instruments.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl fmt::Debug for Instruments {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Instruments").field(&self.0.len()).finish()
+    }
+}
+
+fn as_text<S: Serializer>(value: &impl fmt::Display, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(value)
+}
+
+fn as_optional_text<S: Serializer>(value: &Option<Decimal>, serializer: S) -> Result<S::Ok, S::Error> {
+    value.map(|value| value.to_string()).serialize(serializer)
+}
+
+/// Removes the zeros at the end of a number, but keeps `places_min` digits after the point.
+fn without_zeros(number: Decimal, places_min: u8) -> Decimal {
+    let mut digits = number.mantissa();
+    let mut places = number.scale();
+    while places > places_min && digits.is_multiple_of(10) {
+        digits /= 10;
+        places -= 1;
+    }
+    Decimal::from_parts(digits, places).unwrap_or(number)
+}
+
+/// Reads a number above zero with a decimal point or a decimal comma. It refuses `1,000`, which can be one or a thousand.
+fn positive_number(text: &str) -> Option<Decimal> {
+    let number: Decimal = match text.trim().split_once(',') {
+        Some((whole, fraction)) if fraction.len() == 3 && !matches!(whole, "0" | "") => return None,
+        Some((whole, fraction)) => format!("{whole}.{fraction}").parse().ok()?,
+        None => text.parse().ok()?,
+    };
+    (!number.is_zero()).then(|| without_zeros(number, 0))
+}

@@ -1,0 +1,103 @@
+//! Tests of files of instruments, and of splits.
+
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::{
+    calendar::{
+        Calendar,
+        dates::{parse_day, start_of_day},
+    },
+    parse_ts,
+};
+
+fn read(text: &[u8]) -> Value {
+    let file = InstrumentsFile::parse(text).unwrap();
+    file.instruments.iter().map(|(symbol, instrument)| (symbol.as_str(), json!(instrument))).collect()
+}
+
+#[test]
+fn spellings_of_a_table_give_the_same_instruments() {
+    let expected = json!({"NESN": {"name": "Nestlé, SA", "tick_size": "0.005"}, "NULL": {}});
+    for text in [
+        "symbol,name,tick_size\nNESN,\"Nestlé, SA\",0.005\nNULL,,\n".as_bytes(),
+        b"sep=;\r\nTicker;Company Name;Tick Size\r\nNESN;Nestl\xe9, SA;0,005\r\n;;\r\nNULL;N/A;-\r\nTotal;;1\r\n\x1a",
+        "Our list\r\rMIN_TICK\tdescription\tSYMBOL\tname\r5E-3\tFood\t NESN \t\"Nestlé,\nSA\"\r\t\tNULL".as_bytes(),
+        "symbol|name|tick\n# a \"comment\nNULL|||\n\u{feff}symbol|name|tick\nNULL|||\nNESN| \"Nestlé, SA\"|0.0050|"
+            .as_bytes(),
+    ] {
+        assert_eq!(read(text), expected, "{}", String::from_utf8_lossy(text));
+    }
+}
+
+#[test]
+fn errors_name_their_line_and_cause() {
+    for (text, expected) in [
+        (&b""[..], "1: the file is empty"),
+        (b"A,Agilent\nSYM,Symbotic", "1: \"A,Agilent\" has no column symbol"),
+        (b"symbol,name,Name", "1: the column \"name\" appears twice"),
+        (b"symbol,name\r\n\r\nA,\"a\r\nb\"\r\nBRK B,b", "5: \"BRK B\" is not a symbol"),
+        (b"symbol,name\nA,a\nA,b", "3: an earlier row has other values for A"),
+        (b"symbol,name,type\nA,a,\nB,b, Inc.,", "3: the row has 4 cells"),
+        (b"symbol,name\nA,\"a\nB,b", "2: a cell begins with a quote"),
+        (b"symbol,name\nA,\xc6\xbd\xb0\xb2", "unknown encoding"),
+        (b"symbol;tick\nA;1,000", "2: tick_size is \"1,000\""),
+        (b"symbol,splits\nA,06/09/2014 7:1", "is not a split"),
+        (b"symbol,splits\nA,2014-06-09 7", "is not a split"),
+        (b"symbol,splits\nA,2014-06-09 7:0", "is not a split"),
+        (b"symbol,splits\nA,2014-06-09 7:1;20140609 7:1", "two splits have the date 2014-06-09"),
+    ] {
+        let error = InstrumentsFile::parse(text).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
+fn split_counts_from_its_day_on() {
+    let splits: Splits = "2020-08-31 4-for-1; 09.06.2014 7:1, 2021-01-04 1,5:1 | 2022-01-03 1/10".parse().unwrap();
+    for (day, later_day, expected) in [
+        ("2014-06-06", "2014-06-08", "645.57 101"),
+        ("2014-06-06", "2014-06-09", "92.224286 707"),
+        ("2014-06-09", "2020-08-31", "161.3925 404"),
+        ("2014-06-06", "2020-08-31", "23.0560714 2828"),
+        ("2021-01-01", "2021-01-04", "430.38 151.5"),
+        ("2021-01-04", "2030-01-01", "6455.70 10.1"),
+    ] {
+        let ratio = splits.between(parse_day(day).unwrap(), parse_day(later_day).unwrap());
+        let volume = ratio.volume("101".parse::<Decimal>().unwrap().into());
+        assert_eq!(format!("{} {volume}", ratio.price("645.57".parse().unwrap())), expected);
+    }
+}
+
+#[test]
+fn decades_of_stock_dividends_do_not_overflow() {
+    let splits: Vec<_> = (1970..2020).map(|year| format!("{year}-03-05 103:100")).collect();
+    let ratio = splits.join(";").parse::<Splits>().unwrap().between(0, i64::MAX);
+    assert_eq!(ratio.price("100".parse().unwrap()).to_string(), "22.810708");
+}
+
+#[test]
+fn day_begins_with_its_night_session_or_at_local_midnight() {
+    for (session, day, expected) in [
+        ("09:30-16:00", "2026-03-08", "2026-03-08T05:00Z"),
+        ("09:30-16:00", "2026-03-09", "2026-03-09T04:00Z"),
+        ("17:00-17:00", "2026-12-01", "2026-11-30T22:00Z"),
+        ("18:00-17:00", "2026-11-30", "2026-11-29T23:00Z"),
+    ] {
+        let text = json!({"entries": {"A": {"timeZone": "America/New_York", "weekdays": session}}}).to_string();
+        let calendar = Calendar::parse(&text, false).unwrap();
+        let hours = calendar.hours(&Symbol::new("A").unwrap()).unwrap();
+        assert_eq!(start_of_day(parse_day(day).unwrap(), Some(hours)), parse_ts(expected.as_bytes()).unwrap(), "{day}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn error_of_any_rows_has_a_line_of_the_file(rows in "(A|é|,|;|\"|\n|\r| |#|2020-01-0[1-9] |[0-9.]{1,20}|:){0,30}") {
+        let text = format!("symbol,splits,tick\n{rows}");
+        if let Err(error) = InstrumentsFile::parse(text.as_bytes()) {
+            prop_assert!((2..=crate::text::split_lines(text.as_bytes()).count()).contains(&error.line));
+        }
+    }
+}
