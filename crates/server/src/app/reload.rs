@@ -13,6 +13,7 @@ use std::{
 
 use ::metrics::{counter, gauge};
 use tickwire_channels::{Router, Workers};
+use tickwire_market::unstable::lists_same_markets;
 use tickwire_sinks::sink::Sinks;
 use tokio_util::sync::CancellationToken;
 
@@ -53,7 +54,11 @@ pub(crate) fn plan(old: &Config, mut new: Config) -> Plan {
     }
     let is_reported = waiting.iter().any(|change| change.starts_with("bars."));
     if old.bars.calendar != new.bars.calendar && !is_reported {
-        waiting.push("bars.calendar: changed file".to_owned());
+        let calendars = old.bars.calendar.as_ref().zip(new.bars.calendar.as_ref());
+        let is_file = calendars.is_none_or(|(old, new)| lists_same_markets(old, new));
+        waiting.push(
+            if is_file { "bars.calendar: changed file" } else { "market.instruments: changed markets" }.to_owned(),
+        );
     }
     let in_force = settings.iter().filter_map(|setting| setting.in_force().cloned()).collect();
     new.entries = in_force;
@@ -178,8 +183,11 @@ impl Reloader {
         check_rereadable(&self.sources)?;
         let (new, apply_own) = self.program.prepare(self.sources.clone())?;
         let old = self.live.load();
-        let Plan { config, applied, waiting } = plan(&old.config, new);
-        let settings = Settings::of(&config)?;
+        let Plan { config, mut applied, waiting } = plan(&old.config, new);
+        let settings = Settings::of(&config)?.with_instruments()?;
+        if settings.instruments != old.settings.instruments {
+            applied.push("market.instruments: changed file".to_owned());
+        }
         for warning in &config.warnings {
             tracing::warn!("{warning}");
         }

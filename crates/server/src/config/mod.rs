@@ -13,6 +13,7 @@ pub(crate) mod edge;
 mod entries;
 mod file;
 mod flow;
+mod instruments;
 mod interfaces;
 mod layers;
 pub(crate) mod logic;

@@ -22,6 +22,7 @@ mod tick_log;
 
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tickwire_presence::PresenceConfig;
@@ -84,15 +85,22 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
     let edge = root.fixed_section("edge", |s| is_edge.then(|| edge::edge(s, gateways.has_devices())));
     let channels = channel::channels(root, auth.anonymous, gateways);
     let presence = root.field(|it| &it.presence, |root| root.fixed_section("presence", presence));
-    let (attract_max, market, delivery) = root.fixed_section("market", |s| {
-        (market::attract_max(s), s.field(|it| &it.market, market::market), s.field(|it| &it.delivery, market::delivery))
+    let (instruments, (attract_max, market, delivery)) = root.section("market", |s| {
+        let fixed = s.until_restart(|s| {
+            (
+                market::attract_max(s),
+                s.field(|it| &it.market, market::market),
+                s.field(|it| &it.delivery, market::delivery),
+            )
+        });
+        (market::instruments(s), fixed)
     });
     let (reserves_trade_topics, trades) =
         root.fixed_section("trades", |s| (market::reserves_trade_topics(s, gateways, &channels), market::trades(s)));
     let store = root.field(|it| &it.store, |root| root.fixed_section("store", store::store));
     let tick_log = root.fixed_section("tick_log", tick_log::tick_log);
     let sinks = sink::sinks(root, tick_log.is_some());
-    let (bars, bar_prices) = root.fixed_section("bars", bars::bars);
+    let (bars, bar_prices) = root.fixed_section("bars", |s| bars::bars(s, instruments.as_ref()));
     let logic = root.fixed_section("logic", |s| logic::logic(s, limits.outbox_bytes));
     let (runtime, app_threads) = root.fixed_section("runtime", runtime);
     let (feeds, sources) = feed::feeds(root, source::Surroundings::new(tick_log.as_ref(), &sinks));
@@ -141,6 +149,8 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         has_channel_entries: channels.has_entries,
         sources,
         attract_max,
+        instruments_file: instruments.map(|instruments| instruments.path),
+        instruments: Arc::default(),
         trades,
         reserves_trade_topics,
         overruns_slow_clients,

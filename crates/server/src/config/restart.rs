@@ -66,13 +66,13 @@ mod tests {
         Config::load(Sources { sets, ..Sources::default() }).unwrap()
     }
 
-    /// The keys and sections that `docs/configuration.md` lists under "needs a restart".
-    fn documented_keys() -> Vec<String> {
+    /// The keys and sections that `docs/configuration.md` lists in a column of its table, counted from 1.
+    fn documented_keys(column: usize) -> Vec<String> {
         let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
         let page = std::fs::read_to_string(path).unwrap();
         let table = page.lines().skip_while(|line| *line != "| changes with SIGHUP | needs a restart |").skip(2);
         let keys_of = |row: &str| -> Vec<String> {
-            let cell = row.split('|').nth(2).unwrap_or_default().trim();
+            let cell = row.split('|').nth(column).unwrap_or_default().trim();
             let mut names = cell.split('`').skip(1).step_by(2).map(|name| name.trim_matches(['[', ']']));
             // "in `[limits]`: …" lists keys of one section.
             match cell.strip_prefix("in ").and_then(|_| names.next()) {
@@ -85,13 +85,14 @@ mod tests {
 
     #[test]
     fn settings_that_need_restart_match_documentation() {
-        let documented = documented_keys();
+        let reloaded = documented_keys(1);
+        let documented = documented_keys(2);
         assert!(documented.len() > 5, "the table was not found: {documented:?}");
         for entry in config(&["feed=[{kind=\"simulated\"}]"]).entries {
             let is_documented = documented
                 .iter()
                 .any(|name| entry.key.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.')));
-            assert_eq!(entry.needs_restart, is_documented, "{}", entry.key);
+            assert_eq!(entry.needs_restart, is_documented && !reloaded.contains(&entry.key), "{}", entry.key);
         }
     }
 

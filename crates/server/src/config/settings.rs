@@ -2,18 +2,19 @@
 //!
 //! Programs can construct a [`Config`], so it cannot get another field. It carries these settings as text in [`Config::entries`].
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use tickwire_broker::rooms::RoomBounds;
 use tickwire_cluster::balance::BalanceRule;
-use tickwire_market::{TradesConfig, bars::BarPrices};
+use tickwire_market::{TradesConfig, bars::BarPrices, unstable::Instruments};
 use tickwire_sinks::{log::TickLogConfig, unstable::SinkSettings};
 use tickwire_sources::SourceConfig;
 
 use super::{
-    ChannelRule, CoapConfig, Config, ConfigErrors,
+    ChannelRule, CoapConfig, Config, ConfigErrors, Origin, Problem,
     edge::{EdgeConfig, SiteKey},
     entries,
+    instruments::read_instruments,
     logic::LogicConfig,
     own_ports::OwnAddress,
     read,
@@ -50,6 +51,10 @@ pub(crate) struct Settings {
     pub(crate) sources: Vec<SourceConfig>,
     /// `market.attract_max`: up to how many symbols a node takes those whose quotes arrive at it.
     pub(crate) attract_max: usize,
+    /// `market.instruments`
+    pub(crate) instruments_file: Option<PathBuf>,
+    /// The content of that file. Empty until [`with_instruments`](Self::with_instruments) has read it.
+    pub(crate) instruments: Arc<Instruments>,
     pub(crate) trades: TradesConfig,
     /// `trades.topics`: whether `trades:SYMBOL` has trades even if a `[[channel]]` entry matches it.
     pub(crate) reserves_trade_topics: bool,
@@ -86,5 +91,16 @@ impl Settings {
         let (_, settings) = reader.root(&entries::to_tree(&config.entries), |root| read::config(root, Vec::new()));
         let problems = reader.finish().problems;
         if problems.is_empty() { Ok(settings) } else { Err(ConfigErrors(problems)) }
+    }
+
+    /// Reads the file of instruments. A [`Config`] has checked it, but cannot carry its content.
+    ///
+    /// # Errors
+    /// If the file has become invalid since then.
+    pub(crate) fn with_instruments(self) -> Result<Self, ConfigErrors> {
+        let Some(path) = &self.instruments_file else { return Ok(self) };
+        let problem = |message| Problem { key: "market.instruments".to_owned(), origin: Origin::Default, message };
+        let file = read_instruments(path).map_err(|message| ConfigErrors(vec![problem(message)]))?;
+        Ok(Self { instruments: Arc::new(file.instruments), ..self })
     }
 }

@@ -6,12 +6,13 @@ use tickwire_market::{
     Moment,
     bars::{BarPrice, BarPrices, Interval},
     calendar::{Calendar, UnknownMarket},
+    unstable::list_instruments,
 };
 
-use super::{DAY, Section, secs};
+use super::{DAY, Section, market::InstrumentsSetting, secs};
 use crate::config::{calendar::read_calendar, reader::nearest, sections::BarsSettings};
 
-pub(super) fn bars(s: &Section<'_>) -> (BarsSettings, BarPrices) {
+pub(super) fn bars(s: &Section<'_>, instruments: Option<&InstrumentsSetting>) -> (BarsSettings, BarPrices) {
     let age = |key, default| Some(s.between(key, default, secs(3600), 36_500 * DAY));
     let ages = Interval::ALL.map(|interval| match interval {
         Interval::Second => age("keep_1s", 2 * DAY),
@@ -21,7 +22,7 @@ pub(super) fn bars(s: &Section<'_>) -> (BarsSettings, BarPrices) {
         Interval::QuarterHour | Interval::Hour | Interval::Day => None,
     });
     let prices = prices(s);
-    let calendar = s.field(|it| &it.bars.calendar, |s| calendar(s).map(Arc::new));
+    let calendar = s.field(|it| &it.bars.calendar, |s| calendar(s, instruments).map(Arc::new));
     (BarsSettings { ages, calendar }, prices)
 }
 
@@ -38,11 +39,15 @@ fn prices(s: &Section<'_>) -> BarPrices {
     }))
 }
 
-fn calendar(s: &Section<'_>) -> Option<Calendar> {
+fn calendar(s: &Section<'_>, instruments: Option<&InstrumentsSetting>) -> Option<Calendar> {
     let path = s.option::<PathBuf>("calendar");
     let extended_hours = s.value("extended_hours", false);
     let markets = s.string_map("markets");
+    let instruments = instruments.filter(|instruments| !instruments.file.markets.is_empty());
     let Some(path) = path else {
+        if let Some(InstrumentsSetting { path, .. }) = instruments {
+            s.warn("calendar", format!("is not set, so the markets in {} count as always open", path.display()));
+        }
         if !markets.is_empty() && s.is_valid("calendar") {
             s.problem("markets", format!("is only used with {}; set that, or remove the markets", s.key("calendar")));
         }
@@ -53,7 +58,7 @@ fn calendar(s: &Section<'_>) -> Option<Calendar> {
     if let [first, ..] = calendar.unknown_fields() {
         s.warn("calendar", format!("{} has unknown fields, which are ignored, such as {first:?}", path.display()));
     }
-    if let Some(market) = calendar.markets().next().filter(|_| markets.is_empty()) {
+    if let Some(market) = calendar.markets().next().filter(|_| markets.is_empty() && instruments.is_none()) {
         let message = format!(
             "{} has hours of markets such as {market}; name the markets of your symbols in {}, or the symbols count as always open",
             path.display(),
@@ -66,9 +71,15 @@ fn calendar(s: &Section<'_>) -> Option<Calendar> {
         s.warn("calendar", format!("TradingView's Charting Library has no time zone like {zone}, {effect}"));
     }
     let names: Vec<_> = calendar.markets().map(str::to_owned).collect();
-    let unknown = |error: UnknownMarket| {
+    let with_hint = |error: UnknownMarket| {
         let hint = nearest(&error.0, &names).map_or(String::new(), |name| format!("; did you mean {name}?"));
-        s.problem("markets", format!("{error}{hint}"));
+        format!("{error}{hint}")
     };
-    calendar.with_markets(&markets).map_err(unknown).ok()
+    let mut calendar = calendar.with_markets(&markets).map_err(|error| s.problem("markets", with_hint(error))).ok()?;
+    if let Some(InstrumentsSetting { path, file }) = instruments
+        && let Err((line, error)) = list_instruments(&mut calendar, file)
+    {
+        s.problem("calendar", format!("{}:{line}: {}", path.display(), with_hint(error)));
+    }
+    Some(calendar)
 }

@@ -1,12 +1,15 @@
 //! `[market]` and `[trades]`: how symbols, their updates and their trades are stored, and how updates are sent to sockets.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use tickwire_channels::WorkersConfig;
-use tickwire_market::{AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols, TradesConfig};
+use tickwire_market::{
+    AttractionConfig, MarketConfig, OutOfOrder, Symbol, Symbols, TradesConfig, unstable::InstrumentsFile,
+};
 
 use super::channel::{Channels, Gateways};
 use super::{DAY, millis, secs};
+use crate::config::instruments::read_instruments;
 use crate::config::reader::Section;
 use crate::config::sections::DeliveryConfig;
 use crate::config::values::Size;
@@ -35,6 +38,24 @@ pub(super) fn market(s: &Section<'_>) -> MarketConfig {
         // Not configurable.
         owner_timeout: default.owner_timeout,
     }
+}
+
+/// `market.instruments`.
+pub(super) struct InstrumentsSetting {
+    pub(super) path: PathBuf,
+    /// Empty unless the sources are being loaded.
+    pub(super) file: InstrumentsFile,
+}
+
+pub(super) fn instruments(s: &Section<'_>) -> Option<InstrumentsSetting> {
+    const KEY: &str = "instruments";
+    let path = s.option::<PathBuf>(KEY)?;
+    let file = s.on_load(|| read_instruments(&path).map_err(|message| s.problem(KEY, message)).ok());
+    let file = file.flatten().unwrap_or_default();
+    for (warning, line) in &file.warnings {
+        s.warn(KEY, format!("{}:{line}: {warning}", path.display()));
+    }
+    Some(InstrumentsSetting { path, file })
 }
 
 pub(super) fn attract_max(s: &Section<'_>) -> usize {

@@ -27,6 +27,7 @@ fn examples() -> ([String; 2], TempDir) {
         ("secret", "sixteen-bytes-or-more"),
         ("url", "http://127.0.0.1:1"),
         ("headers", "a: b"),
+        ("instruments", "symbol"),
         ("cert", &cert.pem()),
         ("key", &key.serialize_pem()),
     ] {
