@@ -1,49 +1,47 @@
 //! `GET /v1/bars/{symbol}`: open, high, low and close of the mid price or of trades.
 
+mod formats;
+
 use std::{sync::Arc, time::Duration};
 
 use axum::{
-    body::Body,
     extract::{Query, State, rejection::QueryRejection},
-    http::{HeaderMap, HeaderValue, header},
-    response::{IntoResponse as _, Response},
+    http::HeaderMap,
+    response::Response,
 };
 use serde::Deserialize;
-use serde_json::json;
 use tickwire_market::{
     Moment, Symbol,
-    bars::{BarPrice, BarRecords, BarsConfig, BarsQuery, Interval},
-    parse_ts,
+    bars::{Amount, AnyBar, Bar, BarPrice, BarsConfig, BarsQuery, CompactBars, Interval, TradeTotals},
+    calendar::MarketHours,
 };
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 
+use self::formats::{BarsFormat, BarsPage};
 use super::{
-    Client, HttpState, PathText,
-    large_body::LargeBody,
-    limit, may_read,
-    quotes::{json_answer, owner_unreachable},
+    Client, HttpState, PathText, limit, may_read,
+    quotes::owner_unreachable,
+    ranges::TextFormat,
     symbol,
+    times::{TimeParams, TimeRange, bar_range},
 };
 use crate::{
+    access::live::Snapshot,
     doors::problem::HttpProblem,
-    runtime::{
-        cluster::wire::ReadLoad,
-        memory_budget::MemoryBudget,
-        telemetry::{self, truncated},
-    },
+    runtime::{cluster::wire::ReadLoad, memory_budget::MemoryBudget, telemetry},
     storage::bar_history::BarHistory,
-    topics::{derived::payload, quotes::Prices},
+    topics::quotes::Prices,
 };
 
 /// The default and the maximum number of bars of a response in JSON.
 const LIMIT: usize = 100;
 const LIMIT_MAX: usize = 10_000;
 
+/// The maximum number of bars of a table: the minutes of a share in a year, which are 8 MB.
+const ROWS_MAX: usize = 100_000;
+
 /// The maximum number of bars of a binary response: two years of minutes, which are 50 MB.
 const RECORDS_MAX: usize = 1_100_000;
-
-/// The media type of binary responses.
-const RECORDS: &str = "application/vnd.tickwire.bars";
 
 /// How many responses with more than [`LIMIT_MAX`] bars are made and sent at the same time. Each of them needs up to 150 MB.
 static LARGE_RESPONSES: Semaphore = Semaphore::const_new(2);
@@ -57,6 +55,11 @@ pub(super) struct BarsParams {
     limit: Option<usize>,
     #[serde(default)]
     fill: bool,
+    #[serde(default)]
+    adjusted: bool,
+    /// The start of the first bar of the previous page, in microseconds.
+    before: Option<i64>,
+    format: Option<TextFormat>,
 }
 
 /// Returns the bars of a symbol, oldest first, and the high and low of its day.
@@ -68,22 +71,22 @@ pub(super) async fn read(
     params: Result<Query<BarsParams>, QueryRejection>,
 ) -> Result<Response, HttpProblem> {
     let symbol = symbol(&text)?;
-    may_read(&state.live.load(), &client.principal, &symbol)?;
+    let live = state.live.load();
+    may_read(&live, &client.principal, &symbol)?;
     let Query(params) = params.map_err(|error| invalid(error.body_text()))?;
-    let is_binary =
-        headers.get_all(header::ACCEPT).iter().any(|accept| accept.as_bytes().starts_with(RECORDS.as_bytes()));
-    let query = query(&params, if is_binary { RECORDS_MAX } else { LIMIT_MAX })?;
+    let format = BarsFormat::of(params.format, &headers);
+    let query = query(&params, format, live.config.bars.hours(&symbol).as_deref())?;
     if query.limit > LIMIT_MAX {
         super::needs_core(&state, &format!("send more than {LIMIT_MAX} bars at once"))?;
     }
     let price = params.price.as_deref().map(str::parse).transpose().map_err(|error| invalid(format!("{error}.")))?;
-    let price = price.or(is_binary.then_some(BarPrice::Mid));
     let permit = (query.limit > LIMIT_MAX).then(|| LARGE_RESPONSES.try_acquire()).transpose().map_err(|_| {
         let detail = "Too many large responses with bars are under way.";
         telemetry::refused("busy", "a request for bars is refused", &detail);
         HttpProblem::busy(detail)
     })?;
-    let mut history = read_history(&state, &symbol, query, price).await?;
+    // A further bar shows that the range has more.
+    let mut history = read_history(&state, &symbol, BarsQuery { limit: query.limit + 1, ..query }, price).await?;
     if history.bars.is_empty() && history.day.is_none() && history.missing.is_empty() {
         let first = match price {
             Some(BarPrice::Trade) => "trade",
@@ -95,14 +98,46 @@ pub(super) async fn read(
         return Err(HttpProblem::not_found("unknown_symbol", detail));
     }
     history.missing.extend(std::mem::take(&mut history.lost));
-    if params.fill {
-        let hours = state.live.load().config.bars.hours(&symbol);
-        history.bars = history.bars.fill(query.interval, query.limit, hours.as_deref());
+    let answer = move || page(&live, symbol, history, query, &params).answer(format, permit);
+    if query.limit <= LIMIT {
+        return answer();
     }
-    if is_binary {
-        records(history, permit).await
-    } else {
-        Ok(json_answer(json_body(&symbol, query.interval, &history)))
+    tokio::task::spawn_blocking(answer).await.map_err(|_| HttpProblem::internal())?
+}
+
+fn page(live: &Snapshot, symbol: Symbol, mut history: BarHistory, query: BarsQuery, params: &BarsParams) -> BarsPage {
+    let BarsQuery { interval, limit, .. } = query;
+    if params.adjusted {
+        adjust(live, &symbol, interval, &mut history);
+    }
+    if params.fill {
+        // The intervals between this page and the previous one are filled too, so a bar stands for that page.
+        let before = params.before.filter(|before| query.to == Some(*before) && before % interval.micros() == 0);
+        let last = history.bars.iter_any().next_back();
+        if let Some((start, last)) = before.zip(last) {
+            history.bars = history.bars.iter_any().chain([AnyBar { bar: Bar { start, ..last.bar }, ..last }]).collect();
+        }
+        history.bars = history.bars.fill(interval, limit + 2, live.config.bars.hours(&symbol).as_deref());
+    }
+    let range = i64::MIN..query.to.unwrap_or(i64::MAX);
+    let count = history.bars.count_in(&range);
+    if history.bars.len() > count.min(limit) {
+        history.bars = CompactBars::unite(vec![history.bars], range, limit);
+    }
+    BarsPage { symbol, interval, history, has_more: count > limit }
+}
+
+/// Adjusts bars for the splits whose trading day has begun.
+pub(super) fn adjust(live: &Snapshot, symbol: &Symbol, interval: Interval, history: &mut BarHistory) {
+    let splits = live.settings.instruments.splits(symbol);
+    let hours = live.config.bars.hours(symbol);
+    let now = Moment::now().unix_us;
+    let today = hours.as_ref().map_or(now, |hours| hours.newest_day(now));
+    history.bars = splits.adjust(std::mem::take(&mut history.bars), interval, hours.as_deref(), today);
+    if let Some(day) = &mut history.day {
+        let ratio = splits.between(day.start, today);
+        day.high = ratio.price(day.high);
+        day.low = ratio.price(day.low);
     }
 }
 
@@ -156,89 +191,25 @@ async fn is_owner_full(state: &HttpState, symbol: &Symbol, price: BarPrice) -> b
     load.is_ok_and(|load| load.symbols > BarsConfig::default().symbols.min(room) as u64)
 }
 
-fn query(params: &BarsParams, limit_max: usize) -> Result<BarsQuery, HttpProblem> {
+fn query(params: &BarsParams, format: BarsFormat, hours: Option<&MarketHours>) -> Result<BarsQuery, HttpProblem> {
     let interval: Interval =
         params.interval.as_deref().unwrap_or("1m").parse().map_err(|error| invalid(format!("{error}.")))?;
-    let limit = limit(params.limit, LIMIT, limit_max)?;
-    let (from, to) = (time("from", params.from.as_deref())?, time("to", params.to.as_deref())?);
-    Ok(BarsQuery { interval, from, to, limit })
+    let limit = match format {
+        BarsFormat::Json => limit(params.limit, LIMIT, LIMIT_MAX),
+        // A saved file does not show that there is more, so its default is high.
+        BarsFormat::Csv => limit(params.limit, LIMIT_MAX, ROWS_MAX),
+        BarsFormat::Records => limit(params.limit, LIMIT, RECORDS_MAX),
+    }?;
+    let times = TimeParams { from: params.from.as_deref(), to: params.to.as_deref() };
+    let TimeRange { from, to } = bar_range(times, interval, hours)?;
+    Ok(BarsQuery { interval, from, to: to.into_iter().chain(params.before).min(), limit })
 }
 
-/// The bars as records of fixed size.
-async fn records(
-    BarHistory { bars, missing, .. }: BarHistory,
-    permit: Option<SemaphorePermit<'static>>,
-) -> Result<Response, HttpProblem> {
-    let encode = move || match permit {
-        Some(permit) => BarRecords::new(bars).map(|rest| Body::new(LargeBody { rest, _permit: permit })),
-        None => bars.to_records().map(Body::from),
-    };
-    let body = tokio::task::spawn_blocking(encode).await.map_err(|_| HttpProblem::internal())?;
-    let body = body.ok_or_else(|| {
-        invalid("The prices have too many digits for the binary format; ask for application/json.".to_owned())
-    })?;
-    let headers = [(header::CONTENT_TYPE, RECORDS), (header::CACHE_CONTROL, "no-store")];
-    let mut response = (headers, body).into_response();
-    let missing = missing.into_iter().collect::<Vec<_>>().join(",");
-    if let Some(missing) = HeaderValue::try_from(missing).ok().filter(|missing| !missing.is_empty()) {
-        response.headers_mut().insert("x-tickwire-missing", missing);
-    }
-    Ok(response)
-}
-
-fn json_body(symbol: &Symbol, interval: Interval, BarHistory { price, bars, day, missing, .. }: &BarHistory) -> String {
-    let day = day.map(
-        |day| json!({"start": day.start, "high": day.high.to_string(), "low": day.low.to_string(), "gap": day.gap}),
-    );
-    let (symbol, interval, day) = (json!(symbol.as_str()), interval.name(), json!(day));
-    let mut json = format!(r#"{{"symbol":{symbol},"interval":"{interval}","price":"{}","day":{day}"#, price.name());
-    if !missing.is_empty() {
-        json.push_str(&format!(r#","missing":{}"#, json!(missing)));
-    }
-    json.push_str(r#","bars":"#);
-    payload::write_bars(&mut json, bars.iter_any());
-    json.push('}');
-    json
-}
-
-fn time(name: &str, text: Option<&str>) -> Result<Option<i64>, HttpProblem> {
-    let wrong = |text| {
-        invalid(format!(
-            "{name} is {:?}, expected the time since 1970 in seconds, milliseconds, microseconds or nanoseconds, or a time with its zone such as \
-             2026-03-04T12:30:00Z.",
-            truncated(text)
-        ))
-    };
-    text.map(|text| parse_ts(text.as_bytes()).map_err(|_| wrong(text))).transpose()
+/// An imported bar can have a volume without a turnover.
+pub(super) fn known_turnover(totals: TradeTotals) -> Option<Amount> {
+    (totals.volume.is_zero() || !totals.turnover.is_zero()).then_some(totals.turnover)
 }
 
 fn invalid(detail: String) -> HttpProblem {
     HttpProblem::bad_request("invalid_params", detail)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn range_accepts_the_times_that_publishers_send() {
-        let read = |from: &str| {
-            let params = BarsParams {
-                interval: None,
-                price: None,
-                from: Some(from.to_owned()),
-                to: None,
-                limit: None,
-                fill: false,
-            };
-            query(&params, LIMIT_MAX).ok()?.from
-        };
-        // In a query, the plus sign of an offset arrives as a space.
-        for text in
-            ["1714555800", "1714555800000", "1714555800000000", "2024-05-01T09:30Z", "2024-05-01T11:30:00 02:00"]
-        {
-            assert_eq!(read(text), Some(1_714_555_800_000_000), "{text}");
-        }
-        assert_eq!(read("yesterday"), None);
-    }
 }

@@ -12,15 +12,18 @@ mod gateway;
 mod large_body;
 pub(crate) mod longpoll;
 mod mqtt;
+mod named_quotes;
 mod once;
 mod openapi;
 pub(crate) mod page;
 pub(crate) mod path;
 mod presence;
 mod quotes;
+mod ranges;
 mod search;
 mod state;
 mod stream;
+mod times;
 mod topics;
 mod trades;
 mod udf;
@@ -142,6 +145,7 @@ fn routes() -> Router<Arc<HttpState>> {
         .route("/udf/search", get(udf::search))
         .route("/udf/history", get(udf::history))
         .route("/udf/quotes", get(udf::quotes))
+        .route("/udf/adjusted/{route}", get(udf::adjusted))
         .route("/demo/publish", any(demo::publish))
         .route("/demo/publish_binary", any(demo::publish_binary))
         .route("/demo/disconnect", any(demo::disconnect))

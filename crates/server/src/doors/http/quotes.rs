@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 use tickwire_market::{
     Batch, IngestReport, Latest, LatestError, Market, Rejected, Symbol,
     decode::{BodyError, decode_csv, decode_json, decode_ndjson},
+    unstable::Instruments,
 };
 use tickwire_pubsub::{NodeId, json::append_members};
 use tickwire_sources::rename_reserved_publishers;
@@ -126,6 +127,7 @@ fn rejection(rejected: &Rejected) -> Value {
 
 #[derive(Debug, Deserialize)]
 pub(super) struct ListParams {
+    symbols: Option<String>,
     after: Option<String>,
     limit: Option<usize>,
 }
@@ -142,6 +144,9 @@ pub(super) async fn list(
     let after = params.after.as_deref().filter(|after| !after.is_empty());
     if let Some(Err(error)) = after.map(tickwire_market::Symbol::new) {
         return Err(HttpProblem::bad_request("invalid_params", format!("after: {error}.")));
+    }
+    if let Some(names) = &params.symbols {
+        return super::named_quotes::list(&state, &client.principal, names, after, limit).await;
     }
     let after = after.map(str::to_owned);
     let mut listing = Listing {
@@ -207,7 +212,7 @@ impl Listing {
             if std::mem::replace(&mut self.has_quotes, true) {
                 out.push(b',');
             }
-            write_quote(&mut out, &quote.latest, &quote.statistics);
+            write_quote(&mut out, &quote.latest, &quote.statistics, &live.settings.instruments);
         }
         // The position counts all symbols, also those that the client may not read.
         let last = quotes.last().filter(|_| !is_last).map(|last| last.latest.symbol.to_string());
@@ -239,7 +244,7 @@ pub(super) async fn one(
     match future::try_join(latest, statistics).await {
         Ok((latest, statistics)) => {
             let mut out = Vec::new();
-            write_quote(&mut out, &latest, &statistics);
+            write_quote(&mut out, &latest, &statistics, &state.live.load().settings.instruments);
             Ok(json_answer(out))
         }
         Err(LatestError::UnknownSymbol) => Err(unknown_symbol(&symbol)),
@@ -247,9 +252,16 @@ pub(super) async fn one(
     }
 }
 
-/// Writes a quote with its last 24 hours, if these are known.
-pub(super) fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: &LastDay) {
-    let quote = latest.to_json();
+/// Writes a quote with its last 24 hours and its instrument, if these are known.
+pub(super) fn write_quote(out: &mut Vec<u8>, latest: &Latest, statistics: &LastDay, instruments: &Instruments) {
+    let mut quote = latest.to_json();
+    if let Some(instrument) = instruments.get(&latest.symbol) {
+        let mut described = Vec::new();
+        append_members(&mut described, &quote, |out| {
+            out.extend(format!("\"instrument\":{}", json!(instrument)).bytes())
+        });
+        quote = described.into();
+    }
     if statistics.is_empty() {
         return out.extend_from_slice(&quote);
     }

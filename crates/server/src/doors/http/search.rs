@@ -1,30 +1,27 @@
-//! `GET /v1/symbols`: finds symbols by a part of their name.
+//! `GET /v1/symbols`: finds symbols by a part of the symbol, or of the name of their instrument.
 //!
 //! Every node knows the names of all symbols of its cluster, so a search asks other nodes only for the quotes of its results.
 
-use std::{cmp::Reverse, collections::BinaryHeap, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BinaryHeap, HashSet},
+    sync::Arc,
+};
 
 use axum::{
     extract::{Query, State, rejection::QueryRejection},
     response::Response,
 };
-use futures_util::{StreamExt as _, future::join, stream};
 use serde::Deserialize;
 use serde_json::json;
-use tickwire_market::{LatestError, Symbol};
+use tickwire_market::Symbol;
 
-use super::{
-    Client, HttpState, limit, listed_names, may_read,
-    quotes::{json_answer, write_quote},
-};
+use super::{Client, HttpState, limit, listed_names, may_read, named_quotes::NamedQuotes};
 use crate::{auth::Principal, doors::problem::HttpProblem};
 
 /// The default and the maximum number of results.
 const RESULTS: usize = 100;
 const RESULTS_MAX: usize = 500;
-
-/// How many results are read from their owners at the same time.
-const READS_AT_ONCE: usize = 64;
 
 /// The most words of a query. Each one is compared with every name.
 const WORDS_MAX: usize = 16;
@@ -47,6 +44,8 @@ pub(super) async fn symbols(
     let Query(params) = params.map_err(|error| HttpProblem::bad_request("invalid_params", error.body_text()))?;
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
     let search = Search::new(&params.query)?;
+    let live = state.live.load();
+    let instruments = &live.settings.instruments;
     let candidates = match &params.names {
         Some(names) => listed_names(names).filter_map(|name| Symbol::new(name).ok()).collect(),
         None => state.market.known_symbols(),
@@ -54,62 +53,65 @@ pub(super) async fn symbols(
     let mut found = search.best(&state, &client.principal, candidates, limit + 1);
     let has_more = found.len() > limit;
     found.truncate(limit);
-    Ok(json_answer(body(&state, &found, has_more).await))
-}
-
-async fn body(state: &HttpState, symbols: &[Symbol], has_more: bool) -> Vec<u8> {
-    let read = |symbol| async move {
-        join(state.market.latest(symbol).wait(), state.derived_source.statistics_of(symbol)).await
+    let quotes = NamedQuotes::read(&state, &found, instruments).await;
+    let unknown: HashSet<_> = quotes.unknown.iter().copied().collect();
+    let quoted: HashSet<_> = found.iter().map(Symbol::as_str).filter(|name| !unknown.contains(name)).collect();
+    let may_be_shown = |symbol: &Symbol| match params.names {
+        Some(_) => unknown.contains(symbol.as_str()),
+        None => !quoted.contains(symbol.as_str()) && (!has_more || search.is_exact(symbol)),
     };
-    let reads: Vec<_> = symbols.iter().map(read).collect();
-    let quotes: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).collect().await;
-    let mut unreachable = Vec::new();
-    let mut out = Vec::from(b"{\"quotes\":[");
-    for (symbol, (latest, statistics)) in symbols.iter().zip(quotes) {
-        match latest {
-            Ok(latest) => {
-                if !out.ends_with(b"[") {
-                    out.push(b',');
-                }
-                write_quote(&mut out, &latest, &statistics);
-            }
-            Err(LatestError::OwnerUnreachable) => unreachable.push(symbol.as_str()),
-            // It was asked for by name, or was removed in the meantime.
-            Err(LatestError::UnknownSymbol) => {}
-        }
-    }
-    out.extend_from_slice(format!("],\"more\":{has_more}").as_bytes());
-    if !unreachable.is_empty() {
-        out.extend_from_slice(format!(",\"unreachable\":{}", json!(unreachable)).as_bytes());
-    }
-    out.push(b'}');
-    out
+    let mut others = if params.names.is_some() && unknown.is_empty() { Vec::new() } else { unquoted_symbols(&state) };
+    others.retain(may_be_shown);
+    // Symbols with quotes come first, but must not hide the very symbol that was asked for.
+    let room = (limit - quoted.len()).max(others.iter().filter(|symbol| search.is_exact(symbol)).take(limit).count());
+    let others = search.best(&state, &client.principal, others, room + 1);
+    let entry = |symbol: &Symbol| match instruments.get(symbol) {
+        Some(instrument) => json!({"symbol": symbol.as_str(), "instrument": instrument}),
+        None => json!({"symbol": symbol.as_str()}),
+    };
+    let unquoted: Vec<_> = others.iter().take(room).map(entry).collect();
+    Ok(quotes.with("more", has_more || others.len() > room).with_list("unquoted", &unquoted).finish())
 }
 
-/// A search for names that contain one of some words, in upper or lower case.
+/// The symbols that searches find although they may have no quote.
+pub(super) fn unquoted_symbols(state: &HttpState) -> Vec<Symbol> {
+    state.live.load().settings.instruments.iter().map(|(symbol, _)| symbol.clone()).collect()
+}
+
+/// A search for symbols that contain one of some words, and for instruments whose name contains all of them. Case and accents do not count.
 #[derive(Debug)]
 pub(super) struct Search {
     /// In upper case. Without words, every name matches.
     words: Vec<String>,
+    /// The same words, grouped by the commas between them.
+    phrases: Vec<Vec<String>>,
 }
 
 /// How well a name matches a word, from the best match to the worst.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
     Equals,
+    /// "Bank of America" is a name, and not a search for symbols that begin with `OF`.
+    NameHasWords,
     BeginsWith,
+    NameBeginsWith,
     Contains,
+    NameContains,
 }
 
 impl Search {
     /// Reads words that are separated by blanks or commas.
     pub(super) fn new(query: &str) -> Result<Self, HttpProblem> {
-        let words: Vec<_> = query.split_whitespace().flat_map(listed_names).map(str::to_ascii_uppercase).collect();
+        let mut upper = String::new();
+        fold(query, &mut upper);
+        let phrases: Vec<Vec<_>> =
+            listed_names(&upper).map(|phrase| phrase.split_whitespace().map(str::to_owned).collect()).collect();
+        let words = phrases.concat();
         if words.len() > WORDS_MAX {
             let detail = format!("query has {} words, expected at most {WORDS_MAX}.", words.len());
             return Err(HttpProblem::bad_request("invalid_params", detail));
         }
-        Ok(Self { words })
+        Ok(Self { words, phrases })
     }
 
     /// The best matches that a client may read. Equally good ones are sorted by name.
@@ -120,15 +122,20 @@ impl Search {
         candidates: Vec<Symbol>,
         limit: usize,
     ) -> Vec<Symbol> {
+        let live = state.live.load();
         let mut upper = String::new();
         let ranked = candidates.into_iter().filter_map(|symbol| {
-            upper.replace_range(.., symbol.as_str());
-            upper.make_ascii_uppercase();
-            Some(Reverse((self.rank(&upper)?, symbol)))
+            fold(symbol.as_str(), &mut upper);
+            let by_symbol = self.rank(&upper);
+            let instrument = if self.words.is_empty() { None } else { live.settings.instruments.get(&symbol) };
+            let by_name = instrument.and_then(|instrument| {
+                fold(&instrument.name, &mut upper);
+                self.rank_of_name(&upper)
+            });
+            Some(Reverse((by_symbol.into_iter().chain(by_name).min()?, symbol)))
         });
         // A heap sorts only as many as are taken from it.
         let mut matches: BinaryHeap<_> = ranked.collect();
-        let live = state.live.load();
         let mut found = Vec::new();
         while found.len() < limit
             && let Some(Reverse((_, symbol))) = matches.pop()
@@ -140,7 +147,21 @@ impl Search {
         found
     }
 
-    /// How well a name in upper case matches. `None` if it does not.
+    fn is_exact(&self, symbol: &Symbol) -> bool {
+        self.words.iter().any(|word| word.eq_ignore_ascii_case(symbol.as_str()))
+    }
+
+    /// How well the name of an instrument matches, after [`fold`].
+    fn rank_of_name(&self, name: &str) -> Option<Rank> {
+        let rank = |phrase: &Vec<String>| match &phrase[..] {
+            [word] if name.starts_with(word.as_str()) => Rank::NameBeginsWith,
+            [_] => Rank::NameContains,
+            _ => Rank::NameHasWords,
+        };
+        self.phrases.iter().filter(|phrase| phrase.iter().all(|word| name.contains(word.as_str()))).map(rank).min()
+    }
+
+    /// How well a symbol in upper case matches. `None` if it does not.
     fn rank(&self, name: &str) -> Option<Rank> {
         let rank = |word: &String| match name.strip_prefix(word.as_str()) {
             Some("") => Some(Rank::Equals),
@@ -149,6 +170,27 @@ impl Search {
         };
         if self.words.is_empty() { Some(Rank::Contains) } else { self.words.iter().filter_map(rank).min() }
     }
+}
+
+/// Replaces `upper` by a text in upper case, without the accents of Western languages.
+fn fold(text: &str, upper: &mut String) {
+    upper.clear();
+    if text.is_ascii() {
+        upper.push_str(text);
+        return upper.make_ascii_uppercase();
+    }
+    upper.extend(text.chars().flat_map(char::to_uppercase).filter_map(|letter| match letter {
+        'À'..='Å' => Some('A'),
+        'Ç' => Some('C'),
+        'È'..='Ë' => Some('E'),
+        'Ì'..='Ï' => Some('I'),
+        'Ñ' => Some('N'),
+        'Ò'..='Ö' | 'Ø' => Some('O'),
+        'Ù'..='Ü' => Some('U'),
+        '’' => Some('\''),
+        '\u{300}'..='\u{36f}' => None,
+        letter => Some(letter),
+    }));
 }
 
 #[cfg(test)]

@@ -8,21 +8,27 @@ mod resolution;
 mod session;
 mod symbols;
 
+use std::{collections::BTreeSet, sync::Arc};
+
 use axum::{
-    extract::{Query, rejection::QueryRejection},
+    extract::{Query, Request, State, rejection::QueryRejection},
+    handler::Handler as _,
     http::header,
     response::{IntoResponse, Response},
 };
 use serde_json::json;
-use tickwire_market::{Symbol, bars::BarPrice};
+use tickwire_market::{Symbol, bars::BarPrice, unstable::Instrument};
 
 pub(super) use self::{
     history::history,
     quotes::quotes,
     symbols::{search, symbol},
 };
-use super::quotes::json_answer;
-use crate::{auth::unix_now, doors::problem::HttpProblem};
+use super::{Client, HttpState, PathText, quotes::json_answer};
+use crate::{
+    auth::unix_now,
+    doors::problem::{HttpProblem, not_found},
+};
 
 /// A refusal in the form of the protocol, `{"s": "error", "errmsg": …}`. It also has the members of all other refusals.
 #[derive(Debug)]
@@ -41,8 +47,39 @@ impl IntoResponse for UdfError {
     }
 }
 
-/// `GET /udf/config`: what this server supports.
-pub(super) async fn config() -> Response {
+/// Marks a request whose bars are adjusted for splits by default.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Adjusted;
+
+/// `GET /udf/adjusted/{route}`: all routes again, because the library's datafeed takes an address but no parameters.
+pub(super) async fn adjusted(
+    State(state): State<Arc<HttpState>>,
+    PathText(route): PathText,
+    mut request: Request,
+) -> Response {
+    request.extensions_mut().insert(Adjusted);
+    match route.as_str() {
+        "config" => config.call(request, state).await,
+        "time" => time().await,
+        "symbols" => symbol.call(request, state).await,
+        "search" => search.call(request, state).await,
+        "history" => history.call(request, state).await,
+        "quotes" => quotes.call(request, state).await,
+        _ => not_found.call(request, state).await,
+    }
+}
+
+/// `GET /udf/config`: what this server supports. Clients that may read also get the filters of the search.
+pub(super) async fn config(State(state): State<Arc<HttpState>>, client: Result<Client, HttpProblem>) -> Response {
+    let live = state.live.load();
+    let may_read = client.is_ok_and(|client| client.principal.may_read().is_ok());
+    let choices = |of: fn(&Instrument) -> &str| {
+        let mut values = BTreeSet::from([""]);
+        values.extend(live.settings.instruments.iter().take_while(|_| may_read).map(|(_, instrument)| of(instrument)));
+        let choice =
+            |value: &str| json!({"value": value, "name": if value.is_empty() { "All" } else { value }, "desc": value});
+        if values.len() > 1 { values.into_iter().map(choice).collect() } else { Vec::new() }
+    };
     let body = json!({
         "supported_resolutions": resolution::offered(),
         "supports_search": true,
@@ -50,8 +87,8 @@ pub(super) async fn config() -> Response {
         "supports_group_request": false,
         "supports_marks": false,
         "supports_timescale_marks": false,
-        "exchanges": [],
-        "symbols_types": [],
+        "exchanges": choices(|instrument| &instrument.exchange),
+        "symbols_types": choices(|instrument| &instrument.kind),
     });
     json_answer(body.to_string())
 }

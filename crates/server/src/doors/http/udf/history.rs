@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use axum::{
+    Extension,
     extract::{Query, State, rejection::QueryRejection},
     response::Response,
 };
@@ -13,16 +14,16 @@ use tickwire_market::{
     bars::{AnyBar, Bar, BarPrice, BarsQuery, Interval, TradeTotals},
     calendar::MarketHours,
 };
-use tickwire_pubsub::{RequestError, requests::CallError};
+use tickwire_pubsub::{RequestError, json::append_members, requests::CallError};
 
 use super::{
     super::{
         Client, HttpState,
-        bars::{check_room, read_history},
+        bars::{adjust, check_room, known_turnover, read_history},
         may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
     },
-    UdfError, invalid, params, required, resolution, series,
+    Adjusted, UdfError, invalid, params, required, resolution, series,
 };
 use crate::{doors::problem::HttpProblem, runtime::telemetry::truncated, storage::bar_history::BarHistory};
 
@@ -38,12 +39,14 @@ pub(in super::super) struct HistoryParams {
     from: Option<String>,
     to: Option<String>,
     countback: Option<String>,
+    adjusted: Option<bool>,
 }
 
 /// Returns the bars that begin in a range, or the `countback` newest ones before `to`, oldest first.
 pub(in super::super) async fn history(
     State(state): State<Arc<HttpState>>,
     client: Result<Client, HttpProblem>,
+    below_adjusted: Option<Extension<Adjusted>>,
     query: Result<Query<HistoryParams>, QueryRejection>,
 ) -> Result<Response, UdfError> {
     let params = params(query)?;
@@ -53,20 +56,31 @@ pub(in super::super) async fn history(
     if let Some(hours) = state.live.load().config.bars.hours(&symbol).filter(|_| query.interval == Interval::Day) {
         query.to = query.to.map(|to| with_evening(to, &hours));
     }
-    let bars = read(&state, &symbol, query, price).await?;
+    // A further bar shows that the answer is cut.
+    let limit = query.limit + usize::from(query.limit == BARS_MAX);
+    let mut history = read(&state, &symbol, BarsQuery { limit, ..query }, price).await?;
+    if params.adjusted.unwrap_or(below_adjusted.is_some()) {
+        adjust(&state.live.load(), &symbol, query.interval, &mut history);
+    }
+    let bars: Vec<_> = history.bars.iter_any().collect();
+    if bars.len() > BARS_MAX {
+        let mut body = Vec::new();
+        append_members(&mut body, &columns(&bars[1..]), |out| out.extend_from_slice(b"\"more\":true"));
+        return Ok(json_answer(body));
+    }
     if !bars.is_empty() {
         return Ok(json_answer(columns(&bars)));
     }
     // The library continues with the time of the newest bar before the range.
-    let before = match query.from {
-        Some(from) => read(&state, &symbol, BarsQuery { from: None, to: Some(from), limit: 1, ..query }, price).await?,
-        None => Vec::new(),
-    };
-    if let Some(AnyBar { bar, .. }) = before.last() {
-        return Ok(json_answer(json!({"s": "no_data", "nextTime": bar.start / MICROS}).to_string()));
+    if let Some(from) = query.from {
+        let before = read(&state, &symbol, BarsQuery { from: None, to: Some(from), limit: 1, ..query }, price).await?;
+        if let Some(bar) = before.bars.iter().next_back() {
+            return Ok(json_answer(json!({"s": "no_data", "nextTime": bar.start / MICROS}).to_string()));
+        }
     }
+    let is_known = history.day.is_some() || state.live.load().settings.instruments.get(&symbol).is_some();
     match state.market.latest(&symbol).wait().await {
-        Err(LatestError::UnknownSymbol) => Err(unknown_symbol(&symbol).into()),
+        Err(LatestError::UnknownSymbol) if !is_known => Err(unknown_symbol(&symbol).into()),
         _ => Ok(json_answer(json!({"s": "no_data"}).to_string())),
     }
 }
@@ -76,18 +90,18 @@ async fn read(
     symbol: &Symbol,
     query: BarsQuery,
     price: Option<BarPrice>,
-) -> Result<Vec<AnyBar>, HttpProblem> {
+) -> Result<BarHistory, HttpProblem> {
     let history = read_history(state, symbol, query, price).await?;
-    let BarHistory { price, bars, day, missing, .. } = history;
+    let BarHistory { price, bars, day, missing, .. } = &history;
     // Charts take an empty answer for the end of the history. So it must not come from a present node whose store fails.
     let view = state.peers.view();
     if bars.is_empty() && view.members().iter().any(|member| missing.contains(&*member.node.name)) {
         return Err(owner_unreachable(&CallError::Request(RequestError::Timeout)));
     }
     if bars.is_empty() && day.is_none() {
-        check_room(state, symbol, price).await?;
+        check_room(state, symbol, *price).await?;
     }
-    Ok(bars.iter_any().collect())
+    Ok(history)
 }
 
 fn range(params: &HistoryParams) -> Result<BarsQuery, HttpProblem> {
@@ -141,7 +155,8 @@ fn columns(bars: &[AnyBar]) -> Vec<u8> {
             }
         };
         column(&mut out, "v", bars, sum(|totals| totals.volume.to_string()));
-        column(&mut out, "turnover", bars, sum(|totals| totals.turnover.to_string()));
+        let turnover = |totals| known_turnover(totals).map_or_else(|| "null".to_owned(), |sum| sum.to_string());
+        column(&mut out, "turnover", bars, sum(turnover));
         column(&mut out, "trades", bars, sum(|totals| totals.trades.to_string()));
     } else {
         column(&mut out, "v", bars, |out, any| out.extend_from_slice(any.bar.count.to_string().as_bytes()));
@@ -178,6 +193,7 @@ mod tests {
             from: field("from"),
             to: field("to"),
             countback: field("countback"),
+            adjusted: None,
         }
     }
 

@@ -10,15 +10,18 @@ use futures_util::future::try_join;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tickwire_market::{
-    Decimal, LatestError, Moment,
+    Decimal, LatestError, Moment, Symbol,
     bars::{Amount, BarPrice, BarsQuery, Interval},
+    unstable::Instrument,
 };
 
 use super::{
     super::{
-        Client, HttpState, limit, may_read,
+        Client, HttpState,
+        bars::read_history,
+        limit, may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
-        search::Search,
+        search::{Search, unquoted_symbols},
     },
     UdfError, params, required,
     resolution::{self, Unit},
@@ -56,21 +59,29 @@ pub(in super::super) async fn symbol(
 ) -> Result<Response, UdfError> {
     let params = params(query)?;
     let (symbol, price) = series(required("symbol", params.symbol.as_deref())?)?;
-    may_read(&state.live.load(), &client?.principal, &symbol)?;
-    let latest = state.market.latest(&symbol).wait().await.map_err(|error| match error {
-        LatestError::UnknownSymbol => unknown_symbol(&symbol),
-        LatestError::OwnerUnreachable => owner_unreachable(&error),
-    })?;
-    let query = BarsQuery { interval: Interval::Hour, from: None, to: None, limit: BARS_READ };
-    let both = try_join(state.bars.bar_history(&symbol, query), state.bars.trade_history(&symbol, query));
-    let (mid, trades) = both.await.map_err(|error| owner_unreachable(&error))?;
+    let live = state.live.load();
+    may_read(&live, &client?.principal, &symbol)?;
+    let instrument = live.settings.instruments.get(&symbol);
+    let latest = match state.market.latest(&symbol).wait().await {
+        Ok(latest) => Some(Prices::of(&latest)),
+        Err(LatestError::UnknownSymbol) if state.market.check_symbol(&symbol).is_err() => {
+            return Err(unknown_symbol(&symbol).into());
+        }
+        Err(LatestError::UnknownSymbol) => None,
+        Err(error @ LatestError::OwnerUnreachable) => return Err(owner_unreachable(&error).into()),
+    };
+    let (mid, trades) =
+        try_join(recent_bars(&state, &symbol, BarPrice::Mid), recent_bars(&state, &symbol, BarPrice::Trade)).await?;
+    if latest.is_none() && instrument.is_none() && mid.bars.is_empty() && trades.bars.is_empty() {
+        return Err(unknown_symbol(&symbol).into());
+    }
     let prices: Vec<_> = [&mid, &trades].iter().filter(|it| !it.bars.is_empty()).map(|it| it.price.name()).collect();
     let is_traded = price.map_or(mid.bars.is_empty() && !trades.bars.is_empty(), |price| price == BarPrice::Trade);
     let history = if is_traded { trades } else { mid };
     // The library uses this name in all later requests, so one chart never mixes two prices.
     let ticker =
         if is_traded || price.is_some() { format!("{symbol}@{}", history.price.name()) } else { symbol.to_string() };
-    let hours = state.live.load().config.bars.hours(&symbol);
+    let hours = live.config.bars.hours(&symbol);
     let mut body = json!({
         "name": symbol.as_str(),
         "ticker": ticker,
@@ -84,7 +95,7 @@ pub(in super::super) async fn symbol(
         "timezone": "Etc/UTC",
         "format": "price",
         "minmov": 1,
-        "pricescale": 10_u64.pow(places(&history, Prices::of(&latest))),
+        "pricescale": 10_u64.pow(places(&history, latest.unwrap_or_default())),
         "supported_resolutions": resolution::offered(),
         "has_intraday": true,
         "intraday_multipliers": resolution::multipliers(Unit::Minutes),
@@ -97,10 +108,46 @@ pub(in super::super) async fn symbol(
         "volume_precision": volume_places(&history),
         "data_status": "streaming",
     });
+    if let Some(instrument) = instrument {
+        describe(instrument, &mut body);
+        describe_prices(instrument, &mut body);
+    }
     if let Some(hours) = &hours {
         session::describe(hours, Moment::now().unix_us, &mut body);
     }
     Ok(json_answer(body.to_string()))
+}
+
+/// The newest hours of a series, or its days if only these were imported.
+async fn recent_bars(state: &HttpState, symbol: &Symbol, price: BarPrice) -> Result<BarHistory, HttpProblem> {
+    let read = |interval| {
+        read_history(state, symbol, BarsQuery { interval, from: None, to: None, limit: BARS_READ }, Some(price))
+    };
+    let hours = read(Interval::Hour).await?;
+    if hours.bars.is_empty() { read(Interval::Day).await } else { Ok(hours) }
+}
+
+/// Sets the members that a symbol and the result of a search have in common.
+fn describe(instrument: &Instrument, body: &mut Value) {
+    if !instrument.name.is_empty() {
+        body["description"] = json!(instrument.name.as_str());
+    }
+    body["type"] = json!(instrument.kind.to_lowercase());
+    body["exchange"] = json!(instrument.exchange.as_str());
+}
+
+/// Sets where and in which units the prices are quoted. A tick is `minmov / pricescale`.
+fn describe_prices(instrument: &Instrument, body: &mut Value) {
+    body["listed_exchange"] = json!(instrument.exchange.as_str());
+    if !instrument.currency.is_empty() {
+        body["currency_code"] = json!(instrument.currency.as_str());
+    }
+    if let Some(tick) = instrument.tick_size.filter(|tick| tick.scale() <= PLACES_MAX)
+        && let Ok(minmov) = u64::try_from(tick.mantissa())
+    {
+        body["minmov"] = json!(minmov);
+        body["pricescale"] = json!(10_u64.pow(tick.scale().into()));
+    }
 }
 
 /// The digits after the point of the prices of a symbol. Publishers may leave out zeros at the end, so recent bars count too. The mid price of two
@@ -149,6 +196,10 @@ fn significant_places(price: Decimal) -> u8 {
 #[derive(Debug, Deserialize)]
 pub(in super::super) struct SearchParams {
     query: Option<String>,
+    #[serde(default, rename = "type")]
+    kind: String,
+    #[serde(default)]
+    exchange: String,
     limit: Option<usize>,
 }
 
@@ -163,13 +214,29 @@ pub(in super::super) async fn search(
     let params = params(query)?;
     let limit = limit(params.limit, RESULTS, RESULTS_MAX)?;
     let search = Search::new(&params.query.unwrap_or_default())?;
-    let found = search.best(&state, &principal, state.market.known_symbols(), limit);
-    let results: Vec<_> = found.iter().map(|symbol| result(symbol.as_str())).collect();
+    let live = state.live.load();
+    let instruments = &live.settings.instruments;
+    let mut candidates = state.market.known_symbols();
+    candidates.extend(unquoted_symbols(&state));
+    let mut keep = |wanted: &str, of: fn(&Instrument) -> &str| {
+        if !wanted.is_empty() && !instruments.is_empty() {
+            candidates.retain(|symbol| instruments.get(symbol).is_some_and(|it| of(it).eq_ignore_ascii_case(wanted)));
+        }
+    };
+    keep(&params.kind, |instrument| &instrument.kind);
+    keep(&params.exchange, |instrument| &instrument.exchange);
+    let found = search.best(&state, &principal, candidates, limit);
+    let results: Vec<_> = found.iter().map(|symbol| result(symbol.as_str(), instruments.get(symbol))).collect();
     Ok(json_answer(Value::Array(results).to_string()))
 }
 
-fn result(name: &str) -> Value {
-    json!({"symbol": name, "ticker": name, "full_name": name, "description": name, "exchange": "", "type": ""})
+fn result(name: &str, instrument: Option<&Instrument>) -> Value {
+    let mut result =
+        json!({"symbol": name, "ticker": name, "full_name": name, "description": name, "exchange": "", "type": ""});
+    if let Some(instrument) = instrument {
+        describe(instrument, &mut result);
+    }
+    result
 }
 
 #[cfg(test)]
