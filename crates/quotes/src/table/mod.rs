@@ -12,6 +12,7 @@
 //! A layout is recognised by the names of its columns, by a shape that can mean only one thing, or by its shape and the name of its file.
 //! Prices never decide which side is the bid. `docs/files.md` lists the layouts.
 
+pub(crate) mod bars;
 pub(crate) mod cells;
 pub(crate) mod columns;
 pub(crate) mod detect;

@@ -240,6 +240,11 @@ pub(crate) fn order_hint(cell: &[u8]) -> Option<OrderHint<'_>> {
     }
 }
 
+/// The time zone that a cell names, in minutes from UTC.
+pub(super) fn written_zone(cell: &[u8]) -> Option<i64> {
+    Clock::parse(split_date(std::str::from_utf8(cell).ok()?)?.1)?.zone
+}
+
 /// Whether a cell has a date and a time of day.
 pub(crate) fn is_calendar(cell: &[u8]) -> bool {
     let any_order = Calendar { order: Some(DateOrder::DayFirst), ..Calendar::default() };

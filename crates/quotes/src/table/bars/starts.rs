@@ -1,0 +1,351 @@
+//! Reads the time of a row, and finds the start of its bar.
+
+use std::{collections::HashMap, ops::Range, str::FromStr};
+
+use jiff::{
+    Timestamp,
+    tz::{AmbiguousOffset, Offset, TimeZone},
+};
+
+use super::{
+    BarColumns, BarTimes,
+    layout::{Layout, Row, Vendor},
+    names::Role,
+};
+use crate::{
+    Interval, parse_whole,
+    rejection::excerpt,
+    table::{
+        RowTime,
+        columns::zone_minutes,
+        numbers,
+        small_times::SmallTime,
+        times::{self, Calendar, OrderHint},
+    },
+    timestamp::SERIAL_DAYS,
+};
+
+const SECOND: i64 = 1_000_000;
+const HOUR: i64 = 3_600 * SECOND;
+const DAY: i64 = 24 * HOUR;
+
+/// The years 1700 to 2200.
+const TIMES: Range<i64> = -98_615 * DAY..84_006 * DAY;
+
+const ADD_ZONE: &str = "add its zone, such as --columns zone=America/New_York or zone=UTC";
+
+/// The clock of a table: a time zone, which can be set ahead. Many servers of MetaTrader run at `America/New_York+7`.
+#[derive(Debug, Clone)]
+pub(super) struct BarZone {
+    zone: TimeZone,
+    ahead: i64,
+}
+
+impl BarZone {
+    const UTC: Self = Self { zone: TimeZone::UTC, ahead: 0 };
+
+    fn wall_time(&self, instant: i64) -> Option<i64> {
+        let offset = self.zone.to_offset(Timestamp::from_microsecond(instant).ok()?);
+        Some(instant + i64::from(offset.seconds()) * SECOND + self.ahead)
+    }
+
+    /// The first and the last instant at which the clock shows this time. `None` if the clock skips it.
+    fn instants(&self, wall: i64) -> Option<[i64; 2]> {
+        let wall = wall - self.ahead;
+        let civil = Offset::UTC.to_datetime(Timestamp::from_microsecond(wall).ok()?);
+        let offsets = match self.zone.to_ambiguous_timestamp(civil).offset() {
+            AmbiguousOffset::Unambiguous { offset } => [offset; 2],
+            AmbiguousOffset::Fold { before, after } => [before, after],
+            AmbiguousOffset::Gap { .. } => return None,
+        };
+        Some(offsets.map(|offset| wall - i64::from(offset.seconds()) * SECOND))
+    }
+}
+
+impl FromStr for BarZone {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let with_offset = || {
+            let (name, offset) = text.split_at(text.rfind(['+', '-']).unwrap_or(0));
+            let zone = if name.is_empty() { TimeZone::UTC } else { TimeZone::get(name).ok()? };
+            Some(Self { zone, ahead: zone_minutes(offset)? * 60 * SECOND })
+        };
+        TimeZone::get(text).ok().map(|zone| Self { zone, ahead: 0 }).or_else(with_offset).ok_or_else(|| {
+            format!("--columns: {:?} is not a time zone such as America/New_York or +02:00", excerpt(text.as_bytes()))
+        })
+    }
+}
+
+/// A time as a row has it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct WrittenTime {
+    /// The date and the time of day in microseconds, as if they were in UTC.
+    wall: i64,
+    /// The microseconds by which `wall` is ahead of UTC, if the row says it.
+    pub(super) offset: Option<i64>,
+    is_date: bool,
+}
+
+impl WrittenTime {
+    fn parse(cell: &[u8], calendar: &Calendar) -> Result<Self, String> {
+        let time = Self::of_any(cell, calendar).filter(|time| TIMES.contains(&time.wall));
+        time.ok_or_else(|| {
+            let is_serial = numbers::value(cell).is_some_and(|number| SERIAL_DAYS.contains(&number.times(1)));
+            let reason = match times::order_hint(cell) {
+                Some(OrderHint::Open(_)) if calendar.order.is_none() => {
+                    "can begin with the day or the month; add --columns date=dmy or date=mdy"
+                }
+                Some(OrderHint::Known(order)) if calendar.order.is_some_and(|table| table != order) => {
+                    "has day and month in another order than the table"
+                }
+                _ if is_serial => "looks like the date of a spreadsheet; if it is one, add --columns time=days",
+                _ => "is not a date or time such as 2024-05-01, 2024-05-01T09:30:00Z, or seconds since 1970",
+            };
+            format!("{:?} {reason}", excerpt(cell))
+        })
+    }
+
+    fn of_any(cell: &[u8], calendar: &Calendar) -> Option<Self> {
+        let local = |wall, is_date| Some(Self { wall, offset: None, is_date });
+        if let Some(day) = date_in_digits(cell) {
+            return local(day, true);
+        }
+        // Smaller numbers are not seconds since 1970. An exponent shows that a spreadsheet has cut digits.
+        let number = numbers::value(cell);
+        if number.is_some() && cell.len() < 14 && cell.contains(&b'E') {
+            return None;
+        }
+        if let Some(number) = number.filter(|number| number.times(1) < 100_000_000) {
+            let RowTime::Local(nanos) = calendar.small.time(number)? else { return None };
+            return local((nanos / 1_000 + SECOND / 2) / SECOND * SECOND, number.is_whole());
+        }
+        let reordered = day_before_month(cell);
+        let cell = reordered.as_ref().map_or(cell, String::as_bytes);
+        match calendar.parse_ts(cell).ok()? {
+            RowTime::Utc(nanos) if cell.starts_with(b"-") && nanos % 1_000_000_000 != 0 => None,
+            RowTime::Utc(nanos) => {
+                let minutes = if number.is_some() { None } else { times::written_zone(cell) };
+                let offset = minutes.unwrap_or(0) * 60 * SECOND;
+                Some(Self { wall: nanos / 1_000 + offset, offset: Some(offset), is_date: false })
+            }
+            RowTime::Local(nanos) => local(nanos / 1_000, cell.len() <= "31 Jan 2024".len()),
+            _ => None,
+        }
+    }
+
+    pub(super) fn seconds(self) -> i64 {
+        (self.wall - self.offset.unwrap_or(0)).div_euclid(SECOND)
+    }
+
+    pub(super) fn is_midnight(self) -> bool {
+        self.wall % DAY == 0
+    }
+}
+
+/// Midnight of a date such as `20240102`.
+pub(super) fn date_in_digits(cell: &[u8]) -> Option<i64> {
+    let digits = Some(cell.strip_suffix(b".0").unwrap_or(cell)).filter(|digits| digits.len() == 8)?;
+    parse_whole(digits)?;
+    crate::parse_ts(&[digits, b"T000000Z"].concat()).ok().filter(|day| TIMES.contains(day))
+}
+
+/// Writes `Jan 2, 2024` as `2 Jan 2024`.
+fn day_before_month(cell: &[u8]) -> Option<String> {
+    cell.first().filter(|first| first.is_ascii_alphabetic())?;
+    let (month, rest) = std::str::from_utf8(cell).ok()?.split_once(' ')?;
+    let (day, rest) = rest.split_once(' ')?;
+    Some(format!("{} {} {rest}", day.trim_end_matches(','), month.get(..3)?))
+}
+
+/// The columns that have the time of a row, and their notation.
+#[derive(Debug)]
+pub(super) struct TimeCells {
+    column: usize,
+    /// The column of the time of day, and the number of its digits, because spreadsheets drop zeros at the start.
+    clock: Option<(usize, usize)>,
+    /// The day of a file whose times count milliseconds since midnight.
+    day: Option<i64>,
+    is_end: bool,
+    calendar: Calendar,
+}
+
+impl TimeCells {
+    pub(super) fn find<'a>(
+        layout: &Layout,
+        sample: &[Row<'_>],
+        rows: impl Iterator<Item = Row<'a>>,
+        day: Option<i64>,
+        options: &BarColumns,
+    ) -> Result<Self, String> {
+        let cells = |column: usize| sample.iter().map(move |row| row.cells[column]).filter(|cell| !cell.is_empty());
+        let width = |column: usize| cells(column).map(<[u8]>::len).max().unwrap_or(0);
+        let is_clock = |cell: &[u8]| match cell.contains(&b':') {
+            true => times::is_clock(cell.split(|byte| *byte == b'-').next().unwrap_or(cell)),
+            false => cell.len() <= 6 && parse_whole(cell).is_some(),
+        };
+        let filled = || layout.times.iter().copied().filter(|column| width(*column) > 0);
+        let clock = filled().rfind(|column| cells(*column).take(1).all(is_clock)).filter(|_| filled().count() > 1);
+        let mut dated = filled().filter(|column| Some(*column) != clock);
+        let is_instant = |cell| WrittenTime::parse(cell, &Calendar::default()).is_ok_and(|time| time.offset.is_some());
+        let instant = dated.clone().find(|column| cells(*column).take(1).all(is_instant));
+        let with_clock = dated.clone().find(|column| cells(*column).take(1).all(|cell| cell.contains(&b':')));
+        let end = layout.groups[0].column(Role::EndTime);
+        // pandas writes its index without a name.
+        let index = layout.names[0].is_empty().then_some(0);
+        let column = instant.or(with_clock).or(dated.next()).or(end).or(index).ok_or(
+            "the table has no column of dates or times; name all columns in their order, such as --columns date,open,high,low,close",
+        )?;
+        let known = |row: Row<'_>| match times::order_hint(row.cells[column]) {
+            Some(OrderHint::Known(order)) => Some(order),
+            _ => None,
+        };
+        let order = options.settings.dates.or_else(|| rows.take_while(|_| instant.is_none()).find_map(known));
+        let small = options.settings.small_times.filter(|small| *small == SmallTime::Days).unwrap_or_default();
+        let clock = clock.filter(|_| instant.or(with_clock).is_none());
+        Ok(Self {
+            column,
+            clock: clock.map(|clock| (clock, if width(clock) > 4 { 6 } else { 4 })),
+            day: day.filter(|_| layout.vendor == Vendor::LeanDay),
+            is_end: end == Some(column),
+            calendar: Calendar { order, small, ..Calendar::default() },
+        })
+    }
+
+    /// The meaning of the times, if the name of their column says it.
+    pub(super) fn meaning(&self) -> Option<BarTimes> {
+        self.is_end.then_some(BarTimes::End)
+    }
+
+    /// The zone in a name such as `Gmt time`. `Time (UTC+8)` does not count.
+    pub(super) fn zone(&self, layout: &Layout) -> Option<BarZone> {
+        let name = String::from_utf8_lossy(&layout.names[self.column]).to_lowercase();
+        ((name.contains("utc") || name.contains("gmt")) && !name.contains(char::is_numeric)).then_some(BarZone::UTC)
+    }
+
+    pub(super) fn read(&self, row: &Row<'_>) -> Result<WrittenTime, String> {
+        let cell = row.cells[self.column];
+        if let Some(day) = self.day {
+            let millis = parse_whole(cell).and_then(|millis| i64::try_from(millis).ok());
+            let millis = millis.filter(|millis| *millis < DAY / 1_000);
+            let millis = millis.ok_or_else(|| format!("{:?} is not milliseconds since midnight", excerpt(cell)))?;
+            return Ok(WrittenTime { wall: day + millis * 1_000, offset: None, is_date: false });
+        }
+        match self.clock.map(|(column, digits)| (row.cells[column], digits)).filter(|(clock, _)| !clock.is_empty()) {
+            Some((clock, digits)) => {
+                let zeros = if clock.contains(&b':') { 0 } else { digits.saturating_sub(clock.len()) };
+                WrittenTime::parse(&[cell, &b" 000000"[..=zeros], clock].concat(), &self.calendar)
+            }
+            None => WrittenTime::parse(cell, &self.calendar),
+        }
+    }
+}
+
+/// Turns the times of rows into the starts of bars.
+#[derive(Debug)]
+pub(super) struct Starts {
+    interval: Interval,
+    meaning: Option<BarTimes>,
+    zone: Option<BarZone>,
+    is_descending: bool,
+    /// The last instant of each symbol in an hour that the clock repeats.
+    repeated: HashMap<Vec<u8>, i64>,
+}
+
+impl Starts {
+    pub(super) fn new(
+        interval: Interval,
+        meaning: Option<BarTimes>,
+        zone: Option<BarZone>,
+        is_descending: bool,
+    ) -> Self {
+        Self { interval, meaning, zone, is_descending, repeated: HashMap::new() }
+    }
+
+    pub(super) fn has_meaning(&self) -> bool {
+        self.meaning.is_some()
+    }
+
+    pub(super) fn of(&mut self, time: WrittenTime, symbol: &[u8]) -> Result<i64, String> {
+        let start = if self.interval == Interval::Day { self.trading_day(time)? } else { self.intraday(time, symbol)? };
+        TIMES.contains(&start).then_some(start).ok_or_else(|| format!("{} is out of range", show(time.wall)))
+    }
+
+    fn intraday(&mut self, time: WrittenTime, symbol: &[u8]) -> Result<i64, String> {
+        if time.is_date {
+            return Err(format!("the row has only a date, but bars of {} need a time of day", self.interval));
+        }
+        let instant = self.instant(time, symbol)?;
+        Ok(match self.meaning {
+            // An end can be written as 09:30:59.999.
+            Some(BarTimes::End) => (instant + SECOND - 1).div_euclid(SECOND) * SECOND - self.interval.micros(),
+            _ => instant,
+        })
+    }
+
+    fn instant(&mut self, time: WrittenTime, symbol: &[u8]) -> Result<i64, String> {
+        if let Some(offset) = time.offset {
+            return Ok(time.wall - offset);
+        }
+        let zone = self.zone.as_ref().ok_or_else(|| format!("{} has no time zone; {ADD_ZONE}", show(time.wall)))?;
+        let [first, last] = zone.instants(time.wall).ok_or_else(|| {
+            format!(
+                "{} does not exist in this time zone, because its clocks went forward; check zone=",
+                show(time.wall)
+            )
+        })?;
+        if first == last {
+            return Ok(first);
+        }
+        // Only the order of the rows shows which of the two hours is meant.
+        let before = self.repeated.get(symbol).filter(|before| (**before - first).abs() < DAY);
+        let is_last = match self.is_descending {
+            true => before.is_none_or(|before| last < *before),
+            false => before.is_some_and(|before| first <= *before),
+        };
+        let instant = if is_last { last } else { first };
+        self.repeated.insert(symbol.to_vec(), instant);
+        Ok(instant)
+    }
+
+    /// Midnight UTC of the date that the exchange gives to this day.
+    fn trading_day(&self, time: WrittenTime) -> Result<i64, String> {
+        let is_end = self.meaning == Some(BarTimes::End) && !time.is_date;
+        let wall = match (time.offset, &self.zone) {
+            _ if time.is_midnight() => time.wall,
+            (Some(offset), Some(zone)) => zone.wall_time(time.wall - offset).unwrap_or(time.wall),
+            // From 11:00 UTC on, some exchange has the next date.
+            (Some(0), None) if time.wall.rem_euclid(DAY) >= 11 * HOUR && !is_end => {
+                return Err(format!("the trading day of {} UTC depends on the exchange; {ADD_ZONE}", show(time.wall)));
+            }
+            _ => time.wall,
+        };
+        let midnight = |wall: i64| wall - wall.rem_euclid(DAY);
+        match self.meaning {
+            _ if is_end => Ok(midnight(wall - 1)),
+            _ if wall.rem_euclid(DAY) <= 12 * HOUR => Ok(midnight(wall)),
+            Some(_) => Ok(midnight(wall) + DAY),
+            None => Err(format!(
+                "{} can be the close of this day or the start of the next trading day; add --times end or --times start",
+                show(wall)
+            )),
+        }
+    }
+}
+
+/// Reads the limit of a range of bars.
+pub(super) fn limit(text: &[u8], side: BarTimes, interval: Interval, zone: Option<BarZone>) -> Result<i64, String> {
+    let mut time = WrittenTime::parse(text, &Calendar::default())?;
+    if time.is_date && side == BarTimes::End {
+        time.wall += DAY;
+    }
+    match interval {
+        Interval::Day if time.is_midnight() => Ok(time.wall),
+        Interval::Day => Err(format!("{:?} is not a date such as 2024-05-01, which days need", excerpt(text))),
+        _ => Starts::new(interval, None, zone.or(Some(BarZone::UTC)), false).instant(time, b""),
+    }
+}
+
+fn show(wall: i64) -> String {
+    Timestamp::from_microsecond(wall).map_or_else(|_| wall.to_string(), |time| time.strftime("%F %T").to_string())
+}

@@ -1,0 +1,270 @@
+//! The layouts of vendors, with invented prices.
+
+use super::*;
+
+fn options(columns: &str) -> BarOptions {
+    BarOptions {
+        columns: if columns.is_empty() { BarColumns::default() } else { columns.parse().unwrap() },
+        ..BarOptions::default()
+    }
+}
+
+/// Each bar as `symbol start open,high,low,close,volume,turnover,trades,interval`.
+fn read_with(path: &str, text: &str, options: &BarOptions) -> Result<Vec<String>, BarTableError> {
+    let lines: Vec<&[u8]> = split_lines(text.as_bytes()).collect();
+    let mut table = BarTable::detect(&lines, BarFile { path: Some(Path::new(path)), member: None }, options)?.unwrap();
+    let interval = table.interval();
+    let named = table.file_symbol().map_or("?".to_owned(), Symbol::to_string);
+    let mut bars = Vec::new();
+    for (number, line) in (1..).zip(lines) {
+        table.read(number, line, |symbol, bar| {
+            let mut body = TableBar::HEADER.as_bytes().to_vec();
+            bar.write_row(interval, &mut body);
+            assert_eq!(read_bar_body(&body, interval, None, false), Ok(vec![TableBar { line: 2, ..bar }]));
+            let row = std::str::from_utf8(&body[TableBar::HEADER.len()..]).unwrap().trim();
+            let symbol = symbol.map_or(named.clone(), excerpt);
+            bars.push(format!(
+                "{symbol} {} {}",
+                TableBar::show_time(bar.start, interval),
+                row.split_once(',').unwrap().1
+            ));
+        })?;
+    }
+    Ok(bars)
+}
+
+/// A table with the same prices at each time.
+fn at(times: &[&str]) -> String {
+    times.iter().fold("time;open;high;low;close\n".to_owned(), |text, time| text + time + ";2;4;1;3\n")
+}
+
+fn starts(times: &[&str], options: &BarOptions) -> Vec<String> {
+    read_with("X", &at(times), options).unwrap().iter().map(|bar| bar.split(' ').nth(1).unwrap().to_owned()).collect()
+}
+
+#[test]
+fn layouts_of_vendors_are_read() {
+    let cases = [
+        (
+            "BRK-B.csv",
+            "",
+            "Date,Open,High,Low,Close,Adj Close,Volume\n1962-01-02,2,4,1,3,0.5,70\n1962-01-03,null,null,null,null,null,null",
+            "BRK-B 1962-01-02 2,4,1,3,70,,,1d",
+        ),
+        (
+            "7203.T_1d.csv",
+            "",
+            "Date,Open,High,Low,Close,Volume,Dividends,Stock Splits\n2024-01-04 00:00:00+09:00,2,4,1,3,70,0,0",
+            "7203.T 2024-01-04 2,4,1,3,70,,,1d",
+        ),
+        (
+            "daily.csv",
+            "",
+            "Price,Close,Close,High,High,Low,Low,Open,Open\nTicker,A,7203.T,A,7203.T,A,7203.T,A,7203.T\nDate,,,,,,,,\n2024-01-02,3,7,4,8,1,5,2,6",
+            "7203.T 2024-01-02 6,8,5,7,,,,1d|A 2024-01-02 2,4,1,3,,,,1d",
+        ),
+        (
+            "daily.csv",
+            "",
+            "Ticker,A,A,A,A\nPrice,Open,High,Low,Close\nDate,,,,\n2024-01-02,2,4,1,3",
+            "A 2024-01-02 2,4,1,3,,,,1d",
+        ),
+        (
+            "acme_us_d.csv",
+            "",
+            "Data,Otwarcie,Najwyzszy,Najnizszy,Zamkniecie,Wolumen\n2024-01-02,2,4,1,3,70.5",
+            "ACME.US 2024-01-02 2,4,1,3,70.5,,,1d",
+        ),
+        (
+            "x.txt",
+            "",
+            "<TICKER>,<PER>,<DATE>,<TIME>,<OPEN>,<HIGH>,<LOW>,<CLOSE>,<VOL>,<OPENINT>\nSUM,D,20240102,000000,2,4,1,3,70,0",
+            "SUM 2024-01-02 2,4,1,3,70,,,1d",
+        ),
+        (
+            "x.txt",
+            "zone=Europe/Warsaw",
+            "<TICKER>,<PER>,<DATE>,<TIME>,<OPEN>,<HIGH>,<LOW>,<CLOSE>\nA,5,20240102,93500,2,4,1,3",
+            "A 2024-01-02T08:35:00Z 2,4,1,3,,,,5m",
+        ),
+        (
+            "BTCUSDT-1m-2024-01.csv",
+            "",
+            "1704067200000,2,4,1,3,70,1704067259999,210,9,1,3,0",
+            "BTCUSDT 2024-01-01T00:00:00Z 2,4,1,3,70,210,9,1m",
+        ),
+        (
+            "klines.csv",
+            "",
+            "1735689600000000,2,4,1,3,70,1735775999999999,210,9,1,3,0",
+            "? 2025-01-01 2,4,1,3,70,210,9,1d",
+        ),
+        (
+            "X.csv",
+            "",
+            "open_time,open,high,low,close,volume,close_time,quote_volume,count\n1704067200000,2,4,1,3,70,1704070799999,210,9",
+            "X 2024-01-01T00:00:00Z 2,4,1,3,70,210,9,1h",
+        ),
+        (
+            "EURUSD60.csv",
+            "zone=America/New_York+7",
+            "2024.03.12,09:00,2,4,1,3,70",
+            "EURUSD 2024-03-12T06:00:00Z 2,4,1,3,,,,1h",
+        ),
+        ("EURUSDDaily.csv", "", "2024.03.12,2,4,1,3,70,0", "EURUSD 2024-03-12 2,4,1,3,,,,1d"),
+        (
+            "US30_M5_202401020930_202401020935.csv",
+            "zone=+02:00",
+            "<DATE>\t<TIME>\t<OPEN>\t<HIGH>\t<LOW>\t<CLOSE>\t<TICKVOL>\t<VOL>\t<SPREAD>\n2024.01.02\t09:30:00\t2\t4\t1\t3\t9\t70\t1",
+            "US30 2024-01-02T07:30:00Z 2,4,1,3,70,,,5m",
+        ),
+        ("daily/acme.csv", "", "19980102 00:00,20100,40000,10000,30000,70", "ACME 1998-01-02 2.01,4,1,3,70,,,1d"),
+        (
+            "crypto/bitflyer/hour/btcjpy_trade.csv",
+            "",
+            "20240102 01:00,20000,40000,10000,30000,7",
+            "BTCJPY 2024-01-02T01:00:00Z 20000,40000,10000,30000,7,,,1h",
+        ),
+        (
+            "equity/usa/minute/d/20131007_trade.csv",
+            "",
+            "34200000,20001,40001,10001,30001,70",
+            "D 2013-10-07T13:30:00Z 2.0001,4.0001,1.0001,3.0001,70,,,1m",
+        ),
+        (
+            "20140501_eurusd_second_quote.csv",
+            "zone=UTC",
+            "0,,,,,0,2.3,4.3,1.3,3.3,0\n5000,2.1,4.1,1.1,3.1,0,2.3,4.3,1.3,3.3,0",
+            "EURUSD 2014-05-01T00:00:05Z 2.2,4.2,1.2,3.2,,,,1s",
+        ),
+        (
+            "X_1d.csv",
+            "",
+            "Date,Close/Last,Volume,Open,High,Low\n01/31/2024,$3.00,\"7,000\",$2.00,$4.00,$1.00",
+            "X 2024-01-31 2.00,4.00,1.00,3.00,7000,,,1d",
+        ),
+        (
+            "X_1d.csv",
+            "",
+            "Date,Price,Open,High,Low,Vol.\n\"Jan 02, 2024\",\"3,000.5\",2,\"4,000.5\",1,1.25M",
+            "X 2024-01-02 2,4000.5,1,3000.5,1250000,,,1d",
+        ),
+        (
+            "X_1d.csv",
+            "",
+            "Kurse\n\nDatum;Erster;Hoch;Tief;Schluss;Volumen\n02.01.2024;2,5;4,125;1;3;7.000\nTotal;;;;;7.000",
+            "X 2024-01-02 2.5,4.125,1,3,7000,,,1d",
+        ),
+        ("X_1d.csv", "date,low,high,open,close,-,time=days", "45293,1,4,2,3,x", "X 2024-01-02 2,4,1,3,,,,1d"),
+        (
+            "X_1d.csv",
+            "",
+            ",open,high,low,close\n2024-01-02,2,3.0,1,3.0000000000000004",
+            "X 2024-01-02 2,3.0000000000000004,1,3.0000000000000004,,,,1d",
+        ),
+    ];
+    for (path, columns, text, expected) in cases {
+        assert_eq!(
+            read_with(path, text, &options(columns)).map(|bars| bars.join("|")),
+            Ok(expected.to_owned()),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn refusals_name_the_line_and_the_cause() {
+    let row = |row: &str| at(&["2024-01-02"]) + row;
+    let cases = [
+        (row("2024-01-03;5;4;1;3"), "line 3: open 5 is outside of low 1 and high 4"),
+        (row("2024-01-03;2;1;4;3"), "line 3: high 1 is below low 4"),
+        (row("2024-01-03;0;0;0;0"), "line 3: low is 0"),
+        (row("2024-01-03;2;4;;3"), "line 3: low is missing"),
+        (row("2024-01-03;2;4;1"), "line 3: the row has 4 cells"),
+        (row("2024-01-03;2;4;1,234;3"), "decimal=comma or decimal=point"),
+        (row("2024-01-02;2;4;1;3"), "line 3: 2024-01-02 occurs twice, also in line 2"),
+        (at(&["01/02/2024"]), "date=dmy"),
+        (at(&["45293"]), "time=days"),
+        (at(&["2024-01-02 17:00"]), "--times end or --times start"),
+        (at(&["2024-01-02T15:00:00Z"]), "zone=America/New_York"),
+        (at(&["2024-01-01", "2024-01-08", "2024-01-15", "2024-01-22", "2024-01-24"]), "bars of 1 week"),
+        (at(&["2024-01-01", "2024-02-01", "2024-03-01", "2024-04-01"]), "bars of 1 month"),
+        (at(&["1704067200", "1704067500", "1704067800", "1704068100"]), "import it as 5m"),
+        ("20240102 00:00,37201,37403,37107,37309,7".to_owned(), "scale=10000 or scale=1"),
+        ("20240101 00:00,100\n20240102 00:00,200,400,100,300,7".to_owned(), "line 1: the row has 2 cells"),
+        ("1704067200,1,4,2,3,7".to_owned(), "--columns time,open"),
+        ("date,open,high,low,adj close\n".to_owned(), "no column \"close\""),
+        ("symbol,date,o,h,l,c\nA,20240102,2,4,1,3\nB,20240103,2,4,1,3".to_owned(), "line 3: the table has the symbols"),
+        ("[[1704067200000,2,4,1,3,7]]".to_owned(), "JSON"),
+    ];
+    for (text, expected) in cases {
+        let error = read_bar_body(text.as_bytes(), Interval::Day, None, false).expect_err(&text).to_string();
+        assert!(error.contains(expected), "{text}: {error}");
+    }
+}
+
+#[test]
+fn body_is_sorted_and_can_be_empty() {
+    let lines = |text: &str| {
+        read_bar_body(text.as_bytes(), Interval::Day, None, false)
+            .unwrap()
+            .iter()
+            .map(|bar| bar.line)
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(lines(&at(&["01/13/2024", "01/12/2024"])), [3, 2]);
+    assert!(lines(TableBar::HEADER).is_empty() && lines("").is_empty());
+}
+
+#[test]
+fn time_of_a_day_becomes_its_trading_day() {
+    for (time, columns, times) in [
+        ("2024-01-02T05:00:00Z", "", None),
+        ("2024-01-01T15:00:00Z", "zone=Asia/Tokyo", None),
+        ("1704153600", "zone=America/New_York", None),
+        ("2024-01-01T17:00:00-05:00", "", Some(BarTimes::Start)),
+        ("2024-01-02 16:00", "", Some(BarTimes::End)),
+        ("2024-01-03 00:00", "", Some(BarTimes::End)),
+        ("2024-01-02", "", Some(BarTimes::End)),
+    ] {
+        assert_eq!(
+            starts(&[time], &BarOptions { interval: Some(Interval::Day), times, ..options(columns) }),
+            ["2024-01-02"],
+            "{time}"
+        );
+    }
+}
+
+#[test]
+fn order_of_rows_resolves_the_repeated_hour() {
+    let options = BarOptions { interval: Some(Interval::Hour), ..options("zone=America/New_York") };
+    let mut times = ["2024-11-03 00:00", "2024-11-03 01:00", "2024-11-03 01:00", "2024-11-03 02:00"];
+    let mut expected = [4, 5, 6, 7].map(|hour| format!("2024-11-03T0{hour}:00:00Z"));
+    assert_eq!(starts(&times, &options), expected);
+    times.reverse();
+    expected.reverse();
+    assert_eq!(starts(&times, &options), expected);
+    assert!(read_with("X", &at(&["2024-03-10 02:00"]), &options).unwrap_err().message.contains("does not exist"));
+}
+
+#[test]
+fn minutes_need_a_zone_and_can_be_named_by_their_ends() {
+    let times = ["2024-01-02 09:31", "2024-01-02 09:32"];
+    assert!(read_with("X", &at(&times), &options("")).unwrap_err().message.contains("--columns zone="));
+    let ends = BarOptions { times: Some(BarTimes::End), ..options("zone=UTC") };
+    assert_eq!(starts(&times, &ends), ["2024-01-02T09:30:00Z", "2024-01-02T09:31:00Z"]);
+}
+
+#[test]
+fn file_name_gives_a_symbol_only_if_it_has_one_candidate() {
+    let symbol = |name, vendor| FileName::of(BarFile { path: Some(Path::new(name)), member: None }, vendor).symbol;
+    for (name, expected) in
+        [("^GSPC (1).csv", "^GSPC"), ("M.csv", "M"), ("600519.csv.gz", "600519"), ("AAPL Historical Data.csv", "AAPL")]
+    {
+        assert_eq!(symbol(name, Vendor::Unknown).unwrap().as_str(), expected);
+    }
+    for name in ["data.csv", "2024.csv", "HistoricalData_1704067200000.csv", "NASDAQ_AAPL, 1D.csv", "EUR_USD.csv"] {
+        assert_eq!(symbol(name, Vendor::Unknown), None, "{name}");
+    }
+    assert_eq!(symbol("US305.csv", Vendor::MetaTrader), None);
+}

@@ -1,0 +1,198 @@
+//! Reads the prices and sums of a row, and checks that they are a bar.
+
+use super::{
+    BarColumns, BarFile, TableBar,
+    layout::{Group, Layout, Row, Vendor},
+    lean,
+    names::{PRICES, Role},
+};
+use crate::{
+    Amount, Decimal, DecimalError, Field,
+    rejection::excerpt,
+    table::{
+        numbers::{self, Decimals, Notation},
+        scale::FixedPoint,
+    },
+};
+
+/// The relative error of prices that were computed with floats. yfinance can adjust a close to just above its high.
+const FLOAT_ERROR: f64 = 1e-13;
+
+/// The notation of the numbers in a table.
+#[derive(Debug)]
+pub(super) struct Values {
+    /// `None` if the first rows do not show it.
+    decimals: Option<Decimals>,
+    shift: u8,
+    is_shift_given: bool,
+    has_rounded_volume: bool,
+}
+
+impl Values {
+    pub(super) fn find(
+        layout: &Layout,
+        sample: &[Row<'_>],
+        file: BarFile<'_>,
+        options: &BarColumns,
+    ) -> Result<Self, String> {
+        let cells = |is_wanted: fn(Role) -> bool| {
+            let columns = layout.groups.iter().flat_map(|group| &group.columns);
+            let wanted = columns.filter(move |(role, _)| is_wanted(*role));
+            wanted.flat_map(|(_, column)| sample.iter().map(|row| row.cells[*column]))
+        };
+        let volumes = || cells(|role| role == Role::Volume);
+        let shown = || cells(Role::is_price).chain(volumes()).find_map(decimals_of);
+        let likely = || cells(Role::is_price).any(|cell| cell.contains(&b'.')).then_some(Decimals::Point);
+        let mut values = Self {
+            decimals: options.settings.decimals.or_else(shown).or_else(likely),
+            shift: 0,
+            is_shift_given: options.settings.shift.is_some(),
+            has_rounded_volume: volumes().any(|cell| split_unit(cell).1 > 1),
+        };
+        let prices = || cells(Role::is_price).filter_map(|cell| values.price("", cell).ok()?).collect::<Vec<_>>();
+        let is_lean = layout.vendor.is_lean() || sample.first().is_some_and(|row| lean::has_time(row.cells[0]));
+        values.shift = match (options.settings.shift, layout.vendor) {
+            (Some(shift), _) => shift,
+            (None, Vendor::Databento) => {
+                FixedPoint::DATABENTO.shift_of(&prices()).map_err(|error| error.to_string())?
+            }
+            (None, vendor) if is_lean => lean::shift(&prices(), vendor, file)?,
+            _ => 0,
+        };
+        Ok(values)
+    }
+
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        let scaled = self.guessed_scale().map(|scale| {
+            format!(
+                "the prices are read in units of 1/{scale}, as this layout has them; --columns scale=1 turns this off"
+            )
+        });
+        let rounded = self.has_rounded_volume.then(|| "the vendor has rounded the volumes, such as 1.25M".to_owned());
+        scaled.into_iter().chain(rounded)
+    }
+
+    fn guessed_scale(&self) -> Option<u64> {
+        (self.shift > 0 && !self.is_shift_given).then(|| 10_u64.pow(self.shift.into()))
+    }
+
+    /// The bar of a row, without its start. `None` if the row has no prices.
+    pub(super) fn bar(&self, group: &Group, row: &Row<'_>) -> Result<Option<TableBar>, String> {
+        let has_quotes = group.column(Role::Price(0)).is_none();
+        let prices = if has_quotes {
+            let sides = self.prices(Role::Bid, group, row)?.zip(self.prices(Role::Ask, group, row)?);
+            sides.map(|(bids, asks)| std::array::from_fn(|price| bids[price].midpoint(asks[price])))
+        } else {
+            self.prices(Role::Price, group, row)?
+        };
+        let Some([open, high, low, close]) = prices else { return Ok(None) };
+        let sum =
+            |role, name| group.cell(role, row).filter(|_| !has_quotes).map_or(Ok(None), |cell| self.sum(name, cell));
+        // MetaTrader writes 0 if the broker reports no volume.
+        let is_known = |volume: &Decimal| !volume.is_zero() || group.column(Role::TickVolume).is_none();
+        let volume = sum(Role::Volume, "volume")?.filter(is_known).map(Amount::from);
+        let turnover = sum(Role::Turnover, "turnover")?.map(Amount::from);
+        let whole = |trades: Decimal| {
+            let count = u64::try_from(trades.times(1)).ok().filter(|_| trades.is_whole());
+            count.ok_or_else(|| format!("the number of trades {trades} is not a whole number"))
+        };
+        let trades = sum(Role::Trades, "trades")?.map(whole).transpose()?;
+        Ok(Some(TableBar { line: row.line, start: 0, open, high, low, close, volume, turnover, trades }))
+    }
+
+    fn prices(&self, role: fn(usize) -> Role, group: &Group, row: &Row<'_>) -> Result<Option<[Decimal; 4]>, String> {
+        let mut found = [None; 4];
+        for (index, price) in found.iter_mut().enumerate() {
+            *price = self.price(PRICES[index], group.cell(role(index), row).unwrap_or_default())?;
+        }
+        match found {
+            [Some(open), Some(high), Some(low), Some(close)] => checked([open, high, low, close]).map(Some),
+            [None, None, None, None] => Ok(None),
+            _ => Err(format!("{} is missing", PRICES[found.iter().take_while(|price| price.is_some()).count()])),
+        }
+    }
+
+    fn price(&self, name: &str, cell: &[u8]) -> Result<Option<Decimal>, String> {
+        if let Some(scale) = self.guessed_scale()
+            && let Some(plain) = self.number(name, Field::LastSize, cell)?.filter(|plain| !plain.is_whole())
+        {
+            return Err(format!(
+                "{name} {plain} has a fraction, but the first rows count in 1/{scale}; set scale= in --columns"
+            ));
+        }
+        self.number(name, Field::Last, cell)
+    }
+
+    fn sum(&self, name: &str, cell: &[u8]) -> Result<Option<Decimal>, String> {
+        let (digits, unit) = split_unit(cell);
+        match self.number(name, Field::LastSize, digits)? {
+            Some(number) if unit > 1 => {
+                let product = Decimal::from_parts(number.times(unit), 0);
+                product.map(Some).ok_or_else(|| format!("{name} {:?} is too large", excerpt(cell)))
+            }
+            number => Ok(number),
+        }
+    }
+
+    /// Only prices are scaled, so `field` says whether the number is one.
+    fn number(&self, name: &str, field: Field, cell: &[u8]) -> Result<Option<Decimal>, String> {
+        if cell.is_empty() {
+            return Ok(None);
+        }
+        let notation = Notation { decimals: self.decimals.unwrap_or_default(), shift: self.shift };
+        let without_separator = || {
+            let separator = if self.decimals? == Decimals::Point { b',' } else { b'.' };
+            let at = cell.len().checked_sub(4).filter(|at| cell[*at] == separator && cell[0] != b'0')?;
+            notation.parse(field, &[&cell[..at], &cell[at + 1..]].concat()).ok().filter(|_| decimals_of(cell).is_none())
+        };
+        notation.parse(field, cell).ok().or_else(without_separator).ok_or_else(|| {
+            let reason = match Decimal::parse(cell) {
+                _ if numbers::is_ambiguous(cell) => {
+                    "can have a decimal comma or a thousands separator; add --columns decimal=comma or decimal=point"
+                        .to_owned()
+                }
+                Ok(_) if self.decimals == Some(Decimals::Comma) => {
+                    "has a point, but the table has decimal commas".to_owned()
+                }
+                result => result.err().unwrap_or(DecimalError::TooSmall).to_string(),
+            };
+            format!("{name} {:?} {reason}", excerpt(cell))
+        })
+    }
+}
+
+/// The decimal sign that a cell shows, also by two separators of thousands.
+fn decimals_of(cell: &[u8]) -> Option<Decimals> {
+    let (cell, _) = split_unit(cell);
+    let has_two = |sign| memchr::memchr_iter(sign, cell).nth(1).is_some() && numbers::is_number(cell);
+    numbers::decimals_of(cell).or(has_two(b',').then_some(Decimals::Point)).or(has_two(b'.').then_some(Decimals::Comma))
+}
+
+/// Splits `1.25M` into its digits and its unit.
+fn split_unit(cell: &[u8]) -> (&[u8], u64) {
+    match cell {
+        [_] => (cell, 1),
+        [digits @ .., b'K' | b'k'] => (digits, 1_000),
+        [digits @ .., b'M'] => (digits, 1_000_000),
+        [digits @ .., b'B'] => (digits, 1_000_000_000),
+        _ => (cell, 1),
+    }
+}
+
+fn checked([open, high, low, close]: [Decimal; 4]) -> Result<[Decimal; 4], String> {
+    if high < low {
+        return Err(format!("high {high} is below low {low}"));
+    }
+    for (name, price) in [("open", open), ("close", close)] {
+        if !(low..=high).contains(&price)
+            && price.distance(price.clamp(low, high)).to_f64() > price.to_f64() * FLOAT_ERROR
+        {
+            return Err(format!("{name} {price} is outside of low {low} and high {high}"));
+        }
+    }
+    if low.is_zero() {
+        return Err("low is 0, but prices must be above zero".to_owned());
+    }
+    // Of equal prices, `max` returns the last and `min` the first, so high and low keep their digits.
+    Ok([open, open.max(close).max(high), low.min(open).min(close), close])
+}
