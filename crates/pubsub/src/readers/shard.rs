@@ -241,6 +241,14 @@ impl State {
         };
         let readers = &mut self.readers;
         let (Class::Latest(role), Some(stamp)) = (message.class, message.stamp) else {
+            // Readers get lossless messages first. A complete bar must not overtake its own earlier update.
+            if let Some(stamp) = message.stamp {
+                local.take_status_before(stamp, |member, status| {
+                    if let Some(reader) = readers.get_mut(member.reader_id as usize) {
+                        reader.push_lossless(status);
+                    }
+                });
+            }
             for member in &local.readers {
                 let is_other = |reader: &&mut Reader| message.except.is_none() || reader.origin != message.except;
                 if let Some(reader) = readers.get_mut(member.reader_id as usize).filter(is_other) {

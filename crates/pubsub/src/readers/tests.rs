@@ -82,6 +82,17 @@ fn reader_is_woken_once_until_it_has_read() {
 }
 
 #[test]
+fn stamped_lossless_message_does_not_overtake_an_unread_status() {
+    let pubsub = lone();
+    let mut queue = ReaderHub::new(&pubsub, 1).queue(8, None);
+    follow(&mut queue, 0, stamp(1, 1));
+    let payload = Payload::Json(Bytes::from_static(b"{}"));
+    let complete = Broadcast::lossless(topic(0), "bar".into(), payload, std::time::Instant::now()).stamped(stamp(1, 4));
+    pubsub.dispatch(&[latest(&topic(0), Role::Status, stamp(1, 2)), Arc::new(complete)]);
+    assert_eq!(take(&mut queue, Waker::noop()), [(2, 1), (4, 1)]);
+}
+
+#[test]
 fn topics_are_delivered_in_the_order_of_their_first_pending_message() {
     let pubsub = lone();
     let mut queue = ReaderHub::new(&pubsub, 1).queue(8, None);

@@ -185,6 +185,15 @@ impl LocalTopic {
         }
     }
 
+    /// Takes a status that is older than a stamp for each reader that has not read it. Only for topics without updates.
+    pub(super) fn take_status_before(&mut self, stamp: Stamp, mut take: impl FnMut(&TopicReader, &Arc<Broadcast>)) {
+        let Some(status) = self.status.as_ref().filter(|status| status.stamp < stamp) else { return };
+        for reader in self.readers.iter_mut().filter(|reader| status.is_unread_by(Role::Status, reader)) {
+            reader.seen_version = status.version;
+            take(reader, &status.message);
+        }
+    }
+
     /// Notes that the topic was removed from the reader's list.
     pub(super) fn clear_queued(&mut self, index: usize) {
         if let Some(reader) = self.readers.get_mut(index) {
