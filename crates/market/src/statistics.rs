@@ -1,7 +1,9 @@
-//! The statistics of a symbol over the last 24 hours, merged from its bars.
+//! The statistics of a symbol over the last 24 hours and over its trading day, merged from its bars.
 
 mod activity;
+pub(crate) mod day;
 mod reader;
+pub(crate) mod session;
 #[cfg(test)]
 mod tests;
 mod wire;

@@ -2858,6 +2858,8 @@ pub mod server_quotes {
         /// as in `ServerDerived`
         #[prost(bytes = "bytes", tag = "8")]
         pub traded: ::prost::bytes::Bytes,
+        #[prost(message, optional, tag = "9")]
+        pub days: ::core::option::Option<super::ServerDays>,
     }
 }
 /// Reads the bars of a symbol from its owner.
@@ -2897,7 +2899,7 @@ pub struct ServerDerivedRequest {
 pub mod server_derived_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Query {
-        #[prost(oneof = "query::Query", tags = "1, 2, 3, 4")]
+        #[prost(oneof = "query::Query", tags = "1, 2, 3, 4, 5")]
         pub query: ::core::option::Option<query::Query>,
     }
     /// Nested message and enum types in `Query`.
@@ -2915,6 +2917,9 @@ pub mod server_derived_request {
             /// the number of symbols with the most trades
             #[prost(uint32, tag = "4")]
             Active(u32),
+            /// both lists by the trading day. Nodes up to 0.4.0 refuse the whole request
+            #[prost(uint32, tag = "5")]
+            DayLeaders(u32),
         }
     }
 }
@@ -2942,12 +2947,33 @@ pub mod server_derived {
         #[prost(message, repeated, tag = "1")]
         pub movers: ::prost::alloc::vec::Vec<Mover>,
     }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct DayLeader {
+        #[prost(string, tag = "1")]
+        pub symbol: ::prost::alloc::string::String,
+        #[prost(message, optional, tag = "2")]
+        pub day: ::core::option::Option<super::server_days::Day>,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct DayLeaders {
+        /// the largest value is the current day of each market. Only the lists with the newest date count
+        #[prost(sint64, optional, tag = "1")]
+        pub date: ::core::option::Option<i64>,
+        #[prost(message, repeated, tag = "2")]
+        pub symbols: ::prost::alloc::vec::Vec<DayLeader>,
+    }
     #[derive(Clone, PartialEq, ::prost::Message)]
     pub struct Answer {
         /// with `statistics`: as in `Mover`; empty if the symbol has no trades
         #[prost(bytes = "bytes", tag = "5")]
         pub traded: ::prost::bytes::Bytes,
-        #[prost(oneof = "answer::Answer", tags = "1, 2, 3, 4")]
+        /// with `statistics`
+        #[prost(message, optional, tag = "6")]
+        pub days: ::core::option::Option<super::ServerDays>,
+        /// with `bars`: the time or the session of the last bar is over
+        #[prost(bool, tag = "7")]
+        pub is_over: bool,
+        #[prost(oneof = "answer::Answer", tags = "1, 2, 3, 4, 8")]
         pub answer: ::core::option::Option<answer::Answer>,
     }
     /// Nested message and enum types in `Answer`.
@@ -2965,7 +2991,39 @@ pub mod server_derived {
             Statistics(::prost::bytes::Bytes),
             #[prost(message, tag = "4")]
             Movers(super::Movers),
+            #[prost(message, tag = "8")]
+            DayLeaders(super::DayLeaders),
         }
+    }
+}
+/// The newest trading day of a symbol in both series, and the state of its market. Nodes up to 0.4.0 send none.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServerDays {
+    #[prost(message, optional, tag = "1")]
+    pub mid: ::core::option::Option<server_days::Day>,
+    #[prost(message, optional, tag = "2")]
+    pub traded: ::core::option::Option<server_days::Day>,
+    #[prost(message, optional, tag = "3")]
+    pub session: ::core::option::Option<server_days::Session>,
+}
+/// Nested message and enum types in `ServerDays`.
+pub mod server_days {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Day {
+        /// an encoded Bars with the daily bar
+        #[prost(bytes = "bytes", tag = "1")]
+        pub bar: ::prost::bytes::Bytes,
+        #[prost(string, optional, tag = "2")]
+        pub previous_close: ::core::option::Option<::prost::alloc::string::String>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Session {
+        #[prost(bool, tag = "1")]
+        pub is_open: bool,
+        #[prost(sint64, optional, tag = "2")]
+        pub next_us: ::core::option::Option<i64>,
+        #[prost(string, tag = "3")]
+        pub zone: ::prost::alloc::string::String,
     }
 }
 /// The bars of a symbol that the node has in its own store.

@@ -26,6 +26,8 @@ pub(crate) const REFUSED: &str = "tickwire_refused_total";
 pub(crate) const STREAMS: &str = "tickwire_streams";
 /// Time from the acceptance of a message until an event stream or a gRPC subscription took it.
 pub(crate) const STREAM_LAG: &str = "tickwire_stream_lag_seconds";
+/// Owned symbols whose market is closed by the calendar.
+pub(crate) const SYMBOLS_CLOSED: &str = "tickwire_symbols_closed";
 /// Topics of bars, statistics and movers that clients of this node have joined, by `kind` (bars, stats, movers, active).
 pub(crate) const DERIVED_TOPICS: &str = "tickwire_derived_topics";
 /// Values of such topics that were not read, because the owner of the symbol did not answer.
@@ -126,6 +128,7 @@ pub(crate) fn describe() {
     describe_counter!(REFUSED, Unit::Count, "What was turned away at the door, by reason");
     describe_gauge!(STREAMS, Unit::Count, "Open event streams and gRPC subscriptions, by transport");
     describe_histogram!(STREAM_LAG, Unit::Seconds, "Time from the acceptance of a message until a stream took it");
+    describe_gauge!(SYMBOLS_CLOSED, Unit::Count, "Symbols of this node whose market is closed");
     describe_gauge!(DERIVED_TOPICS, Unit::Count, "Joined topics of bars, statistics and movers, by kind");
     describe_counter!(DERIVED_UNREAD, Unit::Count, "Values of these topics that their owner did not send in time");
     describe_counter!(PANICS, Unit::Count, "Panics caught");

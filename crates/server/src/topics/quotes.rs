@@ -5,12 +5,13 @@ mod last_day;
 mod list;
 mod prices;
 mod refresh;
+mod sessions;
 #[cfg(test)]
 mod tests;
 pub(crate) mod wire;
 
 use std::{
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
@@ -33,7 +34,9 @@ pub(crate) use self::{
     list::QuotesPage,
     prices::Prices,
     refresh::Refreshed,
+    sessions::Sessions,
 };
+use crate::access::live::LiveSettings;
 
 /// How long a node may take to answer.
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -50,6 +53,9 @@ pub(crate) struct Quotes {
     pub(crate) trade_bars: Bars<TradeBar>,
     pub(crate) statistics: StatisticsReader,
     pub(crate) trade_statistics: StatisticsReader<TradeBar>,
+    pub(crate) sessions: Sessions,
+    /// Has the splits. It is built after the market.
+    pub(crate) live: OnceLock<LiveSettings>,
     /// Empty unless this is an edge node.
     pub(crate) kept_bars: Mutex<KeptBars>,
 }

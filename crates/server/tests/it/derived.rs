@@ -148,9 +148,11 @@ async fn statistics_are_in_the_quotes_and_in_their_topic() {
     for price in ["2", "1.5", "4", "3"] {
         node.publish(json!({"symbol": "A", "bid": price, "ask": price})).await;
     }
-    let expected =
+    let mut expected =
         json!({"open": "2", "high": "4", "low": "1.5", "change": "1", "change_percent": "50.00", "updates": 4});
     let mut stats = event(&mut socket, "stats", |stats| stats["rate"] == "0.07").await;
+    assert_eq!([&stats["day"]["price"], &stats["day"]["last"]], ["mid", "3"]);
+    expected["day"] = stats["day"].clone();
     let figures = stats.as_object_mut().unwrap();
     // The quotes can lie in two minutes.
     figures.remove("volatility");

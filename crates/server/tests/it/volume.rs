@@ -64,7 +64,7 @@ async fn clients_get_trades_until_the_symbol_has_quotes_unless_they_choose() {
     assert_eq!((&info["ticker"], &info["prices"]), (&json!("A"), &json!(["mid", "trade"])));
     let (_, history) = node.get("/udf/history?symbol=A@trade&resolution=1&countback=9").await;
     assert_eq!([&history["v"], &history["turnover"], &history["trades"]], [&json!([0.5]), &json!([1.05]), &json!([1])]);
-    let (_, quotes) = node.get("/udf/quotes?symbols=A@trade,A").await;
+    let (_, quotes) = node.get("/udf/quotes?symbols=A@trade,A@mid").await;
     assert_eq!([&quotes["d"][0]["v"]["volume"], &quotes["d"][1]["v"]["volume"]], [&json!(0.5), &json!(1)]);
     node.end().await;
 }
@@ -104,7 +104,11 @@ async fn cancellation_of_an_old_trade_reaches_bars_and_statistics_on_every_node(
     for ((bars, statistics), node) in sockets.iter_mut().zip(&nodes) {
         let bar = event(bars, "bar", |bar| bar["close"] == "2").await;
         assert_eq!([&bar["start"], &bar["trades"], &bar["revision"]], [&json!(hour + MINUTE), &json!(0), &json!(1)]);
-        event(statistics, "stats", |stats| *stats == json!({"updates": 0, "traded": traded})).await;
+        event(statistics, "stats", |stats| {
+            stats["day"]["high"] == traded["high"]
+                && *stats == json!({"updates": 0, "traded": traded, "day": stats["day"]})
+        })
+        .await;
         assert_eq!(node.get("/v1/quotes").await.1["quotes"][0]["stats"]["traded"], traded);
         let (_, active) = Socket::open(node, "").await.join("top:active", json!({})).await;
         assert_eq!([&active["symbols"][0]["symbol"], &active["symbols"][1]["symbol"]], ["A", "B"]);

@@ -1,6 +1,9 @@
 //! Builds the lower layers of a node: its runtime, its topics, and the access to them.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+};
 
 use parking_lot::Mutex;
 use tickwire_broker::rooms::SavedIn;
@@ -46,7 +49,7 @@ use crate::{
         derived::DerivedTopics,
         doc::Documents,
         messages::{Hub, HubParts, MessagesFamily},
-        quotes::Quotes,
+        quotes::{Quotes, Sessions},
         room::Rooms,
         state::States,
     },
@@ -151,6 +154,8 @@ impl MarketData {
             trade_statistics: StatisticsReader::of(trade_bars.clone()),
             bars,
             trade_bars,
+            sessions: Sessions::new(config.bars.calendar.clone()),
+            live: OnceLock::new(),
             kept_bars: Mutex::default(),
         });
         let bars_workers = [bars_workers, trade_workers];
@@ -246,6 +251,7 @@ impl Access {
     pub(super) fn build(plan: &Plan<'_>, runtime: &Runtime, market: &MarketData, topics: &Topics) -> Self {
         let Plan { config, settings, program, .. } = plan;
         let live = live_settings(plan, market.site.as_deref(), &topics.catalog);
+        market.quotes.live.get_or_init(|| live.clone());
         let connections = config.limits.connections_for(part_settings::open_files());
         let limiter = Arc::new(ConnectionLimiter::new(connections, &config.limits));
         let parts = HubParts {

@@ -189,6 +189,7 @@ fn read_exchanges() -> Vec<Exchange> {
             age_us: 3,
             statistics,
             traded: Bytes::new(),
+            days: None,
         };
         let request = pb::ServerQuotesRequest { after: after.into(), limit: 5 };
         (Asked::Quotes(request), Answered::Quotes(pb::ServerQuotes { quotes: vec![latest] }))
@@ -207,7 +208,7 @@ fn read_exchanges() -> Vec<Exchange> {
         Value::Statistics(statistics.clone()),
         Value::Movers(pb::server_derived::Movers { movers }),
     ];
-    let answers = values.map(|value| pb::server_derived::Answer { answer: Some(value), traded: Bytes::new() }).into();
+    let answers = values.map(|value| pb::server_derived::Answer { answer: Some(value), ..Default::default() }).into();
     let view = pb::ServerObserveRequest {
         view: "topics".into(),
         sort: "subscribers".into(),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use axum::response::Response;
 use futures_util::{StreamExt as _, future::join, stream};
-use serde_json::json;
+use serde_json::{Value, json};
 use tickwire_market::{LatestError, Symbol, unstable::Instruments};
 
 use super::{
@@ -12,7 +12,7 @@ use super::{
     quotes::{json_answer, write_quote},
     symbol,
 };
-use crate::{auth::Principal, doors::problem::HttpProblem};
+use crate::{auth::Principal, doors::problem::HttpProblem, topics::derived::payload};
 
 /// How many quotes are read from their owners at the same time.
 const READS_AT_ONCE: usize = 64;
@@ -63,6 +63,23 @@ impl<'a> NamedQuotes<'a> {
         self.json.push(b'}');
         json_answer(self.json)
     }
+}
+
+/// The entries of symbols without a quote. Imported bars give them statistics.
+pub(super) async fn unquoted_entries(state: &HttpState, symbols: &[Symbol], instruments: &Instruments) -> Vec<Value> {
+    let reads: Vec<_> = symbols.iter().map(|symbol| state.derived_source.statistics_of(symbol)).collect();
+    let statistics: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).collect().await;
+    let entries = symbols.iter().zip(statistics).map(|(symbol, statistics)| {
+        let mut entry = json!({"symbol": symbol.as_str()});
+        if let Some(instrument) = instruments.get(symbol) {
+            entry["instrument"] = json!(instrument);
+        }
+        if statistics.has_prices() {
+            entry["stats"] = payload::statistics_value(&statistics);
+        }
+        entry
+    });
+    entries.collect()
 }
 
 /// A page of `GET /v1/quotes` with the symbols of a list with commas.

@@ -13,10 +13,12 @@ use axum::{
     response::Response,
 };
 use serde::Deserialize;
-use serde_json::json;
 use tickwire_market::Symbol;
 
-use super::{Client, HttpState, limit, listed_names, may_read, named_quotes::NamedQuotes};
+use super::{
+    Client, HttpState, limit, listed_names, may_read,
+    named_quotes::{NamedQuotes, unquoted_entries},
+};
 use crate::{auth::Principal, doors::problem::HttpProblem};
 
 /// The default and the maximum number of results.
@@ -65,11 +67,7 @@ pub(super) async fn symbols(
     // Symbols with quotes come first, but must not hide the very symbol that was asked for.
     let room = (limit - quoted.len()).max(others.iter().filter(|symbol| search.is_exact(symbol)).take(limit).count());
     let others = search.best(&state, &client.principal, others, room + 1);
-    let entry = |symbol: &Symbol| match instruments.get(symbol) {
-        Some(instrument) => json!({"symbol": symbol.as_str(), "instrument": instrument}),
-        None => json!({"symbol": symbol.as_str()}),
-    };
-    let unquoted: Vec<_> = others.iter().take(room).map(entry).collect();
+    let unquoted = unquoted_entries(&state, &others[..room.min(others.len())], instruments).await;
     Ok(quotes.with("more", has_more || others.len() > room).with_list("unquoted", &unquoted).finish())
 }
 

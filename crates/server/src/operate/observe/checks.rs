@@ -21,7 +21,11 @@ impl Observer {
             "a socket worker has ended or crashes again and again",
         ));
         checks.push(check("market", self.market.is_healthy(), "crashes again and again"));
-        checks.push(check("bars", self.bars.is_healthy() && self.trade_bars.is_healthy(), "crashes again and again"));
+        checks.push(check(
+            "bars",
+            self.quotes.bars.is_healthy() && self.quotes.trade_bars.is_healthy(),
+            "crashes again and again",
+        ));
         checks.push(self.cluster_health().check(live.config.cluster.require));
         if live.auth.has_key_url() {
             // Without new keys the node still serves clients with older tokens, API keys or no credentials.

@@ -121,7 +121,7 @@ impl Observer {
             ("sockets", sockets.sockets as u64),
             // Those that are kept for clients that resume.
             ("updates", counted(tickwire_market::metrics::RING_BYTES)),
-            ("bars", (self.bars.memory() + self.trade_bars.memory()) as u64),
+            ("bars", (self.quotes.bars.memory() + self.quotes.trade_bars.memory()) as u64),
             ("trades", counted(tickwire_market::metrics::TRADES_BYTES)),
             ("rooms", self.rooms.rules.memory() as u64),
             ("states", self.states.memory() as u64),

@@ -1,6 +1,7 @@
 //! `/metrics`: the metrics of the process in the format of Prometheus.
 
 use ::metrics::gauge;
+use tickwire_market::Moment;
 use tickwire_pubsub::MemberState;
 
 use super::{Observer, is_ready};
@@ -34,8 +35,9 @@ impl Observer {
         }
         self.workers.sample();
         self.hub.sample();
-        self.bars.sample();
-        self.trade_bars.sample();
+        self.quotes.bars.sample();
+        self.quotes.trade_bars.sample();
+        gauge!(metrics::SYMBOLS_CLOSED).set(self.quotes.closed_symbols(Moment::now().unix_us) as f64);
         self.persistence.sample();
         self.site.iter().for_each(|site| site.sample());
         self.sample_cluster();

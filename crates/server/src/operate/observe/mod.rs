@@ -21,10 +21,7 @@ pub(crate) mod wire;
 use std::{net::SocketAddr, sync::Arc};
 
 use tickwire_channels::Workers;
-use tickwire_market::{
-    Market,
-    bars::{Bars, TradeBar},
-};
+use tickwire_market::Market;
 use tickwire_pubsub::requests::PeerClient;
 use tickwire_sinks::{log::TickLog, sink::Sinks};
 
@@ -48,7 +45,7 @@ use crate::{
         lifecycle::{Check, Lifecycle},
     },
     storage::persistence::Persistence,
-    topics::{doc::Documents, messages::Hub, room::Rooms, state::States},
+    topics::{doc::Documents, messages::Hub, quotes::Quotes, room::Rooms, state::States},
 };
 
 /// Reads the state of this node.
@@ -60,8 +57,7 @@ pub(crate) struct Observer {
     pub(crate) workers: Workers,
     pub(crate) hub: Arc<Hub>,
     pub(crate) market: Market,
-    pub(crate) bars: Bars,
-    pub(crate) trade_bars: Bars<TradeBar>,
+    pub(crate) quotes: Arc<Quotes>,
     pub(crate) rooms: Arc<Rooms>,
     pub(crate) states: Arc<States>,
     pub(crate) documents: Arc<Documents>,

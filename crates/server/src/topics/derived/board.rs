@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 
 use super::{
     DerivedTopic,
-    active::{ACTIVE, Active, most_active},
+    active::{ACTIVE, most_active},
     movers::{MOVERS, Movers},
     payload,
     sent_bars::{BarChange, SentBars},
@@ -119,8 +119,8 @@ struct Subscribed {
 enum Content {
     Bars(Symbol, SentBars),
     Statistics(LastDay),
-    Movers(Movers),
-    Active(Active),
+    /// A `top:` list in JSON.
+    List(String),
 }
 
 impl Board {
@@ -248,7 +248,6 @@ impl Change {
 impl From<BarChange> for Change {
     fn from(change: BarChange) -> Self {
         match change {
-            // The next bar comes together with the complete one, so an outdated open bar is always replaced.
             BarChange::Open(bar) => Self { event: "bar_update", payload: payload::bar(&bar), is_replaceable: true },
             BarChange::Complete(bar) => Self { event: "bar", payload: payload::bar(&bar), is_replaceable: false },
         }
@@ -309,6 +308,7 @@ impl Subscribed {
             DerivedTopic::Statistics { symbol } => DerivedQuery::Statistics(symbol.clone()),
             DerivedTopic::Movers => DerivedQuery::Movers { limit: MOVERS },
             DerivedTopic::Active => DerivedQuery::Active { limit: ACTIVE },
+            DerivedTopic::DayMovers | DerivedTopic::DayActive => DerivedQuery::DayLeaders { limit: MOVERS.max(ACTIVE) },
         }
     }
 
@@ -330,7 +330,7 @@ impl Subscribed {
             return;
         };
         let content = self.content.get_or_insert(first);
-        let read = if let Some(DerivedAnswer::Bars(read)) = &answer { Some(read) } else { None };
+        let read = if let Some(DerivedAnswer::Bars { read, .. }) = &answer { Some(read) } else { None };
         // Many clients join at the same time after a restart, and most of them want the same.
         let mut replies: Vec<(usize, DerivedSnapshot)> = Vec::new();
         for PendingJoin { limit, reply, .. } in joins {
@@ -350,7 +350,7 @@ impl Subscribed {
         };
         let is_outdated = std::mem::take(&mut self.is_outdated);
         match (&mut self.content, answer) {
-            (Some(Content::Bars(_, sent)), DerivedAnswer::Bars(read)) => {
+            (Some(Content::Bars(_, sent)), DerivedAnswer::Bars { read, is_over }) => {
                 if read.price() != sent.price() {
                     // The name has no price, and the symbol has got its first trade or its first quote.
                     if read.prices.oldest.is_none() {
@@ -358,28 +358,20 @@ impl Subscribed {
                     }
                     *sent = SentBars::new(sent.interval(), read.price(), &[]);
                 }
-                sent.update(&read.bars().collect::<Vec<_>>()).into_iter().map(Change::from).collect()
+                let bars: Vec<_> = read.bars().collect();
+                let changes = sent.update(&bars);
+                changes.into_iter().chain(sent.settle(bars.last().filter(|_| is_over))).map(Change::from).collect()
             }
             (Some(Content::Statistics(known)), DerivedAnswer::Statistics(read)) if *known != read || is_outdated => {
                 *known = read;
                 replaceable("stats", payload::statistics(known))
             }
-            (Some(Content::Active(known)), DerivedAnswer::Active(read)) => {
-                let read = most_active(read, ACTIVE);
-                if *known == read && !is_outdated {
+            (Some(Content::List(known)), answer) => {
+                let Some(read) = list(&self.source, &answer).filter(|read| read != known || is_outdated) else {
                     return Vec::new();
-                }
-                *known = read;
-                replaceable("active", payload::active(known))
-            }
-            (Some(Content::Movers(known)), DerivedAnswer::Movers(read)) => {
-                let read = Movers::of(read, MOVERS);
-                if *known == read && !is_outdated {
-                    return Vec::new();
-                }
-                let payload = payload::movers(&read);
-                *known = read;
-                replaceable("movers", payload)
+                };
+                known.clone_from(&read);
+                replaceable(self.source.kind(), read)
             }
             _ => Vec::new(),
         }
@@ -390,13 +382,15 @@ impl Content {
     /// What the first subscriber gets. `None` if another node owns the symbol.
     fn new(source: &DerivedTopic, answer: &DerivedAnswer) -> Option<Self> {
         Some(match (source, answer) {
-            (DerivedTopic::Bars { symbol, interval, .. }, DerivedAnswer::Bars(read)) => {
-                Self::Bars(symbol.clone(), SentBars::new(*interval, read.price(), &read.bars().collect::<Vec<_>>()))
+            (DerivedTopic::Bars { symbol, interval, .. }, DerivedAnswer::Bars { read, is_over }) => {
+                let mut sent = SentBars::new(*interval, read.price(), &read.bars().collect::<Vec<_>>());
+                if *is_over {
+                    sent.complete();
+                }
+                Self::Bars(symbol.clone(), sent)
             }
             (DerivedTopic::Statistics { .. }, DerivedAnswer::Statistics(read)) => Self::Statistics(read.clone()),
-            (DerivedTopic::Active, DerivedAnswer::Active(read)) => Self::Active(most_active(read.clone(), ACTIVE)),
-            (DerivedTopic::Movers, DerivedAnswer::Movers(read)) => Self::Movers(Movers::of(read.clone(), MOVERS)),
-            _ => return None,
+            _ => Self::List(list(source, answer)?),
         })
     }
 
@@ -411,13 +405,23 @@ impl Content {
             Self::Bars(symbol, sent) => {
                 let read = read.filter(|read| read.price() == sent.price());
                 let read: Vec<_> = read.into_iter().flat_map(SeriesAnswer::bars).collect();
-                payload::bars(symbol, sent.interval(), sent.price(), &sent.snapshot(&read, limit))
+                payload::bars(symbol, sent.interval(), sent.price(), &sent.snapshot(&read, limit), sent.is_complete())
             }
             Self::Statistics(known) => payload::statistics(known),
-            Self::Active(known) => payload::active(known),
-            Self::Movers(known) => payload::movers(known),
+            Self::List(known) => known.clone(),
         }
     }
+}
+
+/// A `top:` list in JSON. `None` if the answer is not for this list.
+fn list(source: &DerivedTopic, answer: &DerivedAnswer) -> Option<String> {
+    Some(match (source, answer) {
+        (DerivedTopic::Movers, DerivedAnswer::Movers(read)) => payload::movers(&Movers::of(read.clone(), MOVERS)),
+        (DerivedTopic::Active, DerivedAnswer::Active(read)) => payload::active(&most_active(read.clone(), ACTIVE)),
+        (DerivedTopic::DayMovers, DerivedAnswer::DayLeaders(read)) => payload::movers(&read.movers(MOVERS)),
+        (DerivedTopic::DayActive, DerivedAnswer::DayLeaders(read)) => payload::active_of_day(read),
+        _ => return None,
+    })
 }
 
 fn snapshot(value: String, missing: &[String], floor: Stamp) -> DerivedSnapshot {

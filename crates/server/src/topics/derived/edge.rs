@@ -22,6 +22,7 @@ pub(super) struct LastAnswers {
     statistics: HashMap<Symbol, DerivedAnswer>,
     movers: Option<DerivedAnswer>,
     active: Option<DerivedAnswer>,
+    day_leaders: Option<DerivedAnswer>,
 }
 
 impl DerivedSource {
@@ -33,9 +34,9 @@ impl DerivedSource {
             let is_allowed = |(_, query): &(usize, DerivedQuery)| match query {
                 DerivedQuery::Bars(bars) => bars.query.limit <= LIMIT_MAX && may_read(&bars.symbol.ticker_topic()),
                 DerivedQuery::Statistics(symbol) => may_read(&symbol.ticker_topic()),
-                DerivedQuery::Movers { limit } | DerivedQuery::Active { limit } => {
-                    *limit <= LIMIT_MAX && may_read(ALL_TICKERS)
-                }
+                DerivedQuery::Movers { limit }
+                | DerivedQuery::Active { limit }
+                | DerivedQuery::DayLeaders { limit } => *limit <= LIMIT_MAX && may_read(ALL_TICKERS),
             };
             let reads = queries.into_iter().enumerate().filter(is_allowed).collect();
             let parts = source.read_derived(reads, |(_, query): &(usize, DerivedQuery)| query);
@@ -53,15 +54,16 @@ impl DerivedSource {
         let mut last = self.last_answers.lock();
         match (query, &answer) {
             (DerivedQuery::Bars(bars), None) => {
-                return self.quotes.kept_bars.lock().read(bars).map(DerivedAnswer::Bars);
+                return self.quotes.kept_bars.lock().read(bars).map(DerivedAnswer::open_bars);
             }
             (DerivedQuery::Statistics(symbol), None) => return last.statistics.get(symbol).cloned(),
             (DerivedQuery::Movers { .. }, None) => return last.movers.clone(),
             (DerivedQuery::Active { .. }, None) => return last.active.clone(),
-            (DerivedQuery::Bars(bars), Some(DerivedAnswer::Bars(read))) => {
+            (DerivedQuery::DayLeaders { .. }, None) => return last.day_leaders.clone(),
+            (DerivedQuery::Bars(bars), Some(DerivedAnswer::Bars { read, .. })) => {
                 self.quotes.kept_bars.lock().keep(bars, read)
             }
-            (DerivedQuery::Statistics(symbol), Some(DerivedAnswer::Statistics(read))) if !read.is_empty() => {
+            (DerivedQuery::Statistics(symbol), Some(DerivedAnswer::Statistics(read))) if read.has_prices() => {
                 if last.statistics.len() >= self.quotes.market.config().symbols_max {
                     last.statistics.clear();
                 }
@@ -69,6 +71,9 @@ impl DerivedSource {
             }
             (DerivedQuery::Movers { .. }, Some(DerivedAnswer::Movers(_))) => last.movers.clone_from(&answer),
             (DerivedQuery::Active { .. }, Some(DerivedAnswer::Active(_))) => last.active.clone_from(&answer),
+            (DerivedQuery::DayLeaders { .. }, Some(DerivedAnswer::DayLeaders(_))) => {
+                last.day_leaders.clone_from(&answer)
+            }
             // An empty list does not tell its kind.
             (DerivedQuery::Active { .. }, Some(DerivedAnswer::Movers(_))) => {
                 return Some(last.active.insert(DerivedAnswer::Active(Vec::new())).clone());

@@ -7,6 +7,7 @@
 
 mod active;
 mod board;
+mod day_leaders;
 mod edge;
 mod family;
 mod movers;

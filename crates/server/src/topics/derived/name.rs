@@ -12,6 +12,8 @@ const BARS_PREFIX: &str = "bars:";
 const STATISTICS_PREFIX: &str = "stats:";
 const MOVERS: &str = "top:movers";
 const ACTIVE: &str = "top:active";
+const DAY_MOVERS: &str = "top:movers:day";
+const DAY_ACTIVE: &str = "top:active:day";
 
 /// A topic whose values are computed from quotes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,6 +26,10 @@ pub(crate) enum DerivedTopic {
     Movers,
     /// `top:active`
     Active,
+    /// `top:movers:day`
+    DayMovers,
+    /// `top:active:day`
+    DayActive,
 }
 
 /// The topic has the prefix of a derived topic, but the rest is wrong.
@@ -55,7 +61,9 @@ impl DerivedTopic {
     /// The patterns of all derived topics.
     pub(super) fn patterns() -> Vec<(Pattern, Precedence)> {
         let reserved = Self::reserved_patterns().map(|pattern| (pattern, Precedence::BeforeCatchAll));
-        reserved.chain([(Pattern::Exact(ACTIVE.into()), Precedence::AfterEntries)]).collect()
+        let others =
+            [ACTIVE, DAY_MOVERS, DAY_ACTIVE].map(|name| (Pattern::Exact(name.into()), Precedence::AfterEntries));
+        reserved.chain(others).collect()
     }
 
     /// Parses a topic. `None` if it is not a derived one.
@@ -69,6 +77,8 @@ impl DerivedTopic {
         match topic {
             MOVERS => Some(Ok(Self::Movers)),
             ACTIVE => Some(Ok(Self::Active)),
+            DAY_MOVERS => Some(Ok(Self::DayMovers)),
+            DAY_ACTIVE => Some(Ok(Self::DayActive)),
             _ => None,
         }
     }
@@ -81,13 +91,13 @@ impl DerivedTopic {
         Ok(Self::Bars { interval: interval.parse()?, symbol: Symbol::new(symbol)?, price })
     }
 
-    /// The label of the topic in metrics.
+    /// The label of the topic in metrics. For a list, it is also the name of its event.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Bars { .. } => "bars",
             Self::Statistics { .. } => "stats",
-            Self::Movers => "movers",
-            Self::Active => "active",
+            Self::Movers | Self::DayMovers => "movers",
+            Self::Active | Self::DayActive => "active",
         }
     }
 
@@ -95,7 +105,7 @@ impl DerivedTopic {
     pub(crate) fn symbol(&self) -> Option<&Symbol> {
         match self {
             Self::Bars { symbol, .. } | Self::Statistics { symbol } => Some(symbol),
-            Self::Movers | Self::Active => None,
+            Self::Movers | Self::Active | Self::DayMovers | Self::DayActive => None,
         }
     }
 }

@@ -7,9 +7,10 @@ use tickwire_market::{
     Symbol,
     bars::{AnyBar, Bar, BarPrice, Interval, TradeBar, TradeTotals},
     statistics::Statistics,
+    unstable::{SessionState, TradingDay},
 };
 
-use super::movers::Movers;
+use super::{active::ACTIVE, day_leaders::DayLeaders, movers::Movers};
 use crate::topics::quotes::LastDay;
 
 /// Writes bars as a JSON array. There can be thousands, so this builds no tree of values.
@@ -47,16 +48,20 @@ pub(super) fn bar(bar: &AnyBar) -> String {
 }
 
 /// The join reply of `bars:SYMBOL:INTERVAL`.
-pub(super) fn bars(symbol: &Symbol, interval: Interval, price: BarPrice, bars: &[AnyBar]) -> String {
+pub(super) fn bars(symbol: &Symbol, interval: Interval, price: BarPrice, bars: &[AnyBar], is_complete: bool) -> String {
     let symbol = json!(symbol.as_str());
     let mut json = format!(r#"{{"symbol":{symbol},"interval":"{interval}","price":"{}","bars":"#, price.name());
     write_bars(&mut json, bars.iter().copied());
-    json.push('}');
+    json.push_str(if is_complete { r#","complete":true}"# } else { "}" });
     json
 }
 
 /// The statistics of a symbol. Without quotes in the last 24 hours there are no mid prices.
-pub(crate) fn statistics(LastDay { mid, traded, activity }: &LastDay) -> String {
+pub(crate) fn statistics(statistics: &LastDay) -> String {
+    statistics_value(statistics).to_string()
+}
+
+pub(crate) fn statistics_value(LastDay { mid, traded, activity, days, session }: &LastDay) -> Value {
     let mut json = mid.as_ref().map_or_else(|| json!({}), prices);
     json["updates"] = json!(mid.map_or(0, |mid| mid.updates));
     if let Some(activity) = activity {
@@ -72,7 +77,44 @@ pub(crate) fn statistics(LastDay { mid, traded, activity }: &LastDay) -> String 
     if let Some(traded) = traded {
         json["traded"] = trades(traded);
     }
-    json.to_string()
+    if let Some(day) = days.as_ref().and_then(|days| days.newest()) {
+        json["day"] = trading_day(day);
+    }
+    if let Some(SessionState { is_open, next_us, zone }) = session {
+        json["session"] = json!({"open": is_open, "zone": &**zone});
+        if let Some(next) = next_us {
+            json["session"]["next"] = json!(next);
+        }
+    }
+    json
+}
+
+fn trading_day(day: &TradingDay) -> Value {
+    let AnyBar { bar, totals } = &day.daily;
+    let mut json = json!({
+        "date": day.date(),
+        "price": day.price().name(),
+        "open": bar.open.to_string(),
+        "high": bar.high.to_string(),
+        "low": bar.low.to_string(),
+        "last": bar.close.to_string(),
+    });
+    if let Some(totals) = totals {
+        json["volume"] = json!(totals.volume.to_string());
+    }
+    if let Some(prices) = day.since_previous_close() {
+        json["previous_close"] = json!(prices.open.to_string());
+        set_change(&mut json, &prices);
+    }
+    if bar.gap {
+        json["gap"] = json!(true);
+    }
+    json
+}
+
+fn set_change(json: &mut Value, prices: &Statistics) {
+    json["change"] = json!(prices.change());
+    json["change_percent"] = json!(prices.change_percent());
 }
 
 fn prices(statistics: &Statistics) -> Value {
@@ -80,9 +122,8 @@ fn prices(statistics: &Statistics) -> Value {
         "open": statistics.open.to_string(),
         "high": statistics.high.to_string(),
         "low": statistics.low.to_string(),
-        "change": statistics.change(),
-        "change_percent": statistics.change_percent(),
     });
+    set_change(&mut json, statistics);
     if statistics.gap {
         json["gap"] = json!(true);
     }
@@ -114,6 +155,18 @@ pub(super) fn with_missing(mut object: String, nodes: &[String]) -> String {
 pub(super) fn active(symbols: &[(Symbol, TradeBar)]) -> String {
     let entry = |(symbol, traded): &(Symbol, TradeBar)| json!({"symbol": symbol.as_str(), "traded": trades(traded)});
     json!({"symbols": symbols.iter().map(entry).collect::<Vec<_>>()}).to_string()
+}
+
+/// The same by the trading day. A change begins at the previous close, if there is one.
+pub(super) fn active_of_day(leaders: &DayLeaders) -> String {
+    let entry = |(symbol, traded): &(Symbol, TradeBar)| {
+        let mut traded = trades(traded);
+        if let Some(prices) = leaders.day_of(symbol).and_then(TradingDay::since_previous_close) {
+            set_change(&mut traded, &prices);
+        }
+        json!({"symbol": symbol.as_str(), "traded": traded})
+    };
+    json!({"symbols": leaders.active(ACTIVE).iter().map(entry).collect::<Vec<_>>()}).to_string()
 }
 
 /// The symbols with the largest changes.

@@ -12,8 +12,8 @@ pub(super) fn message(topic: &DerivedTopic, event: Option<&str>, json: &[u8]) ->
         (DerivedTopic::Bars { .. }, Some("bar_update")) => Message::BarUpdate(read::<Bar>(json)?.into()),
         (DerivedTopic::Bars { .. }, Some(_)) => Message::Bar(read::<Bar>(json)?.into()),
         (DerivedTopic::Statistics { .. }, _) => Message::Statistics(read::<Statistics>(json)?.into()),
-        (DerivedTopic::Movers, _) => Message::Movers(read::<Movers>(json)?.into()),
-        (DerivedTopic::Active, _) => Message::Active(read::<Active>(json)?.into()),
+        (DerivedTopic::Movers | DerivedTopic::DayMovers, _) => Message::Movers(read::<Movers>(json)?.into()),
+        (DerivedTopic::Active | DerivedTopic::DayActive, _) => Message::Active(read::<Active>(json)?.into()),
     })
 }
 

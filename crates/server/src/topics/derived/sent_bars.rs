@@ -13,6 +13,8 @@ pub(super) struct SentBars {
     bars: Vec<SentBar>,
     /// Older bars that corrections or late trades have changed. Their owner returns them for some seconds.
     revised: Vec<AnyBar>,
+    /// The last bar of the last read, if its time was over.
+    ended: Option<AnyBar>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +45,7 @@ impl SentBars {
         let newest = &bars[bars.len().saturating_sub(KEPT)..];
         let sent =
             newest.iter().zip((0..newest.len()).rev()).map(|(bar, later)| SentBar { bar: *bar, is_open: later == 0 });
-        Self { interval, price, bars: sent.collect(), revised: Vec::new() }
+        Self { interval, price, bars: sent.collect(), revised: Vec::new(), ended: None }
     }
 
     pub(super) fn interval(&self) -> Interval {
@@ -71,8 +73,11 @@ impl SentBars {
         self.revised = revised.to_vec();
         for (place, bar) in read.iter().enumerate() {
             // The next owner of a symbol can lack the newest bars for a while.
-            let is_newest = self.bars.last().is_none_or(|last| bar.bar.start >= last.start());
-            let sent = SentBar { bar: *bar, is_open: place + 1 == read.len() && is_newest };
+            let can_be_open = self
+                .bars
+                .last()
+                .is_none_or(|last| bar.bar.start > last.start() || (bar.bar.start == last.start() && last.is_open));
+            let sent = SentBar { bar: *bar, is_open: place + 1 == read.len() && can_be_open };
             match self.bars.binary_search_by_key(&bar.bar.start, |known| known.start()) {
                 Ok(index) if self.bars[index] == sent => continue,
                 Ok(index) => self.bars[index] = sent,
@@ -82,6 +87,27 @@ impl SentBars {
         }
         self.bars.drain(..self.bars.len().saturating_sub(KEPT));
         changes
+    }
+
+    /// Takes the last bar of a read if its time is over. The bar is complete when two reads agree, because the owner adds prices to bars with a delay.
+    pub(super) fn settle(&mut self, ended: Option<&AnyBar>) -> Option<BarChange> {
+        let before = std::mem::replace(&mut self.ended, ended.copied());
+        let bar = before.filter(|bar| ended == Some(bar))?;
+        (self.bars.last() == Some(&SentBar { bar, is_open: true })).then(|| {
+            self.complete();
+            BarChange::Complete(bar)
+        })
+    }
+
+    /// Records that subscribers know the newest bar as complete.
+    pub(super) fn complete(&mut self) {
+        if let Some(newest) = self.bars.last_mut() {
+            newest.is_open = false;
+        }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.bars.last().is_some_and(|newest| !newest.is_open)
     }
 
     /// The newest bars for a client that joins. `read` has older bars; the newest ones are as they were sent, so that the next changes follow.
@@ -122,6 +148,18 @@ mod tests {
             [BarChange::Complete(bar(2, 3)), BarChange::Open(bar(7, 1))]
         );
         assert_eq!(sent.update(&[bar(2, 3), bar(6, 1), bar(7, 1)]), [BarChange::Complete(bar(6, 1))]);
+    }
+
+    #[test]
+    fn bar_whose_time_is_over_is_completed_once_and_stays_complete() {
+        let mut sent = SentBars::new(Interval::Second, BarPrice::Trade, &[bar(1, 1)]);
+        assert_eq!(sent.settle(Some(&bar(1, 1))), None);
+        assert_eq!(sent.update(&[bar(1, 2)]), [BarChange::Open(bar(1, 2))]);
+        assert_eq!(sent.settle(Some(&bar(1, 2))), None, "it still changes");
+        assert_eq!(sent.settle(Some(&bar(1, 2))), Some(BarChange::Complete(bar(1, 2))));
+        assert_eq!(sent.settle(Some(&bar(1, 2))), None);
+        assert_eq!(sent.update(&[bar(1, 3)]), [BarChange::Complete(bar(1, 3))]);
+        assert_eq!(sent.update(&[bar(1, 3), bar(5, 1)]), [BarChange::Open(bar(5, 1))]);
     }
 
     /// The next owner of a symbol gets its earlier bars after its first quotes.

@@ -25,6 +25,7 @@ use tickwire_pubsub::{
 
 use super::{
     active::{Active, most_active},
+    day_leaders::DayLeaders,
     edge::LastAnswers,
     movers::Movers,
     wire::ReadDerived,
@@ -60,6 +61,10 @@ pub(crate) enum DerivedQuery {
     Active {
         limit: usize,
     },
+    /// Both lists by the trading day.
+    DayLeaders {
+        limit: usize,
+    },
 }
 
 /// The answer to a [`DerivedQuery`].
@@ -67,10 +72,22 @@ pub(crate) enum DerivedQuery {
 pub(crate) enum DerivedAnswer {
     /// Another node owns the symbol.
     Elsewhere,
-    Bars(SeriesAnswer),
+    Bars {
+        read: SeriesAnswer,
+        /// Whether the time or the session of the last bar is over.
+        is_over: bool,
+    },
     Statistics(LastDay),
     Movers(Vec<(Symbol, Statistics)>),
     Active(Active),
+    DayLeaders(DayLeaders),
+}
+
+impl DerivedAnswer {
+    /// Bars from a source that cannot say whether the last one is complete.
+    pub(super) fn open_bars(read: SeriesAnswer) -> Self {
+        Self::Bars { read, is_over: false }
+    }
 }
 
 /// Computes the values of derived topics for the symbols of this node, and reads those of other nodes.
@@ -81,9 +98,10 @@ pub(crate) struct DerivedSource {
     pub(super) last_answers: Mutex<LastAnswers>,
     pub(super) absent_nodes: AbsentNodes,
     /// The movers of this node. Every node with subscribers asks for them once per second.
-    movers: Mutex<Option<KnownList<Statistics>>>,
+    movers: Mutex<Option<KnownList<Movers>>>,
     /// The same for the symbols with the most trades.
-    active: Mutex<Option<KnownList<TradeBar>>>,
+    active: Mutex<Option<KnownList<Active>>>,
+    day_leaders: Mutex<Option<KnownList<DayLeaders>>>,
 }
 
 /// Returns the nodes that have left in the last 24 hours, and whose bars are in their own folders.
@@ -99,7 +117,7 @@ impl std::fmt::Debug for AbsentNodes {
 struct KnownList<T> {
     computed_at: Instant,
     limit: usize,
-    symbols: Vec<(Symbol, T)>,
+    list: T,
 }
 
 /// The answers to some reads, in any order. `None`: the owner did not answer.
@@ -114,6 +132,7 @@ impl DerivedSource {
             absent_nodes,
             movers: Mutex::default(),
             active: Mutex::default(),
+            day_leaders: Mutex::default(),
         }
     }
 
@@ -129,13 +148,15 @@ impl DerivedSource {
         reads: Vec<R>,
         query: fn(&R) -> &DerivedQuery,
     ) -> Vec<BoxFuture<'static, Answered<R>>> {
-        // Nodes up to 0.3.0 refuse a whole request if it asks for trades, so these queries get their own one.
+        // Nodes up to 0.3.0 refuse a whole request if it asks for trades, and a core of 0.4.0 if it asks for the lists of the day.
+        // So these queries get their own request.
         let mut by_owner = BTreeMap::<(Option<NodeId>, bool), Vec<R>>::new();
         let mut answers: Vec<BoxFuture<'static, Answered<R>>> = Vec::new();
         for read in reads {
             match query(&read) {
                 _ if let Some(core) = self.quotes.market.upstream() => {
-                    by_owner.entry((Some(core.node().clone()), false)).or_default().push(read);
+                    let is_apart = matches!(query(&read), DerivedQuery::DayLeaders { .. });
+                    by_owner.entry((Some(core.node().clone()), is_apart)).or_default().push(read);
                 }
                 DerivedQuery::Bars(bars) => {
                     let owner = self.quotes.market.owner_elsewhere(&bars.symbol);
@@ -144,7 +165,8 @@ impl DerivedSource {
                 DerivedQuery::Statistics(symbol) => {
                     by_owner.entry((self.quotes.market.owner_elsewhere(symbol), false)).or_default().push(read);
                 }
-                list @ (DerivedQuery::Movers { .. } | DerivedQuery::Active { .. }) => {
+                list
+                @ (DerivedQuery::Movers { .. } | DerivedQuery::Active { .. } | DerivedQuery::DayLeaders { .. }) => {
                     let source = Arc::clone(self);
                     let list = list.clone();
                     answers.push(Box::pin(async move { vec![(read, source.list_of_all_nodes(list).await)] }));
@@ -173,7 +195,7 @@ impl DerivedSource {
         answers
     }
 
-    /// The last 24 hours of a symbol. Empty if the owner does not answer.
+    /// The statistics of a symbol, without its activity. Empty if the owner does not answer.
     pub(crate) async fn statistics_of(&self, symbol: &Symbol) -> LastDay {
         let Some(owner) = self.quotes.market.owner_elsewhere(symbol) else {
             return self.quotes.own_last_day(symbol, Moment::now().unix_us);
@@ -190,7 +212,11 @@ impl DerivedSource {
         let is_owner = |symbol: &Symbol| self.quotes.market.owner_elsewhere(symbol).is_none();
         let answer = |query| match query {
             DerivedQuery::Bars(bars) if is_owner(&bars.symbol) => {
-                DerivedAnswer::Bars(self.quotes.own_bars(&bars, Some(now - REVISED_US)))
+                let read = self.quotes.own_bars(&bars, Some(now - REVISED_US));
+                let last = read.prices.bars.last();
+                let is_over =
+                    last.is_some_and(|bar| self.quotes.is_bar_over(&bars.symbol, bars.query.interval, bar.start, now));
+                DerivedAnswer::Bars { read, is_over }
             }
             DerivedQuery::Statistics(symbol) if is_owner(&symbol) => {
                 DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))
@@ -205,6 +231,7 @@ impl DerivedSource {
                 movers.retain(|(symbol, _)| self.quotes.market.is_readable_by(from, symbol));
                 DerivedAnswer::Movers(movers)
             }
+            DerivedQuery::DayLeaders { limit } => DerivedAnswer::DayLeaders(self.own_day_leaders(limit, now)),
             DerivedQuery::Bars(_) | DerivedQuery::Statistics(_) => DerivedAnswer::Elsewhere,
         };
         queries.into_iter().map(answer).collect()
@@ -212,9 +239,20 @@ impl DerivedSource {
 
     /// Asks another node. The result has an entry for each query.
     async fn ask_derived(&self, owner: &NodeId, queries: Vec<DerivedQuery>) -> Vec<Option<DerivedAnswer>> {
-        let count = queries.len();
         let request = ReadDerived(queries);
-        let answers = self.quotes.peers.ask(owner, &request, DEADLINE).await;
+        let mut answers = self.send_request(owner, &request).await;
+        let now = Moment::now().unix_us;
+        for pair in request.0.iter().zip(&mut answers) {
+            if let (DerivedQuery::Statistics(symbol), Some(DerivedAnswer::Statistics(read))) = pair {
+                self.quotes.sessions.renew(&mut read.session, symbol, now);
+            }
+        }
+        answers
+    }
+
+    async fn send_request(&self, owner: &NodeId, request: &ReadDerived) -> Vec<Option<DerivedAnswer>> {
+        let count = request.0.len();
+        let answers = self.quotes.peers.ask(owner, request, DEADLINE).await;
         if self.quotes.market.upstream().is_some() {
             let mut answers = answers.unwrap_or_default().into_iter();
             return request.0.iter().map(|query| self.or_last(query, answers.next())).collect();
@@ -225,7 +263,7 @@ impl DerivedSource {
             Err(error) => error,
         };
         if error == CallError::NotUnderstood {
-            let single = request.0.into_iter().map(|query| self.ask_older_node(owner, query));
+            let single: Vec<_> = request.0.iter().map(|query| self.ask_older_node(owner, query.clone())).collect();
             return stream::iter(single).buffered(SINGLE_QUERIES).collect().await;
         }
         tracing::debug!(%owner, %error, count, "node does not answer; its bars and statistics are not updated");
@@ -237,14 +275,14 @@ impl DerivedSource {
     async fn ask_older_node(&self, owner: &NodeId, query: DerivedQuery) -> Option<DerivedAnswer> {
         let DerivedQuery::Bars(request) = query else { return Some(DerivedAnswer::Statistics(LastDay::default())) };
         if request.asks_for_trades() {
-            return Some(DerivedAnswer::Bars(SeriesAnswer::of::<TradeBar>(Vec::new())));
+            return Some(DerivedAnswer::open_bars(SeriesAnswer::of::<TradeBar>(Vec::new())));
         }
         let query = request.query;
         let source = query.of_source();
         let request = ReadBars { query: source.unwrap_or(query), price: Some(BarPrice::Mid), ..request };
         match self.quotes.peers.ask(owner, &request, DEADLINE).await {
-            Ok(Some(bars)) if source.is_some() => Some(DerivedAnswer::Bars(bars.prices.merge(query).into())),
-            Ok(Some(bars)) => Some(DerivedAnswer::Bars(bars)),
+            Ok(Some(bars)) if source.is_some() => Some(DerivedAnswer::open_bars(bars.prices.merge(query).into())),
+            Ok(Some(bars)) => Some(DerivedAnswer::open_bars(bars)),
             _ => None,
         }
     }
@@ -258,6 +296,7 @@ impl DerivedSource {
             match (&mut all, other.answer.map(|mut answers| answers.pop())) {
                 (DerivedAnswer::Movers(all), Ok(Some(DerivedAnswer::Movers(more)))) => all.extend(more),
                 (DerivedAnswer::Active(all), Ok(Some(DerivedAnswer::Active(more)))) => all.extend(more),
+                (DerivedAnswer::DayLeaders(all), Ok(Some(DerivedAnswer::DayLeaders(more)))) => all.merge(more),
                 (_, Ok(_)) => {}
                 (_, Err(error)) => {
                     tracing::debug!(node = %other.node, %error, "node does not answer; its symbols are not in the top lists");
@@ -269,13 +308,30 @@ impl DerivedSource {
 
     /// The symbols of this node with the largest changes.
     fn own_movers(&self, limit: usize, now_us: i64) -> Vec<(Symbol, Statistics)> {
-        let read = |symbol: &Symbol| self.quotes.own_last_day(symbol, now_us).ranked();
-        self.own_list(&self.movers, limit, read, |symbols, limit| Movers::of(symbols, limit).into_symbols())
+        let read = |symbol| self.quotes.own_24_hours(&symbol, now_us).ranked().map(|prices| (symbol, prices));
+        let select = |symbols: Vec<_>| Movers::of(symbols.into_iter().filter_map(read).collect(), limit);
+        self.own_list(&self.movers, limit, select).into_symbols()
     }
 
     /// The symbols of this node with the most trades.
     fn own_active(&self, limit: usize, now_us: i64) -> Active {
-        self.own_list(&self.active, limit, |symbol| self.quotes.trade_statistics.traded(symbol, now_us), most_active)
+        let read = |symbol| self.quotes.trade_statistics.traded(&symbol, now_us).map(|traded| (symbol, traded));
+        self.own_list(&self.active, limit, |symbols| most_active(symbols.into_iter().filter_map(read).collect(), limit))
+    }
+
+    /// The symbols of this node that lead their trading day.
+    fn own_day_leaders(&self, limit: usize, now_us: i64) -> DayLeaders {
+        self.own_list(&self.day_leaders, limit, |symbols| {
+            let mut leaders = DayLeaders::default();
+            for symbol in symbols {
+                if let Some(day) = self.quotes.own_days(&symbol).and_then(|days| days.newest().copied()) {
+                    let current_day = self.quotes.sessions.current_day(&symbol, now_us);
+                    leaders.add(symbol, day, current_day);
+                }
+            }
+            leaders.truncate(limit);
+            leaders
+        })
     }
 
     /// Selects symbols of this node, at most once per second. Symbols that not every reader of `ticker:*` may read are left out.
@@ -283,20 +339,19 @@ impl DerivedSource {
         &self,
         known: &Mutex<Option<KnownList<T>>>,
         limit: usize,
-        read: impl Fn(&Symbol) -> Option<T>,
-        select: impl FnOnce(Vec<(Symbol, T)>, usize) -> Vec<(Symbol, T)>,
-    ) -> Vec<(Symbol, T)> {
+        select: impl FnOnce(Vec<Symbol>) -> T,
+    ) -> T {
         const FRESH: Duration = Duration::from_millis(900);
         let mut known = known.lock();
         if let Some(known) = known.as_ref().filter(|known| known.limit == limit && known.computed_at.elapsed() < FRESH)
         {
-            return known.symbols.clone();
+            return known.list.clone();
         }
         let live = self.live.load();
         let symbols =
             self.quotes.market.owned_symbols().into_iter().filter(|symbol| live.is_for_readers_of_all_tickers(symbol));
-        let symbols = select(symbols.filter_map(|symbol| read(&symbol).map(|value| (symbol, value))).collect(), limit);
-        *known = Some(KnownList { computed_at: Instant::now(), limit, symbols: symbols.clone() });
-        symbols
+        let list = select(symbols.collect());
+        *known = Some(KnownList { computed_at: Instant::now(), limit, list: list.clone() });
+        list
     }
 }

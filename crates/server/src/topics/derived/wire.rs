@@ -9,6 +9,7 @@ use tickwire_market::{
         Statistics, decode_active_statistics, decode_statistics, decode_traded, encode_active_statistics,
         encode_statistics, encode_traded,
     },
+    unstable::TradingDay,
 };
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
@@ -16,10 +17,13 @@ use tickwire_pubsub::{
     requests::{Request, write_message},
 };
 
-use super::source::{DerivedAnswer, DerivedQuery, QUERIES_MAX};
+use super::{
+    day_leaders::DayLeaders,
+    source::{DerivedAnswer, DerivedQuery, QUERIES_MAX},
+};
 use crate::topics::quotes::{
     LastDay,
-    wire::{bars_request, read_bars_request},
+    wire::{bars_request, day_from_wire, day_to_wire, days_from_wire, days_to_wire, read_bars_request},
 };
 
 /// Reads what derived topics need. The answers are in the order of the queries.
@@ -59,6 +63,7 @@ fn to_request(queries: &[DerivedQuery]) -> pb::ServerDerivedRequest {
         DerivedQuery::Statistics(symbol) => Body::Statistics(symbol.as_str().to_owned()),
         DerivedQuery::Movers { limit } => Body::Movers(u32::try_from(*limit).unwrap_or(u32::MAX)),
         DerivedQuery::Active { limit } => Body::Active(u32::try_from(*limit).unwrap_or(u32::MAX)),
+        DerivedQuery::DayLeaders { limit } => Body::DayLeaders(u32::try_from(*limit).unwrap_or(u32::MAX)),
     };
     pb::ServerDerivedRequest { queries: queries.iter().map(|it| Query { query: Some(query(it)) }).collect() }
 }
@@ -75,6 +80,7 @@ fn from_request(request: pb::ServerDerivedRequest) -> Option<Vec<DerivedQuery>> 
             Body::Statistics(symbol) => DerivedQuery::Statistics(Symbol::new(&symbol).ok()?),
             Body::Movers(limit) => DerivedQuery::Movers { limit: limit as usize },
             Body::Active(limit) => DerivedQuery::Active { limit: limit as usize },
+            Body::DayLeaders(limit) => DerivedQuery::DayLeaders { limit: limit as usize },
         })
     };
     request.queries.into_iter().map(query).collect()
@@ -94,17 +100,25 @@ fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
     };
     let answer = |answer: &DerivedAnswer| {
         let mut traded = Bytes::new();
+        let mut days = None;
         let body = match answer {
             DerivedAnswer::Elsewhere => Body::Elsewhere(true),
-            DerivedAnswer::Bars(bars) => Body::Bars(encode_bars(bars)),
+            DerivedAnswer::Bars { read, .. } => Body::Bars(encode_bars(read)),
             DerivedAnswer::Statistics(statistics) => {
                 traded = encode_traded(statistics.traded.as_deref());
+                days = days_to_wire(statistics);
                 Body::Statistics(encode_active_statistics(statistics.mid.as_ref(), statistics.activity))
             }
             DerivedAnswer::Movers(movers) => Body::Movers(Movers { movers: movers.iter().map(mover).collect() }),
             DerivedAnswer::Active(symbols) => Body::Movers(Movers { movers: symbols.iter().map(active).collect() }),
+            DerivedAnswer::DayLeaders(leaders) => Body::DayLeaders(leaders_to_wire(leaders)),
         };
-        Answer { answer: Some(body), traded }
+        Answer {
+            answer: Some(body),
+            traded,
+            days,
+            is_over: matches!(answer, DerivedAnswer::Bars { is_over: true, .. }),
+        }
     };
     pb::ServerDerived { answers: answers.iter().map(answer).collect() }
 }
@@ -114,14 +128,15 @@ fn from_response(response: pb::ServerDerived) -> Option<Vec<DerivedAnswer>> {
     use pb::server_derived::{Answer, Mover, Movers, answer::Answer as Body};
     let mover = |mover: Mover| Some((Symbol::new(&mover.symbol).ok()?, decode_statistics(mover.statistics).ok()??));
     let active = |mover: Mover| Some((Symbol::new(&mover.symbol).ok()?, decode_traded(mover.traded).ok()??));
-    let answer = |Answer { answer, traded }| {
+    let answer = |Answer { answer, traded, days, is_over }| {
         Some(match answer? {
             Body::Elsewhere(_) => DerivedAnswer::Elsewhere,
-            Body::Bars(bars) => DerivedAnswer::Bars(decode_bars(bars).ok()?),
+            Body::Bars(bars) => DerivedAnswer::Bars { read: decode_bars(bars).ok()?, is_over },
+            Body::DayLeaders(leaders) => DerivedAnswer::DayLeaders(leaders_from_wire(leaders)?),
             Body::Statistics(mid) => {
                 let traded = decode_traded(traded).ok()?.map(Box::new);
                 let (mid, activity) = decode_active_statistics(mid).ok()?;
-                DerivedAnswer::Statistics(LastDay { mid, traded, activity })
+                DerivedAnswer::Statistics(LastDay { mid, traded, activity, ..days_from_wire(days)? })
             }
             Body::Movers(Movers { movers }) if movers.iter().any(|mover| !mover.traded.is_empty()) => {
                 DerivedAnswer::Active(movers.into_iter().map(active).collect::<Option<_>>()?)
@@ -132,4 +147,18 @@ fn from_response(response: pb::ServerDerived) -> Option<Vec<DerivedAnswer>> {
         })
     };
     response.answers.into_iter().map(answer).collect()
+}
+
+fn leaders_to_wire(DayLeaders { date, symbols }: &DayLeaders) -> pb::server_derived::DayLeaders {
+    let leader = |(symbol, day): &(Symbol, TradingDay)| pb::server_derived::DayLeader {
+        symbol: symbol.as_str().to_owned(),
+        day: Some(day_to_wire(day)),
+    };
+    pb::server_derived::DayLeaders { date: *date, symbols: symbols.iter().map(leader).collect() }
+}
+
+fn leaders_from_wire(leaders: pb::server_derived::DayLeaders) -> Option<DayLeaders> {
+    let leader =
+        |pb::server_derived::DayLeader { symbol, day }| Some((Symbol::new(&symbol).ok()?, day_from_wire(day?)?));
+    Some(DayLeaders { date: leaders.date, symbols: leaders.symbols.into_iter().map(leader).collect::<Option<_>>()? })
 }

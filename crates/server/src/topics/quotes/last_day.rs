@@ -1,9 +1,10 @@
-//! The last 24 hours of a symbol in both series of bars.
+//! The last 24 hours and the trading day of a symbol in both series of bars.
 
 use tickwire_market::{
     Symbol,
-    bars::TradeBar,
+    bars::{AnyBar, Bars, BarsQuery, Interval, SeriesBar, TradeBar},
     statistics::{Activity, Statistics},
+    unstable::{SessionState, TradingDays},
 };
 
 use super::Quotes;
@@ -17,11 +18,19 @@ pub(crate) struct LastDay {
     pub(crate) traded: Option<Box<TradeBar>>,
     /// Only the topic `stats:` has it.
     pub(crate) activity: Option<Activity>,
+    /// `None` without daily bars.
+    pub(crate) days: Option<Box<TradingDays>>,
+    /// `None` without a calendar.
+    pub(crate) session: Option<SessionState>,
 }
 
 impl LastDay {
     pub(crate) fn is_empty(&self) -> bool {
-        self.mid.is_none() && self.traded.is_none()
+        !self.has_prices() && self.session.is_none()
+    }
+
+    pub(crate) fn has_prices(&self) -> bool {
+        self.mid.is_some() || self.traded.is_some() || self.days.is_some()
     }
 
     /// The prices by which a symbol is ranked. Trades have priority over the mid price.
@@ -33,9 +42,15 @@ impl LastDay {
 
 impl Quotes {
     /// The last 24 hours of a symbol that this node owns.
-    pub(crate) fn own_last_day(&self, symbol: &Symbol, now_us: i64) -> LastDay {
+    pub(crate) fn own_24_hours(&self, symbol: &Symbol, now_us: i64) -> LastDay {
         let traded = self.trade_statistics.traded(symbol, now_us).map(Box::new);
-        LastDay { mid: self.statistics.read(symbol, now_us), traded, activity: None }
+        LastDay { mid: self.statistics.read(symbol, now_us), traded, ..LastDay::default() }
+    }
+
+    /// The same with its trading day and its session.
+    pub(crate) fn own_last_day(&self, symbol: &Symbol, now_us: i64) -> LastDay {
+        let days = self.own_days(symbol).map(Box::new);
+        LastDay { days, session: self.sessions.state(symbol, now_us), ..self.own_24_hours(symbol, now_us) }
     }
 
     /// The same with its activity, which would make lists of many symbols slow.
@@ -43,4 +58,21 @@ impl Quotes {
         let last_day = self.own_last_day(symbol, now_us);
         LastDay { activity: last_day.mid.and_then(|_| self.statistics.activity(symbol, now_us)), ..last_day }
     }
+
+    /// The newest trading day of a symbol that this node owns, however old it is.
+    pub(crate) fn own_days(&self, symbol: &Symbol) -> Option<TradingDays> {
+        let mut bars = newest_days(&self.bars, symbol);
+        bars.extend(newest_days(&self.trade_bars, symbol));
+        let days = TradingDays::of(&bars, self.live.get()?.load().settings.instruments.splits(symbol));
+        days.newest().is_some().then_some(days)
+    }
+}
+
+/// The newest daily bars, with at least two that have prices if the memory has them.
+fn newest_days<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol) -> Vec<AnyBar> {
+    let read = |limit| -> Vec<_> {
+        bars.read(symbol, BarsQuery { interval: Interval::Day, from: None, to: None, limit }).bars().collect()
+    };
+    let days = read(2);
+    if days.iter().all(|day| day.bar.count > 0) { days } else { read(usize::MAX) }
 }

@@ -81,7 +81,12 @@ impl Quotes {
                 }
             }
         }
-        merge(lists, share, limit)
+        let mut page = merge(lists, share, limit);
+        let now = Moment::now().unix_us;
+        for quote in &mut page.quotes {
+            self.sessions.renew(&mut quote.statistics.session, &quote.latest.symbol, now);
+        }
+        page
     }
 
     /// The quotes of all nodes that a site may read. A short list would be taken for the end, so it is filled.

@@ -10,6 +10,7 @@ use tickwire_market::{
         BarPrice, BarsQuery, SeriesAnswer, decode_series_answer as decode_bars, encode_series_answer as encode_bars,
     },
     statistics::{decode_statistics, decode_traded, encode_statistics, encode_traded},
+    unstable::{SessionState, TradingDay, TradingDays},
 };
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::{
@@ -22,6 +23,7 @@ use super::{
     LastDay,
     list::LatestWithStatistics,
     refresh::{Refreshed, StreamPosition},
+    series_of,
 };
 
 /// Reads a symbol again from its owner.
@@ -173,12 +175,14 @@ fn latest_to_wire(LatestWithStatistics { latest, statistics }: &LatestWithStatis
         age_us: u64::try_from(latest.age.as_micros()).unwrap_or(u64::MAX),
         statistics: encode_statistics(statistics.mid.as_ref()),
         traded: encode_traded(statistics.traded.as_deref()),
+        days: days_to_wire(statistics),
     }
 }
 
 fn latest_from_wire(latest: pb::server_quotes::Latest) -> Option<LatestWithStatistics> {
     let traded = decode_traded(latest.traded).ok()?.map(Box::new);
-    let statistics = LastDay { mid: decode_statistics(latest.statistics).ok()?, traded, activity: None };
+    let statistics =
+        LastDay { mid: decode_statistics(latest.statistics).ok()?, traded, ..days_from_wire(latest.days)? };
     let state = if latest.stale { State::Stale } else { State::Ok };
     let latest = Latest {
         symbol: Symbol::new(&latest.symbol).ok()?,
@@ -188,4 +192,38 @@ fn latest_from_wire(latest: pb::server_quotes::Latest) -> Option<LatestWithStati
         age: Duration::from_micros(latest.age_us),
     };
     Some(LatestWithStatistics { latest, statistics })
+}
+
+/// The trading days and the session, if there are any.
+pub(crate) fn days_to_wire(LastDay { days, session, .. }: &LastDay) -> Option<pb::ServerDays> {
+    let session = session.as_ref().map(|SessionState { is_open, next_us, zone }| pb::server_days::Session {
+        is_open: *is_open,
+        next_us: *next_us,
+        zone: zone.to_string(),
+    });
+    let mid = days.as_ref().and_then(|days| days.mid.as_ref()).map(day_to_wire);
+    let traded = days.as_ref().and_then(|days| days.traded.as_ref()).map(day_to_wire);
+    (days.is_some() || session.is_some()).then_some(pb::ServerDays { mid, traded, session })
+}
+
+/// Statistics with only the trading days and the session. `None` if the message is malformed.
+pub(crate) fn days_from_wire(days: Option<pb::ServerDays>) -> Option<LastDay> {
+    let pb::ServerDays { mid, traded, session } = days.unwrap_or_default();
+    let read = |day: Option<_>| day.map_or(Some(None), |day| day_from_wire(day).map(Some));
+    let days = TradingDays { mid: read(mid)?, traded: read(traded)? };
+    let state =
+        |pb::server_days::Session { is_open, next_us, zone }| SessionState { is_open, next_us, zone: zone.into() };
+    Some(LastDay { days: days.newest().map(|_| Box::new(days)), session: session.map(state), ..LastDay::default() })
+}
+
+pub(crate) fn day_to_wire(day: &TradingDay) -> pb::server_days::Day {
+    pb::server_days::Day {
+        bar: encode_bars(&series_of(day.price(), std::iter::once(day.daily))),
+        previous_close: day.previous_close.map(|close| close.to_string()),
+    }
+}
+
+pub(crate) fn day_from_wire(day: pb::server_days::Day) -> Option<TradingDay> {
+    let daily = decode_bars(day.bar).ok()?.bars().next()?;
+    Some(TradingDay { daily, previous_close: day.previous_close.map(|close| close.parse()).transpose().ok()? })
 }

@@ -15,7 +15,7 @@ fn bars(closes: &[u128]) -> Option<DerivedAnswer> {
         Bar { start, open: price, high: price, low: price, close: price, count: 1, revision: 0, gap: false }
     };
     let bars = (1..).zip(closes).map(bar).collect();
-    Some(DerivedAnswer::Bars(BarsAnswer { bars, ..BarsAnswer::default() }.into()))
+    Some(DerivedAnswer::open_bars(BarsAnswer { bars, ..BarsAnswer::default() }.into()))
 }
 
 fn topic() -> (Topic, DerivedTopic) {
