@@ -396,6 +396,17 @@ tests:
         values: 0x4 30+30x20
       - series: tickwire_feed_last_message_age_seconds{job="fine", instance="b", feed="half"}
         values: 0x4 30 60 0x20
+      # All markets are closed. A node without symbols does not count as closed.
+      - series: tickwire_symbols{job="fine-closed", instance="a"}
+        values: 20x40
+      - series: tickwire_symbols_closed{job="fine-closed", instance="a"}
+        values: 20x40
+      - series: tickwire_feed_last_message_age_seconds{job="fine-closed", instance="a", feed="venue"}
+        values: 900x40
+      - series: tickwire_symbols{job="t", instance="a"}
+        values: 0x40
+      - series: tickwire_symbols_closed{job="t", instance="a"}
+        values: 0x40
       # The feed was removed from the configuration.
       - series: tickwire_feed_last_message_age_seconds{job="fine", instance="a", feed="removed"}
         values: 90 NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN NaN
@@ -431,6 +442,14 @@ tests:
         values: 20x40
       - series: tickwire_symbols_live{job="fine", instance="b"}
         values: 1x40
+      - series: tickwire_symbols{job="fine-closed", instance="a"}
+        values: 20x40
+      - series: tickwire_symbols_closed{job="fine-closed", instance="a"}
+        values: 20x40
+      - series: tickwire_symbols_live{job="fine-closed", instance="a"}
+        values: 0x40
+      - series: tickwire_symbols_closed{job="t", instance="a"}
+        values: 20x40
       - series: tickwire_symbols{job="fine-new", instance="a"}
         values: 0x40
       - series: tickwire_symbols_live{job="fine-new", instance="a"}
@@ -445,7 +464,7 @@ tests:
           - exp_labels: {severity: warning, job: t}
             exp_annotations:
               summary: All symbols of t are stale
-              description: No quotes arrive. Publishers have stopped or cannot connect, or the market is closed.
+              description: No quotes arrive. Publishers have stopped or cannot connect, or a market without a calendar is closed.
               runbook: A symbol is stale
 
   - name: PublishersRefused fires above one percent of the quotes, but not for a single burst

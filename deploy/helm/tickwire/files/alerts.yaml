@@ -143,7 +143,10 @@ groups:
 
       # Every node reads each feed. Clients miss nothing as long as one node receives it.
       - alert: TickwireFeedStale
-        expr: min by (cluster, namespace, job, feed) (tickwire_feed_last_message_age_seconds) > 60
+        expr: |
+          min by (cluster, namespace, job, feed) (tickwire_feed_last_message_age_seconds) > 60
+          unless on (cluster, namespace, job)
+          (sum by (cluster, namespace, job) (tickwire_symbols_closed) > 0) >= sum by (cluster, namespace, job) (tickwire_symbols)
         for: 1m
         labels:
           severity: critical
@@ -158,12 +161,14 @@ groups:
           sum by (cluster, namespace, job) (tickwire_symbols_live) == 0
           and
           sum by (cluster, namespace, job) (tickwire_symbols) > 0
+          unless on (cluster, namespace, job)
+          (sum by (cluster, namespace, job) (tickwire_symbols_closed) > 0) >= sum by (cluster, namespace, job) (tickwire_symbols)
         for: 5m
         labels:
           severity: warning
         annotations:
           summary: All symbols of {{ $labels.job }} are stale
-          description: No quotes arrive. Publishers have stopped or cannot connect, or the market is closed.
+          description: No quotes arrive. Publishers have stopped or cannot connect, or a market without a calendar is closed.
           runbook: A symbol is stale
 
       # A queue that is full only for moments does not fire TickwireQueueBacklog, but publishers are refused each time. The limit is one percent of the quotes.
