@@ -4,6 +4,7 @@ mod bench;
 mod completions;
 mod device;
 mod export;
+mod import;
 mod logic;
 mod observe;
 mod publish;
@@ -44,6 +45,7 @@ struct Cli {
 enum Command {
     Serve(serve::Args),
     Replay(replay::Args),
+    Import(import::Args),
     Export(export::Args),
     Rewind(rewind::Args),
     Publish(publish::Args),
@@ -67,6 +69,7 @@ impl Command {
         match self {
             Self::Serve(args) => serve::run(args, Program::default()),
             Self::Replay(args) => run_async(replay::run(args)),
+            Self::Import(args) => run_async(import::run(args)),
             Self::Export(args) => export::run(args),
             Self::Rewind(args) => run_async(rewind::run(args)),
             Self::Publish(args) => run_async(publish::run(args)),

@@ -57,6 +57,7 @@ fn help_lists_all_commands() {
     let expected = [
         "serve",
         "replay",
+        "import",
         "export",
         "rewind",
         "publish",

@@ -303,7 +303,7 @@ impl HttpPublisher {
 }
 
 /// A client for `url`. Only `https://` needs the certificate authorities of the system, because many containers have none.
-fn http_client(url: &Url, ca: &CaArg) -> Result<reqwest::Client, Failure> {
+pub fn http_client(url: &Url, ca: &CaArg) -> Result<reqwest::Client, Failure> {
     let configure = |client: reqwest::ClientBuilder| client.connect_timeout(CONNECT_TIMEOUT).timeout(ANSWER_TIMEOUT);
     let client = match (ca.tls()?, url.is_encrypted()) {
         (Some(tls), _) => {
@@ -335,7 +335,7 @@ fn no_https() -> Policy {
 }
 
 /// The error for a request that the server refused.
-fn refused_request(request: &str, status: StatusCode, detail: &str, with_key: bool) -> Failure {
+pub fn refused_request(request: &str, status: StatusCode, detail: &str, with_key: bool) -> Failure {
     let hint = match status {
         StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN if !with_key => {
             "\nno API key was sent; add --key or set TICKWIRE_KEY. The development key is found only for the address of a server on this machine"
@@ -358,7 +358,7 @@ fn root_cause(error: &reqwest::Error) -> &dyn std::error::Error {
 }
 
 /// The error for a request without a response.
-fn request_error(method: &str, endpoint: &str, error: &reqwest::Error) -> Failure {
+pub fn request_error(method: &str, endpoint: &str, error: &reqwest::Error) -> Failure {
     let cause = root_cause(error);
     // A port without TLS answers a TLS handshake with something else, or with this alert.
     let text = cause.to_string();
@@ -503,7 +503,7 @@ fn busy_result(body: ResponseBody, count: usize, wait: Duration) -> PublishResul
 }
 
 /// Reads the header in seconds. Tickwire does not send the form with a date.
-fn retry_after(headers: &header::HeaderMap) -> Option<Duration> {
+pub fn retry_after(headers: &header::HeaderMap) -> Option<Duration> {
     let seconds = headers.get(header::RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
     Some(Duration::from_secs(seconds))
 }

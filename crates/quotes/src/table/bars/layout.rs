@@ -140,7 +140,9 @@ impl Layout {
         let given: CellList<'_> = given.names.iter().map(String::as_bytes).collect();
         let first_row = find_line(lines, |cells| cells.len() > PRICES.len() && count_numbers(cells) >= PRICES.len());
         let above = &lines[..first_row.map_or(lines.len(), |(at, _)| at)];
-        if let Some((at, delimiter)) = find_line(above, is_header) {
+        // A title above the header can name the prices too.
+        let header = (0..above.len()).rev().find_map(|at| Some((at, find_line(&above[at..=at], is_header)?.1)));
+        if let Some((at, delimiter)) = header {
             let layout = Self::with_header(lines, at, delimiter, &given, file);
             return layout.map(Some).map_err(|message| BarTableError::at(at as u64 + 1, message));
         }

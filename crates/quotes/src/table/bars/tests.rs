@@ -152,7 +152,7 @@ fn layouts_of_vendors_are_read() {
         (
             "X_1d.csv",
             "",
-            "Kurse\n\nDatum;Erster;Hoch;Tief;Schluss;Volumen\n02.01.2024;2,5;4,125;1;3;7.000\nTotal;;;;;7.000",
+            "Kurse: Erster, Hoch, Tief, Schluss\n\nDatum;Erster;Hoch;Tief;Schluss;Volumen\n02.01.2024;2,5;4,125;1;3;7.000\nTotal;;;;;7.000",
             "X 2024-01-02 2.5,4.125,1,3,7000,,,1d",
         ),
         ("X_1d.csv", "date,low,high,open,close,-,time=days", "45293,1,4,2,3,x", "X 2024-01-02 2,4,1,3,,,,1d"),

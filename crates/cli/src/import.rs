@@ -1,0 +1,115 @@
+//! `tickwire import`: reads all files, lets the node check all bars, and only then changes them.
+
+mod files;
+mod node;
+mod progress;
+mod report;
+mod series;
+mod spool;
+mod upload;
+
+use std::{path::PathBuf, time::Instant};
+
+use tickwire_quotes::{
+    Interval, Symbol,
+    unstable::{BarColumns, BarTimes},
+};
+
+use self::{
+    node::{Mode, Node},
+    progress::Progress,
+    series::{Input, Price},
+    upload::Upload,
+};
+use crate::{
+    failure::Outcome,
+    output,
+    remote::{CaArg, DEFAULT_URL, KeyArg, Url},
+};
+
+/// Add past bars from files, or repair stored bars
+///
+/// PATH is a table of bars as Yahoo, Stooq, Binance, MetaTrader or Lean save it, or any table that names its columns. It can also be a gzip or
+/// zip file, a folder, or - for standard input.
+///
+/// All bars are checked before the first one is stored. Existing bars stay unless --replace is set, so a repeated import changes nothing.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  tickwire import AAPL.csv --to http://127.0.0.1:4000
+  tickwire import prices.csv --symbol AAPL --interval 1m --columns zone=America/New_York
+  tickwire import klines/ --dry-run
+  tickwire import AAPL.csv --replace --from 2024-05-02 --until 2024-05-02
+
+The key needs the scope admin, and the server needs a store.")]
+pub(crate) struct Args {
+    /// Tables of bars, or folders of them
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
+    /// The URL of any node
+    #[arg(long, visible_alias = "url", value_name = "URL", env = "TICKWIRE_URL", default_value = DEFAULT_URL, value_parser = Url::parse_http)]
+    to: Url,
+    #[command(flatten)]
+    key: KeyArg,
+    #[command(flatten)]
+    ca: CaArg,
+    /// The symbol that gets the bars. By default, the table or the name of its file names it
+    #[arg(long)]
+    symbol: Option<Symbol>,
+    /// Import only this symbol of the files; may be repeated
+    #[arg(long, value_name = "SYMBOL")]
+    only: Vec<String>,
+    /// 1s, 5s, 1m, 5m, 15m, 1h or 1d. By default, the table shows it
+    #[arg(long)]
+    interval: Option<Interval>,
+    /// The series that gets the bars. By default, trade if the table has volume
+    #[arg(long)]
+    price: Option<Price>,
+    /// Make the stored bars from the first to the last row of each file exactly those of the file. --from and --until set another range
+    #[arg(long)]
+    replace: bool,
+    /// Leave out bars before this date or time
+    #[arg(long, value_name = "TIME")]
+    from: Option<String>,
+    /// Leave out bars after this date, or from this time on
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    /// The columns of a table that does not name them, such as date,open,high,low,close,volume. - skips a column. Settings can follow or stand
+    /// alone: zone=America/New_York, date=dmy, decimal=comma, scale=10000, time=days
+    #[arg(long, value_name = "NAMES", allow_hyphen_values = true)]
+    columns: Option<BarColumns>,
+    /// Whether the time of a row is the start of its bar, which is the default, or its end
+    #[arg(long, value_name = "start|end", value_parser = parse_times)]
+    times: Option<BarTimes>,
+    /// List invalid rows and leave them out, instead of stopping
+    #[arg(long, conflicts_with = "replace")]
+    skip_invalid: bool,
+    /// Check the files, also at the server, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Print a JSON object at the end
+    #[arg(long)]
+    json: bool,
+}
+
+fn parse_times(text: &str) -> Result<BarTimes, &'static str> {
+    match text {
+        "start" => Ok(BarTimes::Start),
+        "end" => Ok(BarTimes::End),
+        _ => Err("expected start or end"),
+    }
+}
+
+pub(crate) async fn run(args: Args) -> Outcome {
+    let began = Instant::now();
+    let node = Node::new(&args.to, args.key.find(&args.to)?, &args.ca)?;
+    let progress = Progress::new();
+    let input = Input::read(&args, &progress).map_err(report::unchanged)?;
+    progress.suspend(|| input.warnings().for_each(output::print_warning));
+    let mut upload = Upload::new(&node, &input, args.replace, &progress);
+    upload.run(Mode::Check).await.map_err(report::unchanged)?;
+    if !args.dry_run {
+        upload.run(Mode::Apply).await.map_err(|failure| report::broken_off(failure, &input, &upload))?;
+    }
+    progress.clear();
+    report::print(&args, &input, &upload, began.elapsed())
+}

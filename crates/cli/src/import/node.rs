@@ -1,0 +1,169 @@
+//! Sends one table to `POST /v1/bars/SYMBOL`. A repeated request changes nothing, so it is repeated while the cluster is busy or changes.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use reqwest::{StatusCode, header};
+use serde::{Deserialize, Serialize};
+use tickwire_quotes::{Interval, unstable::TableBar};
+
+use super::series::{Limits, Target};
+use crate::{
+    failure::Failure,
+    remote::{CaArg, Url, http_client, refused_request, request_error, retry_after},
+};
+
+/// The node answers after its store has saved the bars.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a request is repeated. A node restarts in less time.
+const RETRY_TIME: Duration = Duration::from_secs(30);
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    Check,
+    Apply,
+}
+
+/// One request.
+pub(super) struct Part<'a> {
+    pub(super) target: &'a Target,
+    pub(super) mode: Mode,
+    /// The range whose bars are replaced.
+    pub(super) replaces: Option<Limits>,
+    pub(super) body: Bytes,
+}
+
+/// The numbers of bars in the node's answer.
+#[derive(Debug, Clone, Copy, Default, Deserialize, Serialize)]
+pub(super) struct Changes {
+    pub(super) added: u64,
+    pub(super) replaced: u64,
+    pub(super) removed: u64,
+    pub(super) skipped: u64,
+    #[serde(default)]
+    pub(super) outside_sessions: u64,
+}
+
+impl std::ops::AddAssign for Changes {
+    fn add_assign(&mut self, other: Self) {
+        self.added += other.added;
+        self.replaced += other.replaced;
+        self.removed += other.removed;
+        self.skipped += other.skipped;
+        self.outside_sessions += other.outside_sessions;
+    }
+}
+
+/// The reason why a part was not accepted.
+pub(super) struct Refusal {
+    pub(super) failure: Failure,
+    pub(super) kind: RefusalKind,
+}
+
+pub(super) enum RefusalKind {
+    /// A line of the body is invalid.
+    Row {
+        line: usize,
+        reason: String,
+    },
+    TooLarge,
+    /// The part may be accepted after this pause.
+    Temporary(Duration),
+    Final,
+}
+
+#[derive(Default, Deserialize)]
+struct ProblemBody {
+    detail: Option<String>,
+    line: Option<usize>,
+}
+
+pub(super) struct Node {
+    client: reqwest::Client,
+    origin: String,
+    key: Option<String>,
+}
+
+impl Node {
+    pub(super) fn new(url: &Url, key: Option<String>, ca: &CaArg) -> Result<Self, Failure> {
+        Ok(Self { client: http_client(url, ca)?, origin: url.origin(), key })
+    }
+
+    /// Sends a part. `waiting` gets the reason of each pause.
+    pub(super) async fn send(&self, part: &Part<'_>, waiting: impl Fn(&Failure)) -> Result<Changes, Refusal> {
+        let mut first_refusal = None;
+        loop {
+            match self.send_once(part).await {
+                Err(Refusal { failure, kind: RefusalKind::Temporary(pause) })
+                    if first_refusal.get_or_insert_with(Instant::now).elapsed() < RETRY_TIME =>
+                {
+                    waiting(&failure);
+                    tokio::time::sleep(pause.clamp(PAUSE_MIN, PAUSE_MAX)).await;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn send_once(&self, part: &Part<'_>) -> Result<Changes, Refusal> {
+        let endpoint =
+            format!("{}/v1/bars/{}", self.origin, part.target.symbol.as_str().replace('/', "%2F").replace('^', "%5E"));
+        let mut request = self.client.post(format!("{endpoint}?{}", part.query())).timeout(ANSWER_TIMEOUT);
+        if let Some(key) = &self.key {
+            request = request.bearer_auth(key);
+        }
+        let lost = |error: reqwest::Error| {
+            let kind = match part.mode {
+                Mode::Apply => RefusalKind::Temporary(PAUSE_MIN),
+                Mode::Check if error.is_connect() || error.is_timeout() => RefusalKind::Final,
+                // A server that refuses a large body can close the connection before its answer is read.
+                Mode::Check => RefusalKind::TooLarge,
+            };
+            Refusal { failure: request_error("POST", &endpoint, &error), kind }
+        };
+        let response =
+            request.header(header::CONTENT_TYPE, "text/csv").body(part.body.clone()).send().await.map_err(lost)?;
+        let status = response.status();
+        let pause = retry_after(response.headers()).unwrap_or_default();
+        let text = response.text().await.map_err(lost)?;
+        if let Some(changes) = serde_json::from_str(&text).ok().filter(|_| status.is_success()) {
+            return Ok(changes);
+        }
+        let problem: ProblemBody = serde_json::from_str(&text).unwrap_or_default();
+        let detail = match problem.detail {
+            _ if status == StatusCode::METHOD_NOT_ALLOWED => "this server cannot import bars; upgrade it".to_owned(),
+            Some(detail) => detail,
+            None => "the response is not from a node; expected the port of listen.http, by default 4000".to_owned(),
+        };
+        let kind = match (status.as_u16(), problem.line) {
+            (413, _) => RefusalKind::TooLarge,
+            (408 | 429 | 502..=504, _) => RefusalKind::Temporary(pause),
+            (_, Some(line)) => {
+                RefusalKind::Row { line, reason: detail.trim_start_matches(&format!("Line {line}: ")).to_owned() }
+            }
+            _ => RefusalKind::Final,
+        };
+        Err(Refusal {
+            failure: refused_request(&format!("POST {endpoint}"), status, &detail, self.key.is_some()),
+            kind,
+        })
+    }
+}
+
+impl Part<'_> {
+    fn query(&self) -> String {
+        let mut pairs =
+            vec![format!("interval={}", self.target.interval), format!("price={}", self.target.price.name())];
+        pairs.extend((self.mode == Mode::Check).then(|| "check=true".to_owned()));
+        if let Some(Limits { from, to }) = self.replaces {
+            // Days also get a time, because a date in `to` would include that day.
+            let time = |limit| TableBar::show_time(limit, Interval::Second);
+            pairs.push("replace=true".to_owned());
+            pairs.extend(from.map(|from| format!("from={}", time(from))));
+            pairs.extend(to.map(|to| format!("to={}", time(to))));
+        }
+        pairs.join("&")
+    }
+}
