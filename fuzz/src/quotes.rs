@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use serde_json::json;
-use tickwire_proto::v1 as pb;
+use tickwire_proto::unstable::v1 as pb;
 use tickwire_quotes::{
     Batch, Decimal, Quote, TradeAction, TradeEffect, TradeSide,
     decode::{decode_csv, decode_json, decode_ndjson, decode_publish},
@@ -122,6 +122,7 @@ fn trade_texts(quote: &Quote) -> Vec<(&'static str, String)> {
         ("trade", Some(id.map_or("true", |id| id.as_str()))),
         ("side", terms.side.map(TradeSide::as_str)),
         ("effect", terms.effect.map(TradeEffect::as_str)),
+        ("auction", terms.auction.map(|auction| auction.as_str())),
         ("action", Some(terms.action.as_str())),
     ];
     all.into_iter().filter_map(|(name, text)| Some((name, text?.to_owned()))).collect()
@@ -174,6 +175,7 @@ fn as_protobuf(quote: &Quote) -> pb::Quote {
             "trade" => &mut message.trade,
             "side" => &mut message.side,
             "effect" => &mut message.effect,
+            "auction" => &mut message.auction,
             "action" => &mut message.action,
             _ => &mut message.last_size,
         } = digits;

@@ -106,8 +106,8 @@ test("three nodes serve ranges", async (t) => {
   await t.test("the id of a trade cannot become a formula", async () => {
     const cells = { "=1+1": "'=1+1", "@A1": "'@A1", "+1": "'+1", "-1": "'-1", "a-1": "a-1", "a;=1": `"a;'=1"`, 'a",b': '"a"",b"' };
     await nodes[0].publish(...Object.keys(cells).map((id) => trade("TEXT", OPEN, id)));
-    const rows = Object.values(cells).map((cell) => `2024-12-03T14:30:00.000000Z,${cell},10.50,2,,all,new\n`);
-    assert.equal(await text(nodes[2], "/v1/trades/TEXT?format=csv"), `ts,trade,price,size,side,effect,action\n${rows.join("")}`);
+    const rows = Object.values(cells).map((cell) => `2024-12-03T14:30:00.000000Z,${cell},10.50,2,,all,new,\n`);
+    assert.equal(await text(nodes[2], "/v1/trades/TEXT?format=csv"), `ts,trade,price,size,side,effect,action,auction\n${rows.join("")}`);
   });
 
   await t.test("pages stay the same after a drain and a restart", async () => {

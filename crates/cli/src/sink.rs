@@ -10,7 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures_util::stream;
 use tickwire_feeds::{Offered, QuoteSink, SinkError};
-use tickwire_proto::v1::{PublishRequest, PublishResponse, market_service_client::MarketServiceClient};
+use tickwire_proto::unstable::v1::{PublishRequest, PublishResponse, market_service_client::MarketServiceClient};
 use tickwire_quotes::Quote;
 use tokio::sync::mpsc;
 use tonic::{Code, Request, Streaming, metadata::MetadataValue, transport::Endpoint};

@@ -1,8 +1,8 @@
 //! Converts quotes to JSON and to gRPC messages.
 
 use serde_json::{Value, json};
-use tickwire_proto::v1::{self, PublishRequest, PublishResponse};
-use tickwire_quotes::{Decimal, Quote, Sides, TradeEffect, TradeSide};
+use tickwire_proto::unstable::v1::{self, PublishRequest, PublishResponse};
+use tickwire_quotes::{Auction, Decimal, Quote, Sides, TradeEffect, TradeSide};
 
 use crate::remote::{PublishResult, RejectedQuote};
 
@@ -27,7 +27,7 @@ pub(crate) fn quote_json(quote: &Quote) -> Value {
     if let Some(ts) = quote.ts() {
         object["ts"] = json!(ts);
     }
-    for (name, text) in ["trade", "side", "effect", "action"].into_iter().zip(trade_texts(quote)) {
+    for (name, text) in ["trade", "side", "effect", "action", "auction"].into_iter().zip(trade_texts(quote)) {
         if !text.is_empty() {
             object[name] = json!(text);
         }
@@ -41,14 +41,15 @@ fn written_sides(quote: &Quote) -> Option<Sides> {
     Some(if sides == Sides::default() { Sides { bid: Some(Decimal::ZERO), ..sides } } else { sides })
 }
 
-/// `trade`, `side`, `effect` and `action`. All are empty for a quote.
-fn trade_texts(quote: &Quote) -> [&str; 4] {
-    let Some(terms) = quote.trade() else { return [""; 4] };
+/// `trade`, `side`, `effect`, `action` and `auction`. All are empty for a quote.
+fn trade_texts(quote: &Quote) -> [&str; 5] {
+    let Some(terms) = quote.trade() else { return [""; 5] };
     [
         quote.id().map_or("true", |id| id.as_str()),
         terms.side.map_or("", TradeSide::as_str),
         terms.effect.map_or("", TradeEffect::as_str),
         terms.action.as_str(),
+        terms.auction.map_or("", Auction::as_str),
     ]
 }
 
@@ -60,7 +61,7 @@ pub(crate) fn publish_request(quotes: &[Quote]) -> PublishRequest {
 fn quote(quote: &Quote) -> v1::Quote {
     let text = |value: Option<Decimal>| value.map(|value| value.to_string()).unwrap_or_default();
     let sides = written_sides(quote).unwrap_or_default();
-    let [trade, side, effect, action] = trade_texts(quote).map(str::to_owned);
+    let [trade, side, effect, action, auction] = trade_texts(quote).map(str::to_owned);
     v1::Quote {
         symbol: quote.symbol().as_str().to_owned(),
         bid: text(sides.bid),
@@ -74,6 +75,7 @@ fn quote(quote: &Quote) -> v1::Quote {
         side,
         effect,
         action,
+        auction,
         ..v1::Quote::default()
     }
 }

@@ -432,6 +432,10 @@ impl Aggregator {
         Ok(Applied::Stamped(Slot(slot)))
     }
 
+    pub(crate) fn out_of_order(&self) -> OutOfOrder {
+        self.config.out_of_order
+    }
+
     /// Refuses a quote that is older than the value of its symbol, unless the settings permit it.
     #[inline(always)]
     fn check_order(&self, state: &SymbolState, quote: &Quote) -> Result<(), Rejection> {

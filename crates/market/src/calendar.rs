@@ -3,6 +3,7 @@
 //! A [`Calendar`] has an entry for each market, and for symbols with other hours than their market. [`MarketHours`] is one entry. It finds the
 //! [`Period`] of a time, in which the market is either open or closed. Callers keep the period, so that they need the time zone only when it ends.
 
+mod auctions;
 mod chart_zones;
 pub(crate) mod dates;
 mod file;
@@ -20,6 +21,7 @@ use smol_str::SmolStr;
 
 use crate::Symbol;
 
+pub(crate) use self::auctions::AUCTION_REACH_US;
 pub use self::{
     file::CalendarError,
     hours::{MarketHours, Period},

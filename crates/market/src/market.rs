@@ -43,6 +43,7 @@ use crate::{
     Answer, Batch, Clock, IngestReport, JoinSnapshot, Latest, MarketConfig, Rejected, Rejection, Since, Symbol,
     TickRecorder, UpdateTap,
     aggregator::{Aggregator, SymbolBudget},
+    batch::FullReport,
     metrics,
     older_nodes::{OlderNodeError, SymbolCheck, knows},
     ownership::{Directory, Entrance, Owner},
@@ -175,6 +176,11 @@ impl Market {
     /// Like [`ingest`](Self::ingest), but does not wait. When this returns, the quotes of this node are published and the others are sent,
     /// in the order of the calls.
     pub fn offer(&self, batch: Batch) -> Answer<IngestReport> {
+        self.offer_as(batch, false)
+    }
+
+    /// With `awaits_bars`, the answer waits until the bars have tried to take very late trades.
+    fn offer_as<R: From<FullReport> + 'static>(&self, batch: Batch, awaits_bars: bool) -> Answer<R> {
         let BatchParts { mut quotes, mut rejected, publisher, .. } = batch.into();
         if !self.0.members.is_lone() {
             self.reject_for_older_nodes(&mut quotes, &mut rejected);
@@ -184,19 +190,23 @@ impl Market {
             rejected.extend(quotes.drain(..).map(refused));
         }
         count_rejected(&rejected);
-        let mut report = IngestReport { rejected, ..IngestReport::default() };
+        let mut report = FullReport { rejected, ..FullReport::default() };
         if self.0.publisher.pubsub.admit().is_err() || self.0.peer_state.is_resyncing() {
             let busy = quotes.iter().map(|quote| Rejected { index: quote.index, rejection: Rejection::Busy });
             let turned_away: Vec<_> = busy.collect();
             count_rejected(&turned_away);
             report.rejected.extend(turned_away);
-            return Answer::Ready(sorted(report));
+            return Answer::Ready(sorted(report).into());
         }
         let owner_changes = self.0.forwarding.owner_changes();
         let (quotes, mut asked) = self.hold_back(quotes);
         let is_late = || self.0.forwarding.owner_changes() != owner_changes;
-        let Outcome { report: own, remote, ahead, late, .. } = self.ingest_unless(&quotes, Entrance::Here, &is_late);
+        let Outcome { report: own, remote, ahead, late, receipts, .. } =
+            self.ingest_unless(&quotes, Entrance::Here, &is_late);
         report.add(own);
+        if awaits_bars && !receipts.is_empty() {
+            asked.push(self.with_receipts(FullReport::default(), receipts));
+        }
         if !late.is_empty() {
             asked.extend(self.hold_back_late(late.iter().map(|&position| quotes[position as usize].clone()).collect()));
         }
@@ -207,11 +217,11 @@ impl Market {
             asked.extend(self.forward(&quotes, remote, owner_changes));
         }
         if asked.is_empty() {
-            return Answer::Ready(sorted(report));
+            return Answer::Ready(sorted(report).into());
         }
         Answer::Waiting(Box::pin(async move {
             join_all(asked).await.into_iter().for_each(|part| report.add(part));
-            sorted(report)
+            sorted(report).into()
         }))
     }
 
@@ -258,8 +268,9 @@ impl Market {
             self.0.shards[shard].ingest(quotes, positions, way, is_late, &self.0.publisher, &mut outcome);
         }
         drop(wakeups);
-        let IngestReport { accepted, duplicates, rejected } = &outcome.report;
+        let FullReport { accepted, duplicates, without_bar, rejected } = &outcome.report;
         metrics::ingested(&self.0.ingested, accepted - duplicates, *duplicates);
+        metrics::without_bar(*without_bar);
         count_rejected(rejected);
         outcome
     }
@@ -374,7 +385,7 @@ fn count_rejected(rejected: &[Rejected]) {
     }
 }
 
-fn sorted(mut report: IngestReport) -> IngestReport {
+fn sorted(mut report: FullReport) -> FullReport {
     report.rejected.sort_by_key(|rejected| rejected.index);
     report
 }

@@ -12,6 +12,8 @@ pub const QUOTES_INGESTED: &str = "tickwire_quotes_ingested_total";
 pub const QUOTES_REJECTED: &str = "tickwire_quotes_rejected_total";
 /// Duplicate quotes.
 pub const QUOTES_DUPLICATE: &str = "tickwire_quotes_duplicate_total";
+/// Accepted quotes and trades that are in no bar.
+pub(crate) const QUOTES_WITHOUT_BAR: &str = "tickwire_quotes_without_bar_total";
 /// Quotes whose time is more than a second ahead of the node that accepted them, by `publisher`.
 pub const QUOTES_AHEAD: &str = "tickwire_quotes_ahead_total";
 /// Quotes that were forwarded to the owners of their symbols.
@@ -65,6 +67,7 @@ pub fn describe() {
     describe_counter!(QUOTES_INGESTED, Unit::Count, "Quotes stamped by this node");
     describe_counter!(QUOTES_REJECTED, Unit::Count, "Rejected quotes by reason");
     describe_counter!(QUOTES_DUPLICATE, Unit::Count, "Duplicate quotes, which changed nothing");
+    describe_counter!(QUOTES_WITHOUT_BAR, Unit::Count, "Accepted quotes and trades that are in no bar");
     describe_counter!(QUOTES_AHEAD, Unit::Count, "Quotes whose time is ahead of this node's clock, by publisher");
     describe_counter!(QUOTES_FORWARDED, Unit::Count, "Quotes forwarded to the owners of their symbols");
     describe_gauge!(INGEST_LAG, Unit::Seconds, "Longest time from the ts of a new quote to its acceptance");
@@ -95,6 +98,7 @@ pub fn describe() {
     for name in [
         QUOTES_INGESTED,
         QUOTES_DUPLICATE,
+        QUOTES_WITHOUT_BAR,
         QUOTES_FORWARDED,
         SHARD_RESTARTS,
         TAKEOVERS,
@@ -117,6 +121,13 @@ pub(crate) fn ingested(handle: &OnceLock<Counter>, stamped: u64, duplicates: u64
     }
     if duplicates > 0 {
         counter!(QUOTES_DUPLICATE).increment(duplicates);
+    }
+}
+
+#[inline]
+pub(crate) fn without_bar(count: u64) {
+    if count > 0 {
+        counter!(QUOTES_WITHOUT_BAR).increment(count);
     }
 }
 

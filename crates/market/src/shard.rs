@@ -20,13 +20,16 @@ use tickwire_quotes::internal::Indexed;
 use tokio::sync::Notify;
 
 use crate::{
-    Clock, IngestReport, Moment, Rejection, Symbol, TapUpdate, TickRecorder, UpdateTap,
+    Clock, Moment, Rejection, Symbol, TapUpdate, TickRecorder, UpdateTap,
     aggregator::{Aggregator, Applied},
+    bars::Receipt,
+    batch::FullReport,
     clock::clock_lead,
     metrics,
     ownership::{ClaimMessage, Entrance, Hint, wire::encode_claims},
     panic_message::panic_message,
     publication::{Publications, message},
+    tap::BarsTap,
 };
 
 /// The most shard crashes in ten minutes before the node stops accepting new clients. After each crash, the clients of all symbols of the
@@ -109,11 +112,7 @@ impl ShardPublisher {
         aggregator.reopen(open_epoch(self, now), now, publications);
     }
 
-    fn offer_to_taps(&self, updates: &[TapUpdate], quotes: &[Indexed], positions: &[u32]) {
-        self.with_each_tap(|tap| offer_with_causes(tap, updates, quotes, positions));
-    }
-
-    pub(crate) fn with_each_tap(&self, offer: impl Fn(&dyn UpdateTap)) {
+    pub(crate) fn with_each_tap(&self, mut offer: impl FnMut(&dyn UpdateTap)) {
         // The updates are already published, so a tap that crashes does not stop the quotes.
         for tap in &self.taps {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| offer(&**tap)))
@@ -145,7 +144,7 @@ fn offer_with_causes(tap: &dyn UpdateTap, updates: &[TapUpdate], quotes: &[Index
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
     /// The report on the quotes of this node's symbols.
-    pub(crate) report: IngestReport,
+    pub(crate) report: FullReport,
     /// The other quotes, by the node that owns their symbols.
     pub(crate) remote: BTreeMap<NodeId, RemoteQuotes>,
     /// The positions of quotes from publishers whose clocks are ahead, and by how much.
@@ -155,6 +154,7 @@ pub(crate) struct Outcome {
     pub(crate) late: Vec<u32>,
     /// The positions of the duplicates.
     pub(crate) duplicates: Vec<u32>,
+    pub(crate) receipts: Vec<Receipt>,
 }
 
 /// How the quotes of a batch have reached this node, if symbols may move to where their quotes arrive.
@@ -253,7 +253,8 @@ impl Shard {
     ) {
         let report = &mut outcome.report;
         let mut tap_updates = Vec::with_capacity(if publisher.taps.is_empty() { 0 } else { positions.len() });
-        let mut ticks = publisher.recorder.as_ref().map(|_| Vec::with_capacity(positions.len()));
+        let mut sides_of_trades = Vec::new();
+        let mut ticks = publisher.recorder.as_ref().map(|_| (Vec::with_capacity(positions.len()), Vec::new()));
         let mut aggregator = self.0.lock();
         if is_late() {
             // A symbol may have come to this node just now. Its earlier quotes are still on their way back from the old owner.
@@ -273,8 +274,8 @@ impl Shard {
                 point(Unit::Shard, || quote.symbol());
                 aggregator.apply_to(slot, quote, now, &mut publications)
             }));
-            if let (Some(ticks), Ok(applied)) = (&mut ticks, &applied) {
-                aggregator.add_ticks(quote, applied.as_ref(), now, ticks);
+            if let (Some((ticks, auctions)), Ok(applied)) = (&mut ticks, &applied) {
+                aggregator.add_ticks(quote, applied.as_ref(), now, ticks, auctions);
             }
             match applied {
                 Ok(Ok(ref applied @ (Applied::Stamped(slot) | Applied::Traded(slot)))) => {
@@ -285,6 +286,9 @@ impl Shard {
                         Some(Hint::None) | None => {}
                     }
                     if !publisher.taps.is_empty() && matches!(applied, Applied::Stamped(_)) {
+                        if quote.trade().is_some() {
+                            sides_of_trades.push(tap_updates.len());
+                        }
                         tap_updates.push(aggregator.tap_update(slot));
                     }
                 }
@@ -312,16 +316,22 @@ impl Shard {
         let by_trades =
             aggregator.has_traded().then(|| publisher.stamp_traded(&mut aggregator, now, &mut publications));
         let claimed = Self::publish(&mut aggregator, publications, publisher, now);
-        if let Some(ticks) = ticks
+        if let Some((ticks, auctions)) = ticks
             && let Some(recorder) = publisher.recorder.as_ref().filter(|_| !ticks.is_empty())
         {
-            recorder.record(ticks);
+            recorder.record_with_auctions(ticks, &auctions);
         }
         if !tap_updates.is_empty() {
-            publisher.offer_to_taps(&tap_updates, quotes, positions);
+            publisher.with_each_tap(|tap| match tap.as_bars() {
+                Some(BarsTap::Mid(bars)) => {
+                    report.without_bar += bars.queue_counted(&tap_updates, &sides_of_trades, aggregator.out_of_order())
+                }
+                Some(BarsTap::Trade(_)) => {}
+                None => offer_with_causes(tap, &tap_updates, quotes, positions),
+            });
         }
         if let Some(updates) = by_trades {
-            publisher.finish_traded(&mut aggregator, now);
+            publisher.finish_traded(&mut aggregator, now, outcome);
             publisher.with_each_tap(|tap| {
                 if !updates.is_empty() && !tap.skips_updates_by_trades() {
                     offer_with_causes(tap, &updates, quotes, positions);

@@ -5,8 +5,12 @@ use std::{fmt::Debug, ops::Range};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
 use tickwire_pubsub::{NodeId, Peers, Stamp};
+use tickwire_quotes::Auction;
 
-use crate::{Decimal, LastTrade, Quote, Source, Symbol, TradeEffect};
+use crate::{
+    Decimal, LastTrade, Quote, Source, Symbol, TradeEffect,
+    bars::{Bars, TradeBar},
+};
 
 /// The whole value of a symbol after an update.
 #[derive(Debug, Clone)]
@@ -82,6 +86,32 @@ impl Debug for TapTrades<'_> {
     }
 }
 
+/// The auctions of both sides of a [`TradeChange`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct ChangedAuction {
+    pub(crate) removed: Option<Auction>,
+    pub(crate) added: Option<Auction>,
+}
+
+/// A trade and its auction.
+pub(crate) type MarkedTrade = (TapTrade, Option<Auction>);
+
+/// The auctions of [`TapTrades`], which is released without them.
+pub(crate) struct TapAuctions<'a> {
+    /// The indexes of the changes that have any, in order.
+    pub(crate) changes: &'a [(usize, ChangedAuction)],
+    pub(crate) remembered: &'a dyn Fn(Range<i64>) -> Vec<MarkedTrade>,
+}
+
+/// A tap that builds bars. It also gets the auctions, and says what has reached no bar.
+#[derive(Debug, Clone, Copy)]
+pub enum BarsTap<'a> {
+    /// Bars of the mid price.
+    Mid(&'a Bars),
+    /// Bars of trades.
+    Trade(&'a Bars<TradeBar>),
+}
+
 /// Receives every update that this node stamps.
 ///
 /// A tap can keep state for each symbol, as bars do. Such a tap has a [`state_name`](Self::state_name). When a symbol moves to another node,
@@ -105,6 +135,12 @@ pub trait UpdateTap: Send + Sync + Debug {
     /// The sums of a symbol's trades may be wrong, for example because a publisher has missed some. `changes` undo the trades that this node has
     /// accepted during a split of the cluster, and that the other side has counted too. Readers of trades do not get them. This must not block.
     fn revise_trades(&self, _symbol: &Symbol, _accepted_us: i64, _changes: &[TradeChange]) {}
+
+    /// The tap as bars, if it builds them.
+    #[doc(hidden)]
+    fn as_bars(&self) -> Option<BarsTap<'_>> {
+        None
+    }
 
     /// Whether the tap would ignore all updates at the moment. An edge node then does not decode them.
     fn is_idle(&self) -> bool {

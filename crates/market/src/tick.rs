@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use futures_util::future::BoxFuture;
 use smol_str::SmolStr;
 use tickwire_pubsub::Stamp;
+use tickwire_quotes::Auction;
 
 use crate::{Decimal, LastTrade, PublisherMark, Sides, Source, Symbol, TradeAction, TradeEffect, TradeSide};
 
@@ -73,6 +74,12 @@ pub trait TickRecorder: Send + Sync + Debug {
     ///
     /// The caller holds the lock of a shard, so this must neither block nor panic.
     fn record(&self, ticks: Vec<Tick>);
+
+    /// The same if some ticks are from auctions. `auctions` has their indexes, in order.
+    #[doc(hidden)]
+    fn record_with_auctions(&self, ticks: Vec<Tick>, _auctions: &[(usize, Auction)]) {
+        self.record(ticks);
+    }
 
     /// The position after the last received tick.
     fn recorded(&self) -> u64;

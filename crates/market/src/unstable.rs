@@ -1,5 +1,7 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
+pub use tickwire_quotes::Auction;
+
 pub use crate::{
     bars::row_union::ArchivedRow,
     calendar::{
@@ -14,6 +16,11 @@ pub use crate::{
         session::{SessionState, end_of_bar},
     },
     trades::range::{TradeRange, TradeRangeQuery},
+};
+pub use crate::{
+    batch::FullReport,
+    market::unstable::{offer_counted, take_final},
+    tap::BarsTap,
 };
 
 tickwire_faults::mutations! {

@@ -13,8 +13,9 @@ use tickwire_pubsub::{
 use tickwire_quotes::internal::Indexed;
 
 use crate::{
-    Batch, Decimal, DecimalError, Field, IngestReport, JoinSnapshot, Moment, PublisherMark, Quote, QuoteFields,
-    Rejected, Rejection, Resume, Since, Source, State, Status, Symbol, SymbolError, bars,
+    Batch, Decimal, DecimalError, Field, JoinSnapshot, Moment, PublisherMark, Quote, QuoteFields, Rejected, Rejection,
+    Resume, Since, Source, State, Status, Symbol, SymbolError, bars,
+    batch::FullReport,
     clock::event_us,
     ownership::{
         ForwardOrder, HandoverState,
@@ -164,7 +165,7 @@ pub(crate) fn decode_request(bytes: Bytes, now: Moment) -> Result<Request, WireE
     }
 }
 
-pub(crate) fn encode_report(report: &IngestReport) -> Bytes {
+pub(crate) fn encode_report(report: &FullReport) -> Bytes {
     let rejected = report.rejected.iter().map(|Rejected { index, rejection }| pb::forward_response::Outcome {
         index: *index,
         code: rejection.code().to_owned(),
@@ -174,12 +175,13 @@ pub(crate) fn encode_report(report: &IngestReport) -> Bytes {
     encode_response(pb::response::Body::Forward(pb::ForwardResponse {
         accepted: report.accepted,
         duplicates: report.duplicates,
+        without_bar: report.without_bar,
         rejected: rejected.collect(),
     }))
 }
 
 /// Decodes the owner's report on `quotes` forwarded quotes.
-pub(crate) fn decode_report(bytes: Bytes, quotes: usize) -> Result<IngestReport, WireError> {
+pub(crate) fn decode_report(bytes: Bytes, quotes: usize) -> Result<FullReport, WireError> {
     let Some(pb::response::Body::Forward(response)) = pb::Response::decode(bytes)?.body else {
         return Err(WireError::Field("response.forward"));
     };
@@ -197,7 +199,12 @@ pub(crate) fn decode_report(bytes: Bytes, quotes: usize) -> Result<IngestReport,
             Rejection::Remote { code: outcome.code, message: outcome.error, retryable: outcome.retryable }
         },
     });
-    Ok(IngestReport { accepted: response.accepted, duplicates: response.duplicates, rejected: rejected.collect() })
+    Ok(FullReport {
+        accepted: response.accepted,
+        duplicates: response.duplicates,
+        without_bar: response.without_bar,
+        rejected: rejected.collect(),
+    })
 }
 
 /// `None` means that the symbol is not in the configured list.
@@ -295,6 +302,7 @@ fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
         action: 0,
         side: 0,
         effect: 0,
+        auction: 0,
         follows_gap: false,
     };
     if let Some(terms) = quote.trade() {
@@ -327,7 +335,12 @@ fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
         source: Source::named(&quote.source),
     };
     let mut received = match is_trade {
-        true => trade_from_wire(fields, &quote.id, [quote.action, quote.side, quote.effect], quote.follows_gap)?,
+        true => trade_from_wire(
+            fields,
+            &quote.id,
+            [quote.action, quote.side, quote.effect, quote.auction],
+            quote.follows_gap,
+        )?,
         false => Quote::new(fields)?,
     };
     received.set_trace(TraceContext::from_bytes(&quote.trace));
@@ -441,7 +454,7 @@ mod tests {
             assert!(decode_report(Bytes::copy_from_slice(bytes), 0).is_err());
             assert!(decode_snapshot(Bytes::copy_from_slice(bytes)).is_err());
         }
-        let report = IngestReport { accepted: 1, ..IngestReport::default() };
+        let report = FullReport { accepted: 1, ..FullReport::default() };
         assert!(decode_report(encode_report(&report), 2).is_err(), "the report must cover every quote");
     }
 }

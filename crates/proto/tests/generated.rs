@@ -16,7 +16,12 @@ const PROTOS: [&str; 9] = [
     "tickwire/mesh/v1/server.proto",
     "tickwire/mesh/v1/shared.proto",
 ];
-const GENERATED: [&str; 3] = ["tickwire.v1.rs", "tickwire.mesh.v1.rs", "descriptors.bin"];
+const GENERATED: [&str; 4] = ["tickwire.v1.rs", COMPLETE, "tickwire.mesh.v1.rs", "descriptors.bin"];
+const COMPLETE: &str = "tickwire.v1.complete.rs";
+
+/// These fields would break programs that build or match the released types, so only `unstable::v1` has them.
+const ADDED_FIELDS: &[(&str, &str)] =
+    &[("SubscribeResponse", "event"), ("Quote", "auction"), ("Trade", "auction"), ("PublishResponse", "without_bar")];
 
 #[test]
 fn bindings_match_the_proto_files() {
@@ -28,14 +33,18 @@ fn bindings_match_the_proto_files() {
     // The server routes the public API itself, without a generated trait.
     let (mut public, mesh): (Vec<_>, Vec<_>) =
         descriptors.file.into_iter().partition(|file| file.package() == "tickwire.v1");
-    // A new variant would break programs that match the released enum. `EventResponse` has this field.
-    let mut messages = public.iter_mut().flat_map(|file| &mut file.message_type);
-    let response = messages.find(|message| message.name() == "SubscribeResponse").unwrap();
-    response.field.retain(|field| field.name() != "event");
-    for (file, has_server) in [(public, false), (mesh, true)] {
+    let generate = |file, has_server| {
         let bindings = tonic_prost_build::configure().out_dir(fresh.path()).bytes(".").build_server(has_server);
         bindings.compile_fds(FileDescriptorSet { file }).unwrap();
+    };
+    generate(public.clone(), false);
+    fs::rename(fresh.path().join("tickwire.v1.rs"), fresh.path().join(COMPLETE)).unwrap();
+    for message in public.iter_mut().flat_map(|file| &mut file.message_type) {
+        let name = message.name().to_owned();
+        message.field.retain(|field| !ADDED_FIELDS.contains(&(&name, field.name())));
     }
+    generate(public, false);
+    generate(mesh, true);
     for name in GENERATED {
         let generated = fs::read(fresh.path().join(name)).unwrap();
         if std::env::var_os("TICKWIRE_REGENERATE").is_some() {

@@ -27,7 +27,7 @@ use std::{
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tickwire_market::{Tick, TickRecorder};
+use tickwire_market::{Tick, TickRecorder, unstable::Auction};
 use tickwire_pubsub::Pressure;
 pub use tickwire_store::segments::{GapCause, LogError, Unreadable};
 use tickwire_store::segments::{Retention, SegmentWriter};
@@ -198,7 +198,11 @@ impl TickLog {
 
 impl TickRecorder for TickLog {
     fn record(&self, ticks: Vec<Tick>) {
-        self.0.queue.push(ticks);
+        self.0.queue.push(ticks, &[]);
+    }
+
+    fn record_with_auctions(&self, ticks: Vec<Tick>, auctions: &[(usize, Auction)]) {
+        self.0.queue.push(ticks, auctions);
     }
 
     fn recorded(&self) -> u64 {

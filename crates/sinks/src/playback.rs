@@ -16,6 +16,7 @@ use tickwire_market::{
         self,
         replay::{BadInput, Problem, Problems, Replay, ReplayConfig, TickSource},
     },
+    unstable::Auction,
 };
 
 use crate::log::{GapCause, LogFolder, LogRead, LogReader, Position};
@@ -127,7 +128,7 @@ impl TickSource for Playback {
             };
             let Some(symbol) = self.symbol_of(&tick) else { continue };
             self.advance_to(tick.accepted_us);
-            match quote_of(tick, symbol, self.passes) {
+            match quote_of(tick, self.tracks[track].last_auction(), symbol, self.passes) {
                 Ok(quote) => {
                     self.has_played_in_pass = true;
                     return Some(feed::Tick { at: self.at, event: self.at, quote });
@@ -158,6 +159,12 @@ impl LogTrack {
         Self { reader: Some(log.reader(log.positions().start)), log, ticks: Vec::new().into_iter() }
     }
 
+    /// The auction of the tick that was taken last.
+    fn last_auction(&self) -> Option<Auction> {
+        let reader = self.reader.as_ref()?;
+        reader.auction_at(reader.position().checked_sub(self.ticks.len() as u64 + 1)?)
+    }
+
     /// Reads further ticks if none is left. Stops at a problem and returns it.
     fn fill(&mut self, done: &AtomicU64) -> Option<(BadInput, String)> {
         let reader = self.reader.as_mut().filter(|_| self.ticks.as_slice().is_empty())?;
@@ -181,7 +188,7 @@ impl LogTrack {
 }
 
 /// The quote or trade that gives this tick again. It has no `id` or `pseq`, because the market would take it for a repetition.
-fn quote_of(tick: Tick, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
+fn quote_of(tick: Tick, auction: Option<Auction>, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
     let mut fields = QuoteFields::new(symbol);
     fields.ts = tick.ts.or(Some(tick.accepted_us));
     fields.source = tick.source;
@@ -207,6 +214,7 @@ fn quote_of(tick: Tick, symbol: Symbol, pass: u64) -> Result<Quote, Rejection> {
             }
             let mut terms = TradeTerms::default();
             terms.action = trade.action;
+            terms.auction = auction;
             terms.side = trade.side;
             terms.effect = Some(trade.effect);
             Quote::new_trade(fields, tick.id.map(|id| id_in_pass(id, pass)), terms)

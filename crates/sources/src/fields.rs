@@ -10,7 +10,7 @@ use serde_json::value::RawValue;
 use tickwire_quotes::internal::quote_numbers;
 
 /// The fields of a quote or a trade. `publisher` and `pseq` come from the partition.
-const NAMES: [&str; 13] = [
+const NAMES: [&str; 14] = [
     "symbol",
     "bid",
     "ask",
@@ -24,6 +24,7 @@ const NAMES: [&str; 13] = [
     "side",
     "effect",
     "action",
+    "auction",
 ];
 
 /// For each field, where the records have it. A field that is not listed has its own name.

@@ -31,7 +31,7 @@ async fn volumes_survive_a_start_without_the_database(kind: Kind) {
     let refusal = request.json(&first).send().await.unwrap().text().await.unwrap();
     assert!(refusal.contains("store_not_loaded"), "{refusal}");
     database.start_again(&[]).await;
-    assert_eq!(publish(&cluster.nodes[0], &first.to_string()).await["rejected"][0]["code"], "too_late");
+    assert_eq!(publish(&cluster.nodes[0], &first.to_string()).await["duplicates"], 1);
     trade(&cluster.nodes[1], json!({"trade": 3, "last": "4", "last_size": "300", "ts": minute + MINUTE_US + 1})).await;
     expect_bars(&cluster.nodes[0], "1m", &["2 0.1 0.2", "4 320 1260"]).await;
     expect_bars(&cluster.nodes[1], "1d", &["4 320.1 1260.2"]).await;

@@ -33,6 +33,21 @@ impl Aggregator {
         self.symbols.iter().map(|(_, state)| self.replica_with_trades(state)).collect()
     }
 
+    /// The number of remembered records of each own symbol with trades.
+    pub(crate) fn remembered_trades(&self) -> Vec<usize> {
+        self.symbols.iter().filter_map(|(_, state)| Some(self.trades.get(&state.symbol)?.len())).collect()
+    }
+
+    /// The values of these symbols, each with at most so many records.
+    pub(crate) fn final_values(&self, records_max: usize) -> Vec<SymbolReplica> {
+        let read = self.symbols.iter().filter(|(_, state)| !self.recovery.is_unread(&state.symbol));
+        let values = read.filter_map(|(_, state)| {
+            let run = self.trades.get(&state.symbol)?.final_run(records_max);
+            Some(SymbolReplica { trades: Some(Box::new(run)), ..state.replica() })
+        });
+        values.collect()
+    }
+
     /// Saved values that other nodes should continue from.
     pub(crate) fn offers(&mut self) -> Vec<(NodeId, SymbolReplica)> {
         self.directory.as_mut().map(Directory::offers).unwrap_or_default()

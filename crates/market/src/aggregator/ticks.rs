@@ -1,5 +1,7 @@
 //! The ticks of a quote or trade.
 
+use tickwire_quotes::Auction;
+
 use super::{Aggregator, Applied};
 use crate::{
     Moment, Quote, Rejection, Tick,
@@ -15,9 +17,12 @@ impl Aggregator {
         result: Result<&Applied, &Rejection>,
         now: Moment,
         ticks: &mut Vec<Tick>,
+        auctions: &mut Vec<(usize, Auction)>,
     ) {
         match result {
-            Ok(applied @ (Applied::Stamped(_) | Applied::Traded(_))) => self.add_accepted(quote, applied, now, ticks),
+            Ok(applied @ (Applied::Stamped(_) | Applied::Traded(_))) => {
+                self.add_accepted(quote, applied, now, ticks, auctions)
+            }
             Ok(Applied::Duplicate) => self.add_repeated(quote, now, ticks),
             Err(rejection) if is_overtaken(rejection) => log_dropped(quote, now, ticks),
             Ok(Applied::Remote(_)) | Err(_) => {}
@@ -33,9 +38,20 @@ impl Aggregator {
         }
     }
 
-    fn add_accepted(&self, quote: &Quote, applied: &Applied, now: Moment, ticks: &mut Vec<Tick>) {
-        if quote.trade().is_some() {
-            ticks.extend(self.trades.get(quote.symbol()).and_then(|ledger| ledger.newest_tick(quote, now.unix_us)));
+    fn add_accepted(
+        &self,
+        quote: &Quote,
+        applied: &Applied,
+        now: Moment,
+        ticks: &mut Vec<Tick>,
+        auctions: &mut Vec<(usize, Auction)>,
+    ) {
+        if quote.trade().is_some()
+            && let Some(ledger) = self.trades.get(quote.symbol())
+            && let Some((tick, auction)) = ledger.newest_tick(quote, now.unix_us)
+        {
+            auctions.extend(auction.map(|auction| (ticks.len(), auction)));
+            ticks.push(tick);
         }
         let Applied::Stamped(slot) = applied else {
             if quote.sides().is_some() {

@@ -10,6 +10,7 @@ use crate::{
     TradeTerms, TradesConfig,
     ownership::SymbolReplica,
     publication::Publications,
+    tap::{ChangedAuction, TapAuctions},
     trades::{SymbolTrades, Tenure, TradeQuery, TradeRun},
     value::Value,
 };
@@ -23,6 +24,7 @@ pub(super) struct BatchTrades {
     /// The latest event time before the batch.
     newest_ts: Option<i64>,
     changes: SmallVec<[TradeChange; 1]>,
+    auctions: Vec<(usize, ChangedAuction)>,
     /// The number of the update after which a trade has changed the value. A later update has the change.
     changed_after: Option<u64>,
 }
@@ -59,9 +61,19 @@ impl Aggregator {
         let Some(booking) = trades.ledger.book(quote, terms, now.unix_us)? else { return Ok(Applied::Duplicate) };
         let place = *trades.in_batch.get_or_insert(self.traded.len());
         if place == self.traded.len() {
-            self.traded.push(BatchTrades { slot, key, newest_ts, changes: SmallVec::new(), changed_after: None });
+            self.traded.push(BatchTrades {
+                slot,
+                key,
+                newest_ts,
+                changes: SmallVec::new(),
+                auctions: Vec::new(),
+                changed_after: None,
+            });
         }
         let traded = &mut self.traded[place];
+        if booking.auction != ChangedAuction::default() {
+            traded.auctions.push((traded.changes.len(), booking.auction));
+        }
         traded.changes.push(booking.change);
         let last = trades.ledger.last_price().map(|last| (last.trade, last.ts));
         // After a crash, the value can be from a trade that the ledger has not got.
@@ -145,24 +157,25 @@ impl Aggregator {
         now: Moment,
         wanted: impl Fn(&Topic) -> bool,
         mut publish: impl FnMut(&Topic, TradeRun),
-        mut tap: impl FnMut(&TapTrades<'_>),
+        mut tap: impl FnMut(&TapTrades<'_>, &TapAuctions<'_>),
     ) -> usize {
         let mut count = 0;
-        for BatchTrades { slot, key, newest_ts, changes, .. } in &self.traded {
+        for BatchTrades { slot, key, newest_ts, changes, auctions, .. } in &self.traded {
             let SymbolTrades { ledger, topic, resumes, in_batch, .. } = self.trades.at(*key);
             *in_batch = None;
             count += changes.len();
             if wanted(topic) {
                 publish(topic, ledger.run(ledger.seq() - changes.len() as u64, ledger.seq()));
             }
-            tap(&TapTrades {
+            let trades = TapTrades {
                 symbol: &self.symbols[*slot as usize].symbol,
                 accepted_us: now.unix_us,
                 resumes: std::mem::take(resumes),
                 changes,
                 newest_ts: *newest_ts,
-                remembered: &|time| ledger.priced_in(time),
-            });
+                remembered: &|time| ledger.priced_in(time).into_iter().map(|(trade, _)| trade).collect(),
+            };
+            tap(&trades, &TapAuctions { changes: auctions, remembered: &|time| ledger.priced_in(time) });
         }
         // The limit of the memory can remove trades of any symbol, so it applies when all are published.
         for traded in &self.traded {

@@ -168,6 +168,7 @@ impl<B: SeriesBar> BarBuilder<B> {
 
     /// Removes the bars of a symbol that start after a time, because they come from a clock that was wrong. Returns whether there were any.
     pub(super) fn remove_after(&mut self, symbol: &Symbol, time: i64) -> bool {
+        let time = self.symbols.get_mut(symbol).map_or(time, |bars| bars.latest_start_at(time));
         let is_after = |bars: &&mut SymbolBars<B>| {
             bars.newest_day() > bars.newest_day_at(time) || bars.newest_second().is_some_and(|newest| newest > time)
         };
@@ -252,6 +253,7 @@ impl<B: SeriesBar> BarBuilder<B> {
             series.restore(sent.newest_first().collect());
         }
         bars.merge_activity(&sent);
+        bars.closing.merge(sent.closing.all());
         // The new owner may have the waiting changes, so they are given up.
         if !sent.waiting.trades.is_empty() {
             bars.mark_gap();
@@ -292,6 +294,7 @@ impl<B: SeriesBar> BarBuilder<B> {
         }
         bars.series().iter_mut().zip(saved.bars).for_each(|(series, saved)| series.restore(saved));
         bars.returns.note_earlier_bars();
+        bars.closing.merge(&saved.closing);
         bars.note_revision(i64::MIN);
         bars.apply_waiting(Waiting::default());
     }

@@ -25,6 +25,8 @@ struct State<T> {
     /// The updates that were refused since the worker last took updates.
     refused: u64,
     closed: bool,
+    /// Whether a publisher waits for one of the updates.
+    is_urgent: bool,
     /// The number of updates that the worker has taken in total, and the number that it has finished.
     taken: u64,
     done: u64,
@@ -75,7 +77,8 @@ pub(super) enum Received {
 
 impl<T> Queue<T> {
     pub(super) fn new(capacity: usize) -> Self {
-        let state = State { updates: Vec::new(), refused: 0, closed: false, taken: 0, done: 0, wake_at: 0 };
+        let state =
+            State { updates: Vec::new(), refused: 0, closed: false, is_urgent: false, taken: 0, done: 0, wake_at: 0 };
         Self { state: Mutex::new(state), ready: Condvar::new(), capacity }
     }
 
@@ -148,9 +151,16 @@ impl<T> Queue<T> {
             }
             self.ready.wait(&mut state);
         }
+        state.is_urgent = false;
         std::mem::swap(&mut state.updates, buffer);
         state.taken += buffer.len() as u64;
         Received::Updates { refused: std::mem::take(&mut state.refused) }
+    }
+
+    /// Lets the worker take the waiting updates at once.
+    pub(super) fn hurry(&self) {
+        self.state.lock().is_urgent = true;
+        self.ready.notify_one();
     }
 
     /// The number of updates that were ever accepted.
@@ -168,7 +178,7 @@ impl<T> Queue<T> {
     fn wait_for_batch(&self, state: &mut MutexGuard<'_, State<T>>) {
         let until = Instant::now() + BATCH_DELAY;
         state.wake_at = self.capacity.div_ceil(2);
-        while !state.closed && state.updates.len() < state.wake_at {
+        while !state.closed && !state.is_urgent && state.updates.len() < state.wake_at {
             if self.ready.wait_until(state, until).timed_out() {
                 break;
             }

@@ -10,16 +10,22 @@ use tickwire_pubsub::wire::WireError;
 use super::{
     Bar, BarPrice, Interval, SeriesBar,
     archive::row_bars,
+    closing::ClosingTrade,
     compact::{CompactBar, CompactBars},
     compact_totals::CompactTotals,
     saved::RowBars,
-    volume_wire::{Periods, decode_volumes, encode_volumes},
+    volume_wire::{Periods, closing_from_wire, closing_to_wire, decode_volumes, encode_volumes},
     wire::{bar_from_wire, bar_to_wire},
 };
 use crate::Decimal;
 
 pub(super) fn encode_row<B: SeriesBar>(bars: &RowBars<B>) -> Bytes {
-    let mut row = pb::StoredBars::default();
+    encode_newest_row(bars, &[])
+}
+
+/// The row with the newest bars also has the closing auctions.
+pub(super) fn encode_newest_row<B: SeriesBar>(bars: &RowBars<B>, closing: &[ClosingTrade]) -> Bytes {
+    let mut row = pb::StoredBars { closing: closing_to_wire(closing), ..Default::default() };
     for (interval, bars) in Interval::ALL.into_iter().zip(bars).filter(|(_, bars)| !bars.is_empty()) {
         let series = encode_series(bars, interval.micros(), Periods::Newest);
         match interval {
@@ -33,7 +39,7 @@ pub(super) fn encode_row<B: SeriesBar>(bars: &RowBars<B>) -> Bytes {
 }
 
 pub(super) fn decode_row<B: SeriesBar>(bytes: Bytes) -> Result<RowBars<B>, WireError> {
-    let pb::StoredBars { seconds, minutes, days, more } = pb::StoredBars::decode(bytes)?;
+    let pb::StoredBars { seconds, minutes, days, more, .. } = pb::StoredBars::decode(bytes)?;
     let known = [(Interval::Second, seconds), (Interval::Minute, minutes), (Interval::Day, days)];
     // A later version can have further intervals.
     let more = more.into_iter().filter_map(|more| Some((Interval::from_seconds(more.seconds)?, more.bars)));
@@ -44,6 +50,10 @@ pub(super) fn decode_row<B: SeriesBar>(bytes: Bytes) -> Result<RowBars<B>, WireE
         }
     }
     Ok(row)
+}
+
+pub(super) fn decode_closing(newest_row: Bytes) -> Vec<ClosingTrade> {
+    pb::StoredBars::decode(newest_row).map(|row| closing_from_wire(row.closing)).unwrap_or_default()
 }
 
 /// The place for the bars that are in memory and follow those of the store.

@@ -8,10 +8,11 @@ use std::{collections::BTreeMap, fmt::Debug, ops::Range};
 use bytes::Bytes;
 
 use super::{
-    Bar, Bars, Interval, SeriesBar, TradeBar,
+    Bar, BarPrice, Bars, Interval, SeriesBar, TradeBar,
     archive::{ARCHIVES, kept_row_keys},
+    closing::ClosingTrade,
     compact::CompactBars,
-    row_wire::{decode_row, encode_row},
+    row_wire::{decode_closing, decode_row, encode_newest_row, encode_row},
     series::Series,
     symbol::{PerInterval, SymbolBars},
 };
@@ -65,6 +66,22 @@ impl<B: SeriesBar> AnyRow for RowBars<B> {
 
     fn bars(&self) -> usize {
         self.iter().map(Vec::len).sum()
+    }
+}
+
+#[derive(Debug)]
+struct NewestRow<B> {
+    bars: RowBars<B>,
+    closing: Vec<ClosingTrade>,
+}
+
+impl<B: SeriesBar> AnyRow for NewestRow<B> {
+    fn encode(&self) -> Bytes {
+        encode_newest_row(&self.bars, &self.closing)
+    }
+
+    fn bars(&self) -> usize {
+        self.bars.bars()
     }
 }
 
@@ -280,7 +297,8 @@ impl<B: SeriesBar> SymbolBars<B> {
         // Every price counts for a day. Days before the last two no longer change.
         let prices: u64 = bars[Interval::Day.index()].iter().rev().take(2).map(|day| day.changes()).sum();
         let [key, _] = key_prefixes(symbol);
-        UnsavedRow { key, position: (newest, 8 * prices + complete), bars: Some(Box::new(bars)) }
+        let row = NewestRow { bars, closing: self.closing.all().to_vec() };
+        UnsavedRow { key, position: (newest, 8 * prices + complete), bars: Some(Box::new(row)) }
     }
 
     /// Adds the rows that stay, as far as they have changed.
@@ -367,11 +385,14 @@ impl<B: SeriesBar> Bars<B> {
         let (mut symbols, mut unreadable) = (BTreeMap::<Symbol, SavedSymbolBars<B>>::new(), 0);
         let until = Moment::now().plausible_until();
         for (key, value) in saved {
-            match read_row(&key, value) {
+            match read_row(&key, value.clone()) {
                 Some((symbol, is_newest, mut bars)) => {
                     let is_behind = remove_after(&mut bars, until, self.newest_day_at(&symbol, until));
                     let saved = symbols.entry(symbol).or_default();
                     saved.add(is_newest, bars);
+                    if is_newest && B::PRICE == BarPrice::Trade {
+                        saved.closing.extend(decode_closing(value));
+                    }
                     saved.saving.is_behind |= is_newest && is_behind;
                 }
                 None => {
@@ -393,11 +414,12 @@ impl<B: SeriesBar> Bars<B> {
 pub(super) struct SavedSymbolBars<B> {
     pub(super) bars: RowBars<B>,
     pub(super) saving: Saving,
+    pub(super) closing: Vec<ClosingTrade>,
 }
 
 impl<B> Default for SavedSymbolBars<B> {
     fn default() -> Self {
-        Self { bars: RowBars::default(), saving: Saving::default() }
+        Self { bars: RowBars::default(), saving: Saving::default(), closing: Vec::new() }
     }
 }
 

@@ -5,7 +5,7 @@ use std::{fmt::Debug, str::FromStr};
 use tickwire_quotes::internal::excerpt;
 
 use super::{Bar, Bars, TradeBar, TradeTotals, queue::BarInput, timed::TimedBar, trade_input::TradeInput};
-use crate::{Symbol, TapTrades, TapUpdate, TradeChange};
+use crate::{Symbol, TapTrades, TapUpdate, TradeChange, tap::TapAuctions};
 
 /// The price from which a series of bars is built.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -198,10 +198,11 @@ impl SeriesBar for TradeBar {
 
     #[inline]
     fn offer_trades(bars: &Bars<Self>, trades: &TapTrades<'_>) {
-        bars.queue_trades(trades);
+        let remembered = |time| (trades.remembered)(time).into_iter().map(|trade| (trade, None)).collect();
+        bars.queue_trades(trades, &TapAuctions { changes: &[], remembered: &remembered }, &mut Vec::new());
     }
 
     fn revise_trades(bars: &Bars<Self>, symbol: &Symbol, accepted_us: i64, changes: &[TradeChange]) {
-        bars.queue_revision(symbol, accepted_us, changes);
+        bars.queue_revision(symbol, accepted_us, changes, &[]);
     }
 }

@@ -1,6 +1,7 @@
 //! All bars of one symbol.
 
 mod activity;
+mod auctions;
 mod trades;
 
 use std::sync::Arc;
@@ -8,9 +9,10 @@ use std::sync::Arc;
 pub(crate) use self::trades::Revised;
 pub(super) use self::trades::{WAITING_TRADES_MAX, Waiting};
 use super::{
-    Bar, Interval, SeriesBar,
+    Bar, BarPrice, Interval, SeriesBar,
     activity::{SecondSpreads, Spreads, SquaredReturns},
     builder::{Applied, Bounds},
+    closing::ClosingTrades,
     saved::Saving,
     series::Series,
     timed::{Edges, TimedBar, merge_bars},
@@ -49,6 +51,7 @@ pub(super) struct SymbolBars<B: SeriesBar = Bar> {
     pub(super) saving: Saving,
     pub(super) waiting: Waiting,
     pub(super) revised: Revised,
+    pub(super) closing: ClosingTrades,
     /// Both are empty in bars of trades.
     pub(super) spreads: Spreads,
     pub(super) returns: SquaredReturns,
@@ -89,6 +92,7 @@ impl<B: SeriesBar> SymbolBars<B> {
             saving: Saving::default(),
             waiting: Waiting::default(),
             revised: Revised::default(),
+            closing: ClosingTrades::default(),
             spreads: Spreads::default(),
             returns: SquaredReturns::default(),
         }
@@ -213,6 +217,9 @@ impl<B: SeriesBar> SymbolBars<B> {
                 self.collect(index + 1, prices);
             }
         }
+        if B::PRICE == BarPrice::Trade && self.closing.is_due {
+            self.set_closes();
+        }
         &mut self.series
     }
 
@@ -262,6 +269,7 @@ impl<B: SeriesBar> SymbolBars<B> {
     /// Puts earlier bars from another node in front.
     pub(super) fn prepend(&mut self, earlier: &mut Self) {
         let waiting = std::mem::take(&mut earlier.waiting);
+        let closing = earlier.closing.all().to_vec();
         self.merge_activity(earlier);
         let (later, earlier) = (self.series(), earlier.series());
         let is_history = later[0].is_empty() && !earlier[0].is_empty();
@@ -271,6 +279,7 @@ impl<B: SeriesBar> SymbolBars<B> {
         }
         self.history_merged |= is_history;
         self.saving.not_saved();
+        self.closing.merge(&closing);
         self.apply_waiting(waiting);
     }
 
@@ -288,6 +297,7 @@ impl<B: SeriesBar> SymbolBars<B> {
     /// The memory of these bars in bytes.
     pub(super) fn memory(&self) -> usize {
         size_of::<Self>()
+            + size_of_val(self.closing.all())
             + self.waiting.capacity_bytes()
             + self.spreads.seconds.capacity() * size_of::<SecondSpreads>()
             + self.returns.sums.capacity() * size_of::<(i64, f64)>()

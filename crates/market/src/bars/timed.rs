@@ -131,6 +131,12 @@ impl<B: SeriesBar> TimedBar<B> {
         Some(self)
     }
 
+    /// The bar with the prices and times of another one.
+    pub(super) fn with_prices(self, prices: &TimedBar) -> Self {
+        let Bar { open, high, low, close, .. } = prices.bar;
+        Self { bar: Bar { open, high, low, close, ..self.bar }, edges: prices.edges, ..self }
+    }
+
     /// Marks that the bar lacks a change. The revision makes this the newer version in stores.
     pub(super) fn with_lost_change(mut self) -> Self {
         self.bar.revision = self.bar.revision.saturating_add(u32::from(!self.bar.gap));

@@ -1,8 +1,11 @@
 //! Turns the trades of a batch into the work of a worker.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
-use super::{Interval, TradeTotals, timed::TimedBar};
+use super::{Interval, TradeTotals, closing::ClosingTrade, receipt::MissedTrades, timed::TimedBar};
 use crate::{Decimal, Symbol, TapTrade, TapTrades, TradeChange, TradeEffect};
 
 /// The newest bars of a second know the times of their open and close. A trade that is later than this can belong to a bar that does not.
@@ -23,6 +26,10 @@ pub(super) enum TradeWork {
     /// The next trade is the first since the symbol moved to this node.
     Resume,
     Trade(BarTrade),
+    /// A trade whose minute may have left the memory.
+    Old(Box<BarTrade>, Arc<MissedTrades>),
+    /// Follows a trade that can be the close of its day, or its removal.
+    Closing(Box<ClosingTrade>),
     /// Follows the corrections and late trades of a batch.
     Prices(Box<RememberedPrices>),
     /// Trades may be missing here, or may count twice.
@@ -85,17 +92,28 @@ impl BarTrade {
 impl TradeWork {
     /// Passes on the work for the trades of a batch, in order.
     #[inline]
-    pub(super) fn for_each(trades: &TapTrades<'_>, mut take: impl FnMut(Self)) {
+    pub(super) fn for_each(trades: &TapTrades<'_>, take: impl FnMut(Self)) {
+        Self::for_each_with(trades, Vec::new(), take, |_, _| {});
+    }
+
+    /// The same with further times whose prices have `changed`. `follow` can add work after the change with an index.
+    #[inline]
+    pub(super) fn for_each_with<T: FnMut(Self)>(
+        trades: &TapTrades<'_>,
+        mut changed: Vec<i64>,
+        mut take: T,
+        mut follow: impl FnMut(usize, &mut T),
+    ) {
         if trades.resumes {
             take(Self::Resume);
         }
         let mut newest = trades.newest_ts.unwrap_or(i64::MIN);
-        let mut changed = Vec::new();
-        for change in trades.changes {
+        for (index, change) in trades.changes.iter().enumerate() {
             Self::for_each_of_change(change, trades.accepted_us, &mut take);
+            follow(index, &mut take);
             let Some(ts) = change.removed.as_ref().or(change.added.as_ref()).map(|trade| trade.ts) else { continue };
             if change.removed.is_some() || ts < newest.saturating_sub(TIMED_US) {
-                changed.push(start_of(ts, Interval::Second));
+                changed.push(ts);
             }
             newest = newest.max(ts);
         }
@@ -121,7 +139,8 @@ impl RememberedPrices {
     /// Reads as few trades as possible, because the shard is locked.
     #[cold]
     fn of(changed: Vec<i64>, newest: i64, trades: &TapTrades<'_>) -> Self {
-        let mut prices = Self { changed: changed.into_iter().collect(), seconds: BTreeMap::new() };
+        let changed = changed.into_iter().map(|ts| start_of(ts, Interval::Second)).collect();
+        let mut prices = Self { changed, seconds: BTreeMap::new() };
         let needed = |second: &i64| {
             let is_recent = start_of(*second, Interval::Minute) > newest.saturating_sub(SECONDS_KEPT_US);
             let interval = if is_recent { Interval::Second } else { Interval::Minute };

@@ -4,6 +4,7 @@ use tickwire_proto::mesh::v1 as pb;
 
 use super::{
     AcceptedPeriod, Amount, AnyBar, TradeTotals,
+    closing::ClosingTrade,
     trade_input::{BarTrade, TradeRole},
 };
 use crate::wire::{decimal_from_wire, decimal_to_wire};
@@ -102,4 +103,25 @@ pub(super) fn waiting_from_wire(trade: &pb::WaitingTrade) -> Option<BarTrade> {
         role: if trade.is_removed { TradeRole::Removed } else { TradeRole::New },
         is_in_restored: false,
     })
+}
+
+pub(super) fn closing_to_wire(trades: &[ClosingTrade]) -> Vec<pb::ClosingTrade> {
+    let encode = |&ClosingTrade { day, ts, price, size, count, accepted_us }: &_| pb::ClosingTrade {
+        day,
+        ts,
+        price: Some(decimal_to_wire(price)),
+        size: Some(decimal_to_wire(size)),
+        count,
+        accepted: accepted_us,
+    };
+    trades.iter().map(encode).collect()
+}
+
+/// Leaves out malformed trades. The bars have their closes without them.
+pub(super) fn closing_from_wire(trades: Vec<pb::ClosingTrade>) -> Vec<ClosingTrade> {
+    let decode = |pb::ClosingTrade { day, ts, price, size, count, accepted }| {
+        let price = decimal_from_wire(&price?)?;
+        Some(ClosingTrade { day, ts, price, size: decimal_from_wire(&size?)?, count, accepted_us: accepted })
+    };
+    trades.into_iter().filter_map(decode).collect()
 }

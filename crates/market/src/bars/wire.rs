@@ -15,7 +15,9 @@ use super::{
     series::{Series, SeriesParts},
     symbol::{SymbolBars, WAITING_TRADES_MAX},
     timed::Edges,
-    volume_wire::{Periods, decode_volumes, encode_volumes, waiting_from_wire, waiting_to_wire},
+    volume_wire::{
+        Periods, closing_from_wire, closing_to_wire, decode_volumes, encode_volumes, waiting_from_wire, waiting_to_wire,
+    },
 };
 use crate::{
     Decimal,
@@ -106,7 +108,8 @@ pub(super) fn encode_symbol<B: SeriesBar>(bars: &mut SymbolBars<B>) -> Bytes {
     let spreads = |&SecondSpreads { first, last, weighted, newest }: &_| pb::Spreads { first, last, weighted, newest };
     let spreads = bars.spreads.seconds.iter().map(spreads).collect();
     let returns = bars.returns.sums.iter().map(|&(start, sum)| pb::SquaredReturns { start, sum }).collect();
-    let mut message = pb::SymbolBars { waiting, spreads, returns, ..Default::default() };
+    let closing = closing_to_wire(bars.closing.all());
+    let mut message = pb::SymbolBars { closing, waiting, spreads, returns, ..Default::default() };
     for (interval, series) in Interval::ALL.into_iter().zip(bars.series()) {
         let parts = series.parts();
         let series = match interval {
@@ -125,7 +128,8 @@ pub(super) fn encode_symbol<B: SeriesBar>(bars: &mut SymbolBars<B>) -> Bytes {
 }
 
 pub(super) fn decode_symbol<B: SeriesBar>(bytes: Bytes, bounds: &Bounds) -> Result<SymbolBars<B>, WireError> {
-    let pb::SymbolBars { seconds, minutes, days, more, waiting, spreads, returns } = pb::SymbolBars::decode(bytes)?;
+    let pb::SymbolBars { seconds, minutes, days, more, waiting, closing, spreads, returns } =
+        pb::SymbolBars::decode(bytes)?;
     let mut bars = SymbolBars::new(bounds, None);
     let second = |pb::Spreads { first, last, weighted, newest }| SecondSpreads { first, last, weighted, newest };
     bars.spreads.seconds = spreads.into_iter().take(SECONDS_MAX).map(second).collect();
@@ -144,6 +148,9 @@ pub(super) fn decode_symbol<B: SeriesBar>(bytes: Bytes, bounds: &Bounds) -> Resu
     }
     // The message comes from an earlier version.
     missing.into_iter().for_each(|interval| bars.merge_from_source(interval));
+    bars.closing.merge(&closing_from_wire(closing));
+    // The sender has set the closes, and these bars lack the trading hours.
+    bars.closing.is_due = false;
     Ok(bars)
 }
 

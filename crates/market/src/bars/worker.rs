@@ -2,6 +2,7 @@
 
 pub(super) mod inputs;
 
+use std::any::Any;
 use std::collections::hash_map::{HashMap, RandomState};
 use std::hash::BuildHasher;
 use std::panic::AssertUnwindSafe;
@@ -19,7 +20,7 @@ use tickwire_timing::unstable::Throttle;
 use crate::metrics::gauge_value;
 use crate::{
     Moment, Symbol, TapTrades, TapUpdate, TradeChange, UpdateTap, calendar::Calendar, history_share::HistoryShare,
-    panic_message::panic_message, statistics::Activity,
+    panic_message::panic_message, statistics::Activity, tap::BarsTap,
 };
 
 use self::inputs::Counts;
@@ -28,6 +29,7 @@ use super::metrics as names;
 use super::query::{BarsAnswer, BarsQuery, SeriesAnswer};
 use super::queue::{Queue, Received};
 use super::saved::SavedSymbolBars;
+use super::sessions::Sessions;
 use super::symbol::PerInterval;
 use super::wire::{decode_symbol, encode_symbol};
 use super::{Bar, BarPrice, BarPrices, Interval, Revised, SeriesBar, TradeBar};
@@ -110,6 +112,8 @@ struct Lane<B: SeriesBar> {
     prices: BarPrices,
     bounds: Bounds,
     builder: Mutex<BarBuilder<B>>,
+    calendar: Option<Arc<Calendar>>,
+    sessions: Mutex<Sessions>,
     crashes: CrashBudget,
     full_logged: Throttle,
 }
@@ -354,6 +358,11 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
         B::revise_trades(self, symbol, accepted_us, changes);
     }
 
+    fn as_bars(&self) -> Option<BarsTap<'_>> {
+        let bars: &dyn Any = self;
+        bars.downcast_ref().map(BarsTap::Mid).or_else(|| bars.downcast_ref().map(BarsTap::Trade))
+    }
+
     fn skips_updates_by_trades(&self) -> bool {
         true
     }
@@ -370,6 +379,7 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
     }
 
     fn forget(&self, symbol: &Symbol) {
+        self.lanes[self.lane_of(symbol)].sessions.lock().remove(symbol);
         self.unconfirmed.lock().remove(symbol);
         self.lanes[self.lane_of(symbol)].builder.lock().remove(symbol);
     }
@@ -392,6 +402,7 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
     }
 
     fn remove_state(&self, symbol: &Symbol) -> Option<Bytes> {
+        self.lanes[self.lane_of(symbol)].sessions.lock().remove(symbol);
         let mut bars = self.lanes[self.lane_of(symbol)].builder.lock().hand_over(symbol, Moment::now().unix_us)?;
         let state = encode_symbol(&mut bars);
         self.unconfirmed.lock().insert(symbol.clone(), state.clone());
@@ -463,6 +474,8 @@ impl<B: SeriesBar> Lane<B> {
             prices: prices.clone(),
             bounds,
             builder: Mutex::new(builder.with_prices(prices.clone())),
+            calendar: config.calendar.clone(),
+            sessions: Mutex::default(),
             crashes: CrashBudget::new(CRASHES_MAX),
             full_logged: Throttle::new(FULL_LOG_INTERVAL),
         }

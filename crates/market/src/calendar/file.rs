@@ -159,6 +159,12 @@ impl<'de> Visitor<'de> for Entries<'_> {
     }
 }
 
+/// The shortest break between a night session and the sessions of the day, in seconds.
+const NIGHT_BREAK_MIN: u32 = 2 * 3_600;
+
+/// The earliest start of a night session that ends before midnight.
+const NIGHT_FROM: u32 = 18 * 3_600;
+
 /// One entry as the file has it.
 struct Entry {
     time_zone: TimeZone,
@@ -239,7 +245,7 @@ impl<'de> Visitor<'de> for EntrySeed<'_> {
                 return Err(wrong(&format!("has the field {key:?} twice")));
             }
         }
-        let week = week(days, &weekdays.unwrap_or_default());
+        let week = week(&days, &weekdays.unwrap_or_default());
         if week.iter().all(Vec::is_empty) {
             return Err(wrong(r#"has no hours; add for example "weekdays": "09:30-16:00""#));
         }
@@ -257,13 +263,22 @@ impl<'de> Visitor<'de> for EntrySeed<'_> {
 }
 
 /// The hours of each day from Monday on. A session that begins on the evening before is divided at midnight.
-fn week(days: [Option<Vec<Hours>>; 7], weekdays: &[Hours]) -> [Vec<Hours>; 7] {
+fn week(days: &[Option<Vec<Hours>>; 7], weekdays: &[Hours]) -> [Vec<Hours>; 7] {
     let mut week = <[Vec<Hours>; 7]>::default();
+    let usual = |index| if index < 5 { weekdays } else { &[] };
+    let days: [&[Hours]; 7] = std::array::from_fn(|index| days[index].as_deref().unwrap_or(usual(index)));
     for (index, day) in days.into_iter().enumerate() {
-        let usual = if index < 5 { weekdays } else { &[] };
-        for hours in day.unwrap_or_else(|| usual.to_vec()) {
+        for hours in day.iter().cloned() {
+            let mut index = index;
             if let Some(evening) = hours.evening {
-                week[(index + 6) % 7].push(Hours { time: evening..DAY_SECONDS, evening: None, ..hours });
+                // A night session that is apart from its day follows the day before, so Monday has Friday night.
+                let next_start =
+                    day.iter().map(|other| other.time.start).filter(|start| *start >= hours.time.end).min();
+                let is_apart = next_start.is_some_and(|start| start - hours.time.end >= NIGHT_BREAK_MIN);
+                let mut earlier = (1..7).map(|back| (index + 7 - back) % 7);
+                let before = earlier.find(|before| is_apart && !days[*before].is_empty()).unwrap_or((index + 6) % 7);
+                week[before].push(Hours { time: evening..DAY_SECONDS, evening: None, ..hours });
+                index = (before + 1) % 7;
             }
             week[index].push(Hours { evening: None, ..hours });
         }
@@ -344,7 +359,10 @@ impl Entry {
         let evening = evening(&all);
         let regular = self.week.each_ref().map(|hours| joined(hours.iter().filter(|hours| hours.is_regular)));
         let is_all = extended_hours || evening.is_some() || regular.iter().all(Vec::is_empty);
+        let regular_starts = regular.each_ref().map(|day| day.iter().map(|hours| hours.start).collect());
+        let evening = evening.or_else(|| night_start(&regular));
         MarketHours {
+            regular_starts,
             time_zone: self.time_zone.clone(),
             week: if is_all { all } else { regular },
             exceptions: self.exceptions(market),
@@ -422,4 +440,14 @@ fn evening(week: &[Vec<Range<u32>>; 7]) -> Option<u32> {
         (is_continued && evening.start >= NOON).then_some(evening.start)
     });
     evenings.min()
+}
+
+/// The earliest start of a night session that ends before midnight. No session of a day may last longer.
+fn night_start(week: &[Vec<Range<u32>>; 7]) -> Option<u32> {
+    let is_night = |day: &Range<u32>, night: &Range<u32>| {
+        day.end >= NOON && night.start >= NIGHT_FROM.max(day.end + NIGHT_BREAK_MIN)
+    };
+    let nights = week.iter().flat_map(|day| day.windows(2)).filter(|pair| is_night(&pair[0], &pair[1]));
+    let start = nights.map(|pair| pair[1].start).min()?;
+    week.iter().flatten().all(|hours| hours.start >= start || hours.end <= start).then_some(start)
 }

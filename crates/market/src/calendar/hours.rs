@@ -18,12 +18,14 @@ const CLOSED_DAYS_MAX: usize = 30;
 
 /// The hours of one market, or of one symbol.
 ///
-/// A trading day begins at midnight in the time zone of the market. If the market is open overnight, it begins on the evening before.
+/// A trading day begins at midnight in the time zone of the market. If the market is open overnight or has a night session, it begins on an earlier evening.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MarketHours {
     pub(super) time_zone: TimeZone,
     /// The open hours of each weekday from Monday on, in seconds since midnight.
     pub(super) week: [Vec<Range<u32>>; 7],
+    /// When the regular sessions of each weekday begin.
+    pub(super) regular_starts: [Vec<u32>; 7],
     pub(super) exceptions: BTreeMap<Date, Exception>,
     /// When the next trading day begins, in seconds since midnight. `None`: at midnight.
     pub(super) evening: Option<u32>,
@@ -127,6 +129,31 @@ impl MarketHours {
 
     /// The open hours of a date.
     pub(super) fn hours_of(&self, date: Date) -> Vec<Range<u32>> {
+        let mut hours = self.listed_hours(date);
+        let rest_of_night = self.week[weekday_index(date)].first().filter(|hours| hours.start == 0 && hours.end < NOON);
+        if let (Some(rest), Ok(before)) = (rest_of_night, date.yesterday())
+            && self.ends_week_at_night()
+        {
+            // A night takes place if it has begun, also if its morning is a holiday.
+            let has_begun = self.listed_hours(before).last().is_some_and(|hours| hours.end == DAY_SECONDS);
+            let is_holiday = |date| self.exceptions.get(&date).is_some_and(|it| it.is_holiday);
+            if has_begun && is_holiday(date) {
+                hours.push(rest.clone());
+            } else if !has_begun && self.exceptions.contains_key(&before) {
+                hours.retain(|hours| hours.start > 0);
+            }
+        }
+        hours
+    }
+
+    /// Whether a night session follows the last day of the week. In other markets, one precedes the first day.
+    fn ends_week_at_night(&self) -> bool {
+        self.evening.is_some()
+            && self.week.iter().any(|day| matches!(&day[..], [rest] if rest.start == 0 && rest.end < NOON))
+    }
+
+    /// The hours of a date's weekday, within the exception of that date.
+    fn listed_hours(&self, date: Date) -> Vec<Range<u32>> {
         let hours = &self.week[weekday_index(date)];
         let Some(exception) = self.exceptions.get(&date) else { return hours.clone() };
         let Exception { is_holiday, early_close, late_open, .. } = *exception;
@@ -178,7 +205,7 @@ impl MarketHours {
     }
 
     /// The time in microseconds. Clocks can skip an hour or repeat it: then it is the first time at which this hour is over or has come.
-    fn time_of(&self, date: Date, second: u32) -> i64 {
+    pub(super) fn time_of(&self, date: Date, second: u32) -> i64 {
         let (date, second) = if second < DAY_SECONDS { (date, second) } else { (next(date), 0) };
         let time = i8::try_from(second / 3_600)
             .and_then(|hour| Ok((hour, i8::try_from(second / 60 % 60)?, i8::try_from(second % 60)?)))

@@ -76,7 +76,9 @@ impl MarketHours {
 
     /// The sessions that end on a day, from its open hours and those of the day before.
     fn sessions(&self, before: &[Range<u32>], day: &[Range<u32>]) -> Vec<Session> {
-        let evening = self.evening.unwrap_or(DAY_SECONDS);
+        // Charts have no way to write a session that ends on the evening before its day.
+        let is_overnight = self.week.iter().flatten().any(|hours| hours.start == 0);
+        let evening = self.evening.filter(|_| is_overnight).unwrap_or(DAY_SECONDS);
         let part = |hours: &[Range<u32>], part: Range<u32>| -> Vec<Range<u32>> {
             hours.iter().map(|hours| intersection(hours, &part)).filter(is_not_empty).collect()
         };

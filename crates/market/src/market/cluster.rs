@@ -22,8 +22,10 @@ use tokio::sync::Notify;
 
 use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
 use crate::{
-    Batch, IngestReport, JoinSnapshot, Rejection, State, Status, Symbol,
+    Batch, JoinSnapshot, Rejection, State, Status, Symbol,
     aggregator::Aggregator,
+    bars::Receipt,
+    batch::FullReport,
     metrics,
     ownership::{
         ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Owner, Refusals, SymbolReplica, packed_wire,
@@ -585,7 +587,12 @@ impl Market {
     pub fn handle_request(&self, from: &NodeId, request: Bytes) -> BoxFuture<'static, Bytes> {
         let answer = match wire::decode_request(request, self.0.publisher.clock.now()) {
             Ok(Request::Forward { batch, order, room }) => {
-                wire::encode_report(&self.ingest_forwarded(from, batch, order, room))
+                let (report, receipts) = self.ingest_forwarded(from, batch, order, room);
+                if !receipts.is_empty() {
+                    let report = self.with_receipts(report, receipts);
+                    return Box::pin(async move { wire::encode_report(&report.await) });
+                }
+                wire::encode_report(&report)
             }
             Ok(Request::Snapshot { symbol, since }) => {
                 if self.0.config.symbols.take(&symbol) {
@@ -621,12 +628,18 @@ impl Market {
 
     /// Applies quotes that a peer forwarded. Quotes of symbols that this node does not own are refused, and the peer sends them to the
     /// right owner.
-    fn ingest_forwarded(&self, from: &NodeId, batch: Batch, order: ForwardOrder, room: u32) -> IngestReport {
+    fn ingest_forwarded(
+        &self,
+        from: &NodeId,
+        batch: Batch,
+        order: ForwardOrder,
+        room: u32,
+    ) -> (FullReport, Vec<Receipt>) {
         let BatchParts { mut quotes, rejected, .. } = batch.into();
-        let mut report = IngestReport { rejected, ..IngestReport::default() };
+        let mut report = FullReport { rejected, ..FullReport::default() };
         if self.0.publisher.pubsub.admit().is_err() || self.0.peer_state.is_resyncing() {
             quotes.iter().for_each(|quote| report.reject(quote.index, Rejection::Busy));
-            return report;
+            return (report, Vec::new());
         }
         let mut early: Vec<_> = {
             let refusals = self.0.peer_state.refusals.lock();
@@ -640,7 +653,7 @@ impl Market {
             early.extend(quotes.extract_if(.., |quote| !is_owned(quote.quote.symbol())));
         }
         early.iter().for_each(|quote| report.reject(quote.index, Rejection::NotOwner));
-        let Outcome { report: own, remote, arrivals, .. } =
+        let Outcome { report: own, remote, arrivals, receipts, .. } =
             self.ingest_local(&quotes, Entrance::Peer(from.fingerprint()));
         self.choose_moves(from, room, &quotes, &arrivals);
         report.add(own);
@@ -654,7 +667,7 @@ impl Market {
             early.iter().chain(misrouted.iter().copied()).map(|quote| quote.quote.symbol()),
         );
         self.send_known_claims(from, misrouted.iter().map(|quote| quote.quote.symbol()));
-        report
+        (report, receipts)
     }
 
     /// Sends the known claims to a peer that takes this node for the owner of symbols. Without this, two nodes that take each other for the

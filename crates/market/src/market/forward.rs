@@ -17,8 +17,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Market, count_rejected, partitions::OpenBatches, sorted};
 use crate::{
-    IngestReport, Moment, Rejected, Rejection, Symbol,
+    Moment, Rejected, Rejection, Symbol,
     aggregator::Aggregator,
+    bars::Receipt,
+    batch::FullReport,
     metrics,
     ownership::{BufferedQuote, Entrance, ForwardBuffer, InFlight, Owner},
     publication::Publications,
@@ -98,9 +100,24 @@ impl Group {
 }
 
 /// The report on a part of a batch.
-type PartialReport = BoxFuture<'static, IngestReport>;
+type PartialReport = BoxFuture<'static, FullReport>;
 
 impl Market {
+    /// Adds the late trades that the bars could not take. If the bars are far behind, only the metric counts them.
+    #[cold]
+    pub(super) fn with_receipts(&self, mut report: FullReport, receipts: Vec<Receipt>) -> PartialReport {
+        let timeout = self.0.config.owner_timeout / 2;
+        Box::pin(async move {
+            let add = async {
+                for receipt in receipts {
+                    report.without_bar += receipt.await.unwrap_or_default();
+                }
+            };
+            tokio::time::timeout(timeout, add).await.ok();
+            report
+        })
+    }
+
     /// Buffers the quotes that must wait behind others of the same symbol, or until this node may open it. Returns the remaining quotes.
     pub(super) fn hold_back(&self, quotes: Vec<Indexed>) -> (Vec<Indexed>, Vec<PartialReport>) {
         let may_open = self.may_open();
@@ -284,8 +301,8 @@ impl Market {
         for BufferedQuote { quote, answer, since } in buffer.take_ready(now) {
             if now.saturating_duration_since(since) >= self.0.config.owner_timeout {
                 let rejection = Rejection::OwnerUnreachable;
-                let _ = answer
-                    .send(IngestReport { rejected: vec![Rejected { index: 0, rejection }], ..Default::default() });
+                let _ =
+                    answer.send(FullReport { rejected: vec![Rejected { index: 0, rejection }], ..Default::default() });
                 continue;
             }
             if !may_open && self.would_open(quote.symbol()) {
@@ -295,7 +312,7 @@ impl Market {
             quotes.push(Indexed { index: u32::try_from(quotes.len()).unwrap_or(u32::MAX), quote });
             answers.push((answer, since));
         }
-        let Outcome { report, remote, mut duplicates, .. } = self.ingest_local(&quotes, Entrance::Here);
+        let Outcome { report, remote, mut duplicates, receipts, .. } = self.ingest_local(&quotes, Entrance::Here);
         let report = sorted(report);
         duplicates.sort_unstable();
         let mut answers: Vec<_> = answers.into_iter().map(Some).collect();
@@ -307,18 +324,26 @@ impl Market {
             let since = waiting.iter().map(|(_, (_, since))| *since).min().unwrap_or(now);
             let report = self.send_forward(&mut buffer, &owner, group, unclaimed, since);
             in_progress.push(Box::pin(async move {
-                let report = sorted(report.await);
+                let mut report = sorted(report.await);
                 // An owner counts the duplicates, but does not name them.
                 let is_duplicate = report.duplicates == report.accepted;
                 for (position, (answer, _)) in waiting {
-                    answer_one(answer, position, &report, is_duplicate);
+                    answer_one(answer, position, &mut report, is_duplicate);
                 }
             }));
         }
-        for (answer, position) in answers.into_iter().zip(0..) {
-            if let Some((answer, _)) = answer {
-                answer_one(answer, position, &report, duplicates.binary_search(&position).is_ok());
+        let answer_own = move |mut report| {
+            for (answer, position) in answers.into_iter().zip(0..) {
+                if let Some((answer, _)) = answer {
+                    answer_one(answer, position, &mut report, duplicates.binary_search(&position).is_ok());
+                }
             }
+        };
+        if receipts.is_empty() {
+            answer_own(report);
+        } else {
+            let report = self.with_receipts(report, receipts);
+            in_progress.push(Box::pin(async move { answer_own(report.await) }));
         }
         self.0.forwarding.has_buffered.store(!buffer.is_empty(), Ordering::Release);
         in_progress
@@ -333,7 +358,7 @@ impl PendingForward {
         quotes: Vec<Indexed>,
         answer: Result<Bytes, RequestError>,
         since: Instant,
-    ) -> (IngestReport, Vec<PartialReport>) {
+    ) -> (FullReport, Vec<PartialReport>) {
         let reason = match answer.map(|bytes| wire::decode_report(bytes, quotes.len())) {
             Ok(Ok(report)) => return self.retry_moved(quotes, report, since),
             Ok(Err(error)) => {
@@ -346,15 +371,15 @@ impl PendingForward {
         let rejected = quotes.iter().map(|quote| Rejected { index: quote.index, rejection: reason.clone() });
         let rejected: Vec<_> = rejected.collect();
         count_rejected(&rejected);
-        (IngestReport { rejected, ..IngestReport::default() }, Vec::new())
+        (FullReport { rejected, ..FullReport::default() }, Vec::new())
     }
 
     fn retry_moved(
         &self,
         quotes: Vec<Indexed>,
-        mut report: IngestReport,
+        mut report: FullReport,
         since: Instant,
-    ) -> (IngestReport, Vec<PartialReport>) {
+    ) -> (FullReport, Vec<PartialReport>) {
         let Market(market) = &self.market;
         market.forwarding.open_batches.answered(self.in_flight.owner(), &quotes, &report.rejected);
         let now = market.publisher.clock.now().instant;
@@ -386,12 +411,12 @@ impl PendingForward {
 }
 
 /// The report on one quote, with its index in the publisher's batch.
-fn with_index(index: u32, report: oneshot::Receiver<IngestReport>) -> PartialReport {
+fn with_index(index: u32, report: oneshot::Receiver<FullReport>) -> PartialReport {
     Box::pin(async move {
         // The node is shutting down, so the quote will not be sent again.
-        let gone = || IngestReport {
+        let gone = || FullReport {
             rejected: vec![Rejected { index, rejection: Rejection::OwnerUnreachable }],
-            ..IngestReport::default()
+            ..FullReport::default()
         };
         let mut report = report.await.unwrap_or_else(|_| gone());
         report.rejected.iter_mut().for_each(|rejected| rejected.index = index);
@@ -399,12 +424,18 @@ fn with_index(index: u32, report: oneshot::Receiver<IngestReport>) -> PartialRep
     })
 }
 
-/// Extracts the report on the quote at one position from a sorted report.
-fn answer_one(answer: oneshot::Sender<IngestReport>, position: u32, report: &IngestReport, is_duplicate: bool) {
+/// Extracts the report on the quote at one position from a sorted report. That does not name the quotes without a bar, so the first ones stand for them.
+fn answer_one(answer: oneshot::Sender<FullReport>, position: u32, report: &mut FullReport, is_duplicate: bool) {
     let own = match report.rejected.binary_search_by_key(&position, |rejected| rejected.index) {
-        Ok(found) => IngestReport { rejected: vec![report.rejected[found].clone()], ..IngestReport::default() },
-        Err(_) => IngestReport { accepted: 1, duplicates: u64::from(is_duplicate), rejected: Vec::new() },
+        Ok(found) => FullReport { rejected: vec![report.rejected[found].clone()], ..FullReport::default() },
+        Err(_) => FullReport {
+            accepted: 1,
+            duplicates: u64::from(is_duplicate),
+            without_bar: report.without_bar.min(1),
+            rejected: Vec::new(),
+        },
     };
+    report.without_bar -= own.without_bar;
     // The receiver may be gone.
     let _ = answer.send(own);
 }

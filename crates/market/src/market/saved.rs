@@ -18,6 +18,12 @@ use crate::{
     trades::TradeRun,
 };
 
+/// The most remembered trades that a node saves when it stops, which are about 25 MB.
+const FINAL_TRADES_MAX: usize = 500_000;
+
+/// The limits for one symbol. The first one applies with which all symbols fit.
+const FINAL_TRADES_OF_SYMBOL: [usize; 8] = [10_000, 4_000, 2_000, 1_000, 500, 200, 50, 16];
+
 /// The newest value of a symbol, encoded for a store.
 #[derive(Debug, Clone)]
 pub struct SavedSymbol {
@@ -83,6 +89,17 @@ impl Market {
         // Removals come first, so that no value is older than the removals of the same call.
         let removed = self.0.removals.take_unsaved();
         UnsavedValues { removed, ..self.read_values(Aggregator::take_unsaved) }
+    }
+
+    /// The same for a node that stops: symbols with trades follow once more, with their remembered trades.
+    pub(super) fn take_final(&self) -> UnsavedValues {
+        let mut unsaved = self.take_unsaved();
+        let counts: Vec<_> = self.0.shards.iter().flat_map(|shard| shard.lock().remembered_trades()).collect();
+        let fits = |limit: &usize| counts.iter().map(|count| count.min(limit)).sum::<usize>() <= FINAL_TRADES_MAX;
+        if let Some(limit) = FINAL_TRADES_OF_SYMBOL.into_iter().find(fits) {
+            unsaved.replicas.extend(self.read_values(|shard| shard.final_values(limit)).replicas);
+        }
+        unsaved
     }
 
     /// All values of this node.

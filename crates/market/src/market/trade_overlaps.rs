@@ -73,6 +73,6 @@ impl Market {
         if !overlap.is_exact {
             tracing::warn!(%symbol, "two nodes have owned the symbol, and their trades cannot all be compared; some may count twice");
         }
-        self.0.publisher.revise_trades(&symbol, self.0.publisher.clock.now(), &overlap.changes);
+        self.0.publisher.revise_trades(&symbol, self.0.publisher.clock.now(), &overlap.changes, &overlap.auctions);
     }
 }

@@ -4,10 +4,23 @@ use std::sync::atomic::Ordering;
 
 use super::Market;
 use crate::{
-    Symbol,
+    Answer, Batch, Symbol, UnsavedValues,
     bars::{Bars, SeriesBar},
+    batch::FullReport,
     history_share::HistoryShare,
 };
+
+/// Like [`Market::offer`], and counts the records that reach no bar.
+#[inline]
+pub fn offer_counted(market: &Market, batch: Batch) -> Answer<FullReport> {
+    market.offer_as(batch, true)
+}
+
+/// Like [`Market::take_unsaved`], for a node that stops. The values have their remembered trades.
+#[must_use]
+pub fn take_final(market: &Market) -> UnsavedValues {
+    market.take_final()
+}
 
 /// Says whether nodes that have not started yet may have newer values in their folders. In this time, saved values are not shown, and trades from
 /// before it are refused for a later attempt.

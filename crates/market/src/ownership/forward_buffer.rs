@@ -15,14 +15,14 @@ use tickwire_pubsub::NodeId;
 use tokio::sync::oneshot;
 
 use super::ForwardOrder;
-use crate::{IngestReport, Quote, Symbol};
+use crate::{Quote, Symbol, batch::FullReport};
 
 /// A buffered quote and the receiver of its result.
 #[derive(Debug)]
 pub(crate) struct BufferedQuote {
     pub(crate) quote: Quote,
     /// Gets the report on this quote.
-    pub(crate) answer: oneshot::Sender<IngestReport>,
+    pub(crate) answer: oneshot::Sender<FullReport>,
     /// When the quote was buffered first.
     pub(crate) since: Instant,
 }

@@ -7,13 +7,14 @@ use std::{
 
 use tickwire_pubsub::{Payload, Role, Topic};
 
-use super::ShardPublisher;
+use super::{Outcome, ShardPublisher};
 use crate::{
     Moment, Symbol, TapUpdate, TradeChange,
     aggregator::Aggregator,
     metrics,
     panic_message::panic_message,
     publication::{Publications, message},
+    tap::{BarsTap, ChangedAuction},
     trades::{TradeRun, wire::encode_run},
 };
 
@@ -38,16 +39,25 @@ impl ShardPublisher {
     /// Tells the taps which symbols have a gap in their trades.
     pub(crate) fn mark_trade_gaps(&self, aggregator: &mut Aggregator, now: Moment) {
         for symbol in aggregator.take_trade_gaps() {
-            self.revise_trades(&symbol, now, &[]);
+            self.revise_trades(&symbol, now, &[], &[]);
         }
     }
 
-    pub(crate) fn revise_trades(&self, symbol: &Symbol, now: Moment, changes: &[TradeChange]) {
-        self.with_each_tap(|tap| tap.revise_trades(symbol, now.unix_us, changes));
+    pub(crate) fn revise_trades(
+        &self,
+        symbol: &Symbol,
+        now: Moment,
+        changes: &[TradeChange],
+        auctions: &[(usize, ChangedAuction)],
+    ) {
+        self.with_each_tap(|tap| match tap.as_bars() {
+            Some(BarsTap::Trade(bars)) => bars.queue_revision(symbol, now.unix_us, changes, auctions),
+            _ => tap.revise_trades(symbol, now.unix_us, changes),
+        });
     }
 
     /// Gives the trades of the batch to the taps and to the nodes with readers.
-    pub(super) fn finish_traded(&self, aggregator: &mut Aggregator, now: Moment) {
+    pub(super) fn finish_traded(&self, aggregator: &mut Aggregator, now: Moment, outcome: &mut Outcome) {
         self.mark_trade_gaps(aggregator, now);
         let mut batches = Vec::new();
         let publish = |topic: &Topic, run: TradeRun| {
@@ -57,8 +67,14 @@ impl ShardPublisher {
             batches.push(Arc::new(batch));
         };
         let wanted = |topic: &Topic| self.pubsub.wants(topic);
-        let count =
-            aggregator.finish_traded(now, wanted, publish, |trades| self.with_each_tap(|tap| tap.offer_trades(trades)));
+        let count = aggregator.finish_traded(now, wanted, publish, |trades, auctions| {
+            self.with_each_tap(|tap| match tap.as_bars() {
+                Some(BarsTap::Trade(bars)) => {
+                    outcome.report.without_bar += bars.queue_trades(trades, auctions, &mut outcome.receipts)
+                }
+                _ => tap.offer_trades(trades),
+            });
+        });
         metrics::trades_accepted(count);
         // The nodes of readers fetch the trades that they miss after a panic.
         if !batches.is_empty() && catch_unwind(AssertUnwindSafe(|| self.pubsub.broadcast(&batches))).is_err() {

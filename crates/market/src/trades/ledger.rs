@@ -1,5 +1,7 @@
 //! The remembered trades of one symbol.
 
+mod restart;
+
 use std::{
     borrow::Cow,
     cell::OnceCell,
@@ -11,12 +13,13 @@ use std::{
 use hashbrown::{DefaultHashBuilder, HashTable};
 use tickwire_faults::mutated;
 use tickwire_pubsub::{Epoch, NodeId, Stamp};
+use tickwire_quotes::Auction;
 
 use super::{
     Horizon, ReadOrder, TradeMutation, TradePage, TradeQuery, TradeRecord, TradeRun, TradesConfig, page::is_before_all,
-    records::Records,
+    record::ID_REUSE_US, records::Records,
 };
-use crate::{LastTrade, Quote, Rejection, TapTrade, TradeAction, TradeChange, TradeTerms};
+use crate::{LastTrade, Quote, Rejection, TapTrade, TradeAction, TradeChange, TradeTerms, tap::ChangedAuction};
 
 /// The most trades with the newest time that a store gets. Any others with this time are refused after a restart.
 const TAIL_MAX: u64 = 16;
@@ -61,6 +64,7 @@ impl LastPrice {
 #[derive(Debug)]
 pub(crate) struct Booking {
     pub(crate) change: TradeChange,
+    pub(crate) auction: ChangedAuction,
     /// Whether [`Ledger::last_price`] has changed.
     pub(crate) is_last_changed: bool,
 }
@@ -76,7 +80,7 @@ pub(crate) struct Ledger {
     /// The position from which this owner has continued.
     inherited: Stamp,
     records: Records,
-    /// The number of the newest record of each id.
+    /// The number of the newest record of each trade with an id.
     index: HashTable<u64>,
     hasher: DefaultHashBuilder,
     /// Only corrections and late trades need it, so the first of them builds it.
@@ -122,7 +126,7 @@ impl Ledger {
     /// Applies a trade, a correction or a cancellation. `None` for a repetition.
     pub(crate) fn book(&mut self, quote: &Quote, terms: TradeTerms, now_us: i64) -> Result<Option<Booking>, Rejection> {
         let id = quote.id().cloned().unwrap_or_default();
-        let known = self.seq_of(&id);
+        let known = self.seq_of(&id, quote, terms);
         match (terms.action, known, quote.last()) {
             (TradeAction::New, Some(_), _) => Ok(None),
             (TradeAction::New, None, Some(last)) => {
@@ -140,6 +144,7 @@ impl Ledger {
                     action: TradeAction::New,
                     side: terms.side,
                     effect: terms.effect.unwrap_or_default(),
+                    auction: terms.auction,
                 })))
             }
             _ => {
@@ -151,7 +156,8 @@ impl Ledger {
 
     fn add(&mut self, record: TradeRecord) -> Booking {
         let change = TradeChange { removed: None, added: record.for_taps() };
-        Booking { change, is_last_changed: self.push(record) }
+        let auction = ChangedAuction { removed: None, added: record.auction };
+        Booking { change, auction, is_last_changed: self.push(record) }
     }
 
     #[cold]
@@ -162,6 +168,7 @@ impl Ledger {
             new.size = last.size.or(old.size);
             new.side = terms.side.or(old.side);
             new.effect = terms.effect.unwrap_or(old.effect);
+            new.auction = terms.auction.or(old.auction);
         }
         if self.is_repeated_change(&old, &new, quote) {
             return Ok(None);
@@ -170,16 +177,18 @@ impl Ledger {
             return Err(Rejection::unknown_trade(&old.id));
         }
         let change = TradeChange { removed: old.for_taps(), added: new.for_taps() };
+        let auction = ChangedAuction { removed: old.auction, added: new.auction };
         let before = self.last_price;
         self.push(new);
-        Ok(Some(Booking { change, is_last_changed: self.last_price != before }))
+        Ok(Some(Booking { change, auction, is_last_changed: self.last_price != before }))
     }
 
     /// A correction without a time can return to earlier values. So it only repeats an earlier one if it has the same time, or if the trade is gone.
     fn is_repeated_change(&self, old: &TradeRecord, new: &TradeRecord, quote: &Quote) -> bool {
         let is_cancelled = old.action == TradeAction::Cancel;
         let Some(sent) = quote.last() else { return is_cancelled };
-        if !is_cancelled && (old.price, old.size, old.side, old.effect) == (new.price, new.size, new.side, new.effect) {
+        let values = |it: &TradeRecord| (it.price, it.size, it.side, it.effect, it.auction);
+        if !is_cancelled && values(old) == values(new) {
             return true;
         }
         match quote.ts() {
@@ -196,6 +205,7 @@ impl Ledger {
                 && sent.size.is_none_or(|size| Some(size) == earlier.size)
                 && terms.side.is_none_or(|side| Some(side) == earlier.side)
                 && terms.effect.is_none_or(|effect| effect == earlier.effect)
+                && terms.auction.is_none_or(|auction| Some(auction) == earlier.auction)
         };
         let earlier = self.changes.range((new.original, 0)..=(new.original, u64::MAX));
         (is_cancelled || quote.ts().is_some()) && earlier.filter_map(|(_, seq)| self.get(*seq)).any(is_same)
@@ -250,22 +260,40 @@ impl Ledger {
         let first = self.before() + 1;
         let Self { records, index, hasher, .. } = self;
         let at = |seq: &u64| records.get(position(seq - first));
-        let has_id = |seq: &u64| at(seq).is_some_and(|known| known.id == record.id);
+        let is_same = |seq: &u64| at(seq).is_some_and(|known| known.original == record.original);
         let rehash = |seq: &u64| at(seq).map_or(0, |known| hasher.hash_one(known.id.as_str()));
-        index.entry(hasher.hash_one(record.id.as_str()), has_id, rehash).insert(self.last.seq + 1);
+        index.entry(hasher.hash_one(record.id.as_str()), is_same, rehash).insert(self.last.seq + 1);
     }
 
-    /// The newest record of a trade.
-    pub(super) fn find(&self, id: &str) -> Option<Cow<'_, TradeRecord>> {
-        self.get(self.seq_of(id)?)
+    /// The newest record of each trade with an id, and its number.
+    fn with_id(&self, id: &str) -> impl Iterator<Item = (u64, Cow<'_, TradeRecord>)> {
+        let similar = self.index.iter_hash(self.hasher.hash_one(id)).filter_map(|seq| Some((*seq, self.get(*seq)?)));
+        similar.filter(move |(_, record)| record.id == id)
     }
 
-    fn seq_of(&self, id: &str) -> Option<u64> {
+    /// The newest record of a trade that another ledger has.
+    fn find(&self, other: &TradeRecord) -> Option<Cow<'_, TradeRecord>> {
+        self.with_id(&other.id).map(|(_, known)| known).find(|known| known.is_repeated_by(other.sent_ts(), other.price))
+    }
+
+    /// The number of the newest record of the trade that a quote repeats or changes.
+    #[inline]
+    pub(super) fn seq_of(&self, id: &str, quote: &Quote, terms: TradeTerms) -> Option<u64> {
         let has_id = |seq: &u64| self.get(*seq).is_some_and(|record| record.id == id);
-        self.index.find(self.hasher.hash_one(id), has_id).copied()
+        self.index.find(self.hasher.hash_one(id), has_id).and_then(|_| self.choose_with_id(id, quote, terms))
     }
 
-    fn get(&self, seq: u64) -> Option<Cow<'_, TradeRecord>> {
+    /// A change is about the latest trade with its id, except for trades long after its own time.
+    #[cold]
+    fn choose_with_id(&self, id: &str, quote: &Quote, terms: TradeTerms) -> Option<u64> {
+        let until = quote.ts().map_or(i64::MAX, |ts| ts.saturating_add(ID_REUSE_US));
+        let sent = quote.last().filter(|_| terms.action == TradeAction::New);
+        let known =
+            self.with_id(id).filter(|(_, it)| sent.is_none_or(|sent| it.is_repeated_by(quote.ts(), sent.price)));
+        known.max_by_key(|(_, it)| (it.ts < until, it.ts)).map(|(seq, _)| seq)
+    }
+
+    pub(super) fn get(&self, seq: u64) -> Option<Cow<'_, TradeRecord>> {
         self.records.get(position(seq.checked_sub(self.before() + 1)?))
     }
 
@@ -275,9 +303,9 @@ impl Ledger {
     }
 
     /// The trades that set prices in a range of event time, as they count now and in the order of time.
-    pub(crate) fn priced_in(&self, time: Range<i64>) -> Vec<TapTrade> {
+    pub(crate) fn priced_in(&self, time: Range<i64>) -> Vec<(TapTrade, Option<Auction>)> {
         let numbers = self.priced().range((time.start, 0)..(time.end.max(time.start), 0));
-        numbers.filter_map(|(_, seq)| self.get(*seq)?.for_taps()).collect()
+        numbers.filter_map(|(_, seq)| self.get(*seq)).filter_map(|it| Some((it.for_taps()?, it.auction))).collect()
     }
 
     pub(crate) fn last_price(&self) -> Option<LastPrice> {
@@ -303,12 +331,15 @@ impl Ledger {
 
     /// Forgets the trades beyond the limits for one symbol.
     pub(crate) fn trim(&mut self, config: &TradesConfig, now_us: i64) {
-        if self.records.len() <= config.remembered_min {
+        // Each trade has room for a correction and a cancellation, which must not push out the trades that are changed next.
+        let with_changes = |trades: usize| trades.saturating_add(self.changes.len().min(trades.saturating_mul(2)));
+        let kept_min = with_changes(config.remembered_min);
+        if self.records.len() <= kept_min {
             return;
         }
         let oldest_us = config.old_before(now_us);
-        let too_many = self.records.len().saturating_sub(config.remembered_max.max(config.remembered_min));
-        let optional = (too_many..self.records.len() - config.remembered_min).map_while(|at| self.records.get(at));
+        let too_many = self.records.len().saturating_sub(with_changes(config.remembered_max).max(kept_min));
+        let optional = (too_many..self.records.len() - kept_min).map_while(|at| self.records.get(at));
         self.forget(too_many + optional.take_while(|record| record.accepted_us < oldest_us).count());
     }
 
@@ -345,7 +376,7 @@ impl Ledger {
     /// Whether a record may repeat or change a trade that another owner has accepted before a time.
     #[cold]
     pub(crate) fn may_be_elsewhere(&self, quote: &Quote, terms: TradeTerms, before_us: i64) -> bool {
-        let is_known = quote.id().is_some_and(|id| self.find(id).is_some());
+        let is_known = quote.id().is_some_and(|id| self.seq_of(id, quote, terms).is_some());
         !is_known && (terms.action != TradeAction::New || quote.ts().is_some_and(|ts| ts < before_us))
     }
 
@@ -371,6 +402,7 @@ impl Ledger {
             epoch_start: self.epoch_start,
             records: self.records.to_vec(skipped(after)..skipped(until)),
             horizon: Horizon::default(),
+            is_final: false,
         }
     }
 
@@ -451,6 +483,9 @@ impl Ledger {
     /// Takes records from another node or from a store. `tenure` is set if this node owns the symbol. Returns `true` if they come too late, because
     /// this owner may have accepted some of them again.
     pub(crate) fn merge(&mut self, run: TradeRun, tenure: Option<Tenure>) -> bool {
+        if run.is_final && self.complete_from(&run, tenure) {
+            return false;
+        }
         let is_in_use = tenure.is_some() && self.tenure == tenure;
         let is_same_epoch = run.last.epoch == self.last.epoch;
         if !is_in_use && is_same_epoch && run.last >= self.last && run.before() < self.before() {
@@ -479,7 +514,7 @@ impl Ledger {
     fn may_have_repeated(&self, run: &TradeRun, before: Horizon) -> bool {
         let is_own = |record: &TradeRecord| record.original > self.epoch_start;
         let is_own_too = |other: &TradeRecord| {
-            self.find(&other.id).is_some_and(|record| is_own(&record) && record.accepted_us != other.accepted_us)
+            self.find(other).is_some_and(|record| is_own(&record) && record.accepted_us != other.accepted_us)
         };
         let is_newly_covered =
             |record: &TradeRecord| is_own(record) && self.forgotten.covers(record.ts) && !before.covers(record.ts);
@@ -505,7 +540,7 @@ impl Ledger {
         // A ledger that has the start of the run knows the earlier trades, and need not refuse their whole time.
         let has_start = run.last.epoch == self.inherited.epoch && run.before() <= self.inherited.seq;
         let mut horizon = if has_start { Horizon::default() } else { run.horizon };
-        run.records.iter().filter(|record| self.find(&record.id).is_none()).for_each(|record| horizon.add(record));
+        run.records.iter().filter(|record| self.find(record).is_none()).for_each(|record| horizon.add(record));
         self.forgotten.merge(horizon);
         self.newest_ts = self.newest_ts.max(horizon.until);
     }

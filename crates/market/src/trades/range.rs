@@ -92,7 +92,7 @@ impl TradeRange {
     /// A table with a header.
     #[must_use]
     pub fn to_csv(&self) -> Vec<u8> {
-        let mut out = b"ts,trade,price,size,side,effect,action\n".to_vec();
+        let mut out = b"ts,trade,price,size,side,effect,action,auction\n".to_vec();
         for record in self.records() {
             let ts = Timestamp::from_microsecond(record.ts).unwrap_or(Timestamp::MAX);
             let id = text_cell(&record.id);
@@ -100,7 +100,8 @@ impl TradeRange {
             let side = record.side.map_or("", |side| side.as_str());
             let effect = record.effect.as_str();
             let action = record.action.as_str();
-            writeln!(out, "{ts:.6},{id},{},{size},{side},{effect},{action}", record.price)
+            let auction = record.auction.map_or("", |auction| auction.as_str());
+            writeln!(out, "{ts:.6},{id},{},{size},{side},{effect},{action},{auction}", record.price)
                 .expect("a text can be written to memory");
         }
         out

@@ -2,10 +2,13 @@
 
 use smol_str::SmolStr;
 use tickwire_pubsub::{Epoch, Stamp};
-use tickwire_quotes::internal::write_integer;
+use tickwire_quotes::{Auction, internal::write_integer};
 
 use super::Horizon;
-use crate::{Decimal, TapTrade, TradeAction, TradeEffect, TradeSide, clock::event_us};
+use crate::{Decimal, TapTrade, TradeAction, TradeEffect, TradeSide, bars::Interval, clock::event_us};
+
+/// Many venues begin their ids again with each trading day. Trades that are this far apart are different, whatever their ids are.
+pub(super) const ID_REUSE_US: i64 = 4 * Interval::Hour.micros();
 
 /// A trade, or the whole trade again after its correction or cancellation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,12 +28,25 @@ pub(crate) struct TradeRecord {
     pub(super) action: TradeAction,
     pub(super) side: Option<TradeSide>,
     pub(super) effect: TradeEffect,
+    pub(super) auction: Option<Auction>,
 }
 
 impl TradeRecord {
     /// Its place among the trades of the symbol by time.
     pub(super) fn order(&self) -> (i64, u64) {
         (event_us(self.ts, self.accepted_us), self.original)
+    }
+
+    /// Whether a trade with the same id is this one. Without the times of both, only the id counts.
+    pub(super) fn is_repeated_by(&self, ts: Option<i64>, price: Decimal) -> bool {
+        let Some(ts) = ts.filter(|_| self.sent_ts().is_some()) else { return true };
+        let day = |ts: i64| ts.div_euclid(Interval::Day.micros());
+        ts.abs_diff(self.ts) < ID_REUSE_US.unsigned_abs() && (day(ts) == day(self.ts) || price == self.price)
+    }
+
+    /// The publisher's time, if the trade had one.
+    pub(super) fn sent_ts(&self) -> Option<i64> {
+        (self.ts != self.accepted_us).then_some(self.ts)
     }
 
     pub(super) fn sets_last(&self) -> bool {
@@ -71,6 +87,9 @@ impl TradeRecord {
         if self.effect != TradeEffect::All {
             write_name(out, b"\",\"effect\":\"", self.effect.as_str());
         }
+        if let Some(auction) = self.auction {
+            write_name(out, b"\",\"auction\":\"", auction.as_str());
+        }
         write_name(out, b"\",\"action\":\"", self.action.as_str());
         out.extend_from_slice(b"\",\"ts\":");
         write_integer(out, self.ts.unsigned_abs());
@@ -88,6 +107,8 @@ pub(crate) struct TradeRun {
     pub(crate) records: Vec<TradeRecord>,
     /// Covers all earlier trades. Readers do not get it.
     pub(super) horizon: Horizon,
+    /// Whether the owner has saved the run when it stopped.
+    pub(super) is_final: bool,
 }
 
 impl TradeRun {
@@ -105,6 +126,11 @@ impl TradeRun {
         earlier.records.append(&mut self.records);
         self.records = earlier.records;
         self.horizon = earlier.horizon;
+    }
+
+    /// The record with a number.
+    pub(super) fn get(&self, seq: u64) -> Option<&TradeRecord> {
+        self.records.get(usize::try_from(seq.checked_sub(self.before() + 1)?).ok()?)
     }
 
     /// The number before the first record.

@@ -2,6 +2,8 @@
 
 use std::{borrow::Cow, collections::VecDeque, ops::Range};
 
+use tickwire_quotes::Auction;
+
 use super::TradeRecord;
 use crate::{
     Decimal, TradeAction, TradeEffect, TradeSide,
@@ -14,6 +16,7 @@ const COLUMNS: usize = 9 + ID_WORDS;
 const ACTIONS: [TradeAction; 3] = [TradeAction::New, TradeAction::Correct, TradeAction::Cancel];
 const SIDES: [Option<TradeSide>; 3] = [None, Some(TradeSide::Buy), Some(TradeSide::Sell)];
 const EFFECTS: [TradeEffect; 3] = [TradeEffect::All, TradeEffect::Volume, TradeEffect::None];
+const AUCTIONS: [Option<Auction>; 3] = [None, Some(Auction::Open), Some(Auction::Close)];
 
 /// Oldest first.
 #[derive(Debug, Default)]
@@ -113,7 +116,7 @@ impl Records {
     fn unpack(&self, position: usize) -> Option<TradeRecord> {
         let row: [i64; COLUMNS] = self.packed.get(position)?;
         let [ts, delay, price, size, original, flags, id @ .., changed_ts, price_upper, size_upper] = row;
-        let [side, price_scale, size_scale, id_length, effect, action, has_size, _] = flags.to_le_bytes();
+        let [side, price_scale, size_scale, id_length, effect, action, has_size, auction] = flags.to_le_bytes();
         let mut id = id.map(i64::to_le_bytes);
         let id = &mut id.as_flattened_mut()[..id_length.into()];
         id.reverse();
@@ -128,6 +131,7 @@ impl Records {
             action: ACTIONS[usize::from(action)],
             side: SIDES[usize::from(side)],
             effect: EFFECTS[usize::from(effect)],
+            auction: AUCTIONS[usize::from(auction)],
         })
     }
 }
@@ -149,7 +153,7 @@ fn pack(record: &TradeRecord) -> Option<[i64; COLUMNS]> {
         place_in(&EFFECTS, &record.effect)?,
         place_in(&ACTIONS, &record.action)?,
         record.size.is_some().into(),
-        0,
+        place_in(&AUCTIONS, &record.auction)?,
     ]);
     let usual =
         [record.ts, record.accepted_us.wrapping_sub(record.ts), price, size, record.original.cast_signed(), flags];
@@ -179,6 +183,7 @@ fn packed_records_are_equal_and_small() {
         action: TradeAction::New,
         side: SIDES[usize::from(number % 3)],
         effect: TradeEffect::All,
+        auction: (number == 5).then_some(Auction::Close),
     };
     let mut all: Vec<_> = (0..1_000).map(record).collect();
     all[1] = TradeRecord { id: "".into(), size: None, action: ACTIONS[2], effect: EFFECTS[1], ..record(1) };

@@ -230,6 +230,21 @@ async fn repeated_trades_do_not_count_after_a_restart() {
 }
 
 #[tokio::test]
+async fn trades_of_a_stopped_node_complete_those_of_an_older_value() {
+    for known in [3, 9] {
+        let before = Bench::new(100, 100);
+        before.send((1..=known).map(trade)).await;
+        let after = Bench::new(100, 100);
+        after.market.restore(before.saved(), false);
+        before.send((1..=9).map(trade)).await;
+        assert_eq!(after.send([cancel(1)]).await.1, ["unknown_trade"]);
+        let last = crate::unstable::take_final(&before.market).encode().pop().unwrap();
+        after.market.restore(last.value, false);
+        assert_eq!(after.send((1..=9).map(trade).chain([cancel(1), cancel(9)])).await, (9, vec![]));
+    }
+}
+
+#[tokio::test]
 async fn saved_bars_guard_against_repetitions_if_the_value_has_lost_its_trades() {
     let older_version = Bench::new(100, 100);
     older_version.send([quote_with("A", 7, |_| {})]).await;
@@ -295,7 +310,7 @@ async fn last_price_goes_back_through_mass_cancellations() {
 
 #[tokio::test]
 async fn forgotten_trades_leave_the_prices() {
-    let bench = Bench::new(3, 3);
+    let bench = Bench::new(2, 2);
     for record in [trade(1), trade(2), correct(1, None, (7, 1)), trade(3), trade(4), cancel(4)] {
         bench.send([record]).await;
     }

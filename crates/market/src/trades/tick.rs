@@ -1,19 +1,21 @@
 //! An accepted trade as a tick.
 
+use tickwire_quotes::Auction;
+
 use super::Ledger;
 use crate::{Quote, Tick, TickKind, TradeTick};
 
 impl Ledger {
     /// The time of the trade that a record repeats or changes.
     pub(crate) fn time_of(&self, record: &Quote) -> Option<i64> {
-        Some(self.find(record.id()?)?.ts)
+        Some(self.get(self.seq_of(record.id()?, record, record.trade()?)?)?.ts)
     }
 
-    /// The newest record, which `cause` has added.
-    pub(crate) fn newest_tick(&self, cause: &Quote, accepted_us: i64) -> Option<Tick> {
+    /// The newest record, which `cause` has added, and its auction.
+    pub(crate) fn newest_tick(&self, cause: &Quote, accepted_us: i64) -> Option<(Tick, Option<Auction>)> {
         let mut run = self.run(self.seq().checked_sub(1)?, self.seq());
         let record = run.records.pop()?;
-        Some(Tick {
+        let tick = Tick {
             symbol: cause.symbol().clone(),
             stamp: run.last,
             accepted_us,
@@ -28,6 +30,7 @@ impl Ledger {
                 effect: record.effect,
                 action: record.action,
             }),
-        })
+        };
+        Some((tick, record.auction))
     }
 }

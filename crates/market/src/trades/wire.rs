@@ -5,6 +5,7 @@ use prost::Message as _;
 use smol_str::SmolStr;
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_pubsub::wire::{WireError, stamp_from_wire, stamp_to_wire};
+use tickwire_quotes::Auction;
 
 use super::{Horizon, ReadOrder, TradePage, TradeQuery, TradeRecord, TradeRun};
 use crate::{
@@ -26,22 +27,24 @@ pub(crate) fn add_terms(quote: &mut pb::Quote, terms: TradeTerms) {
     quote.has_pseq = false;
     quote.action = action_to_wire(terms.action);
     quote.side = side_to_wire(terms.side);
+    quote.auction = auction_to_wire(terms.auction);
     quote.follows_gap = terms.follows_gap;
     quote.effect = terms.effect.map_or(0, effect_to_wire);
 }
 
-/// Validates a forwarded trade. `names` are the fields `action`, `side` and `effect`.
+/// Validates a forwarded trade. `names` are the fields `action`, `side`, `effect` and `auction`.
 pub(crate) fn trade_from_wire(
     fields: QuoteFields,
     id: &str,
-    names: [i32; 3],
+    names: [i32; 4],
     follows_gap: bool,
 ) -> Result<Quote, Rejection> {
-    let [action, side, effect] = names;
+    let [action, side, effect, auction] = names;
     let unknown = || Rejection::invalid_trade("the owner does not know the action or the effect; upgrade all nodes");
     let mut terms = TradeTerms::default();
     terms.action = action_from_wire(action).ok_or_else(unknown)?;
     terms.follows_gap = follows_gap;
+    terms.auction = auction_from_wire(auction);
     terms.side = side_from_wire(side);
     terms.effect = (effect != 0).then(|| effect_from_wire(effect).ok_or_else(unknown)).transpose()?;
     Quote::new_trade(fields, id.strip_prefix(ID_PREFIX).map(SmolStr::new), terms)
@@ -83,6 +86,18 @@ fn effect_from_wire(effect: i32) -> Option<TradeEffect> {
     [TradeEffect::All, TradeEffect::Volume, TradeEffect::None].into_iter().find(|it| effect_to_wire(*it) == effect)
 }
 
+fn auction_to_wire(auction: Option<Auction>) -> i32 {
+    i32::from(match auction {
+        Some(Auction::Open) => pb::Auction::Open,
+        Some(Auction::Close) => pb::Auction::Close,
+        _ => pb::Auction::Unspecified,
+    })
+}
+
+fn auction_from_wire(auction: i32) -> Option<Auction> {
+    [Auction::Open, Auction::Close].into_iter().find(|it| auction_to_wire(Some(*it)) == auction)
+}
+
 fn record_to_wire(record: &TradeRecord) -> pb::Trade {
     pb::Trade {
         id: record.id.to_string(),
@@ -95,6 +110,7 @@ fn record_to_wire(record: &TradeRecord) -> pb::Trade {
         effect: effect_to_wire(record.effect),
         original: if record.action == TradeAction::New { 0 } else { record.original },
         changed_ts: record.changed_ts,
+        auction: auction_to_wire(record.auction),
     }
 }
 
@@ -114,6 +130,7 @@ fn record_from_wire(trade: pb::Trade, seq: u64) -> Option<TradeRecord> {
         action,
         side: side_from_wire(trade.side),
         effect: effect_from_wire(trade.effect)?,
+        auction: auction_from_wire(trade.auction),
     })
 }
 
@@ -122,6 +139,7 @@ pub(crate) fn run_to_wire(run: &TradeRun) -> pb::Trades {
     pb::Trades {
         last: Some(stamp_to_wire(run.last)),
         epoch_start: run.epoch_start,
+        is_final: run.is_final,
         trades: run.records.iter().map(record_to_wire).collect(),
         horizon: Some(pb::trades::Horizon { until: run.horizon.until, ahead_from, ahead_until }),
     }
@@ -136,6 +154,7 @@ pub(crate) fn run_from_wire(run: pb::Trades) -> Result<TradeRun, WireError> {
     Ok(TradeRun {
         last,
         epoch_start: run.epoch_start,
+        is_final: run.is_final,
         records: records.ok_or(WireError::Field("trades.trades"))?,
         horizon: Horizon { until, ahead: Some((ahead_from, ahead_until)).filter(|ahead| *ahead != (0, 0)) },
     })

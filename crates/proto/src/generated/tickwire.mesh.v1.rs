@@ -137,6 +137,8 @@ pub struct Quote {
     /// of a trade: its publisher may have missed earlier trades
     #[prost(bool, tag = "21")]
     pub follows_gap: bool,
+    #[prost(enumeration = "Auction", tag = "22")]
+    pub auction: i32,
 }
 /// A trade as its owner has accepted it, or as it is after a correction or cancellation. Times are microseconds since the Unix epoch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -164,6 +166,8 @@ pub struct Trade {
     /// of a correction: the time that the publisher has sent with it, or 0
     #[prost(sint64, tag = "10")]
     pub changed_ts: i64,
+    #[prost(enumeration = "Auction", tag = "11")]
+    pub auction: i32,
 }
 /// Trades of a symbol that follow each other without a gap.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -177,6 +181,9 @@ pub struct Trades {
     pub trades: ::prost::alloc::vec::Vec<Trade>,
     #[prost(message, optional, tag = "4")]
     pub horizon: ::core::option::Option<trades::Horizon>,
+    /// the owner has saved these trades when it stopped
+    #[prost(bool, tag = "5")]
+    pub is_final: bool,
 }
 /// Nested message and enum types in `Trades`.
 pub mod trades {
@@ -265,6 +272,9 @@ pub struct ForwardResponse {
     /// quotes that had been accepted before and changed nothing
     #[prost(uint64, tag = "3")]
     pub duplicates: u64,
+    /// accepted quotes that are in no bar
+    #[prost(uint64, tag = "4")]
+    pub without_bar: u64,
 }
 /// Nested message and enum types in `ForwardResponse`.
 pub mod forward_response {
@@ -531,6 +541,9 @@ pub struct SymbolBars {
     /// only in bars of trades
     #[prost(message, repeated, tag = "15")]
     pub waiting: ::prost::alloc::vec::Vec<WaitingTrade>,
+    /// the same
+    #[prost(message, repeated, tag = "20")]
+    pub closing: ::prost::alloc::vec::Vec<ClosingTrade>,
     /// The others are only in bars of the mid price.
     ///
     /// of the last minute, oldest first
@@ -621,6 +634,24 @@ pub struct WaitingTrade {
     #[prost(sint64, tag = "6")]
     pub accepted: i64,
 }
+/// Equal trades of a closing auction. The times are microseconds since the Unix epoch.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClosingTrade {
+    #[prost(sint64, tag = "1")]
+    pub day: i64,
+    #[prost(sint64, tag = "2")]
+    pub ts: i64,
+    #[prost(message, optional, tag = "3")]
+    pub price: ::core::option::Option<Decimal>,
+    #[prost(message, optional, tag = "4")]
+    pub size: ::core::option::Option<Decimal>,
+    /// 0 if all are cancelled
+    #[prost(uint32, tag = "5")]
+    pub count: u32,
+    /// of the last change
+    #[prost(sint64, tag = "6")]
+    pub accepted: i64,
+}
 /// What bars of trades have beside their prices. Each list has the values of all bars, one after the other.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Volumes {
@@ -663,6 +694,9 @@ pub struct StoredBars {
     /// bars of other lengths
     #[prost(message, repeated, tag = "4")]
     pub more: ::prost::alloc::vec::Vec<stored_bars::Interval>,
+    /// only in the row with the newest bars of trades
+    #[prost(message, repeated, tag = "20")]
+    pub closing: ::prost::alloc::vec::Vec<ClosingTrade>,
 }
 /// Nested message and enum types in `StoredBars`.
 pub mod stored_bars {
@@ -1014,6 +1048,35 @@ impl TradeEffect {
             "TRADE_EFFECT_ALL" => Some(Self::All),
             "TRADE_EFFECT_VOLUME" => Some(Self::Volume),
             "TRADE_EFFECT_NONE" => Some(Self::None),
+            _ => None,
+        }
+    }
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Auction {
+    Unspecified = 0,
+    Open = 1,
+    Close = 2,
+}
+impl Auction {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "AUCTION_UNSPECIFIED",
+            Self::Open => "AUCTION_OPEN",
+            Self::Close => "AUCTION_CLOSE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "AUCTION_UNSPECIFIED" => Some(Self::Unspecified),
+            "AUCTION_OPEN" => Some(Self::Open),
+            "AUCTION_CLOSE" => Some(Self::Close),
             _ => None,
         }
     }

@@ -55,6 +55,8 @@ struct Record<'a> {
     effect: Option<&'a str>,
     #[serde(borrow, deserialize_with = "raw")]
     action: Option<&'a str>,
+    #[serde(borrow, deserialize_with = "raw")]
+    auction: Option<&'a str>,
 }
 
 /// The original text of a value, `null` included.
@@ -260,6 +262,7 @@ fn trade(record: &Record<'_>, id: &str, fields: QuoteFields) -> Result<Quote, Re
         side: text_of(record.side),
         effect: text_of(record.effect),
         action: text_of(record.action),
+        auction: text_of(record.auction),
     };
     // Most ids are plain digits, which need none of the rules for other spellings.
     let digits = unquoted(id);
@@ -311,7 +314,7 @@ mod tests {
 
     /// Objects that are mostly plain.
     fn object() -> impl Strategy<Value = String> {
-        let key = prop_oneof![8 => "(symbol|bid|ask|bid_size|ask_size|last|last_size|ts|id|publisher|pseq|trade|side|effect|action)", 1 => "[a-z\u{e9}]{0,3}"];
+        let key = prop_oneof![8 => "(symbol|bid|ask|bid_size|ask_size|last|last_size|ts|id|publisher|pseq|trade|side|effect|action|auction)", 1 => "[a-z\u{e9}]{0,3}"];
         let value = prop_oneof![
             6 => "\"[A-C0-9.]{0,4}\"",
             6 => "(0|[1-9][0-9]{0,20})(\\.[0-9]{1,3})?",

@@ -79,7 +79,8 @@ impl<'a> Fields<'a> {
                 (13, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().side, text)?,
                 (14, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().effect, text)?,
                 (15, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().action, text)?,
-                (number @ 1..=15, _) => {
+                (16, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().auction, text)?,
+                (number @ 1..=16, _) => {
                     return Err(malformed(&format!("field {number} of a quote has the wrong type")));
                 }
                 _ => {}
@@ -115,7 +116,9 @@ impl<'a> Fields<'a> {
     fn check_texts(&self, batch: &Batch) -> Result<(), BodyError> {
         let from = if batch.ends_with_quote() { ID } else { 0 };
         if let Some(trade) = &self.trade {
-            [trade.trade, trade.side, trade.effect, trade.action].into_iter().try_for_each(check_text)?;
+            [trade.trade, trade.side, trade.effect, trade.action, trade.auction]
+                .into_iter()
+                .try_for_each(check_text)?;
         }
         self.texts[from..].iter().try_for_each(|text| check_text(text))
     }

@@ -2,15 +2,18 @@
 
 use smol_str::SmolStr;
 
-use crate::{Quote, QuoteFields, Rejection, TradeAction, TradeEffect, TradeSide, TradeTerms, rejection::excerpt};
+use crate::{
+    Auction, Quote, QuoteFields, Rejection, TradeAction, TradeEffect, TradeSide, TradeTerms, rejection::excerpt,
+};
 
-/// The texts of `trade`, `side`, `effect` and `action`. An absent field is empty.
+/// The texts of `trade`, `side`, `effect`, `action` and `auction`. An absent field is empty.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct TradeTexts<'a> {
     pub(crate) trade: &'a [u8],
     pub(crate) side: &'a [u8],
     pub(crate) effect: &'a [u8],
     pub(crate) action: &'a [u8],
+    pub(crate) auction: &'a [u8],
 }
 
 /// The fields of a trade other than price, size and time.
@@ -41,7 +44,7 @@ impl TradeTexts<'_> {
             effect: present(self.effect).map(TradeEffect::parse).transpose()?,
             action: present(self.action).map(TradeAction::parse).transpose()?.unwrap_or_default(),
             follows_gap: false,
-            auction: None,
+            auction: if self.auction.is_empty() { None } else { auction(self.auction)? },
         })
     }
 
@@ -85,6 +88,18 @@ pub(crate) fn side(text: &[u8]) -> Result<Option<TradeSide>, Rejection> {
         _ if is(&[b"sell", b"s", b"seller", b"sold"]) => Ok(Some(TradeSide::Sell)),
         _ if is_absent(text) || is(&[b"unknown", b"none", b"n"]) => Ok(None),
         _ => TradeSide::parse(text).map(Some),
+    }
+}
+
+/// Parses the mark of an auction.
+#[cold]
+fn auction(text: &[u8]) -> Result<Option<Auction>, Rejection> {
+    let is = |words: &[&[u8]]| words.iter().any(|word| text.eq_ignore_ascii_case(word));
+    match text {
+        _ if is(&[b"opening"]) => Ok(Some(Auction::Open)),
+        _ if is(&[b"closing"]) => Ok(Some(Auction::Close)),
+        _ if is_absent(text) || is(&[b"none", b"false", b"0"]) => Ok(None),
+        _ => Auction::parse(text).map(Some),
     }
 }
 

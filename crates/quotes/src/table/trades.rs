@@ -163,7 +163,7 @@ impl TradeRows {
         let [id, side, is_sale, effect, action] = *cells;
         let side = if side.is_empty() { side_of_flag(is_sale) } else { side };
         if self == Self::Marked {
-            return TradeTexts { trade: id, side, effect, action }.parse();
+            return TradeTexts { trade: id, side, effect, action, auction: &[] }.parse();
         }
         // These tables are written for other programs. An odd id or side must not cost the volume of the trade.
         let id = Some(id).filter(|id| !trade::is_absent(id) && *id != b"None").and_then(|id| trade::id(id).ok());

@@ -46,6 +46,11 @@ pub(crate) trait Family: fmt::Debug + Send + Sync {
     fn to_protobuf(&self, _name: &str, _event: Option<&str>, _json: &Bytes) -> Option<GrpcMessage> {
         None
     }
+
+    /// The same as an encoded response, for messages with fields that the released types lack.
+    fn to_grpc_response(&self, _name: &str, _json: &Bytes) -> Option<Bytes> {
+        None
+    }
 }
 
 /// The thing that a topic is about. It decides which right a reader needs.

@@ -26,7 +26,10 @@ use opentelemetry_sdk::{
     trace::{BatchConfigBuilder, BatchSpanProcessor, Sampler, SdkTracer, SdkTracerProvider, Span},
 };
 use parking_lot::Mutex;
-use tickwire_market::{Batch, IngestReport, Market};
+use tickwire_market::{
+    Batch, Market,
+    unstable::{FullReport, offer_counted},
+};
 use tickwire_pubsub::{NodeId, TraceContext, TracedDelivery, Tracer};
 use tickwire_timing::RateLimit;
 use tracing::Instrument as _;
@@ -193,11 +196,11 @@ pub(crate) fn ingest(
     market: &Market,
     batch: Batch,
     traced: Option<TracedRequest>,
-) -> impl Future<Output = IngestReport> + use<> {
+) -> impl Future<Output = FullReport> + use<> {
     let quotes = batch.len();
     let answer = match &traced {
-        Some(traced) => traced.log.in_scope(|| market.offer(batch.traced(traced.cause()))),
-        None => market.offer(batch),
+        Some(traced) => traced.log.in_scope(|| offer_counted(market, batch.traced(traced.cause()))),
+        None => offer_counted(market, batch),
     };
     async move {
         let Some(traced) = traced else { return answer.wait().await };

@@ -9,9 +9,7 @@ use tickwire_pubsub::Pattern;
 use super::ticker::{not_read, symbol_after};
 use crate::{
     access::live::Precedence,
-    reading::{
-        Family, GrpcMessage, OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, Updates, params::read_limit,
-    },
+    reading::{Family, OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, Updates, params::read_limit},
 };
 
 /// The number of trades in a snapshot, unless the client asks for another one.
@@ -59,7 +57,7 @@ impl Family for TradesFamily {
         true
     }
 
-    fn to_protobuf(&self, _: &str, _: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
-        protobuf::message(json)
+    fn to_grpc_response(&self, name: &str, json: &Bytes) -> Option<Bytes> {
+        protobuf::response(name, json)
     }
 }

@@ -8,7 +8,7 @@ use std::fmt;
 use hashbrown::HashMap;
 use tickwire_market::{
     Decimal, LastTrade, PublisherMark, Sides, Source, Symbol, Tick, TickKind, TradeAction, TradeEffect, TradeSide,
-    TradeTick,
+    TradeTick, unstable::Auction,
 };
 use tickwire_pubsub::{Epoch, Stamp};
 pub use tickwire_store::segments::Block;
@@ -37,6 +37,7 @@ const HAS_NEW_EPOCH: u8 = 1 << 7;
 const SIDES: [Option<TradeSide>; 3] = [None, Some(TradeSide::Buy), Some(TradeSide::Sell)];
 const EFFECTS: [TradeEffect; 3] = [TradeEffect::All, TradeEffect::Volume, TradeEffect::None];
 const ACTIONS: [TradeAction; 3] = [TradeAction::New, TradeAction::Correct, TradeAction::Cancel];
+const AUCTIONS: [Option<Auction>; 3] = [None, Some(Auction::Open), Some(Auction::Close)];
 
 /// The last values of a series.
 #[derive(Debug, Default)]
@@ -100,6 +101,15 @@ impl BlockEncoder {
     /// # Panics
     /// If there are more than [`TICKS_MAX`].
     pub fn encode(&mut self, ticks: &[Tick]) -> Block {
+        self.encode_with_auctions(ticks, std::iter::empty())
+    }
+
+    /// The same with the indexes of the ticks from auctions.
+    pub(super) fn encode_with_auctions(
+        &mut self,
+        ticks: &[Tick],
+        auctions: impl Iterator<Item = (usize, Auction)>,
+    ) -> Block {
         assert!(ticks.len() <= TICKS_MAX, "too many ticks for a block");
         let mut encoding = Encoding {
             columns: &mut self.columns,
@@ -108,6 +118,10 @@ impl BlockEncoder {
             publishers: HashMap::new(),
         };
         ticks.iter().for_each(|tick| encoding.tick(tick));
+        for (index, auction) in auctions {
+            encoding.columns.length(Column::Auctions, index);
+            encoding.columns.byte(Column::Auctions, code(AUCTIONS, Some(auction)));
+        }
         self.plain.clear();
         encoding.columns.finish(&mut self.plain);
         let payload = self.zstd.set_compression_level(ZSTD_LEVEL).and_then(|()| self.zstd.compress(&self.plain));
@@ -219,6 +233,11 @@ fn code<T: PartialEq>(values: [T; 3], value: T) -> u8 {
 /// The ticks of a block. `None` if its bytes are invalid.
 #[must_use]
 pub fn decode(block: &Block) -> Option<Vec<Tick>> {
+    decode_with_auctions(block, |_, _| {})
+}
+
+/// The same. `note` gets the index of each tick from an auction.
+pub(super) fn decode_with_auctions(block: &Block, mut note: impl FnMut(usize, Auction)) -> Option<Vec<Tick>> {
     let count = usize::try_from(block.records).ok().filter(|count| *count <= TICKS_MAX)?;
     let plain_bytes = zstd::zstd_safe::get_frame_content_size(&block.payload).ok()??;
     let plain_bytes = usize::try_from(plain_bytes).ok().filter(|bytes| *bytes <= PLAIN_BYTES_MAX)?;
@@ -232,6 +251,11 @@ pub fn decode(block: &Block) -> Option<Vec<Tick>> {
     let mut ticks = Vec::with_capacity(count);
     for _ in 0..count {
         ticks.push(decoding.tick()?);
+    }
+    while let Some(index) = decoding.columns.length(Column::Auctions) {
+        if let Some(&Some(auction)) = AUCTIONS.get(usize::from(decoding.columns.byte(Column::Auctions)?)) {
+            note(index, auction);
+        }
     }
     Some(ticks)
 }
@@ -389,7 +413,7 @@ mod tests {
     fn column_of_a_later_format_is_ignored() {
         let ticks = [quote_tick("A", 1), quote_tick("A", 2)];
         let mut encoder = BlockEncoder::default();
-        encoder.encode(&ticks);
+        encoder.encode_with_auctions(&ticks, [(1, Auction::Close)].into_iter());
         let mut plain = encoder.plain;
         plain[0] += 1;
         plain.insert(plain[0].into(), 3);

@@ -19,6 +19,8 @@ pub(super) enum Column {
     Scales,
     /// The first of two columns for each [`Number`]: its tags and its digits.
     Numbers,
+    /// The index and the kind of each tick from an auction. A block without any lacks this column.
+    Auctions = Self::Numbers as isize + 2 * NUMBERS.cast_signed(),
 }
 
 /// The prices and sizes of a tick. A trade has the last two.
@@ -33,7 +35,7 @@ pub(super) enum Number {
 }
 
 pub(super) const NUMBERS: usize = Number::LastSize as usize + 1;
-const COLUMNS: usize = Column::Numbers as usize + 2 * NUMBERS;
+const COLUMNS: usize = Column::Auctions as usize + 1;
 
 impl Number {
     fn tags(self) -> usize {
@@ -135,8 +137,9 @@ impl ColumnsWriter {
 
     /// Moves everything to `out`: the number of columns, their sizes, and their bytes.
     pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
-        write_varint(out, COLUMNS as u128);
-        self.0.iter().for_each(|column| write_varint(out, column.len() as u128));
+        let count = COLUMNS - usize::from(self.0[Column::Auctions as usize].is_empty());
+        write_varint(out, count as u128);
+        self.0[..count].iter().for_each(|column| write_varint(out, column.len() as u128));
         self.0.iter_mut().for_each(|column| out.append(column));
     }
 }

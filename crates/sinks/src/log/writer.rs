@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use tickwire_market::Tick;
+use tickwire_market::{Tick, unstable::Auction};
 use tickwire_store::segments::{Block, LogError, Repairs, SegmentWriter, unstable::Removal};
 use tickwire_timing::unstable::Throttle;
 use tokio::sync::watch;
@@ -87,10 +87,10 @@ impl Writer {
         let mut deadline = Instant::now() + TURN;
         loop {
             self.remove_old_if_due();
-            let Taken { overflow, is_closed } = self.queue.take(&mut ticks, deadline);
+            let Taken { auctions, overflow, is_closed } = self.queue.take(&mut ticks, deadline);
             deadline = Instant::now() + TURN;
             metrics::queued(ticks.len());
-            if !ticks.is_empty() && !self.write(&ticks) {
+            if !ticks.is_empty() && !self.write(&ticks, &auctions) {
                 let lost = self.queue.next_position() - self.segments.next_position();
                 return tracing::error!(
                     lost,
@@ -114,8 +114,12 @@ impl Writer {
     }
 
     /// Writes or drops ticks. Returns `false` if the log was closed while it waited for the disk.
-    fn write(&mut self, ticks: &[Tick]) -> bool {
-        let blocks: Vec<_> = ticks.chunks(TICKS_MAX).map(|ticks| self.encoder.encode(ticks)).collect();
+    fn write(&mut self, ticks: &[Tick], auctions: &[(usize, Auction)]) -> bool {
+        let encode = |(block, ticks)| {
+            let in_block = auctions.iter().filter(|(index, _)| index / TICKS_MAX == block);
+            self.encoder.encode_with_auctions(ticks, in_block.map(|&(index, auction)| (index % TICKS_MAX, auction)))
+        };
+        let blocks: Vec<_> = ticks.chunks(TICKS_MAX).enumerate().map(encode).collect();
         while !self.append(&blocks, ticks.len() as u64) {
             if self.when_full == WhenFull::Drop {
                 self.drop_ticks(Loss::Disk, ticks.len() as u64);

@@ -278,7 +278,7 @@ fn trade_resumes(shard: &mut Aggregator, id: u32) -> bool {
     act(shard, |shard, now, out| {
         shard.apply(&trade, now, out).unwrap();
         shard.stamp_traded(now, out, None);
-        shard.finish_traded(now, |_| false, |_, _| {}, |trades| resumes = Some(trades.resumes));
+        shard.finish_traded(now, |_| false, |_, _| {}, |trades, _| resumes = Some(trades.resumes));
     });
     resumes.unwrap()
 }

@@ -75,7 +75,7 @@ fn symbol_is_stale_while_its_trades_are_a_backlog() {
             bench.shard.apply(&trade, bench.now, out).unwrap();
             bench.shard.stamp_traded(bench.now, out, None);
         });
-        bench.shard.finish_traded(bench.now, |_| false, |_, _| {}, |_| {});
+        bench.shard.finish_traded(bench.now, |_| false, |_, _| {}, |_, _| {});
         assert_eq!(bench.shown().1, state);
     }
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::Series;
+use crate::Decimal;
 use crate::bars::{
     AcceptedPeriod, Bar, SeriesBar,
     timed::TimedBar,
@@ -28,6 +29,44 @@ impl<B: SeriesBar> Series<B> {
         self.timed_in(start..start.saturating_add(1)).next()
     }
 
+    /// The store may have rows before this time that were not loaded.
+    pub(in crate::bars) fn unloaded_before(&self) -> Option<i64> {
+        let loaded = self.length.saturating_mul(self.bars_max.try_into().unwrap_or(i64::MAX));
+        Some(self.restored.newest()?.saturating_sub(loaded).min(self.restored.oldest()?))
+    }
+
+    /// The prices of the bars that start in a range of time, with their restored parts.
+    pub(in crate::bars) fn prices_in(&self, time: Range<i64>) -> impl Iterator<Item = TimedBar> {
+        let end = self.restored.before(time.end.min(self.oldest_start().unwrap_or(i64::MAX)));
+        let restored = self.restored.range::<B>(self.restored.before(time.start).min(end)..end);
+        let complete = self.completion();
+        let own = self.timed_in(time).map(move |own| TimedBar { bar: *complete(own.whole()).bar(), ..own.prices() });
+        restored.map(|bar| TimedBar::untimed(*bar.bar())).chain(own)
+    }
+
+    pub(in crate::bars) fn prices_at(&self, start: i64) -> Option<TimedBar> {
+        self.prices_in(start..start.saturating_add(1)).next()
+    }
+
+    pub(in crate::bars) fn restored_at(&self, start: i64) -> Option<B> {
+        self.restored.get::<B>(self.restored.before(start)).filter(|bar| bar.start() == start)
+    }
+
+    /// Sets the close of all parts of a bar, if the bar can have a trade at this price.
+    pub(in crate::bars) fn set_close(&mut self, start: i64, close: Decimal) {
+        let is_due = |TimedBar { bar, .. }: TimedBar| bar.close != close && (bar.low..=bar.high).contains(&close);
+        if self.oldest() > Some(start) || !self.prices_at(start).is_some_and(is_due) {
+            return;
+        }
+        if let Some(part) = self.restored_at(start) {
+            self.restored.put(part.with_bar(Bar { close, ..*part.bar() }).any());
+        }
+        if let Some(part) = self.timed_at(start) {
+            // The trade that has changed the close has marked the row for the store.
+            self.put(TimedBar { bar: Bar { close, ..part.bar }, ..part }, i64::MAX);
+        }
+    }
+
     /// The bar at `start` with or without a trade. `None` if that needs the bars of the previous owner.
     pub(in crate::bars) fn changed(&self, start: i64, trade: &BarTrade) -> Option<TimedBar<B>> {
         // The bars of this node must begin after the restored ones.
@@ -46,13 +85,19 @@ impl<B: SeriesBar> Series<B> {
             TradeRole::Removed => true,
         };
         timed.bar.revision = timed.bar.revision.saturating_add(is_revised.into());
+        Some(self.flat_if_unpriced(timed))
+    }
+
+    /// A bar without prices has the close before.
+    fn flat_if_unpriced(&self, mut timed: TimedBar<B>) -> TimedBar<B> {
+        let start = timed.bar.start;
         if timed.bar.count == 0
             && let Some(before) = self.newest_first().find(|bar| bar.start() < start)
         {
             let close = before.bar().close;
             timed.bar = Bar { open: close, high: close, low: close, close, ..timed.bar };
         }
-        Some(timed)
+        timed
     }
 
     /// The restored bar at `start` with or without a trade. `None` if the restored bars do not reach that far, or cannot have the trade.
@@ -68,7 +113,7 @@ impl<B: SeriesBar> Series<B> {
         // The bar stays an earlier part than the bars of this node.
         let accepted = known.and_then(B::totals).map_or(AcceptedPeriod::UNKNOWN, |totals| totals.accepted);
         B::trade_totals(&mut timed.totals)?.accepted = accepted;
-        Some(timed.whole())
+        Some(self.flat_if_unpriced(timed).whole())
     }
 
     /// Like [`put`](Self::put), for a restored bar.

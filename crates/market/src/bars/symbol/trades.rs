@@ -24,6 +24,9 @@ const WAITING_US: i64 = 5 * Interval::Minute.micros();
 
 const DAY_US: i64 = Interval::Day.micros();
 
+/// A trading day can begin this long before its date: on the evening before a weekend and holidays.
+const EARLY_START_US: i64 = 14 * DAY_US;
+
 /// Changes that need the bars of the previous owner.
 #[derive(Debug, Default)]
 pub(in crate::bars) struct Waiting {
@@ -82,7 +85,9 @@ impl<B: SeriesBar> SymbolBars<B> {
             Some(open) => Some(open.bar.close),
             None => self.series[0].newest_first().next().map(|bar| bar.bar().close),
         };
-        self.apply_next(trade.ts, TimedBar::of_trade(trade.ts, trade, close))
+        let applied = self.apply_next(trade.ts, TimedBar::of_trade(trade.ts, trade, close));
+        self.closing.note_changed_bars();
+        applied
     }
 
     /// Adds a late trade, or removes a trade.
@@ -100,7 +105,7 @@ impl<B: SeriesBar> SymbolBars<B> {
                 .for_each(|(index, timed)| self.put(index, timed.filter(|_| changing[index])));
             return Applied::Added;
         }
-        if !is_complete && self.lacks_history() {
+        if changing[Interval::Minute.index()] && self.lacks_history() {
             let is_in_restored = trade.is_in_restored || self.change_restored(starts, changing, trade);
             let has_room = self.waiting.trades.len() < WAITING_TRADES_MAX;
             self.waiting.trades.extend(has_room.then_some(BarTrade { is_in_restored, ..*trade }));
@@ -108,18 +113,30 @@ impl<B: SeriesBar> SymbolBars<B> {
                 return Applied::Added;
             }
         }
-        for index in (0..starts.len()).filter(|index| changing[*index]) {
-            let known = self.series[index].timed_at(starts[index]);
-            self.put(index, known.map(TimedBar::with_lost_change));
-        }
         Applied::Late
+    }
+
+    /// Gives a gap to the bars that lack a price of this time. Where such a bar is missing, or a day cannot change, the next one gets it.
+    #[cold]
+    pub(in crate::bars) fn mark_missed(&mut self, ts: i64) {
+        let Some(starts) = self.starts_at(ts) else { return };
+        self.series();
+        for (index, start) in starts.into_iter().enumerate() {
+            if index != Interval::Day.index() && !self.can_change(index, start) {
+                continue;
+            }
+            let next = self.series[index].prices_in(start..i64::MAX).find(|it| self.can_change(index, it.bar.start));
+            if let Some(next) = next {
+                self.change_parts(index, next.bar.start, TimedBar::with_lost_change);
+            }
+        }
     }
 
     /// Changes a trade from before a restart or a crash, whose bars are from a store. Returns whether they could take the change.
     fn change_restored(&mut self, starts: PerInterval<i64>, changing: PerInterval<bool>, trade: &BarTrade) -> bool {
         let indexes = (0..starts.len()).filter(|index| changing[*index]);
         let changed = indexes.map(|index| Some((index, self.series[index].changed_restored(starts[index], trade)?)));
-        let Some(changed) = changed.collect::<Option<Vec<_>>>().filter(|_| changing[Interval::Minute.index()]) else {
+        let Some(changed) = changed.collect::<Option<Vec<_>>>() else {
             return false;
         };
         for (index, bar) in changed {
@@ -137,8 +154,9 @@ impl<B: SeriesBar> SymbolBars<B> {
             let mut starts: Vec<_> = changed.iter().map(|starts| starts[index]).collect();
             starts.dedup();
             for start in starts {
-                let rebuilt = self.rebuilt(interval, start, &remembered);
-                self.put(index, rebuilt);
+                if let Some(prices) = self.rebuilt(interval, start, &remembered) {
+                    self.change_parts(index, start, |part| part.with_prices(&prices));
+                }
                 self.pass_close_on(index, start);
             }
         }
@@ -151,39 +169,49 @@ impl<B: SeriesBar> SymbolBars<B> {
 
     /// Gives the close of a bar to the following bars in which no trade has set prices.
     fn pass_close_on(&mut self, index: usize, start: i64) {
-        let Some(close) = self.series[index].timed_at(start).map(|timed| timed.bar.close) else { return };
+        let Some(close) = self.series[index].prices_at(start).map(|timed| timed.bar.close) else { return };
         let unpriced =
-            self.series[index].timed_in(start.saturating_add(1)..i64::MAX).take_while(|timed| timed.bar.count == 0);
+            self.series[index].prices_in(start.saturating_add(1)..i64::MAX).take_while(|timed| timed.bar.count == 0);
         let outdated: Vec<_> =
             unpriced.filter(|timed| timed.bar.close != close && self.can_change(index, timed.bar.start)).collect();
-        for mut timed in outdated {
-            let revision = timed.bar.revision.saturating_add(1);
-            timed.bar = Bar { open: close, high: close, low: close, close, revision, ..timed.bar };
-            if let Some(totals) = B::trade_totals(&mut timed.totals) {
+        for start in outdated.into_iter().map(|timed| timed.bar.start) {
+            self.change_parts(index, start, |part| {
+                let revision = part.bar.revision.saturating_add(1);
+                TimedBar { bar: Bar { open: close, high: close, low: close, close, revision, ..part.bar }, ..part }
+            });
+            let mut own = self.series[index].timed_at(start);
+            if let Some(totals) = own.as_mut().and_then(|own| B::trade_totals(&mut own.totals)) {
                 totals.accepted.last = totals.accepted.last.max(self.revised.accepted_us);
             }
-            self.put(index, Some(timed));
+            self.put(index, own);
         }
     }
 
-    fn rebuilt(&mut self, interval: Interval, start: i64, remembered: &RememberedPrices) -> Option<TimedBar<B>> {
+    /// Changes the restored part of a bar, and the part of this node.
+    fn change_parts(&mut self, index: usize, start: i64, change: impl Fn(TimedBar<B>) -> TimedBar<B>) {
+        if let Some(restored) = self.series[index].restored_at(start) {
+            let changed = change(TimedBar::untimed(restored)).whole();
+            self.series[index].put_restored(changed, row_start(Interval::ALL[index], start));
+            self.saving.revised(index, start);
+        }
+        self.put(index, self.series[index].timed_at(start).map(change));
+    }
+
+    fn rebuilt(&mut self, interval: Interval, start: i64, remembered: &RememberedPrices) -> Option<TimedBar> {
         let index = interval.index();
-        let known = self.series[index].timed_at(start).filter(|_| self.can_change(index, start))?;
+        let known = self.series[index].prices_at(start).filter(|_| self.can_change(index, start))?;
         let has_all = |prices: &TimedBar| prices.bar.count == known.bar.count;
         let seconds = remembered.seconds.range(start..start.saturating_add(interval.micros()));
         let of_trades = merged(seconds.map(|(_, second)| *second)).filter(|_| interval <= Interval::Minute);
-        let prices = of_trades.filter(has_all).or_else(|| self.merge_shorter(interval, start).filter(has_all))?;
-        let Bar { open, high, low, close, .. } = prices.bar;
-        Some(TimedBar { bar: Bar { open, high, low, close, ..known.bar }, edges: prices.edges, ..known })
+        of_trades.filter(has_all).or_else(|| self.merge_shorter(interval, start).filter(has_all))
     }
 
     /// The prices of the seconds or minutes in a bar.
     fn merge_shorter(&mut self, interval: Interval, start: i64) -> Option<TimedBar> {
         let shorter = if interval <= Interval::Minute { Interval::Second } else { Interval::Minute };
-        // A trading day can begin on the evening before its date.
-        let margin = if interval == Interval::Day && self.hours.is_some() { DAY_US } else { 0 };
-        let time = start.saturating_sub(margin)..start.saturating_add(interval.micros() + margin);
-        let mut bars: Vec<_> = self.series[shorter.index()].timed_in(time).map(TimedBar::prices).collect();
+        let margin = if interval == Interval::Day && self.hours.is_some() { EARLY_START_US } else { 0 };
+        let time = start.saturating_sub(margin)..start.saturating_add(interval.micros() + margin.min(DAY_US));
+        let mut bars: Vec<_> = self.series[shorter.index()].prices_in(time).collect();
         bars.retain(|timed| margin == 0 || self.trading_day_at(timed.bar.start) == Some(start));
         merged(bars)
     }
@@ -205,6 +233,7 @@ impl<B: SeriesBar> SymbolBars<B> {
     }
 
     pub(in crate::bars) fn note_revision(&mut self, accepted_us: i64) {
+        self.closing.note_changed_bars();
         self.revised.times += 1;
         self.revised.accepted_us = self.revised.accepted_us.max(accepted_us);
     }
@@ -220,8 +249,10 @@ impl<B: SeriesBar> SymbolBars<B> {
         Some(starts)
     }
 
-    fn can_change(&self, index: usize, start: i64) -> bool {
-        self.series[index].can_change(start, row_start(Interval::ALL[index], start))
+    pub(super) fn can_change(&self, index: usize, start: i64) -> bool {
+        let row = |time| row_start(Interval::ALL[index], time);
+        let series = &self.series[index];
+        series.can_change(start, row(start)) && series.unloaded_before().is_none_or(|time| row(time) <= start)
     }
 
     fn put(&mut self, index: usize, timed: Option<TimedBar<B>>) {

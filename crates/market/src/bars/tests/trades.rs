@@ -325,6 +325,27 @@ fn change_of_a_trade_from_before_a_restart_counts_once() {
 }
 
 #[test]
+fn changes_after_a_restart_give_exact_prices() {
+    for seed in 0..30 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut owner = Owner::new(BOUNDS);
+        for step in 0..60 {
+            if step == 40 {
+                owner.restart();
+            }
+            owner.add(random_trade(&mut random, BEGIN + step * 7 * SECOND));
+            let position = random.usize(..owner.trades.len());
+            if let Some(known) = owner.trades[position] {
+                owner.replace(position, random.bool().then(|| random_trade(&mut random, known.ts)));
+            }
+        }
+        owner.assert_exact(seed);
+        owner.restart();
+        owner.assert_exact(seed);
+    }
+}
+
+#[test]
 fn lost_bars_of_the_last_owner_show_as_a_gap() {
     let mut owner = Owner::new(BOUNDS);
     owner.add(trade(0, "2", "5"));

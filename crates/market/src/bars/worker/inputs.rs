@@ -1,19 +1,26 @@
 //! Puts quotes and trades into the queues of the workers, and adds them to the bars from there.
 
+use std::sync::Arc;
+
 use tickwire_faults::{Unit, point};
 
 use super::Bars;
 use crate::{
-    Moment, Symbol, TapTrades, TapUpdate, TradeChange,
+    Moment, OutOfOrder, Symbol, TapTrades, TapUpdate, TradeChange,
     bars::{
-        BarPrice, SeriesBar, TradeBar,
+        BarPrice, Interval, SeriesBar, TradeBar,
         activity::QuotePrices,
         builder::{Applied, BarBuilder},
         metrics as names,
         queue::BarInput,
-        trade_input::{TradeInput, TradeWork},
+        receipt::{MissedTrades, Receipt},
+        trade_input::{BarTrade, TradeInput, TradeRole, TradeWork},
     },
+    tap::{ChangedAuction, TapAuctions},
 };
+
+/// Even with little memory, the minutes of this time before the newest trade can still change.
+const CHANGING_US: i64 = Interval::Hour.micros();
 
 /// The results for some quotes or trades.
 #[derive(Debug, Default)]
@@ -25,24 +32,85 @@ pub(in crate::bars) struct Counts {
 }
 
 impl Bars {
-    pub(in crate::bars) fn queue_updates(&self, updates: &[TapUpdate]) {
+    /// Returns how many updates reach no bar. `of_trades` has the indexes of those that are counted with their trades.
+    #[inline]
+    pub(crate) fn queue_counted(&self, updates: &[TapUpdate], of_trades: &[usize], out_of_order: OutOfOrder) -> u64 {
+        let refused = self.queue_updates(updates);
+        if self.lanes[0].calendar.is_none() && out_of_order == OutOfOrder::Reject {
+            return refused;
+        }
+        (refused + self.count_closed_or_late(updates, of_trades)).min(updates.len() as u64)
+    }
+
+    fn count_closed_or_late(&self, updates: &[TapUpdate], of_trades: &[usize]) -> u64 {
+        let mut missed = 0;
+        for (index, lane) in self.lanes.iter().enumerate() {
+            let mut sessions = lane.sessions.lock();
+            for (place, update) in updates.iter().enumerate().filter(|(_, it)| self.lane_of(&it.symbol) == index) {
+                let BarInput { symbol, bid: Some(_), ask: Some(_), event_us, .. } = update.into() else { continue };
+                let is_taken = sessions.of(&symbol, lane.calendar.as_deref()).takes_quote(event_us);
+                missed +=
+                    u64::from(!is_taken && self.is_built_for(&symbol) && of_trades.binary_search(&place).is_err());
+            }
+        }
+        missed
+    }
+
+    /// Returns how many updates have found the queue full.
+    pub(in crate::bars) fn queue_updates(&self, updates: &[TapUpdate]) -> u64 {
         let mut refused = 0;
         for (index, lane) in self.lanes.iter().enumerate() {
             refused += lane.queue.offer(updates.iter().filter(|update| self.lane_of(&update.symbol) == index));
         }
         count_refused(refused);
+        refused
     }
 }
 
 impl Bars<TradeBar> {
-    pub(in crate::bars) fn queue_trades(&self, trades: &TapTrades<'_>) {
+    /// Returns how many trades reach no bar. For very late ones, it adds a receipt.
+    pub(crate) fn queue_trades(
+        &self,
+        trades: &TapTrades<'_>,
+        auctions: &TapAuctions<'_>,
+        receipts: &mut Vec<Receipt>,
+    ) -> u64 {
         let symbol = trades.symbol;
-        self.queue_work(symbol, |queue| {
-            TradeWork::for_each(trades, |work| queue.push(TradeInput { symbol: symbol.clone(), work }));
+        let lane = &self.lanes[self.lane_of(symbol)];
+        let mut newest = trades.newest_ts.unwrap_or(i64::MIN);
+        let mut missed = None;
+        let mut closed = 0;
+        let is_refused = self.queue_work(symbol, |queue| {
+            let take = |mut work| {
+                if let TradeWork::Trade(trade) = &work {
+                    newest = newest.max(trade.ts);
+                    if newest.abs_diff(trade.ts) > CHANGING_US.unsigned_abs() && trade.role != TradeRole::Replacement {
+                        let missed = missed.get_or_insert_with(|| MissedTrades::new(receipts));
+                        work = TradeWork::Old(Box::new(*trade), Arc::clone(missed));
+                    }
+                }
+                queue.push(TradeInput { symbol: symbol.clone(), work });
+            };
+            if lane.calendar.is_none() && auctions.changes.is_empty() {
+                return TradeWork::for_each(trades, take);
+            }
+            closed = lane.sessions.lock().of(symbol, lane.calendar.as_deref()).for_each_work(trades, auctions, take);
         });
+        if missed.is_some() {
+            lane.queue.hurry();
+        }
+        if is_refused { trades.changes.len() as u64 } else { closed }
     }
 
-    pub(in crate::bars) fn queue_revision(&self, symbol: &Symbol, accepted_us: i64, changes: &[TradeChange]) {
+    pub(crate) fn queue_revision(
+        &self,
+        symbol: &Symbol,
+        accepted_us: i64,
+        changes: &[TradeChange],
+        auctions: &[(usize, ChangedAuction)],
+    ) {
+        let lane = &self.lanes[self.lane_of(symbol)];
+        let (changes, _) = lane.sessions.lock().of(symbol, lane.calendar.as_deref()).place(changes, auctions);
         self.queue_work(symbol, |queue| {
             let mut take = |work| queue.push(TradeInput { symbol: symbol.clone(), work });
             changes.iter().for_each(|change| TradeWork::for_each_of_change(change, accepted_us, &mut take));
@@ -50,13 +118,14 @@ impl Bars<TradeBar> {
         });
     }
 
+    /// Returns whether the queue was full.
     #[inline]
-    fn queue_work(&self, symbol: &Symbol, add: impl FnOnce(&mut Vec<TradeInput>)) {
+    fn queue_work(&self, symbol: &Symbol, add: impl FnOnce(&mut Vec<TradeInput>)) -> bool {
         let lane = &self.lanes[self.lane_of(symbol)];
-        if lane.prices.includes(symbol, BarPrice::Trade) {
-            // Half of a correction would count its trade twice.
-            count_refused(lane.queue.offer_whole(add));
-        }
+        // Half of a correction would count its trade twice.
+        let refused = if lane.prices.includes(symbol, BarPrice::Trade) { lane.queue.offer_whole(add) } else { 0 };
+        count_refused(refused);
+        refused > 0
     }
 }
 
@@ -76,8 +145,9 @@ pub(super) fn apply_updates(builder: &mut BarBuilder, updates: &[BarInput]) -> C
         }
         if let Some((bid, ask)) = update.bid.zip(update.ask) {
             let prices = QuotePrices::new(bid, ask);
-            counts
-                .apply(builder, &update.symbol, |builder| builder.apply_quote(&update.symbol, update.event_us, prices));
+            counts.apply(builder, &update.symbol, update.event_us, |builder| {
+                builder.apply_quote(&update.symbol, update.event_us, prices)
+            });
         }
     }
     counts
@@ -89,7 +159,13 @@ pub(in crate::bars) fn apply_trades(builder: &mut BarBuilder<TradeBar>, inputs: 
         point(Unit::Bars, || symbol);
         match work {
             TradeWork::Resume => builder.resume(symbol),
-            TradeWork::Trade(trade) => counts.apply(builder, symbol, |builder| builder.apply_trade(symbol, trade)),
+            TradeWork::Trade(trade) => {
+                counts.apply(builder, symbol, trade.ts, |builder| builder.apply_trade(symbol, trade))
+            }
+            TradeWork::Old(trade, missed) => counts.apply_old(builder, symbol, trade, missed),
+            TradeWork::Closing(trade) => {
+                builder.bars_of(symbol).into_iter().for_each(|bars| bars.change_closing(**trade))
+            }
             TradeWork::Prices(remembered) => builder.rebuild_prices(symbol, (**remembered).clone()),
             TradeWork::Gap => _ = builder.mark_gap_of(symbol),
         }
@@ -98,12 +174,28 @@ pub(in crate::bars) fn apply_trades(builder: &mut BarBuilder<TradeBar>, inputs: 
 }
 
 impl Counts {
+    #[cold]
+    fn apply_old(
+        &mut self,
+        builder: &mut BarBuilder<TradeBar>,
+        symbol: &Symbol,
+        trade: &BarTrade,
+        missed: &MissedTrades,
+    ) {
+        let late = self.late;
+        self.apply(builder, symbol, trade.ts, |builder| builder.apply_trade(symbol, trade));
+        if self.late > late {
+            missed.add();
+        }
+    }
+
     /// Applies a quote or a trade, and counts the result.
     #[inline]
     fn apply<B: SeriesBar>(
         &mut self,
         builder: &mut BarBuilder<B>,
         symbol: &Symbol,
+        ts: i64,
         apply: impl Fn(&mut BarBuilder<B>) -> Applied,
     ) {
         let mut applied = apply(builder);
@@ -116,7 +208,10 @@ impl Counts {
         }
         match applied {
             Applied::Added | Applied::ToLongBars => self.added += 1,
-            Applied::Late => self.late += 1,
+            Applied::Late => {
+                self.late += 1;
+                builder.bars_of(symbol).into_iter().for_each(|bars| bars.mark_missed(ts));
+            }
             Applied::OutsideSessions => self.outside += 1,
             Applied::TooManySymbols => self.refused += 1,
             Applied::NotBuilt => {}

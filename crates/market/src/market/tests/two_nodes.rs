@@ -316,7 +316,7 @@ async fn forwarded_quote_is_not_forwarded_again() {
     let order = ForwardOrder { number: 1, first_unanswered: 1 };
     let request = wire::EncodedForward::new(sent.iter(), crate::Moment::now()).finish(order, 0);
     let answer = a.market.handle_request(&NodeId::new("b", 1), request).await;
-    let report = wire::decode_report(answer, 1).unwrap();
+    let report: IngestReport = wire::decode_report(answer, 1).unwrap().into();
     assert_eq!((report.accepted, codes(&report)), (0, vec![(0, "not_owner")]));
     assert!(report.rejected[0].rejection.retryable());
 }

@@ -59,6 +59,7 @@ fn set_text<'a>(record: &mut Record<'a>, key: &str, value: &'a str) -> Option<()
         "side" => &mut record.side,
         "effect" => &mut record.effect,
         "action" => &mut record.action,
+        "auction" => &mut record.auction,
         _ => return Some(()),
     };
     set(place, value)

@@ -5,6 +5,7 @@ use prost::{
     Message as _,
     encoding::{encode_key, encode_varint},
 };
+use tickwire_proto::unstable::v1 as pb;
 
 use super::*;
 
@@ -23,7 +24,7 @@ fn quote_from_proto(quote: pb::Quote) -> Result<Quote, Rejection> {
         (publisher, pseq) => Some(PublisherMark { publisher: publisher.into(), pseq }),
     };
     let [trade, side, effect, action] = [&quote.trade, &quote.side, &quote.effect, &quote.action].map(String::as_bytes);
-    TradeTexts { trade, side, effect, action }.record(fields)
+    TradeTexts { trade, side, effect, action, auction: quote.auction.as_bytes() }.record(fields)
 }
 
 /// The content of a batch as text. `None` for a malformed message.
@@ -46,7 +47,7 @@ fn field() -> impl Strategy<Value = Vec<u8>> {
         6 => "[A-C]{1,3}",
         6 => "(0|[1-9][0-9]{0,3})(\\.[0-9]{1,3})?",
         2 => "",
-        2 => "(true|buy|volume|cancel)",
+        2 => "(true|buy|volume|cancel|close)",
         1 => "[a-zß ]{0,30}",
     ];
     let bytes = prop_oneof![9 => text.prop_map(String::into_bytes), 1 => proptest::collection::vec(any::<u8>(), 0..5)];

@@ -86,6 +86,9 @@ impl EncodedResponse {
             });
         }
         let build = |payload: &Payload| {
+            if let Some(response) = family().to_grpc_response(&message.topic, payload.bytes()) {
+                return response;
+            }
             let typed = status_in(message)
                 .or_else(|| family().to_protobuf(&message.topic, Some(&message.event), payload.bytes()));
             encode(&message.topic, typed.ok_or_else(|| event(&message.event, payload, *n)))
@@ -98,6 +101,9 @@ impl EncodedResponse {
 
     /// Encodes the first value of a topic.
     pub(super) fn first(permit: &ReadPermit, json: Bytes) -> Self {
+        if let Some(response) = permit.family().to_grpc_response(permit.name(), &json) {
+            return Self::Complete(response);
+        }
         let typed = permit.family().to_protobuf(permit.name(), None, &json);
         Self::Complete(encode(permit.name(), typed.ok_or_else(|| event("snapshot", &Payload::Json(json), 1))))
     }

@@ -14,8 +14,8 @@ use futures_util::{
     stream,
 };
 use http::HeaderMap;
-use tickwire_market::{Batch, IngestReport, Rejected};
-use tickwire_proto::v1 as pb;
+use tickwire_market::{Batch, Rejected, unstable::FullReport};
+use tickwire_proto::unstable::v1 as pb;
 use tickwire_sources::rename_reserved_publishers;
 use tickwire_timing::Backoff;
 use tokio_util::sync::CancellationToken;
@@ -90,7 +90,7 @@ struct Batches {
     ended: BoxFuture<'static, GrpcError>,
     call: Call,
     /// The next results of [`ingest_next`](Self::ingest_next).
-    done: VecDeque<Result<Option<(IngestReport, u64)>, GrpcError>>,
+    done: VecDeque<Result<Option<(FullReport, u64)>, GrpcError>>,
 }
 
 impl Batches {
@@ -122,7 +122,7 @@ impl Batches {
     }
 
     /// The report on the next batch, and its number of quotes. A batch is always ingested completely.
-    async fn ingest_next(&mut self) -> Result<Option<(IngestReport, u64)>, GrpcError> {
+    async fn ingest_next(&mut self) -> Result<Option<(FullReport, u64)>, GrpcError> {
         if let Some(done) = self.done.pop_front() {
             return done;
         }
@@ -162,7 +162,7 @@ impl Batches {
         self.done.extend(join_all(offered).await.into_iter().chain(end));
     }
 
-    fn offer(&mut self, batch: Batch) -> impl Future<Output = IngestReport> + use<> {
+    fn offer(&mut self, batch: Batch) -> impl Future<Output = FullReport> + use<> {
         // The header belongs to the call, which can have any number of batches.
         let headers = std::mem::take(&mut self.headers);
         let traced = self.state.traces.as_ref().and_then(|traces| traces.request("publish", &headers, &self.publisher));
@@ -236,8 +236,9 @@ struct Total {
 
 impl Total {
     /// Adds the report of a batch with this number of quotes.
-    fn add(&mut self, report: IngestReport, quotes: u64) {
+    fn add(&mut self, report: FullReport, quotes: u64) {
         self.answer.accepted += report.accepted;
+        self.answer.without_bar += report.without_bar;
         self.answer.rejected_total += report.rejected.len() as u64;
         let room = REJECTIONS_MAX.saturating_sub(self.answer.rejected.len());
         let before = self.quotes;

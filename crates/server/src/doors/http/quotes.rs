@@ -13,9 +13,9 @@ use futures_util::{FutureExt as _, StreamExt as _, future, stream};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tickwire_market::{
-    Batch, IngestReport, Latest, LatestError, Market, Rejected, Symbol,
+    Batch, Latest, LatestError, Market, Rejected, Symbol,
     decode::{BodyError, decode_csv, decode_json, decode_ndjson},
-    unstable::Instruments,
+    unstable::{FullReport, Instruments},
 };
 use tickwire_pubsub::{NodeId, json::append_members};
 use tickwire_sources::rename_reserved_publishers;
@@ -88,22 +88,28 @@ pub(super) async fn ingest(
         let detail =
             "The node is overloaded. Quotes that are not in `rejected` were accepted; send the others again later.";
         let (accepted, duplicates, rejected, total) = parts(&report);
-        return Err(HttpProblem::busy(detail)
+        let busy = HttpProblem::busy(detail)
             .with("accepted", accepted)
             .with("duplicates", duplicates)
             .with("rejected", rejected)
-            .with("rejected_total", total));
+            .with("rejected_total", total);
+        return Err(if report.without_bar > 0 { busy.with("without_bar", json!(report.without_bar)) } else { busy });
     }
     Ok(accepted_answer(&report))
 }
 
-fn accepted_answer(report: &IngestReport) -> String {
-    let IngestReport { accepted, duplicates, rejected } = report;
-    if rejected.is_empty() {
+fn accepted_answer(report: &FullReport) -> String {
+    let FullReport { accepted, duplicates, without_bar, rejected } = report;
+    if rejected.is_empty() && *without_bar == 0 {
         return format!(r#"{{"accepted":{accepted},"duplicates":{duplicates},"rejected":[],"rejected_total":0}}"#);
     }
     let (accepted, duplicates, rejected, total) = parts(report);
-    json!({"accepted": accepted, "duplicates": duplicates, "rejected": rejected, "rejected_total": total}).to_string()
+    let mut answer =
+        json!({"accepted": accepted, "duplicates": duplicates, "rejected": rejected, "rejected_total": total});
+    if *without_bar > 0 {
+        answer["without_bar"] = json!(without_bar);
+    }
+    answer.to_string()
 }
 
 fn refused_body(error: BodyError) -> HttpProblem {
@@ -115,7 +121,7 @@ fn refused_body(error: BodyError) -> HttpProblem {
     }
 }
 
-fn parts(report: &IngestReport) -> (Value, Value, Value, Value) {
+fn parts(report: &FullReport) -> (Value, Value, Value, Value) {
     let rejected: Vec<_> = report.rejected.iter().take(REJECTIONS_MAX).map(rejection).collect();
     (json!(report.accepted), json!(report.duplicates), json!(rejected), json!(report.rejected.len()))
 }

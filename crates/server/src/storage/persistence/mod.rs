@@ -399,7 +399,8 @@ impl Persistence {
         }
         let (Some(store), Some(background)) = (self.store.lock().clone(), &self.background) else { return Ok(()) };
         // This locks the shards for a moment, so it must not happen at a low priority.
-        let unsaved = self.market.take_unsaved();
+        let unsaved =
+            if is_last { tickwire_market::unstable::take_final(&self.market) } else { self.market.take_unsaved() };
         self.rows.iter().for_each(|rows| rows.collect_unsaved());
         let (this, values_store) = (Arc::clone(self), Arc::clone(&store));
         let save = async move { this.save_values(&*values_store, unsaved, is_last).await };

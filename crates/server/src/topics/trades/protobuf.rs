@@ -1,18 +1,24 @@
 //! Trades as messages of `Subscribe`.
 
+use bytes::Bytes;
+use prost::Message as _;
 use serde::Deserialize;
 use tickwire_market::TradeEffect;
-use tickwire_proto::v1::{self as pb, subscribe_response::Message};
+use tickwire_proto::unstable::v1::{self as pb, subscribe_response::Message};
 
-/// The message for a join reply or an event.
-pub(super) fn message(payload: &[u8]) -> Option<Message> {
+/// The response for a join reply or an event.
+pub(super) fn response(topic: &str, payload: &[u8]) -> Option<Bytes> {
     let Trades { trades, epoch, seq, n } = serde_json::from_slice(payload).ok()?;
-    let trade = |Trade { trade, price, size, side, effect, action, ts }| {
+    let trade = |Trade { trade, price, size, side, effect, action, ts, auction }| {
         let effect = effect.unwrap_or_else(|| TradeEffect::All.as_str().to_owned());
-        pb::Trade { trade, price, size, side, effect, action, ts }
+        pb::Trade { trade, price, size, side, effect, action, ts, auction }
     };
     let trades = pb::Trades { trades: trades.into_iter().map(trade).collect(), epoch, seq, n };
-    Some(Message::Trades(trades))
+    Some(
+        pb::SubscribeResponse { topic: topic.to_owned(), message: Some(Message::Trades(trades)) }
+            .encode_to_vec()
+            .into(),
+    )
 }
 
 #[derive(Deserialize)]
@@ -33,4 +39,5 @@ struct Trade {
     effect: Option<String>,
     action: String,
     ts: i64,
+    auction: String,
 }

@@ -1,0 +1,57 @@
+//! Keeps the remembered trades over a restart. A running node saves only the newest ones.
+
+use tickwire_pubsub::{Epoch, Stamp};
+
+use super::{Ledger, Tenure, TradeRun, position};
+
+impl Ledger {
+    /// At most this many of the newest records, for the store of a node that stops.
+    pub(crate) fn final_run(&self, records_max: usize) -> TradeRun {
+        let left_out = self.len().saturating_sub(records_max);
+        let mut horizon = self.forgotten;
+        self.records.iter().take(left_out).for_each(|record| horizon.add(&record));
+        TradeRun { horizon, is_final: true, ..self.run(self.before() + left_out as u64, self.last.seq) }
+    }
+
+    /// Adds the missing records of such a run, because the ledger may have begun with an older value from another folder. Returns `false` if
+    /// the ledger does not continue the run, and the run does not continue the ledger.
+    pub(super) fn complete_from(&mut self, saved: &TradeRun, tenure: Option<Tenure>) -> bool {
+        let is_behind = saved.last.seq > self.last.seq;
+        let may_advance = tenure.is_some() && self.last.seq == self.epoch_start;
+        let is_useful = if is_behind { may_advance } else { saved.before() < self.before() };
+        if !is_useful || !self.has_same_past(saved) {
+            return false;
+        }
+        let mut all = saved.clone();
+        // Otherwise the own horizon only stands for records that are remembered again.
+        if !saved.records.iter().any(|record| Some(record.ts) == self.forgotten.until) {
+            all.horizon.merge(self.forgotten);
+        }
+        if is_behind {
+            // Readers must not take the added records for new trades.
+            let epoch = Epoch { node: self.last.epoch.node.wrapping_add(1), ..self.last.epoch };
+            all.last = Stamp { epoch, ..saved.last };
+            all.epoch_start = saved.last.seq;
+        } else {
+            all.records.extend(self.records.to_vec(position(saved.last.seq - self.before())..self.len()));
+            all.last = self.last;
+            all.epoch_start = self.epoch_start;
+        }
+        let Self { tenure, replicated, .. } = std::mem::take(self);
+        self.replace(all);
+        self.tenure = tenure;
+        self.inherited = saved.last;
+        self.replicated = replicated;
+        true
+    }
+
+    /// Whether both have the same records under the same numbers, or all records of this ledger are older.
+    fn has_same_past(&self, saved: &TradeRun) -> bool {
+        if self.last.seq <= saved.before() {
+            let newest = saved.records.iter().map(|record| record.accepted_us).max();
+            return self.records.iter().all(|own| Some(own.accepted_us) <= newest);
+        }
+        let mut numbered = self.records.iter().zip(self.before() + 1..);
+        self.before() < saved.last.seq && numbered.all(|(own, seq)| saved.get(seq).is_none_or(|it| *it == *own))
+    }
+}
