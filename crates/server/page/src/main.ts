@@ -13,7 +13,7 @@ import { isShortcut } from "./keys";
 import { arrange, TABS, type Tab } from "./lists";
 import { RateMeter } from "./meter";
 import { parseRanking, parseStats, type Listing } from "./protocol";
-import { applySnapshot, applyState, applyUpdate, tickerFromListing, withListing, type TickerChange, type Ticker } from "./quotes";
+import { applySnapshot, applyState, applyUpdate, middle, tickerFromListing, withListing, type TickerChange, type Ticker } from "./quotes";
 import { RadioButtons } from "./radio";
 import { describe, EMPTY_SUMMARY, isRecovered, withReply } from "./resume";
 import { Session, type Connection, type Rate } from "./session";
@@ -248,7 +248,7 @@ function list(listing: Listing, nowMs: number): void {
   const { stats } = known !== undefined && joined.get(symbol)?.hasStats === true ? known : listing;
   const ticker = known === undefined ? tickerFromListing(listing, nowMs) : withListing(known, { ...listing, stats }, nowMs);
   const row = grid.row(symbol) ?? grid.add(symbol);
-  if (ticker.quote?.time !== known?.quote?.time) row.remember(ticker, nowMs);
+  if (middle(ticker.quote) !== middle(known?.quote ?? null)) row.remember(ticker, nowMs);
   store(ticker);
 }
 

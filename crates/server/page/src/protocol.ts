@@ -20,7 +20,7 @@ export interface Quote {
   readonly bid?: string;
   readonly ask?: string;
   readonly last?: string;
-  /** The publisher's time, in seconds since 1970. */
+  /** The publisher's time of the newest quote or trade, in seconds since 1970. */
   readonly time?: number;
 }
 
@@ -136,7 +136,8 @@ function parseQuote(from: Fields): Quote {
     const value = decimal(from[name]);
     return value === undefined ? {} : { [name]: value };
   };
-  return { ...price("bid"), ...price("ask"), ...price("last"), ...(typeof from.ts === "number" && { time: from.ts / 1e6 }) };
+  const times = [from.ts, from.last_ts].filter((time) => typeof time === "number");
+  return { ...price("bid"), ...price("ask"), ...price("last"), ...(times.length > 0 && { time: Math.max(...times) / 1e6 }) };
 }
 
 /** Parses a state, which is a string in a list, or part of `{state, since_us}` in an event. */

@@ -157,7 +157,7 @@ export class Row {
   paintAge(ticker: Ticker, nowMs: number): void {
     const { acceptedAtMs, quote, stats } = ticker;
     const zone = this.#zoneOf(stats);
-    const time = quote?.time;
+    const time = quote?.time ?? (acceptedAtMs === null ? undefined : (Date.now() - nowMs + acceptedAtMs) / 1000);
     const date = time === undefined ? "" : zone.date(time);
     const age = acceptedAtMs !== null && shownState(ticker) === "stale" ? `${formatAge(nowMs - acceptedAtMs)} ago` : "";
     write(this.#cells.time, time === undefined ? (stats.day?.date ?? UNKNOWN) : zone.clock(time));
