@@ -6,6 +6,7 @@ mod device;
 mod export;
 mod import;
 mod logic;
+mod notices;
 mod observe;
 mod publish;
 mod replay;
@@ -48,7 +49,7 @@ enum Command {
     Import(import::Args),
     Export(export::Args),
     Rewind(rewind::Args),
-    Publish(publish::Args),
+    Publish(Box<publish::Args>),
     Watch(watch::Args),
     Check(check::Args),
     Bench(bench::Args),
@@ -72,7 +73,7 @@ impl Command {
             Self::Import(args) => run_async(import::run(args)),
             Self::Export(args) => export::run(args),
             Self::Rewind(args) => run_async(rewind::run(args)),
-            Self::Publish(args) => run_async(publish::run(args)),
+            Self::Publish(args) => run_async(publish::run(*args)),
             Self::Watch(args) => run_async(watch::run(args)),
             Self::Check(args) => run_async(check::run(args)),
             Self::Bench(args) => run_async(bench::run(args)),

@@ -15,6 +15,7 @@ use tickwire_quotes::{Decimal, table::Columns};
 
 use crate::{
     failure::{Failure, Outcome},
+    notices::NoticeTally,
     output,
     remote::{self, CaArg, HttpPublisher, KeyArg, RejectedQuote, Url},
 };
@@ -40,7 +41,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
   tickwire publish --url https://quotes.example --key \"$KEY\" --file quotes.ndjson --json
 
 Fields of a quote: symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, publisher, pseq.
-A trade also has: trade, side, effect, action.
+A trade also has: trade, side, effect, action, auction.
 The exit code is 1 if a quote was rejected, or if there was none.")]
 pub(crate) struct Args {
     /// The symbol of a single quote, or of a file that names none
@@ -56,7 +57,7 @@ pub(crate) struct Args {
     #[arg(long, value_enum)]
     format: Option<Format>,
     /// The columns of a table that does not name them, such as time,bid,ask. - is a column to skip. Settings can follow: decimal=comma,
-    /// date=dmy, zone=+02:00, scale=10000, time=days
+    /// date=dmy, zone=America/New_York, zone=+02:00, scale=10000, time=days, volume=total
     #[arg(long, value_name = "COLUMNS", allow_hyphen_values = true)]
     columns: Option<Columns>,
     /// The URL of the server
@@ -111,6 +112,9 @@ struct QuoteArgs {
     /// The action for the trade: new, correct or cancel
     #[arg(long, requires = "trade")]
     action: Option<String>,
+    /// The auction of which the trade is the result: open or close
+    #[arg(long, requires = "trade")]
+    auction: Option<String>,
 }
 
 impl QuoteArgs {
@@ -138,6 +142,7 @@ impl QuoteArgs {
             ("side", &self.side),
             ("effect", &self.effect),
             ("action", &self.action),
+            ("auction", &self.auction),
         ];
         for (name, value) in fields {
             if let Some(value) = value {
@@ -190,6 +195,7 @@ async fn publish_all(publisher: &HttpPublisher, source: &mut input::Source, tall
         for (location, rejection) in batch.unreadable.drain(..) {
             tally.reject(location, rejection);
         }
+        tally.notices.warn(std::mem::take(&mut batch.warnings));
         tally.note_crossed(&batch);
         if !batch.items.is_empty() {
             publish(publisher, batch, tally).await?;
@@ -202,9 +208,14 @@ async fn publish_all(publisher: &HttpPublisher, source: &mut input::Source, tall
 async fn publish(publisher: &HttpPublisher, mut batch: Batch, tally: &mut Tally) -> Outcome {
     let began = Instant::now();
     loop {
-        let report = publisher.send(batch.content_type(), batch.body(), batch.items.len()).await?;
+        let mut report = publisher.send(batch.content_type(), batch.body(), batch.items.len()).await?;
         tally.accepted += report.accepted;
         tally.duplicates += report.duplicates;
+        if batch.has_rows() {
+            // The reader has given its warnings. Those of the server would be about the rewritten rows.
+            report.notices.warnings.clear();
+        }
+        tally.notices.add(report.notices);
         let again = |rejection: &RejectedQuote| rejection.retryable && began.elapsed() < RETRY_TIMEOUT;
         let (retry, rejected): (Vec<_>, Vec<_>) = report.rejected.into_iter().partition(again);
         for rejection in rejected {
@@ -236,6 +247,7 @@ struct Tally {
     /// Quotes whose bid is above the ask.
     crossed: u64,
     first_crossed: Option<String>,
+    notices: NoticeTally,
 }
 
 impl Tally {
@@ -263,7 +275,7 @@ impl Tally {
                 .map(|(location, rejection)| json!({"place": location, "error": rejection.error, "code": rejection.code, "retryable": rejection.retryable}))
                 .collect();
             output::print_json(
-                &json!({"accepted": self.accepted, "duplicates": self.duplicates, "rejected_total": self.rejected, "rejected": rejected}),
+                &self.notices.add_to(json!({"accepted": self.accepted, "duplicates": self.duplicates, "rejected_total": self.rejected, "rejected": rejected})),
             )?;
         } else {
             for (location, rejection) in &self.rejections {
@@ -285,6 +297,7 @@ impl Tally {
                 count => format!(" ({count} duplicates)"),
             };
             output::print(format_args!("accepted {}{duplicates}, rejected {}\n", self.accepted, self.rejected))?;
+            self.notices.print_without_bar()?;
         }
         if self.rejected == 0 { Ok(()) } else { Err(Failure::Reported) }
     }

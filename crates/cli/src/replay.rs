@@ -11,6 +11,7 @@ use serde_json::json;
 use tickwire_feeds::{
     Speed,
     replay::{MapOrigin, Observer, Problem, Progress, Replay, ReplayConfig, ReplayError, SymbolMap},
+    unstable::Warnings,
 };
 use tickwire_quotes::{Symbol, table::Columns};
 use tickwire_sinks::{log::LogFolder, playback::replay_logs};
@@ -86,7 +87,7 @@ pub(crate) struct Recordings {
     #[arg(long = "map", value_name = "SOURCE=SYMBOL", value_parser = parse_mapping)]
     mappings: Vec<(String, Symbol)>,
     /// The columns of a table that does not name them, such as time,bid,ask or time,price,size. - skips a column. Settings can follow:
-    /// decimal=comma, date=dmy, zone=+02:00, scale=10000, time=days
+    /// decimal=comma, date=dmy, zone=America/New_York, zone=+02:00, scale=10000, time=days, volume=total
     #[arg(long, value_name = "NAMES", allow_hyphen_values = true)]
     columns: Option<Columns>,
 }
@@ -123,7 +124,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
         }
     })?;
     let sink = ServerSink::connect(&args.to, args.key.find(&args.to)?, &args.ca).await?;
-    let view = ProgressView::new(replay.files(), args.repeat);
+    let view = ProgressView::new(&replay, &sink, args.repeat);
     let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
     let began = Instant::now();
     let play = replay.play("replay", &sink, &view, &tracker, &cancel);
@@ -215,26 +216,29 @@ fn report(args: &Args, progress: &Progress, problems: &[String], sink: &ServerSi
             .into_iter()
             .map(|(code, reason)| (code, json!({"count": reason.count, "example": reason.example})))
             .collect();
-        output::print_json(
-            &json!({"accepted": accepted, "rejected": rejected, "reasons": reasons, "bad_input": problem_count,
+        output::print_json(&sink.notices().add_to(
+            json!({"accepted": accepted, "rejected": rejected, "reasons": reasons, "bad_input": problem_count,
             "problems": problems, "seconds": seconds}),
-        )?;
+        ))?;
     } else {
         output::print(format_args!(
             "accepted {accepted}, rejected {rejected}, unreadable {problem_count}, in {seconds:.1} s\n"
         ))?;
+        sink.notices().print_without_bar()?;
     }
     if rejected == 0 && problem_count == 0 { Ok(()) } else { Err(Failure::Reported) }
 }
 
 /// Shows the progress: a bar on a terminal, and nothing elsewhere.
-struct ProgressView {
+struct ProgressView<'a> {
+    sink: &'a ServerSink,
+    warnings: Warnings,
     bar: ProgressBar,
     problems: Mutex<Vec<String>>,
 }
 
-impl ProgressView {
-    fn new(files: usize, repeat: bool) -> Self {
+impl<'a> ProgressView<'a> {
+    fn new(replay: &Replay, sink: &'a ServerSink, repeat: bool) -> Self {
         // A repeating replay has no length, so it gets a spinner instead of a bar.
         let bar = ProgressBar::with_draw_target((!repeat).then_some(0), ProgressDrawTarget::stderr_with_hz(8));
         let style = match repeat {
@@ -242,19 +246,24 @@ impl ProgressView {
             true => "{spinner} {msg}",
         };
         bar.set_style(ProgressStyle::with_template(style).expect("both templates are constants that every run uses"));
-        bar.set_message(format!("{files} files"));
-        Self { bar, problems: Mutex::default() }
+        bar.set_message(format!("{} files", replay.files()));
+        Self { sink, warnings: Warnings::collect(replay), bar, problems: Mutex::default() }
     }
 
     /// Removes the bar and returns the problems.
     fn finish(&self) -> Vec<String> {
         self.bar.finish_and_clear();
+        self.sink.warn(self.warnings.take());
         self.problems.lock().map(|mut problems| std::mem::take(&mut *problems)).unwrap_or_default()
     }
 }
 
-impl Observer for ProgressView {
+impl Observer for ProgressView<'_> {
     fn progress(&self, progress: &Progress) {
+        let warnings = self.warnings.take();
+        if !warnings.is_empty() {
+            self.bar.suspend(|| self.sink.warn(warnings));
+        }
         if self.bar.is_hidden() {
             return;
         }

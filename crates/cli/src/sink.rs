@@ -17,6 +17,7 @@ use tonic::{Code, Request, Streaming, metadata::MetadataValue, transport::Endpoi
 
 use crate::{
     failure::Failure,
+    notices::NoticeTally,
     remote::{CaArg, ContentType, HttpPublisher, Protocol, PublishResult, RejectedQuote, Url},
     wire,
 };
@@ -46,6 +47,7 @@ struct SinkState {
     failure: Option<Failure>,
     reasons: BTreeMap<String, Reason>,
     duplicates: u64,
+    notices: NoticeTally,
 }
 
 /// A rejection reason with an example.
@@ -92,6 +94,15 @@ impl ServerSink {
         self.state().duplicates
     }
 
+    /// Shows warnings about the recordings, and keeps them with those of the server.
+    pub(crate) fn warn(&self, warnings: Vec<String>) {
+        self.state().notices.warn(warnings);
+    }
+
+    pub(crate) fn notices(&self) -> NoticeTally {
+        self.state().notices.clone()
+    }
+
     fn state(&self) -> std::sync::MutexGuard<'_, SinkState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -122,6 +133,7 @@ impl QuoteSink for ServerSink {
             SinkError::from(Box::<dyn std::error::Error + Send + Sync>::from(ConnectionFailed))
         })?;
         self.state().duplicates += report.duplicates;
+        self.state().notices.add(report.notices.clone());
         for rejected_quote in report.rejected.iter().filter(|rejected_quote| !rejected_quote.retryable) {
             self.count_rejection(&quotes, rejected_quote);
         }

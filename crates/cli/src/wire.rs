@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use tickwire_proto::unstable::v1::{self, PublishRequest, PublishResponse};
 use tickwire_quotes::{Auction, Decimal, Quote, Sides, TradeEffect, TradeSide};
 
-use crate::remote::{PublishResult, RejectedQuote};
+use crate::remote::{Notices, PublishResult, RejectedQuote};
 
 /// A quote as a JSON object. Numbers are strings, so that every digit is kept.
 pub(crate) fn quote_json(quote: &Quote) -> Value {
@@ -88,7 +88,13 @@ pub(crate) fn publish_result(response: PublishResponse) -> PublishResult {
         code: rejection.code,
         retryable: rejection.retryable,
     });
-    PublishResult { accepted: response.accepted, duplicates: 0, rejected: refused.collect(), retry_after: None }
+    PublishResult {
+        accepted: response.accepted,
+        duplicates: 0,
+        rejected: refused.collect(),
+        notices: Notices { without_bar: response.without_bar, warnings: Vec::new() },
+        retry_after: None,
+    }
 }
 
 #[cfg(test)]

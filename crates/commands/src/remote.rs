@@ -211,8 +211,18 @@ pub struct PublishResult {
     /// Accepted quotes that had been accepted before. gRPC does not report this number.
     pub duplicates: u64,
     pub rejected: Vec<RejectedQuote>,
+    pub notices: Notices,
     /// When to send the retryable quotes again.
     pub retry_after: Option<Duration>,
+}
+
+/// What a server says about records that it has accepted.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct Notices {
+    /// The number of records that are in no bar.
+    pub without_bar: u64,
+    pub warnings: Vec<String>,
 }
 
 /// The body of a successful response to `POST /v1/quotes`.
@@ -223,6 +233,8 @@ struct AcceptedBody {
     duplicates: u64,
     #[serde(default)]
     rejected: Vec<RejectedQuote>,
+    #[serde(flatten)]
+    notices: Notices,
 }
 
 /// The body of any other response.
@@ -234,6 +246,8 @@ struct ResponseBody {
     duplicates: u64,
     #[serde(default)]
     rejected: Vec<RejectedQuote>,
+    #[serde(flatten)]
+    notices: Notices,
     /// Problem JSON (RFC 9457): a short description of the error.
     title: Option<String>,
     detail: Option<String>,
@@ -281,8 +295,9 @@ impl HttpPublisher {
         let (status, retry_after) = (response.status(), retry_after(response.headers()));
         let text = response.text().await.map_err(|error| self.request_error(&error))?;
         if status.is_success() {
-            let AcceptedBody { accepted, duplicates, rejected } = parse_accepted(&self.endpoint, status, &text)?;
-            return Ok(PublishResult { accepted, duplicates, rejected, retry_after });
+            let AcceptedBody { accepted, duplicates, rejected, notices } =
+                parse_accepted(&self.endpoint, status, &text)?;
+            return Ok(PublishResult { accepted, duplicates, rejected, notices, retry_after });
         }
         let body: ResponseBody = serde_json::from_str(&text).unwrap_or_default();
         if status == StatusCode::TOO_MANY_REQUESTS {
@@ -499,7 +514,13 @@ fn busy_result(body: ResponseBody, count: usize, wait: Duration) -> PublishResul
     } else {
         body.rejected
     };
-    PublishResult { accepted: body.accepted, duplicates: body.duplicates, rejected, retry_after: Some(wait) }
+    PublishResult {
+        accepted: body.accepted,
+        duplicates: body.duplicates,
+        rejected,
+        notices: body.notices,
+        retry_after: Some(wait),
+    }
 }
 
 /// Reads the header in seconds. Tickwire does not send the form with a date.

@@ -45,6 +45,8 @@ pub mod simulated;
 mod supervisor;
 #[cfg(feature = "testing")]
 pub mod testing;
+#[doc(hidden)]
+pub mod unstable;
 mod venue_message;
 mod venue_trade;
 

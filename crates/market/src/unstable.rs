@@ -1,6 +1,8 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
+pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::Auction;
+pub use tickwire_quotes::unstable::{BodyNotes, FileOptions, decode_body, decode_file};
 
 pub use crate::{
     bars::row_union::ArchivedRow,

@@ -3,7 +3,7 @@
 use smol_str::SmolStr;
 use tickwire_pubsub::TraceContext;
 
-use crate::{Quote, Rejection};
+use crate::{Quote, Rejection, decode::notes::UnreadKeys};
 
 /// A quote and its index in the publisher's batch.
 #[derive(Debug, Clone)]
@@ -39,6 +39,7 @@ pub struct Batch {
     pub(crate) quotes: Vec<Indexed>,
     pub(crate) rejected: Vec<Rejected>,
     len: u32,
+    pub(crate) unread: UnreadKeys,
     publisher: Option<SmolStr>,
 }
 

@@ -4,3 +4,13 @@ pub use crate::decimal::{join_decimal, split_decimal};
 pub use crate::table::bars::{
     BarColumns, BarFile, BarOptions, BarTable, BarTableError, BarTimes, TableBar, read_bar_body,
 };
+pub use crate::{
+    decode::{
+        csv::{decode_body, decode_file},
+        notes::BodyNotes,
+    },
+    table::{
+        reader::{FileFacts, FileOptions, TableReader},
+        records::Records,
+    },
+};

@@ -70,6 +70,8 @@ pub(super) enum Form {
     Row,
     /// A row that also has the cells of [`CSV_TRADE_COLUMNS`].
     TradeRow,
+    /// The row of a trade with a further cell for its auction.
+    AuctionRow,
 }
 
 /// What a reader finds.
@@ -84,6 +86,8 @@ pub(super) enum Found {
     },
     /// Something that the user should know.
     Note(String),
+    /// A reason why the input may be misread.
+    Warning(String),
     /// The rest cannot be read.
     End(Failure),
 }
@@ -97,10 +101,11 @@ pub(super) struct Batch {
     pub(super) items: Vec<InputQuote>,
     /// Rows before or between the quotes that cannot be sent.
     pub(super) unreadable: Vec<(String, RejectedQuote)>,
+    pub(super) warnings: Vec<String>,
 }
 
 impl Batch {
-    fn has_rows(&self) -> bool {
+    pub(super) fn has_rows(&self) -> bool {
         self.items.first().is_some_and(|item| item.form != Form::Json)
     }
 
@@ -109,8 +114,10 @@ impl Batch {
     }
 
     pub(super) fn body(&self) -> Bytes {
-        let has_trades = self.items.iter().any(|item| item.form == Form::TradeRow);
-        let header = self.has_rows().then(|| [CSV_HEADER, if has_trades { CSV_TRADE_COLUMNS } else { "" }].concat());
+        let has = |form| self.items.iter().any(|item| item.form == form);
+        let auction = if has(Form::AuctionRow) { ",auction" } else { "" };
+        let trade = if has(Form::TradeRow) || has(Form::AuctionRow) { CSV_TRADE_COLUMNS } else { "" };
+        let header = self.has_rows().then(|| [CSV_HEADER, trade, auction].concat());
         let lines: Vec<&str> =
             header.as_deref().into_iter().chain(self.items.iter().map(|item| item.text.as_str())).collect();
         Bytes::from(lines.join("\n"))
@@ -150,7 +157,7 @@ impl Source {
 
     fn read(mut text: Text, options: ReadOptions) -> Result<Self, Failure> {
         let head = text.fill_buf().map_err(|error| cannot_read(&options, &error.into()))?;
-        let is_json = is_json(head, &options, text_name(&options, None).as_deref())?;
+        let is_json = is_json(head, &options, file_name(&options).as_deref())?;
         Ok(Self::spawn(move |receiver| match is_json {
             true => json::read(text, &options, receiver),
             false => rows::read(text, &options, receiver),
@@ -184,6 +191,7 @@ impl Source {
                     let rejection = RejectedQuote { index: 0, error, code, retryable: false };
                     batch.unreadable.push((location, rejection));
                 }
+                Some(Found::Warning(warning)) => batch.warnings.push(warning),
                 Some(Found::Note(note)) => crate::output::print_info(note),
                 Some(Found::End(failure)) => {
                     // What was read before is sent first.
@@ -211,10 +219,8 @@ fn cannot_read(options: &ReadOptions, error: &ReadError) -> Failure {
     Failure::usage(format!("{flag}cannot read {}: {error}", shown(options)))
 }
 
-/// The name of the file, or of the file within an archive.
-pub(super) fn text_name(options: &ReadOptions, member: Option<&str>) -> Option<String> {
-    let outer = options.path.as_deref().and_then(Path::file_name).map(|name| name.to_string_lossy().into_owned());
-    member.map(str::to_owned).or(outer)
+fn file_name(options: &ReadOptions) -> Option<String> {
+    options.path.as_deref().and_then(Path::file_name).map(|name| name.to_string_lossy().into_owned())
 }
 
 /// Whether a text is JSON and not a table. The content decides, and the name of the file only if the content has another beginning.

@@ -1,15 +1,16 @@
 //! Reads the rows of a table in any known layout, and writes them in the form that every released server understands.
 
-use std::{path::Path, sync::mpsc, time::Duration};
+use std::{sync::mpsc, time::Duration};
 
-use tickwire_feeds::replay::{Replay, ReplayConfig, SymbolMap};
+use tickwire_feeds::unstable::describe_file;
 use tickwire_quotes::{
     Field, Rejection,
-    table::{FIRST_LINES, RowTime, Table, TableRecord, TableRow},
+    table::{FIRST_LINES, Table, TableRecord},
     text::{LINE_MAX, Lines, ReadError, Text},
+    unstable::{FileOptions, Records, TableReader},
 };
 
-use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown, text_name};
+use super::input::{Form, Found, InputQuote, ReadOptions, Receiver, shown};
 use crate::failure::Failure;
 
 /// Largest number of lines that wait for the table.
@@ -27,9 +28,13 @@ struct Line {
 
 /// Reads a table to its end.
 pub(super) fn read(text: Text, options: &ReadOptions, receiver: &mut Receiver<'_>) {
-    let name = text_name(options, text.member());
+    let mut file = options.path.as_deref().map(|path| describe_file(path, text.member())).unwrap_or_default();
+    // The name of a pipe, such as /dev/fd/63, is no symbol.
+    file.symbol.take_if(|_| !options.path.as_ref().is_some_and(|path| path.is_file()));
+    let file =
+        FileOptions { file, columns: options.columns.clone(), symbol: options.symbol.as_deref().map(Into::into) };
     let lines = lines(text);
-    if let Err(failure) = read_lines(&lines, name.as_deref(), options, receiver) {
+    if let Err(failure) = read_lines(&lines, &file, options, receiver) {
         receiver(Found::End(failure));
     }
 }
@@ -38,7 +43,7 @@ pub(super) fn read(text: Text, options: &ReadOptions, receiver: &mut Receiver<'_
 fn lines(text: Text) -> mpsc::Receiver<Result<Line, ReadError>> {
     let (sender, receiver) = mpsc::sync_channel(LINES_MAX);
     std::thread::spawn(move || {
-        let mut lines = Lines::of(text);
+        let mut lines = Records::new(Lines::of(text));
         loop {
             let line = match lines.next_line() {
                 Ok(Some(line)) => {
@@ -59,7 +64,7 @@ fn lines(text: Text) -> mpsc::Receiver<Result<Line, ReadError>> {
 
 fn read_lines(
     lines: &mpsc::Receiver<Result<Line, ReadError>>,
-    name: Option<&str>,
+    file: &FileOptions,
     options: &ReadOptions,
     receiver: &mut Receiver<'_>,
 ) -> Result<(), Failure> {
@@ -68,25 +73,17 @@ fn read_lines(
     if texts.iter().all(|text| text.trim_ascii().is_empty()) && !first.iter().any(Result::is_err) {
         return Ok(());
     }
-    let table = Table::detect(&texts, name, options.columns.as_ref());
-    let mut table = table.map_err(|error| Failure::failed(format!("{}: {error}", shown(options))))?;
+    let reader = TableReader::open(&texts, file);
+    let mut reader = reader.map_err(|error| Failure::failed(format!("{}: {error}", shown(options))))?;
     // The rows of a pipe can come from several sources at once.
-    if options.path.is_some() && table.is_newest_first(&texts) {
+    if options.path.is_some() && reader.table.is_newest_first(&texts) {
         let message = format!("{}: the newest row is the first; sort the rows by time, oldest first", shown(options));
         return Err(Failure::failed(message));
     }
-    if !table.ignored().is_empty() {
-        receiver(Found::Note(format!(
-            "{}: these columns are not read: {}",
-            shown(options),
-            table.ignored().join(", ")
-        )));
-    }
-    let symbol = symbol(&table, options)?;
-    if options.symbol.is_none() && !table.has_symbols() {
+    let symbol = symbol(&reader.table, file, options)?;
+    if options.symbol.is_none() && !reader.table.has_symbols() {
         receiver(Found::Note(format!("{}: the rows name no symbol, so the file name does: {symbol}", shown(options))));
     }
-    let mut has_lost_time = false;
     for line in first.into_iter().chain(lines) {
         let line = line.map_err(|error| Failure::failed(format!("{}: {error}", shown(options))))?;
         let location = format!("line {}", line.number);
@@ -94,19 +91,16 @@ fn read_lines(
             let message = format!("{}: {location} is longer than {LINE_MAX} bytes", shown(options));
             return Err(Failure::failed(message));
         }
-        let found = match parse(&mut table, &line.text) {
+        let found = match parse(&mut reader, &line.text) {
             Ok(None) => continue,
-            Ok(Some(record)) => {
-                if let Some(note) = lost_time(&record.row).filter(|_| !has_lost_time) {
-                    has_lost_time = true;
-                    receiver(Found::Note(format!("{}: {note}", shown(options))));
-                }
-                Found::Quote(quote(location, &record, &symbol))
-            }
+            Ok(Some(record)) => Found::Quote(quote(location, &record, &symbol)),
             Err(rejection) => {
                 Found::Unreadable { location, error: rejection.to_string(), code: rejection.code().to_owned() }
             }
         };
+        while let Some(warning) = reader.next_warning() {
+            receiver(Found::Warning(format!("{}: {warning}", shown(options))));
+        }
         if !receiver(found) {
             break;
         }
@@ -114,11 +108,11 @@ fn read_lines(
     Ok(())
 }
 
-fn parse(table: &mut Table, line: &[u8]) -> Result<Option<TableRecord>, Rejection> {
+fn parse(reader: &mut TableReader, line: &[u8]) -> Result<Option<TableRecord>, Rejection> {
     if line.len() > ROW_BYTES_MAX {
         return Err(Rejection::malformed(format!("the row is longer than {ROW_BYTES_MAX} bytes")));
     }
-    table.parse_record(line)
+    reader.read(line)
 }
 
 /// The first lines, which show the layout. A pipe may be slow, so it waits for more lines only a moment once there is a header with a row.
@@ -137,7 +131,7 @@ fn preview(lines: &mpsc::Receiver<Result<Line, ReadError>>) -> Vec<Result<Line, 
 }
 
 /// The symbol of a table whose rows name none. The rules for file names are those of a replay.
-fn symbol(table: &Table, options: &ReadOptions) -> Result<String, Failure> {
+fn symbol(table: &Table, file: &FileOptions, options: &ReadOptions) -> Result<String, Failure> {
     match (&options.symbol, table.has_symbols()) {
         (None, true) => return Ok(String::new()),
         (Some(symbol), false) => return Ok(symbol.clone()),
@@ -147,8 +141,7 @@ fn symbol(table: &Table, options: &ReadOptions) -> Result<String, Failure> {
         }
         (None, false) => {}
     }
-    let named = options.path.as_deref().filter(|path| path.is_file()).and_then(symbol_of_file);
-    named.ok_or_else(|| {
+    file.file.symbol.as_deref().map(str::to_owned).ok_or_else(|| {
         let file = options.path.as_ref().map_or_else(|| "-".to_owned(), |path| path.display().to_string());
         let file = if file.contains(char::is_whitespace) { format!("'{file}'") } else { file };
         Failure::usage(format!(
@@ -158,33 +151,24 @@ fn symbol(table: &Table, options: &ReadOptions) -> Result<String, Failure> {
     })
 }
 
-fn symbol_of_file(path: &Path) -> Option<String> {
-    let replay = Replay::open(ReplayConfig::new(vec![path.to_owned()])).ok()?;
-    let symbol = SymbolMap::default().symbol_of(replay.sources()?.first()?).ok()?;
-    Some(symbol.to_string())
-}
-
 fn quote(location: String, record: &TableRecord, symbol: &str) -> InputQuote {
     let row = &record.row;
     let mut text = Vec::new();
     record.write_csv(row.symbol.as_deref().unwrap_or(symbol), &mut text);
+    let form = match record.trade.as_ref().map(|trade| trade.terms.auction) {
+        None => Form::Row,
+        Some(None) => Form::TradeRow,
+        Some(Some(auction)) => {
+            text.push(b',');
+            text.extend_from_slice(auction.as_str().as_bytes());
+            Form::AuctionRow
+        }
+    };
     let sides = row.number(Field::Bid).zip(row.number(Field::Ask));
     InputQuote {
         location,
         text: String::from_utf8_lossy(&text).into_owned(),
-        form: if record.trade.is_some() { Form::TradeRow } else { Form::Row },
+        form,
         is_crossed: sides.is_some_and(|(bid, ask)| bid > ask && !ask.is_zero()),
-    }
-}
-
-/// Why the time of a row cannot be sent.
-fn lost_time(row: &TableRow) -> Option<&'static str> {
-    match row.time? {
-        RowTime::Utc(_) => None,
-        RowTime::OfDay(_) => Some("the times have no date, so the quotes get the time at which they arrive"),
-        RowTime::Local(_) => Some(
-            "the times have no time zone, so the quotes get the time at which they arrive, and trades can count again if the file is sent again; \
-             add the zone, for example --columns zone=+00:00",
-        ),
     }
 }

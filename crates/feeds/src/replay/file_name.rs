@@ -2,9 +2,23 @@
 
 use std::path::Path;
 
-use tickwire_quotes::internal::{days_from_civil, without_copy_marks};
+use tickwire_quotes::{
+    internal::{days_from_civil, without_copy_marks},
+    unstable::FileFacts,
+};
 
-use super::naming::{source_of_stream, utc_offset_hours};
+use super::naming::{SymbolMap, source_of_stream, utc_offset_hours};
+
+/// What the path of a table says about it. `member` is the name of the file in a zip archive.
+#[must_use]
+pub fn describe_file(path: &Path, member: Option<&str>) -> FileFacts {
+    let parsed = FileName::parse(path, member);
+    FileFacts {
+        name: member.map(str::to_owned).or_else(|| Some(path.file_name()?.to_string_lossy().into_owned())),
+        symbol: SymbolMap::default().symbol_of_file(&parsed).ok().map(|symbol| symbol.as_str().into()),
+        day: parsed.is_day.then_some(parsed.day),
+    }
+}
 
 /// The information in a file name.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -17,6 +31,8 @@ pub(super) struct FileName {
     pub(super) day: i64,
     /// The start within the day in seconds, if the name has a time.
     pub(super) second: i64,
+    /// Whether the name has a whole date, and not only a month or a year.
+    is_day: bool,
 }
 
 impl FileName {
@@ -29,10 +45,18 @@ impl FileName {
         let former_source = former_source(&outer);
         let outer = Parts::of(&outer);
         let inner = inner.map(|inner| Parts::of(&inner)).unwrap_or_default();
-        let (day, second) = outer.start.or(inner.start).unwrap_or_default();
+        let starts = || outer.start.into_iter().chain(inner.start);
+        let start = starts().find(Stamp::is_day).or_else(|| starts().next()).unwrap_or_default();
+        let Stamp { day, second, .. } = start;
         let folder = folder.and_then(|folder| Parts::of(&folder).source).filter(|_| outer.start.is_some());
         let source = outer.source.or(inner.source).or(folder).unwrap_or_else(|| former_source.clone());
-        Self { former_source: Some(former_source).filter(|former| *former != source), source, day, second }
+        Self {
+            former_source: Some(former_source).filter(|former| *former != source),
+            source,
+            day,
+            second,
+            is_day: start.is_day(),
+        }
     }
 
     /// The time zone of local midnight in this file, in hours from UTC.
@@ -89,8 +113,8 @@ const ENDINGS: [&str; 4] = ["-quote", "_quote", "-trades", "-aggtrades"];
 struct Parts {
     /// `None` if there is nothing but a date and words about the content.
     source: Option<String>,
-    /// The first date, as day and second of the day.
-    start: Option<(i64, i64)>,
+    /// The first date.
+    start: Option<Stamp>,
 }
 
 impl Parts {
@@ -153,7 +177,7 @@ fn contract_of(name: &str) -> Option<(&str, &str)> {
 }
 
 /// Replaces every date in a name by a separator. Returns the rest and the first date with its time.
-fn without_dates(name: String) -> (String, Option<(i64, i64)>) {
+fn without_dates(name: String) -> (String, Option<Stamp>) {
     let mut rest = String::with_capacity(name.len());
     let mut start = None;
     let mut at = 0;
@@ -161,7 +185,10 @@ fn without_dates(name: String) -> (String, Option<(i64, i64)>) {
         let is_run_start = character.is_ascii_digit() && !rest.ends_with(|before: char| before.is_ascii_digit());
         match Stamp::at(&name, at).filter(|_| is_run_start) {
             Some(stamp) => {
-                start.get_or_insert((stamp.day, stamp.second));
+                // The code of a share can look like a year or a month: `tse_2002_20240102.csv`.
+                if start.is_none_or(|first: Stamp| !first.is_day() && stamp.is_day()) {
+                    start = Some(stamp);
+                }
                 // The letter of HistData's `T201202`, and the separator before the date.
                 rest.push('_');
                 at += stamp.length;
@@ -176,6 +203,7 @@ fn without_dates(name: String) -> (String, Option<(i64, i64)>) {
 }
 
 /// A date in a name, with a time if one follows.
+#[derive(Debug, Clone, Copy, Default)]
 struct Stamp {
     day: i64,
     second: i64,
@@ -183,6 +211,10 @@ struct Stamp {
 }
 
 impl Stamp {
+    const fn is_day(&self) -> bool {
+        self.length >= "20240102".len()
+    }
+
     /// Finds a date that begins here.
     fn at(name: &str, at: usize) -> Option<Self> {
         let text = &name[at..];

@@ -20,7 +20,7 @@
 //! rest is played. The needed memory does not depend on the size of the files, and the number of open files does not depend on their number.
 
 mod clock;
-mod file_name;
+pub(crate) mod file_name;
 mod json_values;
 mod naming;
 mod reader;
@@ -31,6 +31,7 @@ mod stream;
 mod tests;
 mod timeline;
 mod track;
+pub(crate) mod warnings;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -56,6 +57,7 @@ pub use track::Problems;
 use recording::{Found, Recording, TableOptions};
 use timeline::Timeline;
 use track::{Track, TrackOptions};
+use warnings::Warnings;
 
 /// The kinds of recordings, for the fuzz targets.
 #[cfg(feature = "testing")]
@@ -71,9 +73,9 @@ pub enum Format {
 #[cfg(feature = "testing")]
 pub(crate) fn quote_of_line(format: Format, bytes: &[u8], ended: bool, symbol: Symbol) -> Option<Quote> {
     let mut parser = match format {
-        Format::QuoteCsv => {
-            reader::Parser::Table(tickwire_quotes::table::Table::detect(&[bytes], Some("x-quote.csv"), None).ok()?)
-        }
+        Format::QuoteCsv => reader::Parser::Table(Box::new(
+            tickwire_quotes::table::Table::detect(&[bytes], Some("x-quote.csv"), None).ok()?.into(),
+        )),
         Format::StreamLines => reader::Parser::Stream(stream::StreamParser::default()),
     };
     parser.parse(tickwire_quotes::text::Line { number: 1, bytes, ended, too_long: false }).ok()??.quote(symbol, 0).ok()
@@ -241,6 +243,7 @@ pub struct Replay {
     source: Option<Box<dyn TickSource + Send + Sync>>,
     /// The files that are not played.
     skipped: Problems,
+    warnings: Warnings,
     files: usize,
     speed: Speed,
     keep_times: bool,
@@ -263,7 +266,11 @@ impl Replay {
     pub fn open(config: ReplayConfig) -> Result<Self, ReplayError> {
         let Found { recordings, skipped } = recording::discover(
             &config.paths,
-            TableOptions { columns: config.columns.as_ref(), origin: config.symbols.origin() },
+            TableOptions {
+                columns: config.columns.as_ref(),
+                origin: config.symbols.origin(),
+                symbols: Some(&config.symbols),
+            },
         )?;
         let bytes_read = Arc::<AtomicU64>::default();
         let sources = by_source(recordings);
@@ -275,12 +282,14 @@ impl Replay {
             keep_times: config.keep_times,
             bytes_read: bytes_read.clone(),
             trade_streams: Arc::default(),
+            warnings: Warnings::default(),
             usage: if sources.len() > OPEN_TRACKS_MAX { Usage::Many } else { Usage::Few },
         };
         let mut replay = Self {
             tracks: Vec::new(),
             source: None,
             skipped: Problems { reported: skipped.iter().map(Problem::of_skipped).collect(), total: 0 },
+            warnings: options.warnings.clone(),
             files: 0,
             speed: config.speed,
             keep_times: config.keep_times,

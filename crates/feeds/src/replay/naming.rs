@@ -29,6 +29,11 @@ pub(super) fn utc_offset_hours(source: &str) -> i64 {
     venue_of(source).map_or(0, |(venue, _)| venue.utc_offset_hours)
 }
 
+/// Whether the time zone of the files of this source is known.
+pub(super) fn has_zone(source: &str) -> bool {
+    venue_of(source).is_some()
+}
+
 /// The source of one instrument in a file with several: the venue of the file and the instrument's name in the stream.
 pub(super) fn source_of_stream(file_source: &str, instrument: &str) -> String {
     let instrument = instrument.to_lowercase();
@@ -127,6 +132,11 @@ impl SymbolMap {
     pub(super) fn symbol_of_file(&self, name: &FileName) -> Result<Symbol, UnnamedSource> {
         let former = name.former_source.as_ref().and_then(|source| self.overrides.get(source));
         former.cloned().map_or_else(|| self.symbol_of(&name.source), Ok)
+    }
+
+    /// The symbol to which the user has mapped a file.
+    pub(super) fn mapping_of(&self, name: &FileName) -> Option<&Symbol> {
+        name.former_source.iter().chain([&name.source]).find_map(|source| self.overrides.get(source))
     }
 
     /// The symbol of an instrument that is named in a table. A valid symbol stays as it is written.

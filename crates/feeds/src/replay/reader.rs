@@ -8,6 +8,7 @@ use tickwire_quotes::{
     Field, Quote, QuoteFields, Rejection, Symbol, TradeAction,
     table::{RowTime, Table, TableRecord, TableRow},
     text::{LINE_MAX, Line, Lines, ReadError, Text, Usage},
+    unstable::{Records, TableReader},
 };
 
 use crate::venue_message::VenueMessage;
@@ -26,6 +27,8 @@ pub(super) struct Row<'a> {
     pub(super) venue_ns: i64,
     /// Whether the times are counted from local midnight. Otherwise they are counted from the Unix epoch.
     pub(super) is_time_of_day: bool,
+    /// The venue's time with the date of the file and the zone, as far as these are known.
+    pub(super) dated: RowTime,
     /// The kind of a trade. `None` for a quote.
     pub(super) trade: Option<TradeStream>,
     values: Values<'a>,
@@ -90,12 +93,13 @@ pub(super) struct Reader {
 #[derive(Debug)]
 enum Source {
     Lines(Lines),
+    Records(Records),
     Values(JsonValues),
 }
 
 #[derive(Debug)]
 pub(super) enum Parser {
-    Table(Table),
+    Table(Box<TableReader>),
     Stream(StreamParser),
 }
 
@@ -109,7 +113,7 @@ impl Reader {
     pub(super) fn new(layout: &Layout, text: Text) -> Self {
         match layout {
             Layout::Table(table) => {
-                Self { source: Source::Lines(Lines::of(text)), parser: Parser::Table((**table).clone()) }
+                Self { source: Source::Records(Records::new(Lines::of(text))), parser: Parser::Table(table.clone()) }
             }
             Layout::StreamLines => Self::of_stream(Source::Lines(Lines::of(text))),
             Layout::StreamValues => Self::of_stream(Source::Values(JsonValues::new(text))),
@@ -124,8 +128,15 @@ impl Reader {
     pub(super) fn number(&self) -> u64 {
         match &self.source {
             Source::Lines(lines) => lines.number(),
+            Source::Records(records) => records.number(),
             Source::Values(values) => values.number(),
         }
+    }
+
+    /// The next warning about the rows so far.
+    pub(super) fn next_warning(&mut self) -> Option<String> {
+        let Parser::Table(reader) = &mut self.parser else { return None };
+        reader.next_warning()
     }
 
     /// Whether one of the next messages has a quote or a trade, even one that cannot be played because no time is known.
@@ -151,6 +162,7 @@ impl Source {
     fn next(&mut self) -> Result<Option<Line<'_>>, ReadError> {
         match self {
             Self::Lines(lines) => lines.next_line(),
+            Self::Records(records) => records.next_line(),
             Self::Values(values) => values.next_value(),
         }
     }
@@ -162,7 +174,8 @@ impl Parser {
             return Err(format!("the line is longer than {LINE_MAX} bytes"));
         }
         match self {
-            Self::Table(table) => {
+            Self::Table(reader) => {
+                let table = &mut reader.table;
                 let record = table.parse_record(line.bytes).map_err(|rejection| rejection.to_string())?;
                 let Some(record) = record.filter(has_content) else { return Ok(None) };
                 if table.has_symbols() && record.row.symbol.is_none() {
@@ -173,7 +186,7 @@ impl Parser {
                 {
                     return Err(problem);
                 }
-                table_row(table, record).map(Some)
+                table_row(reader, record).map(Some)
             }
             Self::Stream(parser) => {
                 let quote = parser.parse(line.bytes).map_err(|error| error.to_string())?;
@@ -199,7 +212,14 @@ fn stream_row(StreamQuote { received_ns, mut message }: StreamQuote<'_>, line: u
             Some(trade.stream)
         }
     };
-    Row { received_ns, venue_ns, is_time_of_day: false, trade, values: Values::Stream(message) }
+    Row {
+        received_ns,
+        venue_ns,
+        is_time_of_day: false,
+        dated: RowTime::Utc(venue_ns),
+        trade,
+        values: Values::Stream(message),
+    }
 }
 
 /// The problem of a line without a line end whose last price seems to be cut, because its file is still being written.
@@ -223,15 +243,16 @@ fn cut_price(table: &mut Table, line: &[u8], row: &TableRow) -> Option<String> {
     ))
 }
 
-fn table_row(table: &Table, record: TableRecord) -> Result<Row<'static>, String> {
+fn table_row(reader: &mut TableReader, record: TableRecord) -> Result<Row<'static>, String> {
     let Some(time) = record.row.time else {
         return Err("the row has no time; tickwire publish sends quotes without times".to_owned());
     };
     let is_time_of_day = matches!(time, RowTime::OfDay(_));
     let time_ns = time.nanoseconds();
-    let stream = if table.has_aggregated_trades() { TradeStream::Aggregated } else { TradeStream::Single };
+    let dated = reader.dated(time).map_err(|rejection| rejection.to_string())?;
+    let stream = if reader.table.has_aggregated_trades() { TradeStream::Aggregated } else { TradeStream::Single };
     let trade = record.trade.as_ref().map(|_| stream);
-    Ok(Row { received_ns: time_ns, venue_ns: time_ns, is_time_of_day, trade, values: Values::Table(record) })
+    Ok(Row { received_ns: time_ns, venue_ns: time_ns, is_time_of_day, dated, trade, values: Values::Table(record) })
 }
 
 #[cfg(test)]
@@ -246,7 +267,7 @@ mod tests {
     fn parsed_as<'a>(columns: &str, line: &'a str, ended: bool) -> Result<Option<Row<'a>>, String> {
         let columns: Columns = columns.parse().unwrap();
         let table = Table::detect(&[line.as_bytes()], None, Some(&columns)).unwrap();
-        Parser::Table(table).parse(Line { number: 1, bytes: line.as_bytes(), ended, too_long: false })
+        Parser::Table(Box::new(table.into())).parse(Line { number: 1, bytes: line.as_bytes(), ended, too_long: false })
     }
 
     #[test]

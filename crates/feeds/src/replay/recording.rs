@@ -8,13 +8,14 @@ use std::sync::Arc;
 use tickwire_quotes::{
     decode::{decode_json, decode_ndjson},
     internal::excerpt,
-    table::{Columns, FIRST_LINES, Table},
+    table::{Columns, FIRST_LINES},
     text::{Lines, ReadError, Text},
+    unstable::{FileOptions, Records, TableReader},
 };
 
-use super::file_name::FileName;
+use super::file_name::{FileName, describe_file};
 use super::json_values::JsonValues;
-use super::naming::MapOrigin;
+use super::naming::{MapOrigin, SymbolMap};
 use super::reader::Reader;
 use super::stream;
 
@@ -95,7 +96,7 @@ fn first_reason(skipped: &[RecordingError]) -> String {
 #[derive(Debug, Clone)]
 pub(super) enum Layout {
     /// A table of quotes.
-    Table(Box<Table>),
+    Table(Box<TableReader>),
     /// One message of a WebSocket a line.
     StreamLines,
     /// Messages of a WebSocket in a list or on several lines.
@@ -117,12 +118,12 @@ pub(super) struct Recording {
 impl Recording {
     /// Whether the file has one instrument, whose name is the file's.
     pub(super) fn has_one_instrument(&self) -> bool {
-        matches!(&self.layout, Layout::Table(table) if !table.has_symbols())
+        matches!(&self.layout, Layout::Table(reader) if !reader.table.has_symbols())
     }
 
     /// Whether the file is a table of trades.
     pub(super) fn has_only_trades(&self) -> bool {
-        matches!(&self.layout, Layout::Table(table) if table.has_only_trades())
+        matches!(&self.layout, Layout::Table(reader) if reader.table.has_only_trades())
     }
 }
 
@@ -133,6 +134,8 @@ pub(super) struct TableOptions<'a> {
     pub(super) columns: Option<&'a Columns>,
     /// Where the user can change them.
     pub(super) origin: MapOrigin,
+    /// The symbols that the user has given to files.
+    pub(super) symbols: Option<&'a SymbolMap>,
 }
 
 /// The files of a search.
@@ -230,10 +233,9 @@ fn examine(path: &Path, options: TableOptions<'_>) -> Result<Recording, Recordin
     if !metadata.is_file() {
         return Err(opened(ReadError::Unsupported(NOT_A_FILE.to_owned())));
     }
-    let mut lines = Lines::open(path, Arc::default()).map_err(opened)?;
+    let lines = Lines::open(path, Arc::default()).map_err(opened)?;
     let member = lines.member().map(str::to_owned);
-    let first_lines = first_lines(&mut lines).map_err(opened)?;
-    drop(lines);
+    let first_lines = first_lines(Records::new(lines)).map_err(opened)?;
     let Some(first) = first_lines.iter().find(|line| !line.trim_ascii().is_empty()) else {
         return Err(RecordingError::Empty { path: path.to_owned() });
     };
@@ -259,16 +261,21 @@ fn examine(path: &Path, options: TableOptions<'_>) -> Result<Recording, Recordin
     if has_objects && matches!(first.trim_ascii().first(), Some(b'{' | b'[')) {
         return Err(unknown(reason_without_quotes(&first_lines)));
     }
-    let file_name = member.unwrap_or_else(|| path.file_name().unwrap_or_default().to_string_lossy().into_owned());
+    let mapped = options.symbols.and_then(|symbols| symbols.mapping_of(&recording.name));
+    let file = FileOptions {
+        file: describe_file(path, member.as_deref()),
+        columns: options.columns.cloned(),
+        symbol: mapped.map(|symbol| symbol.as_str().into()),
+    };
     let lines: Vec<&[u8]> = first_lines.iter().map(Vec::as_slice).collect();
-    let table = Table::detect(&lines, Some(&file_name), options.columns).map_err(|error| match has_objects {
+    let reader = TableReader::open(&lines, &file).map_err(|error| match has_objects {
         true => unknown(reason_without_quotes(&first_lines)),
         false => unknown(options.origin.advice_on_columns(&error.to_string())),
     })?;
-    if table.is_newest_first(&lines) {
+    if reader.table.is_newest_first(&lines) {
         return Err(unknown("its newest row is the first; sort the rows by time".to_owned()));
     }
-    recording.layout = Layout::Table(Box::new(table));
+    recording.layout = Layout::Table(Box::new(reader));
     Ok(recording)
 }
 
@@ -292,7 +299,7 @@ fn reason_without_quotes(first_lines: &[Vec<u8>]) -> String {
     }
 }
 
-fn first_lines(lines: &mut Lines) -> Result<Vec<Vec<u8>>, ReadError> {
+fn first_lines(mut lines: Records) -> Result<Vec<Vec<u8>>, ReadError> {
     let mut first_lines: Vec<Vec<u8>> = Vec::new();
     let mut size = 0;
     while first_lines.len() < FIRST_LINES && size < FIRST_BYTES_MAX {
@@ -427,7 +434,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("ticks.txt");
         std::fs::write(&path, "1704153601000,5,1.1,x,1.2,y,7\n").unwrap();
-        let message = |origin| examine(&path, TableOptions { columns: None, origin }).unwrap_err().to_string();
+        let message =
+            |origin| examine(&path, TableOptions { origin, ..TableOptions::default() }).unwrap_err().to_string();
         assert!(message(MapOrigin::Option).contains("--columns"), "{}", message(MapOrigin::Option));
         let setting = message(MapOrigin::Setting);
         assert!(setting.contains("columns") && !setting.contains("--columns"), "{setting}");

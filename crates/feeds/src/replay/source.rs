@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, atomic::AtomicU64};
 
-use super::{Problems, Replay, ReplayConfig};
+use super::{Problems, Replay, ReplayConfig, Warnings};
 use crate::Tick;
 
 /// Ticks in the order of their playback. A thread that may block reads them.
@@ -31,6 +31,7 @@ impl Replay {
             tracks: Vec::new(),
             source: Some(Box::new(source)),
             skipped: Problems::default(),
+            warnings: Warnings::default(),
             files: config.paths.len(),
             speed: config.speed,
             keep_times: config.keep_times,

@@ -8,6 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tickwire_quotes::{
     Symbol,
+    table::RowTime,
     text::{ReadError, Usage},
 };
 
@@ -15,10 +16,10 @@ use crate::Tick;
 use crate::venue_trade::TradeStream;
 
 use super::clock::{PAUSE_SHORTENED, TrackClock};
-use super::naming::{SymbolMap, UnnamedSource};
+use super::naming::{self, SymbolMap, UnnamedSource};
 use super::reader::{Instrument, Reader, Row};
 use super::recording::{Layout, Recording};
-use super::{BadInput, Problem};
+use super::{BadInput, Problem, Warnings};
 
 /// The most problems of a file that are reported. Further ones are only counted.
 const PROBLEMS_REPORTED_MAX: u64 = 20;
@@ -41,6 +42,7 @@ pub(super) struct TrackOptions {
     /// For each symbol the kind of its first trade, in any track. Trades of the other kind would double its volume.
     pub(super) trade_streams: Arc<Mutex<HashMap<Symbol, TradeStream>>>,
     pub(super) usage: Usage,
+    pub(super) warnings: Warnings,
 }
 
 /// The input that could not be read since the last call.
@@ -70,6 +72,8 @@ pub(super) struct Track {
     quotes_in_file: u64,
     /// Whether a shortened pause of the open file was reported.
     pause_reported: bool,
+    /// Whether times without a zone were reported.
+    zone_reported: bool,
     /// The first symbol of the open file whose trades were skipped, because they are of the other kind.
     skipped_trades: Option<Symbol>,
     /// Whether a quote was skipped because it is before `csv_start`.
@@ -96,6 +100,7 @@ impl Track {
             problems_of_file: 0,
             quotes_in_file: 0,
             pause_reported: false,
+            zone_reported: false,
             skipped_trades: None,
             skipped_start: false,
             from_first_tick: false,
@@ -210,6 +215,9 @@ impl Track {
                 Err(error) => Err(error),
             };
             let number = reader.number();
+            while let Some(warning) = reader.next_warning() {
+                self.warn(&warning);
+            }
             let step = match step {
                 Ok(step) => step,
                 Err(error) => {
@@ -283,20 +291,36 @@ impl Track {
     }
 
     /// The venue's time in microseconds since the Unix epoch. Times without a zone are UTC, unless the venue has its own.
-    fn recorded_us(&self, row: &Row<'_>) -> Result<i64, String> {
+    fn recorded_us(&mut self, row: &Row<'_>) -> Result<i64, String> {
         let name = &self.recordings[self.file].name;
-        let midnight_ns = match (row.is_time_of_day, name.day) {
-            (false, _) => 0,
-            (true, 0) => return Err("has a time without a date, and so has the name of the file".to_owned()),
-            (true, day) => day * DAY_NS - name.utc_offset_hours() * HOUR_NS,
+        let time_ns = match row.dated {
+            RowTime::Utc(time) => time,
+            RowTime::OfDay(_) => return Err("has a time without a date, and so has the name of the file".to_owned()),
+            RowTime::Local(time) if row.is_time_of_day && naming::has_zone(&name.source) => {
+                time - name.utc_offset_hours() * HOUR_NS
+            }
+            RowTime::Local(time) => {
+                if !std::mem::replace(&mut self.zone_reported, true) {
+                    self.warn("the times have no time zone, and are read as UTC; name the zone, for example --columns zone=America/New_York");
+                }
+                time
+            }
         };
-        Ok(row.venue_ns.saturating_add(midnight_ns).div_euclid(1_000))
+        Ok(time_ns.div_euclid(1_000))
+    }
+
+    fn warn(&self, warning: &str) {
+        let warning = self.options.symbols.origin().advice_on_columns(warning);
+        self.options.warnings.add(&self.recordings[self.file].shown, warning);
     }
 
     /// Whether a row is before the start of the first file. Only tables with times since midnight begin late.
     fn is_before_start(&self, row: &Row<'_>) -> bool {
         let is_first = self.file == 0 && row.is_time_of_day && !self.from_first_tick;
         let Some(start) = self.options.csv_start.filter(|_| is_first) else { return false };
+        if let RowTime::Utc(time) = row.dated {
+            return time.saturating_sub(self.recordings[0].name.day * DAY_NS) < nanos(start);
+        }
         let local_start = nanos(start) + self.recordings[0].name.utc_offset_hours() * HOUR_NS;
         row.received_ns < local_start
     }

@@ -4,12 +4,17 @@ use std::time::{Duration, Instant};
 
 use tickwire_timing::unstable::Throttle;
 
-use super::{BodyError, push};
+use super::{BodyError, notes::BodyNotes, push};
 use crate::{
     Batch, Decimal, Quote, Rejected, Rejection, Symbol,
     batch::Indexed,
-    table::{FIRST_LINES, Table, TableRecord},
-    text::{split_lines, to_utf8, without_padding},
+    table::{
+        FIRST_LINES, Table, TableRecord,
+        cells::Delimiter,
+        reader::{FileOptions, TableReader},
+        records::{ANY_DELIMITER, split_records},
+    },
+    text::{to_utf8, without_padding},
 };
 
 /// Decodes one quote from each row, at most `quotes_max`. A header names the columns in any order; `symbol` is required. An empty cell is an
@@ -19,32 +24,76 @@ use crate::{
 /// # Errors
 /// If no header names the symbol and a price, if a column is repeated, or if there are too many rows.
 pub fn decode_csv(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
+    decode_body(body, quotes_max).map(|(batch, _)| batch)
+}
+
+/// As [`decode_csv`], with notes for the publisher.
+///
+/// # Errors
+/// As [`decode_csv`].
+pub fn decode_body(body: &[u8], quotes_max: usize) -> Result<(Batch, BodyNotes), BodyError> {
     let body = to_utf8(body);
     let body = without_padding(&body);
-    let first_lines: Vec<_> = split_lines(body).take(FIRST_LINES).collect();
+    let first_lines: Vec<_> = split_records(body, ANY_DELIMITER).take(FIRST_LINES).collect();
     let mut table = Table::with_header(&first_lines).map_err(|error| BodyError::Malformed(error.to_string()))?;
     warn_about(table.ignored());
-    let mut batch = Batch::with_capacity(quotes_max.min(body.len() / ROW_BYTES_USUAL + 1));
-    let mut row = TableRecord::default();
-    let mut read = |table: &mut Table, number: usize, record: &[u8]| match table.parse_into(record, &mut row) {
-        Ok(false) => Ok(()),
-        Ok(true) => push(&mut batch, quotes_max, || quote(&mut row)),
-        Err(rejection) => push(&mut batch, quotes_max, || Err(in_line(number, rejection))),
+    let (batch, mut notes) =
+        decode_rows(body, &[table.delimiter()], quotes_max, |line, record| table.parse_into(line, record))?;
+    notes.warnings.extend(std::iter::from_fn(|| table.next_warning()));
+    Ok((without_total(batch), notes))
+}
+
+/// Decodes a body that has the meaning of a file.
+///
+/// # Errors
+/// If the layout is unknown or ambiguous, if no symbol is known, or if there are too many rows.
+pub fn decode_file(body: &[u8], quotes_max: usize, options: &FileOptions) -> Result<(Batch, BodyNotes), BodyError> {
+    let refused = |problem: &str| BodyError::Malformed(problem.to_owned());
+    let body = to_utf8(body);
+    let body = without_padding(&body);
+    let first_lines: Vec<_> = split_records(body, ANY_DELIMITER).take(FIRST_LINES).collect();
+    let mut reader = TableReader::open(&first_lines, options).map_err(|error| refused(&error.to_string()))?;
+    if reader.table.is_newest_first(&first_lines) {
+        return Err(refused("the newest row is the first; sort the rows by time, oldest first"));
+    }
+    let symbol = match (reader.table.has_symbols(), &options.symbol, &options.file.symbol) {
+        (true, None, _) => None,
+        (true, Some(_), _) => return Err(refused("the rows name their symbols; leave out the parameter symbol")),
+        (false, None, None) => return Err(refused("the table has no column with symbols; add the parameter symbol")),
+        (false, Some(symbol), _) | (false, None, Some(symbol)) => Some(symbol),
     };
-    if memchr::memchr(b'"', body).is_none() {
-        (1..).zip(split_lines(body)).try_for_each(|(number, line)| read(&mut table, number, line))?;
-        return Ok(without_total(batch));
+    let (batch, mut notes) = decode_rows(body, ANY_DELIMITER, quotes_max, |line, record| {
+        let Some(read) = reader.read(line)? else { return Ok(false) };
+        *record = read;
+        record.row.symbol = record.row.symbol.take().or_else(|| symbol.cloned());
+        Ok(true)
+    })?;
+    notes.warnings.extend(std::iter::from_fn(|| reader.next_warning()));
+    Ok((without_total(batch), notes))
+}
+
+/// `parse` returns whether a line has a record.
+fn decode_rows(
+    body: &[u8],
+    delimiters: &[Delimiter],
+    quotes_max: usize,
+    mut parse: impl FnMut(&[u8], &mut TableRecord) -> Result<bool, Rejection>,
+) -> Result<(Batch, BodyNotes), BodyError> {
+    let mut batch = Batch::with_capacity(quotes_max.min(body.len() / ROW_BYTES_USUAL + 1));
+    let mut notes = BodyNotes::default();
+    let mut record = TableRecord::default();
+    let mut expected = 0;
+    for (number, line) in (1..).zip(split_records(body, delimiters)) {
+        match parse(line, &mut record) {
+            Ok(false) => continue,
+            Ok(true) => push(&mut batch, quotes_max, || quote(&mut record))?,
+            Err(rejection) => push(&mut batch, quotes_max, || Err(in_line(number, rejection)))?,
+        }
+        if std::mem::replace(&mut expected, number + 1) != number {
+            notes.starts.push((batch.len() - 1, number));
+        }
     }
-    let mut number = 1;
-    let mut rest = body;
-    while !rest.is_empty() {
-        let record = table.record(rest);
-        read(&mut table, number, record)?;
-        number += split_lines(record).count().max(1);
-        rest = &rest[record.len()..];
-        rest = rest.strip_prefix(b"\r\n").or_else(|| rest.get(1..)).unwrap_or_default();
-    }
-    Ok(without_total(batch))
+    Ok((batch, notes))
 }
 
 /// Rejects a last row that a spreadsheet has added. `SUM` can be a symbol, so its price must be the sum of the others too.

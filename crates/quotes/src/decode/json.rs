@@ -7,12 +7,12 @@ use std::{borrow::Cow, fmt};
 
 use serde::{
     Deserialize, Deserializer,
-    de::{Error as _, SeqAccess, Visitor},
+    de::{Error as _, IgnoredAny, SeqAccess, Visitor},
 };
 use serde_json::value::RawValue;
 
 pub use self::numbers::quote_numbers;
-use super::{BodyError, is_nan, mark, number, push, trade::TradeTexts};
+use super::{BodyError, is_nan, mark, notes::UnreadKeys, number, push, trade::TradeTexts};
 use crate::{
     Batch, Decimal, Field, Quote, QuoteFields, Rejection, Symbol, parse_whole,
     rejection::excerpt,
@@ -57,6 +57,13 @@ struct Record<'a> {
     action: Option<&'a str>,
     #[serde(borrow, deserialize_with = "raw")]
     auction: Option<&'a str>,
+    // These keys are not read, and get a warning.
+    size: Option<IgnoredAny>,
+    qty: Option<IgnoredAny>,
+    quantity: Option<IgnoredAny>,
+    trade_id: Option<IgnoredAny>,
+    #[serde(rename = "tradeId")]
+    camel_trade_id: Option<IgnoredAny>,
 }
 
 /// The original text of a value, `null` included.
@@ -94,11 +101,15 @@ fn decode_text(text: &str, quotes_max: usize) -> Result<Batch, BodyError> {
     match text.trim_ascii_start().as_bytes().first() {
         Some(b'[') => decode_array(text, quotes_max),
         Some(b'{') => {
-            if let Some(quote) = plain_record(text) {
-                return Ok(std::iter::once(quote).collect());
-            }
-            let record: &RawValue = serde_json::from_str(text).map_err(malformed)?;
-            Ok(std::iter::once(decode_record(record.get())).collect())
+            let mut batch = Batch::with_capacity(1);
+            let quote = match plain_record(text, &mut batch.unread) {
+                Some(quote) => quote,
+                None => {
+                    decode_record(serde_json::from_str::<&RawValue>(text).map_err(malformed)?.get(), &mut batch.unread)
+                }
+            };
+            batch.push(quote);
+            Ok(batch)
         }
         Some(_) => Err(BodyError::Malformed("the body must be a JSON object or an array of them".to_owned())),
         None => Err(BodyError::Malformed("the body is empty, expected a JSON object or an array of them".to_owned())),
@@ -117,7 +128,7 @@ fn decode_plain_array(text: &str, quotes_max: usize) -> Option<Result<Batch, Bod
     let mut batch = Batch::with_capacity(quotes_max.min(text.len() / RECORD_BYTES_USUAL + 1));
     let mut rest = trim_start(text).strip_prefix('[')?;
     loop {
-        let quote = plain::read(&mut rest).or_else(|| read_any(&mut rest))?;
+        let quote = plain::read(&mut rest, &mut batch.unread).or_else(|| read_any(&mut rest, &mut batch.unread))?;
         if let Err(refused) = push(&mut batch, quotes_max, || quote) {
             return Some(Err(refused));
         }
@@ -131,11 +142,11 @@ fn decode_plain_array(text: &str, quotes_max: usize) -> Option<Result<Batch, Bod
 }
 
 /// Reads any value at the start of a text, and moves the text behind it.
-fn read_any(text: &mut &str) -> Option<Result<Quote, Rejection>> {
+fn read_any(text: &mut &str, unread: &mut UnreadKeys) -> Option<Result<Quote, Rejection>> {
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<&RawValue>();
     let record = values.next()?.ok()?;
     *text = &text[values.byte_offset()..];
-    Some(decode_any_record(record.get()))
+    Some(decode_any_record(record.get(), unread))
 }
 
 /// Removes JSON white space at the start.
@@ -169,7 +180,8 @@ impl<'de> Visitor<'de> for &mut Records {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut elements: A) -> Result<(), A::Error> {
         while let Some(record) = elements.next_element::<&RawValue>()? {
-            if let Err(refused) = push(&mut self.batch, self.quotes_max, || decode_any_record(record.get())) {
+            let quote = decode_any_record(record.get(), &mut self.batch.unread);
+            if let Err(refused) = push(&mut self.batch, self.quotes_max, || quote) {
                 self.refused = Some(refused);
                 return Err(A::Error::custom("too many quotes"));
             }
@@ -179,18 +191,18 @@ impl<'de> Visitor<'de> for &mut Records {
 }
 
 /// Decodes one quote.
-pub(super) fn decode_record(text: &str) -> Result<Quote, Rejection> {
-    plain_record(text).unwrap_or_else(|| decode_any_record(text))
+pub(super) fn decode_record(text: &str, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
+    plain_record(text, unread).unwrap_or_else(|| decode_any_record(text, unread))
 }
 
 /// `None` unless the whole text is a plain record.
 #[inline]
-fn plain_record(mut text: &str) -> Option<Result<Quote, Rejection>> {
-    plain::read(&mut text).filter(|_| trim_start(text).is_empty())
+fn plain_record(mut text: &str, unread: &mut UnreadKeys) -> Option<Result<Quote, Rejection>> {
+    plain::read(&mut text, unread).filter(|_| trim_start(text).is_empty())
 }
 
-fn decode_any_record(text: &str) -> Result<Quote, Rejection> {
-    quote(&any_record(text)?)
+fn decode_any_record(text: &str, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
+    quote(&any_record(text)?, unread)
 }
 
 fn any_record(text: &str) -> Result<Record<'_>, Rejection> {
@@ -207,7 +219,7 @@ fn any_record(text: &str) -> Result<Record<'_>, Rejection> {
     })
 }
 
-fn quote(record: &Record<'_>) -> Result<Quote, Rejection> {
+fn quote(record: &Record<'_>, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
     let name = record.symbol.ok_or(Rejection::MissingField("a quote needs symbol"))?;
     let mut fields = QuoteFields::new(Symbol::new(&string("symbol", name)?)?);
     for (field, value) in Field::ALL.into_iter().zip([
@@ -230,7 +242,7 @@ fn quote(record: &Record<'_>) -> Result<Quote, Rejection> {
         (fields.bid, fields.ask) = (Some(Decimal::ZERO), Some(Decimal::ZERO));
     }
     fields.ts = ts(record.ts)?;
-    identified(record, fields)
+    identified(record, fields, unread)
 }
 
 fn ts(value: Option<&str>) -> Result<Option<i64>, Rejection> {
@@ -240,7 +252,9 @@ fn ts(value: Option<&str>) -> Result<Option<i64>, Rejection> {
 
 /// Adds the ids of a record to its numbers, and validates the result.
 #[inline]
-fn identified(record: &Record<'_>, mut fields: QuoteFields) -> Result<Quote, Rejection> {
+fn identified(record: &Record<'_>, mut fields: QuoteFields, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
+    unread.size |= fields.last_size.is_none() && record.size.or(record.qty).or(record.quantity).is_some();
+    unread.trade_id |= record.trade.is_none() && record.trade_id.or(record.camel_trade_id).is_some();
     fields.id = record.id.map(|id| string("id", id)).transpose()?.map(|id| id.as_ref().into());
     let publisher = record.publisher.map(|publisher| string("publisher", publisher)).transpose()?;
     fields.mark = mark(publisher.as_deref().map(Into::into), record.pseq.map(pseq).transpose()?)?;
@@ -335,8 +349,8 @@ mod tests {
 
         #[test]
         fn plain_reader_agrees_with_serde_json(text in object()) {
-            if let Some(quote) = plain_record(&text) {
-                prop_assert_eq!(format!("{quote:?}"), format!("{:?}", decode_any_record(&text)));
+            if let Some(quote) = plain_record(&text, &mut UnreadKeys::default()) {
+                prop_assert_eq!(format!("{quote:?}"), format!("{:?}", decode_any_record(&text, &mut UnreadKeys::default())));
             }
         }
 
@@ -357,7 +371,7 @@ mod tests {
             r#"{"symbol":"A","last":1.5,"trade":true,"side":"buy","effect":"volume","action":"new","m":false}"#,
             "{ \"symbol\" : \"A\" ,\r\n\t\"bid\" : 0.5 }",
         ] {
-            assert!(plain_record(text).is_some(), "{text}");
+            assert!(plain_record(text, &mut UnreadKeys::default()).is_some(), "{text}");
         }
         let array = r#" [ {"symbol":"A","bid":1} , {"symbol":"B","bid":2} ] "#;
         assert_eq!(decode_plain_array(array, 2).unwrap().unwrap().len(), 2);

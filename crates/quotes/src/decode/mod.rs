@@ -3,9 +3,10 @@
 //! An invalid record is rejected at its index, and the others are accepted. If a body does not have the expected format or has too many
 //! records, the whole body is refused.
 
-mod csv;
+pub(crate) mod csv;
 pub(crate) mod json;
 mod ndjson;
+pub(crate) mod notes;
 mod protobuf;
 pub(crate) mod trade;
 

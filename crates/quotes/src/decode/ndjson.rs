@@ -1,16 +1,20 @@
 //! Newline-delimited JSON: one quote per line.
 
 use memchr::{memchr, memchr_iter};
+use serde::de::IgnoredAny;
 
 use super::{
     BodyError,
     json::{RECORD_BYTES_USUAL, decode_record, quote_numbers},
+    notes::UnreadKeys,
     push,
 };
 use crate::{
     Batch, Rejection,
     text::{to_utf8, without_padding},
 };
+
+const ARRAY: &str = "the body is a JSON array, but NDJSON has one object on each line; send it as application/json";
 
 /// Decodes one quote from each line that is not blank, at most `quotes_max`. An invalid line is rejected with its number, and the others
 /// are accepted.
@@ -20,6 +24,13 @@ use crate::{
 pub fn decode_ndjson(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError> {
     let body = &*to_utf8(body);
     let mut batch = Batch::with_capacity(quotes_max.min(body.len() / RECORD_BYTES_USUAL + 1));
+    if body.trim_ascii_start().starts_with(b"[") && serde_json::from_slice::<IgnoredAny>(without_padding(body)).is_ok()
+    {
+        // Line by line, the last element of an array could be accepted alone.
+        batch.push(Err(Rejection::malformed(ARRAY)));
+        return Ok(batch);
+    }
+    let mut unread = UnreadKeys::default();
     let mut start = 0;
     // Some programs end lines with a carriage return alone.
     let line_end = if memchr(b'\n', body).is_some() { b'\n' } else { b'\r' };
@@ -27,17 +38,18 @@ pub fn decode_ndjson(body: &[u8], quotes_max: usize) -> Result<Batch, BodyError>
         let line = without_padding(&body[start..end]).trim_ascii();
         start = end + 1;
         if !line.is_empty() {
-            push(&mut batch, quotes_max, || decode_line(line, line_number))?;
+            push(&mut batch, quotes_max, || decode_line(line, line_number, &mut unread))?;
         }
     }
+    batch.unread = unread;
     Ok(batch)
 }
 
-fn decode_line(line: &[u8], line_number: u64) -> Result<crate::Quote, Rejection> {
+fn decode_line(line: &[u8], line_number: u64, unread: &mut UnreadKeys) -> Result<crate::Quote, Rejection> {
     let text = std::str::from_utf8(line).map_err(|_| Rejection::malformed(format!("line {line_number}: not UTF-8")))?;
-    let decoded = decode_record(text).or_else(|rejection| {
+    let decoded = decode_record(text, unread).or_else(|rejection| {
         let quoted = matches!(rejection, Rejection::Malformed(_)).then(|| quote_numbers(text)).flatten();
-        quoted.map_or(Err(rejection), |text| decode_record(&text))
+        quoted.map_or(Err(rejection), |text| decode_record(&text, unread))
     });
     decoded.map_err(|rejection| match rejection {
         Rejection::Malformed(problem) => Rejection::Malformed(format!("line {line_number}: {problem}")),

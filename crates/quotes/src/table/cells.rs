@@ -1,4 +1,4 @@
-//! Divides a text into records, and a record into cells.
+//! Divides a row into cells.
 
 /// The character between two cells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,27 +83,6 @@ impl<'a> Iterator for Cells<'a> {
         }
         Some(self.cut(text).trim_ascii())
     }
-}
-
-/// The record at the start of a text: a line, or up to `lines_max` lines if a cell in quotes has line breaks.
-pub(crate) fn record(text: &[u8], delimiter: Delimiter, lines_max: usize) -> &[u8] {
-    let has_odd_quotes = |line: &[u8]| memchr::memchr_iter(b'"', line).count() % 2 == 1;
-    let are_complete = |record: &[u8]| Cells::new(record, delimiter).are_complete();
-    let mut ends = memchr::memchr2_iter(b'\n', b'\r', text).chain([text.len()]);
-    let line = &text[..ends.next().unwrap_or_default()];
-    if !has_odd_quotes(line) || are_complete(line) {
-        return line;
-    }
-    let mut start = line.len();
-    for end in ends.take(lines_max - 1) {
-        if has_odd_quotes(&text[start..end]) {
-            // The cell can end only here. If it does not, its first quote is a part of the text.
-            let record = &text[..end];
-            return if are_complete(record) { record } else { line };
-        }
-        start = end;
-    }
-    line
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 use std::str::FromStr;
 
+use jiff::tz::TimeZone;
+
 use super::{
     TableError,
     detect::Source,
@@ -10,6 +12,8 @@ use super::{
     small_times::SmallTime,
     times::DateOrder,
     trades::{self, TradeColumn, TradeLayout, TradeRows},
+    volume::VolumeKind,
+    zone,
 };
 use crate::Field;
 
@@ -19,6 +23,8 @@ pub(crate) enum Column {
     /// The column is not read.
     Skipped,
     Symbol,
+    /// An id of the instrument, which must be the same in all rows.
+    SoleInstrument,
     Number(Field),
     /// A time in any spelling. Small numbers are milliseconds since midnight.
     Time,
@@ -45,7 +51,7 @@ impl Column {
         match self {
             Self::Symbol | Self::Time | Self::Ts | Self::Date | Self::Clock => true,
             Self::Number(field) => field.is_price(),
-            Self::Skipped | Self::Id | Self::Publisher | Self::Pseq | Self::Trade(_) => false,
+            Self::Skipped | Self::SoleInstrument | Self::Id | Self::Publisher | Self::Pseq | Self::Trade(_) => false,
         }
     }
 }
@@ -53,6 +59,7 @@ impl Column {
 /// The names of the columns for a table that does not name them, such as `time,bid,ask`.
 ///
 /// `-` stands for a column to skip. Settings can follow or stand alone: `decimal=comma`, `date=dmy` or `date=mdy`, `zone=+02:00`,
+/// `zone=America/New_York`, `volume=total` or `volume=size` for a volume that is a running total or is not,
 /// `scale=10000` for prices that were multiplied by 10000, and `time=days`, `time=s`, `time=ms` or `time=hhmmss` for times that are small numbers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Columns {
@@ -63,6 +70,9 @@ pub struct Columns {
     pub(crate) dates: Option<DateOrder>,
     /// The time zone in minutes from UTC.
     pub(crate) zone: Option<i64>,
+    /// A zone with a name, instead of `zone`.
+    pub(crate) named_zone: Option<TimeZone>,
+    pub(crate) volume: Option<VolumeKind>,
     /// The number of decimal places by which prices are too large.
     pub(crate) shift: Option<u8>,
     pub(crate) small_times: Option<SmallTime>,
@@ -70,7 +80,7 @@ pub struct Columns {
 
 /// The names that an error lists.
 const NAMES: &str = "time, date, symbol, bid, ask, bid_size, ask_size, last, last_size, ts, id, publisher, pseq, for trades price, size, trade, side, \
-                     is_buyer_maker, effect, action, and - for a column to skip";
+                     is_buyer_maker, effect, action, auction, and - for a column to skip";
 
 impl FromStr for Columns {
     type Err = TableError;
@@ -118,12 +128,25 @@ impl Columns {
         )))
     }
 
+    fn set_zone(&mut self, name: &str) -> Result<(), TableError> {
+        self.zone = zone_minutes(name);
+        self.named_zone = zone::named(name);
+        if self.zone.is_some() || self.named_zone.is_some() {
+            return Ok(());
+        }
+        Err(TableError::new(format!(
+            "--columns: zone={name} is not a time zone; write a name such as America/New_York, an offset such as +02:00, or UTC"
+        )))
+    }
+
     fn set(&mut self, name: &str, value: &str) -> Result<(), TableError> {
         let known = match (name, value) {
             ("decimal", "comma") => self.decimals.replace(Decimals::Comma).is_none(),
             ("date", "dmy") => self.dates.replace(DateOrder::DayFirst).is_none(),
             ("date", "mdy") => self.dates.replace(DateOrder::MonthFirst).is_none(),
-            ("zone", zone) => zone_minutes(zone).is_some_and(|zone| self.zone.replace(zone).is_none()),
+            ("zone", zone) if self.zone.is_none() && self.named_zone.is_none() => return self.set_zone(zone),
+            ("volume", "size") => self.volume.replace(VolumeKind::Size).is_none(),
+            ("volume", "total") => self.volume.replace(VolumeKind::Total).is_none(),
             ("scale", scale) => power_of_ten(scale).is_some_and(|shift| self.shift.replace(shift).is_none()),
             ("time", unit) => SmallTime::named(unit).is_some_and(|unit| self.small_times.replace(unit).is_none()),
             _ => false,
@@ -133,7 +156,7 @@ impl Columns {
         }
         Err(TableError::new(format!(
             "--columns: {name}={value} is not a setting, or occurs twice; the settings are decimal=comma, date=dmy, date=mdy, \
-             zone=+02:00, scale=10000, time=days, time=s, time=ms, time=hhmmss"
+             zone=+02:00, zone=America/New_York, scale=10000, time=days, time=s, time=ms, time=hhmmss, volume=total, volume=size"
         )))
     }
 }

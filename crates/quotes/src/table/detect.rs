@@ -7,14 +7,17 @@ use super::{
     cells::{Cells, Delimiter},
     columns::{Column, Columns},
     header::{self, Header},
+    instruments::SoleInstrument,
     keep::KeptSides,
     numbers::{self, Decimals, Notation},
     scale::FixedPoint,
     shape,
     small_times::SmallTime,
     times::{self, Calendar, DateOrder, OrderHint},
+    warnings::{Doubt, Doubts},
+    zone::WallClock,
 };
-use crate::{Decimal, Field, rejection::excerpt};
+use crate::{Decimal, Field, parse_whole, rejection::excerpt};
 
 /// A comma comes late, because it can also be a decimal comma. Blanks come last, because they can be part of a time.
 const DELIMITERS: [Delimiter; 5] =
@@ -71,12 +74,29 @@ impl<'a> Preview<'a> {
             let mut cells = rows().filter_map(|row| row.cells.get(at).copied());
             cells.find(|cell| is_value(cell))
         };
-        let Header { columns, ignored, spare_times, zone, may_be_fixed, keeps_sides, side, trades } =
-            Header::new(&names, &first_value, source)?;
+        let Header {
+            columns,
+            ignored,
+            spare_times,
+            zone,
+            may_be_fixed,
+            keeps_sides,
+            side,
+            trades,
+            has_lost_trades,
+            instrument,
+            ctp,
+        } = Header::new(&names, &first_value, source)?;
         if let Some(side) = side.filter(|&side| has_orders(rows().filter_map(|row| row.cells.get(side).copied()))) {
             return Err(header::order_book(names[side]));
         }
+        let sole = |at: usize| SoleInstrument::find(at, names[at], rows().filter_map(|row| row.cells.get(at).copied()));
+        let mut doubts = Doubts::default();
+        doubts.add_if(has_lost_trades, Doubt::BodyWithoutTrades);
         Ok(Some(Table {
+            sole_instrument: instrument.and_then(sole),
+            ctp,
+            doubts,
             header: self.lines[at].trim_ascii().to_vec(),
             fixed_point: may_be_fixed.then_some(FixedPoint::DATABENTO),
             calendar: Calendar { zone, ..Calendar::default() },
@@ -126,7 +146,7 @@ impl<'a> Preview<'a> {
         };
         let found = self.delimiters.iter().find_map(|&delimiter| {
             let row = self.rows(0, delimiter).find(|row| fits(&row.cells))?;
-            Some(Table::new(delimiter, with_clock(columns), row.number - 1))
+            Some(Table::new(delimiter, with_clock(columns), self.start_of_data(delimiter, row.number) - 1))
         });
         found.ok_or_else(|| {
             let Some((row, line)) = self.widest() else { return TableError::new("the table is empty".to_owned()) };
@@ -137,6 +157,15 @@ impl<'a> Preview<'a> {
                 row.cells.len()
             ))
         })
+    }
+
+    /// The number of the first line with data. Rows above the first readable one are bad rows and no titles, if they are mostly numbers.
+    fn start_of_data(&self, delimiter: Delimiter, first_readable: usize) -> usize {
+        let is_data = |row: &Data<'_>| {
+            let values = row.cells.iter().filter(|cell| cell.first().is_some_and(u8::is_ascii_digit)).count();
+            values > 1 && 2 * values >= row.cells.len()
+        };
+        self.rows(0, delimiter).find(is_data).map_or(first_readable, |row| row.number.min(first_readable))
     }
 
     /// The layout of a table without names.
@@ -160,7 +189,7 @@ impl<'a> Preview<'a> {
         if shape.is_default && has_names {
             return Err(self.unknown());
         }
-        let mut table = Table::new(delimiter, shape.columns, number - 1);
+        let mut table = Table::new(delimiter, shape.columns, self.start_of_data(delimiter, number) - 1);
         table.fixed_point = shape.fixed_point;
         table.trades = shape.trades;
         table.calendar.zone = shape.zone;
@@ -204,22 +233,37 @@ impl<'a> Preview<'a> {
         if !row.cells.iter().any(|cell| numbers::is_number(cell)) {
             return TableError::new("its first lines have no numbers; expected a table of quotes or trades".to_owned());
         }
-        let Some(columns) = shape::suggestion(&row.cells) else {
+        let rows = self.rows_like(&row);
+        let Some(columns) = shape::suggestion(&row.cells, |at| counts_up(&rows, at)) else {
             return TableError::new(format!(
                 "line {}: the columns have no known names, and more than three of them have similar prices, as in bars and order books: {line:?}; \
-                 use a file with the best bid and ask, or with trades",
+                 use a file with the best bid and ask, or with trades; tickwire import reads bars",
                 row.number
             ));
         };
+        let columns = with_steady_price(&columns, &rows);
+        let problem = self.problem_with(&columns).map(|problem| format!("; also, {problem}")).unwrap_or_default();
         // Two similar numbers alone can also be a price and a quantity.
         let may_be_trades = columns.contains("bid,ask") && !columns.contains("last") && !columns.contains("size");
         let trades = columns.replace("bid,ask", "price,size");
         let other = if may_be_trades { format!(", or for trades --columns {trades}") } else { String::new() };
         TableError::new(format!(
             "line {}: the columns have no known names, and the layout is not a known one: {line:?}; name them, for example --columns \
-             {columns}{other}",
+             {columns}{other}{problem}",
             row.number
         ))
+    }
+
+    /// This row, and the later ones with as many cells.
+    fn rows_like(&self, first: &Data<'_>) -> Vec<Row<'a>> {
+        let rows = self.delimiters.iter().flat_map(|&delimiter| self.rows(first.number - 1, delimiter));
+        rows.map(|row| row.cells).filter(|cells| cells.len() == first.cells.len()).collect()
+    }
+
+    /// The reason why the table would be refused again with a proposal.
+    fn problem_with(&self, proposal: &str) -> Option<TableError> {
+        let options: Columns = proposal.parse().ok()?;
+        self.with_columns(&options.columns).and_then(|mut table| self.settle(&mut table, &options)).err()
     }
 
     /// The first line with the most cells, with an excerpt.
@@ -239,7 +283,8 @@ impl<'a> Preview<'a> {
     /// # Errors
     /// If the table shows them in neither its first lines nor the options.
     pub(super) fn settle(&self, table: &mut Table, options: &Columns) -> Result<(), TableError> {
-        table.calendar.zone = options.zone.or(table.calendar.zone);
+        table.wall_clock = options.named_zone.clone().map(WallClock::new);
+        table.calendar.zone = options.zone.or(table.calendar.zone).filter(|_| table.wall_clock.is_none());
         table.spare_times.iter_mut().for_each(|spare| spare.zone = spare.zone.or(options.zone));
         let (decimals, open_number) = self.decimals(table);
         let (order, open_date) = self.date_order(table)?;
@@ -380,6 +425,30 @@ impl<'a> Preview<'a> {
             has_content.then_some(Data { number, cells })
         })
     }
+}
+
+/// Whether a column has whole numbers that rise like ids.
+fn counts_up(rows: &[Row<'_>], at: usize) -> bool {
+    let numbers: Vec<_> = rows.iter().filter_map(|row| parse_whole(row[at])).collect();
+    let step_max = if numbers.len() > 4 { u64::MAX } else { 1 };
+    numbers.len() > 1 && numbers.windows(2).all(|pair| (1..=step_max).contains(&pair[1].saturating_sub(pair[0])))
+}
+
+/// Swaps price and size in a proposal if the prices would vary much and the sizes little.
+fn with_steady_price(proposal: &str, rows: &[Row<'_>]) -> String {
+    let mut names: Vec<_> = proposal.split(',').collect();
+    let at = |wanted| names.iter().position(|name| *name == wanted);
+    let varies = |at: usize| {
+        let values = || rows.iter().filter_map(|row| numbers::value(row[at])).map(Decimal::to_f64);
+        values().fold(0.0, f64::max) > 1.5 * values().fold(f64::INFINITY, f64::min)
+    };
+    if let (Some(price), Some(size), None) = (at("price"), at("size"), at("symbol"))
+        && varies(price)
+        && !varies(size)
+    {
+        names.swap(price, size);
+    }
+    names.join(",")
 }
 
 /// Whether a row is `0,1,2`: the header that pandas writes for columns without names.

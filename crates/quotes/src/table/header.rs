@@ -5,8 +5,9 @@ use smallvec::SmallVec;
 use super::{
     TableError,
     columns::Column,
+    ctp::CtpTimes,
     detect::Source,
-    numbers, times,
+    instruments, numbers, times,
     trades::{self, TradeLayout, TradeRows},
 };
 use crate::{Field, rejection::excerpt};
@@ -189,8 +190,10 @@ impl Meaning {
     }
 }
 
-/// A name without blanks, punctuation and capital letters. Units in brackets are dropped.
+/// A name without blanks, punctuation and capital letters. Units in brackets are dropped, and so is a translation after a `/`.
 pub(crate) fn normalized(name: &[u8]) -> SmallVec<[u8; 32]> {
+    let translation = name.iter().position(|byte| *byte == b'/').filter(|at| !name[*at..].is_ascii());
+    let name = &name[..translation.unwrap_or(name.len())];
     let end = name.iter().position(|byte| *byte == b'(').unwrap_or(name.len());
     let kept = |byte: &&u8| byte.is_ascii_alphanumeric() || !byte.is_ascii();
     name[..end].iter().filter(kept).map(u8::to_ascii_lowercase).collect()
@@ -231,7 +234,7 @@ pub(super) fn column(name: &str) -> Option<Column> {
 
 /// Whether a name has a known meaning.
 pub(super) fn is_known(name: &[u8]) -> bool {
-    Meaning::of(name) != Meaning::Unknown
+    Meaning::of(name) != Meaning::Unknown || instruments::rank(name).is_some()
 }
 
 /// The number of known names, or `None` if these cells are not a header with a price.
@@ -240,9 +243,9 @@ pub(super) fn known_names(cells: &[&[u8]]) -> Option<usize> {
     if cells.len() < 2 || cells.iter().any(starts_with_digit) {
         return None;
     }
-    let meanings = cells.iter().filter(|cell| !cell.is_empty()).map(|cell| Meaning::of(cell));
-    let known = meanings.clone().filter(|meaning| *meaning != Meaning::Unknown).count();
-    (known > 1 && (meanings.clone().any(Meaning::is_price) || trades::has_actions(cells))).then_some(known)
+    let mut meanings = cells.iter().filter(|cell| !cell.is_empty()).map(|cell| Meaning::of(cell));
+    let known = cells.iter().filter(|cell| !cell.is_empty() && is_known(cell)).count();
+    (known > 1 && (meanings.any(Meaning::is_price) || trades::has_actions(cells))).then_some(known)
 }
 
 /// A further column with times.
@@ -273,12 +276,18 @@ pub(super) struct Header {
     /// A column of trades that says who bought, unless the rows are orders.
     pub(super) side: Option<usize>,
     pub(super) trades: Option<TradeRows>,
+    /// Whether the rows of a body would be trades in a file.
+    pub(super) has_lost_trades: bool,
+    /// A column of instruments that stands in for the symbols.
+    pub(super) instrument: Option<usize>,
+    pub(super) ctp: Option<CtpTimes>,
 }
 
 /// Whether all names are those of the product's own layout.
 fn has_own_names(names: &[&[u8]]) -> bool {
     const OTHERS: [&str; 5] = ["symbol", "ts", "id", "publisher", "pseq"];
-    let of_trades: &[&str] = if trades::is_marked(names) { &["trade", "side", "effect", "action"] } else { &[] };
+    let of_trades: &[&str] =
+        if trades::is_marked(names) { &["trade", "side", "effect", "action", "auction"] } else { &[] };
     let own = || Field::ALL.iter().map(|field| field.name()).chain(OTHERS).chain(of_trades.iter().copied());
     names.iter().all(|name| name.is_empty() || own().any(|own| name.eq_ignore_ascii_case(own.as_bytes())))
 }
@@ -288,6 +297,9 @@ impl Header {
     pub(super) fn new(names: &[&[u8]], first_value: FirstValue<'_>, source: Source) -> Result<Self, TableError> {
         let mut meanings: SmallVec<[Meaning; 16]> = names.iter().map(|name| Meaning::of(name)).collect();
         settle_levels(&mut meanings);
+        let instrument = settle_instrument(names, &mut meanings, first_value);
+        // A body with a column of symbols is accepted without these times, which have no zone.
+        let ctp = if source == Source::File || instrument.is_some() { settle_ctp(names, &mut meanings) } else { None };
         let has = |wanted: Column| meanings.contains(&Meaning::Column(wanted));
         let has_quote = has(Column::Number(Field::Bid)) || has(Column::Number(Field::Ask));
         let is_trade = !has_quote && !has(Column::Number(Field::Last));
@@ -309,6 +321,9 @@ impl Header {
             keeps_sides: is_metatrader,
             side: None,
             trades: None,
+            has_lost_trades: false,
+            instrument,
+            ctp,
         };
         for (name, meaning) in names.iter().zip(&meanings) {
             let column = match *meaning {
@@ -334,6 +349,10 @@ impl Header {
                 Meaning::Column(column) => column,
                 Meaning::Price if is_trade => Column::Number(Field::Last),
                 Meaning::Size if is_trade || is_metatrader => Column::Number(Field::LastSize),
+                Meaning::Size if has(Column::Number(Field::Last)) && !has(Column::Number(Field::LastSize)) => {
+                    header.ignored.push(excerpt(name));
+                    Column::Skipped
+                }
                 Meaning::Unknown => {
                     header.ignored.push(excerpt(name));
                     Column::Skipped
@@ -347,6 +366,12 @@ impl Header {
             layout.apply(&mut header.columns);
             header.ignored.retain(|ignored| !layout.columns.iter().any(|(at, _)| excerpt(names[*at]) == *ignored));
             header.trades = Some(layout.rows);
+            // Conditions can say that a row is an auction, or no trade at all.
+            header
+                .ignored
+                .extend(names.iter().filter(|name| name.eq_ignore_ascii_case(b"conditions")).map(|name| excerpt(name)));
+        } else if source == Source::Body && !has_quote {
+            header.has_lost_trades = TradeLayout::find(names, &header.columns, Source::File).is_some();
         }
         if is_trade && !meanings.contains(&Meaning::Order) && header.trades != Some(TradeRows::Marked) {
             header.side = names.iter().position(|name| matches!(normalized(name).as_slice(), b"side" | b"type"));
@@ -403,12 +428,34 @@ fn settle_levels(meanings: &mut [Meaning]) {
     }
 }
 
+/// Takes the best column of instruments for the symbols, if these have no column. Returns its index.
+fn settle_instrument(names: &[&[u8]], meanings: &mut [Meaning], first_value: FirstValue<'_>) -> Option<usize> {
+    if meanings.contains(&Meaning::Column(Column::Symbol)) {
+        return None;
+    }
+    let ranked = names.iter().enumerate().filter_map(|(at, name)| Some((instruments::rank(name)?, at)));
+    let (_, at) = ranked.filter(|(_, at)| first_value(*at, |cell| !numbers::is_missing(cell)).is_some()).min()?;
+    meanings[at] = Meaning::Column(Column::Symbol);
+    Some(at)
+}
+
+/// Finds the columns of CTP in a table without another time.
+fn settle_ctp(names: &[&[u8]], meanings: &mut [Meaning]) -> Option<CtpTimes> {
+    if meanings.iter().any(|meaning| matches!(meaning, Meaning::Time(_) | Meaning::Column(Column::Date))) {
+        return None;
+    }
+    let ctp = CtpTimes::find(names)?;
+    ctp.action_day.into_iter().chain(ctp.milliseconds).for_each(|at| meanings[at] = Meaning::Other);
+    meanings[ctp.date] = Meaning::Column(Column::Date);
+    meanings[ctp.clock] = Meaning::Time(u8::MAX);
+    Some(ctp)
+}
+
 /// Refuses tables whose prices are neither quotes nor trades.
 fn refuse_other_tables(names: &[&[u8]], meanings: &[Meaning], first_value: FirstValue<'_>) -> Result<(), TableError> {
     if meanings.contains(&Meaning::Bar) {
         return Err(TableError::new(
-            "the table has bars (open, high, low, close), not quotes; use a file with bid and ask, or with trades"
-                .to_owned(),
+            "the table has bars (open, high, low, close), not quotes; load them with tickwire import".to_owned(),
         ));
     }
     let is_order = |(at, meaning): &(usize, &Meaning)| {

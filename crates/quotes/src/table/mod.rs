@@ -15,11 +15,16 @@
 pub(crate) mod bars;
 pub(crate) mod cells;
 pub(crate) mod columns;
+mod ctp;
 pub(crate) mod detect;
 mod error;
 pub(crate) mod header;
+mod instruments;
 mod keep;
+mod lean;
 pub(crate) mod numbers;
+pub(crate) mod reader;
+pub(crate) mod records;
 mod row;
 pub(crate) mod row_ids;
 pub(crate) mod scale;
@@ -27,20 +32,28 @@ mod shape;
 pub(crate) mod small_times;
 pub(crate) mod times;
 mod trades;
+mod volume;
+mod warnings;
+pub(crate) mod zone;
 
 use smol_str::SmolStr;
 
 use self::{
     cells::{Cells, Delimiter},
     columns::Column,
+    ctp::CtpTimes,
     detect::{Preview, Source},
     header::SpareTime,
+    instruments::SoleInstrument,
     keep::KeptSides,
     numbers::Notation,
     row_ids::RowIds,
     scale::FixedPoint,
     times::Calendar,
-    trades::{TradeCells, TradeRows},
+    trades::{TradeCells, TradeColumn, TradeRows},
+    volume::{VolumeKind, VolumeTrend, Volumes},
+    warnings::{Doubt, Doubts},
+    zone::WallClock,
 };
 pub use self::{
     columns::Columns,
@@ -48,7 +61,7 @@ pub use self::{
     row::{CSV_HEADER, CSV_TRADE_COLUMNS, RowTime, TableRecord, TableRow},
 };
 pub use crate::decode::trade::TradeFields;
-use crate::{Rejection, SymbolError, TradeAction, parse_whole, rejection::excerpt};
+use crate::{Field, Rejection, SymbolError, TradeAction, parse_whole, rejection::excerpt};
 
 /// The number of first lines that [`Table::detect`] needs. More lines are allowed.
 pub const FIRST_LINES: usize = 50;
@@ -59,11 +72,12 @@ const COLUMNS_MAX: usize = 1_000;
 /// The longest of the first lines.
 const LINE_BYTES_MAX: usize = 64 << 10;
 
-/// The most lines that a cell in quotes can have. Otherwise a single stray quote could hide the rest of a body.
-const CELL_LINES_MAX: usize = 100;
-
 /// The most unknown columns that a warning names.
 const IGNORED_MAX: usize = 10;
+
+/// The words with which spreadsheets and people begin a row of sums.
+const SUMS: [&[u8]; 9] =
+    [b"Total", b"total", b"Total:", b"Totals", b"Subtotal", b"Grand Total", b"Sum", b"Average", b"Count"];
 
 /// The layout of a table, and the position in it.
 #[derive(Debug, Clone)]
@@ -85,8 +99,17 @@ pub struct Table {
     /// `None` if an empty price means that there is none.
     kept: Option<KeptSides>,
     trades: Option<TradeRows>,
-    /// `None` for the body of a request.
+    /// `None` if trades without an id get none.
     row_ids: Option<RowIds>,
+    sole_instrument: Option<SoleInstrument>,
+    ctp: Option<CtpTimes>,
+    /// A zone with a name. `calendar` applies fixed offsets.
+    wall_clock: Option<WallClock>,
+    /// `None` unless the sizes are running totals.
+    totals: Option<Volumes>,
+    /// `None` unless the sizes may be running totals.
+    trend: Option<VolumeTrend>,
+    doubts: Doubts,
 }
 
 impl Table {
@@ -114,6 +137,11 @@ impl Table {
         };
         preview.settle(&mut table, options)?;
         table.row_ids = Some(RowIds::new(file_name));
+        table.settle_volume(first_lines, options.volume)?;
+        if table.trend.is_some() && table.after(first_lines).trend.is_some_and(|trend| trend.is_total()) {
+            return Err(TableError::new(volume::RISING.to_owned()));
+        }
+        table.doubts.add_if(!table.ignored.is_empty(), Doubt::UnreadColumns);
         Ok(table)
     }
 
@@ -139,6 +167,8 @@ impl Table {
         let is_date =
             |name: &[u8]| std::str::from_utf8(name).is_ok_and(|name| header::column(name) == Some(Column::Date));
         let has_date = Cells::new(&table.header, table.delimiter).any(is_date);
+        let has_logical_clock = !has_date && table.begins_with_time_of_day(first_lines);
+        table.doubts.add_if(has_logical_clock, Doubt::BodyWithLogicalClock);
         for column in &mut table.columns {
             // A small number is a logical clock here, and not the milliseconds since midnight. Beside a date, it is neither.
             if *column == Column::Time && !has_date {
@@ -147,8 +177,14 @@ impl Table {
         }
         table.calendar.needs_zone = true;
         // A publisher that leaves out a side has no orders there. Other rows of the body say nothing about it.
-        table.kept = None;
+        let has_sides = table.columns.contains(&Column::Number(Field::Bid));
+        table.doubts.add_if(table.kept.take().is_some() && has_sides, Doubt::BodyWithEmptySides);
         preview.settle_rows(&mut table)?;
+        table.settle_volume(first_lines, None)?;
+        if table.has_only_trades() && !table.columns.contains(&Column::Trade(TradeColumn::Id)) {
+            table.row_ids = Some(RowIds::new(None));
+        }
+        table.doubts.add_if(!table.ignored.is_empty(), Doubt::UnreadColumns);
         Ok(table)
     }
 
@@ -166,7 +202,55 @@ impl Table {
             kept: None,
             trades: None,
             row_ids: None,
+            sole_instrument: None,
+            ctp: None,
+            wall_clock: None,
+            totals: None,
+            trend: None,
+            doubts: Doubts::default(),
         }
+    }
+
+    /// The table as it is after these lines.
+    fn after(&self, lines: &[&[u8]]) -> Self {
+        let mut table = self.clone();
+        lines.iter().for_each(|line| drop(table.parse(line)));
+        table
+    }
+
+    fn begins_with_time_of_day(&self, first_lines: &[&[u8]]) -> bool {
+        let Some(at) = self.columns.iter().position(|column| *column == Column::Time) else { return false };
+        let first =
+            first_lines.get(self.preamble).and_then(|line| numbers::value(Cells::new(line, self.delimiter).nth(at)?));
+        first.is_some_and(|number| self.calendar.small.time(number).is_some())
+    }
+
+    /// Decides how a column `volume` is read.
+    fn settle_volume(&mut self, first_lines: &[&[u8]], kind: Option<VolumeKind>) -> Result<(), TableError> {
+        const SIZE: Column = Column::Number(Field::LastSize);
+        let header = first_lines.iter().find(|line| self.is_header(line)).copied().unwrap_or_default();
+        let mut names = Cells::new(header, self.delimiter).enumerate();
+        let mut volume = || names.find(|(_, name)| matches!(header::normalized(name).as_slice(), b"volume" | b"vol"));
+        match kind {
+            None if self.has_only_trades() => self.trend = volume().map(|_| VolumeTrend::default()),
+            None | Some(VolumeKind::Size) => {}
+            Some(VolumeKind::Total) => {
+                if let Some((at, name)) = volume() {
+                    self.columns
+                        .iter_mut()
+                        .filter(|column| **column == SIZE)
+                        .for_each(|column| *column = Column::Skipped);
+                    self.columns[at] = SIZE;
+                    self.ignored.retain(|ignored| *ignored != excerpt(name));
+                }
+                if !self.columns.contains(&SIZE) || !self.columns.contains(&Column::Number(Field::Last)) {
+                    return Err(TableError::new("volume=total needs the columns volume, and price or last".to_owned()));
+                }
+                self.trades.get_or_insert(TradeRows::All);
+                self.totals = Some(Volumes::default());
+            }
+        }
+        Ok(())
     }
 
     /// Checks that no quotes stand above the header, because they would be lost. Shortens the list of unknown columns.
@@ -248,16 +332,7 @@ impl Table {
     /// If a cell cannot be read, or the row has too many or too few cells.
     pub fn parse_record(&mut self, line: &[u8]) -> Result<Option<TableRecord>, Rejection> {
         let mut record = TableRecord::default();
-        if !self.parse_into(line, &mut record)? {
-            return Ok(None);
-        }
-        if let (Some(trade), Some(row_ids)) = (&mut record.trade, &mut self.row_ids)
-            && trade.id.is_none()
-            && trade.terms.action == TradeAction::New
-        {
-            trade.id = record.row.id.clone().or_else(|| row_ids.next(&record.row));
-        }
-        Ok(Some(record))
+        Ok(self.parse_into(line, &mut record)?.then_some(record))
     }
 
     /// As [`Self::parse_record`], but writes the values to `record`, which saves copies. Returns whether the line has a quote.
@@ -276,18 +351,57 @@ impl Table {
                 Ok(false)
             }
             Ok(()) if (row.time.is_none() || row.symbol.is_some()) && self.is_total(line) => Ok(false),
+            Ok(()) if self.has_sums(row) => Ok(false),
             Ok(()) if row.time.is_none() && self.needs_time(row) => {
                 Err(Rejection::MissingField("the cell of the time is empty, as in a row with sums"))
             }
-            Ok(()) => {
-                if let Some(kept) = &mut self.kept {
-                    kept.complete(row)?;
-                }
-                Ok(true)
-            }
+            Ok(()) => self.complete(line, record).map(|()| true),
             Err(_) if self.is_header(line) || self.is_total(line) || is_filler(line) => Ok(false),
             Err(rejection) => Err(rejection),
         }
+    }
+
+    /// Adds what depends on the rows before this one.
+    fn complete(&mut self, line: &[u8], record: &mut TableRecord) -> Result<(), Rejection> {
+        if let Some(kept) = &mut self.kept {
+            kept.complete(&mut record.row)?;
+        }
+        if let Some(totals) = &mut self.totals {
+            totals.take_step(record)?;
+        }
+        let TableRecord { row, trade } = record;
+        if let Some(trend) = &mut self.trend {
+            trend.watch(row);
+            self.doubts.add_if(trend.is_total(), Doubt::RunningVolume);
+        }
+        let is_body = self.is_body();
+        if let (Some(trade), Some(ids)) = (trade, &mut self.row_ids)
+            && trade.id.is_none()
+            && trade.terms.action == TradeAction::New
+        {
+            trade.id = row.id.clone().or_else(|| if is_body { ids.next_of_request(line, row) } else { ids.next(row) });
+        }
+        Ok(())
+    }
+
+    /// Whether the symbol of a row shows that it has sums. `TOTAL` can be a symbol, unless the row lacks its time.
+    fn has_sums(&mut self, row: &TableRow) -> bool {
+        let Some(symbol) = row.symbol.as_deref() else { return false };
+        let is_word = is_word_for_sums(symbol.as_bytes());
+        if !is_word && symbol != "TOTAL" {
+            return false;
+        }
+        let lacks_time = row.time.is_none() && self.columns.iter().any(|column| column.is_time());
+        let is_skipped = !self.is_body() && (is_word || lacks_time);
+        self.doubts.add_if(!is_skipped, Doubt::TotalAsSymbol);
+        is_skipped
+    }
+
+    fn in_named_zone(&mut self, time: RowTime) -> Result<RowTime, Rejection> {
+        let (RowTime::Local(local), Some(clock)) = (time, &mut self.wall_clock) else { return Ok(time) };
+        let time = clock.utc(local)?;
+        self.doubts.add_if(clock.has_repeated_hour, Doubt::RepeatedHour);
+        Ok(RowTime::Utc(time))
     }
 
     fn is_header(&self, line: &[u8]) -> bool {
@@ -297,12 +411,11 @@ impl Table {
     /// Whether a spreadsheet added this row, such as a sum at the end. `SUM` can be a symbol, and `Sum` is a word. In the body of a request,
     /// each row is a quote.
     fn is_total(&self, line: &[u8]) -> bool {
-        const WORDS: [&[u8]; 5] = [b"Total", b"Totals", b"Sum", b"Average", b"Count"];
         if self.is_body() {
             return false;
         }
         let first = Cells::new(line, self.delimiter).find(|cell| !cell.is_empty()).unwrap_or_default();
-        WORDS.iter().any(|word| first == *word || (first.eq_ignore_ascii_case(word) && !self.has_symbols()))
+        is_word_for_sums(first) || (!self.has_symbols() && SUMS.iter().any(|word| first.eq_ignore_ascii_case(word)))
     }
 
     /// Whether a row with prices must have a time: in a file of one instrument, whose other rows have one. In a column `ts`, it is optional.
@@ -317,7 +430,7 @@ impl Table {
     }
 
     /// Reads the cells of a line into an empty row, and replaces `trade` if the table has trades.
-    fn read(&self, line: &[u8], row: &mut TableRow, trade: &mut Option<TradeFields>) -> Result<(), Rejection> {
+    fn read(&mut self, line: &[u8], row: &mut TableRow, trade: &mut Option<TradeFields>) -> Result<(), Rejection> {
         let mut cells = Cells::new(line, self.delimiter);
         let mut is_empty = true;
         let mut date = None;
@@ -334,6 +447,7 @@ impl Table {
             is_empty = false;
             match column {
                 Column::Skipped => {}
+                Column::SoleInstrument => self.sole_instrument.iter().try_for_each(|sole| sole.check(cell))?,
                 Column::Symbol => row.symbol = Some(text(cell).ok_or_else(|| SymbolError::new(cell))?),
                 Column::Number(field) => row.numbers[field as usize] = self.notation.parse(field, cell)?,
                 Column::Time | Column::Ts if !self.spare_times.is_empty() && numbers::is_missing(cell) => {}
@@ -361,7 +475,15 @@ impl Table {
             _ if row.time.is_none() => row.time = self.spare_time(line),
             _ => {}
         }
+        if let Some(ctp) = self.ctp {
+            let is_derived = ctp.correct(row, &Cells::new(line, self.delimiter), self.calendar)?;
+            self.doubts.add_if(is_derived, Doubt::NightSession);
+        }
+        if let Some(time @ RowTime::Local(_)) = row.time {
+            row.time = Some(self.in_named_zone(time)?);
+        }
         if let Some(rows) = self.trades {
+            self.doubts.add_if(trade_cells.as_ref().is_some_and(trades::has_unknown_auction), Doubt::UnknownAuction);
             *trade = rows.trade(&trade_cells.unwrap_or_default(), row.time)?;
         }
         Ok(())
@@ -384,23 +506,27 @@ impl Table {
         }
     }
 
-    /// The record at the start of a text: a line, or several lines if a cell in quotes has line breaks.
-    pub(crate) fn record<'a>(&self, text: &'a [u8]) -> &'a [u8] {
-        // The lines before the data are counted one by one.
-        let lines_max = if self.preamble > 0 { 1 } else { CELL_LINES_MAX };
-        cells::record(text, self.delimiter, lines_max)
+    pub(crate) const fn delimiter(&self) -> Delimiter {
+        self.delimiter
     }
 
     fn wrong_length(&self, line: &[u8]) -> Rejection {
         let (seen, expected) = (Cells::new(line, self.delimiter).count(), self.columns.len());
         let rule = if self.header.is_empty() { "expected" } else { "the header has" };
-        let hint = if seen > expected && self.delimiter == Delimiter::Byte(b',') {
+        let hint = if !Cells::new(line, self.delimiter).are_complete() {
+            "; a cell begins with a quote that is not closed"
+        } else if seen > expected && self.delimiter == Delimiter::Byte(b',') {
             "; a decimal comma needs another delimiter, or quotes around the number"
         } else {
             ""
         };
         Rejection::malformed(format!("has {seen} cells, {rule} {expected}{hint}"))
     }
+}
+
+fn is_word_for_sums(cell: &[u8]) -> bool {
+    // Most symbols are in capitals, and need no search.
+    cell.get(1).is_some_and(u8::is_ascii_lowercase) && SUMS.contains(&cell)
 }
 
 /// Whether a row corrects or cancels a trade. It needs no other cell then.
@@ -454,5 +580,7 @@ pub(crate) fn text(cell: &[u8]) -> Option<SmolStr> {
     Some(if cell.contains(&b'"') { text.replace("\"\"", "\"").into() } else { SmolStr::new(text) })
 }
 
+#[cfg(test)]
+mod reader_tests;
 #[cfg(test)]
 mod tests;

@@ -19,6 +19,12 @@ impl RowIds {
         Self { file: unpacked.map(|name| hash(HASH_START, name.as_bytes())), rows: 0 }
     }
 
+    /// The id of the next trade of a request. Each request counts its rows from 1, so all cells must tell their trades apart.
+    pub(super) fn next_of_request(&mut self, line: &[u8], row: &TableRow) -> Option<SmolStr> {
+        self.rows += 1;
+        Some(format_smolstr!("{:08x}-{}@{}", hash(HASH_START, line), self.rows, row.time?.nanoseconds() / 1_000))
+    }
+
     /// The id of the next trade, such as `9f3a2c41-17`. The values of the row are part of it, because the files of different days can have
     /// the same name. A row of a pipe without a time has no id: the same text may be a new trade.
     pub(super) fn next(&mut self, row: &TableRow) -> Option<SmolStr> {

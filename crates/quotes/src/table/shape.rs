@@ -7,7 +7,7 @@ use super::{
     times,
     trades::{TradeColumn, TradeRows},
 };
-use crate::{Field, parse_whole};
+use crate::{Field, Symbol, decode::trade, parse_whole};
 
 /// A layout without a header.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -87,6 +87,8 @@ const LAST: Column = Column::Number(Field::Last);
 const LAST_SIZE: Column = Column::Number(Field::LastSize);
 const ID: Column = Column::Trade(TradeColumn::Id);
 const IS_SALE: Column = Column::Trade(TradeColumn::IsSale);
+const FLAGS: Column = Column::Trade(TradeColumn::LeanFlags);
+const SUSPICIOUS: Column = Column::Trade(TradeColumn::LeanSuspicious);
 const NONE: Column = Column::Skipped;
 
 /// The content of a file according to its name.
@@ -160,6 +162,9 @@ fn lean(cells: &[&[u8]], kinds: &[Kind], file_name: &str) -> Option<Shape> {
     let is_bar = ["minute", "second", "hour", "daily"].iter().any(|resolution| file_name.contains(resolution));
     let numbers = kinds[1..].iter().take_while(|kind| kind.is_number()).count();
     let columns: &[Column] = match (content, numbers, cells.len()) {
+        (Content::Trades, 2, 6) if !is_bar && !has_contract(file_name) => {
+            &[TIME, LAST, LAST_SIZE, NONE, FLAGS, SUSPICIOUS]
+        }
         (Content::Trades, 2, 3 | 6) | (Content::Trades, 3, 4) if !is_bar => &[TIME, LAST, LAST_SIZE, NONE, NONE, NONE],
         (Content::Quotes, 4, 5 | 7 | 8) | (Content::Quotes, 5, 6) if !is_bar => {
             &[TIME, BID, BID_SIZE, ASK, ASK_SIZE, NONE, NONE, NONE]
@@ -187,18 +192,32 @@ fn has_contract(file_name: &str) -> bool {
 }
 
 /// The value of `--columns` that probably reads this row. `None` if it has too many similar prices for a quote, as bars and order books have.
-pub(super) fn suggestion(cells: &[&[u8]]) -> Option<String> {
+/// `counts_up` says whether the column with an index numbers the rows.
+pub(super) fn suggestion(cells: &[&[u8]], counts_up: impl Fn(usize) -> bool) -> Option<String> {
     let kinds: Vec<_> = cells.iter().map(|cell| Kind::of(cell)).collect();
     let find = |is_wanted: fn(&Kind) -> bool| kinds.iter().position(is_wanted);
     let clock = find(|kind| *kind == Kind::Clock);
     let is_day = |cell: &&[u8]| cell.len() == 8 && times::is_calendar(cell);
     let date = find(|kind| *kind == Kind::Date).or_else(|| clock.and_then(|_| cells.iter().position(is_day)));
-    let time = find(|kind| matches!(kind, Kind::DateTime | Kind::HistData | Kind::Epoch | Kind::Clock)).or(date);
+    // An id can have as many digits as a Unix time.
+    let epochs = (0..cells.len()).rev().filter(|at| kinds[*at] == Kind::Epoch);
+    let epoch = epochs.max_by_key(|at| (cells[*at].starts_with(b"1"), cells[*at].len()));
+    let time = find(|kind| matches!(kind, Kind::DateTime | Kind::HistData | Kind::Clock)).or(epoch).or(date);
     let has_more_numbers = kinds.iter().filter(|kind| kind.is_number()).count() > 1;
     let time = time.or_else(|| find(|kind| *kind == Kind::Small).filter(|_| has_more_numbers));
-    let symbol = find(|kind| matches!(kind, Kind::Pair | Kind::Text));
+    let side = cells.iter().position(|cell| matches!(trade::side(cell), Ok(Some(_))));
+    let symbol = (0..cells.len())
+        .find(|&at| matches!(kinds[at], Kind::Pair | Kind::Text) && Some(at) != side && may_be_symbol(cells, at));
     let is_number = |at: &usize| kinds[*at].is_number() && ![time, date].contains(&Some(*at));
-    let numbers: Vec<usize> = (0..cells.len()).filter(is_number).collect();
+    let mut numbers: Vec<usize> = (0..cells.len()).filter(is_number).collect();
+    let is_id = |at: usize| {
+        cells[at].iter().all(u8::is_ascii_digit)
+            && !similar(cells, &numbers).get(..2).is_some_and(|prices| prices.contains(&at))
+            && (cells[at].len() > 7 || counts_up(at))
+    };
+    if numbers.len() > 2 && is_id(numbers[0]) {
+        numbers.remove(0);
+    }
 
     let mut names = vec!["-"; cells.len()];
     match *similar(cells, &numbers) {
@@ -223,12 +242,23 @@ pub(super) fn suggestion(cells: &[&[u8]]) -> Option<String> {
         [] | [_] => numbers.iter().zip(["price", "size"]).for_each(|(&at, name)| names[at] = name),
         _ => return None,
     }
-    for (at, name) in [(symbol, "symbol"), (date, "date"), (time, "time")] {
+    let side = side.filter(|_| names.contains(&"size"));
+    for (at, name) in [(side, "side"), (symbol, "symbol"), (date, "date"), (time, "time")] {
         if let Some(at) = at {
             names[at] = name;
         }
     }
     Some(names.join(","))
+}
+
+/// Whether a text can be the symbol. A single letter after the first column is more often an exchange or a condition.
+fn may_be_symbol(cells: &[&[u8]], at: usize) -> bool {
+    let is_word = [&b"bid"[..], b"ask", b"limit", b"market", b"trade", b"quote"]
+        .iter()
+        .any(|word| cells[at].eq_ignore_ascii_case(word));
+    let is_valid = std::str::from_utf8(cells[at]).is_ok_and(|text| Symbol::new(text).is_ok());
+    let is_uuid = cells[at].len() >= 32;
+    is_valid && !is_word && !is_uuid && (at == 0 || cells[at].len() > 1)
 }
 
 /// The largest group of columns whose numbers differ by less than a tenth: probably the prices.
@@ -308,12 +338,14 @@ mod tests {
             ("2024-01-02 09:30:00,1211.84,1211.53,370,400", "time,ask,bid,ask_size,bid_size"),
             ("01/02/2024,09:30:00,50.79,50.7,50.79,100", "date,time,last,bid,ask,-"),
             ("20240102,09:30:00,1.09,1.10", "date,time,bid,ask"),
+            ("470000001,buy,42900.1,0.01,1704326400194", "-,side,price,size,time"),
+            ("3370000001,42900.1,0.01,1704326400,s,l", "-,price,size,time,side,-"),
             ("ACME,12.5", "symbol,last"),
         ] {
-            let seen = suggestion(&line.split(',').map(str::as_bytes).collect::<Vec<_>>());
+            let seen = suggestion(&line.split(',').map(str::as_bytes).collect::<Vec<_>>(), |_| false);
             assert_eq!(seen.as_deref(), Some(expected), "{line}");
         }
         let bar = [&b"20240102 093000"[..], b"1.3066", b"1.3068", b"1.3065", b"1.3067", b"0"];
-        assert_eq!(suggestion(&bar), None);
+        assert_eq!(suggestion(&bar, |_| false), None);
     }
 }

@@ -61,7 +61,7 @@ impl Calendar {
         self.parse_ts(digits)
     }
 
-    fn in_zone(&self, time: RowTime) -> RowTime {
+    pub(crate) fn in_zone(&self, time: RowTime) -> RowTime {
         match (time, self.zone) {
             (RowTime::Local(time), Some(zone)) => RowTime::Utc(time.saturating_sub(zone * MINUTE_NS)),
             _ => time,

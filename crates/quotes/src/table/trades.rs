@@ -3,9 +3,9 @@
 use smallvec::SmallVec;
 use smol_str::format_smolstr;
 
-use super::{RowTime, columns::Column, detect::Source, header::normalized};
+use super::{RowTime, columns::Column, detect::Source, header::normalized, lean::Conditions};
 use crate::{
-    Field, Rejection, TradeSide, TradeTerms,
+    Auction, Field, Rejection, TradeSide, TradeTerms,
     decode::trade::{self, TradeFields, TradeTexts},
 };
 
@@ -31,10 +31,14 @@ pub(crate) enum TradeColumn {
     IsSale,
     Effect,
     Action,
+    Auction,
+    /// The hexadecimal conditions of Lean.
+    LeanFlags,
+    LeanSuspicious,
 }
 
 /// The cells of a row by [`TradeColumn`].
-pub(super) type TradeCells<'a> = [&'a [u8]; 5];
+pub(super) type TradeCells<'a> = [&'a [u8]; 8];
 
 /// The names of each column, best first, without blanks, underscores and capital letters.
 const IDS: &[&str] = &["aggtradeid", "tradeid", "tid", "trdmatchid", "execid", "guid", "id"];
@@ -88,7 +92,9 @@ pub(super) fn has_actions(names: &[&[u8]]) -> bool {
 
 /// Whether a column with this name can belong to trades.
 pub(super) fn is_known(name: &[u8]) -> bool {
-    [&["trade", "effect", "action"], IDS, SIDES, SALES].iter().any(|known| Names(&[name]).find(known).is_some())
+    [&["trade", "effect", "action", "auction"], IDS, SIDES, SALES]
+        .iter()
+        .any(|known| Names(&[name]).find(known).is_some())
 }
 
 impl TradeLayout {
@@ -121,7 +127,12 @@ impl TradeLayout {
             _ if has_trade_id => true,
             (_, Some(_)) => has_time && !has_day_volume,
             (Source::File, None) => has_time || side.is_some(),
-            (Source::Body, None) => false,
+            // These layouts have only trades, although no id can be used.
+            (Source::Body, None) => {
+                has_time
+                    && !has_day_volume
+                    && (names.find(IDS).is_some() || names.find(&["tsrecv", "siptimestamp"]).is_some())
+            }
         };
         if !has_trades {
             return None;
@@ -133,7 +144,11 @@ impl TradeLayout {
             None if has_venue_id => TradeRows::All,
             None => TradeRows::Numbered,
         };
-        Some(Self { rows, columns: id.map(|at| (at, TradeColumn::Id)).into_iter().chain(side).collect() })
+        let auction = names.find(&["auction"]).map(|at| (at, TradeColumn::Auction));
+        Some(Self {
+            rows,
+            columns: id.map(|at| (at, TradeColumn::Id)).into_iter().chain(side).chain(auction).collect(),
+        })
     }
 
     fn marked(names: &Names<'_>) -> Self {
@@ -144,6 +159,7 @@ impl TradeLayout {
             (SALES, IsSale),
             (&["effect"], Effect),
             (&["action"], Action),
+            (&["auction"], TradeColumn::Auction),
         ];
         let columns = wanted.into_iter().filter_map(|(wanted, column)| Some((names.find(wanted)?, column)));
         Self { rows: TradeRows::Marked, columns: columns.collect() }
@@ -160,10 +176,14 @@ impl TradeLayout {
 impl TradeRows {
     /// The trade of a row, if it is one.
     pub(super) fn trade(self, cells: &TradeCells<'_>, time: Option<RowTime>) -> Result<Option<TradeFields>, Rejection> {
-        let [id, side, is_sale, effect, action] = *cells;
+        let [id, side, is_sale, effect, action, auction, flags, suspicious] = *cells;
         let side = if side.is_empty() { side_of_flag(is_sale) } else { side };
         if self == Self::Marked {
-            return TradeTexts { trade: id, side, effect, action, auction: &[] }.parse();
+            let trade = TradeTexts { trade: id, side, effect, action, auction: &[] }.parse()?;
+            return Ok(trade.map(|trade| TradeFields {
+                terms: TradeTerms { auction: auction_of(auction), ..trade.terms },
+                ..trade
+            }));
         }
         // These tables are written for other programs. An odd id or side must not cost the volume of the trade.
         let id = Some(id).filter(|id| !trade::is_absent(id) && *id != b"None").and_then(|id| trade::id(id).ok());
@@ -173,8 +193,28 @@ impl TradeRows {
         };
         // For databento, a seller's order is an ask.
         let side = if side == b"A" { Some(TradeSide::Sell) } else { trade::side(side).unwrap_or_default() };
-        Ok(Some(TradeFields { id, terms: TradeTerms { side, ..TradeTerms::default() } }))
+        let mut terms = TradeTerms { side, auction: auction_of(auction), ..TradeTerms::default() };
+        if !flags.is_empty() || !suspicious.is_empty() {
+            Conditions { flags, suspicious }.apply(&mut terms)?;
+        }
+        Ok(Some(TradeFields { id, terms }))
     }
+}
+
+fn auction_of(cell: &[u8]) -> Option<Auction> {
+    let is = |words: [&[u8]; 2]| words.iter().any(|word| cell.eq_ignore_ascii_case(word));
+    match cell {
+        _ if is([b"open", b"opening"]) => Some(Auction::Open),
+        _ if is([b"close", b"closing"]) => Some(Auction::Close),
+        _ => None,
+    }
+}
+
+/// Whether the cell of the auction neither names one nor says that there is none.
+pub(super) fn has_unknown_auction(cells: &TradeCells<'_>) -> bool {
+    let cell = cells[TradeColumn::Auction as usize];
+    let is_none = || [&b"none"[..], b"false", b"no", b"n", b"0"].iter().any(|word| cell.eq_ignore_ascii_case(word));
+    !trade::is_absent(cell) && auction_of(cell).is_none() && !is_none()
 }
 
 fn side_of_flag(is_sale: &[u8]) -> &'static [u8] {

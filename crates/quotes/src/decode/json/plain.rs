@@ -3,11 +3,13 @@
 //! It returns `None` for anything else, such as escapes, nesting, exponents, `null`, repeated keys and invalid values. The caller then uses
 //! serde_json for that record, which also reports errors. A property test checks that both parsers agree.
 
-use super::{Record, identified, ts};
+use serde::de::IgnoredAny;
+
+use super::{Record, UnreadKeys, identified, ts};
 use crate::{Decimal, Quote, QuoteFields, Rejection, Symbol, timestamp::quote_ts};
 
 /// Reads an object at the start of a text, and moves the text behind it. `None` if the object is not plain.
-pub(super) fn read(text: &mut &str) -> Option<Result<Quote, Rejection>> {
+pub(super) fn read(text: &mut &str, unread: &mut UnreadKeys) -> Option<Result<Quote, Rejection>> {
     let mut reader = Reader(text.as_bytes());
     let mut symbol = None;
     let mut time = None;
@@ -41,7 +43,7 @@ pub(super) fn read(text: &mut &str) -> Option<Result<Quote, Rejection>> {
     *text = &text[reader.position_in(text)..];
     Some(match &texts {
         None => Quote::new(fields),
-        Some(texts) => identified(texts, fields),
+        Some(texts) => identified(texts, fields, unread),
     })
 }
 
@@ -60,9 +62,21 @@ fn set_text<'a>(record: &mut Record<'a>, key: &str, value: &'a str) -> Option<()
         "effect" => &mut record.effect,
         "action" => &mut record.action,
         "auction" => &mut record.auction,
-        _ => return Some(()),
+        _ => return set_unread(record, key),
     };
     set(place, value)
+}
+
+fn set_unread(record: &mut Record<'_>, key: &str) -> Option<()> {
+    let place = match key {
+        "size" => &mut record.size,
+        "qty" => &mut record.qty,
+        "quantity" => &mut record.quantity,
+        "trade_id" => &mut record.trade_id,
+        "tradeId" => &mut record.camel_trade_id,
+        _ => return Some(()),
+    };
+    set(place, IgnoredAny)
 }
 
 /// The position of the first quote, backslash or control character. Eight bytes are checked at once.

@@ -32,7 +32,7 @@ impl DirectRoute for HttpState {
             point(Unit::Request, || self.path());
             let principal = self.live.load().identify_request(headers, Some(client)).await?;
             let body = async { body::unpack(headers, body, self.body_bytes_max()) };
-            quotes::ingest(self, &principal, headers, body).await
+            quotes::ingest(self, &principal, headers, None, body).await
         });
         Box::pin(answer.catch_unwind().map(move |answer| {
             // The panic hook has logged the cause.

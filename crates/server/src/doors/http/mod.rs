@@ -23,6 +23,7 @@ mod ranges;
 mod search;
 mod state;
 mod stream;
+mod tables;
 mod times;
 mod topics;
 mod trades;

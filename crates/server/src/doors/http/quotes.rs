@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 use axum::{
     body::Body,
     extract::{Query, Request, State},
-    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
+    http::{HeaderMap, HeaderValue, StatusCode, Uri, header, request::Parts},
     response::Response,
 };
 use bytes::Bytes;
@@ -14,13 +14,13 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tickwire_market::{
     Batch, Latest, LatestError, Market, Rejected, Symbol,
-    decode::{BodyError, decode_csv, decode_json, decode_ndjson},
-    unstable::{FullReport, Instruments},
+    decode::{BodyError, decode_json, decode_ndjson},
+    unstable::{BodyNotes, FullReport, Instruments},
 };
 use tickwire_pubsub::{NodeId, json::append_members};
 use tickwire_sources::rename_reserved_publishers;
 
-use super::{Client, HttpState, PathText, Writer, body, limit, may_read, symbol};
+use super::{Client, HttpState, PathText, Writer, body, limit, may_read, symbol, tables};
 use crate::{
     auth::Principal,
     doors::problem::HttpProblem,
@@ -45,15 +45,17 @@ const CHUNK: usize = 64;
 /// The same in a cluster, where each chunk needs a request to every node.
 const CLUSTER_CHUNK: usize = 250;
 
+type JsonDecoder = fn(&[u8], usize) -> Result<Batch, BodyError>;
+
 /// `POST /v1/quotes`.
 pub(super) async fn publish(
     State(state): State<Arc<HttpState>>,
     writer: Writer,
     request: Request,
 ) -> Result<Response, HttpProblem> {
-    let (Parts { headers, .. }, body) = request.into_parts();
+    let (Parts { headers, uri, .. }, body) = request.into_parts();
     let body = body::read(&headers, body, state.live.load().config.limits.body_bytes);
-    let mut response = json_answer(ingest(&state, &writer.principal, &headers, body).await?);
+    let mut response = json_answer(ingest(&state, &writer.principal, &headers, Some(&uri), body).await?);
     *response.status_mut() = StatusCode::ACCEPTED;
     Ok(response)
 }
@@ -63,19 +65,26 @@ pub(super) async fn ingest(
     state: &HttpState,
     principal: &Principal,
     headers: &HeaderMap,
+    uri: Option<&Uri>,
     body: impl Future<Output = Result<Bytes, HttpProblem>>,
 ) -> Result<String, HttpProblem> {
     super::needs_core(state, "take quotes")?;
     principal.may_publish()?;
     let media_type = body::media_type(headers);
-    let decode: fn(&[u8], usize) -> Result<Batch, BodyError> = match media_type.as_str() {
-        "application/json" => decode_json,
-        "application/x-ndjson" | "application/ndjson" | "application/jsonl" => decode_ndjson,
-        "text/csv" => decode_csv,
+    let decode: Option<JsonDecoder> = match media_type.as_str() {
+        "application/json" => Some(decode_json),
+        "application/x-ndjson" | "application/ndjson" | "application/jsonl" => Some(decode_ndjson),
+        "text/csv" => None,
         seen => return Err(body::unsupported(seen, ACCEPTED_TYPES)),
     };
     let body = body.await?;
-    let mut batch = decode(&body, state.market.config().batch_max).map_err(refused_body)?;
+    let quotes_max = state.market.config().batch_max;
+    let (notes, mut batch) = match decode {
+        Some(decode) => {
+            decode(&body, quotes_max).map(|batch| (BodyNotes::of_json(&batch), batch)).map_err(refused_body)?
+        }
+        None => tables::decode(&body, quotes_max, uri).map(|(batch, notes)| (Some(Box::new(notes)), batch))?,
+    };
     batch = rename_reserved_publishers(batch);
     if let Some(name) = principal.name() {
         batch = batch.published_by(name);
@@ -87,32 +96,21 @@ pub(super) async fn ingest(
     if report.is_busy() {
         let detail =
             "The node is overloaded. Quotes that are not in `rejected` were accepted; send the others again later.";
-        let (accepted, duplicates, rejected, total) = parts(&report);
-        let busy = HttpProblem::busy(detail)
-            .with("accepted", accepted)
-            .with("duplicates", duplicates)
-            .with("rejected", rejected)
-            .with("rejected_total", total);
-        return Err(if report.without_bar > 0 { busy.with("without_bar", json!(report.without_bar)) } else { busy });
+        return Err(members(&report, notes.as_deref())
+            .fold(HttpProblem::busy(detail), |busy, (name, value)| busy.with(name, value)));
     }
-    Ok(accepted_answer(&report))
+    Ok(accepted_answer(&report, notes.as_deref()))
 }
 
-fn accepted_answer(report: &FullReport) -> String {
+fn accepted_answer(report: &FullReport, notes: Option<&BodyNotes>) -> String {
     let FullReport { accepted, duplicates, without_bar, rejected } = report;
-    if rejected.is_empty() && *without_bar == 0 {
+    if rejected.is_empty() && *without_bar == 0 && notes.is_none_or(|notes| notes.warnings.is_empty()) {
         return format!(r#"{{"accepted":{accepted},"duplicates":{duplicates},"rejected":[],"rejected_total":0}}"#);
     }
-    let (accepted, duplicates, rejected, total) = parts(report);
-    let mut answer =
-        json!({"accepted": accepted, "duplicates": duplicates, "rejected": rejected, "rejected_total": total});
-    if *without_bar > 0 {
-        answer["without_bar"] = json!(without_bar);
-    }
-    answer.to_string()
+    members(report, notes).collect::<Value>().to_string()
 }
 
-fn refused_body(error: BodyError) -> HttpProblem {
+pub(super) fn refused_body(error: BodyError) -> HttpProblem {
     match error {
         BodyError::Malformed(_) => HttpProblem::bad_request(error.code(), format!("The body cannot be read: {error}.")),
         BodyError::TooManyQuotes { .. } => {
@@ -121,14 +119,26 @@ fn refused_body(error: BodyError) -> HttpProblem {
     }
 }
 
-fn parts(report: &FullReport) -> (Value, Value, Value, Value) {
-    let rejected: Vec<_> = report.rejected.iter().take(REJECTIONS_MAX).map(rejection).collect();
-    (json!(report.accepted), json!(report.duplicates), json!(rejected), json!(report.rejected.len()))
+fn members(report: &FullReport, notes: Option<&BodyNotes>) -> impl Iterator<Item = (&'static str, Value)> {
+    let rejected = report.rejected.iter().take(REJECTIONS_MAX).map(|rejected| rejection(rejected, notes)).collect();
+    let warnings = notes.filter(|notes| !notes.warnings.is_empty()).map(|notes| ("warnings", json!(notes.warnings)));
+    let always = [
+        ("accepted", json!(report.accepted)),
+        ("duplicates", json!(report.duplicates)),
+        ("rejected", rejected),
+        ("rejected_total", json!(report.rejected.len())),
+    ];
+    let without_bar = (report.without_bar > 0).then(|| ("without_bar", json!(report.without_bar)));
+    always.into_iter().chain(without_bar).chain(warnings)
 }
 
-fn rejection(rejected: &Rejected) -> Value {
+fn rejection(rejected: &Rejected, notes: Option<&BodyNotes>) -> Value {
     let Rejected { index, rejection } = rejected;
-    json!({"index": index, "error": rejection.to_string(), "code": rejection.code(), "retryable": rejection.retryable()})
+    let mut entry = json!({"index": index, "error": rejection.to_string(), "code": rejection.code(), "retryable": rejection.retryable()});
+    if let Some(line) = notes.and_then(|notes| notes.line(*index)) {
+        entry["line"] = json!(line);
+    }
+    entry
 }
 
 #[derive(Debug, Deserialize)]

@@ -1,0 +1,3 @@
+//! Items that only the crates of Tickwire use. They may change in any release.
+
+pub use crate::replay::{file_name::describe_file, warnings::Warnings};

@@ -1,0 +1,48 @@
+//! What a publisher should know about its body, besides the rejections.
+
+use smallvec::SmallVec;
+
+use crate::Batch;
+
+/// Keys of JSON that other programs have for the fields of trades, and that were not read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct UnreadKeys {
+    pub(super) size: bool,
+    pub(super) trade_id: bool,
+}
+
+/// The warnings about a body, and the lines of its records.
+#[derive(Debug, Default)]
+pub struct BodyNotes {
+    /// What was not read, or may have another meaning.
+    pub warnings: Vec<String>,
+    /// The index and line of each record that is not on the line after the record before it.
+    pub(super) starts: SmallVec<[(usize, usize); 2]>,
+}
+
+impl BodyNotes {
+    /// The notes about a batch from JSON or NDJSON, if there are any.
+    #[inline]
+    #[must_use]
+    pub fn of_json(batch: &Batch) -> Option<Box<Self>> {
+        (batch.unread != UnreadKeys::default()).then(|| Box::new(Self::of_keys(batch.unread)))
+    }
+
+    #[cold]
+    fn of_keys(unread: UnreadKeys) -> Self {
+        let size =
+            unread.size.then_some("the keys size, qty and quantity are not read; the size of a trade is last_size");
+        let id = unread.trade_id.then_some(
+            "the keys trade_id and tradeId are not read, so these records add no volume; a trade has its id in the key trade",
+        );
+        Self { warnings: size.into_iter().chain(id).map(str::to_owned).collect(), ..Self::default() }
+    }
+
+    /// The line of the record with this index, if the body is a table.
+    #[must_use]
+    pub fn line(&self, index: u32) -> Option<usize> {
+        let index = index as usize;
+        let (first, line) = self.starts[..self.starts.partition_point(|(first, _)| *first <= index)].last()?;
+        Some(line + index - first)
+    }
+}

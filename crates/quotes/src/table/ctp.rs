@@ -1,0 +1,72 @@
+//! The times of CTP, the interface of China's futures exchanges. Its `TradingDay` begins on the evening before.
+
+use super::{RowTime, TableRow, cells::Cells, header::normalized, times::Calendar};
+use crate::{Rejection, parse_whole};
+
+const MILLISECOND_NS: i64 = 1_000_000;
+const HOUR_NS: i64 = 3_600_000 * MILLISECOND_NS;
+const DAY_NS: i64 = 24 * HOUR_NS;
+
+/// The indexes of the columns.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct CtpTimes {
+    /// `TradingDay`, or else `ActionDay`.
+    pub(super) date: usize,
+    pub(super) clock: usize,
+    pub(super) action_day: Option<usize>,
+    pub(super) milliseconds: Option<usize>,
+}
+
+impl CtpTimes {
+    pub(super) fn find(names: &[&[u8]]) -> Option<Self> {
+        let at = |wanted: &[u8]| names.iter().position(|name| normalized(name).as_slice() == wanted);
+        let clock = at(b"updatetime")?;
+        let action_day = at(b"actionday");
+        Some(Self { date: at(b"tradingday").or(action_day)?, clock, action_day, milliseconds: at(b"updatemillisec") })
+    }
+
+    /// Moves a row to its calendar day, and adds the milliseconds. Returns whether the day had to be derived from the trading day.
+    pub(super) fn correct(self, row: &mut TableRow, cells: &Cells<'_>, calendar: Calendar) -> Result<bool, Rejection> {
+        let Some(RowTime::Utc(time) | RowTime::Local(time)) = &mut row.time else { return Ok(false) };
+        let cell = |at: usize| cells.clone().nth(at).filter(|cell| !cell.is_empty());
+        let calendar = Calendar { zone: None, needs_zone: false, ..calendar };
+        let on = |date| calendar.join(date, cell(self.clock).unwrap_or_default()).map(RowTime::nanoseconds);
+        let written = on(cell(self.date).unwrap_or_default())?;
+        let acted = self.action_day.and_then(cell).map_or(Ok(written), on)?;
+        // Dalian writes the trading day into both columns, and Zhengzhou the calendar day.
+        let is_calendar_day = acted != written
+            || self.action_day == Some(self.date)
+            || row.symbol.as_deref().is_some_and(is_of_zhengzhou);
+        let days = if is_calendar_day { 0 } else { days_before_trading_day(written) };
+        let milliseconds = self
+            .milliseconds
+            .and_then(cell)
+            .filter(|_| written % (1_000 * MILLISECOND_NS) == 0)
+            .map_or(Ok(0), milliseconds)?;
+        *time = time
+            .saturating_add(acted.saturating_sub(written))
+            .saturating_add(milliseconds * MILLISECOND_NS - days * DAY_NS);
+        Ok(days > 0)
+    }
+}
+
+fn milliseconds(cell: &[u8]) -> Result<i64, Rejection> {
+    let number = parse_whole(cell).and_then(|number| i64::try_from(number).ok()).filter(|number| *number < 1_000);
+    number.ok_or_else(|| Rejection::ts("must be from 0 to 999 in UpdateMillisec", cell))
+}
+
+/// Only the contracts of Zhengzhou have three digits, such as `SR001`.
+fn is_of_zhengzhou(symbol: &str) -> bool {
+    symbol.bytes().skip_while(|byte| !byte.is_ascii_digit()).take_while(u8::is_ascii_digit).count() == 3
+}
+
+/// A night session begins on the weekday before its trading day. There is none before a holiday.
+fn days_before_trading_day(local_ns: i64) -> i64 {
+    let is_monday = local_ns.div_euclid(DAY_NS).rem_euclid(7) == 4;
+    let weekend = if is_monday { 2 } else { 0 };
+    match local_ns.rem_euclid(DAY_NS) / HOUR_NS {
+        18.. => weekend + 1,
+        ..6 => weekend,
+        _ => 0,
+    }
+}

@@ -1,0 +1,90 @@
+//! Reads a table with the meaning of a file, for `publish`, `replay` and requests alike.
+
+use smol_str::SmolStr;
+
+use super::{Columns, RowTime, Table, TableError, TableRecord, columns::Column, warnings::Doubt};
+use crate::Rejection;
+
+const DAY_NS: i64 = 86_400_000_000_000;
+
+/// What the name of a file says.
+#[derive(Debug, Clone, Default)]
+pub struct FileFacts {
+    /// The name, or that of the file within an archive. `None` for a pipe.
+    pub name: Option<String>,
+    /// The instrument of rows that name none.
+    pub symbol: Option<SmolStr>,
+    /// The date in days since the Unix epoch.
+    pub day: Option<i64>,
+}
+
+/// Everything about a table that is not in its text.
+#[derive(Debug, Clone, Default)]
+pub struct FileOptions {
+    /// What its name says.
+    pub file: FileFacts,
+    /// Its columns and settings.
+    pub columns: Option<Columns>,
+    /// The instrument that the user has named.
+    pub symbol: Option<SmolStr>,
+}
+
+/// A [`Table`] with the date of its file.
+#[derive(Debug, Clone)]
+pub struct TableReader {
+    /// The layout, and the position in the table.
+    pub table: Table,
+    day: Option<i64>,
+    previous_time_of_day: i64,
+}
+
+impl From<Table> for TableReader {
+    fn from(table: Table) -> Self {
+        Self { table, day: None, previous_time_of_day: 0 }
+    }
+}
+
+impl TableReader {
+    /// As [`Table::detect`].
+    ///
+    /// # Errors
+    /// If the layout is unknown or ambiguous.
+    pub fn open(first_lines: &[&[u8]], options: &FileOptions) -> Result<Self, TableError> {
+        let mut table = Table::detect(first_lines, options.file.name.as_deref(), options.columns.as_ref())?;
+        if let Some(sole) = &table.sole_instrument
+            && (options.symbol.is_some() || (options.file.symbol.is_some() && !sole.is_symbol))
+        {
+            table.columns[sole.at] = Column::SoleInstrument;
+        }
+        Ok(Self { day: options.file.day, ..table.into() })
+    }
+
+    /// Reads the next line for a publisher, which sends only times in UTC.
+    ///
+    /// # Errors
+    /// If the row cannot be read.
+    pub fn read(&mut self, line: &[u8]) -> Result<Option<TableRecord>, Rejection> {
+        let Some(mut record) = self.table.parse_record(line)? else { return Ok(None) };
+        record.row.time = record.row.time.map(|time| self.dated(time)).transpose()?;
+        self.table.doubts.add_if(matches!(record.row.time, Some(RowTime::OfDay(_))), Doubt::NoDate);
+        self.table.doubts.add_if(matches!(record.row.time, Some(RowTime::Local(_))), Doubt::NoZone);
+        Ok(Some(record))
+    }
+
+    /// Gives a time of day the date of the file and the zone, as far as these are known.
+    ///
+    /// # Errors
+    /// If the zone has no such time, or two of them.
+    pub fn dated(&mut self, time: RowTime) -> Result<RowTime, Rejection> {
+        let (RowTime::OfDay(time), Some(day)) = (time, self.day) else { return Ok(time) };
+        let step_back = std::mem::replace(&mut self.previous_time_of_day, time) - time;
+        self.table.doubts.add_if(step_back > DAY_NS * 3 / 4, Doubt::PassedMidnight);
+        let local = RowTime::Local(day.saturating_mul(DAY_NS).saturating_add(time));
+        self.table.in_named_zone(self.table.calendar.in_zone(local))
+    }
+
+    /// The next warning about the lines so far.
+    pub fn next_warning(&mut self) -> Option<String> {
+        self.table.next_warning()
+    }
+}
