@@ -2,11 +2,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PUBLISH_KEY } from "../clients/server.mjs";
+import { joinPatiently, openLine, siteKey, startEdge } from "../edge/nodes.mjs";
 import { openGrpc } from "../logic/doors.mjs";
 import { startNode, tickwire } from "../logic/nodes.mjs";
 import { metric } from "../streams/nodes.mjs";
 import { temporaryFolder } from "../streams/programs.mjs";
-import { EQUITIES, KEY, LEAN_CALENDAR, NEW_YORK, RECORDED, calendar, formCluster, get, restartAll, same, send, startCluster, until } from "./nodes.mjs";
+import { EQUITIES, KEY, LEAN_CALENDAR, NEW_YORK, RECORDED, calendar, connect, formCluster, get, restartAll, same, send, startCluster, until } from "./nodes.mjs";
 
 const shanghai = (weekdays) => ({ exchangeTimeZone: "Asia/Shanghai", weekdays, holidays: ["2026-03-13"] });
 const CALENDAR = `${calendar({
@@ -180,6 +181,18 @@ test("auctions and remembered trades outlive drains and restarts", async (t) => 
   await step(nodes, [cancel(low), cancel(largest)], "10 13 10 13 431");
   await restartAll(nodes);
   for (const symbol of symbols) await hasDays(nodes, symbol, ["04: 10 13 10 13 431"]);
+});
+
+test("a site shows an opening auction, whose bars stay until the session begins", async (t) => {
+  const hour = Math.floor(Date.now() / 3_600_000);
+  const sessions = [hour - 3, hour + 3].map((start) => [start % 24, (start % 24) + 1].map((it) => `${String(it).padStart(2, "0")}:00`).join("-"));
+  const hours = { exchangeTimeZone: "UTC", weekdays: sessions, saturday: sessions, sunday: sessions };
+  const core = await startNode(t, calendar({ A: hours }) + siteKey("paris", { allow: ["ticker:*"] }));
+  const site = await startEdge(t, await openLine(t, [core], 0));
+  await publish(core, "A", [trade(Date.now(), 2, 10, "open"), trade((hour - 3) * 3_600_000, 1, 1)]);
+  await same("the hours", async () => (await bars(core, "A", "1h")).map((bar) => bar.start / 3_600_000_000 - hour), [-3, 3]);
+  const { first } = await joinPatiently(connect(t, site), "trades:A");
+  assert.deepEqual(first.trades.map((it) => it.auction), ["open", undefined]);
 });
 
 test("the replay of a tick log has the auctions", async (t) => {
