@@ -209,7 +209,7 @@ impl Rejection {
     pub fn too_late(ts: i64) -> Self {
         let message = format!(
             "the trade at ts {ts} is too old to be checked for a repetition: the node remembers only its newest trades (trades.remembered_min), \
-             and none from before a restart"
+             and none from before a crash"
         );
         Self::of_trade("too_late", message)
     }
@@ -236,7 +236,7 @@ impl Rejection {
         Self::of_trade(
             "unknown_trade",
             format!(
-                "trade {id:?} was never accepted, is cancelled, or is forgotten because it is old or from before a restart"
+                "trade {id:?} was never accepted, is cancelled, or is forgotten because it is old or from before a crash"
             ),
         )
     }
