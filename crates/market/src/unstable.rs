@@ -2,9 +2,10 @@
 
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::Auction;
-pub use tickwire_quotes::unstable::{BodyNotes, FileOptions, decode_body, decode_file};
+pub use tickwire_quotes::unstable::{BodyNotes, FileOptions, TableBar, decode_body, decode_file, read_bar_body};
 
 pub use crate::{
+    bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
     bars::row_union::ArchivedRow,
     calendar::{
         dates::{first_bar_of_day, parse_day, start_of_day},
@@ -63,4 +64,14 @@ tickwire_faults::mutations! {
     StatusOfGapLost,
     /// A node takes the snapshot of a node that was replaced during the request.
     GoneOwnerFollowed,
+}
+
+/// Like [`Bars::read`](crate::bars::Bars::read), but only the day has imported bars.
+#[must_use]
+pub fn read_live_bars<B: crate::bars::SeriesBar>(
+    bars: &crate::bars::Bars<B>,
+    symbol: &crate::Symbol,
+    query: crate::bars::BarsQuery,
+) -> crate::bars::SeriesAnswer {
+    bars.read_live(symbol, query)
 }

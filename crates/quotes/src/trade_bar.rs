@@ -20,7 +20,7 @@ pub struct TradeBar {
 pub struct TradeTotals {
     /// The sum of the sizes.
     pub volume: Amount,
-    /// The sum of price times size.
+    /// The sum of price times size. It is zero if it is [unknown](Self::known_turnover).
     pub turnover: Amount,
     /// The number of trades.
     pub trades: u64,
@@ -60,11 +60,19 @@ impl TradeTotals {
         Self { volume: size.into(), turnover: Amount::product(price, size), trades: 1, accepted }
     }
 
+    /// The turnover. `None` if it lacks that of an imported bar.
+    #[inline]
+    #[must_use]
+    pub fn known_turnover(&self) -> Option<Amount> {
+        (!self.turnover.is_zero() || self.volume.is_zero()).then_some(self.turnover)
+    }
+
     /// Adds other trades.
     #[inline]
     pub fn add(&mut self, other: &Self) {
+        self.turnover =
+            self.known_turnover().zip(other.known_turnover()).map_or(Amount::ZERO, |(own, more)| own + more);
         self.volume = self.volume + other.volume;
-        self.turnover = self.turnover + other.turnover;
         self.trades = self.trades.saturating_add(other.trades);
         self.accepted = self.accepted.with(other.accepted);
     }
@@ -93,11 +101,11 @@ impl TradeTotals {
         })
     }
 
-    /// The average price, weighted by volume. It has four more digits after the point than the prices, and at most 18. `None` without volume.
+    /// The average price, weighted by volume. It has four more digits after the point than the prices, and at most 18. `None` without volume or turnover.
     #[must_use]
     pub fn vwap(&self) -> Option<Decimal> {
         let places = self.turnover.scale().saturating_sub(self.volume.scale()) + VWAP_PLACES;
-        self.turnover.divide(self.volume, places.min(Decimal::DIGITS_MAX))
+        self.known_turnover()?.divide(self.volume, places.min(Decimal::DIGITS_MAX))
     }
 }
 

@@ -1,14 +1,17 @@
 //! Builds bars from mid prices or trades in event time. Pure and exact.
 
+mod reading;
+
 use std::{collections::VecDeque, sync::Arc};
 
-use hashbrown::HashSet;
+use hashbrown::{HashMap, HashSet};
 
 use crate::{Symbol, calendar::Calendar, history_share::HistoryShare, statistics::Activity};
 
 use super::{
-    Bar, BarPrices, DayRange, Interval, Revised, SeriesBar, TradeBar,
+    Bar, BarPrices, Interval, SeriesBar, TradeBar,
     activity::QuotePrices,
+    imported::RecentImports,
     metrics as names,
     saved::{Budget, SavedSymbolBars, UnsavedBars},
     symbol::{PerInterval, SymbolBars, SymbolHours, Waiting},
@@ -57,6 +60,7 @@ pub(super) struct BarBuilder<B: SeriesBar = Bar> {
     /// Since when no quote can have been lost with a node.
     since: i64,
     symbols: SymbolTable<B>,
+    imports: HashMap<Symbol, Box<RecentImports>>,
     /// Whether the saved bars of all symbols are already here.
     is_restored: bool,
     /// Unsaved bars of symbols that have moved to other nodes.
@@ -99,25 +103,6 @@ impl BarBuilder<TradeBar> {
             bars.rebuild_prices(remembered);
         }
     }
-
-    /// The newest `limit` bars before a time that have a revision, and whose last change was accepted since another time. Oldest first.
-    pub(super) fn revised_bars(
-        &mut self,
-        symbol: &Symbol,
-        interval: Interval,
-        before: i64,
-        since_us: i64,
-        limit: usize,
-    ) -> Vec<TradeBar> {
-        let Some(bars) = self.symbols.get_mut(symbol).filter(|bars| bars.revised.accepted_us >= since_us) else {
-            return Vec::new();
-        };
-        let is_revised =
-            |it: &TradeBar| it.bar.start < before && it.bar.revision > 0 && it.totals.accepted.last >= since_us;
-        let mut bars: Vec<_> = bars.series_of(interval).newest_first().filter(is_revised).take(limit).collect();
-        bars.reverse();
-        bars
-    }
 }
 
 impl<B: SeriesBar> BarBuilder<B> {
@@ -128,6 +113,7 @@ impl<B: SeriesBar> BarBuilder<B> {
             calendar: None,
             since: i64::MIN,
             symbols: SymbolTable::default(),
+            imports: HashMap::new(),
             is_restored: false,
             left_behind: UnsavedBars::default(),
             postponed: VecDeque::new(),
@@ -189,7 +175,7 @@ impl<B: SeriesBar> BarBuilder<B> {
 
     /// The memory of all bars in bytes.
     pub(super) fn memory(&mut self) -> usize {
-        self.symbols.memory()
+        self.symbols.memory() + self.imports.values().map(|recent| recent.capacity_bytes()).sum::<usize>()
     }
 
     /// Removes the oldest bars beyond a share from the memory.
@@ -243,6 +229,7 @@ impl<B: SeriesBar> BarBuilder<B> {
     pub(super) fn merge_earlier(&mut self, symbol: &Symbol, mut earlier: SymbolBars<B>) {
         if let Some(later) = self.bars_of(symbol) {
             later.prepend(&mut earlier);
+            later.note_revision(i64::MIN);
         }
     }
 
@@ -349,32 +336,6 @@ impl<B: SeriesBar> BarBuilder<B> {
                 self.postponed.extend((bars.saving.is_postponed && !was_postponed).then(|| symbol.clone()));
             }
         });
-    }
-
-    /// The newest `limit` bars that start in `from..to`, oldest first.
-    pub(super) fn bars(&mut self, symbol: &Symbol, interval: Interval, from: i64, to: i64, limit: usize) -> Vec<B> {
-        let Some(bars) = self.symbols.get_mut(symbol) else { return Vec::new() };
-        let newest_first = bars.series_of(interval).known_newest_first();
-        let in_range = newest_first.skip_while(|bar| bar.start() >= to).take_while(|bar| bar.start() >= from);
-        let mut bars: Vec<_> = in_range.take(limit).collect();
-        bars.reverse();
-        bars
-    }
-
-    /// The start of the oldest bar.
-    pub(super) fn oldest(&mut self, symbol: &Symbol, interval: Interval) -> Option<i64> {
-        self.symbols.get_mut(symbol)?.series_of(interval).oldest_known()
-    }
-
-    /// The mark of the last change of older bars.
-    pub(super) fn revised(&mut self, symbol: &Symbol) -> Revised {
-        self.symbols.get_mut(symbol).map(|bars| bars.revised).unwrap_or_default()
-    }
-
-    /// High and low of the newest day.
-    pub(super) fn day(&mut self, symbol: &Symbol) -> Option<DayRange> {
-        let day = *self.symbols.get_mut(symbol)?.series_of(Interval::Day).newest_first().next()?.bar();
-        Some(DayRange { start: day.start, high: day.high, low: day.low, gap: day.gap })
     }
 }
 

@@ -30,6 +30,7 @@ mod closing;
 mod compact;
 mod compact_totals;
 mod day_range;
+pub(crate) mod imported;
 pub mod metrics;
 mod overflow;
 mod packed;

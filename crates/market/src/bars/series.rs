@@ -119,6 +119,13 @@ impl<B: SeriesBar> Series<B> {
         self.overflow.bars().oldest().into_iter().chain(self.oldest()).min()
     }
 
+    /// The memory has all bars from this time on. A node that starts loads the bars of as many intervals as it has room for.
+    pub(super) fn kept_from(&self) -> i64 {
+        let span = self.length.saturating_mul(i64::try_from(self.bars_max - 1).unwrap_or(i64::MAX));
+        let loaded = self.newest_known().filter(|_| !self.is_shortened).map(|newest| newest.saturating_sub(span));
+        self.oldest_known().into_iter().chain(loaded).min().unwrap_or(i64::MIN)
+    }
+
     /// All bars, also those that only wait for the store.
     pub(super) fn known_newest_first(&self) -> impl Iterator<Item = B> {
         let oldest = self.oldest().unwrap_or(i64::MAX);

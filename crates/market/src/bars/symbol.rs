@@ -165,6 +165,10 @@ impl<B: SeriesBar> SymbolBars<B> {
         self.hours.as_ref().map_or(day.saturating_add(Interval::Day.micros()), |hours| hours.market.end_of_day(day))
     }
 
+    pub(super) fn market_hours(&self) -> Option<Arc<MarketHours>> {
+        self.hours.as_ref().map(|hours| Arc::clone(&hours.market))
+    }
+
     /// The start of the newest complete second.
     pub(super) fn newest_second(&self) -> Option<i64> {
         self.series[0].newest_known()

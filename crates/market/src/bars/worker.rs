@@ -227,6 +227,21 @@ impl<B: SeriesBar> Bars<B> {
         answer
     }
 
+    /// Like [`read`](Self::read), but only the day has imported bars.
+    pub(crate) fn read_live(&self, symbol: &Symbol, query: BarsQuery) -> SeriesAnswer {
+        let (from, to) = (query.from.unwrap_or(i64::MIN), query.to.unwrap_or(i64::MAX));
+        self.with_builder(symbol, |builder| {
+            let mut answer = SeriesAnswer::of(builder.live_bars(symbol, query.interval, from, to, query.limit));
+            answer.prices.day = builder.day(symbol);
+            answer.prices.oldest = builder.oldest_live(symbol, query.interval);
+            answer
+        })
+    }
+
+    pub(super) fn with_builder<T>(&self, symbol: &Symbol, call: impl FnOnce(&mut BarBuilder<B>) -> T) -> T {
+        call(&mut self.lanes[self.lane_of(symbol)].builder.lock())
+    }
+
     /// The bars from a time on, the start of the oldest bar in memory, and the mark of the last change of older bars.
     pub(crate) fn bars_from(&self, symbol: &Symbol, interval: Interval, from: i64) -> (Vec<B>, Option<i64>, Revised) {
         let mut builder = self.lanes[self.lane_of(symbol)].builder.lock();

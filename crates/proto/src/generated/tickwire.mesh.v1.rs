@@ -924,6 +924,48 @@ pub mod response {
         Trades(super::TradesResponse),
     }
 }
+/// Microseconds since the Unix epoch, without `to`.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimeRange {
+    #[prost(sint64, tag = "1")]
+    pub from: i64,
+    #[prost(sint64, tag = "2")]
+    pub to: i64,
+}
+/// A stored row with 256 intervals. Times are the numbers of intervals since the Unix epoch.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportedBars {
+    #[prost(message, optional, tag = "1")]
+    pub bars: ::core::option::Option<stored_bars::Series>,
+    /// live bars that are hidden
+    #[prost(sint64, repeated, tag = "2")]
+    pub removed: ::prost::alloc::vec::Vec<i64>,
+    /// bars that are built from shorter ones
+    #[prost(sint64, repeated, tag = "3")]
+    pub built: ::prost::alloc::vec::Vec<i64>,
+    /// for each of these: the changes that the live bar had then
+    #[prost(uint64, repeated, tag = "4")]
+    pub live_changes: ::prost::alloc::vec::Vec<u64>,
+}
+/// The stored row that names a series with imported bars.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportedSeries {
+    /// for each interval: the time at which its newest row ends
+    #[prost(sint64, repeated, tag = "1")]
+    pub ends: ::prost::alloc::vec::Vec<i64>,
+    /// by the last imports
+    #[prost(message, optional, tag = "2")]
+    pub changed: ::core::option::Option<TimeRange>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BarImport {
+    #[prost(uint32, tag = "1")]
+    pub seconds: u32,
+    #[prost(message, optional, tag = "2")]
+    pub bars: ::core::option::Option<stored_bars::Series>,
+    #[prost(message, optional, tag = "3")]
+    pub replaced: ::core::option::Option<TimeRange>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Class {
@@ -2354,7 +2396,7 @@ pub struct PresenceHeard {
 pub struct ServerRequest {
     #[prost(
         oneof = "server_request::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 22, 23, 24, 25, 26, 27, 28, 29, 30"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 32, 22, 23, 24, 25, 26, 33, 27, 28, 29, 30"
     )]
     pub body: ::core::option::Option<server_request::Body>,
 }
@@ -2417,6 +2459,8 @@ pub mod server_request {
         Progress(super::ServerProgressRequest),
         #[prost(message, tag = "26")]
         Folder(super::ServerFolderRequest),
+        #[prost(message, tag = "33")]
+        Imports(super::ServerImportRequest),
         #[prost(message, tag = "27")]
         Disconnects(super::ServerDisconnectsRequest),
         /// only from edge nodes
@@ -2434,7 +2478,7 @@ pub mod server_request {
 pub struct ServerResponse {
     #[prost(
         oneof = "server_response::Body",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 21, 22, 23, 24, 25, 26, 27"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 32, 21, 22, 23, 24, 25, 33, 26, 27"
     )]
     pub body: ::core::option::Option<server_response::Body>,
 }
@@ -2495,6 +2539,8 @@ pub mod server_response {
         Progress(super::ServerProgress),
         #[prost(message, tag = "25")]
         Folder(super::ServerFolder),
+        #[prost(message, tag = "33")]
+        Imports(super::ServerImports),
         #[prost(message, tag = "26")]
         Disconnects(super::ServerDisconnects),
         #[prost(message, tag = "27")]
@@ -3010,6 +3056,16 @@ pub mod server_derived {
         #[prost(message, repeated, tag = "1")]
         pub movers: ::prost::alloc::vec::Vec<Mover>,
     }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Import {
+        #[prost(uint64, tag = "1")]
+        pub version: u64,
+        /// the changed time
+        #[prost(sint64, tag = "2")]
+        pub from: i64,
+        #[prost(sint64, tag = "3")]
+        pub to: i64,
+    }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct DayLeader {
         #[prost(string, tag = "1")]
@@ -3036,6 +3092,9 @@ pub mod server_derived {
         /// with `bars`: the time or the session of the last bar is over
         #[prost(bool, tag = "7")]
         pub is_over: bool,
+        /// with `bars`
+        #[prost(message, optional, tag = "9")]
+        pub last_import: ::core::option::Option<Import>,
         #[prost(oneof = "answer::Answer", tags = "1, 2, 3, 4, 8")]
         pub answer: ::core::option::Option<answer::Answer>,
     }
@@ -4060,6 +4119,66 @@ pub mod server_folder_request {
         #[prost(bytes = "bytes", tag = "4")]
         pub value: ::prost::bytes::Bytes,
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerImportRequest {
+    /// such as "AAPL trade"; empty for `save` and for the first `list`
+    #[prost(string, tag = "1")]
+    pub series: ::prost::alloc::string::String,
+    #[prost(oneof = "server_import_request::Body", tags = "2, 3, 4, 5")]
+    pub body: ::core::option::Option<server_import_request::Body>,
+}
+/// Nested message and enum types in `ServerImportRequest`.
+pub mod server_import_request {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Read {
+        #[prost(uint32, tag = "1")]
+        pub seconds: u32,
+        #[prost(message, optional, tag = "2")]
+        pub time: ::core::option::Option<super::TimeRange>,
+        #[prost(uint32, tag = "3")]
+        pub limit: u32,
+    }
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Save {
+        #[prost(message, repeated, tag = "1")]
+        pub rows: ::prost::alloc::vec::Vec<super::server_folder_request::Row>,
+        /// otherwise the node only notes the series that the rows name
+        #[prost(bool, tag = "2")]
+        pub keep: bool,
+    }
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Body {
+        /// the rows that name the next series
+        #[prost(message, tag = "2")]
+        List(super::ServerDone),
+        /// the newest rows of a time
+        #[prost(message, tag = "3")]
+        Read(Read),
+        #[prost(message, tag = "4")]
+        Save(Save),
+        /// to the owner of the symbol
+        #[prost(message, tag = "5")]
+        Apply(super::BarImport),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServerImports {
+    #[prost(message, repeated, tag = "1")]
+    pub rows: ::prost::alloc::vec::Vec<server_folder_request::Row>,
+    #[prost(uint64, tag = "2")]
+    pub added: u64,
+    #[prost(uint64, tag = "3")]
+    pub replaced: u64,
+    #[prost(uint64, tag = "4")]
+    pub removed: u64,
+    #[prost(uint64, tag = "5")]
+    pub skipped: u64,
+    /// a stable code; empty after a success
+    #[prost(string, tag = "6")]
+    pub error: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub message: ::prost::alloc::string::String,
 }
 /// Empty if the node has no folder.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -99,6 +99,8 @@ pub(crate) const STORE_CACHE_LAG: &str = "tickwire_store_cache_lag_seconds";
 pub(crate) const STORE_BYTES: &str = "tickwire_store_bytes";
 /// The size from which the store takes only last values.
 pub(crate) const STORE_BYTES_MAX: &str = "tickwire_store_bytes_max";
+/// Bars that imports have added or replaced.
+pub(crate) const BARS_IMPORTED: &str = "tickwire_bars_imported_total";
 /// Changes of bars and rooms that were not saved because the store is full.
 pub(crate) const STORE_DROPPED: &str = "tickwire_store_dropped_total";
 /// Reasons for which the store may lose data, or has lost some.
@@ -155,6 +157,7 @@ pub(crate) fn describe() {
         Unit::Seconds,
         "How long the oldest value has been waiting to be written to the cache"
     );
+    describe_counter!(BARS_IMPORTED, Unit::Count, "Bars that imports have added or replaced");
     describe_gauge!(STORE_BYTES, Unit::Bytes, "Size of the store");
     describe_gauge!(STORE_BYTES_MAX, Unit::Bytes, "The setting store.bytes");
     describe_counter!(

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
 use tickwire_market::Symbol;
-use tickwire_store::{Change, Entry, Store, StoreError};
+use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
 /// A part of the node that keeps its state in rows of the store.
 pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
@@ -36,7 +36,12 @@ pub(crate) trait SavedRows: Send + Sync + std::fmt::Debug {
     }
 
     /// Forgets the rows of a removed symbol that were collected.
-    fn forget(&self, _: &Symbol) {}
+    fn forget(&self, _: &Symbol, _removal: u64) {}
+
+    /// The stamp of the newest rows that go with a symbol. `removal` is the time of its removal in microseconds since the Unix epoch.
+    fn last_removed(&self, _removal: u64) -> StoreStamp {
+        StoreStamp::MAX
+    }
 
     /// Prepares [`take_unsaved`](Self::take_unsaved), which runs at a low priority. What clients wait for may be locked only here: a thread of low
     /// priority keeps a lock much longer if the others are busy.

@@ -16,7 +16,10 @@ use tickwire_pubsub::{
 
 use self::wire::ReadHistory;
 use crate::{
-    storage::persistence::{BarRows, Persistence, StoredHistory, decode_bar_rows, wire::ReadBarRows},
+    storage::{
+        imports::Imports,
+        persistence::{BarRows, Persistence, StoredHistory, decode_bar_rows, wire::ReadBarRows},
+    },
     topics::quotes::{MayRead, Quotes, series_of, wire::ReadBars},
 };
 
@@ -49,12 +52,14 @@ pub(crate) struct BarReader {
     pub(crate) quotes: Arc<Quotes>,
     pub(crate) bar_rows: Arc<BarRows>,
     pub(crate) trade_rows: Arc<BarRows<TradeBar>>,
+    pub(crate) imports: Arc<Imports>,
     pub(crate) persistence: Arc<Persistence>,
 }
 
 impl BarReader {
     /// Answers the requests of other nodes.
     pub(crate) fn register(self: &Arc<Self>, handlers: &mut Handlers) {
+        self.register_imports(handlers);
         let reader = Arc::clone(self);
         handlers.serve(move |_, ReadBarRows(request)| {
             let reader = Arc::clone(&reader);
@@ -132,6 +137,16 @@ impl BarReader {
         if let Some(core) = self.quotes.market.upstream() {
             return Box::pin(self.core_history(core.node(), ReadBars { symbol: symbol.clone(), query, price })).await;
         }
+        self.history_with_imports(symbol, query, price).await
+    }
+
+    /// The same without imported bars.
+    pub(super) async fn live_history(
+        &self,
+        symbol: &Symbol,
+        query: BarsQuery,
+        price: Option<BarPrice>,
+    ) -> Result<BarHistory, CallError> {
         let recent = self.quotes.recent_bars(ReadBars { symbol: symbol.clone(), query, price }).await?;
         let BarsAnswer { ref bars, day, oldest } = recent.prices;
         let price = recent.price();

@@ -1,6 +1,7 @@
 //! Saves the data of a node, and reads it back.
 
 pub(crate) mod bar_history;
+pub(crate) mod imports;
 pub(crate) mod persistence;
 pub(crate) mod sink_bars;
 pub(crate) mod stored_data;

@@ -1,5 +1,6 @@
 //! Reads quotes and recent bars from the nodes that own their symbols.
 
+mod imported;
 mod kept_bars;
 mod last_day;
 mod list;
@@ -21,6 +22,7 @@ use tickwire_market::{
     Market,
     bars::{BarPrice, Bars, SeriesAnswer, TradeBar},
     statistics::StatisticsReader,
+    unstable::read_live_bars,
 };
 use tickwire_pubsub::{
     RequestError,
@@ -29,6 +31,7 @@ use tickwire_pubsub::{
 
 use self::wire::{ListQuotes, ReadBars, Refresh};
 pub(crate) use self::{
+    imported::{Imported, ImportedList, LastImport, SeriesName},
     kept_bars::{KeptBars, series_of},
     last_day::LastDay,
     list::QuotesPage,
@@ -56,6 +59,7 @@ pub(crate) struct Quotes {
     pub(crate) sessions: Sessions,
     /// Has the splits. It is built after the market.
     pub(crate) live: OnceLock<LiveSettings>,
+    pub(crate) imported: ImportedList,
     /// Empty unless this is an edge node.
     pub(crate) kept_bars: Mutex<KeptBars>,
 }
@@ -73,7 +77,7 @@ impl Quotes {
         let quotes = Arc::clone(self);
         handlers.serve(move |_, request: ReadBars| {
             let is_owner = quotes.market.owner_elsewhere(&request.symbol).is_none();
-            ready(is_owner.then(|| quotes.own_bars(&request, None)))
+            ready(is_owner.then(|| quotes.own_live_bars(&request)))
         });
     }
 
@@ -86,21 +90,18 @@ impl Quotes {
     }
 
     /// The bars in the memory of this node. Bars of trades come with the earlier ones that have changed since `revised_since`.
-    pub(crate) fn own_bars(&self, request: &ReadBars, revised_since: Option<i64>) -> SeriesAnswer {
-        let ReadBars { symbol, query, price } = request;
-        let trades = || match revised_since {
-            Some(since_us) => self.trade_bars.read_with_revised(symbol, *query, since_us),
-            None => self.trade_bars.read(symbol, *query),
-        };
-        if *price == Some(BarPrice::Trade) {
-            return trades();
-        }
-        let mid = self.bars.read(symbol, *query);
-        let may_be_traded = price.is_none() && mid.prices.oldest.is_none();
-        may_be_traded.then(trades).filter(|trades| trades.prices.oldest.is_some()).unwrap_or(mid)
+    pub(crate) fn own_bars(&self, ReadBars { symbol, query, price }: &ReadBars, revised_since: i64) -> SeriesAnswer {
+        let trades = || self.trade_bars.read_with_revised(symbol, *query, revised_since);
+        choose_series(*price, || self.bars.read(symbol, *query), trades)
     }
 
-    /// The bars that the owner of the symbol has in memory.
+    /// The same without imported and earlier bars.
+    fn own_live_bars(&self, ReadBars { symbol, query, price }: &ReadBars) -> SeriesAnswer {
+        let trades = || read_live_bars(&self.trade_bars, symbol, *query);
+        choose_series(*price, || read_live_bars(&self.bars, symbol, *query), trades)
+    }
+
+    /// The live bars that the owner of the symbol has in memory.
     pub(crate) async fn recent_bars(&self, request: ReadBars) -> Result<SeriesAnswer, CallError> {
         match (self.owner_bars(&request).await, request.query.of_source()) {
             (Err(CallError::NotUnderstood), _) if request.asks_for_trades() => {
@@ -120,7 +121,7 @@ impl Quotes {
         let began = Instant::now();
         loop {
             let Some(owner) = self.market.owner_elsewhere(&request.symbol) else {
-                return Ok(self.own_bars(request, None));
+                return Ok(self.own_live_bars(request));
             };
             let left = DEADLINE.saturating_sub(began.elapsed());
             let answer = self.peers.ask(&owner, request, left).await;
@@ -135,4 +136,18 @@ impl Quotes {
             }
         }
     }
+}
+
+/// Without a price, the answer has the mid price, unless the symbol has only trades.
+fn choose_series(
+    price: Option<BarPrice>,
+    mid: impl FnOnce() -> SeriesAnswer,
+    trades: impl FnOnce() -> SeriesAnswer,
+) -> SeriesAnswer {
+    if price == Some(BarPrice::Trade) {
+        return trades();
+    }
+    let mid = mid();
+    let has_bars = |series: &SeriesAnswer| series.prices.oldest.is_some() || series.prices.day.is_some();
+    (price.is_none() && !has_bars(&mid)).then(trades).filter(has_bars).unwrap_or(mid)
 }

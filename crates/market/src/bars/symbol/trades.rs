@@ -66,6 +66,13 @@ pub(crate) struct Revised {
     pub(in crate::bars) accepted_us: i64,
 }
 
+impl Revised {
+    /// The mark with this version of the imported bars.
+    pub(in crate::bars) fn with_imports(self, version: u64) -> Self {
+        Self { times: self.times.wrapping_add(version), ..self }
+    }
+}
+
 impl<B: SeriesBar> SymbolBars<B> {
     /// Adds or removes a trade.
     pub(in crate::bars) fn apply_trade(&mut self, trade: &BarTrade) -> Applied {

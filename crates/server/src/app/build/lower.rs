@@ -49,7 +49,7 @@ use crate::{
         derived::DerivedTopics,
         doc::Documents,
         messages::{Hub, HubParts, MessagesFamily},
-        quotes::{Quotes, Sessions},
+        quotes::{ImportedList, Quotes, Sessions},
         room::Rooms,
         state::States,
     },
@@ -156,6 +156,7 @@ impl MarketData {
             trade_bars,
             sessions: Sessions::new(config.bars.calendar.clone()),
             live: OnceLock::new(),
+            imported: ImportedList::default(),
             kept_bars: Mutex::default(),
         });
         let bars_workers = [bars_workers, trade_workers];

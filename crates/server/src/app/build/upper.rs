@@ -32,6 +32,7 @@ use crate::{
     runtime::{cluster::secrets, lifecycle::Lifecycle, part_settings, saved_rows::SavedRows},
     storage::{
         bar_history::BarReader,
+        imports::Imports,
         persistence::{BarRows, Persistence, RoomRows, SharedRows},
         sink_bars,
     },
@@ -56,9 +57,12 @@ impl Storage {
         let bar_rows = Arc::new(BarRows::new(market.quotes.bars.clone(), market.market.clone(), is_shared, bars.ages));
         let trade_rows =
             Arc::new(BarRows::new(market.quotes.trade_bars.clone(), market.market.clone(), is_shared, bars.ages));
+        let imports =
+            Arc::new(Imports::new(Arc::clone(&market.quotes), access.live.clone(), runtime.lifecycle.backend.clone()));
         let mut saved_rows: Vec<Box<dyn SavedRows>> = vec![
             Box::new(Arc::clone(&bar_rows)),
             Box::new(Arc::clone(&trade_rows)),
+            Box::new(Arc::clone(&imports)),
             Box::new(RoomRows::new(Arc::clone(&topics.rooms), access.live.clone())),
             Box::new(SharedRows::new(Arc::clone(&topics.states), has_other_writers)),
             Box::new(SharedRows::new(Arc::clone(&topics.documents), has_other_writers)),
@@ -81,7 +85,11 @@ impl Storage {
             persistence: Arc::clone(&persistence),
             bar_rows,
             trade_rows,
+            imports,
         });
+        let reader = Arc::clone(&bars);
+        let cancel = backend.cancelled().clone();
+        backend.supervise("imported bars", stop, move || Arc::clone(&reader).follow_imports(cancel.clone()));
         sink_bars::connect(&market.sinks, &bars);
         let absent_nodes = absent_nodes(&market.market, Arc::clone(&persistence));
         let derived_source = DerivedSource::new(Arc::clone(&market.quotes), access.live.clone(), absent_nodes);

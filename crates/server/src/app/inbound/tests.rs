@@ -41,6 +41,7 @@ use crate::{
     },
     storage::{
         bar_history::wire::ReadHistory,
+        imports::wire::ImportRequest,
         persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
     },
     topics::{
@@ -327,11 +328,16 @@ fn start_exchanges() -> Vec<Exchange> {
     };
     let register = Some(pb::FolderRegister { records: vec![record] });
     let rows = vec![pb::server_folder_request::Row { key: "bars/A m 1".into(), clock: 1, seq: 2, value: "x".into() }];
+    let read = pb::server_import_request::Read { seconds: 60, time: Some(pb::TimeRange { from: -1, to: 2 }), limit: 3 };
+    let read =
+        pb::ServerImportRequest { series: "A mid".into(), body: Some(pb::server_import_request::Body::Read(read)) };
+    let imported = pb::ServerImports { rows: rows.clone(), added: 1, skipped: 2, ..Default::default() };
     let shared = pb::ServerFolderRequest { register: register.clone(), rows };
     let folder = pb::ServerFolder { register, refused: false };
     vec![
         Exchange(Lane::Control, Asked::Progress(pb::ServerProgressRequest {}), Answered::Progress(progress)),
         Exchange(Lane::Bulk, Asked::Folder(shared), Answered::Folder(folder)),
+        Exchange(Lane::Bulk, Asked::Imports(read), Answered::Imports(imported)),
     ]
 }
 
@@ -385,6 +391,7 @@ fn messages_have_the_bytes_of_the_generated_types() {
             Asked::Site(_) => exchange.check::<SiteRequest>(),
             Asked::Progress(_) => exchange.check::<ReadProgress>(),
             Asked::Folder(_) => exchange.check::<ShareFolders>(),
+            Asked::Imports(_) => exchange.check::<ImportRequest>(),
             Asked::BarHistory(_) => exchange.check::<ReadHistory>(),
             Asked::Script(_) => exchange.check::<ScriptRequest>(),
             // The crate `sources` has these types, and compares their bytes.

@@ -91,11 +91,12 @@ pub(super) async fn remove(
     writer.principal.may_administer()?;
     let symbol = symbol(text.trim_end_matches('/'))?;
     let latest = state.market.latest(&symbol).wait().await;
+    let is_unknown = latest == Err(LatestError::UnknownSymbol) && !state.quotes.imported.has(&symbol);
     tracing::info!(%symbol, by = ?writer.principal.identity(), "removing a symbol");
     // A store can have the symbol although no node shows it.
     state.market.forget(vec![symbol.clone()]);
     let answers = state.persistence.saved_everywhere(DEADLINE).await;
-    if latest == Err(LatestError::UnknownSymbol) && answers.iter().all(|answer| answer.answer.is_ok()) {
+    if is_unknown && answers.iter().all(|answer| answer.answer.is_ok()) {
         return Err(unknown_symbol(&symbol));
     }
     let nodes: Vec<_> =

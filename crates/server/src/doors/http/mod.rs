@@ -9,6 +9,7 @@ mod demo;
 mod devices;
 mod direct;
 mod gateway;
+mod import;
 mod large_body;
 pub(crate) mod longpoll;
 mod mqtt;
@@ -130,7 +131,7 @@ fn routes() -> Router<Arc<HttpState>> {
         .route("/v1/quotes", get(quotes::list).post(quotes::publish))
         .route("/v1/quotes/{*symbol}", get(quotes::one).delete(control::remove))
         .route("/v1/symbols", get(search::symbols))
-        .route("/v1/bars/{*symbol}", get(bars::read))
+        .route("/v1/bars/{*symbol}", get(bars::read).post(import::write))
         .route("/v1/trades/{*symbol}", get(trades::read))
         .route("/v1/stream", get(stream::follow))
         .route("/v1/topics/{*rest}", get(topics::read).post(broadcast::publish).fallback(topics::wrong_method))

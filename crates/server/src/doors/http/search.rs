@@ -73,7 +73,8 @@ pub(super) async fn symbols(
 
 /// The symbols that searches find although they may have no quote.
 pub(super) fn unquoted_symbols(state: &HttpState) -> Vec<Symbol> {
-    state.live.load().settings.instruments.iter().map(|(symbol, _)| symbol.clone()).collect()
+    let imported = state.quotes.imported.symbols();
+    state.live.load().settings.instruments.iter().map(|(symbol, _)| symbol.clone()).chain(imported).collect()
 }
 
 /// A search for symbols that contain one of some words, and for instruments whose name contains all of them. Case and accents do not count.

@@ -146,7 +146,7 @@ impl<B: SeriesBar> SavedRows for Arc<BarRows<B>> {
         prefixes_of::<B>(symbol).into()
     }
 
-    fn forget(&self, symbol: &Symbol) {
+    fn forget(&self, symbol: &Symbol, _: u64) {
         if let Some(unsaved) = &mut *self.unsaved.lock() {
             unsaved.forget(symbol);
         }

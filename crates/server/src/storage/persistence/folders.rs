@@ -229,10 +229,10 @@ impl Persistence {
         Ok(())
     }
 
-    pub(super) fn loaded_store(&self) -> Result<Arc<dyn Store>, StoreError> {
+    pub(crate) fn loaded_store(&self) -> Result<Arc<dyn Store>, StoreError> {
         let store = self.store().filter(|_| self.state.lock().is_loaded);
         store.ok_or_else(|| StoreError::Unavailable {
-            place: "the folder".to_owned(),
+            place: if self.has_folder() { "the folder" } else { "the database" }.to_owned(),
             reason: "not loaded yet".to_owned(),
         })
     }

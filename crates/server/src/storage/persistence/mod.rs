@@ -9,6 +9,7 @@ mod cache;
 mod cluster;
 mod folders;
 mod free_space;
+mod imported;
 mod pending;
 mod readable;
 mod recovery;
@@ -133,8 +134,8 @@ struct State {
     is_outdated: bool,
     restored_at: Option<Instant>,
     folders: Folders,
-    /// Symbols that were removed and still have rows.
-    removed: VecDeque<Symbol>,
+    /// Symbols that were removed and still have rows, with the clocks of their removals.
+    removed: VecDeque<(Symbol, u64)>,
     /// Whether the store has reached `store.bytes`.
     is_full: bool,
     /// [`tickwire_store::Status::returned_databases`] at the last look.
@@ -416,8 +417,8 @@ impl Persistence {
         let changed = unsaved.encode();
         let quotes = {
             let (mut state, now) = (self.state.lock(), Instant::now());
-            let removed = changed.iter().filter(|saved| saved.value.is_none()).map(|saved| saved.symbol.clone());
-            self.note_removed(&mut state, removed);
+            let removed = changed.iter().filter(|saved| saved.value.is_none());
+            self.note_removed(&mut state, removed.map(|saved| (saved.symbol.clone(), saved.stamp.epoch.clock)));
             for change in changed.into_iter().map(quote_change) {
                 self.cache.iter().for_each(|cache| cache.add(&change));
                 state.quotes.add(change, now);

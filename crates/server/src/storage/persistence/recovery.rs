@@ -88,6 +88,6 @@ impl Persistence {
     }
 }
 
-async fn lacks_database(store: &dyn Store) -> Result<bool, StoreError> {
+pub(super) async fn lacks_database(store: &dyn Store) -> Result<bool, StoreError> {
     Ok(store.status().await?.warnings.iter().any(|warning| matches!(warning, Warning::AbsentDatabase(_))))
 }

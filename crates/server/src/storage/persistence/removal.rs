@@ -8,7 +8,7 @@ use std::{
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tickwire_market::{LatestError, Symbol};
 use tickwire_pubsub::{Member, MemberState};
-use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp, Warning};
+use tickwire_store::{Change, Entry, Store, StoreError, Warning};
 
 use super::{Persistence, QUOTES, State};
 
@@ -20,13 +20,13 @@ const QUESTIONS_MAX: usize = 64;
 
 impl Persistence {
     /// Notes that symbols were removed. Their rows are deleted by [`remove_rows`](Self::remove_rows), because the store may not work at the moment.
-    pub(super) fn note_removed(&self, state: &mut State, symbols: impl IntoIterator<Item = Symbol>) {
-        for symbol in symbols {
+    pub(super) fn note_removed(&self, state: &mut State, symbols: impl IntoIterator<Item = (Symbol, u64)>) {
+        for (symbol, removal) in symbols {
             for (rows, pending) in self.rows.iter().zip(&mut state.rows) {
-                rows.forget(&symbol);
+                rows.forget(&symbol, removal);
                 rows.rows_of(&symbol).iter().for_each(|prefix| pending.forget(prefix));
             }
-            state.removed.push_back(symbol);
+            state.removed.push_back((symbol, removal));
         }
     }
 
@@ -34,12 +34,13 @@ impl Persistence {
     pub(super) async fn remove_rows(&self, store: &dyn Store) -> Result<(), StoreError> {
         for _ in 0..SYMBOLS_PER_SAVE {
             // If the store fails, the symbol is still there for the next attempt.
-            let Some(symbol) = self.state.lock().removed.front().cloned() else { break };
+            let Some((symbol, removal)) = self.state.lock().removed.front().cloned() else { break };
             for (index, rows) in self.rows.iter().enumerate() {
                 for prefix in rows.rows_of(&symbol) {
                     let found = store.scan(&prefix).try_concat().await?;
                     let (mut state, now) = (self.state.lock(), Instant::now());
-                    let deletes = found.into_iter().map(|row| Change::Delete { key: row.key, stamp: StoreStamp::MAX });
+                    let deletes =
+                        found.into_iter().map(|row| Change::Delete { key: row.key, stamp: rows.last_removed(removal) });
                     deletes.for_each(|change| state.rows[index].add(change, now));
                 }
             }
@@ -68,7 +69,7 @@ impl Persistence {
                 Some(symbol) => self.is_unused(symbol).await,
                 None => true,
             };
-            is_unused.then_some((symbol, Change::Delete { key, stamp }))
+            is_unused.then_some((symbol.map(|symbol| (symbol, stamp.clock)), Change::Delete { key, stamp }))
         });
         let unused: Vec<_> = unused.buffer_unordered(QUESTIONS_MAX).filter_map(ready).collect().await;
         let (mut state, now) = (self.state.lock(), Instant::now());

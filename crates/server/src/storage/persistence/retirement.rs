@@ -21,7 +21,7 @@ use super::{
     union::{add_rows, as_archived, series_of},
     wire::{FolderAnswer, ShareFolders},
 };
-use crate::runtime::telemetry;
+use crate::{runtime::telemetry, storage::imports};
 
 /// The receiver commits them at once, and its last values wait for that.
 const ROWS_PER_REQUEST: usize = 512;
@@ -77,8 +77,8 @@ impl Persistence {
     async fn hand_over_folder(self: &Arc<Self>) -> Result<(), StoreError> {
         let store = self.loaded_store()?;
         let mut rows = 0;
-        for price in [BarPrice::Mid, BarPrice::Trade] {
-            let mut pages = store.scan(prefix(price));
+        for prefix in [prefix(BarPrice::Mid), prefix(BarPrice::Trade), imports::PREFIX] {
+            let mut pages = store.scan(prefix);
             while let Some(page) = pages.try_next().await? {
                 rows += page.len();
                 // The owner of a symbol keeps replacing the row with its newest bars.

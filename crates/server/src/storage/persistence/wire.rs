@@ -94,24 +94,13 @@ impl Request for ShareFolders {
     }
 
     fn encode(&self, body: &mut BytesMut) {
-        let row = |Entry { key, stamp: StoreStamp { clock, seq, .. }, value }| pb::server_folder_request::Row {
-            key,
-            clock,
-            seq,
-            value,
-        };
-        let rows = self.rows.iter().cloned().map(row).collect();
+        let rows = rows_to_wire(&self.rows);
         write_message(&pb::ServerFolderRequest { register: Some(records_to_wire(&self.records)), rows }, body);
     }
 
     fn decode(body: Bytes) -> Option<Self> {
         let pb::ServerFolderRequest { register, rows } = pb::ServerFolderRequest::decode(body).ok()?;
-        let row = |pb::server_folder_request::Row { key, clock, seq, value }| Entry {
-            key,
-            stamp: StoreStamp { clock, seq, ..StoreStamp::default() },
-            value,
-        };
-        Some(Self { records: records_from_wire(register?), rows: rows.into_iter().map(row).collect() })
+        Some(Self { records: records_from_wire(register?), rows: rows_from_wire(rows) })
     }
 
     fn encode_answer(answer: &FolderAnswer, body: &mut BytesMut) {
@@ -169,4 +158,23 @@ fn records_from_wire(register: pb::FolderRegister) -> FolderRecords {
         (node, FolderRecord { marks, seen, losses, retirements: retirements.into_iter().collect(), forgotten })
     });
     records.collect()
+}
+
+pub(crate) fn rows_to_wire(rows: &[Entry]) -> Vec<pb::server_folder_request::Row> {
+    let row = |Entry { key, stamp: StoreStamp { clock, seq, .. }, value }| pb::server_folder_request::Row {
+        key,
+        clock,
+        seq,
+        value,
+    };
+    rows.iter().cloned().map(row).collect()
+}
+
+pub(crate) fn rows_from_wire(rows: Vec<pb::server_folder_request::Row>) -> Vec<Entry> {
+    let row = |pb::server_folder_request::Row { key, clock, seq, value }| Entry {
+        key,
+        stamp: StoreStamp { clock, seq, ..StoreStamp::default() },
+        value,
+    };
+    rows.into_iter().map(row).collect()
 }

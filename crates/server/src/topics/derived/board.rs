@@ -249,6 +249,9 @@ impl From<BarChange> for Change {
     fn from(change: BarChange) -> Self {
         match change {
             BarChange::Open(bar) => Self { event: "bar_update", payload: payload::bar(&bar), is_replaceable: true },
+            BarChange::History { from, to } => {
+                Self { event: "history", payload: format!(r#"{{"from":{from},"to":{to}}}"#), is_replaceable: false }
+            }
             BarChange::Complete(bar) => Self { event: "bar", payload: payload::bar(&bar), is_replaceable: false },
         }
     }
@@ -350,7 +353,7 @@ impl Subscribed {
         };
         let is_outdated = std::mem::take(&mut self.is_outdated);
         match (&mut self.content, answer) {
-            (Some(Content::Bars(_, sent)), DerivedAnswer::Bars { read, is_over }) => {
+            (Some(Content::Bars(_, sent)), DerivedAnswer::Bars { read, is_over, import }) => {
                 if read.price() != sent.price() {
                     // The name has no price, and the symbol has got its first trade or its first quote.
                     if read.prices.oldest.is_none() {
@@ -359,7 +362,7 @@ impl Subscribed {
                     *sent = SentBars::new(sent.interval(), read.price(), &[]);
                 }
                 let bars: Vec<_> = read.bars().collect();
-                let changes = sent.update(&bars);
+                let changes = sent.update_with(import.as_ref(), &bars);
                 changes.into_iter().chain(sent.settle(bars.last().filter(|_| is_over))).map(Change::from).collect()
             }
             (Some(Content::Statistics(known)), DerivedAnswer::Statistics(read)) if *known != read || is_outdated => {
@@ -382,8 +385,9 @@ impl Content {
     /// What the first subscriber gets. `None` if another node owns the symbol.
     fn new(source: &DerivedTopic, answer: &DerivedAnswer) -> Option<Self> {
         Some(match (source, answer) {
-            (DerivedTopic::Bars { symbol, interval, .. }, DerivedAnswer::Bars { read, is_over }) => {
+            (DerivedTopic::Bars { symbol, interval, .. }, DerivedAnswer::Bars { read, is_over, import }) => {
                 let mut sent = SentBars::new(*interval, read.price(), &read.bars().collect::<Vec<_>>());
+                sent.import = import.as_ref().map_or(0, |import| import.version);
                 if *is_over {
                     sent.complete();
                 }

@@ -30,8 +30,11 @@ fn write_bar(json: &mut String, AnyBar { bar, totals }: &AnyBar) {
         json,
         r#"{{"start":{start},"open":"{open}","high":"{high}","low":"{low}","close":"{close}","count":{count}"#
     );
-    if let Some(TradeTotals { volume, turnover, trades, .. }) = totals {
-        let _ = write!(json, r#","volume":"{volume}","turnover":"{turnover}","trades":{trades}"#);
+    if let Some(totals @ TradeTotals { volume, trades, .. }) = totals {
+        let _ = match totals.known_turnover() {
+            Some(turnover) => write!(json, r#","volume":"{volume}","turnover":"{turnover}","trades":{trades}"#),
+            None => write!(json, r#","volume":"{volume}","trades":{trades}"#),
+        };
     }
     // Members with their usual value are left out.
     if *revision > 0 {
@@ -135,7 +138,9 @@ fn trades(TradeBar { bar, totals }: &TradeBar) -> Value {
     json["last"] = json!(bar.close.to_string());
     json["trades"] = json!(totals.trades);
     json["volume"] = json!(totals.volume.to_string());
-    json["turnover"] = json!(totals.turnover.to_string());
+    if let Some(turnover) = totals.known_turnover() {
+        json["turnover"] = json!(turnover.to_string());
+    }
     if let Some(vwap) = totals.vwap() {
         json["vwap"] = json!(vwap.to_string());
     }

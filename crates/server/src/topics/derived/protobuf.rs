@@ -10,6 +10,7 @@ pub(super) fn message(topic: &DerivedTopic, event: Option<&str>, json: &[u8]) ->
     Some(match (topic, event) {
         (DerivedTopic::Bars { .. }, None) => Message::Bars(read::<Bars>(json)?.into()),
         (DerivedTopic::Bars { .. }, Some("bar_update")) => Message::BarUpdate(read::<Bar>(json)?.into()),
+        (DerivedTopic::Bars { .. }, Some("history")) => return None,
         (DerivedTopic::Bars { .. }, Some(_)) => Message::Bar(read::<Bar>(json)?.into()),
         (DerivedTopic::Statistics { .. }, _) => Message::Statistics(read::<Statistics>(json)?.into()),
         (DerivedTopic::Movers | DerivedTopic::DayMovers, _) => Message::Movers(read::<Movers>(json)?.into()),

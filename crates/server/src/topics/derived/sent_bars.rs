@@ -2,6 +2,8 @@
 
 use tickwire_market::bars::{AnyBar, BarPrice, Interval};
 
+use crate::topics::quotes::LastImport;
+
 /// How many bars are kept. A client that joins reads older bars from their owner, which takes less time than this many bars of a second.
 const KEPT: usize = 16;
 
@@ -15,6 +17,8 @@ pub(super) struct SentBars {
     revised: Vec<AnyBar>,
     /// The last bar of the last read, if its time was over.
     ended: Option<AnyBar>,
+    /// The version of the last import that subscribers know.
+    pub(super) import: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,6 +41,8 @@ pub(super) enum BarChange {
     Open(AnyBar),
     /// A bar is complete, or a late quote or a trade has changed a complete bar.
     Complete(AnyBar),
+    /// An import has changed bars that start in this time.
+    History { from: i64, to: i64 },
 }
 
 impl SentBars {
@@ -45,7 +51,7 @@ impl SentBars {
         let newest = &bars[bars.len().saturating_sub(KEPT)..];
         let sent =
             newest.iter().zip((0..newest.len()).rev()).map(|(bar, later)| SentBar { bar: *bar, is_open: later == 0 });
-        Self { interval, price, bars: sent.collect(), revised: Vec::new(), ended: None }
+        Self { interval, price, bars: sent.collect(), revised: Vec::new(), ended: None, import: 0 }
     }
 
     pub(super) fn interval(&self) -> Interval {
@@ -62,6 +68,21 @@ impl SentBars {
         let before = self.bars.iter().rev().nth(1).map(|sent| sent.start());
         let open = self.bars.iter().find(|sent| sent.is_open).map(|sent| sent.start());
         [before, open].into_iter().flatten().chain([newest]).min()
+    }
+
+    /// Like [`update`](Self::update). After an import, subscribers get its time instead of its bars, except for the newest one.
+    pub(super) fn update_with(&mut self, import: Option<&LastImport>, read: &[AnyBar]) -> Vec<BarChange> {
+        let Some(import) = import.filter(|import| import.version > self.import) else { return self.update(read) };
+        self.import = import.version;
+        let time = import.starts(self.interval);
+        let read_from = self.changes_from().unwrap_or(i64::MIN);
+        self.bars.retain(|sent| sent.start() >= read_from && read.iter().any(|any| any.bar.start == sent.start()));
+        let is_pushed = |change: &BarChange| match change {
+            BarChange::Complete(any) => !time.contains(&any.bar.start) || Some(any) == read.last(),
+            _ => true,
+        };
+        let changes = self.update(read).into_iter().filter(is_pushed);
+        [BarChange::History { from: time.start, to: time.end }].into_iter().chain(changes).collect()
     }
 
     /// Takes over the bars since [`changes_from`](Self::changes_from), and returns those that are new or different.
@@ -219,7 +240,7 @@ mod tests {
                 let from = sent.changes_from().unwrap_or(i64::MIN);
                 let read: Vec<_> = all.iter().filter(|bar| bar.bar.start >= from).copied().collect();
                 for change in sent.update(&read) {
-                    let (BarChange::Open(bar) | BarChange::Complete(bar)) = change;
+                    let (BarChange::Open(bar) | BarChange::Complete(bar)) = change else { panic!("{change:?}") };
                     client.insert(bar.bar.start, bar);
                 }
                 let oldest = client.keys().next().copied().unwrap_or(i64::MAX);

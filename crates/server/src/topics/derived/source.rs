@@ -33,7 +33,7 @@ use super::{
 use crate::{
     access::live::LiveSettings,
     runtime::metrics,
-    topics::quotes::{LastDay, Quotes, wire::ReadBars},
+    topics::quotes::{LastDay, LastImport, Quotes, SeriesName, wire::ReadBars},
 };
 
 /// How long a node may take to answer.
@@ -76,6 +76,7 @@ pub(crate) enum DerivedAnswer {
         read: SeriesAnswer,
         /// Whether the time or the session of the last bar is over.
         is_over: bool,
+        import: Option<LastImport>,
     },
     Statistics(LastDay),
     Movers(Vec<(Symbol, Statistics)>),
@@ -86,7 +87,7 @@ pub(crate) enum DerivedAnswer {
 impl DerivedAnswer {
     /// Bars from a source that cannot say whether the last one is complete.
     pub(super) fn open_bars(read: SeriesAnswer) -> Self {
-        Self::Bars { read, is_over: false }
+        Self::Bars { read, is_over: false, import: None }
     }
 }
 
@@ -209,14 +210,22 @@ impl DerivedSource {
     /// Answers for the symbols that this node owns.
     fn answer_derived(&self, from: &NodeId, queries: Vec<DerivedQuery>) -> Vec<DerivedAnswer> {
         let now = Moment::now().unix_us;
-        let is_owner = |symbol: &Symbol| self.quotes.market.owner_elsewhere(symbol).is_none();
+        // Until a new owner has the imported bars, it would show the prices from before a repair.
+        let is_owner = |symbol: &Symbol| {
+            self.quotes.market.owner_elsewhere(symbol).is_none() && self.quotes.imported.is_loaded(symbol)
+        };
         let answer = |query| match query {
             DerivedQuery::Bars(bars) if is_owner(&bars.symbol) => {
-                let read = self.quotes.own_bars(&bars, Some(now - REVISED_US));
+                // The bars must not be older than the import that the answer names.
+                let last_import = |price| (price, self.quotes.imported.last(&SeriesName::new(&bars.symbol, price)));
+                let imports = [BarPrice::Mid, BarPrice::Trade].map(last_import);
+                let read = self.quotes.own_bars(&bars, now - REVISED_US);
                 let last = read.prices.bars.last();
                 let is_over =
                     last.is_some_and(|bar| self.quotes.is_bar_over(&bars.symbol, bars.query.interval, bar.start, now));
-                DerivedAnswer::Bars { read, is_over }
+                let import =
+                    imports.into_iter().find(|(price, _)| *price == read.price()).and_then(|(_, import)| import);
+                DerivedAnswer::Bars { read, is_over, import }
             }
             DerivedQuery::Statistics(symbol) if is_owner(&symbol) => {
                 DerivedAnswer::Statistics(self.quotes.own_statistics(&symbol, now))

@@ -22,7 +22,7 @@ use super::{
     source::{DerivedAnswer, DerivedQuery, QUERIES_MAX},
 };
 use crate::topics::quotes::{
-    LastDay,
+    LastDay, LastImport,
     wire::{bars_request, day_from_wire, day_to_wire, days_from_wire, days_to_wire, read_bars_request},
 };
 
@@ -101,9 +101,17 @@ fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
     let answer = |answer: &DerivedAnswer| {
         let mut traded = Bytes::new();
         let mut days = None;
+        let mut last_import = None;
         let body = match answer {
             DerivedAnswer::Elsewhere => Body::Elsewhere(true),
-            DerivedAnswer::Bars { read, .. } => Body::Bars(encode_bars(read)),
+            DerivedAnswer::Bars { read, import, .. } => {
+                last_import = import.as_ref().map(|LastImport { version, changed }| pb::server_derived::Import {
+                    version: *version,
+                    from: changed.start,
+                    to: changed.end,
+                });
+                Body::Bars(encode_bars(read))
+            }
             DerivedAnswer::Statistics(statistics) => {
                 traded = encode_traded(statistics.traded.as_deref());
                 days = days_to_wire(statistics);
@@ -117,6 +125,7 @@ fn to_response(answers: &[DerivedAnswer]) -> pb::ServerDerived {
             answer: Some(body),
             traded,
             days,
+            last_import,
             is_over: matches!(answer, DerivedAnswer::Bars { is_over: true, .. }),
         }
     };
@@ -128,10 +137,13 @@ fn from_response(response: pb::ServerDerived) -> Option<Vec<DerivedAnswer>> {
     use pb::server_derived::{Answer, Mover, Movers, answer::Answer as Body};
     let mover = |mover: Mover| Some((Symbol::new(&mover.symbol).ok()?, decode_statistics(mover.statistics).ok()??));
     let active = |mover: Mover| Some((Symbol::new(&mover.symbol).ok()?, decode_traded(mover.traded).ok()??));
-    let answer = |Answer { answer, traded, days, is_over }| {
+    let answer = |Answer { answer, traded, days, is_over, last_import }| {
         Some(match answer? {
             Body::Elsewhere(_) => DerivedAnswer::Elsewhere,
-            Body::Bars(bars) => DerivedAnswer::Bars { read: decode_bars(bars).ok()?, is_over },
+            Body::Bars(bars) => {
+                let import = last_import.map(|it| LastImport { version: it.version, changed: it.from..it.to });
+                DerivedAnswer::Bars { read: decode_bars(bars).ok()?, is_over, import }
+            }
             Body::DayLeaders(leaders) => DerivedAnswer::DayLeaders(leaders_from_wire(leaders)?),
             Body::Statistics(mid) => {
                 let traded = decode_traded(traded).ok()?.map(Box::new);

@@ -1,0 +1,115 @@
+//! Reads the bars in memory, with the imported ones in the place of live ones.
+
+use super::BarBuilder;
+use crate::{
+    Symbol,
+    bars::{
+        AnyBar, DayRange, Interval, Revised, SeriesBar, TradeBar, TradeTotals, imported::RecentImports, series::Series,
+        symbol::PerInterval,
+    },
+};
+
+impl<B: SeriesBar> BarBuilder<B> {
+    /// Sets or removes the imported bars of a symbol. Returns `false` if there is no room.
+    pub(in crate::bars) fn set_imports(&mut self, symbol: &Symbol, recent: Option<RecentImports>) -> bool {
+        self.imports.remove(symbol);
+        let Some(recent) = recent else { return true };
+        let has_room = self.imports.len() < self.bounds.symbols || self.has(symbol);
+        self.imports.extend(has_room.then(|| (symbol.clone(), Box::new(recent))));
+        has_room
+    }
+
+    /// The imported bars of a symbol, and the live ones that they have just followed.
+    pub(in crate::bars) fn imports(
+        &mut self,
+        symbol: &Symbol,
+    ) -> Option<(&mut RecentImports, Option<&PerInterval<Series<B>>>)> {
+        let recent = self.imports.get_mut(symbol)?;
+        let Some(live) = self.symbols.get_mut(symbol) else { return Some((recent, None)) };
+        let (revised, hours) = (live.revised, live.market_hours());
+        let live = live.series();
+        recent.follow(live, revised, hours.as_deref());
+        Some((recent, Some(live)))
+    }
+
+    /// The newest `limit` bars that start in `from..to`, oldest first.
+    pub(in crate::bars) fn bars(
+        &mut self,
+        symbol: &Symbol,
+        interval: Interval,
+        from: i64,
+        to: i64,
+        limit: usize,
+    ) -> Vec<B> {
+        let Some((recent, live)) = self.imports(symbol) else {
+            return self.live_bars(symbol, interval, from, to, limit);
+        };
+        oldest_first(recent.shown(live, interval, from..to).take(limit).map(typed))
+    }
+
+    /// The same without imported bars.
+    pub(in crate::bars) fn live_bars(
+        &mut self,
+        symbol: &Symbol,
+        interval: Interval,
+        from: i64,
+        to: i64,
+        limit: usize,
+    ) -> Vec<B> {
+        let Some(bars) = self.symbols.get_mut(symbol) else { return Vec::new() };
+        let newest_first = bars.series_of(interval).known_newest_first();
+        oldest_first(newest_first.skip_while(|bar| bar.start() >= to).take_while(|bar| bar.start() >= from).take(limit))
+    }
+
+    /// The start of the oldest bar.
+    pub(in crate::bars) fn oldest(&mut self, symbol: &Symbol, interval: Interval) -> Option<i64> {
+        self.oldest_live(symbol, interval).or_else(|| self.imports.get(symbol)?.oldest(interval))
+    }
+
+    pub(in crate::bars) fn oldest_live(&mut self, symbol: &Symbol, interval: Interval) -> Option<i64> {
+        self.symbols.get_mut(symbol)?.series_of(interval).oldest_known()
+    }
+
+    /// The mark of the last change of older bars.
+    pub(in crate::bars) fn revised(&mut self, symbol: &Symbol) -> Revised {
+        let live = self.symbols.get_mut(symbol).map(|bars| bars.revised).unwrap_or_default();
+        self.imports.get(symbol).map_or(live, |recent| live.with_imports(recent.version()))
+    }
+
+    /// High and low of the newest day.
+    pub(in crate::bars) fn day(&mut self, symbol: &Symbol) -> Option<DayRange> {
+        let day = *self.bars(symbol, Interval::Day, i64::MIN, i64::MAX, 1).first()?.bar();
+        Some(DayRange { start: day.start, high: day.high, low: day.low, gap: day.gap })
+    }
+}
+
+impl BarBuilder<TradeBar> {
+    /// The newest `limit` bars before a time that have a revision, and whose last change was accepted since another time. Oldest first.
+    pub(in crate::bars) fn revised_bars(
+        &mut self,
+        symbol: &Symbol,
+        interval: Interval,
+        before: i64,
+        since_us: i64,
+        limit: usize,
+    ) -> Vec<TradeBar> {
+        let Some(bars) = self.symbols.get_mut(symbol).filter(|bars| bars.revised.accepted_us >= since_us) else {
+            return Vec::new();
+        };
+        let is_revised =
+            |it: &TradeBar| it.bar.start < before && it.bar.revision > 0 && it.totals.accepted.last >= since_us;
+        let live = oldest_first(bars.series_of(interval).newest_first().filter(is_revised).take(limit));
+        let Some((recent, _)) = self.imports(symbol) else { return live };
+        live.into_iter().filter_map(|bar| recent.instead_of(interval, bar.any())).map(typed).collect()
+    }
+}
+
+fn typed<B: SeriesBar>(AnyBar { bar, totals }: AnyBar) -> B {
+    B::join(bar, B::make_totals(|| totals.unwrap_or(TradeTotals::ZERO)))
+}
+
+fn oldest_first<B>(newest_first: impl Iterator<Item = B>) -> Vec<B> {
+    let mut bars: Vec<_> = newest_first.collect();
+    bars.reverse();
+    bars
+}

@@ -1,0 +1,16 @@
+//! Imported bars, a layer that hides the live bars with the same starts. Pure.
+//!
+//! An import never changes a live bar: folders and nodes can have parts and older versions of it, and their union would undo the change.
+
+mod grid;
+mod import;
+mod longer;
+mod recent;
+mod series;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+pub use import::{BarImport, ImportCounts, ImportLevel};
+pub use recent::RecentImports;
+pub use series::{ImportedRow, ImportedSeries};

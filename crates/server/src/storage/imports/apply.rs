@@ -1,0 +1,183 @@
+//! Applies an import at the owner of its symbol, and saves its rows.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use ::metrics::counter;
+use tickwire_market::{
+    Moment,
+    bars::BarsQuery,
+    unstable::{BarImport, ImportCounts, ImportLevel},
+};
+use tickwire_pubsub::requests::NodeAnswer;
+use tickwire_store::Entry;
+
+use super::{
+    ImportError,
+    keys::{bars_row, name_row},
+    wire::ImportRequest,
+    with_bars,
+};
+use crate::{runtime::metrics, storage::bar_history::BarReader, topics::quotes::SeriesName};
+
+/// How long the owner may take, with the imports before this one.
+const OWNER_DEADLINE: Duration = Duration::from_mins(1);
+
+/// How long another node may take to save the rows, or to note the series.
+const PEER_DEADLINE: Duration = Duration::from_secs(10);
+
+/// The most bars of one interval that a symbol can have in the time of an import. They take about 100 MB.
+const EXISTING_MAX: usize = 200_000;
+
+impl BarReader {
+    /// Whether the cluster can take bars of a series at the moment.
+    pub(crate) async fn check_import(&self, name: &SeriesName) -> Result<(), ImportError> {
+        if !with_bars!(self.quotes, name.price(), |bars| bars.is_built_for(&name.symbol)) {
+            let price = name.price().name();
+            return Err(ImportError::Refused(format!("bars.price gives {} no bars of {price}", name.symbol)));
+        }
+        needs_all(&self.persistence.absent_nodes(&self.peers.view()).into_keys().collect())?;
+        self.tell_all(Vec::new()).await
+    }
+
+    /// Imports bars. It returns when they are saved, and all nodes show them.
+    pub(crate) async fn import(
+        self: &Arc<Self>,
+        name: SeriesName,
+        import: BarImport,
+    ) -> Result<ImportCounts, ImportError> {
+        let Some(owner) = self.quotes.market.owner_elsewhere(&name.symbol) else {
+            return Arc::clone(self).apply_here(name, import).await;
+        };
+        let answer = self.peers.ask(&owner, &ImportRequest::Apply(name, import), OWNER_DEADLINE).await;
+        Ok(answer.map_err(|error| ImportError::of_call(&owner, error))??.counts)
+    }
+
+    /// The import goes on if its client leaves, so that no saved rows stay unknown to the nodes.
+    pub(super) async fn apply_here(
+        self: Arc<Self>,
+        name: SeriesName,
+        import: BarImport,
+    ) -> Result<ImportCounts, ImportError> {
+        let (answer, answered) = tokio::sync::oneshot::channel();
+        let imports = Arc::clone(&self.imports);
+        imports.tasks.spawn("import", async move { drop(answer.send(self.apply(&name, import).await)) });
+        answered.await.map_err(|_| unavailable("the import was interrupted"))?
+    }
+
+    async fn apply(&self, name: &SeriesName, import: BarImport) -> Result<ImportCounts, ImportError> {
+        let _place = self.imports.waiting.try_acquire().map_err(|_| unavailable("too many imports wait"))?;
+        let _turn = self.imports.turn.lock().await;
+        self.check_owner(name)?;
+        self.imports.list_new_peers().await;
+        let mut levels = self.read_levels(name, &import).await?;
+        let hours = self.imports.live.load().config.bars.hours(&name.symbol);
+        let mut imported = self.quotes.imported.get(name).unwrap_or_default();
+        let series = name.clone();
+        let apply = move || {
+            let counts = import.apply(&mut levels, hours.as_deref());
+            let known = levels.iter().map(|level| level.imported.version()).fold(imported.version, u64::max);
+            let version = Moment::now().unix_us.unsigned_abs().max(known + 1);
+            let mut rows = Vec::new();
+            for ((interval, _), mut level) in import.levels().into_iter().zip(levels) {
+                let end = &mut imported.ends[interval.index()];
+                *end = level.imported.end().unwrap_or(i64::MIN).max(*end);
+                rows.extend(
+                    level.imported.take_unsaved(version).into_iter().map(|row| bars_row(&series, interval, row)),
+                );
+            }
+            if !rows.is_empty() {
+                imported.change(version, import.time());
+                rows.push(name_row(&series, &imported));
+            }
+            (counts, imported, rows)
+        };
+        // A panic was logged by its hook.
+        let applied = tokio::task::spawn_blocking(apply).await.map_err(|_| unavailable("the import has failed"));
+        let (counts, imported, rows) = applied?;
+        self.check_owner(name)?;
+        if !rows.is_empty() {
+            self.persistence.save_imported(rows.clone()).await?;
+            counter!(metrics::BARS_IMPORTED).increment(counts.added + counts.replaced);
+            self.save_copy(name, rows).await;
+        }
+        // A repeat tells the nodes that the first attempt has not reached.
+        if imported.version > 0 {
+            let told = self.tell_all(vec![name_row(name, &imported)]).await;
+            let (recent, version) = self.read_recent(name, &imported).await;
+            let mut loaded = self.quotes.imported.loaded.lock();
+            self.imports.set_recent(name, recent);
+            loaded.insert(name.clone(), version);
+            // This comes last, because subscribers learn of the import from it, and then read the bars at any node.
+            self.quotes.imported.note(name.clone(), imported);
+            told?;
+        }
+        Ok(counts)
+    }
+
+    /// Two nodes must not change a row at the same time, and existing bars must be known.
+    fn check_owner(&self, name: &SeriesName) -> Result<(), ImportError> {
+        if self.quotes.market.owner_elsewhere(&name.symbol).is_some() {
+            return Err(unavailable("the symbol is moving to another node"));
+        }
+        let symbols = vec![name.symbol.clone()];
+        let is_restored = with_bars!(self.quotes, name.price(), |bars| bars.not_restored(symbols).is_empty());
+        // From a shared store, a node loads only the bars of symbols with a quote.
+        let has_none = || self.bar_rows.is_shared() && !self.quotes.market.owned_symbols().contains(&name.symbol);
+        let is_loaded = self.persistence.is_loaded() && (is_restored || has_none());
+        if is_loaded { Ok(()) } else { Err(unavailable("the saved bars are not loaded yet")) }
+    }
+
+    async fn read_levels(&self, name: &SeriesName, import: &BarImport) -> Result<Vec<ImportLevel>, ImportError> {
+        let mut levels = Vec::new();
+        // The longest come first. A trade in between then changes a longer bar after it was read, and it is built again.
+        for (interval, time) in import.levels().into_iter().rev() {
+            let query = BarsQuery { interval, from: Some(time.start), to: Some(time.end), limit: EXISTING_MAX };
+            let live = self.live_history(&name.symbol, query, Some(name.price())).await;
+            let mut live = live.map_err(|_| unavailable("the symbol is moving to another node"))?;
+            let (imported, from) = self.imported(name, interval, time.clone(), EXISTING_MAX, &mut live.missing).await;
+            needs_all(&live.missing)?;
+            if live.bars.len() >= EXISTING_MAX || from > time.start {
+                let reason =
+                    format!("this time has over {EXISTING_MAX} bars of {interval}; import it in shorter parts");
+                return Err(ImportError::Refused(reason));
+            }
+            levels.insert(0, ImportLevel { live: live.bars.iter_any().collect(), imported });
+        }
+        Ok(levels)
+    }
+
+    /// Saves rows in a second folder, so that they do not leave with this node.
+    async fn save_copy(&self, name: &SeriesName, rows: Vec<Entry>) {
+        let mut peers = self.persistence.heirs();
+        // Each node chooses the next one by name, which spreads the copies.
+        peers.sort_by_key(|peer| (peer.name < self.peers.local().name, peer.name.clone()));
+        let request = ImportRequest::Save { rows, keep: true };
+        for peer in peers {
+            match self.peers.ask(&peer, &request, PEER_DEADLINE).await {
+                Ok(Ok(_)) => return,
+                answer => tracing::warn!(%peer, symbol = %name.symbol, ?answer, "node keeps no copy of imported bars"),
+            }
+        }
+    }
+
+    /// Sends all nodes the rows that name series.
+    async fn tell_all(&self, rows: Vec<Entry>) -> Result<(), ImportError> {
+        let answers = self.peers.ask_others(&ImportRequest::Save { rows, keep: false }, PEER_DEADLINE).await;
+        for NodeAnswer { node, answer, .. } in answers {
+            answer.map_err(|error| ImportError::of_call(&node, error))??;
+        }
+        Ok(())
+    }
+}
+
+fn unavailable(reason: &str) -> ImportError {
+    ImportError::Unavailable(reason.to_owned())
+}
+
+/// An import could hide bars that it has not seen.
+fn needs_all(missing: &BTreeSet<String>) -> Result<(), ImportError> {
+    let Some(node) = missing.first() else { return Ok(()) };
+    let reason =
+        format!("the bars of {node} cannot be read; if it is gone for good, run `tickwire cluster forget {node}`");
+    Err(ImportError::Unavailable(reason))
+}

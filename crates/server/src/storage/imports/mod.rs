@@ -1,0 +1,159 @@
+//! Imported bars in the stores of a cluster.
+//!
+//! The owner of a symbol applies one import at a time, and saves whole rows with a new version. Readers take the newest copy of each row from all
+//! stores. Every node lists the series that have such rows, so other symbols pay nothing.
+
+mod apply;
+mod error;
+mod keys;
+mod owned;
+mod reading;
+mod saved;
+pub(crate) mod wire;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use tickwire_pubsub::{
+    NodeId,
+    requests::{CallError, Handlers},
+};
+use tickwire_store::Entry;
+use tokio::sync::Semaphore;
+
+use self::wire::{ImportAnswer, ImportRequest};
+pub(crate) use self::{error::ImportError, keys::PREFIX, saved::is_readable};
+use super::bar_history::BarReader;
+use crate::{access::live::LiveSettings, runtime::lifecycle::Tasks, topics::quotes::Quotes};
+
+/// The most series in an answer.
+const LISTED_MAX: usize = 5_000;
+
+/// How long a node may take to list its series. Readers of bars wait for this after a new link.
+const LIST_DEADLINE: Duration = Duration::from_secs(1);
+
+/// The most imports that a node reads from clients at a time, and the most that wait for their turn at an owner.
+const IMPORTS_MAX: usize = 4;
+
+/// What a node keeps for imports.
+#[derive(Debug)]
+pub(crate) struct Imports {
+    quotes: Arc<Quotes>,
+    live: LiveSettings,
+    tasks: Tasks,
+    /// The linked peers whose series this node has not listed yet.
+    unlisted: Mutex<BTreeSet<NodeId>>,
+    /// Rows that have followed live bars. There is at most one for each row in memory.
+    unsaved: Mutex<BTreeMap<bytes::Bytes, Entry>>,
+    pub(crate) requests: Semaphore,
+    waiting: Semaphore,
+    turn: tokio::sync::Mutex<()>,
+}
+
+impl Imports {
+    pub(crate) fn new(quotes: Arc<Quotes>, live: LiveSettings, tasks: Tasks) -> Self {
+        Self {
+            quotes,
+            live,
+            tasks,
+            unlisted: Mutex::default(),
+            unsaved: Mutex::default(),
+            requests: Semaphore::new(IMPORTS_MAX),
+            waiting: Semaphore::new(IMPORTS_MAX),
+            turn: tokio::sync::Mutex::default(),
+        }
+    }
+
+    /// Notes the series that rows name. Returns how many rows name none.
+    fn note(&self, rows: &[Entry]) -> usize {
+        let named = rows.iter().filter_map(keys::read_name_row);
+        rows.len() - named.map(|(name, imported)| self.quotes.imported.note(name, imported)).count()
+    }
+
+    /// Lists the series of new peers. A peer that does not answer is asked again with the next call.
+    async fn list_new_peers(&self) {
+        let peers = self.unlisted.lock().clone();
+        join_all(peers.iter().map(|peer| self.list_peer(peer))).await;
+    }
+
+    async fn list_peer(&self, peer: &NodeId) {
+        let mut after = None;
+        loop {
+            let rows = match self.quotes.peers.ask(peer, &ImportRequest::List { after }, LIST_DEADLINE).await {
+                Ok(Ok(answer)) => answer.rows,
+                Err(CallError::NotUnderstood) => Vec::new(),
+                Ok(Err(_)) | Err(_) => return,
+            };
+            self.note(&rows);
+            after = rows.get(LISTED_MAX - 1).and_then(keys::read_name_row).map(|(name, _)| name);
+            if after.is_none() {
+                break;
+            }
+        }
+        if self.unlisted.lock().remove(peer) {
+            // Its folder can have newer rows.
+            self.quotes.imported.loaded.lock().values_mut().for_each(|version| *version = 0);
+        }
+    }
+}
+
+impl BarReader {
+    /// Answers the requests of other nodes.
+    pub(super) fn register_imports(self: &Arc<Self>, handlers: &mut Handlers) {
+        let reader = Arc::clone(self);
+        handlers.serve(move |_, request: ImportRequest| Arc::clone(&reader).answer(request));
+        if self.persistence.is_configured() {
+            let imports = Arc::clone(&self.imports);
+            handlers.on_linked(move |peer| imports.unlisted.lock().extend([peer.clone()]));
+            let imports = Arc::clone(&self.imports);
+            handlers.on_unlinked(move |peer| imports.unlisted.lock().retain(|other| other != peer));
+        }
+    }
+
+    async fn answer(self: Arc<Self>, request: ImportRequest) -> Result<ImportAnswer, ImportError> {
+        let mut answer = ImportAnswer::default();
+        match request {
+            ImportRequest::List { .. } if self.persistence.has_folder() && !self.persistence.is_loaded() => {
+                return Err(ImportError::Unavailable("the store is not loaded yet".to_owned()));
+            }
+            ImportRequest::List { after } => {
+                let listed = self.quotes.imported.list(after.as_ref(), LISTED_MAX);
+                answer.rows = listed.iter().map(|(name, imported)| keys::name_row(name, imported)).collect();
+            }
+            ImportRequest::Read(query) => answer.rows = self.own_imported_rows(&query).await?,
+            ImportRequest::Save { .. } if !self.persistence.is_configured() => {
+                return Err(ImportError::Refused(format!("{} has no store", self.peers.local().name)));
+            }
+            ImportRequest::Save { rows, keep } => {
+                if keep {
+                    self.persistence.save_imported(rows.clone()).await?;
+                }
+                self.imports.note(&rows);
+            }
+            ImportRequest::Apply(name, import) => answer.counts = self.apply_here(name, import).await?,
+        }
+        Ok(answer)
+    }
+}
+
+/// Evaluates an expression with the bars of a series in memory, whose types differ.
+macro_rules! with_bars {
+    ($quotes:expr, $price:expr, |$bars:ident| $call:expr) => {
+        match $price {
+            tickwire_market::bars::BarPrice::Mid => {
+                let $bars = &$quotes.bars;
+                $call
+            }
+            tickwire_market::bars::BarPrice::Trade => {
+                let $bars = &$quotes.trade_bars;
+                $call
+            }
+        }
+    };
+}
+use with_bars;

@@ -1,0 +1,211 @@
+//! Reads imported rows from all stores, and lays them over the live bars.
+
+use std::{
+    cmp::Reverse,
+    collections::BTreeSet,
+    ops::{Range, RangeInclusive},
+    time::Duration,
+};
+
+use ::metrics::counter;
+use futures_util::TryStreamExt as _;
+use tickwire_market::{
+    Symbol,
+    bars::{BarPrice, BarsQuery, CompactBars, Interval},
+    unstable::{ImportedSeries, RecentImports},
+};
+use tickwire_pubsub::requests::{CallError, NodeAnswer};
+use tickwire_store::Entry;
+
+use super::{
+    ImportError,
+    keys::{bars_row, key_range, read_bars_row},
+    wire::{ImportRequest, RowsQuery},
+    with_bars,
+};
+use crate::{
+    runtime::{metrics, telemetry},
+    storage::bar_history::{BarHistory, BarReader},
+    topics::quotes::SeriesName,
+};
+
+/// The most rows of an answer, usually half a megabyte.
+const ROWS_MAX: usize = 128;
+
+/// How long a node or its store may take to answer.
+const DEADLINE: Duration = Duration::from_secs(5);
+
+/// The fewest live bars of a further read, which is needed because an import has removed those of the first one.
+const FURTHER_BARS_MIN: usize = 5_000;
+
+impl BarReader {
+    /// The newest bars of a range of time, with the imported ones.
+    pub(in crate::storage) async fn history_with_imports(
+        &self,
+        symbol: &Symbol,
+        query: BarsQuery,
+        price: Option<BarPrice>,
+    ) -> Result<BarHistory, CallError> {
+        self.imports.list_new_peers().await;
+        let is_imported = |price: &BarPrice| self.quotes.imported.get(&SeriesName::new(symbol, *price)).is_some();
+        let mut history = self.live_history(symbol, query, price.or(Some(BarPrice::Mid).filter(is_imported))).await?;
+        // The owner has not loaded the imported bars yet.
+        if price.is_none() && history.day.is_none() && !is_imported(&history.price) && is_imported(&BarPrice::Trade) {
+            history = self.live_history(symbol, query, Some(BarPrice::Trade)).await?;
+        }
+        if is_imported(&history.price) {
+            Box::pin(self.add_imported(&SeriesName::new(symbol, history.price), query, &mut history)).await?;
+        }
+        Ok(history)
+    }
+
+    async fn add_imported(
+        &self,
+        name: &SeriesName,
+        query: BarsQuery,
+        history: &mut BarHistory,
+    ) -> Result<(), CallError> {
+        let from = query.from.unwrap_or(i64::MIN);
+        let mut live = std::mem::take(&mut history.bars);
+        let mut asked = query;
+        let mut left = query.limit;
+        // The parts and their bars are in the reverse order of time.
+        let mut parts = Vec::<CompactBars>::new();
+        loop {
+            let live_from = live.iter().next().filter(|_| live.len() >= asked.limit).map_or(from, |bar| bar.start);
+            let to = asked.to.unwrap_or(i64::MAX);
+            let (imported, start) =
+                self.imported(name, query.interval, live_from..to, left, &mut history.missing).await;
+            let part: CompactBars = blocking(move || {
+                let live = live.iter_any().rev().take_while(|any| any.bar.start >= start);
+                imported.over(live, start..to).take(left).collect()
+            })
+            .await;
+            left -= part.len();
+            parts.push(part);
+            if left == 0 || start <= from {
+                break;
+            }
+            asked = BarsQuery { to: Some(start), limit: left.max(FURTHER_BARS_MIN), ..query };
+            let earlier = self.live_history(&name.symbol, asked, Some(name.price())).await?;
+            history.missing.extend(earlier.missing);
+            history.lost.extend(earlier.lost);
+            live = earlier.bars;
+        }
+        history.bars = blocking(move || parts.iter().flat_map(CompactBars::iter_any).rev().collect()).await;
+        Ok(())
+    }
+
+    /// The newest rows of a time that have at least `bars` bars, and the time from which they are complete.
+    pub(super) async fn imported(
+        &self,
+        name: &SeriesName,
+        interval: Interval,
+        time: Range<i64>,
+        bars: usize,
+        missing: &mut BTreeSet<String>,
+    ) -> (ImportedSeries, i64) {
+        let mut series = ImportedSeries::new(interval);
+        let mut end = self.quotes.imported.get(name).map_or(i64::MIN, |it| it.ends[interval.index()]).min(time.end);
+        let mut limit = ImportedSeries::rows_for(bars).min(ROWS_MAX);
+        while time.start < end && series.count_before(time.end) < bars {
+            let query = RowsQuery { name: name.clone(), interval, time: time.start..end, limit };
+            end = self.read_imported_rows(query, &mut series, missing).await;
+            missing.extend(self.persistence.absent_nodes(&self.peers.view()).into_keys());
+            limit = ROWS_MAX.min(2 * limit);
+        }
+        (series, end.max(time.start))
+    }
+
+    /// Adds the rows of a query from all stores. Returns the time from which the series is complete.
+    pub(super) async fn read_imported_rows(
+        &self,
+        query: RowsQuery,
+        series: &mut ImportedSeries,
+        silent: &mut BTreeSet<String>,
+    ) -> i64 {
+        // In a shared store, only the owner can have newer rows.
+        let owner = self.quotes.market.owner_elsewhere(&query.name.symbol);
+        let view = self.peers.view();
+        let nodes = view.members().iter().map(|member| member.node.clone());
+        let skipped = nodes.filter(|node| self.bar_rows.is_shared() && Some(node) != owner.as_ref()).collect();
+        let others = self.peers.ask_others_except(&skipped, &ImportRequest::Read(query.clone()), DEADLINE);
+        let (own, others) = tokio::join!(self.own_imported_rows(&query), others);
+        silent.extend(own.is_err().then(|| self.peers.local().name.to_string()));
+        let mut rows = own.unwrap_or_default();
+        for NodeAnswer { node, answer, .. } in others {
+            match answer {
+                Ok(Ok(answer)) => rows.extend(answer.rows),
+                Err(CallError::NotUnderstood) => {}
+                Ok(Err(_)) | Err(_) => silent.extend([node.name.to_string()]),
+            }
+        }
+        keep_newest(&mut rows, query.limit);
+        let has_more = rows.len() == query.limit;
+        let mut from = query.time.start;
+        for (interval, row) in rows.into_iter().filter_map(read_bars_row) {
+            from = if has_more { ImportedSeries::start_of(interval, row.number) } else { from };
+            if let Err(error) = series.add(row) {
+                counter!(metrics::STORE_UNREADABLE).increment(1);
+                telemetry::warn("import_unavailable", "a row with imported bars is unreadable", &error);
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+        from
+    }
+
+    /// The rows of a query in the memory and the store of this node.
+    pub(super) async fn own_imported_rows(&self, query: &RowsQuery) -> Result<Vec<Entry>, ImportError> {
+        let RowsQuery { name, interval, time, limit } = query;
+        if !self.persistence.is_configured() {
+            return Ok(Vec::new());
+        }
+        let stored = tokio::time::timeout(DEADLINE, self.stored_rows(query)).await;
+        let stored = stored.map_err(|_| ImportError::Unavailable("the store does not answer".to_owned()))??;
+        let newer = with_bars!(self.quotes, name.price(), |bars| RecentImports::newer_rows(
+            bars,
+            &name.symbol,
+            *interval,
+            time
+        ));
+        let mut rows = newer.into_iter().map(|row| bars_row(name, *interval, row)).chain(stored).collect();
+        keep_newest(&mut rows, *limit);
+        Ok(rows)
+    }
+
+    /// A page of a store has thousands of rows, so this begins with a small range of keys.
+    async fn stored_rows(
+        &self,
+        RowsQuery { name, interval, time, limit }: &RowsQuery,
+    ) -> Result<Vec<Entry>, ImportError> {
+        let store = self.persistence.loaded_store()?;
+        let (first, last) = ImportedSeries::rows_in(*interval, time).into_inner();
+        let wanted = i64::try_from(*limit).unwrap_or(1);
+        let near = first.max(last - wanted + 1);
+        let far = first.max(near - 16 * wanted);
+        let ranges = [near..=last, RangeInclusive::new(far, near - 1), RangeInclusive::new(first, far - 1)];
+        let mut rows = Vec::new();
+        for numbers in ranges.iter().filter(|numbers| !numbers.is_empty()) {
+            let mut pages = store.scan_range(key_range(name, *interval, numbers));
+            while rows.len() < *limit
+                && let Some(page) = pages.try_next().await?
+            {
+                rows.extend(page);
+            }
+        }
+        Ok(rows)
+    }
+}
+
+/// Keeps the newest copy of each row, and of these the `limit` rows with the latest times.
+fn keep_newest(rows: &mut Vec<Entry>, limit: usize) {
+    rows.sort_by(|one, other| (&one.key, Reverse(one.stamp)).cmp(&(&other.key, Reverse(other.stamp))));
+    rows.dedup_by(|next, row| next.key == row.key);
+    rows.truncate(limit);
+}
+
+/// Years of bars take longer than a request may block its thread.
+async fn blocking(work: impl FnOnce() -> CompactBars + Send + 'static) -> CompactBars {
+    // A panic was logged by its hook.
+    tokio::task::spawn_blocking(work).await.unwrap_or_default()
+}
