@@ -13,7 +13,9 @@ pub use crate::{
     },
     history_share::HistoryShare,
     instruments::{Instrument, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
-    market::unstable::{await_folders, give_up_unloaded, limit_memory, set_read, shorten_bars, unread_symbols},
+    market::unstable::{
+        await_folders, give_up_unloaded, limit_memory, set_read, set_removed, shorten_bars, unread_symbols,
+    },
     statistics::{
         day::{TradingDay, TradingDays},
         session::{SessionState, end_of_bar},

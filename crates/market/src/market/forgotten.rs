@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Role, Stamp};
@@ -24,11 +25,17 @@ struct Known {
     recent: ForgottenSymbols,
     /// Removals that still have to be applied to the store. `None` if nothing is saved.
     unsaved: Option<Vec<Forgotten>>,
+    /// The clocks of the removals that the store had applied before this node started.
+    saved: HashMap<Symbol, u64>,
     /// When the recent removals were applied last.
     repeated: Option<Moment>,
 }
 
 impl Removals {
+    pub(super) fn note_saved(&self, symbol: Symbol, clock: u64) {
+        self.0.lock().saved.insert(symbol, clock);
+    }
+
     /// The removals since the last call, which the store has to apply.
     pub(super) fn take_unsaved(&self) -> Vec<Forgotten> {
         self.0.lock().unsaved.replace(Vec::new()).unwrap_or_default()
@@ -60,7 +67,8 @@ impl Market {
             let mut known = self.0.removals.0.lock();
             for removal in forgotten {
                 let is_news = known.recent.note(removal);
-                if is_news {
+                // Otherwise a restart would remove the bars that the symbol has got since.
+                if is_news && known.saved.get(&removal.symbol).is_none_or(|saved| *saved < removal.epoch.clock) {
                     known.unsaved.iter_mut().for_each(|unsaved| unsaved.push(removal.clone()));
                     self.0.publisher.taps.iter().for_each(|tap| tap.forget(&removal.symbol));
                 }

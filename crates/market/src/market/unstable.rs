@@ -55,3 +55,8 @@ pub fn limit_memory(market: &Market, share: HistoryShare, is_full: bool) {
 pub fn shorten_bars<B: SeriesBar>(bars: &Bars<B>, share: HistoryShare) {
     bars.shorten(share);
 }
+
+/// Says that the store has already applied the removal of a symbol, whose epoch has this clock.
+pub fn set_removed(market: &Market, symbol: Symbol, clock: u64) {
+    market.0.removals.note_saved(symbol, clock);
+}

@@ -33,7 +33,7 @@ use crate::{
     storage::{
         bar_history::BarReader,
         imports::Imports,
-        persistence::{BarRows, Persistence, RoomRows, SharedRows},
+        persistence::{BarRows, Persistence, RemovedSymbols, RoomRows, SharedRows},
         sink_bars,
     },
     topics::{
@@ -67,6 +67,9 @@ impl Storage {
             Box::new(SharedRows::new(Arc::clone(&topics.states), has_other_writers)),
             Box::new(SharedRows::new(Arc::clone(&topics.documents), has_other_writers)),
         ];
+        if !runtime.peers.is_single_node() {
+            saved_rows.push(Box::new(RemovedSymbols::new(market.market.clone())));
+        }
         // The store of an edge node has only its sessions and retained messages.
         saved_rows.retain(|_| market.site.is_none());
         saved_rows.push(Box::new(BrokerRows(Arc::clone(&access.hub.broker))));

@@ -14,6 +14,7 @@ mod pending;
 mod readable;
 mod recovery;
 mod removal;
+mod removed_symbols;
 mod retirement;
 mod rooms;
 mod shared;
@@ -50,6 +51,7 @@ pub(crate) use self::{
     bars::BarRows,
     pending::QUOTES,
     readable::is_readable,
+    removed_symbols::RemovedSymbols,
     rooms::RoomRows,
     shared::SharedRows,
     status::describe,
