@@ -149,7 +149,7 @@ describe("imports", { concurrency: 2 }, () => {
     const args = ["--bind", "127.0.0.1", "--port", port, "--save", "", "--dir", temporaryFolder()];
     const store = await new Daemon(join(TOOLS, "valkey-server"), args, ({ log }) => log.includes("Ready to accept")).up();
     const nodes = await startNodes(t, 3, `[store]\nkind = "redis"\nurl = "redis://127.0.0.1:${port}"\n${HOURS}`);
-    t.after(() => store.stop());
+    t.after(() => store.kill());
     for (const symbol of SYMBOLS) await post(nodes[1], `${symbol}?interval=1m`, [flat(at("10:00"), 5)]);
     await restartAll(nodes, "SIGKILL");
     await allShow(nodes, "1d", [[5, 5, 5, 5, 1]]);

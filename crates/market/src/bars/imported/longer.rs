@@ -31,7 +31,7 @@ pub(super) fn rebuilt(start: i64, live: Option<AnyBar>, before: Option<AnyBar>, 
     if let Some((AnyBar { bar: live, .. }, AnyBar { bar: before, .. })) = live.zip(before) {
         // An auction can have set these prices.
         let kept =
-            |own, old, new| if old == new && (after.bar.low..=after.bar.high).contains(&own) { own } else { new };
+            |own, old, new| if own != old && (after.bar.low..=after.bar.high).contains(&own) { own } else { new };
         bar.open = kept(live.open, before.open, bar.open);
         bar.close = kept(live.close, before.close, bar.close);
     }
