@@ -35,6 +35,7 @@ test("tables on three nodes", async (t) => {
   const trades = async (symbol) => ((await get(nodes[1], `/v1/trades/${symbol}`)).trades ?? []).map(({ price, size }) => `${size}@${price}`).toSorted();
   async function hasDay(symbol, expected) {
     const read = async () => (await get(nodes[0], `/v1/bars/${symbol}?interval=1d&price=trade`)).bars?.map((bar) => [bar.open, bar.close, bar.volume].map(Number));
+    assert.notDeepEqual(await trades(symbol), [], `${symbol} has no trades`);
     await same(`the day of ${symbol}`, read, [expected]);
   }
 
@@ -52,6 +53,11 @@ test("tables on three nodes", async (t) => {
     }
   });
 
+  await t.test("equal trades of the tape in separate requests all count", async () => {
+    for (const [id, query] of ["", "", "?as=file", "?as=file"].entries()) await post(lines("symbol,time,price,size,id,tape", `EQUAL,${OPEN},10,5,${id},C`), query);
+    await hasDay("EQUAL", [10, 10, 20]);
+  });
+
   await t.test("a body keeps its meaning, and the answer names the parameter for that of files", async () => {
     const body = lines("symbol,time,price,size", `PLAIN,${OPEN},10,5`);
     assert.match((await post(body)).warnings.join(), /no volume.*as=file/);
@@ -66,6 +72,8 @@ test("tables on three nodes", async (t) => {
   await t.test("parameters name the symbol, the columns and the zone", async () => {
     await post("2024-01-02 16:30,1,2", "?symbol=NAMED&columns=time,bid,ask&zone=+02:00");
     assert.equal((await get(nodes[2], "/v1/quotes/NAMED")).ts, OPEN * 1000);
+    assert.match((await post("symbol,time,bid\nNAMED,2024-01-02 16:30,1")).warnings.join(), /zone=/);
+    assert.match((await post("bid,ask\n1,2")).detail, /as=file/);
     assert.match((await post("x", "?zone=New_York")).detail, /zone=New_York is not a time zone/);
     assert.match((await post("bid,ask\n1,2", "?as=file")).detail, /add the parameter symbol/);
   });
@@ -110,7 +118,7 @@ test("tables on three nodes", async (t) => {
   await everywhere("times of day get the zone, and the date in the name", async (enter, symbol) => {
     for (const [name, zone] of [[`${symbol}A`, "America/New_York"], [`${symbol}B`, "-05:00"]]) {
       await enter(`${name}_2024-01-02.csv`, lines("time,price,size", "09:30:00,10,5"), `zone=${zone}`);
-      assert.equal((await get(nodes[0], `/v1/quotes/${name}`)).ts, OPEN * 1000);
+      assert.equal((await get(nodes[0], `/v1/trades/${name}`)).trades?.[0].ts, OPEN * 1000);
     }
     assert.match(await enter(`${symbol}_2024-01-02.csv`, lines("time,bid", "09:30:00,10")), /no time zone/);
     assert.match(await enter(`${symbol}_2024-01.csv`, lines("time,bid", "09:30:00,10"), "zone=UTC"), /no date|without a date/);

@@ -53,6 +53,9 @@ pub fn decode_file(body: &[u8], quotes_max: usize, options: &FileOptions) -> Res
     let body = without_padding(&body);
     let first_lines: Vec<_> = split_records(body, ANY_DELIMITER).take(FIRST_LINES).collect();
     let mut reader = TableReader::open(&first_lines, options).map_err(|error| refused(&error.to_string()))?;
+    if options.file.name.is_none() {
+        reader.set_request();
+    }
     if reader.table.is_newest_first(&first_lines) {
         return Err(refused("the newest row is the first; sort the rows by time, oldest first"));
     }

@@ -11,7 +11,7 @@ pub(crate) enum Delimiter {
 
 /// The cells of a line, without white space and quotes around them.
 #[derive(Debug, Clone)]
-pub(crate) struct Cells<'a> {
+pub(super) struct Cells<'a> {
     /// The text after the last cell. `None` at the end of the line.
     rest: Option<&'a [u8]>,
     delimiter: Delimiter,
@@ -20,14 +20,14 @@ pub(crate) struct Cells<'a> {
 }
 
 impl<'a> Cells<'a> {
-    pub(crate) fn new(line: &'a [u8], delimiter: Delimiter) -> Self {
+    pub(super) fn new(line: &'a [u8], delimiter: Delimiter) -> Self {
         let line = if delimiter == Delimiter::Blanks { line.trim_ascii() } else { line };
         Self { rest: Some(line), delimiter, has_stray_quote: false }
     }
 
     /// Whether every cell that begins with a quote also ends with one. Otherwise the quote is a part of the text, or the cell continues on the
     /// next line.
-    pub(crate) fn are_complete(mut self) -> bool {
+    pub(super) fn are_complete(mut self) -> bool {
         self.by_ref().for_each(drop);
         !self.has_stray_quote
     }

@@ -19,7 +19,7 @@ use crate::Field;
 
 /// The content of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Column {
+pub(super) enum Column {
     /// The column is not read.
     Skipped,
     Symbol,
@@ -42,12 +42,12 @@ pub(crate) enum Column {
 
 impl Column {
     /// Whether the column has a time or a part of one.
-    pub(crate) const fn is_time(self) -> bool {
+    pub(super) const fn is_time(self) -> bool {
         matches!(self, Self::Time | Self::Ts | Self::Date | Self::Clock)
     }
 
     /// Whether a row without this last cell is probably cut off.
-    pub(crate) const fn is_essential(self) -> bool {
+    pub(super) const fn is_essential(self) -> bool {
         match self {
             Self::Symbol | Self::Time | Self::Ts | Self::Date | Self::Clock => true,
             Self::Number(field) => field.is_price(),
@@ -64,18 +64,18 @@ impl Column {
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Columns {
     /// Empty if there are only settings.
-    pub(crate) columns: Vec<Column>,
-    pub(crate) trades: Option<TradeRows>,
-    pub(crate) decimals: Option<Decimals>,
-    pub(crate) dates: Option<DateOrder>,
+    pub(super) columns: Vec<Column>,
+    pub(super) trades: Option<TradeRows>,
+    pub(super) decimals: Option<Decimals>,
+    pub(super) dates: Option<DateOrder>,
     /// The time zone in minutes from UTC.
-    pub(crate) zone: Option<i64>,
+    pub(super) zone: Option<i64>,
     /// A zone with a name, instead of `zone`.
-    pub(crate) named_zone: Option<TimeZone>,
-    pub(crate) volume: Option<VolumeKind>,
+    pub(super) named_zone: Option<TimeZone>,
+    pub(super) volume: Option<VolumeKind>,
     /// The number of decimal places by which prices are too large.
-    pub(crate) shift: Option<u8>,
-    pub(crate) small_times: Option<SmallTime>,
+    pub(super) shift: Option<u8>,
+    pub(super) small_times: Option<SmallTime>,
 }
 
 /// The names that an error lists.
@@ -162,7 +162,7 @@ impl Columns {
 }
 
 /// Parses `Z`, `+02:00`, `+0200` or `+02`.
-pub(crate) fn zone_minutes(zone: &str) -> Option<i64> {
+pub(super) fn zone_minutes(zone: &str) -> Option<i64> {
     if matches!(zone, "Z" | "z" | "UTC" | "GMT") {
         return Some(0);
     }

@@ -504,7 +504,7 @@ fn numbers_of<'a>(columns: &[Column], cells: &Row<'a>, is_wanted: fn(Field) -> b
 }
 
 /// The delimiter in a line such as `sep=;`, which is for Excel.
-pub(crate) fn separator(line: &[u8]) -> Option<Delimiter> {
+pub(super) fn separator(line: &[u8]) -> Option<Delimiter> {
     let line = line.strip_prefix(b"\"").unwrap_or(line);
     let (name, rest) = line.split_at_checked(4)?;
     let is_separator = name.eq_ignore_ascii_case(b"sep=") && matches!(rest, [_] | [_, b'"']);

@@ -6,7 +6,7 @@
 pub struct TableError(String);
 
 impl TableError {
-    pub(crate) fn new(problem: String) -> Self {
+    pub(super) fn new(problem: String) -> Self {
         Self(problem)
     }
 }

@@ -191,7 +191,7 @@ impl Meaning {
 }
 
 /// A name without blanks, punctuation and capital letters. Units in brackets are dropped, and so is a translation after a `/`.
-pub(crate) fn normalized(name: &[u8]) -> SmallVec<[u8; 32]> {
+pub(super) fn normalized(name: &[u8]) -> SmallVec<[u8; 32]> {
     let translation = name.iter().position(|byte| *byte == b'/').filter(|at| !name[*at..].is_ascii());
     let name = &name[..translation.unwrap_or(name.len())];
     let end = name.iter().position(|byte| *byte == b'(').unwrap_or(name.len());
@@ -349,7 +349,10 @@ impl Header {
                 Meaning::Column(column) => column,
                 Meaning::Price if is_trade => Column::Number(Field::Last),
                 Meaning::Size if is_trade || is_metatrader => Column::Number(Field::LastSize),
-                Meaning::Size if has(Column::Number(Field::Last)) && !has(Column::Number(Field::LastSize)) => {
+                Meaning::Size
+                    if (has(Column::Number(Field::Last)) || meanings.contains(&Meaning::Price))
+                        && !has(Column::Number(Field::LastSize)) =>
+                {
                     header.ignored.push(excerpt(name));
                     Column::Skipped
                 }

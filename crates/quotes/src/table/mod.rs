@@ -14,27 +14,27 @@
 
 pub(crate) mod bars;
 pub(crate) mod cells;
-pub(crate) mod columns;
+mod columns;
 mod ctp;
-pub(crate) mod detect;
+mod detect;
 mod error;
-pub(crate) mod header;
+mod header;
 mod instruments;
 mod keep;
 mod lean;
-pub(crate) mod numbers;
+mod numbers;
 pub(crate) mod reader;
 pub(crate) mod records;
 mod row;
 pub(crate) mod row_ids;
-pub(crate) mod scale;
+mod scale;
 mod shape;
-pub(crate) mod small_times;
-pub(crate) mod times;
+mod small_times;
+mod times;
 mod trades;
 mod volume;
 mod warnings;
-pub(crate) mod zone;
+mod zone;
 
 use smol_str::SmolStr;
 
@@ -182,7 +182,7 @@ impl Table {
         preview.settle_rows(&mut table)?;
         table.settle_volume(first_lines, None)?;
         if table.has_only_trades() && !table.columns.contains(&Column::Trade(TradeColumn::Id)) {
-            table.row_ids = Some(RowIds::new(None));
+            table.row_ids = Some(RowIds::of_request());
         }
         table.doubts.add_if(!table.ignored.is_empty(), Doubt::UnreadColumns);
         Ok(table)
@@ -357,7 +357,11 @@ impl Table {
             }
             Ok(()) => self.complete(line, record).map(|()| true),
             Err(_) if self.is_header(line) || self.is_total(line) || is_filler(line) => Ok(false),
-            Err(rejection) => Err(rejection),
+            Err(rejection) => {
+                let lacks_zone = matches!(rejection, Rejection::InvalidTs { problem: times::ZONE_RULE, .. });
+                self.doubts.add_if(lacks_zone, Doubt::BodyWithoutZone);
+                Err(rejection)
+            }
         }
     }
 
@@ -374,12 +378,11 @@ impl Table {
             trend.watch(row);
             self.doubts.add_if(trend.is_total(), Doubt::RunningVolume);
         }
-        let is_body = self.is_body();
         if let (Some(trade), Some(ids)) = (trade, &mut self.row_ids)
             && trade.id.is_none()
             && trade.terms.action == TradeAction::New
         {
-            trade.id = row.id.clone().or_else(|| if is_body { ids.next_of_request(line, row) } else { ids.next(row) });
+            trade.id = row.id.clone().or_else(|| ids.of_line(line, row));
         }
         Ok(())
     }
@@ -535,7 +538,7 @@ fn is_change(trade: Option<&TradeFields>) -> bool {
 }
 
 /// Refuses tables that are too wide, before their cells cost time.
-pub(crate) fn check_width(lines: &[&[u8]]) -> Result<(), TableError> {
+fn check_width(lines: &[&[u8]]) -> Result<(), TableError> {
     let has_many_cells =
         |line: &[u8]| b"\t;|,".iter().any(|&byte| Cells::new(line, Delimiter::Byte(byte)).nth(COLUMNS_MAX).is_some());
     let is_wide = |line: &[u8]| line.len() > LINE_BYTES_MAX || (line.len() > COLUMNS_MAX && has_many_cells(line));
@@ -549,7 +552,7 @@ pub(crate) fn check_width(lines: &[&[u8]]) -> Result<(), TableError> {
 }
 
 /// Whether a line never has data: an empty line, a comment, a line for Excel, or a ruler.
-pub(crate) fn is_filler(line: &[u8]) -> bool {
+fn is_filler(line: &[u8]) -> bool {
     let line = line.trim_ascii();
     // A spreadsheet writes these into a cell whose formula fails.
     let errors: [&[u8]; 7] = [b"#DIV/0!", b"#N/A", b"#NAME?", b"#NULL!", b"#NUM!", b"#REF!", b"#VALUE!"];
@@ -575,7 +578,7 @@ fn is_row_count(line: &[u8]) -> bool {
 }
 
 /// The text of a cell, if it is UTF-8. A quote within quotes is written twice.
-pub(crate) fn text(cell: &[u8]) -> Option<SmolStr> {
+fn text(cell: &[u8]) -> Option<SmolStr> {
     let text = std::str::from_utf8(cell).ok()?;
     Some(if cell.contains(&b'"') { text.replace("\"\"", "\"").into() } else { SmolStr::new(text) })
 }

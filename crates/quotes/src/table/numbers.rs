@@ -6,7 +6,7 @@ use crate::{Decimal, DecimalError, Field, Rejection, decode, parse_whole, reject
 
 /// The decimal sign of a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Decimals {
+pub(super) enum Decimals {
     #[default]
     Point,
     Comma,
@@ -14,15 +14,15 @@ pub(crate) enum Decimals {
 
 /// The notation of the numbers in a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Notation {
-    pub(crate) decimals: Decimals,
+pub(super) struct Notation {
+    pub(super) decimals: Decimals,
     /// The number of decimal places by which prices are too large.
-    pub(crate) shift: u8,
+    pub(super) shift: u8,
 }
 
 impl Notation {
     /// Parses the cell of a number. `None` if the cell says that there is no number.
-    pub(crate) fn parse(self, field: Field, cell: &[u8]) -> Result<Option<Decimal>, Rejection> {
+    pub(super) fn parse(self, field: Field, cell: &[u8]) -> Result<Option<Decimal>, Rejection> {
         let plain = self.decimals == Decimals::Point || !cell.contains(&b'.');
         let number = match decode::number(field, cell) {
             Ok(Some(number)) if plain => Some(number),
@@ -42,7 +42,7 @@ impl Notation {
 }
 
 /// Whether a cell has no number.
-pub(crate) fn is_missing(cell: &[u8]) -> bool {
+pub(super) fn is_missing(cell: &[u8]) -> bool {
     cell.is_empty() || is_no_number(cell)
 }
 
@@ -139,7 +139,7 @@ fn is_digits(text: &[u8]) -> bool {
 
 /// The digits of a number in plain notation or with an exponent. `written` takes them if the cell has another notation. `None` if the cell
 /// is not a number, or is ambiguous.
-pub(crate) fn plain<'a>(cell: &'a [u8], written: &'a mut Vec<u8>) -> Option<&'a [u8]> {
+pub(super) fn plain<'a>(cell: &'a [u8], written: &'a mut Vec<u8>) -> Option<&'a [u8]> {
     if is_digits(cell) || Decimal::parse(cell).is_ok() || parse_whole(cell).is_some() {
         return Some(cell);
     }
@@ -149,7 +149,7 @@ pub(crate) fn plain<'a>(cell: &'a [u8], written: &'a mut Vec<u8>) -> Option<&'a 
 }
 
 /// The value of a cell in any notation that can mean only one thing.
-pub(crate) fn value(cell: &[u8]) -> Option<Decimal> {
+pub(super) fn value(cell: &[u8]) -> Option<Decimal> {
     Decimal::parse(plain(cell, &mut Vec::new())?).ok()
 }
 
@@ -181,7 +181,7 @@ fn joined(whole: &[u8], fraction: Option<&[u8]>) -> Separated {
 }
 
 /// Whether a cell looks like a number in any notation.
-pub(crate) fn is_number(cell: &[u8]) -> bool {
+pub(super) fn is_number(cell: &[u8]) -> bool {
     Decimal::parse(cell).is_ok()
         || is_digits(cell)
         || parse_whole(cell).is_some()
@@ -189,18 +189,18 @@ pub(crate) fn is_number(cell: &[u8]) -> bool {
 }
 
 /// Whether a cell such as `1,234` can have a decimal comma or a thousands separator.
-pub(crate) fn is_ambiguous(cell: &[u8]) -> bool {
+pub(super) fn is_ambiguous(cell: &[u8]) -> bool {
     matches!(separated(cell, Decimals::Point), Separated::Ambiguous)
 }
 
 /// Whether a cell is a number with a decimal comma, or with points between its thousands.
-pub(crate) fn shows_decimal_comma(cell: &[u8]) -> bool {
+pub(super) fn shows_decimal_comma(cell: &[u8]) -> bool {
     let has_two_points = memchr::memchr_iter(b'.', cell).nth(1).is_some();
     decimals_of(cell) == Some(Decimals::Comma) || (has_two_points && is_grouped(cell, b'.'))
 }
 
 /// Whether a cell can only have a decimal comma, or only a decimal point. `None` if it has neither, or could have both.
-pub(crate) fn decimals_of(cell: &[u8]) -> Option<Decimals> {
+pub(super) fn decimals_of(cell: &[u8]) -> Option<Decimals> {
     let bare = bare(cell);
     let cell = bare.as_deref().unwrap_or(cell);
     let last = cell.iter().rposition(|byte| matches!(byte, b',' | b'.'))?;

@@ -2,7 +2,7 @@
 
 use smol_str::SmolStr;
 
-use super::{Columns, RowTime, Table, TableError, TableRecord, columns::Column, warnings::Doubt};
+use super::{Columns, RowTime, Table, TableError, TableRecord, columns::Column, row_ids::RowIds, warnings::Doubt};
 use crate::Rejection;
 
 const DAY_NS: i64 = 86_400_000_000_000;
@@ -78,9 +78,16 @@ impl TableReader {
     pub fn dated(&mut self, time: RowTime) -> Result<RowTime, Rejection> {
         let (RowTime::OfDay(time), Some(day)) = (time, self.day) else { return Ok(time) };
         let step_back = std::mem::replace(&mut self.previous_time_of_day, time) - time;
-        self.table.doubts.add_if(step_back > DAY_NS * 3 / 4, Doubt::PassedMidnight);
+        // The times of a table that is sorted by symbol begin again for each of them.
+        let step_max = if self.table.has_symbols() { DAY_NS * 3 / 4 } else { DAY_NS / 12 };
+        self.table.doubts.add_if(step_back > step_max, Doubt::PassedMidnight);
         let local = RowTime::Local(day.saturating_mul(DAY_NS).saturating_add(time));
         self.table.in_named_zone(self.table.calendar.in_zone(local))
+    }
+
+    /// Says that the rows are those of one request among many.
+    pub(crate) fn set_request(&mut self) {
+        self.table.row_ids = Some(RowIds::of_request());
     }
 
     /// The next warning about the lines so far.

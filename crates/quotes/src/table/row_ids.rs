@@ -11,23 +11,31 @@ pub(super) struct RowIds {
     /// The hash of the file's name. `None` for a pipe.
     file: Option<u32>,
     rows: u64,
+    is_request: bool,
 }
 
 impl RowIds {
     pub(super) fn new(file_name: Option<&str>) -> Self {
         let unpacked = file_name.map(|name| without_copy_marks(name.strip_suffix(".gz").unwrap_or(name)));
-        Self { file: unpacked.map(|name| hash(HASH_START, name.as_bytes())), rows: 0 }
+        Self { file: unpacked.map(|name| hash(HASH_START, name.as_bytes())), rows: 0, is_request: false }
     }
 
-    /// The id of the next trade of a request. Each request counts its rows from 1, so all cells must tell their trades apart.
-    pub(super) fn next_of_request(&mut self, line: &[u8], row: &TableRow) -> Option<SmolStr> {
+    pub(super) fn of_request() -> Self {
+        Self { is_request: true, ..Self::new(None) }
+    }
+
+    /// The id of the trade in the next line. Each request counts its rows from 1, so all cells must tell their trades apart.
+    pub(super) fn of_line(&mut self, line: &[u8], row: &TableRow) -> Option<SmolStr> {
+        if !self.is_request {
+            return self.next(row);
+        }
         self.rows += 1;
         Some(format_smolstr!("{:08x}-{}@{}", hash(HASH_START, line), self.rows, row.time?.nanoseconds() / 1_000))
     }
 
     /// The id of the next trade, such as `9f3a2c41-17`. The values of the row are part of it, because the files of different days can have
     /// the same name. A row of a pipe without a time has no id: the same text may be a new trade.
-    pub(super) fn next(&mut self, row: &TableRow) -> Option<SmolStr> {
+    fn next(&mut self, row: &TableRow) -> Option<SmolStr> {
         self.rows += 1;
         let file = self.file.or(row.time.map(|_| HASH_START))?;
         let time = hash(file, &row.time.map_or(0, |time| time.nanoseconds()).to_le_bytes());

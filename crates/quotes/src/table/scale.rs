@@ -5,7 +5,7 @@ use crate::Decimal;
 
 /// A layout whose prices can be whole multiples of a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct FixedPoint {
+pub(super) struct FixedPoint {
     /// The number of decimal places by which such prices are too large.
     shift: u8,
     /// If one price is below this number, all are plain.
@@ -14,15 +14,15 @@ pub(crate) struct FixedPoint {
 
 impl FixedPoint {
     /// Stocks and options of QuantConnect Lean.
-    pub(crate) const LEAN: Self = Self { shift: 4, lowest_min: 0 };
+    pub(super) const LEAN: Self = Self { shift: 4, lowest_min: 0 };
     /// Databento has the same columns for plain prices and for units of 1e-9.
-    pub(crate) const DATABENTO: Self = Self { shift: 9, lowest_min: 1_000_000 };
+    pub(super) const DATABENTO: Self = Self { shift: 9, lowest_min: 1_000_000 };
 
     /// The number of decimal places by which these prices are too large. Prices with fractions have been converted already.
     ///
     /// # Errors
     /// If the prices are large, and only a few of them have a fraction.
-    pub(crate) fn shift_of(self, prices: &[Decimal]) -> Result<u8, TableError> {
+    pub(super) fn shift_of(self, prices: &[Decimal]) -> Result<u8, TableError> {
         let scale = 10_u128.pow(self.shift.into());
         let lowest = prices.iter().map(|price| price.times(1)).min().unwrap_or_default();
         let highest = prices.iter().map(|price| price.times(1)).max().unwrap_or_default();

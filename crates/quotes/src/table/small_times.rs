@@ -14,14 +14,14 @@ const DAY_MS: u64 = 86_400_000;
 const DIGITS_END: u64 = 240_000;
 
 /// Smaller numbers can be the digits of a clock with milliseconds. As seconds since 1970, this is August 1977.
-pub(crate) const UNIX_TIMES_START: u128 = 240_000_000;
+pub(super) const UNIX_TIMES_START: u128 = 240_000_000;
 
 /// The largest usual step between two rows that count days or seconds.
 const STEP_MAX: u128 = 60;
 
 /// The meaning of a small number in a column of times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum SmallTime {
+pub(super) enum SmallTime {
     /// Since midnight.
     #[default]
     Milliseconds,
@@ -37,7 +37,7 @@ pub(crate) enum SmallTime {
 
 impl SmallTime {
     /// The meaning with this name in `--columns`.
-    pub(crate) fn named(name: &str) -> Option<Self> {
+    pub(super) fn named(name: &str) -> Option<Self> {
         match name {
             "ms" => Some(Self::Milliseconds),
             "s" => Some(Self::Seconds),
@@ -48,7 +48,7 @@ impl SmallTime {
     }
 
     /// The meaning of the first numbers in a column. `None` if the user has to name it.
-    pub(crate) fn of(column: Column, numbers: &[Decimal]) -> Option<Self> {
+    pub(super) fn of(column: Column, numbers: &[Decimal]) -> Option<Self> {
         let all = |holds: fn(u128) -> bool| !numbers.is_empty() && numbers.iter().all(|number| holds(number.times(1)));
         let has_fraction = numbers.iter().any(|number| !number.is_whole());
         let are_serial = all(|whole| SERIAL_DAYS.contains(&whole));
@@ -73,7 +73,7 @@ impl SmallTime {
     }
 
     /// The time that a number means, without a time zone. `None` if the number is not in the range of this meaning.
-    pub(crate) fn time(self, number: Decimal) -> Option<RowTime> {
+    pub(super) fn time(self, number: Decimal) -> Option<RowTime> {
         match self {
             Self::Milliseconds => of_day(number.times(MILLISECOND_NS)),
             Self::Seconds => of_day(number.times(SECOND_NS)),

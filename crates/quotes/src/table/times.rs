@@ -16,21 +16,21 @@ use crate::{
 
 /// The order of day and month in dates such as `01/02/2024`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DateOrder {
+pub(super) enum DateOrder {
     DayFirst,
     MonthFirst,
 }
 
 /// The notation of the times in a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Calendar {
+pub(super) struct Calendar {
     /// `None` if the table has not shown it.
-    pub(crate) order: Option<DateOrder>,
+    pub(super) order: Option<DateOrder>,
     /// The time zone of times that do not name one, in minutes from UTC.
-    pub(crate) zone: Option<i64>,
+    pub(super) zone: Option<i64>,
     /// Whether a time without a time zone is an error.
-    pub(crate) needs_zone: bool,
-    pub(crate) small: SmallTime,
+    pub(super) needs_zone: bool,
+    pub(super) small: SmallTime,
 }
 
 const MICROSECONDS: i64 = 1_000;
@@ -40,11 +40,12 @@ const RULE: &str = "is not a time such as 2024-05-01T09:30:00.250Z, 01.05.2024 0
 
 const RANGE_RULE: &str = "is out of range for its unit, and too small for the time since 1970";
 
-const ZONE_RULE: &str = "needs a date and a time zone, such as 2024-05-01T09:30:00.250Z or +02:00 at the end";
+pub(super) const ZONE_RULE: &str =
+    "needs a date and a time zone, such as 2024-05-01T09:30:00.250Z or +02:00 at the end";
 
 impl Calendar {
     /// Parses a time in any spelling.
-    pub(crate) fn parse(&self, cell: &[u8]) -> Result<RowTime, Rejection> {
+    pub(super) fn parse(&self, cell: &[u8]) -> Result<RowTime, Rejection> {
         let mut written = Vec::new();
         let Some(digits) = numbers::plain(cell, &mut written) else { return self.calendar(cell) };
         let number = Decimal::parse(digits).ok();
@@ -61,7 +62,7 @@ impl Calendar {
         self.parse_ts(digits)
     }
 
-    pub(crate) fn in_zone(&self, time: RowTime) -> RowTime {
+    pub(super) fn in_zone(&self, time: RowTime) -> RowTime {
         match (time, self.zone) {
             (RowTime::Local(time), Some(zone)) => RowTime::Utc(time.saturating_sub(zone * MINUTE_NS)),
             _ => time,
@@ -69,7 +70,7 @@ impl Calendar {
     }
 
     /// Parses the publisher's time. Numbers mean the same as in all other formats.
-    pub(crate) fn parse_ts(&self, cell: &[u8]) -> Result<RowTime, Rejection> {
+    pub(super) fn parse_ts(&self, cell: &[u8]) -> Result<RowTime, Rejection> {
         match parse_quote_ts(cell) {
             _ if is_date_in_digits(cell) => self.calendar(cell),
             Ok(micros) => nanoseconds(micros, cell).map(RowTime::Utc),
@@ -80,7 +81,7 @@ impl Calendar {
     }
 
     /// Parses a date and a time of day from two cells.
-    pub(crate) fn join(&self, date: &[u8], clock: &[u8]) -> Result<RowTime, Rejection> {
+    pub(super) fn join(&self, date: &[u8], clock: &[u8]) -> Result<RowTime, Rejection> {
         if self.small == SmallTime::Days {
             return self.add(date, clock);
         }
@@ -122,7 +123,7 @@ fn nanoseconds(micros: i64, cell: &[u8]) -> Result<i64, Rejection> {
         .ok_or_else(|| Rejection::ts("must be between the years 1970 and 2262 in a table", cell))
 }
 
-pub(crate) fn ambiguous(date: &str) -> Rejection {
+pub(super) fn ambiguous(date: &str) -> Rejection {
     Rejection::malformed(format!(
         "the date {:?} can begin with the day or the month; write it as 2024-12-31",
         excerpt(date.as_bytes())
@@ -222,14 +223,14 @@ fn order_of(first: i64, second: i64) -> Option<DateOrder> {
 }
 
 /// The order of day and month, as far as one cell shows it.
-pub(crate) enum OrderHint<'a> {
+pub(super) enum OrderHint<'a> {
     Known(DateOrder),
     /// The date has no fixed order, and this cell does not settle it.
     Open(&'a str),
 }
 
 /// The order of day and month in this cell. `None` if the cell has no such date.
-pub(crate) fn order_hint(cell: &[u8]) -> Option<OrderHint<'_>> {
+pub(super) fn order_hint(cell: &[u8]) -> Option<OrderHint<'_>> {
     let (date, _) = split_date(std::str::from_utf8(cell).ok()?)?;
     let date = date?;
     match Date::parse(date)? {
@@ -246,14 +247,14 @@ pub(super) fn written_zone(cell: &[u8]) -> Option<i64> {
 }
 
 /// Whether a cell has a date and a time of day.
-pub(crate) fn is_calendar(cell: &[u8]) -> bool {
+pub(super) fn is_calendar(cell: &[u8]) -> bool {
     let any_order = Calendar { order: Some(DateOrder::DayFirst), ..Calendar::default() };
     let other_order = Calendar { order: Some(DateOrder::MonthFirst), ..Calendar::default() };
     [any_order, other_order].iter().any(|calendar| calendar.calendar(cell).is_ok())
 }
 
 /// Whether a cell has only a time of day: `09:30:00`, `093000` or `093000250`.
-pub(crate) fn is_clock(cell: &[u8]) -> bool {
+pub(super) fn is_clock(cell: &[u8]) -> bool {
     let text = std::str::from_utf8(cell).unwrap_or_default();
     !text.is_empty() && !text.contains(['-', '/']) && Clock::parse(text).is_some_and(|clock| clock.of_day().is_some())
 }

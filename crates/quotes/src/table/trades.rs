@@ -11,7 +11,7 @@ use crate::{
 
 /// The rows of a table that are trades.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TradeRows {
+pub(super) enum TradeRows {
     /// Rows with a value in the column `trade`, as in all other formats.
     Marked,
     /// All rows.
@@ -24,7 +24,7 @@ pub(crate) enum TradeRows {
 
 /// A column that only trades have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum TradeColumn {
+pub(super) enum TradeColumn {
     Id,
     Side,
     /// True if the seller has started the trade.

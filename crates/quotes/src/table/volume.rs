@@ -21,7 +21,7 @@ pub(super) const RISING: &str = "the volume rises from row to row, like the runn
 
 /// The value of the setting `volume`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum VolumeKind {
+pub(super) enum VolumeKind {
     Size,
     Total,
 }

@@ -14,6 +14,7 @@ pub(super) enum Doubt {
     NightSession,
     NoDate,
     NoZone,
+    BodyWithoutZone,
     BodyWithoutTrades,
     BodyWithLogicalClock,
     BodyWithEmptySides,
@@ -63,6 +64,9 @@ impl Table {
             Doubt::NoZone => {
                 "the times have no time zone, so the quotes get the time at which they arrive, and trades can count again if the file is sent \
                  again; add the zone, for example --columns zone=+00:00 or zone=America/New_York"
+            }
+            Doubt::BodyWithoutZone => {
+                "times without a zone are rejected; name it in the query, such as zone=America/New_York"
             }
             Doubt::BodyWithoutTrades => {
                 "the rows only set the last price and add no volume, because a body needs ids for trades; add a column trade_id, or as=file to \

@@ -17,27 +17,27 @@ const REPEATED_RULE: &str = "occurs twice in this time zone, because the clocks 
      meant; give the offset, such as -05:00";
 
 /// The zone with a name such as `America/New_York`. Abbreviations are refused: people write `EST` and `CET` with and without summer time.
-pub(crate) fn named(name: &str) -> Option<TimeZone> {
+pub(super) fn named(name: &str) -> Option<TimeZone> {
     let zone = name.contains('/').then(|| TimeZoneDatabase::bundled().get(name).ok())?;
     zone.filter(|zone| !zone.is_unknown())
 }
 
 /// Converts the local times of rows, oldest first.
 #[derive(Debug, Clone)]
-pub(crate) struct WallClock {
+pub(super) struct WallClock {
     zone: TimeZone,
     previous_ns: Option<i64>,
     /// Whether the order of the rows has decided a time.
-    pub(crate) has_repeated_hour: bool,
+    pub(super) has_repeated_hour: bool,
 }
 
 impl WallClock {
-    pub(crate) const fn new(zone: TimeZone) -> Self {
+    pub(super) const fn new(zone: TimeZone) -> Self {
         Self { zone, previous_ns: None, has_repeated_hour: false }
     }
 
     /// Nanoseconds since the Unix epoch. A time that occurs twice is the first one that follows the previous row.
-    pub(crate) fn utc(&mut self, local_ns: i64) -> Result<i64, Rejection> {
+    pub(super) fn utc(&mut self, local_ns: i64) -> Result<i64, Rejection> {
         let second = Timestamp::from_second(local_ns.div_euclid(SECOND_NS));
         let local = Offset::UTC.to_datetime(second.expect("64 bits of nanoseconds are within 300 years of 1970"));
         let refused = |rule| Rejection::ts(rule, local.to_string().as_bytes());

@@ -37,7 +37,7 @@ struct TableParams {
 pub(super) fn decode(body: &[u8], quotes_max: usize, uri: Option<&Uri>) -> Result<(Batch, BodyNotes), HttpProblem> {
     let decoded = match uri.map(file_options).transpose()?.flatten() {
         Some(options) => decode_file(body, quotes_max, &options),
-        None => decode_body(body, quotes_max),
+        None => decode_body(body, quotes_max).map_err(with_hint),
     };
     let (batch, mut notes) = decoded.map_err(|error| match error {
         BodyError::Malformed(problem) => refused_body(BodyError::Malformed(for_requests(&problem))),
@@ -45,6 +45,12 @@ pub(super) fn decode(body: &[u8], quotes_max: usize, uri: Option<&Uri>) -> Resul
     })?;
     notes.warnings.iter_mut().for_each(|warning| *warning = for_requests(warning));
     Ok((batch, notes))
+}
+
+fn with_hint(error: BodyError) -> BodyError {
+    let BodyError::Malformed(problem) = error else { return error };
+    let hint = if problem.starts_with("the first row") { "; as=file reads other layouts" } else { "" };
+    BodyError::Malformed(problem + hint)
 }
 
 /// `None` if the table has the meaning of a body.
