@@ -270,6 +270,15 @@ describe("the page in Chromium, with published quotes", () => {
     await hasState(page, "live");
   });
 
+  test("there are movers on the first day of a server", async (t) => {
+    const { server, page } = await start(t);
+    const ts = Date.now();
+    await server.publish(...[quote("A"), quote("B"), quote("C"), quote("A", "1.0"), quote("C", "1.5")].map((one) => ({ ...one, ts })));
+    await page.goto(server.url("/"));
+    await page.getByTestId("tab-movers").click();
+    await hasRows(page, ["C", "A"]);
+  });
+
   test("the search finds the last of 20,000 symbols, which can be watched", async (t) => {
     const { server, page } = await start(t);
     const names = Array.from({ length: 20_000 }, (_, number) => `S${String(number).padStart(5, "0")}`);

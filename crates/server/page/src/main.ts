@@ -103,7 +103,7 @@ let unquotedDueMs = 0;
 const guests = new Set<string>();
 /** The symbols of the chosen tab, and what to say if there are none. `null` for all symbols. */
 let ranking: { symbols: readonly string[]; note: string } | null = null;
-let leaveRanking: (() => void) | undefined;
+let rankingLeaves: (() => void)[] = [];
 /** The number of the newest search. Answers to earlier ones are ignored. */
 let searches = 0;
 let isSearching = false;
@@ -329,17 +329,23 @@ function showRanking(symbols: readonly string[], note: string): void {
 
 function showTab(tab: Tab): void {
   tabs.mark(tab);
-  leaveRanking?.();
-  leaveRanking = undefined;
+  for (const leave of rankingLeaves.splice(0)) leave();
   ranking = null;
   if (tab === "all") return applyFilter();
   showRanking([], "Loading…");
-  leaveRanking = session.follow(
-    `top:${tab}:day`,
-    tab,
-    (payload) => showRanking(parseRanking(payload), tab === "movers" ? "No symbol has moved since its previous close." : "No symbol has trades."),
-    (reason) => showRanking([], `The server refused this list: ${reason}`),
-  );
+  const note = tab === "movers" ? "No symbol has moved today." : "No symbol has trades today.";
+  const refused = (reason: string): void => showRanking([], `The server refused this list: ${reason}`);
+  // On a server's first day, no symbol has a previous close. Then the movers are those of 24 hours.
+  const topics = tab === "movers" ? ["top:movers:day", "top:movers"] : ["top:active:day"];
+  const lists: string[][] = [];
+  rankingLeaves = topics.map((topic, index) => {
+    const changed = (payload: unknown): void => {
+      lists[index] = parseRanking(payload);
+      const [ofDay, rolling = []] = lists;
+      if (ofDay !== undefined) showRanking(ofDay.length > 0 ? ofDay : rolling, note);
+    };
+    return session.follow(topic, tab, changed, refused);
+  });
 }
 
 /** Shows why a request for symbols has failed, or removes the last reason. */
