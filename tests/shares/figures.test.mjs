@@ -80,7 +80,7 @@ test("the figures of the trading day", async (t) => {
     }, [...listed.slice(1), listed[0]]);
   });
 
-  for (const door of ["WebSocket", "event stream", "MQTT 5"]) {
+  for (const door of ["WebSocket", "event stream", "gRPC", "MQTT 5"]) {
     await t.test(`${door} has the day, the session and the lists`, async (each) => {
       const open = (name) => READERS[door](each, nodes[1], SERVER, door === "MQTT 5" ? `$${name}` : name);
       const statistics = await open("stats:US.FELL");
@@ -165,6 +165,8 @@ test("events that the clock causes", { concurrency: true }, async (t) => {
       await nodes[0].publish(trade("US.OLD", 11, 1, inNewYork(MONDAY, "13:29:59.900")));
       await closes(topics, "bar", ["11"]);
       assert.equal((await topic(nodes[1], "bars:US.OLD:15m")).complete, true);
+      await nodes[0].publish(trade("US.OLD", 12, 900, inNewYork(MONDAY, "13:31:10"), { auction: "close" }));
+      await closes(topics, "bar", ["11", "12"]);
     }),
   ]);
 });

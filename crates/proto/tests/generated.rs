@@ -20,8 +20,18 @@ const GENERATED: [&str; 4] = ["tickwire.v1.rs", COMPLETE, "tickwire.mesh.v1.rs",
 const COMPLETE: &str = "tickwire.v1.complete.rs";
 
 /// These fields would break programs that build or match the released types, so only `unstable::v1` has them.
-const ADDED_FIELDS: &[(&str, &str)] =
-    &[("SubscribeResponse", "event"), ("Quote", "auction"), ("Trade", "auction"), ("PublishResponse", "without_bar")];
+const ADDED_FIELDS: &[(&str, &str)] = &[
+    ("SubscribeResponse", "event"),
+    ("Quote", "auction"),
+    ("Trade", "auction"),
+    ("PublishResponse", "without_bar"),
+    ("Statistics", "day"),
+    ("Statistics", "session"),
+    ("Bars", "complete"),
+];
+
+/// The types of these fields. They must be the last messages of their file, because comments are found by position.
+const ADDED_MESSAGES: [&str; 2] = ["TradingDay", "MarketSession"];
 
 #[test]
 fn bindings_match_the_proto_files() {
@@ -39,6 +49,9 @@ fn bindings_match_the_proto_files() {
     };
     generate(public.clone(), false);
     fs::rename(fresh.path().join("tickwire.v1.rs"), fresh.path().join(COMPLETE)).unwrap();
+    for file in &mut public {
+        file.message_type.retain(|message| !ADDED_MESSAGES.contains(&message.name()));
+    }
     for message in public.iter_mut().flat_map(|file| &mut file.message_type) {
         let name = message.name().to_owned();
         message.field.retain(|field| !ADDED_FIELDS.contains(&(&name, field.name())));

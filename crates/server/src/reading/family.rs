@@ -48,7 +48,7 @@ pub(crate) trait Family: fmt::Debug + Send + Sync {
     }
 
     /// The same as an encoded response, for messages with fields that the released types lack.
-    fn to_grpc_response(&self, _name: &str, _json: &Bytes) -> Option<Bytes> {
+    fn to_grpc_response(&self, _name: &str, _event: Option<&str>, _json: &Bytes) -> Option<Bytes> {
         None
     }
 }

@@ -57,7 +57,7 @@ impl Family for TradesFamily {
         true
     }
 
-    fn to_grpc_response(&self, name: &str, json: &Bytes) -> Option<Bytes> {
+    fn to_grpc_response(&self, name: &str, _: Option<&str>, json: &Bytes) -> Option<Bytes> {
         protobuf::response(name, json)
     }
 }

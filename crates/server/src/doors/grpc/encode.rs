@@ -86,7 +86,7 @@ impl EncodedResponse {
             });
         }
         let build = |payload: &Payload| {
-            if let Some(response) = family().to_grpc_response(&message.topic, payload.bytes()) {
+            if let Some(response) = family().to_grpc_response(&message.topic, Some(&message.event), payload.bytes()) {
                 return response;
             }
             let typed = status_in(message)
@@ -101,7 +101,7 @@ impl EncodedResponse {
 
     /// Encodes the first value of a topic.
     pub(super) fn first(permit: &ReadPermit, json: Bytes) -> Self {
-        if let Some(response) = permit.family().to_grpc_response(permit.name(), &json) {
+        if let Some(response) = permit.family().to_grpc_response(permit.name(), None, &json) {
             return Self::Complete(response);
         }
         let typed = permit.family().to_protobuf(permit.name(), None, &json);

@@ -9,7 +9,7 @@ use tickwire_pubsub::Pattern;
 use super::{DerivedError, DerivedTopic, DerivedTopics, protobuf};
 use crate::{
     access::live::Precedence,
-    reading::{Family, GrpcMessage, OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, params::read_limit},
+    reading::{Family, OpenRequest, Opened, Opening, ReadError, ReadParams, Subject, params::read_limit},
 };
 
 /// The default and the maximum number of bars in a join reply.
@@ -49,8 +49,8 @@ impl Family for DerivedFamily {
         true
     }
 
-    fn to_protobuf(&self, name: &str, event: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {
-        protobuf::message(&parse(name).ok()?, event, json)
+    fn to_grpc_response(&self, name: &str, event: Option<&str>, json: &Bytes) -> Option<Bytes> {
+        protobuf::response(name, &parse(name).ok()?, event, json)
     }
 }
 

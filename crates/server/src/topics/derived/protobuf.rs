@@ -1,12 +1,19 @@
 //! Bars, statistics and movers as messages of `Subscribe`.
 
+use bytes::Bytes;
+use prost::Message as _;
 use serde::{Deserialize, de::DeserializeOwned};
-use tickwire_proto::v1::{self as pb, subscribe_response::Message};
+use tickwire_proto::unstable::v1::{self as pb, subscribe_response::Message};
 
 use super::DerivedTopic;
 
-/// The message for an event, or without one for the join reply.
-pub(super) fn message(topic: &DerivedTopic, event: Option<&str>, json: &[u8]) -> Option<Message> {
+/// The response for an event, or without one for the join reply.
+pub(super) fn response(name: &str, topic: &DerivedTopic, event: Option<&str>, json: &[u8]) -> Option<Bytes> {
+    let response = pb::SubscribeResponse { topic: name.to_owned(), message: Some(message(topic, event, json)?) };
+    Some(response.encode_to_vec().into())
+}
+
+fn message(topic: &DerivedTopic, event: Option<&str>, json: &[u8]) -> Option<Message> {
     Some(match (topic, event) {
         (DerivedTopic::Bars { .. }, None) => Message::Bars(read::<Bars>(json)?.into()),
         (DerivedTopic::Bars { .. }, Some("bar_update")) => Message::BarUpdate(read::<Bar>(json)?.into()),
@@ -54,11 +61,13 @@ struct Bars {
     interval: String,
     price: String,
     bars: Vec<Bar>,
+    #[serde(default)]
+    complete: bool,
 }
 
 impl From<Bars> for pb::Bars {
-    fn from(Bars { symbol, interval, price, bars }: Bars) -> Self {
-        Self { symbol, interval, price, bars: bars.into_iter().map(Into::into).collect() }
+    fn from(Bars { symbol, interval, price, bars, complete }: Bars) -> Self {
+        Self { symbol, interval, price, complete, bars: bars.into_iter().map(Into::into).collect() }
     }
 }
 
@@ -78,15 +87,78 @@ struct Statistics {
     rate: String,
     spread_bp: String,
     volatility: String,
+    day: Option<TradingDay>,
+    session: Option<MarketSession>,
 }
 
 impl From<Statistics> for pb::Statistics {
     fn from(statistics: Statistics) -> Self {
-        let Statistics { open, high, low, change, change_percent, updates, gap, traded, rate, spread_bp, volatility } =
-            statistics;
+        let Statistics {
+            open,
+            high,
+            low,
+            change,
+            change_percent,
+            updates,
+            gap,
+            traded,
+            rate,
+            spread_bp,
+            volatility,
+            ..
+        } = statistics;
         let traded = traded.map(Into::into);
-        Self { open, high, low, change, change_percent, updates, gap, traded, rate, spread_bp, volatility }
+        let day = statistics.day.map(Into::into);
+        let session =
+            statistics.session.map(|MarketSession { open, next, zone }| pb::MarketSession { open, next, zone });
+        Self {
+            open,
+            high,
+            low,
+            change,
+            change_percent,
+            updates,
+            gap,
+            traded,
+            rate,
+            spread_bp,
+            volatility,
+            day,
+            session,
+        }
     }
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct TradingDay {
+    date: String,
+    price: String,
+    open: String,
+    high: String,
+    low: String,
+    last: String,
+    volume: String,
+    previous_close: String,
+    change: String,
+    change_percent: String,
+    gap: bool,
+}
+
+impl From<TradingDay> for pb::TradingDay {
+    fn from(day: TradingDay) -> Self {
+        let TradingDay { date, price, open, high, low, last, volume, previous_close, change, change_percent, gap } =
+            day;
+        Self { date, price, open, high, low, last, volume, previous_close, change, change_percent, gap }
+    }
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct MarketSession {
+    open: bool,
+    next: i64,
+    zone: String,
 }
 
 #[derive(Deserialize, Default)]
