@@ -3008,7 +3008,10 @@ pub struct ServerDerivedRequest {
 pub mod server_derived_request {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Query {
-        #[prost(oneof = "query::Query", tags = "1, 2, 3, 4, 5")]
+        /// with `movers`: asks for `day_leaders`. Nodes up to 0.4.0 answer with their movers
+        #[prost(bool, tag = "5")]
+        pub by_day: bool,
+        #[prost(oneof = "query::Query", tags = "1, 2, 3, 4")]
         pub query: ::core::option::Option<query::Query>,
     }
     /// Nested message and enum types in `Query`.
@@ -3026,9 +3029,6 @@ pub mod server_derived_request {
             /// the number of symbols with the most trades
             #[prost(uint32, tag = "4")]
             Active(u32),
-            /// both lists by the trading day. Nodes up to 0.4.0 refuse the whole request
-            #[prost(uint32, tag = "5")]
-            DayLeaders(u32),
         }
     }
 }

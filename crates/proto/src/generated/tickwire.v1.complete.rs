@@ -517,6 +517,9 @@ pub struct Bars {
     /// "mid" or "trade"
     #[prost(string, tag = "4")]
     pub price: ::prost::alloc::string::String,
+    /// the time or the session of the last bar is over
+    #[prost(bool, tag = "5")]
+    pub complete: bool,
 }
 /// The last 24 hours of a symbol. The strings are empty if it had no quotes in this time.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -553,6 +556,12 @@ pub struct Statistics {
     /// the realized volatility from the returns of minutes, in percent
     #[prost(string, tag = "11")]
     pub volatility: ::prost::alloc::string::String,
+    /// absent without daily bars
+    #[prost(message, optional, tag = "12")]
+    pub day: ::core::option::Option<TradingDay>,
+    /// absent without a calendar
+    #[prost(message, optional, tag = "13")]
+    pub session: ::core::option::Option<MarketSession>,
 }
 /// The trades of a symbol in the last 24 hours.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -744,6 +753,49 @@ pub struct BarRow {
     /// when the bar was read; of two rows for one bar, the later one counts
     #[prost(int64, tag = "15")]
     pub as_of_us: i64,
+}
+/// The newest trading day on which a symbol had prices.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TradingDay {
+    /// such as "2026-12-24"
+    #[prost(string, tag = "1")]
+    pub date: ::prost::alloc::string::String,
+    /// "trade", or "mid" for a day with only quotes
+    #[prost(string, tag = "2")]
+    pub price: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub open: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub high: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub low: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub last: ::prost::alloc::string::String,
+    /// empty for "mid"
+    #[prost(string, tag = "7")]
+    pub volume: ::prost::alloc::string::String,
+    /// adjusted for splits. It is empty on the first day, and so are the changes
+    #[prost(string, tag = "8")]
+    pub previous_close: ::prost::alloc::string::String,
+    #[prost(string, tag = "9")]
+    pub change: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub change_percent: ::prost::alloc::string::String,
+    /// whether prices may be missing
+    #[prost(bool, tag = "11")]
+    pub gap: bool,
+}
+/// The state of a market by its calendar.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MarketSession {
+    #[prost(bool, tag = "1")]
+    pub open: bool,
+    /// when it opens or closes, in microseconds since the Unix epoch; 0 if it never does
+    #[prost(int64, tag = "2")]
+    pub next: i64,
+    /// such as "America/New_York"
+    #[prost(string, tag = "3")]
+    pub zone: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod market_service_client {

@@ -196,7 +196,7 @@ fn read_exchanges() -> Vec<Exchange> {
         (Asked::Quotes(request), Answered::Quotes(pb::ServerQuotes { quotes: vec![latest] }))
     };
     let queries = [Query::Bars(range()), Query::Statistics("EURUSD".into()), Query::Movers(5)];
-    let queries = queries.map(|query| pb::server_derived_request::Query { query: Some(query) }).into();
+    let queries = queries.map(|query| pb::server_derived_request::Query { query: Some(query), by_day: false }).into();
     let movers = vec![pb::server_derived::Mover {
         symbol: "EURUSD".into(),
         statistics: statistics.clone(),

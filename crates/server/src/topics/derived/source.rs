@@ -149,15 +149,13 @@ impl DerivedSource {
         reads: Vec<R>,
         query: fn(&R) -> &DerivedQuery,
     ) -> Vec<BoxFuture<'static, Answered<R>>> {
-        // Nodes up to 0.3.0 refuse a whole request if it asks for trades, and a core of 0.4.0 if it asks for the lists of the day.
-        // So these queries get their own request.
+        // Nodes up to 0.3.0 refuse a whole request if it asks for trades, so these queries get their own one.
         let mut by_owner = BTreeMap::<(Option<NodeId>, bool), Vec<R>>::new();
         let mut answers: Vec<BoxFuture<'static, Answered<R>>> = Vec::new();
         for read in reads {
             match query(&read) {
                 _ if let Some(core) = self.quotes.market.upstream() => {
-                    let is_apart = matches!(query(&read), DerivedQuery::DayLeaders { .. });
-                    by_owner.entry((Some(core.node().clone()), is_apart)).or_default().push(read);
+                    by_owner.entry((Some(core.node().clone()), false)).or_default().push(read);
                 }
                 DerivedQuery::Bars(bars) => {
                     let owner = self.quotes.market.owner_elsewhere(&bars.symbol);

@@ -61,11 +61,14 @@ fn to_request(queries: &[DerivedQuery]) -> pb::ServerDerivedRequest {
     let query = |query: &DerivedQuery| match query {
         DerivedQuery::Bars(bars) => Body::Bars(bars_request(bars)),
         DerivedQuery::Statistics(symbol) => Body::Statistics(symbol.as_str().to_owned()),
-        DerivedQuery::Movers { limit } => Body::Movers(u32::try_from(*limit).unwrap_or(u32::MAX)),
+        DerivedQuery::Movers { limit } | DerivedQuery::DayLeaders { limit } => {
+            Body::Movers(u32::try_from(*limit).unwrap_or(u32::MAX))
+        }
         DerivedQuery::Active { limit } => Body::Active(u32::try_from(*limit).unwrap_or(u32::MAX)),
-        DerivedQuery::DayLeaders { limit } => Body::DayLeaders(u32::try_from(*limit).unwrap_or(u32::MAX)),
     };
-    pb::ServerDerivedRequest { queries: queries.iter().map(|it| Query { query: Some(query(it)) }).collect() }
+    let whole =
+        |it: &DerivedQuery| Query { query: Some(query(it)), by_day: matches!(it, DerivedQuery::DayLeaders { .. }) };
+    pb::ServerDerivedRequest { queries: queries.iter().map(whole).collect() }
 }
 
 /// `None` if a query is malformed or unknown, or if there are too many.
@@ -78,9 +81,9 @@ fn from_request(request: pb::ServerDerivedRequest) -> Option<Vec<DerivedQuery>> 
         Some(match query.query? {
             Body::Bars(bars) => DerivedQuery::Bars(read_bars_request(bars)?),
             Body::Statistics(symbol) => DerivedQuery::Statistics(Symbol::new(&symbol).ok()?),
+            Body::Movers(limit) if query.by_day => DerivedQuery::DayLeaders { limit: limit as usize },
             Body::Movers(limit) => DerivedQuery::Movers { limit: limit as usize },
             Body::Active(limit) => DerivedQuery::Active { limit: limit as usize },
-            Body::DayLeaders(limit) => DerivedQuery::DayLeaders { limit: limit as usize },
         })
     };
     request.queries.into_iter().map(query).collect()
