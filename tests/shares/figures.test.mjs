@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { OPERATOR_KEY, joinPatiently, metric, openLine, siteKey, startEdge } from "../edge/nodes.mjs";
 import { SERVER } from "../logic/doors.mjs";
 import { READERS, gets } from "../logic/readers.mjs";
-import { NEW_YORK, calendar, connect, fileWith, formCluster, get, restartAll, same, startCluster, until } from "./nodes.mjs";
+import { KEY, NEW_YORK, calendar, connect, fileWith, formCluster, get, restartAll, same, startCluster, until } from "./nodes.mjs";
 
 const SITE = siteKey("paris", { allow: ["*"] });
 const FRIDAY = "2024-03-01";
@@ -90,6 +90,17 @@ test("the figures of the trading day", async (t) => {
       await gets(await open("top:active:day"), '"volume":"5000"');
     });
   }
+
+  await t.test("imported days are enough", async () => {
+    const body = `date,open,high,low,close,volume\n${FRIDAY},100,100,100,100,10\n${MONDAY},80,82,80,82,5000\n`;
+    const answer = await fetch(nodes[2].url("/v1/bars/US.TABLE?interval=1d"), { method: "POST", headers: { ...KEY, "content-type": "text/csv" }, body });
+    assert.ok(answer.ok, await answer.text());
+    listed.push("US.TABLE -18.00");
+    await everywhere(all, "the topic", async (node) => figures(await topic(node, "stats:US.TABLE")), FALLEN);
+    await everywhere(nodes, "the search", async (node) => figures((await get(node, "/v1/symbols?query=table")).unquoted[0].stats), FALLEN);
+    await everywhere(nodes, "UDF", async (node) => (await udf(node, "US.TABLE")).chp, -18);
+    await everywhere(all, "the movers", movers, listed);
+  });
 
   await t.test("the figures survive a drain and a restart", async () => {
     await nodes[0].down();

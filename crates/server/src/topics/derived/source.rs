@@ -1,7 +1,7 @@
 //! Reads what derived topics need from the nodes that own the symbols.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -330,7 +330,12 @@ impl DerivedSource {
     fn own_day_leaders(&self, limit: usize, now_us: i64) -> DayLeaders {
         self.own_list(&self.day_leaders, limit, |symbols| {
             let mut leaders = DayLeaders::default();
-            for symbol in symbols {
+            let live = self.live.load();
+            // The market does not list a symbol that has only imported bars.
+            let imported = self.quotes.imported.symbols().into_iter().filter(|symbol| {
+                self.quotes.market.owner_elsewhere(symbol).is_none() && live.is_for_readers_of_all_tickers(symbol)
+            });
+            for symbol in imported.chain(symbols).collect::<BTreeSet<_>>() {
                 if let Some(day) = self.quotes.own_days(&symbol).and_then(|days| days.newest().copied()) {
                     let current_day = self.quotes.sessions.current_day(&symbol, now_us);
                     leaders.add(symbol, day, current_day);
