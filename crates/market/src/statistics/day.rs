@@ -102,12 +102,13 @@ mod tests {
     }
 
     fn traded(date: i64, close: &str) -> AnyBar {
-        AnyBar { totals: Some(TradeTotals { trades: 1, ..TradeTotals::ZERO }), ..mid(date, close) }
+        AnyBar { totals: unpriced(date, close, 1).totals, ..mid(date, close) }
     }
 
     fn unpriced(date: i64, close: &str, trades: u64) -> AnyBar {
-        let totals = Some(TradeTotals { trades, ..TradeTotals::ZERO });
-        AnyBar { bar: Bar { count: 0, ..mid(date, close).bar }, totals }
+        let mut totals = TradeTotals::ZERO;
+        totals.trades = trades;
+        AnyBar { bar: Bar { count: 0, ..mid(date, close).bar }, totals: Some(totals) }
     }
 
     fn shown(bars: &[AnyBar], splits: &str) -> String {
