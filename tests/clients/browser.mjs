@@ -1,3 +1,5 @@
+export { chromium } from "playwright-core";
+
 /** The options with which the tests start Debian's Chromium. */
 export const CHROMIUM = {
   executablePath: process.env.CHROMIUM ?? "/usr/bin/chromium",
