@@ -112,6 +112,7 @@ async function servesTheValuesOfTheCore(t, core) {
     "/v1/quotes/UNKNOWN": '"status":404',
     "/v1/symbols?query=usd": '"GBPUSD"',
     "/v1/trades/AAPL": '"187.20"',
+    "/v1/trades/AAPL?from=2000-01-01": '"187.20"',
     "/v1/bars/EURUSD?interval=1m": '"111"',
     "/v1/bars/AAPL?interval=1m&price=trade": '"volume":"300"',
     "/v1/state/board": "first note",
