@@ -79,7 +79,8 @@ test("three nodes serve ranges", async (t) => {
     for (const format of ["application/json", "text/csv"]) assert.deepEqual(await paged(nodes, `${busyRange}&limit=1200`, format), busy.slice(200, 5000));
     await same("forgotten trades", async () => (await get(nodes[1], `/v1/trades/BUSY?to=${busy[200]}`)).forgotten, true, nodes);
     for (const path of [busyRange, `/v1/trades/IBM?${SESSION}`]) assert.equal((await get(nodes[2], path)).forgotten, false);
-    assert.equal((await get(nodes[0], `${busyRange}&since=a/1`)).code, "invalid_params");
+    const { epoch } = await get(nodes[0], "/v1/trades/BUSY");
+    assert.deepEqual(await paged(nodes, `${busyRange}&since=${epoch}/4990&limit=4`, "text/csv"), busy.slice(4990, 5000));
   });
 
   await t.test("a list of quotes has only the named symbols", async () => {
@@ -105,8 +106,8 @@ test("three nodes serve ranges", async (t) => {
 
   await t.test("the id of a trade cannot become a formula", async () => {
     const cells = { "=1+1": "'=1+1", "@A1": "'@A1", "+1": "'+1", "-1": "'-1", "a-1": "a-1", "a;=1": `"a;'=1"`, 'a",b': '"a"",b"' };
-    await nodes[0].publish(...Object.keys(cells).map((id) => trade("TEXT", OPEN, id)));
-    const rows = Object.values(cells).map((cell) => `2024-12-03T14:30:00.000000Z,${cell},10.50,2,,all,new,\n`);
+    await nodes[0].publish(...Object.keys(cells).map((id) => ({ ...trade("TEXT", OPEN, id), auction: "close" })));
+    const rows = Object.values(cells).map((cell) => `2024-12-03T14:30:00.000000Z,${cell},10.50,2,,all,new,close\n`);
     assert.equal(await text(nodes[2], "/v1/trades/TEXT?format=csv"), `ts,trade,price,size,side,effect,action,auction\n${rows.join("")}`);
   });
 

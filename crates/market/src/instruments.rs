@@ -1,4 +1,4 @@
-//! What is known about symbols apart from their prices: names, tick sizes, markets and splits. Pure.
+//! The descriptions of symbols: names, tick sizes, markets and splits. Pure.
 
 mod code_page;
 mod file;

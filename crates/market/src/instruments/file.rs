@@ -21,7 +21,7 @@ use crate::{
 /// The longest cell that is read. It has room for 200 splits.
 const CELL_BYTES_MAX: usize = 4_096;
 
-/// What databases and spreadsheets write for an empty cell.
+/// Databases and spreadsheets write these for an empty cell.
 const NO_VALUE: [&str; 7] = ["-", "n/a", "#n/a", "null", "nan", "none", "\\n"];
 
 /// The content of a file of instruments.
@@ -31,7 +31,7 @@ pub struct InstrumentsFile {
     pub instruments: Instruments,
     /// Each market, with the first line that names it.
     pub markets: BTreeMap<SmolStr, usize>,
-    /// What was left out or assumed, with the first line to which it applies.
+    /// Each omission or assumption, with the first line to which it applies.
     pub warnings: BTreeMap<Cow<'static, str>, usize>,
 }
 
@@ -41,7 +41,7 @@ pub struct InstrumentsFile {
 pub struct InstrumentsError {
     /// Counted from 1.
     pub line: usize,
-    /// What was seen, and what is expected.
+    /// The wrong value, and the expected form.
     pub message: String,
 }
 
@@ -183,7 +183,7 @@ impl Rows {
         let quoted = text.strip_prefix(' ').and_then(|text| text.trim().strip_prefix('"')?.strip_suffix('"'));
         let text = quoted.unwrap_or(&text).trim();
         if text.bytes().any(|byte| byte.is_ascii_control()) {
-            return Ok(text.replace(char::is_control, " ").into());
+            return Ok(text.replace(char::is_control, " ").trim().into());
         }
         Ok(text.into())
     }

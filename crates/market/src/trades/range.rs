@@ -16,6 +16,8 @@ const PAGE_TRADES: u64 = 4_096;
 pub struct TradeRangeQuery {
     /// The times of the trades in microseconds.
     pub time: Range<i64>,
+    /// Only trades after this position, if it is of the current epoch.
+    pub since: Option<Since>,
     /// Only trades with a lower number. Numbers continue in a new epoch.
     pub before: Option<u64>,
     /// The most trades.
@@ -27,6 +29,8 @@ pub struct TradeRangeQuery {
 pub struct TradeRange {
     query: TradeRangeQuery,
     newest: Stamp,
+    /// The number of `since`, or 0.
+    known: u64,
     /// The trades up to this number are not examined yet.
     unread: u64,
     /// Trades with their numbers, newest first.
@@ -42,13 +46,16 @@ impl TradeRange {
         let newest = newest.run.last;
         let unread = query.before.map_or(newest.seq, |before| before.saturating_sub(1).min(newest.seq));
         let unread = if query.time.is_empty() { 0 } else { unread };
-        Self { query, newest, unread, found: Vec::new(), has_more: false, is_forgotten: false }
+        let since = query.since.as_ref().filter(|since| since.epoch() == newest.epoch.tag().as_str());
+        let known = since.map_or(0, Since::seq);
+        Self { query, newest, known, unread, found: Vec::new(), has_more: false, is_forgotten: false }
     }
 
     /// The position and the limit of the next page for [`with_page`](Self::with_page). `None` if the answer is complete.
     #[must_use]
     pub fn wanted(&self) -> Option<(Since, usize)> {
-        let count = Some(self.unread.min(PAGE_TRADES)).filter(|count| *count > 0 && !self.has_more)?;
+        let count = Some(self.unread.saturating_sub(self.known).min(PAGE_TRADES))
+            .filter(|count| *count > 0 && !self.has_more)?;
         Some((Since::new(self.newest.epoch.tag().as_str(), self.unread - count).ok()?, count.try_into().ok()?))
     }
 

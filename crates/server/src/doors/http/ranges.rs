@@ -1,4 +1,4 @@
-//! What the answers for ranges of bars and of trades have in common: their formats, and the way to the next page.
+//! Formats and pages of the answers for ranges of bars and of trades.
 
 use axum::{
     body::Body,

@@ -61,15 +61,10 @@ pub(super) async fn read(
     if !is_range {
         return Ok(json_answer(state.market.trades(symbol.clone(), since, limit).await.map_err(refused)?.to_json()));
     }
-    if since.is_some() {
-        let detail =
-            "since cannot be combined with from, to, before or CSV; to continue a range, send its next as before.";
-        return Err(HttpProblem::bad_request("invalid_params", detail));
-    }
     let times = TimeParams { from: params.from.as_deref(), to: params.to.as_deref() };
     let TimeRange { from, to } = trade_range(times, state.live.load().config.bars.hours(&symbol).as_deref())?;
     let query =
-        TradeRangeQuery { time: from.unwrap_or(i64::MIN)..to.unwrap_or(i64::MAX), before: params.before, limit };
+        TradeRangeQuery { time: from.unwrap_or(i64::MIN)..to.unwrap_or(i64::MAX), since, before: params.before, limit };
     let range = read_range(&state.market, &symbol, query).await.map_err(refused)?;
     let next = range.next_before().map(|seq| seq.to_string());
     let mut response = match is_csv {

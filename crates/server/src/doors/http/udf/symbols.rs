@@ -124,7 +124,8 @@ async fn recent_bars(state: &HttpState, symbol: &Symbol, price: BarPrice) -> Res
         read_history(state, symbol, BarsQuery { interval, from: None, to: None, limit: BARS_READ }, Some(price))
     };
     let hours = read(Interval::Hour).await?;
-    if hours.bars.is_empty() { read(Interval::Day).await } else { Ok(hours) }
+    // The owner can be of a version without days.
+    Ok(if hours.bars.is_empty() { read(Interval::Day).await.unwrap_or(hours) } else { hours })
 }
 
 /// Sets the members that a symbol and the result of a search have in common.
