@@ -8,7 +8,7 @@ use std::{
 
 use tickwire_quotes::{
     text::{LINE_MAX, Line, Lines},
-    unstable::{BarFile, BarOptions, BarTable},
+    unstable::{BarFile, BarOptions, BarTable, Records},
 };
 
 use crate::{
@@ -81,7 +81,9 @@ impl InputFile {
 
     pub(super) fn open(&self, bytes_read: Arc<AtomicU64>) -> Result<OpenFile<'_>, Failure> {
         let lines = if self.is_stdin() { Lines::new(io::stdin()) } else { Lines::open(&self.path, bytes_read) };
-        let mut open = OpenFile { file: self, head: Vec::new(), rest: lines.map_err(|error| self.failure(error))? };
+        let lines = lines.map_err(|error| self.failure(error))?;
+        let member = lines.member().map(str::to_owned);
+        let mut open = OpenFile { file: self, head: Vec::new(), rest: Records::new(lines), member };
         let mut bytes = 0;
         while open.head.len() < BarTable::FIRST_LINES && bytes < HEAD_BYTES_MAX {
             let Some(line) = open.next_line()?.map(|line| line.bytes.to_vec()) else { break };
@@ -106,7 +108,9 @@ impl fmt::Display for InputFile {
 pub(super) struct OpenFile<'a> {
     file: &'a InputFile,
     head: Vec<Vec<u8>>,
-    rest: Lines,
+    rest: Records,
+    /// The name of the table in a zip archive.
+    member: Option<String>,
 }
 
 impl OpenFile<'_> {
@@ -115,7 +119,7 @@ impl OpenFile<'_> {
         let lines: Vec<&[u8]> = self.head.iter().map(Vec::as_slice).collect();
         // Lean's folders say what its tables mean.
         let path = std::path::absolute(&self.file.path).ok().filter(|_| !self.file.is_stdin());
-        let file = BarFile { path: path.as_deref(), member: self.rest.member() };
+        let file = BarFile { path: path.as_deref(), member: self.member.as_deref() };
         let table = BarTable::detect(&lines, file, options).map_err(|error| self.file.failure(error))?;
         if table.is_none() && self.next_line()?.is_some() {
             return Err(self.file.failure(format_args!("the first {} lines have no bars", self.head.len())));

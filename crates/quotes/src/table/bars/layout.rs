@@ -1,5 +1,7 @@
 //! Finds the delimiter and the columns of a table of bars, and divides its lines into cells.
 
+use std::collections::{BTreeMap, HashSet};
+
 use smallvec::SmallVec;
 
 use super::{
@@ -141,8 +143,9 @@ impl Layout {
         let first_row = find_line(lines, |cells| cells.len() > PRICES.len() && count_numbers(cells) >= PRICES.len());
         let above = &lines[..first_row.map_or(lines.len(), |(at, _)| at)];
         // A title above the header can name the prices too.
-        let header = (0..above.len()).rev().find_map(|at| Some((at, find_line(&above[at..=at], is_header)?.1)));
-        if let Some((at, delimiter)) = header {
+        let headers = (0..above.len()).filter_map(|at| Some((at, find_line(&above[at..=at], is_header)?.1)));
+        let known = |at: usize, delimiter| split(above[at], delimiter).iter().filter_map(|name| Role::of(name)).count();
+        if let Some((at, delimiter)) = headers.max_by_key(|&(at, delimiter)| known(at, delimiter)) {
             let layout = Self::with_header(lines, at, delimiter, &given, file);
             return layout.map(Some).map_err(|message| BarTableError::at(at as u64 + 1, message));
         }
@@ -180,13 +183,16 @@ impl Layout {
         let mut names = split(lines[at], delimiter);
         let vendor = Vendor::of(&names, file);
         let cells_at = |at: usize| lines.get(at).map(|line| split(line, delimiter));
-        let has_symbols = |cells: &CellList<'_>| cells[0].eq_ignore_ascii_case(b"ticker") && !is_header(cells);
+        // yfinance labels its rows of names `Price` and `Ticker`, in the column of the times.
+        let index = names.iter().position(|name| name.eq_ignore_ascii_case(b"price"));
+        let has_symbols = |cells: &CellList<'_>| {
+            index.and_then(|index| cells.get(index)).is_some_and(|label| label.eq_ignore_ascii_case(b"ticker"))
+        };
         let is_filled = |at: &usize| !lines[*at].trim_ascii().is_empty();
         let neighbours = [(at + 1..lines.len()).find(is_filled), (0..at).rfind(is_filled)];
-        let symbols = neighbours.into_iter().flatten().filter_map(cells_at).find(has_symbols);
-        let symbols = symbols.filter(|_| names[0].eq_ignore_ascii_case(b"price")).unwrap_or_default();
-        if !symbols.is_empty() {
-            names[0] = b"time";
+        let symbols = neighbours.into_iter().flatten().filter_map(cells_at).find(has_symbols).unwrap_or_default();
+        if let Some(index) = index.filter(|_| !symbols.is_empty()) {
+            names[index] = b"time";
         }
         // Rows of symbols, units or types belong to the header.
         let is_label = |cells: &CellList<'_>| {
@@ -208,7 +214,7 @@ impl Layout {
         if names.len() > COLUMNS_MAX {
             return Err(format!("the table has more than {COLUMNS_MAX} columns; split it"));
         }
-        let mut groups = std::collections::BTreeMap::<_, Group>::new();
+        let mut groups = BTreeMap::<_, Group>::new();
         let mut times = Vec::new();
         let mut cells_min = 0;
         for (column, (role, _)) in names.iter().enumerate().filter_map(|(at, name)| Some((at, Role::of(name)?))) {
@@ -250,7 +256,7 @@ impl Layout {
         }
         let message = match Cells::new(line, self.delimiter).are_complete() {
             true => format!("the row has {} cells, but the table has {} columns", cells.len(), self.names.len()),
-            false => "a cell in quotes does not end in its line; remove the line break".to_owned(),
+            false => "a cell begins with a quotation mark, but does not end with one".to_owned(),
         };
         Err(BarTableError::at(number, message))
     }
@@ -265,7 +271,8 @@ impl Layout {
             ["total", "sum", "average", "count"].iter().any(|word| first.eq_ignore_ascii_case(word.as_bytes()));
         if is_sum || first[0] == b'#' {
             // `SUM` and `#AAPL` are also symbols.
-            return !self.times.iter().filter_map(|column| cells.get(*column)).any(|cell| is_time(cell));
+            return *first == b"Total"
+                || !self.times.iter().filter_map(|column| cells.get(*column)).any(|cell| is_time(cell));
         }
         // A row with another delimiter is a single cell too.
         filled.next().is_none() && DELIMITERS.iter().all(|other| count_numbers(&split(first, *other)) < PRICES.len())
@@ -305,8 +312,10 @@ fn count_numbers(cells: &[&[u8]]) -> usize {
     cells.iter().filter(|cell| numbers::is_number(cell)).count()
 }
 
+/// Whether the cells name three different prices. A row of the symbol `C` does not.
 fn is_header(cells: &[&[u8]]) -> bool {
-    cells.iter().filter(|cell| Role::of(cell).is_some_and(|(role, _)| role.is_price())).count() >= 3
+    let roles = cells.iter().filter_map(|cell| Some(Role::of(cell)?.0));
+    roles.filter(|role| role.is_price()).collect::<HashSet<_>>().len() >= 3
 }
 
 fn is_time(cell: &[u8]) -> bool {

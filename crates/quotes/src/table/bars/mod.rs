@@ -29,7 +29,8 @@ use self::{
 use crate::{
     Interval, Symbol,
     rejection::excerpt,
-    text::{split_lines, to_utf8, unsupported_format, without_padding},
+    table::records::{ANY_DELIMITER, split_records},
+    text::{to_utf8, unsupported_format, without_padding},
 };
 
 /// The number of rows that show the notation of numbers and the interval.
@@ -214,7 +215,10 @@ pub fn read_bar_body(
     let columns = columns.map(str::parse).transpose()?.unwrap_or_default();
     let options = BarOptions { interval: Some(interval), columns, times: times_are_ends.then_some(BarTimes::End) };
     let text = to_utf8(body);
-    let lines = || split_lines(&text).map(|line| without_padding(line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line)));
+    let lines = || {
+        split_records(&text, ANY_DELIMITER)
+            .map(|line| without_padding(line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line)))
+    };
     let first: Vec<&[u8]> = lines().take(BarTable::FIRST_LINES).collect();
     let Some(mut table) = BarTable::detect(&first, BarFile::default(), &options)? else {
         return match lines().skip(first.len()).all(<[u8]>::is_empty) {

@@ -6,7 +6,7 @@ use crate::table::header::normalized;
 pub(super) const PRICES: [&str; 4] = ["open", "high", "low", "close"];
 
 /// The content of a column.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Role {
     /// A date, a time of day, or both.
     Time,

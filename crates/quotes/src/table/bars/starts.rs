@@ -21,6 +21,7 @@ use crate::{
         numbers,
         small_times::SmallTime,
         times::{self, Calendar, OrderHint},
+        zone,
     },
     timestamp::SERIAL_DAYS,
 };
@@ -68,10 +69,10 @@ impl FromStr for BarZone {
     fn from_str(text: &str) -> Result<Self, String> {
         let with_offset = || {
             let (name, offset) = text.split_at(text.rfind(['+', '-']).unwrap_or(0));
-            let zone = if name.is_empty() { TimeZone::UTC } else { TimeZone::get(name).ok()? };
+            let zone = if matches!(name, "" | "UTC" | "GMT") { TimeZone::UTC } else { zone::named(name)? };
             Some(Self { zone, ahead: zone_minutes(offset)? * 60 * SECOND })
         };
-        TimeZone::get(text).ok().map(|zone| Self { zone, ahead: 0 }).or_else(with_offset).ok_or_else(|| {
+        zone::named(text).map(|zone| Self { zone, ahead: 0 }).or_else(with_offset).ok_or_else(|| {
             format!("--columns: {:?} is not a time zone such as America/New_York or +02:00", excerpt(text.as_bytes()))
         })
     }
@@ -143,9 +144,14 @@ impl WrittenTime {
     }
 }
 
+/// pandas writes the digits of dates and clocks as floats if a column has gaps.
+fn whole(cell: &[u8]) -> &[u8] {
+    cell.strip_suffix(b".0").unwrap_or(cell)
+}
+
 /// Midnight of a date such as `20240102`.
 pub(super) fn date_in_digits(cell: &[u8]) -> Option<i64> {
-    let digits = Some(cell.strip_suffix(b".0").unwrap_or(cell)).filter(|digits| digits.len() == 8)?;
+    let digits = Some(whole(cell)).filter(|digits| digits.len() == 8)?;
     parse_whole(digits)?;
     crate::parse_ts(&[digits, b"T000000Z"].concat()).ok().filter(|day| TIMES.contains(day))
 }
@@ -178,7 +184,8 @@ impl TimeCells {
         day: Option<i64>,
         options: &BarColumns,
     ) -> Result<Self, String> {
-        let cells = |column: usize| sample.iter().map(move |row| row.cells[column]).filter(|cell| !cell.is_empty());
+        let cells =
+            |column: usize| sample.iter().map(move |row| whole(row.cells[column])).filter(|cell| !cell.is_empty());
         let width = |column: usize| cells(column).map(<[u8]>::len).max().unwrap_or(0);
         let is_clock = |cell: &[u8]| match cell.contains(&b':') {
             true => times::is_clock(cell.split(|byte| *byte == b'-').next().unwrap_or(cell)),
@@ -224,14 +231,18 @@ impl TimeCells {
     }
 
     pub(super) fn read(&self, row: &Row<'_>) -> Result<WrittenTime, String> {
-        let cell = row.cells[self.column];
+        let cell = whole(row.cells[self.column]);
         if let Some(day) = self.day {
             let millis = parse_whole(cell).and_then(|millis| i64::try_from(millis).ok());
             let millis = millis.filter(|millis| *millis < DAY / 1_000);
             let millis = millis.ok_or_else(|| format!("{:?} is not milliseconds since midnight", excerpt(cell)))?;
             return Ok(WrittenTime { wall: day + millis * 1_000, offset: None, is_date: false });
         }
-        match self.clock.map(|(column, digits)| (row.cells[column], digits)).filter(|(clock, _)| !clock.is_empty()) {
+        match self
+            .clock
+            .map(|(column, digits)| (whole(row.cells[column]), digits))
+            .filter(|(clock, _)| !clock.is_empty())
+        {
             Some((clock, digits)) => {
                 let zeros = if clock.contains(&b':') { 0 } else { digits.saturating_sub(clock.len()) };
                 WrittenTime::parse(&[cell, &b" 000000"[..=zeros], clock].concat(), &self.calendar)

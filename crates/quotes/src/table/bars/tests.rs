@@ -11,7 +11,7 @@ fn options(columns: &str) -> BarOptions {
 
 /// Each bar as `symbol start open,high,low,close,volume,turnover,trades,interval`.
 fn read_with(path: &str, text: &str, options: &BarOptions) -> Result<Vec<String>, BarTableError> {
-    let lines: Vec<&[u8]> = split_lines(text.as_bytes()).collect();
+    let lines: Vec<&[u8]> = split_records(text.as_bytes(), ANY_DELIMITER).collect();
     let mut table = BarTable::detect(&lines, BarFile { path: Some(Path::new(path)), member: None }, options)?.unwrap();
     let interval = table.interval();
     let named = table.file_symbol().map_or("?".to_owned(), Symbol::to_string);
@@ -117,6 +117,18 @@ fn layouts_of_vendors_are_read() {
             "zone=+02:00",
             "<DATE>\t<TIME>\t<OPEN>\t<HIGH>\t<LOW>\t<CLOSE>\t<TICKVOL>\t<VOL>\t<SPREAD>\n2024.01.02\t09:30:00\t2\t4\t1\t3\t9\t70\t1",
             "US30 2024-01-02T07:30:00Z 2,4,1,3,70,,,5m",
+        ),
+        (
+            "x.txt",
+            "zone=UTC",
+            "ticker,per,date,time,o,h,l,c,note\nA,5,20240102.0,93500.0,2,4,1,3,\"a\nb\"\nTotal,5,20240102,93500,2,4,1,3,",
+            "A 2024-01-02T09:35:00Z 2,4,1,3,,,,5m",
+        ),
+        (
+            "daily.csv",
+            "",
+            "Close,High,Low,Open,Price\nC,C,C,C,Ticker\n,,,,Date\n3,4,1,2,2024-01-02",
+            "C 2024-01-02 2,4,1,3,,,,1d",
         ),
         ("daily/acme.csv", "", "19980102 00:00,20100,40000,10000,30000,70", "ACME 1998-01-02 2.01,4,1,3,70,,,1d"),
         (
