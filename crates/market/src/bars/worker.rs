@@ -227,13 +227,13 @@ impl<B: SeriesBar> Bars<B> {
         answer
     }
 
-    /// Like [`read`](Self::read), but only the day has imported bars.
+    /// Like [`read`](Self::read), but only the day has imported bars, and a store can have further bars up to `oldest`.
     pub(crate) fn read_live(&self, symbol: &Symbol, query: BarsQuery) -> SeriesAnswer {
         let (from, to) = (query.from.unwrap_or(i64::MIN), query.to.unwrap_or(i64::MAX));
         self.with_builder(symbol, |builder| {
             let mut answer = SeriesAnswer::of(builder.live_bars(symbol, query.interval, from, to, query.limit));
             answer.prices.day = builder.day(symbol);
-            answer.prices.oldest = builder.oldest_live(symbol, query.interval);
+            answer.prices.oldest = builder.complete_from(symbol, query.interval);
             answer
         })
     }

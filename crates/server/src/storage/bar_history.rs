@@ -157,9 +157,10 @@ impl BarReader {
         let mut missing = BTreeSet::new();
         let mut lost = Vec::new();
         let mut parts = Vec::new();
-        if bars.len() < query.limit && from < end && self.persistence.is_configured() {
+        let complete = bars.iter().filter(|bar| Some(bar.start) >= oldest).count();
+        if complete < query.limit && from < end && self.persistence.is_configured() {
             lost = self.persistence.nodes_with_losses(query.from);
-            let limit = query.limit - bars.len() + 1;
+            let limit = query.limit - complete + 1;
             let query = BarsQuery { to: Some(end), limit, ..query };
             parts =
                 self.stored_bars(ReadBars { symbol: symbol.clone(), query, price: Some(price) }, &mut missing).await;

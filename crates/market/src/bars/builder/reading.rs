@@ -66,7 +66,13 @@ impl<B: SeriesBar> BarBuilder<B> {
         self.oldest_live(symbol, interval).or_else(|| self.imports.get(symbol)?.oldest(interval))
     }
 
-    pub(in crate::bars) fn oldest_live(&mut self, symbol: &Symbol, interval: Interval) -> Option<i64> {
+    /// The time from which the memory has all bars that were not imported.
+    pub(in crate::bars) fn complete_from(&mut self, symbol: &Symbol, interval: Interval) -> Option<i64> {
+        let series = self.symbols.get_mut(symbol)?.series_of(interval);
+        series.oldest_known().max(series.unloaded_before())
+    }
+
+    fn oldest_live(&mut self, symbol: &Symbol, interval: Interval) -> Option<i64> {
         self.symbols.get_mut(symbol)?.series_of(interval).oldest_known()
     }
 

@@ -29,10 +29,10 @@ impl<B: SeriesBar> Series<B> {
         self.timed_in(start..start.saturating_add(1)).next()
     }
 
-    /// The store may have rows before this time that were not loaded.
+    /// The store may have rows before this time that were not loaded, even if the folder of a former owner has brought older bars.
     pub(in crate::bars) fn unloaded_before(&self) -> Option<i64> {
         let loaded = self.length.saturating_mul(self.bars_max.try_into().unwrap_or(i64::MAX));
-        Some(self.restored.newest()?.saturating_sub(loaded).min(self.restored.oldest()?))
+        Some(self.restored.newest()?.saturating_sub(loaded))
     }
 
     /// The prices of the bars that start in a range of time, with their restored parts.
