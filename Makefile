@@ -410,6 +410,10 @@ bench-coap: build ## Measure CoAP: forwarded messages and their CPU time beside 
 bench-trades: build ## Measure the latency of trades on 100 sockets, and check a reader that stalls (1 minute)
 	python3 bench/bench_trades.py "$(TARGET)/release/tickwire"
 
+.PHONY: bench-import
+bench-import: build ## Measure imports of one and ten years of minutes, and a start with many instruments (2 minutes)
+	python3 bench/bench_import.py "$(TARGET)/release/tickwire"
+
 .PHONY: bench-memory
 bench-memory: build ## Play two market days of 10,000 symbols through three nodes with 1 GiB each, and kill one (10 minutes)
 	python3 bench/bench_memory.py "$(TARGET)/release/tickwire"
