@@ -22,6 +22,7 @@ mod disks;
 mod edge;
 mod final_checks;
 mod folders;
+mod imports;
 mod known_seeds;
 mod ledger;
 mod mutations;

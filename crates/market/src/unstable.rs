@@ -77,3 +77,14 @@ pub fn read_live_bars<B: crate::bars::SeriesBar>(
 ) -> crate::bars::SeriesAnswer {
     bars.read_live(symbol, query)
 }
+
+tickwire_faults::mutations! {
+    /// A deliberate bug in the copies of imported bars. The simulator must find each of them.
+    #[non_exhaustive]
+    ImportMutation:
+
+    /// A reader takes the copy of a row that arrives last.
+    LastCopyWins,
+    /// An owner whose clock is behind does not raise the version of a row.
+    VersionFromClock,
+}

@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use tickwire_faults::mutated;
+
 use super::{
     grid::{Grid, round_down},
     longer::{changes, corrected, has_content, merged, rebuilt},
@@ -10,6 +12,7 @@ use super::{
 use crate::{
     bars::{AnyBar, Bar, Interval},
     calendar::{MarketHours, Period},
+    unstable::ImportMutation,
 };
 
 /// More than lies between a session and its trading day, also with holidays between them.
@@ -49,6 +52,13 @@ pub struct ImportLevel {
 }
 
 impl ImportLevel {
+    /// The version for the changed rows of these levels. It is at least the time of the owner's clock.
+    #[must_use]
+    pub fn next_version(levels: &[Self], clock: u64) -> u64 {
+        let known = levels.iter().filter(|_| !mutated(ImportMutation::VersionFromClock));
+        known.map(|level| level.imported.version() + 1).fold(clock, u64::max)
+    }
+
     /// The bars that readers see, newest first.
     fn shown(&self, time: Range<i64>) -> impl Iterator<Item = AnyBar> {
         self.imported.over(newest_first(&self.live, &time), time)

@@ -6,10 +6,14 @@ use std::{
 };
 
 use bytes::Bytes;
+use tickwire_faults::mutated;
 use tickwire_pubsub::wire::WireError;
 
 use super::wire::{decode_row, encode_row};
-use crate::bars::{AcceptedPeriod, AnyBar, Interval, packed::PackedBars};
+use crate::{
+    bars::{AcceptedPeriod, AnyBar, Interval, packed::PackedBars},
+    unstable::ImportMutation,
+};
 
 /// The number of intervals in a row. It is a part of the stored format.
 const ROW_BARS: i64 = 256;
@@ -91,7 +95,9 @@ impl ImportedSeries {
     /// # Errors
     /// If the row is malformed.
     pub fn add(&mut self, ImportedRow { number, position, value }: ImportedRow) -> Result<(), WireError> {
-        if self.rows.get(&number).is_none_or(|known| known.position() < position) {
+        if self.rows.get(&number).is_none_or(|known| known.position() < position)
+            || mutated(ImportMutation::LastCopyWins)
+        {
             self.rows.insert(number, Row { version: position.0, ..decode_row(value, self.interval)? });
         }
         Ok(())
@@ -161,8 +167,7 @@ impl ImportedSeries {
     }
 
     /// The version of the last import.
-    #[must_use]
-    pub fn version(&self) -> u64 {
+    pub(super) fn version(&self) -> u64 {
         self.rows.values().map(|row| row.version).max().unwrap_or(0)
     }
 

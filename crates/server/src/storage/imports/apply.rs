@@ -75,8 +75,8 @@ impl BarReader {
         let series = name.clone();
         let apply = move || {
             let counts = import.apply(&mut levels, hours.as_deref());
-            let known = levels.iter().map(|level| level.imported.version()).fold(imported.version, u64::max);
-            let version = Moment::now().unix_us.unsigned_abs().max(known + 1);
+            let version =
+                ImportLevel::next_version(&levels, Moment::now().unix_us.unsigned_abs().max(imported.version + 1));
             let mut rows = Vec::new();
             for ((interval, _), mut level) in import.levels().into_iter().zip(levels) {
                 let end = &mut imported.ends[interval.index()];
