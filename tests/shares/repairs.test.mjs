@@ -144,6 +144,14 @@ describe("imports", { concurrency: 2 }, () => {
     assert.match((await request(await startNode(t, ""), "A?interval=1m", rows)).detail, /need a store/);
   });
 
+  test("the cancellation of an unknown trade of yesterday leaves today's trade with its id", async (t) => {
+    const node = await startNode(t, "");
+    await node.publish({ ...trade("A", at("10:00"), 5), trade: 1 });
+    const body = JSON.stringify({ symbol: "A", trade: 1, action: "cancel", ts: at("10:00", 3) });
+    const answer = await fetch(node.url("/v1/quotes"), { method: "POST", headers: { ...KEY, "content-type": "application/json" }, body });
+    assert.equal((await answer.json()).rejected[0].code, "unknown_trade");
+  });
+
   test("nodes with one database show imports after all have crashed", async (t) => {
     const [port] = await freePorts(1);
     const args = ["--bind", "127.0.0.1", "--port", port, "--save", "", "--dir", temporaryFolder()];

@@ -286,10 +286,13 @@ impl Ledger {
     /// A change is about the latest trade with its id, except for trades long after its own time.
     #[cold]
     fn choose_with_id(&self, id: &str, quote: &Quote, terms: TradeTerms) -> Option<u64> {
+        const LOGICAL_TS_MAX: i64 = 86_400_000 * 1_000_000;
         let until = quote.ts().map_or(i64::MAX, |ts| ts.saturating_add(ID_REUSE_US));
         let sent = quote.last().filter(|_| terms.action == TradeAction::New);
         let known =
             self.with_id(id).filter(|(_, it)| sent.is_none_or(|sent| it.is_repeated_by(quote.ts(), sent.price)));
+        // The corrections of a trade can be numbered by a logical clock.
+        let known = known.filter(|(_, it)| it.ts < until || quote.ts() < Some(LOGICAL_TS_MAX));
         known.max_by_key(|(_, it)| (it.ts < until, it.ts)).map(|(seq, _)| seq)
     }
 
