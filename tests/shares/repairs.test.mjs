@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { freePorts } from "../clients/server.mjs";
 import { startNode, startNodes } from "../logic/nodes.mjs";
 import { Daemon, TOOLS, temporaryFolder } from "../streams/programs.mjs";
@@ -35,7 +36,18 @@ async function allShow(nodes, interval, bars) {
   for (const node of nodes) for (const symbol of SYMBOLS) await same(`${interval} of ${symbol}`, () => read(node, symbol, interval), bars, [node]);
 }
 
-describe("imports", { concurrency: 2 }, () => {
+describe("imports", { concurrency: 3 }, () => {
+  test("a symbol with imported bars outlasts store.keep", async (t) => {
+    const nodes = await startCluster(t, 'keep = "60s"\n');
+    await nodes[0].publish(trade("A", at("10:00"), 5));
+    await post(nodes[1], "A?interval=1d", [flat("2020-01-02", 1)]);
+    await sleep(6_000);
+    await nodes[0].publish(trade("B", at("10:00"), 5));
+    await sleep(55_000);
+    await same("the other symbol is gone", () => read(nodes[2], "B", "1d"), undefined);
+    assert.equal((await read(nodes[2], "A", "1d")).length, 2);
+  });
+
   for (const price of ["trade", "mid"]) {
     test(`a bad ${price} price leaves all bars of a day that goes on, through a drain and a restart`, async (t) => {
       const nodes = await startCluster(t, HOURS, STAY);

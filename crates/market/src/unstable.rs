@@ -14,7 +14,8 @@ pub use crate::{
     history_share::HistoryShare,
     instruments::{Instrument, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
     market::unstable::{
-        await_folders, give_up_unloaded, limit_memory, set_read, set_removed, shorten_bars, unread_symbols,
+        await_folders, give_up_unloaded, is_kept, limit_memory, set_kept, set_read, set_removed, shorten_bars,
+        unread_symbols,
     },
     statistics::{
         day::{TradingDay, TradingDays},

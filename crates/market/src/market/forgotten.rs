@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 use parking_lot::Mutex;
 use tickwire_faults::{Mutation, mutated};
 use tickwire_pubsub::{Broadcast, Epoch, Lane, NodeId, Role, Stamp};
@@ -27,11 +27,26 @@ struct Known {
     unsaved: Option<Vec<Forgotten>>,
     /// The clocks of the removals that the store had applied before this node started.
     saved: HashMap<Symbol, u64>,
+    /// The symbols that stay without quotes.
+    kept: HashSet<Symbol>,
     /// When the recent removals were applied last.
     repeated: Option<Moment>,
 }
 
 impl Removals {
+    pub(super) fn set_kept(&self, symbol: &Symbol, is_kept: bool) {
+        let kept = &mut self.0.lock().kept;
+        if is_kept {
+            kept.insert(symbol.clone());
+        } else {
+            kept.remove(symbol);
+        }
+    }
+
+    pub(super) fn is_kept(&self, symbol: &Symbol) -> bool {
+        self.0.lock().kept.contains(symbol)
+    }
+
     pub(super) fn note_saved(&self, symbol: Symbol, clock: u64) {
         self.0.lock().saved.insert(symbol, clock);
     }
@@ -179,8 +194,9 @@ impl Market {
             }
         }
         let Some(forget_after) = self.0.config.forget_after else { return };
-        let silent: Vec<_> =
+        let mut silent: Vec<_> =
             self.0.shards.iter().flat_map(|shard| shard.lock().silent_for(forget_after, now)).collect();
+        silent.retain(|symbol| !self.0.removals.is_kept(symbol));
         if !silent.is_empty() {
             tracing::info!(symbols = silent.len(), ?forget_after, "removing symbols without quotes");
             self.forget(silent);

@@ -60,3 +60,14 @@ pub fn shorten_bars<B: SeriesBar>(bars: &Bars<B>, share: HistoryShare) {
 pub fn set_removed(market: &Market, symbol: Symbol, clock: u64) {
     market.0.removals.note_saved(symbol, clock);
 }
+
+/// Says whether a symbol stays, however long it has no quote.
+pub fn set_kept(market: &Market, symbol: &Symbol, is_kept: bool) {
+    market.0.removals.set_kept(symbol, is_kept);
+}
+
+/// Whether it does.
+#[must_use]
+pub fn is_kept(market: &Market, symbol: &Symbol) -> bool {
+    market.0.removals.is_kept(symbol)
+}

@@ -108,7 +108,7 @@ impl BarReader {
             self.imports.set_recent(name, recent);
             loaded.insert(name.clone(), version);
             // This comes last, because subscribers learn of the import from it, and then read the bars at any node.
-            self.quotes.imported.note(name.clone(), imported);
+            self.imports.note_series(name.clone(), imported);
             told?;
         }
         Ok(counts)

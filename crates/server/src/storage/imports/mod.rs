@@ -19,6 +19,7 @@ use std::{
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use tickwire_market::unstable::set_kept;
 use tickwire_pubsub::{
     NodeId,
     requests::{CallError, Handlers},
@@ -29,7 +30,11 @@ use tokio::sync::Semaphore;
 use self::wire::{ImportAnswer, ImportRequest};
 pub(crate) use self::{error::ImportError, keys::PREFIX, saved::is_readable};
 use super::bar_history::BarReader;
-use crate::{access::live::LiveSettings, runtime::lifecycle::Tasks, topics::quotes::Quotes};
+use crate::{
+    access::live::LiveSettings,
+    runtime::lifecycle::Tasks,
+    topics::quotes::{Imported, Quotes, SeriesName},
+};
 
 /// The most series in an answer.
 const LISTED_MAX: usize = 5_000;
@@ -72,7 +77,12 @@ impl Imports {
     /// Notes the series that rows name. Returns how many rows name none.
     fn note(&self, rows: &[Entry]) -> usize {
         let named = rows.iter().filter_map(keys::read_name_row);
-        rows.len() - named.map(|(name, imported)| self.quotes.imported.note(name, imported)).count()
+        rows.len() - named.map(|(name, imported)| self.note_series(name, imported)).count()
+    }
+
+    fn note_series(&self, name: SeriesName, imported: Imported) {
+        set_kept(&self.quotes.market, &name.symbol, true);
+        self.quotes.imported.note(name, imported);
     }
 
     /// Lists the series of new peers. A peer that does not answer is asked again with the next call.

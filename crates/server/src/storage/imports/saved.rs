@@ -3,7 +3,11 @@
 use std::sync::Arc;
 
 use futures_util::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
-use tickwire_market::{Symbol, bars::key_prefixes, unstable::ImportedSeries};
+use tickwire_market::{
+    Symbol,
+    bars::key_prefixes,
+    unstable::{ImportedSeries, set_kept},
+};
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
 use super::{
@@ -47,6 +51,7 @@ impl SavedRows for Arc<Imports> {
     fn forget(&self, symbol: &Symbol, removal: u64) {
         for name in self.quotes.imported.remove(symbol, removal) {
             self.unload(&name);
+            set_kept(&self.quotes.market, symbol, self.quotes.imported.has(symbol));
             let prefixes = self.rows_of(symbol);
             self.unsaved.lock().retain(|key, _| !prefixes.iter().any(|prefix| key.starts_with(prefix)));
         }
