@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { freePorts } from "../clients/server.mjs";
 import { startNode, startNodes } from "../logic/nodes.mjs";
 import { Daemon, TOOLS, temporaryFolder } from "../streams/programs.mjs";
-import { KEY, NEW_YORK, calendar, connect, formCluster, get, operate, restartAll, same, startCluster, until } from "./nodes.mjs";
+import { KEY, NEW_YORK, calendar, connect, fileWith, formCluster, get, operate, restartAll, same, send, startCluster, until } from "./nodes.mjs";
 
 const SYMBOLS = ["A", "B", "C", "D", "E", "F"];
 const HOURS = calendar({ "*": NEW_YORK });
@@ -102,9 +102,9 @@ describe("imports", { concurrency: 3 }, () => {
   test("the day of a vendor stays, except for the figures of a repaired minute", async (t) => {
     const [one, other] = await startCluster(t, HOURS);
     await post(one, "A?interval=1d", ["2026-03-04,10,999,9,12,500", flat("1962-01-02", 7)]);
-    await post(other, "A?interval=1m", [flat(at("10:00"), 999), flat(at("10:01"), 11)]);
+    await post(other, "A?interval=1m", [flat(at("10:00"), 999), flat(at("10:01"), 12)]);
     assert.deepEqual(await read(one, "A", "1d"), [[7, 7, 7, 7, 1], [10, 999, 9, 12, 500]]);
-    await post(other, "A?interval=1m&replace=true", [flat(at("10:00"), 13)]);
+    await post(other, "A?interval=1m&replace=true", [flat(at("10:00"), 13), flat(at("10:01"), 11)]);
     assert.deepEqual(await read(one, "A", "1d", "&limit=1"), [[10, 13, 9, 12, 500]]);
     assert.deepEqual((await get(other, "/udf/search?query=a")).map((found) => found.symbol), ["A"]);
   });
@@ -162,6 +162,20 @@ describe("imports", { concurrency: 3 }, () => {
     const body = JSON.stringify({ symbol: "A", trade: 1, action: "cancel", ts: at("10:00", 3) });
     const answer = await fetch(node.url("/v1/quotes"), { method: "POST", headers: { ...KEY, "content-type": "application/json" }, body });
     assert.equal((await answer.json()).rejected[0].code, "unknown_trade");
+  });
+
+  test("a repair with days and minutes keeps the official close, and a trade in a removed minute leaves a gap", async (t) => {
+    const [node] = await startCluster(t, HOURS);
+    await node.publish(...["A", "B"].flatMap((it) => [trade(it, at("15:00"), 101, 20), { ...trade(it, at("16:00"), 102, 500), auction: "close" }]));
+    for (const symbol of ["A", "B"]) await same("the day", () => read(node, symbol, "1d"), [[101, 102, 101, 102, 520]]);
+    const table = (interval, ...rows) => fileWith("A.csv", ["time,open,high,low,close,volume,interval", ...rows.map((row) => `${row},${interval}`)].join("\n"));
+    const files = [table("1d", "2026-03-04,101,102,101,102,520"), table("1m", flat(at("15:00"), 101, 20), flat(at("16:00"), 102, 500))];
+    assert.equal((await send(node, "import", "--replace", "--symbol", "A", ...files)).code, 0);
+    assert.deepEqual(await read(node, "A", "1d"), [[101, 102, 101, 102, 520]]);
+
+    await post(node, `B?interval=1m&price=trade&replace=true&from=${at("15:00")}&to=${at("15:01")}`, []);
+    await node.publish({ ...trade("B", at("15:00"), 100), trade: "again" });
+    await same("the gap", async () => (await get(node, "/v1/bars/B?interval=1d")).bars[0].gap, true);
   });
 
   test("nodes with one database show imports after all have crashed", async (t) => {

@@ -22,7 +22,8 @@ pub(super) fn print(args: &Args, input: &Input, upload: &Upload<'_>, took: Durat
     if changes.outside_sessions > 0 {
         let bars = count(changes.outside_sessions, "bar");
         output::print_warning(format_args!(
-            "left out {bars} outside of the market's sessions; if this is unexpected, check zone= and --times"
+            "left out {bars} outside of the market's sessions; if this is unexpected, check zone= and --times. A closing auction after the session \
+             is missing then, so import the days too"
         ));
     }
     let seconds = took.as_secs_f64();

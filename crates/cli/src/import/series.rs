@@ -201,6 +201,9 @@ impl Reader<'_> {
             }
             Ok(())
         })?;
+        if self.args.replace && table.rows_without_prices() > 0 {
+            self.input.notes.insert("--replace removes the stored bars at the times of rows without prices".to_owned());
+        }
         self.input.left_out.without_prices += table.rows_without_prices();
         self.input.notes.extend(table.notes());
         Ok(())

@@ -1,6 +1,6 @@
 //! Divides the series of an import into requests, and sums up the answers.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::collections::BTreeMap;
 
 use tickwire_quotes::{Interval, unstable::TableBar};
 
@@ -69,7 +69,7 @@ impl<'a> Upload<'a> {
         let mut all: Vec<_> =
             self.input.series.iter().enumerate().filter(|(_, series)| series.bars > 0 || only_removes).collect();
         // A vendor's days have the official close, so they must win over days that are built from minutes.
-        all.sort_by_key(|(_, series)| Reverse(series.target.interval));
+        all.sort_by_key(|(_, series)| series.target.interval.micros() * if self.replaces { 1 } else { -1 });
         for (index, series) in all {
             self.send_series(index, series, mode).await?;
         }

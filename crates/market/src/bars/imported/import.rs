@@ -152,7 +152,10 @@ impl BarImport {
             let shown = level.all_shown();
             for start in &starts {
                 let parts = grid.parts_of(interval, *start);
+                let length = shorter.imported.interval.micros();
+                let edges = [parts.start, parts.end.saturating_sub(length)];
                 let parts = Parts {
+                    edges: edges.map(|edge| shorter.shown(edge..edge.saturating_add(length)).next().is_some()),
                     live: merged(newest_first(&shorter.live, &parts)),
                     before: merged(newest_first(&before, &parts)),
                     after: merged(shorter.shown(parts)),
@@ -200,7 +203,8 @@ impl BarImport {
             return level.imported.set(start, Entry { bar, built: Some(live.map_or(0, changes)) });
         };
         let after = parts.after.filter(|_| self.replaced.is_some() && parts.after != parts.before);
-        if let Some(new) = after.map(|after| corrected(own, parts.before, after)).filter(|new| *new != own) {
+        if let Some(new) = after.map(|after| corrected(own, parts.before, after, parts.edges)).filter(|new| *new != own)
+        {
             level.imported.set(start, Entry { bar: Some(revision_of(Some(own), new)), built: None });
         }
     }
@@ -208,6 +212,8 @@ impl BarImport {
 
 /// The merged shorter bars of a bar.
 struct Parts {
+    /// Whether the first and the last of them exist.
+    edges: [bool; 2],
     live: Option<AnyBar>,
     /// As readers see them before the import, and after it.
     before: Option<AnyBar>,

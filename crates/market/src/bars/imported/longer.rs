@@ -38,15 +38,18 @@ pub(super) fn rebuilt(start: i64, live: Option<AnyBar>, before: Option<AnyBar>, 
     AnyBar { bar, ..after }
 }
 
-/// Repairs a bar that was not built from its shorter bars, such as the day of a vendor. Only the figures that it shared with them follow.
-pub(super) fn corrected(own: AnyBar, before: Option<AnyBar>, after: AnyBar) -> AnyBar {
+/// Repairs a bar that was not built from its shorter bars, such as the day of a vendor. Only the figures that it shared with them follow. `edges` says
+/// whether they reach its start and its end.
+pub(super) fn corrected(own: AnyBar, before: Option<AnyBar>, after: AnyBar, edges: [bool; 2]) -> AnyBar {
     let follow = |price: fn(&Bar) -> _| {
         price(if before.is_some_and(|before| price(&before.bar) == price(&own.bar)) { &after.bar } else { &own.bar })
     };
-    let (open, close) = (follow(|bar| bar.open), follow(|bar| bar.close));
+    let volume = |any: AnyBar| any.totals.map(|totals| totals.volume);
+    let has_all = own.totals.is_some() && before.and_then(volume) == volume(own);
+    let open = if edges[0] || has_all { follow(|bar| bar.open) } else { own.bar.open };
+    let close = if edges[1] || has_all { follow(|bar| bar.close) } else { own.bar.close };
     let high = max(follow(|bar| bar.high), after.bar.high).max(open).max(close);
     let low = min(follow(|bar| bar.low), after.bar.low).min(open).min(close);
-    let volume = |any: AnyBar| any.totals.map(|totals| totals.volume);
-    let sums = if before.is_some_and(|before| volume(before) == volume(own)) { after } else { own };
+    let sums = if has_all { after } else { own };
     AnyBar { bar: Bar { open, high, low, close, count: sums.bar.count, ..own.bar }, totals: sums.totals }
 }

@@ -133,9 +133,11 @@ impl RecentImports {
             let gap = |any: AnyBar| AnyBar { bar: Bar { gap: any.bar.gap || has_content(&live), ..any.bar }, ..any };
             return Entry { bar: entry.bar.map(gap), ..entry };
         }
+        let hides_trades =
+            bars_in(live_parts, parts.clone()).any(|part| self.series[shorter].hides_later_trades(&part));
         let after = merged(self.series[shorter].over(bars_in(live_parts, parts.clone()), parts));
         let mut bar = after.map(|after| rebuilt(live.bar.start, Some(live), before, after));
-        bar.iter_mut().for_each(|any| any.bar.gap |= live.bar.gap && !has_gap(before));
+        bar.iter_mut().for_each(|any| any.bar.gap |= hides_trades || (live.bar.gap && !has_gap(before)));
         Entry { bar, built: Some(changes(live)) }
     }
 

@@ -141,6 +141,13 @@ impl ImportedSeries {
         (bar.is_some() || row.removed.contains(&start)).then(|| Entry { bar, built: row.built.get(&start).copied() })
     }
 
+    /// Whether a live bar has got trades after an import has removed it.
+    pub(super) fn hides_later_trades(&self, AnyBar { bar, totals }: &AnyBar) -> bool {
+        let row = self.rows.get(&row_of(self.interval, bar.start)).filter(|row| row.removed.contains(&bar.start));
+        row.zip(*totals)
+            .is_some_and(|(row, totals)| u64::try_from(totals.accepted.last).is_ok_and(|it| it > row.version))
+    }
+
     /// The start of the newest bar that is built from shorter ones.
     pub(super) fn newest_built(&self) -> Option<i64> {
         self.rows.values().rev().find_map(|row| row.built.keys().next_back().copied())
