@@ -17,7 +17,10 @@ fuzz_target!(|data: &[u8]| {
     let first = String::from_utf8_lossy(first);
     let (path, columns) = first.split_once('?').map_or((&*first, None), |(path, columns)| (path, Some(columns)));
     for interval in [Interval::Minute, Interval::Day] {
-        check(&read_bar_body(body, interval, columns, path.is_empty()).unwrap_or_default(), interval);
+        check(
+            &read_bar_body(body, interval, columns, path.is_empty()).map(|body| body.bars).unwrap_or_default(),
+            interval,
+        );
     }
     let columns = columns.and_then(|columns| columns.parse().ok()).unwrap_or_default();
     let file = BarFile { path: Some(Path::new(path)), member: None };
@@ -40,5 +43,5 @@ fn check(bars: &[TableBar], interval: Interval) {
         bar.write_row(interval, &mut body);
     }
     let expected = (2..).zip(bars).map(|(line, bar)| TableBar { line, ..*bar }).collect();
-    assert_eq!(read_bar_body(&body, interval, None, false), Ok(expected));
+    assert_eq!(read_bar_body(&body, interval, None, false).map(|body| body.bars), Ok(expected));
 }

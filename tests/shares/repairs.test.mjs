@@ -178,6 +178,22 @@ describe("imports", { concurrency: 3 }, () => {
     await same("the gap", async () => (await get(node, "/v1/bars/B?interval=1d")).bars[0].gap, true);
   });
 
+  test("the default series has the imported past, and a repair does not guess another one", async (t) => {
+    const nodes = await startCluster(t);
+    await post(nodes[0], "A?interval=1d", [flat("2020-01-02", 1)]);
+    await nodes[0].publish({ ...trade("A", at("10:00"), 5), bid: 4, ask: 5 }, trade("B", at("10:00"), 999));
+    await same("the mid price", () => read(nodes[0], "A", "1d", "&price=mid"), [[4.5, 4.5, 4.5, 4.5]]);
+    for (const node of nodes) await same("both days", () => read(node, "A", "1d"), [[1, 1, 1, 1, 1], [5, 5, 5, 5, 1]]);
+
+    await until("the bad tick", () => read(nodes[0], "B", "1d"));
+    const body = `time,open,high,low,close,lots of shares\n${flat(at("10:00"), 5)}`;
+    assert.match((await send(nodes[1], "import", "--replace", "--symbol", "B", "--interval", "1m", fileWith("B.csv", body))).stderr, /choose with --price/);
+    const answer = async (query) => (await fetch(nodes[1].url(`/v1/bars/B?interval=1m&${query}`), { method: "POST", headers: KEY, body })).json();
+    assert.match((await answer("replace=true")).detail, /set price/);
+    assert.match((await answer("check=true")).warnings[0], /lots of shares/);
+    assert.equal(await read(nodes[0], "B", "1m", "&price=mid"), undefined);
+  });
+
   test("nodes with one database show imports after all have crashed", async (t) => {
     const [port] = await freePorts(1);
     const args = ["--bind", "127.0.0.1", "--port", port, "--save", "", "--dir", temporaryFolder()];

@@ -22,7 +22,7 @@ use self::{
     upload::Upload,
 };
 use crate::{
-    failure::Outcome,
+    failure::{Failure, Outcome},
     output,
     remote::{CaArg, DEFAULT_URL, KeyArg, Url},
 };
@@ -107,6 +107,12 @@ pub(crate) async fn run(args: Args) -> Outcome {
     progress.suspend(|| input.warnings().for_each(output::print_warning));
     let mut upload = Upload::new(&node, &input, args.replace, &progress);
     upload.run(Mode::Check).await.map_err(report::unchanged)?;
+    if let Some(doubt) = upload.other_series().filter(|_| args.price.is_none()) {
+        if args.replace {
+            return Err(report::unchanged(Failure::failed(doubt)));
+        }
+        progress.suspend(|| output::print_warning(doubt));
+    }
     if !args.dry_run {
         upload.run(Mode::Apply).await.map_err(|failure| report::broken_off(failure, &input, &upload))?;
     }

@@ -2,7 +2,9 @@
 
 pub use tickwire_feeds::unstable::describe_file;
 pub use tickwire_quotes::Auction;
-pub use tickwire_quotes::unstable::{BodyNotes, FileOptions, TableBar, decode_body, decode_file, read_bar_body};
+pub use tickwire_quotes::unstable::{
+    BarBody, BodyNotes, FileOptions, TableBar, decode_body, decode_file, read_bar_body,
+};
 
 pub use crate::{
     bars::imported::{BarImport, ImportCounts, ImportLevel, ImportedRow, ImportedSeries, RecentImports},
@@ -14,8 +16,8 @@ pub use crate::{
     history_share::HistoryShare,
     instruments::{Instrument, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
     market::unstable::{
-        await_folders, give_up_unloaded, is_kept, limit_memory, set_kept, set_read, set_removed, shorten_bars,
-        unread_symbols,
+        await_folders, give_up_unloaded, has_live_bars, is_kept, limit_memory, read_live_bars, set_kept, set_read,
+        set_removed, shorten_bars, unread_symbols,
     },
     statistics::{
         day::{TradingDay, TradingDays},
@@ -67,16 +69,6 @@ tickwire_faults::mutations! {
     StatusOfGapLost,
     /// A node takes the snapshot of a node that was replaced during the request.
     GoneOwnerFollowed,
-}
-
-/// Like [`Bars::read`](crate::bars::Bars::read), but only the day has imported bars.
-#[must_use]
-pub fn read_live_bars<B: crate::bars::SeriesBar>(
-    bars: &crate::bars::Bars<B>,
-    symbol: &crate::Symbol,
-    query: crate::bars::BarsQuery,
-) -> crate::bars::SeriesAnswer {
-    bars.read_live(symbol, query)
 }
 
 tickwire_faults::mutations! {

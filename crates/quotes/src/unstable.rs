@@ -2,7 +2,7 @@
 
 pub use crate::decimal::{join_decimal, split_decimal};
 pub use crate::table::bars::{
-    BarColumns, BarFile, BarOptions, BarTable, BarTableError, BarTimes, TableBar, read_bar_body,
+    BarBody, BarColumns, BarFile, BarOptions, BarTable, BarTableError, BarTimes, TableBar, read_bar_body,
 };
 pub use crate::{
     decode::{

@@ -7,7 +7,7 @@ use reqwest::{StatusCode, header};
 use serde::{Deserialize, Serialize};
 use tickwire_quotes::{Interval, unstable::TableBar};
 
-use super::series::{Limits, Target};
+use super::series::{Limits, Price, Target};
 use crate::{
     failure::Failure,
     remote::{CaArg, Url, http_client, refused_request, request_error, retry_after},
@@ -44,6 +44,9 @@ pub(super) struct Changes {
     pub(super) skipped: u64,
     #[serde(default)]
     pub(super) outside_sessions: u64,
+    /// The other series, if only that one has live bars.
+    #[serde(skip_serializing)]
+    pub(super) live_price: Option<Price>,
 }
 
 impl std::ops::AddAssign for Changes {
@@ -53,6 +56,7 @@ impl std::ops::AddAssign for Changes {
         self.removed += other.removed;
         self.skipped += other.skipped;
         self.outside_sessions += other.outside_sessions;
+        self.live_price = other.live_price;
     }
 }
 

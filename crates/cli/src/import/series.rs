@@ -29,7 +29,8 @@ use crate::{
 const LISTED_MAX: usize = 20;
 
 /// The series of a symbol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub(super) enum Price {
     Trade,
     Mid,

@@ -64,6 +64,17 @@ impl<'a> Upload<'a> {
         }
     }
 
+    /// A message for the first symbol whose live bars are not of the imported series.
+    pub(super) fn other_series(&self) -> Option<String> {
+        let (target, live) =
+            self.totals.iter().find_map(|(target, totals)| Some((target, totals.changes.live_price?)))?;
+        let [imported, live] = [target.price.name(), live.name()];
+        Some(format!(
+            "the table looks like bars of {imported}, but {} has bars of {live}; choose with --price",
+            target.symbol
+        ))
+    }
+
     async fn send_all(&mut self, mode: Mode) -> Outcome {
         let only_removes = self.input.bars() == 0;
         let mut all: Vec<_> =

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use super::Market;
 use crate::{
     Answer, Batch, Symbol, UnsavedValues,
-    bars::{Bars, SeriesBar},
+    bars::{Bars, BarsQuery, Interval, SeriesAnswer, SeriesBar},
     batch::FullReport,
     history_share::HistoryShare,
 };
@@ -70,4 +70,19 @@ pub fn set_kept(market: &Market, symbol: &Symbol, is_kept: bool) {
 #[must_use]
 pub fn is_kept(market: &Market, symbol: &Symbol) -> bool {
     market.0.removals.is_kept(symbol)
+}
+
+/// Like [`Bars::read`], but only the day has imported bars.
+#[must_use]
+pub fn read_live_bars<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol, query: BarsQuery) -> SeriesAnswer {
+    bars.read_live(symbol, query)
+}
+
+/// Whether the memory has bars of a symbol that were not imported.
+#[must_use]
+pub fn has_live_bars<B: SeriesBar>(bars: &Bars<B>, symbol: &Symbol) -> bool {
+    bars.read_live(symbol, BarsQuery { interval: Interval::Day, from: None, to: None, limit: 0 })
+        .prices
+        .oldest
+        .is_some()
 }

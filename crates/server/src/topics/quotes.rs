@@ -19,10 +19,10 @@ use std::{
 use futures_util::future::ready;
 use parking_lot::Mutex;
 use tickwire_market::{
-    Market,
-    bars::{BarPrice, Bars, SeriesAnswer, TradeBar},
+    Market, Symbol,
+    bars::{BarPrice, Bars, BarsQuery, Interval, SeriesAnswer, TradeBar},
     statistics::StatisticsReader,
-    unstable::read_live_bars,
+    unstable::{has_live_bars, read_live_bars},
 };
 use tickwire_pubsub::{
     RequestError,
@@ -91,14 +91,39 @@ impl Quotes {
 
     /// The bars in the memory of this node. Bars of trades come with the earlier ones that have changed since `revised_since`.
     pub(crate) fn own_bars(&self, ReadBars { symbol, query, price }: &ReadBars, revised_since: i64) -> SeriesAnswer {
-        let trades = || self.trade_bars.read_with_revised(symbol, *query, revised_since);
-        choose_series(*price, || self.bars.read(symbol, *query), trades)
+        match price.unwrap_or_else(|| self.default_price(symbol)) {
+            BarPrice::Mid => self.bars.read(symbol, *query),
+            BarPrice::Trade => self.trade_bars.read_with_revised(symbol, *query, revised_since),
+        }
     }
 
     /// The same without imported and earlier bars.
     fn own_live_bars(&self, ReadBars { symbol, query, price }: &ReadBars) -> SeriesAnswer {
-        let trades = || read_live_bars(&self.trade_bars, symbol, *query);
-        choose_series(*price, || read_live_bars(&self.bars, symbol, *query), trades)
+        match price.unwrap_or_else(|| self.default_price(symbol)) {
+            BarPrice::Mid => read_live_bars(&self.bars, symbol, *query),
+            BarPrice::Trade => read_live_bars(&self.trade_bars, symbol, *query),
+        }
+    }
+
+    /// The series with live bars, or else the one with an imported past. If both are equal in this, it is the mid price.
+    fn default_price(&self, symbol: &Symbol) -> BarPrice {
+        let rank = |price, is_live: bool| (is_live, self.imported.get(&SeriesName::new(symbol, price)).is_some());
+        let mid = rank(BarPrice::Mid, has_live_bars(&self.bars, symbol));
+        if rank(BarPrice::Trade, has_live_bars(&self.trade_bars, symbol)) > mid {
+            BarPrice::Trade
+        } else {
+            BarPrice::Mid
+        }
+    }
+
+    /// The series of a symbol, if only one has live bars.
+    pub(crate) async fn only_live_price(&self, symbol: &Symbol) -> Option<BarPrice> {
+        let is_live = async |price| {
+            let query = BarsQuery { interval: Interval::Day, from: None, to: None, limit: 1 };
+            let days = self.recent_bars(ReadBars { symbol: symbol.clone(), query, price: Some(price) }).await;
+            days.ok().map(|days| (!days.prices.bars.is_empty()).then_some(price))
+        };
+        is_live(BarPrice::Mid).await?.xor(is_live(BarPrice::Trade).await?)
     }
 
     /// The live bars that the owner of the symbol has in memory.
@@ -136,18 +161,4 @@ impl Quotes {
             }
         }
     }
-}
-
-/// Without a price, the answer has the mid price, unless the symbol has only trades.
-fn choose_series(
-    price: Option<BarPrice>,
-    mid: impl FnOnce() -> SeriesAnswer,
-    trades: impl FnOnce() -> SeriesAnswer,
-) -> SeriesAnswer {
-    if price == Some(BarPrice::Trade) {
-        return trades();
-    }
-    let mid = mid();
-    let has_bars = |series: &SeriesAnswer| series.prices.oldest.is_some() || series.prices.day.is_some();
-    (price.is_none() && !has_bars(&mid)).then(trades).filter(has_bars).unwrap_or(mid)
 }

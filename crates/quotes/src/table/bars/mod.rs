@@ -197,6 +197,17 @@ impl BarTable {
     }
 }
 
+/// The table in the body of a request.
+#[derive(Debug, Default)]
+pub struct BarBody {
+    /// The bars, oldest first.
+    pub bars: Vec<TableBar>,
+    /// The symbol, if the table names it.
+    pub symbol: Option<String>,
+    /// What the user may not expect.
+    pub notes: Vec<String>,
+}
+
 /// Reads the bars of one symbol in the body of a request, and sorts them by their starts.
 ///
 /// # Errors
@@ -206,7 +217,7 @@ pub fn read_bar_body(
     interval: Interval,
     columns: Option<&str>,
     times_are_ends: bool,
-) -> Result<Vec<TableBar>, BarTableError> {
+) -> Result<BarBody, BarTableError> {
     let is_packed = body.starts_with(b"PK\x03\x04") || body.starts_with(b"\x1f\x8b");
     let packed = is_packed.then(|| "it is compressed; unpack it first, or use `tickwire import`".to_owned());
     if let Some(format) = packed.or_else(|| unsupported_format(body)) {
@@ -222,7 +233,7 @@ pub fn read_bar_body(
     let first: Vec<&[u8]> = lines().take(BarTable::FIRST_LINES).collect();
     let Some(mut table) = BarTable::detect(&first, BarFile::default(), &options)? else {
         return match lines().skip(first.len()).all(<[u8]>::is_empty) {
-            true => Ok(Vec::new()),
+            true => Ok(BarBody::default()),
             false => Err(format!("the first {} lines have no bars", first.len()).into()),
         };
     };
@@ -246,7 +257,12 @@ pub fn read_bar_body(
         let time = TableBar::show_time(first.start, interval);
         return Err(BarTableError::at(second.line, format!("{time} occurs twice, also in line {}", first.line)));
     }
-    Ok(bars)
+    let mut notes = table.notes();
+    notes.extend(
+        (table.rows_without_prices > 0)
+            .then(|| format!("rows without prices are left out: {}", table.rows_without_prices)),
+    );
+    Ok(BarBody { bars, symbol: symbols.first().map(|symbol| excerpt(symbol)), notes })
 }
 
 #[cfg(test)]

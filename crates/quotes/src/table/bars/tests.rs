@@ -20,7 +20,10 @@ fn read_with(path: &str, text: &str, options: &BarOptions) -> Result<Vec<String>
         table.read(number, line, |symbol, bar| {
             let mut body = TableBar::HEADER.as_bytes().to_vec();
             bar.write_row(interval, &mut body);
-            assert_eq!(read_bar_body(&body, interval, None, false), Ok(vec![TableBar { line: 2, ..bar }]));
+            assert_eq!(
+                read_bar_body(&body, interval, None, false).map(|body| body.bars),
+                Ok(vec![TableBar { line: 2, ..bar }])
+            );
             let row = std::str::from_utf8(&body[TableBar::HEADER.len()..]).unwrap().trim();
             let symbol = symbol.map_or(named.clone(), excerpt);
             bars.push(format!(
@@ -210,7 +213,10 @@ fn refusals_name_the_line_and_the_cause() {
         ("[[1704067200000,2,4,1,3,7]]".to_owned(), "JSON"),
     ];
     for (text, expected) in cases {
-        let error = read_bar_body(text.as_bytes(), Interval::Day, None, false).expect_err(&text).to_string();
+        let error = read_bar_body(text.as_bytes(), Interval::Day, None, false)
+            .map(|body| body.bars)
+            .expect_err(&text)
+            .to_string();
         assert!(error.contains(expected), "{text}: {error}");
     }
 }
@@ -219,6 +225,7 @@ fn refusals_name_the_line_and_the_cause() {
 fn body_is_sorted_and_can_be_empty() {
     let lines = |text: &str| {
         read_bar_body(text.as_bytes(), Interval::Day, None, false)
+            .map(|body| body.bars)
             .unwrap()
             .iter()
             .map(|bar| bar.line)

@@ -8,12 +8,12 @@ use axum::{
     response::Response,
 };
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use tickwire_market::{
     Moment, Symbol,
     bars::{Amount, AnyBar, Bar, BarPrice, Interval, SeriesBar as _, TradeBar},
     calendar::MarketHours,
-    unstable::{BarImport, ImportCounts, TableBar, read_bar_body},
+    unstable::{BarBody, BarImport, ImportCounts, TableBar, read_bar_body},
 };
 
 use super::{
@@ -57,6 +57,7 @@ struct CheckedTable {
     price: BarPrice,
     import: BarImport,
     outside_sessions: usize,
+    warnings: Vec<String>,
 }
 
 /// Imports all bars of the body, or none.
@@ -81,13 +82,25 @@ pub(super) async fn write(
     let body = body::read(&parts.headers, body, state.live.load().config.limits.body_bytes).await?;
     let only_checks = params.check;
     let hours = state.live.load().config.bars.hours(&symbol);
-    let table = tokio::task::spawn_blocking(move || read_table(&body, &params, hours.as_deref()));
+    let guesses_replaced_series = params.replace && params.price.is_none();
+    let name = symbol.clone();
+    let table = tokio::task::spawn_blocking(move || read_table(&name, &body, &params, hours.as_deref()));
     let table = table.await.map_err(|_| HttpProblem::internal())?.inspect_err(log_refusal)?;
-    let answer = import(&state, &symbol, table, only_checks).await.map_err(problem).inspect_err(log_refusal)?;
+    let live_price =
+        state.quotes.only_live_price(&symbol).await.filter(|live| *live != table.price).map(BarPrice::name);
+    if let Some(live) = live_price.filter(|_| guesses_replaced_series) {
+        let detail =
+            format!("The table looks like bars of {}, but {symbol} has bars of {live}; set price.", table.price.name());
+        return Err(invalid(detail)).inspect_err(log_refusal);
+    }
+    let mut answer = import(&state, &symbol, table, only_checks).await.map_err(problem).inspect_err(log_refusal)?;
+    if let Some(live) = live_price {
+        answer["live_price"] = json!(live);
+    }
     if !only_checks {
         tracing::info!(by = ?writer.principal.identity(), %answer, "imported bars");
     }
-    Ok(json_answer(answer))
+    Ok(json_answer(answer.to_string()))
 }
 
 async fn import(
@@ -95,24 +108,35 @@ async fn import(
     symbol: &Symbol,
     table: CheckedTable,
     only_checks: bool,
-) -> Result<String, ImportError> {
-    let CheckedTable { price, import, outside_sessions } = table;
+) -> Result<Value, ImportError> {
+    let CheckedTable { price, import, outside_sessions, warnings } = table;
     let interval = import.interval;
     let name = SeriesName::new(symbol, price);
     state.bars.check_import(&name).await?;
     let ImportCounts { added, replaced, removed, skipped } =
         if only_checks { ImportCounts::default() } else { state.bars.import(name, import).await? };
-    let answer = json!({
+    let mut answer = json!({
         "symbol": symbol.as_str(), "interval": interval.name(), "price": price.name(),
         "added": added, "replaced": replaced, "removed": removed, "skipped": skipped, "outside_sessions": outside_sessions,
     });
-    Ok(answer.to_string())
+    if !warnings.is_empty() {
+        answer["warnings"] = json!(warnings);
+    }
+    Ok(answer)
 }
 
-fn read_table(body: &[u8], params: &ImportParams, hours: Option<&MarketHours>) -> Result<CheckedTable, HttpProblem> {
+fn read_table(
+    symbol: &Symbol,
+    body: &[u8],
+    params: &ImportParams,
+    hours: Option<&MarketHours>,
+) -> Result<CheckedTable, HttpProblem> {
     let interval: Interval = params.interval.parse().map_err(|error| invalid(format!("{error}.")))?;
     let rows = read_bar_body(body, interval, params.columns.as_deref(), params.times == Some(Times::End));
-    let rows = rows.map_err(|error| invalid_bars(error.line, &error.message))?;
+    let BarBody { bars: rows, symbol: named, notes: mut warnings } =
+        rows.map_err(|error| invalid_bars(error.line, &error.message))?;
+    let other = named.filter(|named| !named.eq_ignore_ascii_case(symbol.as_str()));
+    warnings.extend(other.map(|named| format!("the table names the symbol {named:?}, but its bars go to {symbol}")));
     if rows.len() > BARS_MAX {
         let detail = format!("The body has more than {BARS_MAX} bars; send it in parts, or use `tickwire import`.");
         return Err(HttpProblem::new(StatusCode::PAYLOAD_TOO_LARGE, "body_too_large", "The body is too large", detail));
@@ -133,7 +157,7 @@ fn read_table(body: &[u8], params: &ImportParams, hours: Option<&MarketHours>) -
         return Err(invalid_bars(Some(rows[index].line), &format!("the bar of {start} is refused: {reason}")));
     }
     import.keep_unfinished(hours, now);
-    Ok(CheckedTable { price, outside_sessions: import.remove_closed(hours), import })
+    Ok(CheckedTable { price, outside_sessions: import.remove_closed(hours), import, warnings })
 }
 
 fn replaced(

@@ -48,8 +48,8 @@ impl BarReader {
     ) -> Result<BarHistory, CallError> {
         self.imports.list_new_peers().await;
         let is_imported = |price: &BarPrice| self.quotes.imported.get(&SeriesName::new(symbol, *price)).is_some();
-        let mut history = self.live_history(symbol, query, price.or(Some(BarPrice::Mid).filter(is_imported))).await?;
-        // The owner has not loaded the imported bars yet.
+        let mut history = self.live_history(symbol, query, price).await?;
+        // A new owner may not know the imported series yet.
         if price.is_none() && history.day.is_none() && !is_imported(&history.price) && is_imported(&BarPrice::Trade) {
             history = self.live_history(symbol, query, Some(BarPrice::Trade)).await?;
         }
