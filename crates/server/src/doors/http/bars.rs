@@ -113,6 +113,7 @@ fn page(live: &Snapshot, symbol: Symbol, mut history: BarHistory, query: BarsQue
     if params.fill {
         // The intervals between this page and the previous one are filled too, so a bar stands for that page.
         let before = params.before.filter(|before| query.to == Some(*before) && before % interval.micros() == 0);
+        let before = before.filter(|before| *before <= Moment::now().plausible_until());
         let last = history.bars.iter_any().next_back();
         if let Some((start, last)) = before.zip(last) {
             history.bars = history.bars.iter_any().chain([AnyBar { bar: Bar { start, ..last.bar }, ..last }]).collect();
