@@ -107,6 +107,15 @@ test("tables on three nodes", async (t) => {
     await hasDay(symbol, [10, 10, 5900]);
   });
 
+  await everywhere("a running volume begins again after a night, also if it rises", async (enter, symbol) => {
+    await enter(`${symbol}.csv`, lines("time,price,volume", `${OPEN - 86_400},10,1000`, `${OPEN},10,1200`), "volume=total");
+    await hasDay(symbol, [10, 10, 1200]);
+  });
+
+  await everywhere("an offset in a time of day gets a warning", async (enter, symbol) => {
+    assert.match(await enter(`${symbol}-2024-01-02.csv`, lines("time,price,size", "09:30:00+02:00,10,5"), "zone=UTC"), /offset in a time without a date/);
+  });
+
   await everywhere("a last row of sums is no symbol", async (enter, symbol) => {
     for (const sums of [",Total,,10,5", ",TOTAL,,10,5", "2,Total,,10,5"]) {
       const seen = await enter("sums.csv", lines(",symbol,time,price,size", `1,${symbol},${OPEN},10,5`, sums));

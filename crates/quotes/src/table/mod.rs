@@ -371,6 +371,8 @@ impl Table {
             kept.complete(&mut record.row)?;
         }
         if let Some(totals) = &mut self.totals {
+            // The total of a Friday night goes on after the weekend.
+            totals.pass_time(record.row.time.filter(|_| self.ctp.is_none()));
             totals.take_step(record)?;
         }
         let TableRecord { row, trade } = record;
@@ -454,7 +456,11 @@ impl Table {
                 Column::Symbol => row.symbol = Some(text(cell).ok_or_else(|| SymbolError::new(cell))?),
                 Column::Number(field) => row.numbers[field as usize] = self.notation.parse(field, cell)?,
                 Column::Time | Column::Ts if !self.spare_times.is_empty() && numbers::is_missing(cell) => {}
-                Column::Time => row.time = Some(self.time(cell)?),
+                Column::Time => {
+                    row.time = Some(self.time(cell)?);
+                    let is_clock = matches!(row.time, Some(RowTime::OfDay(_))) && cell.contains(&b':');
+                    self.doubts.add_if(is_clock && times::written_zone(cell).is_some(), Doubt::OffsetWithoutDate);
+                }
                 Column::Ts => row.time = Some(self.calendar.parse_ts(cell)?),
                 Column::Date => date = Some(cell),
                 Column::Clock => clock = Some(cell),

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use smol_str::SmolStr;
 
-use super::{TableRecord, TableRow};
+use super::{RowTime, TableRecord, TableRow};
 use crate::{Decimal, Field, Rejection, Symbol};
 
 /// The most symbols whose volumes are kept: as many as a node has by default.
@@ -15,6 +15,8 @@ const RISES_MIN: u32 = 8;
 const CHANGES_MAX: u32 = 100;
 /// Above this volume, a few small steps up are enough to show a total.
 const LARGE_VOLUME: f64 = 10_000.0;
+/// After this pause between two rows, a new day begins.
+const NIGHT_NS: i64 = 12 * 3_600 * 1_000_000_000;
 
 pub(super) const RISING: &str = "the volume rises from row to row, like the running total of a day; add volume=total to --columns to count \
      its steps, or volume=size if it is the size of each trade";
@@ -28,14 +30,31 @@ pub(super) enum VolumeKind {
 
 /// The newest volume of each symbol.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Volumes(HashMap<Option<SmolStr>, Decimal>);
+pub(super) struct Volumes {
+    /// With the number of nights before it.
+    newest: HashMap<Option<SmolStr>, (u64, Decimal)>,
+    nights: u64,
+    time_ns: Option<i64>,
+}
 
 impl Volumes {
     /// The volume before this row, or its own if it is the first of its symbol. `None` if there is no room.
     fn before(&mut self, row: &TableRow, volume: Decimal) -> Option<&mut Decimal> {
         let is_symbol = row.symbol.as_ref().is_none_or(|symbol| symbol.len() <= Symbol::MAX_BYTES);
-        let has_room = self.0.len() < SYMBOLS_MAX || self.0.contains_key(&row.symbol);
-        (is_symbol && has_room).then(|| self.0.entry(row.symbol.clone()).or_insert(volume))
+        let has_room = self.newest.len() < SYMBOLS_MAX || self.newest.contains_key(&row.symbol);
+        let known =
+            (is_symbol && has_room).then(|| self.newest.entry(row.symbol.clone()).or_insert((self.nights, volume)))?;
+        if known.0 < self.nights {
+            *known = (self.nights, Decimal::ZERO);
+        }
+        Some(&mut known.1)
+    }
+
+    /// Notes the time of the next row. After a night, all totals begin at zero.
+    pub(super) fn pass_time(&mut self, time: Option<RowTime>) {
+        let Some(time) = time.map(RowTime::nanoseconds) else { return };
+        self.nights +=
+            u64::from(self.time_ns.replace(time).is_some_and(|before| time.saturating_sub(before) >= NIGHT_NS));
     }
 
     /// Replaces a running total by its step. A row without a step is no trade.

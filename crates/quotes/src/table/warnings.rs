@@ -7,6 +7,7 @@ use super::{Table, volume};
 pub(super) enum Doubt {
     UnreadColumns,
     UnknownAuction,
+    OffsetWithoutDate,
     RunningVolume,
     TotalAsSymbol,
     RepeatedHour,
@@ -46,6 +47,7 @@ impl Table {
             Doubt::UnknownAuction => {
                 "the column auction has values other than open and close; these trades are not marked"
             }
+            Doubt::OffsetWithoutDate => "the offset in a time without a date is not read; zone= sets it",
             Doubt::RunningVolume => volume::RISING,
             Doubt::TotalAsSymbol if self.is_body() => {
                 "a row such as Total or Sum is read as a symbol; remove it, or add as=file to the query to skip rows of sums"

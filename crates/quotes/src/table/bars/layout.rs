@@ -126,7 +126,7 @@ pub(super) struct Layout {
     pub(super) groups: Vec<Group>,
     /// The columns that can have the time, or a part of it.
     pub(super) times: Vec<usize>,
-    delimiter: Delimiter,
+    pub(super) delimiter: Delimiter,
     /// The lines before the first row. Joined files repeat them.
     head: Vec<Vec<u8>>,
     cells_min: usize,

@@ -198,6 +198,7 @@ fn refusals_name_the_line_and_the_cause() {
         (row("2024-01-03;2;4;1"), "line 3: the row has 4 cells"),
         (row("2024-01-03;2;4;1,234;3"), "decimal=comma or decimal=point"),
         (row("2024-01-02;2;4;1;3"), "line 3: 2024-01-02 occurs twice, also in line 2"),
+        (row("2024-01-03;16.828;16.963;16.648;16.769"), "decimal=point or decimal=comma"),
         (at(&["01/02/2024"]), "date=dmy"),
         (at(&["45293"]), "time=days"),
         (at(&["2024-01-02 17:00"]), "--times end or --times start"),

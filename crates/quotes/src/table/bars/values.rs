@@ -10,6 +10,7 @@ use crate::{
     Amount, Decimal, DecimalError, Field,
     rejection::excerpt,
     table::{
+        cells::Delimiter,
         numbers::{self, Decimals, Notation},
         scale::FixedPoint,
     },
@@ -43,6 +44,16 @@ impl Values {
         let volumes = || cells(|role| role == Role::Volume);
         let shown = || cells(Role::is_price).chain(volumes()).find_map(decimals_of);
         let likely = || cells(Role::is_price).any(|cell| cell.contains(&b'.')).then_some(Decimals::Point);
+        // Spreadsheets with decimal commas write semicolons, and points between thousands.
+        if layout.delimiter == Delimiter::Byte(b';')
+            && options.settings.decimals.or_else(shown).is_none()
+            && let Some(cell) = cells(Role::is_price).find(|cell| cell.contains(&b'.'))
+        {
+            return Err(format!(
+                "{:?} can have a decimal point or a thousands separator; add --columns decimal=point or decimal=comma",
+                excerpt(cell)
+            ));
+        }
         let mut values = Self {
             decimals: options.settings.decimals.or_else(shown).or_else(likely),
             shift: 0,
