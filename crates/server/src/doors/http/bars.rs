@@ -76,6 +76,9 @@ pub(super) async fn read(
     let Query(params) = params.map_err(|error| invalid(error.body_text()))?;
     let format = BarsFormat::of(params.format, &headers);
     let query = query(&params, format, live.config.bars.hours(&symbol).as_deref())?;
+    if params.adjusted {
+        needs_splits(&state)?;
+    }
     if query.limit > LIMIT_MAX {
         super::needs_core(&state, &format!("send more than {LIMIT_MAX} bars at once"))?;
     }
@@ -126,6 +129,12 @@ fn page(live: &Snapshot, symbol: Symbol, mut history: BarHistory, query: BarsQue
         history.bars = CompactBars::unite(vec![history.bars], range, limit);
     }
     BarsPage { symbol, interval, history, has_more: count > limit }
+}
+
+/// A site without instruments cannot know whether the core has splits.
+pub(super) fn needs_splits(state: &HttpState) -> Result<(), HttpProblem> {
+    let has_file = !state.live.load().settings.instruments.is_empty();
+    if has_file { Ok(()) } else { super::needs_core(state, "adjust bars without market.instruments") }
 }
 
 /// Adjusts bars for the splits whose trading day has begun.

@@ -19,7 +19,7 @@ use tickwire_pubsub::{RequestError, json::append_members, requests::CallError};
 use super::{
     super::{
         Client, HttpState,
-        bars::{adjust, check_room, known_turnover, read_history},
+        bars::{adjust, check_room, known_turnover, needs_splits, read_history},
         may_read,
         quotes::{json_answer, owner_unreachable, unknown_symbol},
     },
@@ -59,6 +59,9 @@ pub(in super::super) async fn history(
     // A further bar shows that the answer is cut.
     let limit = query.limit + usize::from(query.limit == BARS_MAX);
     let mut history = read(&state, &symbol, BarsQuery { limit, ..query }, price).await?;
+    if below_adjusted.is_some() {
+        needs_splits(&state)?;
+    }
     if params.adjusted.unwrap_or(below_adjusted.is_some()) {
         adjust(&state.live.load(), &symbol, query.interval, &mut history);
     }
