@@ -170,7 +170,11 @@ describe("imports", { concurrency: 3 }, () => {
     for (const symbol of ["A", "B"]) await same("the day", () => read(node, symbol, "1d"), [[101, 102, 101, 102, 520]]);
     const table = (interval, ...rows) => fileWith("A.csv", ["time,open,high,low,close,volume,interval", ...rows.map((row) => `${row},${interval}`)].join("\n"));
     const files = [table("1d", "2026-03-04,101,102,101,102,520"), table("1m", flat(at("15:00"), 101, 20), flat(at("16:00"), 102, 500))];
-    assert.equal((await send(node, "import", "--replace", "--symbol", "A", ...files)).code, 0);
+    const repair = async (...paths) => (await send(node, "import", "--replace", "--symbol", "A", ...paths)).stderr;
+    assert.match(await repair(...files), /the close of a day of A has changed/);
+    assert.match(await repair(table("1m", flat(at("03:00"), 1), flat(at("23:00"), 1))), /all bars of A 1m trade are outside/);
+    const odd = fileWith("A.csv", "date,open,high,low,close,volume,turnover\n2026-03-01,5,5,5,5,10,500");
+    assert.match(await repair(odd, "--interval", "1d", "--dry-run"), /no trading days.*VWAP far outside/s);
     assert.deepEqual(await read(node, "A", "1d"), [[101, 102, 101, 102, 520]]);
 
     await post(node, `B?interval=1m&price=trade&replace=true&from=${at("15:00")}&to=${at("15:01")}`, []);

@@ -107,6 +107,7 @@ pub(crate) async fn run(args: Args) -> Outcome {
     progress.suspend(|| input.warnings().for_each(output::print_warning));
     let mut upload = Upload::new(&node, &input, args.replace, &progress);
     upload.run(Mode::Check).await.map_err(report::unchanged)?;
+    upload.check_sessions().map_err(report::unchanged)?;
     if let Some(doubt) = upload.other_series().filter(|_| args.price.is_none()) {
         if args.replace {
             return Err(report::unchanged(Failure::failed(doubt)));
@@ -117,5 +118,6 @@ pub(crate) async fn run(args: Args) -> Outcome {
         upload.run(Mode::Apply).await.map_err(|failure| report::broken_off(failure, &input, &upload))?;
     }
     progress.clear();
+    upload.warnings.iter().for_each(output::print_warning);
     report::print(&args, &input, &upload, began.elapsed())
 }

@@ -60,6 +60,14 @@ impl std::ops::AddAssign for Changes {
     }
 }
 
+#[derive(Deserialize)]
+pub(super) struct Answer {
+    #[serde(flatten)]
+    pub(super) changes: Changes,
+    #[serde(default)]
+    pub(super) warnings: Vec<String>,
+}
+
 /// The reason why a part was not accepted.
 pub(super) struct Refusal {
     pub(super) failure: Failure,
@@ -96,7 +104,7 @@ impl Node {
     }
 
     /// Sends a part. `waiting` gets the reason of each pause.
-    pub(super) async fn send(&self, part: &Part<'_>, waiting: impl Fn(&Failure)) -> Result<Changes, Refusal> {
+    pub(super) async fn send(&self, part: &Part<'_>, waiting: impl Fn(&Failure)) -> Result<Answer, Refusal> {
         let mut first_refusal = None;
         loop {
             match self.send_once(part).await {
@@ -111,7 +119,7 @@ impl Node {
         }
     }
 
-    async fn send_once(&self, part: &Part<'_>) -> Result<Changes, Refusal> {
+    async fn send_once(&self, part: &Part<'_>) -> Result<Answer, Refusal> {
         let endpoint =
             format!("{}/v1/bars/{}", self.origin, part.target.symbol.as_str().replace('/', "%2F").replace('^', "%5E"));
         let mut request = self.client.post(format!("{endpoint}?{}", part.query())).timeout(ANSWER_TIMEOUT);
@@ -132,8 +140,8 @@ impl Node {
         let status = response.status();
         let pause = retry_after(response.headers()).unwrap_or_default();
         let text = response.text().await.map_err(lost)?;
-        if let Some(changes) = serde_json::from_str(&text).ok().filter(|_| status.is_success()) {
-            return Ok(changes);
+        if let Some(answer) = serde_json::from_str(&text).ok().filter(|_| status.is_success()) {
+            return Ok(answer);
         }
         let problem: ProblemBody = serde_json::from_str(&text).unwrap_or_default();
         let detail = match problem.detail {

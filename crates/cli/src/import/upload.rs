@@ -1,11 +1,11 @@
 //! Divides the series of an import into requests, and sums up the answers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tickwire_quotes::{Interval, unstable::TableBar};
 
 use super::{
-    node::{Changes, Mode, Node, Part, Refusal, RefusalKind},
+    node::{Answer, Changes, Mode, Node, Part, Refusal, RefusalKind},
     progress::Progress,
     series::{Input, Limits, Series, Target},
     spool::{SpooledBar, WINDOW_BARS},
@@ -34,6 +34,7 @@ pub(super) struct Upload<'a> {
     /// The results of the latest run.
     pub(super) totals: BTreeMap<&'a Target, Totals>,
     pub(super) accepted_bars: u64,
+    pub(super) warnings: BTreeSet<String>,
     /// The target and the first bar of the latest request.
     pub(super) position: Option<(&'a Target, i64)>,
 }
@@ -49,6 +50,7 @@ impl<'a> Upload<'a> {
             part_bars_max,
             totals: BTreeMap::new(),
             accepted_bars: 0,
+            warnings: BTreeSet::new(),
             position: None,
         }
     }
@@ -73,6 +75,17 @@ impl<'a> Upload<'a> {
             "the table looks like bars of {imported}, but {} has bars of {live}; choose with --price",
             target.symbol
         ))
+    }
+
+    /// Refuses a replacement that would only remove bars, because its zone is wrong.
+    pub(super) fn check_sessions(&self) -> Outcome {
+        let is_closed = |totals: &Totals| totals.bars > 0 && totals.changes.outside_sessions == totals.bars;
+        let Some((target, _)) = self.totals.iter().find(|(_, totals)| self.replaces && is_closed(totals)) else {
+            return Ok(());
+        };
+        Err(Failure::failed(format!(
+            "all bars of {target} are outside of the market's sessions; check zone= and --times"
+        )))
     }
 
     async fn send_all(&mut self, mode: Mode) -> Outcome {
@@ -125,7 +138,8 @@ impl<'a> Upload<'a> {
         let waiting = |failure: &Failure| {
             self.progress.show(self.accepted_bars, format_args!("waiting: {}", failure.message().unwrap_or_default()));
         };
-        let changes = self.node.send(part, waiting).await?;
+        let Answer { changes, warnings } = self.node.send(part, waiting).await?;
+        self.warnings.extend(warnings.iter().map(|warning| printable(warning).to_string()));
         self.accepted_bars += bars.len() as u64;
         let totals = self.totals.entry(part.target).or_default();
         totals.bars += bars.len() as u64;

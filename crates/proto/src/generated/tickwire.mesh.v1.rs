@@ -4174,6 +4174,8 @@ pub struct ServerImports {
     pub removed: u64,
     #[prost(uint64, tag = "5")]
     pub skipped: u64,
+    #[prost(uint64, tag = "8")]
+    pub changed_closes: u64,
     /// a stable code; empty after a success
     #[prost(string, tag = "6")]
     pub error: ::prost::alloc::string::String,

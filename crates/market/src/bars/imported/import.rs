@@ -40,6 +40,8 @@ pub struct ImportCounts {
     pub removed: u64,
     /// Bars that changed nothing.
     pub skipped: u64,
+    /// Days whose close has followed their shorter bars.
+    pub changed_closes: u64,
 }
 
 /// What a symbol has in one interval around the time of an import.
@@ -90,6 +92,30 @@ impl BarImport {
         self.bars.iter().enumerate().find_map(|(index, any)| Some((index, reason(any.bar.start)?)))
     }
 
+    /// What may be wrong in bars that can be imported.
+    pub fn doubts(&self, hours: Option<&MarketHours>) -> impl Iterator<Item = &'static str> {
+        /// Trades that set no prices can move the average a little beyond low and high.
+        const MARGIN: f64 = 1.1;
+        let hours = hours.filter(|_| self.interval == Interval::Day);
+        let has_closed_days =
+            hours.is_some_and(|hours| self.bars.iter().any(|any| !hours.is_trading_day(any.bar.start)));
+        let has_odd_turnover = self.bars.iter().any(|AnyBar { bar, totals }| {
+            let plausible = bar.low.to_f64() / MARGIN..=bar.high.to_f64() * MARGIN;
+            totals.and_then(|totals| totals.vwap()).is_some_and(|vwap| !plausible.contains(&vwap.to_f64()))
+        });
+        let doubts = [
+            (
+                has_closed_days,
+                "some dates are no trading days in the calendar; they are imported, and can become a previous close",
+            ),
+            (
+                has_odd_turnover,
+                "some turnovers give a VWAP far outside of low and high; correct them, or leave them empty",
+            ),
+        ];
+        doubts.into_iter().filter_map(|(holds, doubt)| holds.then_some(doubt))
+    }
+
     /// Ends the replaced time before the open bar. If that were removed, its further trades would be hidden.
     pub fn keep_unfinished(&mut self, hours: Option<&MarketHours>, now_us: i64) {
         let length = self.interval.micros();
@@ -138,7 +164,7 @@ impl BarImport {
         let Some((mut shorter, longer)) = levels.split_first_mut() else { return ImportCounts::default() };
         let grid = Grid(hours);
         let mut before = shorter.all_shown();
-        let counts = self.apply_own(&before, &mut shorter.imported);
+        let mut counts = self.apply_own(&before, &mut shorter.imported);
         // Unchanged bars count too. So a repeat completes an import of which only some rows were saved.
         let all = newest_first(&before, &self.time()).chain(newest_first(&shorter.live, &self.time()));
         let removable = all.filter(|_| self.replaced.is_some());
@@ -161,6 +187,14 @@ impl BarImport {
                     after: merged(shorter.shown(parts)),
                 };
                 self.apply_longer(level, *start, &parts);
+                if interval == Interval::Day && self.replaced.is_some() {
+                    let days = bar_at(&shown, *start).zip(level.imported.entry(*start).and_then(|entry| entry.bar));
+                    // A later part of the same import can continue the day.
+                    let is_changed = |(old, new): (AnyBar, AnyBar)| {
+                        old.bar.close != new.bar.close && counts.replaced + counts.removed > 0
+                    };
+                    counts.changed_closes += u64::from(days.is_some_and(is_changed));
+                }
             }
             (shorter, before) = (level, shown);
         }

@@ -109,16 +109,21 @@ async fn import(
     table: CheckedTable,
     only_checks: bool,
 ) -> Result<Value, ImportError> {
-    let CheckedTable { price, import, outside_sessions, warnings } = table;
+    let CheckedTable { price, import, outside_sessions, mut warnings } = table;
     let interval = import.interval;
     let name = SeriesName::new(symbol, price);
     state.bars.check_import(&name).await?;
-    let ImportCounts { added, replaced, removed, skipped } =
+    let ImportCounts { added, replaced, removed, skipped, changed_closes } =
         if only_checks { ImportCounts::default() } else { state.bars.import(name, import).await? };
     let mut answer = json!({
         "symbol": symbol.as_str(), "interval": interval.name(), "price": price.name(),
         "added": added, "replaced": replaced, "removed": removed, "skipped": skipped, "outside_sessions": outside_sessions,
     });
+    if changed_closes > 0 {
+        warnings.push(format!(
+            "the close of a day of {symbol} has changed; if the bars lack the closing auction, replace the day too"
+        ));
+    }
     if !warnings.is_empty() {
         answer["warnings"] = json!(warnings);
     }
@@ -156,6 +161,7 @@ fn read_table(
         let start = jiff::Timestamp::from_microsecond(rows[index].start).unwrap_or_default();
         return Err(invalid_bars(Some(rows[index].line), &format!("the bar of {start} is refused: {reason}")));
     }
+    warnings.extend(import.doubts(hours).map(str::to_owned));
     import.keep_unfinished(hours, now);
     Ok(CheckedTable { price, outside_sessions: import.remove_closed(hours), import, warnings })
 }

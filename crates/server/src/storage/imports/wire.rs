@@ -98,8 +98,16 @@ impl Request for ImportRequest {
     fn encode_answer(answer: &Self::Answer, body: &mut BytesMut) {
         let message = match answer {
             Ok(ImportAnswer { rows, counts }) => {
-                let ImportCounts { added, replaced, removed, skipped } = *counts;
-                pb::ServerImports { rows: rows_to_wire(rows), added, replaced, removed, skipped, ..Default::default() }
+                let ImportCounts { added, replaced, removed, skipped, changed_closes } = *counts;
+                pb::ServerImports {
+                    rows: rows_to_wire(rows),
+                    added,
+                    replaced,
+                    removed,
+                    skipped,
+                    changed_closes,
+                    ..Default::default()
+                }
             }
             Err(error) => {
                 pb::ServerImports { error: error.code().to_owned(), message: error.to_string(), ..Default::default() }
@@ -109,10 +117,12 @@ impl Request for ImportRequest {
     }
 
     fn decode_answer(body: Bytes) -> Option<Self::Answer> {
-        let pb::ServerImports { rows, added, replaced, removed, skipped, error, message } =
+        let pb::ServerImports { rows, added, replaced, removed, skipped, changed_closes, error, message } =
             pb::ServerImports::decode(body).ok()?;
-        let answer =
-            ImportAnswer { rows: rows_from_wire(rows), counts: ImportCounts { added, replaced, removed, skipped } };
+        let answer = ImportAnswer {
+            rows: rows_from_wire(rows),
+            counts: ImportCounts { added, replaced, removed, skipped, changed_closes },
+        };
         Some(if error.is_empty() { Ok(answer) } else { Err(ImportError::from_code(&error, message)) })
     }
 }
