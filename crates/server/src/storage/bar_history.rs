@@ -1,5 +1,6 @@
 //! Reads bars from the memory of their owner and from the stores of all nodes.
 
+pub(crate) mod imports;
 pub(crate) mod wire;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -14,12 +15,9 @@ use tickwire_pubsub::{
     requests::{CallError, Handlers, NodeAnswer, PeerClient},
 };
 
-use self::wire::ReadHistory;
+use self::{imports::Imports, wire::ReadHistory};
 use crate::{
-    storage::{
-        imports::Imports,
-        persistence::{BarRows, Persistence, StoredHistory, decode_bar_rows, wire::ReadBarRows},
-    },
+    storage::persistence::{BarRows, Persistence, StoredHistory, decode_bar_rows, wire::ReadBarRows},
     topics::quotes::{MayRead, Quotes, series_of, wire::ReadBars},
 };
 
@@ -141,7 +139,7 @@ impl BarReader {
     }
 
     /// The same without imported bars.
-    pub(super) async fn live_history(
+    async fn live_history(
         &self,
         symbol: &Symbol,
         query: BarsQuery,

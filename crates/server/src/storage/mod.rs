@@ -1,7 +1,6 @@
 //! Saves the data of a node, and reads it back.
 
 pub(crate) mod bar_history;
-pub(crate) mod imports;
 pub(crate) mod persistence;
 pub(crate) mod sink_bars;
 pub(crate) mod stored_data;

@@ -31,8 +31,7 @@ use crate::{
     },
     runtime::{cluster::secrets, lifecycle::Lifecycle, part_settings, saved_rows::SavedRows},
     storage::{
-        bar_history::BarReader,
-        imports::Imports,
+        bar_history::{BarReader, imports::Imports},
         persistence::{BarRows, Persistence, RemovedSymbols, RoomRows, SharedRows},
         sink_bars,
     },

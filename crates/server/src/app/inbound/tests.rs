@@ -40,8 +40,7 @@ use crate::{
         idempotency::wire::{ClaimKey, KeyDone},
     },
     storage::{
-        bar_history::wire::ReadHistory,
-        imports::wire::ImportRequest,
+        bar_history::{imports::wire::ImportRequest, wire::ReadHistory},
         persistence::wire::{AwaitSaved, ReadBarRows, ShareFolders},
     },
     topics::{

@@ -23,7 +23,8 @@ use super::{
     times::{TimeParams, bar_range},
 };
 use crate::{
-    doors::problem::HttpProblem, runtime::telemetry, storage::imports::ImportError, topics::quotes::SeriesName,
+    doors::problem::HttpProblem, runtime::telemetry, storage::persistence::imported::ImportError,
+    topics::quotes::SeriesName,
 };
 
 /// The most bars of a request.

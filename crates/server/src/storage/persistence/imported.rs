@@ -1,10 +1,13 @@
 //! Saves the rows of an import. Its client waits for them, so they pass no queue.
 
+mod error;
+pub(crate) mod wire;
+
 use tickwire_cluster::unstable::FolderRegister;
 use tickwire_store::{Change, Entry};
 
+pub(crate) use self::error::ImportError;
 use super::Persistence;
-use crate::storage::imports::ImportError;
 
 impl Persistence {
     /// Commits rows in one transaction for each database.

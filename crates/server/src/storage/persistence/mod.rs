@@ -9,7 +9,7 @@ mod cache;
 mod cluster;
 mod folders;
 mod free_space;
-mod imported;
+pub(crate) mod imported;
 mod pending;
 mod readable;
 mod recovery;

@@ -7,8 +7,8 @@ use tickwire_market::{
 use tickwire_state::{Records, SharedDocument};
 use tickwire_store::Entry;
 
-use super::{QUOTES, bars, rooms, shared};
-use crate::{storage::imports, topics::shared::Content};
+use super::{QUOTES, bars, imported, rooms, shared};
+use crate::topics::shared::Content;
 
 /// Whether the node can read a row. Those of other programs count as readable.
 pub(crate) fn is_readable(row: &Entry) -> bool {
@@ -20,8 +20,8 @@ pub(crate) fn is_readable(row: &Entry) -> bool {
         std::str::from_utf8(key).is_ok_and(|key| is_bar_row(key, row.value.clone()))
     } else if let Some(key) = row.key.strip_prefix(bars::prefix(BarPrice::Trade)) {
         std::str::from_utf8(key).is_ok_and(|key| is_trade_bar_row(key, row.value.clone()))
-    } else if row.key.starts_with(imports::PREFIX) {
-        imports::is_readable(row)
+    } else if row.key.starts_with(imported::wire::PREFIX) {
+        imported::wire::is_readable(row)
     } else if row.key.starts_with(<Records as Content>::ROWS) {
         shared::is_readable::<Records>(row)
     } else if row.key.starts_with(<SharedDocument as Content>::ROWS) {

@@ -17,11 +17,11 @@ use tickwire_store::{Entry, StoreError};
 use super::{
     Persistence,
     bars::prefix,
-    rooms,
+    imported, rooms,
     union::{add_rows, as_archived, series_of},
     wire::{FolderAnswer, ShareFolders},
 };
-use crate::{runtime::telemetry, storage::imports};
+use crate::runtime::telemetry;
 
 /// The receiver commits them at once, and its last values wait for that.
 const ROWS_PER_REQUEST: usize = 512;
@@ -77,7 +77,7 @@ impl Persistence {
     async fn hand_over_folder(self: &Arc<Self>) -> Result<(), StoreError> {
         let store = self.loaded_store()?;
         let mut rows = 0;
-        for prefix in [prefix(BarPrice::Mid), prefix(BarPrice::Trade), imports::PREFIX] {
+        for prefix in [prefix(BarPrice::Mid), prefix(BarPrice::Trade), imported::wire::PREFIX] {
             let mut pages = store.scan(prefix);
             while let Some(page) = pages.try_next().await? {
                 rows += page.len();

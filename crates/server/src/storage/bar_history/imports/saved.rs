@@ -3,24 +3,14 @@
 use std::sync::Arc;
 
 use futures_util::{FutureExt as _, TryStreamExt as _, future::BoxFuture};
-use tickwire_market::{
-    Symbol,
-    bars::key_prefixes,
-    unstable::{ImportedSeries, set_kept},
-};
+use tickwire_market::{Symbol, bars::key_prefixes, unstable::set_kept};
 use tickwire_store::{Change, Entry, Store, StoreError, StoreStamp};
 
 use super::{
     Imports,
-    keys::{NAMES, PREFIX, read_bars_row, read_name_row},
+    keys::{NAMES, PREFIX},
 };
 use crate::runtime::saved_rows::SavedRows;
-
-/// Whether a row of an import can be read.
-pub(crate) fn is_readable(row: &Entry) -> bool {
-    read_name_row(row).is_some()
-        || read_bars_row(row.clone()).is_some_and(|(interval, row)| ImportedSeries::new(interval).add(row).is_ok())
-}
 
 impl SavedRows for Arc<Imports> {
     fn prefix(&self) -> &'static [u8] {

@@ -4,7 +4,10 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use prost::Message as _;
-use tickwire_market::{bars::Interval, unstable::ImportedRow};
+use tickwire_market::{
+    bars::Interval,
+    unstable::{ImportedRow, ImportedSeries},
+};
 use tickwire_proto::mesh::v1 as pb;
 use tickwire_store::{Entry, KeyRange, StoreStamp};
 
@@ -12,12 +15,12 @@ use crate::topics::quotes::{Imported, SeriesName};
 
 pub(crate) const PREFIX: &[u8] = b"imports/";
 
-pub(super) const NAMES: &[u8] = b"imports/ ";
+pub(crate) const NAMES: &[u8] = b"imports/ ";
 
 /// Keys have this minus the number of their row. So a scan begins with the newest row, and all numbers have twelve digits.
 const ROW_OF_1970: i64 = 500_000_000_000;
 
-pub(super) fn name_row(name: &SeriesName, Imported { version, ends, changed }: &Imported) -> Entry {
+pub(crate) fn name_row(name: &SeriesName, Imported { version, ends, changed }: &Imported) -> Entry {
     let changed = Some(pb::TimeRange { from: changed.start, to: changed.end });
     Entry {
         key: [NAMES, name.to_string().as_bytes()].concat().into(),
@@ -26,7 +29,7 @@ pub(super) fn name_row(name: &SeriesName, Imported { version, ends, changed }: &
     }
 }
 
-pub(super) fn read_name_row(row: &Entry) -> Option<(SeriesName, Imported)> {
+pub(crate) fn read_name_row(row: &Entry) -> Option<(SeriesName, Imported)> {
     let name = SeriesName::parse(str::from_utf8(row.key.strip_prefix(NAMES)?).ok()?)?;
     let pb::ImportedSeries { ends, changed } = pb::ImportedSeries::decode(row.value.clone()).ok()?;
     let changed = changed.map(|time| time.from..time.to)?;
@@ -37,17 +40,23 @@ fn key(name: &SeriesName, interval: Interval, number: i64) -> Bytes {
     [PREFIX, format!("{name} {interval} {}", ROW_OF_1970 - number).as_bytes()].concat().into()
 }
 
-pub(super) fn key_range(name: &SeriesName, interval: Interval, numbers: &RangeInclusive<i64>) -> KeyRange {
+pub(crate) fn key_range(name: &SeriesName, interval: Interval, numbers: &RangeInclusive<i64>) -> KeyRange {
     KeyRange { start: key(name, interval, *numbers.end()), end: Some(key(name, interval, numbers.start() - 1)) }
 }
 
-pub(super) fn bars_row(name: &SeriesName, interval: Interval, row: ImportedRow) -> Entry {
+pub(crate) fn bars_row(name: &SeriesName, interval: Interval, row: ImportedRow) -> Entry {
     let ImportedRow { number, position: (clock, seq), value } = row;
     Entry { key: key(name, interval, number), stamp: StoreStamp { clock, seq, ..StoreStamp::default() }, value }
 }
 
-pub(super) fn read_bars_row(Entry { key, stamp, value }: Entry) -> Option<(Interval, ImportedRow)> {
+pub(crate) fn read_bars_row(Entry { key, stamp, value }: Entry) -> Option<(Interval, ImportedRow)> {
     let mut words = str::from_utf8(&key).ok()?.rsplit(' ');
     let number = ROW_OF_1970.checked_sub(words.next()?.parse().ok()?)?;
     Some((words.next()?.parse().ok()?, ImportedRow { number, position: (stamp.clock, stamp.seq), value }))
+}
+
+/// Whether a row of an import can be read.
+pub(crate) fn is_readable(row: &Entry) -> bool {
+    read_name_row(row).is_some()
+        || read_bars_row(row.clone()).is_some_and(|(interval, row)| ImportedSeries::new(interval).add(row).is_ok())
 }

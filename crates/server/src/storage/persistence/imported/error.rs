@@ -25,11 +25,11 @@ impl ImportError {
         }
     }
 
-    pub(super) fn from_code(code: &str, reason: String) -> Self {
+    pub(crate) fn from_code(code: &str, reason: String) -> Self {
         if code == Self::REFUSED { Self::Refused(reason) } else { Self::Unavailable(reason) }
     }
 
-    pub(super) fn of_call(node: &NodeId, error: CallError) -> Self {
+    pub(crate) fn of_call(node: &NodeId, error: CallError) -> Self {
         let node = &node.name;
         match error {
             CallError::NotUnderstood => {

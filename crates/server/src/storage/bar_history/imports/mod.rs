@@ -4,8 +4,6 @@
 //! stores. Every node lists the series that have such rows, so other symbols pay nothing.
 
 mod apply;
-mod error;
-mod keys;
 mod owned;
 mod reading;
 mod saved;
@@ -28,11 +26,11 @@ use tickwire_store::Entry;
 use tokio::sync::Semaphore;
 
 use self::wire::{ImportAnswer, ImportRequest};
-pub(crate) use self::{error::ImportError, keys::PREFIX, saved::is_readable};
-use super::bar_history::BarReader;
+use super::BarReader;
 use crate::{
     access::live::LiveSettings,
     runtime::lifecycle::Tasks,
+    storage::persistence::imported::{ImportError, wire as keys},
     topics::quotes::{Imported, Quotes, SeriesName},
 };
 
