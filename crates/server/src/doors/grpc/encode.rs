@@ -86,11 +86,13 @@ impl EncodedResponse {
             });
         }
         let build = |payload: &Payload| {
+            if let Some(status) = status_in(message) {
+                return encode(&message.topic, Ok(status));
+            }
             if let Some(response) = family().to_grpc_response(&message.topic, Some(&message.event), payload.bytes()) {
                 return response;
             }
-            let typed = status_in(message)
-                .or_else(|| family().to_protobuf(&message.topic, Some(&message.event), payload.bytes()));
+            let typed = family().to_protobuf(&message.topic, Some(&message.event), payload.bytes());
             encode(&message.topic, typed.ok_or_else(|| event(&message.event, payload, *n)))
         };
         Some(Self::Complete(match n {
