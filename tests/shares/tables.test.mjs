@@ -108,7 +108,7 @@ test("tables on three nodes", async (t) => {
   });
 
   await everywhere("a running volume begins again after a night, also if it rises", async (enter, symbol) => {
-    await enter(`${symbol}.csv`, lines("time,price,volume", `${OPEN - 86_400},10,1000`, `${OPEN},10,1200`), "volume=total");
+    await enter(`${symbol}.csv`, lines("time,price,volume", `${OPEN - 86_400_000},10,1000`, `${OPEN},10,1200`), "volume=total");
     await hasDay(symbol, [10, 10, 1200]);
   });
 

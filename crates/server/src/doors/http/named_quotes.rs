@@ -10,7 +10,6 @@ use tickwire_market::{LatestError, Symbol, unstable::Instruments};
 use super::{
     HttpState, listed_names, may_read,
     quotes::{json_answer, write_quote},
-    symbol,
 };
 use crate::{auth::Principal, doors::problem::HttpProblem, topics::derived::payload};
 
@@ -90,13 +89,14 @@ pub(super) async fn list(
     after: Option<&str>,
     limit: usize,
 ) -> Result<Response, HttpProblem> {
-    let symbols = listed_names(names).map(symbol).collect::<Result<BTreeSet<_>, _>>()?;
+    let symbols = listed_names(names).filter_map(|name| Symbol::new(name).ok()).collect::<BTreeSet<_>>();
     let live = state.live.load();
     symbols.iter().try_for_each(|symbol| may_read(&live, principal, symbol))?;
     let symbols: Vec<_> = symbols.into_iter().filter(|symbol| Some(symbol.as_str()) > after).collect();
     let page = &symbols[..limit.min(symbols.len())];
     let next = page.last().filter(|_| symbols.len() > limit).map(Symbol::as_str);
     let mut quotes = NamedQuotes::read(state, page, &live.settings.instruments).await;
-    let unknown = std::mem::take(&mut quotes.unknown);
+    let mut unknown = std::mem::take(&mut quotes.unknown);
+    unknown.extend(listed_names(names).filter(|name| after.is_none() && Symbol::new(name).is_err()));
     Ok(quotes.with("next", next).with_list("unknown", &unknown).finish())
 }
