@@ -14,7 +14,8 @@ use super::{
     row_wire::{decode_series, encode_series},
     series::{Series, SeriesParts},
     symbol::{SymbolBars, WAITING_TRADES_MAX},
-    timed::Edges,
+    timed::{Edges, TimedBar},
+    trade_input::RememberedPrices,
     volume_wire::{
         Periods, closing_from_wire, closing_to_wire, decode_volumes, encode_volumes, waiting_from_wire, waiting_to_wire,
     },
@@ -109,7 +110,10 @@ pub(super) fn encode_symbol<B: SeriesBar>(bars: &mut SymbolBars<B>) -> Bytes {
     let spreads = bars.spreads.seconds.iter().map(spreads).collect();
     let returns = bars.returns.sums.iter().map(|&(start, sum)| pb::SquaredReturns { start, sum }).collect();
     let closing = closing_to_wire(bars.closing.all());
-    let mut message = pb::SymbolBars { closing, waiting, spreads, returns, ..Default::default() };
+    // Prices without a waiting change are in the bars already.
+    let prices = bars.waiting.prices.iter().filter(|_| bars.waiting.trades.iter().any(|trade| !trade.is_in_restored));
+    let waiting_prices = prices.map(prices_to_wire).collect();
+    let mut message = pb::SymbolBars { closing, waiting, waiting_prices, spreads, returns, ..Default::default() };
     for (interval, series) in Interval::ALL.into_iter().zip(bars.series()) {
         let parts = series.parts();
         let series = match interval {
@@ -128,7 +132,7 @@ pub(super) fn encode_symbol<B: SeriesBar>(bars: &mut SymbolBars<B>) -> Bytes {
 }
 
 pub(super) fn decode_symbol<B: SeriesBar>(bytes: Bytes, bounds: &Bounds) -> Result<SymbolBars<B>, WireError> {
-    let pb::SymbolBars { seconds, minutes, days, more, waiting, closing, spreads, returns } =
+    let pb::SymbolBars { seconds, minutes, days, more, waiting, waiting_prices, closing, spreads, returns } =
         pb::SymbolBars::decode(bytes)?;
     let mut bars = SymbolBars::new(bounds, None);
     let second = |pb::Spreads { first, last, weighted, newest }| SecondSpreads { first, last, weighted, newest };
@@ -136,6 +140,11 @@ pub(super) fn decode_symbol<B: SeriesBar>(bytes: Bytes, bounds: &Bounds) -> Resu
     bars.returns.sums = returns.into_iter().take(PERIODS_MAX).map(|period| (period.start, period.sum)).collect();
     let waiting: Option<_> = waiting.iter().take(WAITING_TRADES_MAX).map(waiting_from_wire).collect();
     bars.waiting.trades = waiting.ok_or(WireError::Field("bars.waiting"))?;
+    bars.waiting.prices = waiting_prices
+        .into_iter()
+        .filter(|_| !bars.waiting.trades.is_empty())
+        .map(prices_from_wire)
+        .collect::<Result<_, _>>()?;
     read_series(seconds, bars.series_of(Interval::Second))?;
     read_series(minutes, bars.series_of(Interval::Minute))?;
     read_series(days, bars.series_of(Interval::Day))?;
@@ -152,6 +161,25 @@ pub(super) fn decode_symbol<B: SeriesBar>(bytes: Bytes, bounds: &Bounds) -> Resu
     // The sender has set the closes, and these bars lack the trading hours.
     bars.closing.is_due = false;
     Ok(bars)
+}
+
+fn prices_to_wire(RememberedPrices { changed, seconds }: &RememberedPrices) -> pb::symbol_bars::Prices {
+    let edges = seconds.values().map(|second| second.edges.unwrap_or_default());
+    pb::symbol_bars::Prices {
+        changed: changed.iter().copied().collect(),
+        seconds: seconds.values().map(|second| bar_to_wire(&second.bar)).collect(),
+        edges: edges.map(|Edges { first, last }| pb::symbol_bars::Edges { first, last }).collect(),
+    }
+}
+
+fn prices_from_wire(prices: pb::symbol_bars::Prices) -> Result<RememberedPrices, WireError> {
+    let seconds = prices.seconds.iter().zip(prices.edges).map(|(bar, pb::symbol_bars::Edges { first, last })| {
+        Ok((bar.start, TimedBar { bar: bar_from_wire(bar)?, totals: (), edges: Some(Edges { first, last }) }))
+    });
+    Ok(RememberedPrices {
+        changed: prices.changed.into_iter().collect(),
+        seconds: seconds.collect::<Result<_, WireError>>()?,
+    })
 }
 
 fn series_to_wire<B: SeriesBar>(parts: SeriesParts<B>) -> pb::symbol_bars::Series {

@@ -552,6 +552,8 @@ pub struct SymbolBars {
     /// of the last day, oldest first
     #[prost(message, repeated, tag = "17")]
     pub returns: ::prost::alloc::vec::Vec<SquaredReturns>,
+    #[prost(message, repeated, tag = "21")]
+    pub waiting_prices: ::prost::alloc::vec::Vec<symbol_bars::Prices>,
 }
 /// Nested message and enum types in `SymbolBars`.
 pub mod symbol_bars {
@@ -593,6 +595,18 @@ pub mod symbol_bars {
         pub seconds: u32,
         #[prost(message, optional, tag = "2")]
         pub series: ::core::option::Option<Series>,
+    }
+    /// The prices of the remembered trades around the waiting changes.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Prices {
+        /// the starts of the changed seconds
+        #[prost(sint64, repeated, tag = "1")]
+        pub changed: ::prost::alloc::vec::Vec<i64>,
+        #[prost(message, repeated, tag = "2")]
+        pub seconds: ::prost::alloc::vec::Vec<super::Bar>,
+        /// of each of these bars
+        #[prost(message, repeated, tag = "3")]
+        pub edges: ::prost::alloc::vec::Vec<Edges>,
     }
 }
 /// The spreads of the quotes in one second, in basis points. Times are microseconds since the Unix epoch.

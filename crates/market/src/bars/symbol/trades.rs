@@ -31,7 +31,7 @@ const EARLY_START_US: i64 = 14 * DAY_US;
 #[derive(Debug, Default)]
 pub(in crate::bars) struct Waiting {
     pub(in crate::bars) trades: Vec<BarTrade>,
-    prices: VecDeque<RememberedPrices>,
+    pub(in crate::bars) prices: VecDeque<RememberedPrices>,
     /// When the first of them was accepted.
     since_us: i64,
 }
@@ -228,6 +228,8 @@ impl<B: SeriesBar> SymbolBars<B> {
         let Some(newest) = self.series[Interval::Day.index()].newest_first().next().and_then(B::totals) else {
             let since_us = earlier.trades.first().map_or(i64::MIN, |trade| trade.accepted_us);
             self.waiting.since_us = self.waiting.since_us.max(since_us);
+            earlier.prices.into_iter().rev().for_each(|prices| self.waiting.prices.push_front(prices));
+            self.waiting.prices.drain(..self.waiting.prices.len().saturating_sub(WAITING_PRICES_MAX));
             return self.waiting.trades.extend(earlier.trades);
         };
         self.note_revision(newest.accepted.last);
@@ -235,7 +237,7 @@ impl<B: SeriesBar> SymbolBars<B> {
         for trade in earlier.trades.iter().chain(&trades) {
             self.apply_trade(trade);
         }
-        prices.into_iter().for_each(|prices| self.rebuild_prices(prices));
+        earlier.prices.into_iter().chain(prices).for_each(|prices| self.rebuild_prices(prices));
         self.waiting.since_us = self.waiting.since_us.max(since_us);
     }
 

@@ -325,6 +325,21 @@ fn change_of_a_trade_from_before_a_restart_counts_once() {
 }
 
 #[test]
+fn cancellation_waits_with_its_prices_while_the_symbol_moves_on() {
+    for seed in 0..10 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let mut owner = Owner::new(BOUNDS);
+        (0..20).for_each(|step| owner.add(random_trade(&mut random, BEGIN + step * 7 * SECOND)));
+        let first = owner.hand_over();
+        (3..8).for_each(|position| owner.replace(position, None));
+        let second = owner.hand_over();
+        owner.receive(second);
+        owner.receive(first);
+        owner.assert_exact(seed);
+    }
+}
+
+#[test]
 fn changes_after_a_restart_give_exact_prices() {
     for seed in 0..30 {
         let mut random = fastrand::Rng::with_seed(seed);
