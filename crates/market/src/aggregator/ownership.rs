@@ -290,7 +290,10 @@ impl Aggregator {
                 self.start_new_epoch(slot, now, out);
                 return none;
             }
-            let trades = self.trades.get(&message.symbol).map(|ledger| Box::new(ledger.tail()));
+            let trades = self
+                .trades
+                .get(&message.symbol)
+                .map(|ledger| Box::new(ledger.restored_run().unwrap_or_else(|| ledger.tail())));
             let newest = SymbolReplica { trades, ..state.replica() };
             directory.keep_replica(newest.clone());
             self.give_up_trades(&newest);
@@ -417,7 +420,7 @@ impl Aggregator {
         if directory.is_orphan(&symbol) {
             let _ = self.open(&symbol, now, out);
         }
-        for_owner.filter(|_| is_newest)
+        for_owner.filter(|(_, replica)| is_newest || replica.has_final_trades())
     }
 
     /// Removes symbols that another node should own, grouped by that node, and stops stamping them. The number is limited, so that clients

@@ -162,6 +162,15 @@ impl Directory {
     pub(crate) fn keep_replica(&mut self, replica: SymbolReplica) -> bool {
         let is_newer = |kept: &SymbolReplica| replica.replaces(kept) && !mutated(Mutation::FirstCopyStays);
         match self.replicas.get_mut(&replica.symbol) {
+            // The first replica of an owner can overtake its claim, which this node answers with the saved trades.
+            Some(kept)
+                if kept.has_final_trades()
+                    && kept.value == replica.value
+                    && !self.claims.contains_key(&kept.symbol)
+                    && !replica.has_final_trades() =>
+            {
+                return false;
+            }
             Some(kept) if is_newer(kept) => *kept = replica,
             Some(_) => return false,
             None => drop(self.replicas.insert(replica.symbol.clone(), replica)),
@@ -175,7 +184,7 @@ impl Directory {
         let claim = self.claim_of(&replica.symbol).filter(|claim| claim.epoch != replica.stamp.epoch)?;
         let is_own = |node: &NodeId| node == self.view.local();
         let is_replica_node = self.view.replica_nodes(replica.symbol.as_str(), &claim.owner).any(is_own);
-        (!is_replica_node).then_some(&claim.owner)
+        (!is_replica_node || replica.has_final_trades()).then_some(&claim.owner)
     }
 
     /// The replica of a symbol was loaded from the disk of this node.

@@ -45,6 +45,11 @@ pub(crate) struct SymbolReplica {
 }
 
 impl SymbolReplica {
+    /// Whether it has the remembered trades of a node that has stopped. No other folder has them.
+    pub(crate) fn has_final_trades(&self) -> bool {
+        self.trades.as_ref().is_some_and(|run| run.is_final)
+    }
+
     /// The replica that corresponds to the last message that this node delivered to its clients.
     pub(crate) fn from_broadcast(symbol: &Symbol, message: &Broadcast, now: Moment) -> Option<Self> {
         let (value, age) = Value::from_json(message.payload.bytes())?;

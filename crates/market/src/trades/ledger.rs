@@ -80,6 +80,8 @@ pub(crate) struct Ledger {
     /// The position from which this owner has continued.
     inherited: Stamp,
     records: Records,
+    /// The number of the last record, if the ledger has begun with the trades that a stopped node has saved.
+    restored_seq: Option<u64>,
     /// The number of the newest record of each trade with an id.
     index: HashTable<u64>,
     hasher: DefaultHashBuilder,
@@ -508,7 +510,12 @@ impl Ledger {
                 self.push(record);
             }
         } else {
+            // Another owner of the same start sends only its newest trades.
+            let restored = self.restored_run();
             self.replace(run);
+            if let Some(restored) = restored {
+                self.complete_from(&restored, None);
+            }
         }
         false
     }
@@ -527,8 +534,9 @@ impl Ledger {
 
     fn replace(&mut self, run: TradeRun) {
         let last = Stamp { seq: run.before(), ..run.last };
+        let restored_seq = run.is_final.then_some(run.last.seq);
         let TradeRun { epoch_start, records, horizon: forgotten, .. } = run;
-        let next = Self { last, epoch_start, forgotten, newest_ts: forgotten.until, ..Self::default() };
+        let next = Self { last, restored_seq, epoch_start, forgotten, newest_ts: forgotten.until, ..Self::default() };
         let replaced = std::mem::replace(self, next);
         for record in records {
             self.push(record);

@@ -108,7 +108,7 @@ pub(crate) struct TradeRun {
     /// Covers all earlier trades. Readers do not get it.
     pub(super) horizon: Horizon,
     /// Whether the owner has saved the run when it stopped.
-    pub(super) is_final: bool,
+    pub(crate) is_final: bool,
 }
 
 impl TradeRun {

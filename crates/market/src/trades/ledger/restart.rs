@@ -13,6 +13,11 @@ impl Ledger {
         TradeRun { horizon, is_final: true, ..self.run(self.before() + left_out as u64, self.last.seq) }
     }
 
+    /// All records, if they are from such a store and none has followed.
+    pub(crate) fn restored_run(&self) -> Option<TradeRun> {
+        (self.restored_seq == Some(self.last.seq)).then(|| self.final_run(usize::MAX))
+    }
+
     /// Adds the missing records of such a run, because the ledger may have begun with an older value from another folder. Returns `false` if
     /// the ledger does not continue the run, and the run does not continue the ledger.
     pub(super) fn complete_from(&mut self, saved: &TradeRun, tenure: Option<Tenure>) -> bool {
