@@ -247,6 +247,10 @@ tools-coap: $(CLIENTS)/$(NODE_MODULES) $(STREAMS)/$(NODE_MODULES) $(COAP)/$(NODE
 tools-logic: tools-coap
 	@tests/install/logic "$(TARGET)/tools"
 
+.PHONY: tools-own
+tools-own: $(CLIENTS)/$(NODE_MODULES)
+	@tests/install/databases "$(TARGET)/tools"
+
 .PHONY: tools-edge
 tools-edge: tools-coap
 	@$(HAPROXY)
@@ -270,7 +274,7 @@ tools-guard:
 	@$(VALGRIND)
 
 .PHONY: test-tools
-test-tools: $(addprefix tools-,programs page streams coap logic edge chart monitoring image guard clients) ## Install the other programs that `make test-all` needs
+test-tools: $(addprefix tools-,programs page streams coap logic own edge chart monitoring image guard clients) ## Install the other programs that `make test-all` needs
 
 .PHONY: dashboards
 dashboards: ## Regenerate Grafana's dashboards in the chart from deploy/monitoring/dashboards.mjs

@@ -43,11 +43,12 @@ export class Server {
    * @param {string} extra additional configuration
    * @param {string[]} args additional command-line arguments
    * @param {boolean} withMqtt whether the server also accepts MQTT clients, on the port `server.mqtt`
+   * @param {{ path: string, env: object }} [program] a program with own code, in place of `tickwire`
    */
-  static async start(extra = "", args = [], withMqtt = false) {
+  static async start(extra = "", args = [], withMqtt = false, program = undefined) {
     const server = new Server();
     const [http, grpc, admin, mqtt] = await freePorts(4);
-    Object.assign(server, { http, grpc, admin, mqtt, args, folder: mkdtempSync(join(tmpdir(), "tickwire-test-")) });
+    Object.assign(server, { http, grpc, admin, mqtt, args, program, folder: mkdtempSync(join(tmpdir(), "tickwire-test-")) });
     server.config = join(server.folder, "tickwire.toml");
     writeFileSync(
       server.config,
@@ -88,7 +89,8 @@ ${extra}`,
   /** Starts the process and waits until it is ready. */
   async up() {
     this.log = "";
-    this.process = spawn(binary, ["serve", "-c", this.config, ...(this.args ?? [])], { stdio: ["ignore", "pipe", "pipe"] });
+    const { path = binary, env } = this.program ?? {};
+    this.process = spawn(path, ["serve", "-c", this.config, ...(this.args ?? [])], { env, stdio: ["ignore", "pipe", "pipe"] });
     this.exited = once(this.process, "exit");
     for (const stream of [this.process.stdout, this.process.stderr]) {
       stream.on("data", (chunk) => { this.log = (this.log + chunk).slice(-100_000); });

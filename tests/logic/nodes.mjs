@@ -16,13 +16,13 @@ export const GENEROUS = '[logic]\ncall_time = "1s"\ncpu = 2.0\nwait = "30s"\n';
 /**
  * Starts a node, and stops it after the test `t`. It is a `Server` with `name` and `mesh`. `PUBLISH_KEY` has the scope `admin` there.
  * @param {string} settings TOML. It must begin with a table, and can have `[auth]`
- * @param {{ name?: string, mesh?: string, seeds?: string[], mqtt?: boolean, args?: string[] }} options
+ * @param {{ name?: string, mesh?: string, seeds?: string[], mqtt?: boolean, args?: string[], program?: object }} options
  */
-export async function startNode(t, settings, { name = "n1", mesh, seeds, mqtt = false, args = [] } = {}) {
+export async function startNode(t, settings, { name = "n1", mesh, seeds, mqtt = false, args = [], program } = {}) {
   const address = mesh ?? `127.0.0.1:${(await freePorts(1))[0]}`;
   const cluster = seeds ? `[cluster]\ndiscovery = "static"\nseeds = ${JSON.stringify(seeds)}\n` : "";
   const own = ["--set", `listen.mesh=${address}`, "--set", `node.id=${name}`, "--set", "drain.delay=0s"];
-  const node = await Server.start(cluster + settings, [...own, ...args], mqtt);
+  const node = await Server.start(cluster + settings, [...own, ...args], mqtt, program);
   killAtExit(node.process);
   t.after(() => node.stop());
   return Object.assign(node, { name, mesh: address });
