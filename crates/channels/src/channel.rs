@@ -131,6 +131,7 @@ pub struct Joined {
     pub(crate) floor: Option<Stamp>,
     pub(crate) min_interval: Option<Duration>,
     pub(crate) pushes: Vec<(String, Payload)>,
+    pub(crate) gets_broadcasts: bool,
 }
 
 impl Joined {
@@ -143,6 +144,7 @@ impl Joined {
             floor: None,
             min_interval: None,
             pushes: Vec::new(),
+            gets_broadcasts: true,
         }
     }
 

@@ -10,6 +10,7 @@ use std::{
 };
 
 use tickwire_pubsub::{Broadcast, Busy, OriginId, Payload, PubSub, Topic};
+use tokio::sync::oneshot;
 
 use crate::{
     channel::{Context, Flow, Renewal, Stop},
@@ -20,7 +21,7 @@ use crate::{
 };
 
 /// The maximum number of commands that may wait for one channel. Further commands fail with [`HandleError::Full`].
-const QUEUED_COMMANDS_MAX: u32 = 256;
+const QUEUED_COMMANDS_MAX: u32 = 4_096;
 
 /// The maximum number of deferred replies of one channel that may run at the same time. A client can request this many in a fifth of a second at
 /// the default message rate.
@@ -66,6 +67,8 @@ pub(crate) enum ChannelCommand {
     Stop(Stop),
     Renew(Renewal),
     Interrupt,
+    /// The sender is dropped when little data waits for the socket.
+    Flush(oneshot::Sender<()>),
     Resume(Box<Resumed>),
     /// A deferred reply panicked with this message.
     Crash(String),
@@ -129,8 +132,7 @@ impl ChannelHandle {
     /// when too many commands wait.
     pub fn interrupt(&self) {
         if !self.is_gone() && !self.0.interrupted.swap(true, Ordering::Relaxed) {
-            self.0.queued.fetch_add(1, Ordering::Relaxed);
-            self.0.worker.send_command(Command::Channel(self.clone(), ChannelCommand::Interrupt));
+            self.send_unlimited(ChannelCommand::Interrupt);
         }
     }
 
@@ -195,6 +197,11 @@ impl ChannelHandle {
     /// Delivers the result of a deferred reply. The result is always queued; the number of deferred replies limits how many there can be.
     pub(crate) fn finish_deferred(&self, command: ChannelCommand) {
         self.0.deferred.fetch_sub(1, Ordering::Relaxed);
+        self.send_unlimited(command);
+    }
+
+    /// Queues a command even if too many wait. The caller limits their number.
+    pub(crate) fn send_unlimited(&self, command: ChannelCommand) {
         self.0.queued.fetch_add(1, Ordering::Relaxed);
         self.0.worker.send_command(Command::Channel(self.clone(), command));
     }

@@ -36,6 +36,8 @@ mod socket;
 pub mod survey;
 #[cfg(feature = "testing")]
 pub mod testing;
+#[doc(hidden)]
+pub mod unstable;
 pub mod websocket;
 mod worker;
 

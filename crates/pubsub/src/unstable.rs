@@ -7,6 +7,7 @@ pub use crate::{
     dense_map::{DenseMap, places_of},
     peers::BatchPeers,
     publications::{Checkpoint, PublicationList},
+    readers::resume_reader,
     recipients::{KeyedUpdate, Recipients, SubscriptionKey},
     registry::{BatchSink, attach_batch_sink, pubsub_with_batches, reads_packed_replicas, subscribe_with_key},
     relay::fill_status,

@@ -8,6 +8,7 @@ use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{Payload, Topic};
 
 use tickwire_workers::catch_panic;
+use tokio::sync::oneshot;
 
 use super::phoenix::{ChannelEntry, Turn};
 use crate::{
@@ -21,6 +22,9 @@ use crate::{
     serializer::{Reply, Status, WireFormat, broadcast_frame},
     session::{Action, ControlReply, Session, SessionLimits},
 };
+
+/// A flush does not wait while a socket has at most this much data to write.
+const FLUSHED_BYTES: usize = 16 * 1024;
 
 impl Turn<'_> {
     /// Handles a message from a client.
@@ -240,8 +244,18 @@ impl Turn<'_> {
                 self.end_channel(key, slot, Some(Left::Stopped));
                 self.send_stopped(key, slot, &Stop::Failed(String::new()));
             }
+            ChannelCommand::Flush(flushed) => self.flush(key, flushed),
             ChannelCommand::Resume(resumed) => self.resume_event(handle, *resumed),
             ChannelCommand::Crash(panic) => self.crash_channel(key, slot, &panic),
+        }
+    }
+
+    fn flush(&mut self, key: usize, flushed: oneshot::Sender<()>) {
+        if self.worker.waiting_bytes(key) > FLUSHED_BYTES {
+            let flushes = self.phoenix.flushes.entry(key).or_default();
+            flushes.retain(|earlier| !earlier.is_closed());
+            flushes.push(flushed);
+            self.worker.report_written(key);
         }
     }
 

@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use tickwire_faults::{Unit, point};
 use tickwire_pubsub::{OriginId, Payload, Topic};
 
-use tickwire_workers::catch_panic;
+use tickwire_workers::{catch_panic, unstable::mute};
 
 use super::{
     Command, JoinFailure, JoinOutcome,
@@ -161,7 +161,7 @@ impl Turn<'_> {
     /// Starts the channel of an accepted join. Its own pushes are sent first, then the messages that were published in the meantime, then the
     /// commands from other tasks.
     fn start_channel(&mut self, key: usize, slot: u32, joined: Joined) {
-        let Joined { channel, floor, min_interval, pushes, .. } = joined;
+        let Joined { channel, floor, min_interval, pushes, gets_broadcasts, .. } = joined;
         let Some(entry) = self.socket(key).and_then(|socket| socket.channel_entry(slot)) else { return };
         entry.channel = Some(channel);
         let queued_commands = std::mem::take(&mut entry.queued_commands);
@@ -171,7 +171,11 @@ impl Turn<'_> {
         for (event, payload) in pushes {
             self.push_to_channel(key, slot, &event, &payload);
         }
-        self.worker.start(key, slot, floor, min_interval);
+        if gets_broadcasts {
+            self.worker.start(key, slot, floor, min_interval);
+        } else {
+            mute(self.worker, key, slot);
+        }
         for command in queued_commands {
             self.execute_channel_command(key, slot, &handle, command);
         }

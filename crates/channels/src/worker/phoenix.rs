@@ -6,6 +6,7 @@ use bytes::Bytes;
 use hashbrown::HashMap;
 use metrics::{Gauge, gauge};
 use tickwire_workers::{Protocol, Worker, catch_panic};
+use tokio::sync::oneshot;
 
 use super::{Command, PollId, Shared, WorkersConfig, poll_link::PollLink};
 use crate::{
@@ -28,6 +29,8 @@ pub(super) struct Phoenix {
     sockets: Vec<Option<Box<Socket>>>,
     /// The sockets of long-polling sessions.
     pub(super) polls: HashMap<PollId, usize>,
+    /// The channels that wait until their socket has written its data.
+    pub(super) flushes: HashMap<usize, Vec<oneshot::Sender<()>>>,
     commands: VecDeque<Command>,
     /// Empty between uses. It is kept for its memory.
     pub(super) actions: Vec<Action>,
@@ -71,6 +74,7 @@ impl Phoenix {
             router,
             sockets: Vec::new(),
             polls: HashMap::new(),
+            flushes: HashMap::new(),
             commands: VecDeque::new(),
             actions: Vec::new(),
             joins: gauge!(names::JOINS),
@@ -165,6 +169,10 @@ impl Protocol for Phoenix {
         Turn { worker, phoenix: self }.handle_bytes(key, bytes);
     }
 
+    fn written(&mut self, _: &mut Worker, key: usize) {
+        self.flushes.remove(&key);
+    }
+
     fn closing(&mut self, worker: &mut Worker, key: usize, reason: CloseReason) -> Option<Bytes> {
         if let Some(link) = worker.custom_link::<PollLink>(key) {
             self.polls.remove(&link.id);
@@ -178,6 +186,7 @@ impl Protocol for Phoenix {
     }
 
     fn removed(&mut self, key: usize) {
+        self.flushes.remove(&key);
         if let Some(socket) = self.sockets.get_mut(key) {
             *socket = None;
         }

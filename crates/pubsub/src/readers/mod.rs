@@ -18,7 +18,7 @@ use std::{
     },
 };
 
-pub use queue::{Delivery, ReaderEnd, ReaderQueue, ReaderSubscription};
+pub use queue::{Delivery, ReaderEnd, ReaderQueue, ReaderSubscription, resume_reader};
 use shard::HubShard;
 use tokio::time::{Duration, Instant};
 

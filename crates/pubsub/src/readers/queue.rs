@@ -106,6 +106,11 @@ impl ReaderQueue {
     }
 }
 
+/// Lets a reader continue that was [too slow](ReaderEnd::SlowReader). Takes its waiting messages, and returns how many were dropped after them.
+pub fn resume_reader(queue: &mut ReaderQueue, into: &mut Vec<Delivery>) -> u64 {
+    queue.shard.resume(queue.reader_id, into)
+}
+
 impl ReaderSubscription<'_> {
     /// Starts the delivery of messages that are newer than `floor`. The snapshot must have been taken after the subscription began.
     pub fn start(self, floor: Option<Stamp>) {

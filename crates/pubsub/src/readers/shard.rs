@@ -40,7 +40,8 @@ struct Reader {
     queued: Option<(u32, u32)>,
     lossless: VecDeque<Arc<Broadcast>>,
     capacity: usize,
-    overflowed: bool,
+    /// The lossless messages that have found the queue full.
+    dropped: u64,
     /// Set while the reader's task sleeps. Code that takes it must wake it.
     waker: Option<Waker>,
     throttle: Option<Box<UpdateThrottle>>,
@@ -72,7 +73,7 @@ impl HubShard {
             queued: None,
             lossless: VecDeque::new(),
             capacity,
-            overflowed: false,
+            dropped: 0,
             waker: None,
             throttle,
             origin: None,
@@ -121,6 +122,14 @@ impl HubShard {
             self.conflated.increment(merged);
         }
         Ok(due)
+    }
+
+    /// Takes the lossless messages of a reader, and the number of later ones that were dropped.
+    pub(super) fn resume(&self, reader_id: u32, into: &mut Vec<Delivery>) -> u64 {
+        let mut state = self.shared.0.lock();
+        let Some(reader) = state.readers.get_mut(reader_id as usize) else { return 0 };
+        reader.take_lossless(into);
+        std::mem::take(&mut reader.dropped)
     }
 
     /// Removes a reader and its subscriptions.
@@ -185,11 +194,11 @@ impl State {
         let Some(reader) = self.readers.get_mut(reader_id as usize).filter(|_| !self.closed) else {
             return Err(ReaderEnd::Closed);
         };
-        if reader.overflowed {
+        if reader.dropped > 0 {
             return Err(ReaderEnd::SlowReader);
         }
         let before = into.len();
-        into.extend(std::mem::take(&mut reader.lossless).into_iter().map(|message| Delivery { message, n: 1 }));
+        reader.take_lossless(into);
         let mut earliest: Option<Instant> = None;
         let mut next = reader.queued.take().map(|(first, _)| first);
         while let Some(slot) = next {
@@ -281,12 +290,18 @@ impl Reader {
         };
     }
 
+    fn take_lossless(&mut self, into: &mut Vec<Delivery>) {
+        if !self.lossless.is_empty() {
+            into.extend(std::mem::take(&mut self.lossless).into_iter().map(|message| Delivery { message, n: 1 }));
+        }
+    }
+
     /// Queues a lossless message. If the queue is full, the reader ends.
     fn push_lossless(&mut self, message: &Arc<Broadcast>) {
         if self.lossless.len() < self.capacity {
             self.lossless.push_back(Arc::clone(message));
         } else {
-            self.overflowed = true;
+            self.dropped += 1;
             metrics::dropped(metrics::SLOW_CONSUMER, 1);
         }
     }

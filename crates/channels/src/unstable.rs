@@ -1,0 +1,19 @@
+//! Items that only the crates of Tickwire use. They may change in any release.
+
+use tokio::sync::oneshot;
+
+use crate::{ChannelHandle, Joined, handle::ChannelCommand};
+
+/// Keeps the broadcasts of a topic from the client, because its channel reads and pushes them itself.
+#[must_use]
+pub fn without_broadcasts(joined: Joined) -> Joined {
+    Joined { gets_broadcasts: false, ..joined }
+}
+
+/// Completes when the socket has taken most of the earlier pushes, or the channel has ended. A channel must wait for one flush at a time.
+#[must_use]
+pub fn flush(handle: &ChannelHandle) -> oneshot::Receiver<()> {
+    let (sender, flushed) = oneshot::channel();
+    handle.send_unlimited(ChannelCommand::Flush(sender));
+    flushed
+}
