@@ -1,8 +1,8 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
-use std::sync::atomic::Ordering;
+use std::sync::{Arc, atomic::Ordering};
 
-use crate::Broker;
+use crate::{Broker, Message};
 pub use crate::{
     edge::{admit_sent_at, is_too_large_for_core},
     routing::{command_end, time_left},
@@ -23,4 +23,9 @@ pub fn slow_clients(broker: &Broker) -> usize {
 #[must_use]
 pub fn held_sessions(broker: &Broker) -> usize {
     broker.held_sessions().len()
+}
+
+/// Removes and returns the messages that any node has kept on a topic of a user. `+` and `#` are ordinary characters here.
+pub async fn take_kept_on(broker: &Arc<Broker>, topic: &str) -> Vec<Arc<Message>> {
+    broker.take_kept_on(topic).await
 }

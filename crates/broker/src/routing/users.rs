@@ -170,7 +170,19 @@ impl Broker {
         if !self.keeps_messages_for(filter) {
             return Vec::new();
         }
-        let id = session_of_absent(user_of(filter.prefix()));
+        self.take_kept_for(user_of(filter.prefix()), |topic| filter.matches(topic)).await
+    }
+
+    /// The same for one topic. No filter names the topic of a user such as `ann+x@example.com`.
+    pub(crate) async fn take_kept_on(self: &Arc<Self>, topic: &str) -> Vec<Arc<Message>> {
+        if !is_user_topic(topic) || self.host.offline_messages(topic) == 0 {
+            return Vec::new();
+        }
+        self.take_kept_for(user_of(topic), |other| other == topic).await
+    }
+
+    async fn take_kept_for(self: &Arc<Self>, user: &str, selects: impl Fn(&str) -> bool) -> Vec<Arc<Message>> {
+        let id = session_of_absent(user);
         let credential = self.host.restore_rights(&id.owner, SavedRights::default());
         let Ok(opening) = self.open(&id, credential).await else { return Vec::new() };
         let session = &opening.session;
@@ -179,7 +191,7 @@ impl Broker {
             let _ = self.gather(session, opening.since_us, false).await;
         }
         let mut state = session.state.lock();
-        let is_selected = |queued: &Queued, _| filter.matches(&queued.message.topic);
+        let is_selected = |queued: &Queued, _| selects(&queued.message.topic);
         let taken = self.counted(&mut state, |state| state.messages.remove_waiting(is_selected));
         taken.iter().for_each(|queued| self.forget_message(session, &state, queued));
         if state.messages.waiting_messages() == 0 {
