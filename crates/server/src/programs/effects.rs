@@ -96,7 +96,11 @@ pub(crate) fn unmatched(live: &Snapshot, name: &str) -> EffectError {
 
 /// A message from the server to a user.
 pub(crate) fn user_message(hub: &Hub, user: &str, json: &[u8]) -> Result<Message, EffectError> {
-    check_name(user)?;
+    // With a slash, the topic would belong to another user.
+    if !(1..=NAME_BYTES_MAX).contains(&user.len()) || user.contains(['\0', '/']) {
+        let detail = format!("the name of a user has 1 to {NAME_BYTES_MAX} bytes, without /");
+        return Err(EffectError::new("invalid_topic", detail));
+    }
     let payload = [&br#"{"from":null,"payload":"#[..], json, b"}"].concat();
     Ok(message(&format!("user/{user}"), within(&payload, hub.limits.packet_bytes)?))
 }
@@ -137,10 +141,10 @@ pub(crate) fn within(payload: &[u8], bytes_max: usize) -> Result<Bytes, EffectEr
     Ok(Bytes::copy_from_slice(payload))
 }
 
-/// The name of a device or a user is one level of a topic.
+/// The name of a device is one level of a topic.
 fn check_name(name: &str) -> Result<(), EffectError> {
     if name.len() > NAME_BYTES_MAX || name.contains('\0') || !is_device_name(name) {
-        let detail = format!("the name of a device or user has 1 to {NAME_BYTES_MAX} bytes, without /, + and #");
+        let detail = format!("the name of a device has 1 to {NAME_BYTES_MAX} bytes, without /, + and #");
         return Err(EffectError::new("invalid_topic", detail));
     }
     Ok(())

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tickwire_broker::{Filter, Message, Published, Qos, Refusal as MessageRefusal, UserDelivery};
+use tickwire_broker::{Message, Published, Qos, Refusal as MessageRefusal, UserDelivery, unstable::take_kept_on};
 use tickwire_channels::{
     Channel, Context, Flow, JoinRequest, Joined, Joining, Kind, Refusal, Status, channel::reason_payload,
     json::canonical,
@@ -44,11 +44,13 @@ impl Kind for MessagesKind {
             Some(message) => joined.push(EVENT, to_payload(&message.payload)),
             None => joined,
         };
-        let of_user = is_to_user(&request.topic).then(|| Filter::new(&topic_of(&request.topic)).ok()).flatten();
-        let Some(filter) = of_user.filter(|filter| !filter.has_wildcard()) else { return joined.into() };
+        if !is_to_user(&request.topic) {
+            return joined.into();
+        }
+        let topic = topic_of(&request.topic);
         let broker = Arc::clone(&self.hub.broker);
         Joining::later(async move {
-            let kept = broker.take_kept_messages(&filter).await;
+            let kept = take_kept_on(&broker, &topic).await;
             Ok(kept.iter().fold(joined, |joined, message| joined.push(EVENT, to_payload(&message.payload))))
         })
     }

@@ -69,7 +69,7 @@ impl Node {
     ///
     /// # Errors
     /// `offline` if the user has no connection, unless `offline_messages` keeps the message. Also `queue_full`, `busy`, `shutdown`,
-    /// `message_too_big`, `invalid_payload` for bytes, and `invalid_topic` for a name with `/`, `+` or `#`.
+    /// `message_too_big`, `invalid_payload` for bytes, and `invalid_topic` for a name with `/`.
     pub async fn send_to_user(&self, user: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         let gateway = &self.0.parts.gateway;
         let tickwire_pubsub::Payload::Json(json) = payload.into().0 else {
