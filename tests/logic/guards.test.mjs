@@ -290,9 +290,9 @@ test("a script decides on joins and messages", async (t) => {
 
   await t.test("clients whose payloads are too deep or too large neither pause nor withdraw a version", async (t) => {
     await push(node, "plain", 'return { message = function() return false, "old" end }');
-    await push(node, "plain", 'return { message = function() return false, "new" end }');
+    await push(node, "plain", 'return { message = function(_, _, _, payload) string.rep(tostring(payload.odd), 100) return false, "new" end }');
     const deep = JSON.parse(`${"[".repeat(140)}${"]".repeat(140)}`);
-    const large = Array.from({ length: 100_000 }, () => []);
+    const large = "x".repeat(100_000);
     for (const number of numbers(12)) {
       const client = connect(t, node, `odd-${number}`);
       await client.join("room:plain");

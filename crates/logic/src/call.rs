@@ -10,6 +10,9 @@ use tickwire_quotes::Symbol;
 
 use crate::{QuoteValue, json};
 
+/// Most payloads are smaller.
+const USUAL_BYTES_MAX: usize = 4 << 10;
+
 /// A function that a script can have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -176,6 +179,11 @@ impl Call {
             Self::Rights { client } => client.claims.as_ref().map_or(0, |claims| claims.get().len()),
             _ => 0,
         }
+    }
+
+    /// Whether the client's data is unusually large. If such a call exceeds a limit, the data counts as the cause.
+    pub(crate) fn is_large(&self) -> bool {
+        self.bytes() > USUAL_BYTES_MAX
     }
 
     pub(crate) fn arguments(&self, now_us: i64) -> Vec<Argument<'_>> {

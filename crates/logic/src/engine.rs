@@ -12,9 +12,6 @@ pub const FILE_BYTES_MAX: usize = 2 << 20;
 /// The stack of a thread that compiles or runs scripts. Luau limits its recursion by a count, not by the size of the stack.
 pub const STACK_BYTES: usize = 32 << 20;
 
-/// If a call with more data from a client exceeds a limit, the data counts as the cause.
-const USUAL_BYTES_MAX: usize = 4 << 10;
-
 /// Why this build cannot run scripts. `None` if it can.
 pub const NO_ENGINES: Option<&str> = match cfg!(feature = "engines") {
     true => None,
@@ -160,11 +157,10 @@ impl Instance {
             matches!(failure.kind, FailureKind::Time | FailureKind::Memory | FailureKind::Trap | FailureKind::Input)
         };
         self.is_spoiled |= called.as_ref().is_err_and(is_spoiling);
-        let (values, effects) =
-            called.map_err(|failure| match failure.is_overrun() && call.bytes() > USUAL_BYTES_MAX {
-                true => Failure { kind: FailureKind::Input, ..failure },
-                false => failure,
-            })?;
+        let (values, effects) = called.map_err(|failure| match failure.is_overrun() && call.is_large() {
+            true => Failure { kind: FailureKind::Input, ..failure },
+            false => failure,
+        })?;
         Ok((Answer::read(call, values).map_err(|cause| Failure::mistake(&self.label, cause))?, effects))
     }
 

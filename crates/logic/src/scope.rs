@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tickwire_pubsub::Payload;
 
 use crate::{
-    Effect, Effects, FailureKind, Hook, Limits, Manifest,
+    Call, Effect, Effects, FailureKind, Hook, Limits, Manifest,
     effects::{Operation, patched},
     failure::shown,
     json::{self, NULL},
@@ -27,10 +27,19 @@ pub(crate) const OUTPUT_BYTES_MAX: usize = 4 << 20;
 const KEY_BYTES_MAX: usize = 256;
 
 /// Longer lines for the log are cut.
-const LOG_BYTES_MAX: usize = 4_096;
+pub(crate) const LOG_BYTES_MAX: usize = 4_096;
 
 /// How many times as long as a call the start of a script may take.
 const START_FACTOR: u32 = 20;
+
+/// How many times as long as a call the node may take to convert its arguments, results and effects.
+const CONVERSION_FACTOR: u32 = 20;
+
+/// The same for a call with a large payload.
+const LARGE_CONVERSION_FACTOR: u32 = 200;
+
+/// How many times as much memory as the script its arguments may have. As tables, a list of points is twenty times as large as its JSON.
+pub(crate) const ARGUMENTS_MEMORY_FACTOR: usize = 8;
 
 /// The shared states, as a script sees them.
 pub trait StateReader: Send + Sync {
@@ -49,6 +58,13 @@ pub struct Record {
     pub epoch: Option<Arc<str>>,
 }
 
+/// The clock of a script, while the node converts a value. Both are processor times of the thread.
+#[derive(Clone, Copy)]
+struct StoppedClock {
+    since: Duration,
+    ends_at: Duration,
+}
+
 pub(crate) struct Scope {
     pub(crate) limits: Limits,
     manifest: Arc<Manifest>,
@@ -60,6 +76,10 @@ pub(crate) struct Scope {
     ends_at: Duration,
     /// Before this time, the call cannot have used up its processor time. Reading that costs a system call.
     check_at: Instant,
+    /// The processor time that conversions may still take.
+    conversion_time: Duration,
+    /// Set during a conversion, and after one that has exceeded a limit.
+    stopped: Option<StoppedClock>,
     /// The first limit that the call has exceeded. The script can catch the error, but the call fails all the same.
     pub(crate) overrun: Option<FailureKind>,
     reads: BTreeMap<(String, String), Record>,
@@ -81,6 +101,8 @@ impl Scope {
             now_us: 0,
             ends_at: thread_time() + time,
             check_at: Instant::now() + time,
+            conversion_time: time,
+            stopped: None,
             overrun: None,
             reads: BTreeMap::new(),
             effects: Effects::default(),
@@ -89,8 +111,11 @@ impl Scope {
         }
     }
 
-    pub(crate) fn begin(&mut self, hook: Hook, now_us: i64) {
-        self.hook = Some(hook);
+    pub(crate) fn begin(&mut self, call: &Call, now_us: i64) {
+        let factor = if call.is_large() { LARGE_CONVERSION_FACTOR } else { CONVERSION_FACTOR };
+        self.conversion_time = self.limits.call_time * factor;
+        self.stopped = None;
+        self.hook = Some(call.hook());
         self.now_us = now_us;
         self.ends_at = thread_time() + self.limits.call_time;
         self.check_at = Instant::now() + self.limits.call_time;
@@ -109,6 +134,29 @@ impl Scope {
             }
         }
         effects
+    }
+
+    /// Stops the clock of the script. The time for conversions runs instead.
+    pub(crate) fn begin_conversion(&mut self) {
+        if self.overrun.is_none() {
+            let now = thread_time();
+            self.stopped = Some(StoppedClock { since: now, ends_at: self.ends_at });
+            self.set_end(now + self.conversion_time, now);
+        }
+    }
+
+    /// Starts the clock of the script again. A failed conversion is charged to it, because it can catch the error and try again.
+    pub(crate) fn end_conversion(&mut self, has_failed: bool) {
+        let Some(StoppedClock { since, ends_at }) = self.stopped.take_if(|_| self.overrun.is_none()) else { return };
+        let now = thread_time();
+        let took = now.saturating_sub(since);
+        self.conversion_time = self.conversion_time.saturating_sub(took);
+        self.set_end(if has_failed { ends_at } else { ends_at + took }, now);
+    }
+
+    fn set_end(&mut self, ends_at: Duration, now: Duration) {
+        self.ends_at = ends_at;
+        self.check_at = Instant::now() + ends_at.saturating_sub(now);
     }
 
     /// Fails once the call has exceeded a limit.
@@ -132,6 +180,13 @@ impl Scope {
     fn describe(&self, kind: FailureKind) -> String {
         let Limits { call_time, memory_bytes, .. } = self.limits;
         match (kind, self.hook) {
+            (FailureKind::Time, _) if self.stopped.is_some() => {
+                "the values of the call take too long to convert; make them smaller, or raise logic.call_time"
+                    .to_owned()
+            }
+            (FailureKind::Memory, _) if self.stopped.is_some() => {
+                "the values of the call need too much memory; make them smaller, or raise logic.memory".to_owned()
+            }
             (FailureKind::Time, Some(_)) => {
                 format!("the call has used more than {call_time:?} of processor time (logic.call_time)")
             }

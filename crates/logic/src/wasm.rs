@@ -15,7 +15,7 @@ use crate::{
     engine::{Code, Machine},
     failure::shown,
     json,
-    scope::{OUTPUT_BYTES_MAX, Scope},
+    scope::{ARGUMENTS_MEMORY_FACTOR, OUTPUT_BYTES_MAX, Scope},
 };
 
 /// About so many instructions run between two looks at the clock.
@@ -45,6 +45,8 @@ struct WasmMachine {
     memory: Memory,
     alloc: TypedFunc<u32, u32>,
     call: TypedFunc<(u32, u32), u64>,
+    /// The size of the longest call so far. The memory of a module never shrinks.
+    call_bytes: usize,
 }
 
 /// The result of `tw_call` for a hook.
@@ -107,8 +109,7 @@ impl WasmCode {
 
 impl Code for WasmCode {
     fn start(&self, scope: Scope, _: u32) -> Result<Box<dyn Machine>, Failure> {
-        let limits = StoreLimitsBuilder::new().memory_size(scope.limits.memory_bytes).memories(1);
-        let limits = limits.tables(4).table_elements(TABLE_ELEMENTS_MAX).trap_on_grow_failure(true).build();
+        let limits = store_limits(scope.limits.memory_bytes);
         let mut store = Store::new(self.module.engine(), Host { scope, limits });
         store.limiter(|host| &mut host.limits);
         let needed = self.module.get_export("memory").and_then(|export| Some(export.memory()?.minimum()));
@@ -120,7 +121,7 @@ impl Code for WasmCode {
         let memory = instance.get_memory(&store, "memory").ok_or_else(|| missing("its memory as memory"))?;
         let alloc = instance.get_typed_func(&store, "tw_alloc").map_err(|_| missing("tw_alloc(i32) -> i32"))?;
         let call = instance.get_typed_func(&store, "tw_call").map_err(|_| missing("tw_call(i32, i32) -> i64"))?;
-        Ok(Box::new(WasmMachine { label: Arc::clone(&self.label), store, memory, alloc, call }))
+        Ok(Box::new(WasmMachine { label: Arc::clone(&self.label), store, memory, alloc, call, call_bytes: 0 }))
     }
 
     fn mentions(&self, effect: &str) -> bool {
@@ -128,7 +129,20 @@ impl Code for WasmCode {
     }
 }
 
+fn store_limits(memory_bytes: usize) -> StoreLimits {
+    let limits = StoreLimitsBuilder::new().memory_size(memory_bytes).memories(1);
+    limits.tables(4).table_elements(TABLE_ELEMENTS_MAX).trap_on_grow_failure(true).build()
+}
+
 impl WasmMachine {
+    /// Lets the memory grow beyond its limit by the size of a call.
+    fn make_room(&mut self, call_bytes: usize) {
+        let host = self.store.data_mut();
+        let own = host.scope.limits.memory_bytes;
+        self.call_bytes = self.call_bytes.max(call_bytes).min(own.saturating_mul(ARGUMENTS_MEMORY_FACTOR));
+        host.limits = store_limits(own.saturating_add(self.call_bytes));
+    }
+
     /// Gives the module a line, and copies its result.
     fn exchange(&mut self, line: &[u8]) -> Result<Vec<u8>, Failure> {
         let mut exchange = || {
@@ -173,8 +187,10 @@ impl Machine for WasmMachine {
     }
 
     fn call(&mut self, call: &Call, now_us: i64) -> Result<(Vec<Payload>, Effects), Failure> {
-        self.store.data_mut().scope.begin(call.hook(), now_us);
-        let values = self.exchange(&call.to_json(now_us)).and_then(|result| {
+        let line = call.to_json(now_us);
+        self.make_room(line.len());
+        self.store.data_mut().scope.begin(call, now_us);
+        let values = self.exchange(&line).and_then(|result| {
             self.read_result(&result).map_err(|cause| {
                 let kind = self.store.data().scope.overrun.unwrap_or(FailureKind::Error);
                 Failure::new(kind, format_args!("{}: {cause}", self.label))

@@ -38,7 +38,7 @@ pub(super) fn sandbox(values: &Rc<Values>, seed: u32) -> mlua::Result<Lua> {
         let values = Rc::clone(values);
         let effect = lua.create_function(move |_, arguments: MultiValue| {
             let arguments =
-                arguments.iter().take(16).map(|value| values.encode(value)).collect::<mlua::Result<Vec<_>>>()?;
+                arguments.iter().take(16).map(|value| values.output(value)).collect::<mlua::Result<Vec<_>>>()?;
             values.scope.borrow_mut().add(name, &arguments).map_err(Error::runtime)
         })?;
         match name.strip_prefix("state.") {
@@ -55,7 +55,7 @@ pub(super) fn sandbox(values: &Rc<Values>, seed: u32) -> mlua::Result<Lua> {
             )));
         };
         let record = reader.scope.borrow_mut().read(&state.to_string_lossy(), &key.to_string_lossy());
-        record.map_err(Error::runtime)?.map_or(Ok(Value::Nil), |json| reader.decode(lua, &json, Nulls::Nil))
+        record.map_err(Error::runtime)?.map_or(Ok(Value::Nil), |json| reader.decode_record(lua, &json))
     };
     state.raw_set("get", lua.create_function(get)?)?;
     globals.raw_set("state", state)?;
@@ -89,7 +89,7 @@ fn json_library(lua: &Lua, values: &Rc<Values>) -> mlua::Result<Table> {
     let marker = Rc::clone(values);
     let array = move |lua: &Lua, table: Option<Table>| {
         let table = table.map_or_else(|| lua.create_table(), Ok)?;
-        marker.remember(&table, Bytes::from_static(b"[]"));
+        marker.remember(lua, &table, Bytes::from_static(b"[]"), Nulls::Nil)?;
         Ok(table)
     };
     library.raw_set("array", lua.create_function(array)?)?;

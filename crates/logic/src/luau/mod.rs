@@ -18,7 +18,7 @@ use crate::{
     engine::Machine,
     json,
     manifest::{SETTINGS, unknown_key},
-    scope::Scope,
+    scope::{ARGUMENTS_MEMORY_FACTOR, Scope},
 };
 
 /// A started script with its own Luau state.
@@ -108,7 +108,21 @@ impl LuauMachine {
         })
     }
 
-    fn run(&self, call: &Call, arguments: MultiValue) -> mlua::Result<Vec<Payload>> {
+    /// Runs a hook with as much free memory as the script had without the arguments.
+    fn convert_and_run(&self, call: &Call, now_us: i64) -> Result<Vec<Payload>, Failure> {
+        let limit = self.own_limit();
+        let used = self.lua.used_memory();
+        self.lift_memory_limit();
+        let arguments = self.values.uncharged(|| self.arguments(call, now_us))?;
+        self.set_memory_limit(limit.saturating_add(self.lua.used_memory().saturating_sub(used)));
+        let results = self.run(call, arguments);
+        self.lift_memory_limit();
+        results
+            .and_then(|results| self.results(call, &results))
+            .map_err(|error| failure(&self.label, &self.values, &error))
+    }
+
+    fn run(&self, call: &Call, arguments: MultiValue) -> mlua::Result<MultiValue> {
         let hook = call.hook();
         let function = match call {
             Call::Derive { symbol, .. } => self.derive.get(symbol.as_str()),
@@ -116,18 +130,43 @@ impl LuauMachine {
         };
         let function = function.ok_or_else(|| Error::runtime(format!("the script has no hook {}", hook.name())))?;
         let results: MultiValue = function.call(arguments)?;
-        self.values.check()?;
-        let used = if hook.is_guard() || hook == Hook::Derive { 2 } else { 0 };
-        results.iter().take(used).map(|value| self.values.encode(value)).collect()
+        self.values.check().map(|()| results)
     }
 
-    /// Luau lets its memory double before it collects, and does not collect when it reaches the limit.
-    fn collect_near_limit(&mut self) {
-        let limit = self.values.scope.borrow().limits.memory_bytes;
+    fn results(&self, call: &Call, results: &MultiValue) -> mlua::Result<Vec<Payload>> {
+        let used = if call.hook().is_guard() || call.hook() == Hook::Derive { 2 } else { 0 };
+        results.iter().take(used).map(|value| self.values.output(value)).collect()
+    }
+
+    /// The memory that may be in use between calls.
+    fn own_limit(&self) -> usize {
+        self.values.scope.borrow().limits.memory_bytes
+    }
+
+    /// Makes room for the work of the node.
+    fn lift_memory_limit(&self) {
+        let of_arguments = self.values.scope.borrow().limits.memory_bytes.saturating_mul(ARGUMENTS_MEMORY_FACTOR);
+        self.set_memory_limit(self.own_limit().saturating_add(of_arguments));
+    }
+
+    fn set_memory_limit(&self, bytes: usize) {
+        self.lua.set_memory_limit(bytes).expect("the start has set a limit in the same way");
+    }
+
+    /// Luau lets its memory double before it collects, and does not collect when it reaches the limit. Arguments that the script has kept are its
+    /// own memory from here on.
+    fn collect_near_limit(&mut self) -> Result<(), Failure> {
+        let limit = self.own_limit();
         let used = self.lua.used_memory();
-        if used > limit / 2 && used > self.collected_bytes + limit / 8 && self.lua.gc_collect().is_ok() {
+        let is_near = used > limit / 2 && used > self.collected_bytes + limit / 8;
+        if (is_near || used > limit) && self.lua.gc_collect().is_ok() {
             self.collected_bytes = self.lua.used_memory();
         }
+        if self.lua.used_memory() > limit {
+            let failure = failure(&self.label, &self.values, &Error::MemoryError(String::new()));
+            return Err(Failure { kind: FailureKind::Memory, ..failure });
+        }
+        Ok(())
     }
 }
 
@@ -137,13 +176,11 @@ impl Machine for LuauMachine {
     }
 
     fn call(&mut self, call: &Call, now_us: i64) -> Result<(Vec<Payload>, Effects), Failure> {
-        self.values.scope.borrow_mut().begin(call.hook(), now_us);
-        let results = self.arguments(call, now_us).and_then(|arguments| {
-            self.run(call, arguments).map_err(|error| failure(&self.label, &self.values, &error))
-        });
+        self.values.scope.borrow_mut().begin(call, now_us);
+        let results = self.convert_and_run(call, now_us);
         self.values.forget_origins();
         let effects = self.values.scope.borrow_mut().end();
-        self.collect_near_limit();
+        self.collect_near_limit()?;
         Ok((results?, effects))
     }
 

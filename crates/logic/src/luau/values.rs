@@ -23,6 +23,9 @@ use crate::{
 /// The deepest nesting. It also ends a table that contains itself.
 const DEPTH_MAX: usize = 128;
 
+/// Stopping the clock costs about as much as converting a record of this size.
+const SMALL_RECORD_BYTES: usize = 128;
+
 /// What a member with the value `null` becomes. In a list, it is always `json.null`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Nulls {
@@ -33,13 +36,22 @@ pub(super) enum Nulls {
 /// The scope of the running call, with the JSON that its tables came from.
 pub(super) struct Values {
     pub(super) scope: RefCell<Scope>,
-    /// It keeps each table alive, so that no other one gets its address.
-    origins: RefCell<HashMap<*const c_void, (Table, Bytes, Nulls)>>,
+    origins: RefCell<HashMap<*const c_void, (Bytes, Nulls)>>,
+    /// A list of these tables, so that no other one gets the address of one. A handle for each would take memory that Luau never frees.
+    alive: RefCell<Option<Table>>,
 }
 
 impl Values {
     pub(super) fn new(scope: RefCell<Scope>) -> Self {
-        Self { scope, origins: RefCell::default() }
+        Self { scope, origins: RefCell::default(), alive: RefCell::default() }
+    }
+
+    /// Runs a conversion outside of the script's time.
+    pub(super) fn uncharged<T, E>(&self, convert: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
+        self.scope.borrow_mut().begin_conversion();
+        let converted = convert();
+        self.scope.borrow_mut().end_conversion(converted.is_err());
+        converted
     }
 
     /// Fails once the call has exceeded a limit.
@@ -48,11 +60,17 @@ impl Values {
     }
 
     /// Notes the JSON of a table until the end of the call.
-    pub(super) fn remember(&self, table: &Table, json: Bytes) {
-        self.origins.borrow_mut().insert(table.to_pointer(), (table.clone(), json, Nulls::Nil));
+    pub(super) fn remember(&self, lua: &Lua, table: &Table, json: Bytes, nulls: Nulls) -> mlua::Result<()> {
+        match &mut *self.alive.borrow_mut() {
+            Some(alive) => alive.raw_push(table)?,
+            alive => *alive = Some(lua.create_sequence_from([table])?),
+        }
+        self.origins.borrow_mut().insert(table.to_pointer(), (json, nulls));
+        Ok(())
     }
 
     pub(super) fn forget_origins(&self) {
+        self.alive.take();
         let mut origins = self.origins.borrow_mut();
         origins.clear();
         origins.shrink_to(64);
@@ -89,6 +107,12 @@ impl Values {
         }
     }
 
+    /// The same for a record of a state.
+    pub(super) fn decode_record(&self, lua: &Lua, json: &Bytes) -> mlua::Result<Value> {
+        let decode = || self.decode(lua, json, Nulls::Nil);
+        if json.len() > SMALL_RECORD_BYTES { self.uncharged(decode) } else { decode() }
+    }
+
     /// The same for JSON that the script has made. Its copy is outside of the script's memory, so it counts as a result.
     pub(super) fn decode_copy(&self, lua: &Lua, json: &Bytes) -> mlua::Result<Value> {
         self.scope.borrow_mut().count_bytes(json.len()).map_err(Error::runtime)?;
@@ -119,7 +143,7 @@ impl Values {
             }
             table
         };
-        self.origins.borrow_mut().insert(table.to_pointer(), (table.clone(), whole.slice_ref(part), nulls));
+        self.remember(lua, &table, whole.slice_ref(part), nulls)?;
         Ok(Value::Table(table))
     }
 
@@ -134,6 +158,11 @@ impl Values {
 
     fn check_at_times(&self, index: usize) -> mlua::Result<()> {
         if index % 256 == 255 { self.check() } else { Ok(()) }
+    }
+
+    /// Converts a result, or an argument of an effect.
+    pub(super) fn output(&self, value: &Value) -> mlua::Result<Payload> {
+        if value.is_table() { self.uncharged(|| self.encode(value)) } else { self.encode(value) }
     }
 
     /// Converts a value to JSON. A string that is not UTF-8 stays bytes, unless it is within a table.
@@ -180,7 +209,7 @@ impl Values {
 
     fn write_table(&self, out: &mut Vec<u8>, table: &Table, depth: usize) -> mlua::Result<()> {
         self.enter(depth)?;
-        let origin = self.origins.borrow().get(&table.to_pointer()).map(|(_, json, nulls)| (json.clone(), *nulls));
+        let origin = self.origins.borrow().get(&table.to_pointer()).cloned();
         let (origin, nulls) = origin.unwrap_or((Bytes::new(), Nulls::Nil));
         let length = table.raw_len();
         let mut names = Vec::new();
