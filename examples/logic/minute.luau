@@ -9,6 +9,7 @@ return {
   edge = true,
   devices = { "paris-*", "lyon-*" },
   every = "1m",
+  large_numbers = "float",
 
   device = function(device: string, path: string, payload: any)
     if path ~= "temperature" or type(payload) ~= "table" or type(payload.celsius) ~= "number" then

@@ -1,6 +1,7 @@
 -- A leaderboard. Players send the event "score" in a room, and everybody can follow state:scores.
 return {
   states = { "scores" },
+  large_numbers = "float",
 
   message = function(client: Client, _topic: string, event: string, payload: any): boolean
     local user = client.user

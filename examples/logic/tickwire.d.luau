@@ -78,6 +78,10 @@ export type Script = {
   every: string?,
   --- Whether edge nodes run the script too. It cannot change states then.
   edge: boolean?,
+  --- With "bytes", the payload of a device is always a string. With "auto", it is decoded if it is valid JSON.
+  payloads: ("auto" | "bytes")?,
+  --- What whole numbers beyond 2^53 in JSON become. By default they are decimals, whose type is not "number".
+  large_numbers: ("decimal" | "float")?,
 
   --- Returns the patterns of the topics that the client may use.
   rights: ((client: Client) -> { string })?,
@@ -108,7 +112,7 @@ declare function broadcast(topic: string, event: string, payload: any): ()
 --- Sends a command to a device, after the call. A string is sent as it is, and other values as JSON.
 declare function command(device: string, payload: any): ()
 
---- Writes a line to the log of the node. `print` does the same.
+--- Writes any values as a line to the log of the node. `print` does the same.
 declare function log(...: any): ()
 
 --- The shared states that the script lists in `states` or `private`. Changes take effect after the call.

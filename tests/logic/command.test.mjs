@@ -13,7 +13,7 @@ const listed = (name, kind) => join(EXAMPLES, "tests", `${name}.${kind}.ndjson`)
 const linesOf = (text) => text.trim().split(/\r?\n/);
 const parsed = (text) => linesOf(text).map((line) => JSON.parse(line));
 
-for (const name of ["alerts", "cross", "heat", "minute", "plans", "scores", "words"]) {
+for (const name of ["alerts", "cross", "heat", "minute", "plans", "scores", "tank", "words"]) {
   test(`${name}.luau gives the expected results`, async () => {
     const { code, stdout, stderr } = await check(example(name), "--calls", listed(name, "calls"), "--expect", listed(name, "results"));
     const calls = linesOf(readFileSync(listed(name, "results"), "utf8")).length;
@@ -56,7 +56,7 @@ test("a call that fails is printed with the line of the script, and the exit cod
   const calls = fileWith("calls.ndjson", '{"device": ["thermo-1", "temperature", {}]}\n');
   const { code, stdout, stderr } = await check(example("heat"), "--calls", calls);
   assert.equal(code, 1);
-  assert.match(JSON.parse(stdout).error, /^heat\.luau:6: /);
+  assert.match(JSON.parse(stdout).error, /^heat\.luau:7: /);
   assert.match(stderr, /1 call, 1 failed/);
 });
 

@@ -199,10 +199,10 @@ test("examples/logic/tickwire.toml takes all examples without a warning about it
   await node.up();
   killAtExit(node.process);
 
-  for (const name of ["plans", "words", "scores", "alerts", "cross", "heat", "minute"]) {
+  for (const name of ["plans", "words", "scores", "alerts", "cross", "heat", "tank", "minute"]) {
     const { code, stderr } = await logic(node, "push", `${EXAMPLES}${name}.luau`);
     assert.equal(code, 0, stderr);
-    assert.doesNotMatch(stderr, /\[\[channel\]\]|\[auth\]/, name);
+    assert.doesNotMatch(stderr, /\[\[channel\]\]|\[auth\]|large_numbers/, name);
   }
   const ann = connect(t, node, "ann");
   await enter(ann, "room:1");

@@ -7,7 +7,7 @@ use tickwire_quotes::{Quote, Symbol, decode::decode_json};
 use crate::{
     Call,
     failure::shown,
-    json::{self, Members, NULL},
+    json::{self, Members},
 };
 
 /// Each join compares its topic with all patterns, and each socket keeps them.
@@ -34,7 +34,7 @@ pub enum Answer {
 impl Answer {
     /// Checks the values that a hook has returned.
     pub(crate) fn read(call: &Call, values: Vec<Payload>) -> Result<Self, String> {
-        let mut values = values.into_iter().map(|value| Some(value).filter(|value| value.bytes() != NULL));
+        let mut values = values.into_iter().map(|value| Some(value).filter(|value| !json::is_null(value)));
         let first = values.next().flatten();
         let second = values.next().flatten();
         match call {

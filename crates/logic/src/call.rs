@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use tickwire_pubsub::Payload;
 use tickwire_quotes::Symbol;
 
-use crate::{QuoteValue, json};
+use crate::{Manifest, QuoteValue, json};
 
 /// Most payloads are smaller.
 const USUAL_BYTES_MAX: usize = 4 << 10;
@@ -186,6 +186,11 @@ impl Call {
         self.bytes() > USUAL_BYTES_MAX
     }
 
+    /// Whether the script can replace the payload with bytes.
+    pub(crate) fn is_binary_message(&self) -> bool {
+        matches!(self, Self::Message { payload: Payload::Binary(_), .. })
+    }
+
     pub(crate) fn arguments(&self, now_us: i64) -> Vec<Argument<'_>> {
         use Argument::{Change, Client, Payload, Quote, Text, Time};
         match self {
@@ -234,6 +239,19 @@ impl Call {
             Hook::Timer => "[now]",
         };
         Self::read_arguments(hook, arguments).map_err(|cause| format!("{cause}; {} takes {expected}", hook.name()))
+    }
+
+    /// Turns the payload of a call that was read into bytes, if a node would give this script bytes.
+    pub(crate) fn with_bytes_for(mut self, manifest: &Manifest) -> Self {
+        let is_of_device = self.hook() == Hook::Device;
+        let (Self::Device { payload, .. } | Self::Message { payload, .. }) = &mut self else { return self };
+        let bytes = match json::from_base64(payload) {
+            Some(bytes) if manifest.takes_bytes() || std::str::from_utf8(&bytes).is_err() => bytes,
+            None if manifest.takes_bytes() && is_of_device => json::bytes_of(payload),
+            _ => return self,
+        };
+        *payload = Payload::Binary(bytes);
+        self
     }
 
     fn read_arguments(hook: Hook, arguments: &[&RawValue]) -> Result<Self, String> {

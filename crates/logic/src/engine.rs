@@ -42,6 +42,11 @@ pub(crate) trait Code: Send + Sync {
 
     /// Whether the script may call the effect with this name.
     fn mentions(&self, effect: &str) -> bool;
+
+    /// Whether the script seems to ask if a value is a number of Luau.
+    fn checks_for_numbers(&self) -> bool {
+        false
+    }
 }
 
 /// A started script.
@@ -114,6 +119,10 @@ impl Compiled {
     #[must_use]
     pub fn changes_states(&self) -> bool {
         ["state.put", "state.patch", "state.drop"].into_iter().any(|effect| self.mentions(effect))
+    }
+
+    pub(crate) fn may_miss_large_numbers(&self) -> bool {
+        self.manifest.large_numbers.is_none() && self.code.checks_for_numbers()
     }
 
     /// Starts a copy for this thread. `seed` starts its random numbers.

@@ -68,6 +68,18 @@ pub(crate) fn write_payload(out: &mut Vec<u8>, payload: &Payload) {
     }
 }
 
+/// The bytes of a value that is `{"base64": "…"}`.
+pub(crate) fn from_base64(value: &Payload) -> Option<Bytes> {
+    let Members(members) = serde_json::from_slice(value.bytes()).ok()?;
+    let [(name, text)] = &members[..] else { return None };
+    let text: String = serde_json::from_str(text.get()).ok().filter(|_| name == "base64")?;
+    STANDARD.decode(text).ok().map(Bytes::from)
+}
+
+pub(crate) fn is_null(value: &Payload) -> bool {
+    matches!(value, Payload::Json(json) if json == NULL)
+}
+
 /// A value as a payload.
 pub(crate) fn payload_of(value: &RawValue) -> Payload {
     Payload::Json(Bytes::copy_from_slice(value.get().as_bytes()))

@@ -27,6 +27,8 @@ mod scope;
 #[cfg(test)]
 #[cfg(feature = "engines")]
 mod tests;
+#[doc(hidden)]
+pub mod unstable;
 mod versions;
 #[cfg(feature = "engines")]
 mod wasm;

@@ -31,6 +31,27 @@ pub struct Manifest {
     pub derive: BTreeMap<Symbol, Vec<Symbol>>,
     /// Whether edge nodes run it too.
     pub is_for_edge: bool,
+    pub(crate) payloads: Payloads,
+    /// `None` if the script has not chosen. Then they are decimals.
+    pub(crate) large_numbers: Option<LargeNumbers>,
+}
+
+/// How a script gets the messages of devices, which do not say what they contain.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Payloads {
+    /// As JSON if they are valid JSON, and otherwise as bytes.
+    #[default]
+    Auto,
+    Bytes,
+}
+
+/// What whole numbers beyond 2^53 become in Luau.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum LargeNumbers {
+    Decimal,
+    Float,
 }
 
 /// Names, and beginnings of names.
@@ -60,6 +81,8 @@ struct Described {
     private: Vec<String>,
     every: Option<Value>,
     edge: bool,
+    payloads: Payloads,
+    large_numbers: Option<LargeNumbers>,
     derive: BTreeMap<String, Derived>,
 }
 
@@ -70,7 +93,8 @@ struct Derived {
 }
 
 /// The keys of a description besides its hooks.
-pub(crate) const SETTINGS: [&str; 7] = ["symbols", "devices", "states", "private", "every", "edge", "derive"];
+pub(crate) const SETTINGS: [&str; 9] =
+    ["symbols", "devices", "states", "private", "every", "edge", "payloads", "large_numbers", "derive"];
 
 impl Manifest {
     /// Reads and checks a description.
@@ -83,8 +107,18 @@ impl Manifest {
             }
             Described::deserialize(serde_json::json!({key: value})).map_err(|error| format!("{key}: {error}"))?;
         }
-        let Described { mut hooks, symbols, devices, mut states, private, every, edge, derive } =
-            serde_json::from_slice(json).map_err(|error| error.to_string())?;
+        let Described {
+            mut hooks,
+            symbols,
+            devices,
+            mut states,
+            private,
+            every,
+            edge,
+            payloads,
+            large_numbers,
+            derive,
+        } = serde_json::from_slice(json).map_err(|error| error.to_string())?;
         hooks.retain(|hook| *hook != Hook::Derive);
         hooks.extend((!derive.is_empty()).then_some(Hook::Derive));
         states.extend(private.iter().cloned());
@@ -99,6 +133,8 @@ impl Manifest {
             every: every.map(|every| interval(&every, parse_duration)).transpose()?,
             derive: derived_symbols(derive)?,
             is_for_edge: edge,
+            payloads,
+            large_numbers,
         };
         manifest.check().map(|()| manifest)
     }
@@ -145,6 +181,10 @@ impl Manifest {
         u64::try_from((since_1970.as_micros() / every + 1) * every).ok().map(Duration::from_micros)
     }
 
+    pub(crate) fn takes_bytes(&self) -> bool {
+        self.payloads == Payloads::Bytes
+    }
+
     /// Whether `quote` is called for a symbol.
     #[must_use]
     pub fn follows_symbol(&self, symbol: &Symbol) -> bool {
@@ -173,7 +213,11 @@ impl Manifest {
 
 pub(crate) fn unknown_key(key: &str) -> String {
     let hooks = Hook::ALL.map(Hook::name).join(", ");
-    format!("{:?} is unknown; the hooks are {hooks}, and the settings are {}", shown(key), SETTINGS[..6].join(", "))
+    format!(
+        "{:?} is unknown; the hooks are {hooks}, and the settings are {}",
+        shown(key),
+        SETTINGS[..SETTINGS.len() - 1].join(", ")
+    )
 }
 
 /// Whether a text can be the name of a script.

@@ -99,7 +99,7 @@ impl Runner {
         if let (Hook::Timer, Some(now)) = (hook, arguments.first()) {
             self.set_time(now)?;
         }
-        let call = Call::read(hook, &arguments)?;
+        let call = Call::read(hook, &arguments)?.with_bytes_for(self.script.manifest());
         let called = match self.script.manifest() {
             manifest if manifest.takes(&call) => self.call(&call),
             manifest if !manifest.has(hook) => return Err(format!("the script has no hook {name}")),

@@ -13,8 +13,7 @@ use crate::{
     Call, Effect, Effects, FailureKind, Hook, Limits, Manifest,
     effects::{Operation, patched},
     failure::shown,
-    json::{self, NULL},
-    thread_time,
+    json, thread_time,
 };
 
 /// The most effects of one call.
@@ -67,7 +66,7 @@ struct StoppedClock {
 
 pub(crate) struct Scope {
     pub(crate) limits: Limits,
-    manifest: Arc<Manifest>,
+    pub(crate) manifest: Arc<Manifest>,
     states: Arc<dyn StateReader>,
     /// `None` while the script starts.
     hook: Option<Hook>,
@@ -256,7 +255,7 @@ impl Scope {
             return Err(self.exceed(FailureKind::Effects));
         }
         let value = |index: usize, what: &str| {
-            let given = arguments.get(index).filter(|value| value.bytes() != NULL);
+            let given = arguments.get(index).filter(|value| !json::is_null(value));
             given.ok_or_else(|| format!("{name}: the {what} is missing"))
         };
         let text = |index, what| {

@@ -161,17 +161,17 @@ impl WasmMachine {
         result.map_err(|error| failure(&self.label, &mut self.store, &error))
     }
 
-    fn read_result(&mut self, result: &[u8]) -> Result<Vec<Payload>, String> {
+    fn read_result(&mut self, call: &Call, result: &[u8]) -> Result<Vec<Payload>, String> {
         let Returned { answer, effects, error } = serde_json::from_slice(result)
             .map_err(|error| format!("the result of tw_call is not {{\"answer\": […], \"effects\": […]}}: {error}"))?;
         if let Some(error) = error {
             return Err(error);
         }
-        let values = |raw: &[&RawValue]| raw.iter().take(16).map(|raw| json::payload_of(raw)).collect::<Vec<_>>();
+        let takes_bytes = self.store.data().scope.manifest.takes_bytes();
         for (name, arguments) in effects.iter().flatten() {
-            self.store.data_mut().scope.add(name, &values(arguments))?;
+            self.store.data_mut().scope.add(name, &values(arguments, takes_bytes && name == "command"))?;
         }
-        Ok(values(&answer))
+        Ok(values(&answer, takes_bytes && call.is_binary_message()))
     }
 }
 
@@ -191,7 +191,7 @@ impl Machine for WasmMachine {
         self.make_room(line.len());
         self.store.data_mut().scope.begin(call, now_us);
         let values = self.exchange(&line).and_then(|result| {
-            self.read_result(&result).map_err(|cause| {
+            self.read_result(call, &result).map_err(|cause| {
                 let kind = self.store.data().scope.overrun.unwrap_or(FailureKind::Error);
                 Failure::new(kind, format_args!("{}: {cause}", self.label))
             })
@@ -203,6 +203,15 @@ impl Machine for WasmMachine {
     fn memory_bytes(&self) -> usize {
         self.memory.data_size(&self.store)
     }
+}
+
+/// The values of a list. With `has_bytes`, the second one is a payload that can be `{"base64": "…"}`.
+fn values(list: &[&RawValue], has_bytes: bool) -> Vec<Payload> {
+    let mut values: Vec<_> = list.iter().take(16).map(|raw| json::payload_of(raw)).collect();
+    if let Some(bytes) = values.get(1).filter(|_| has_bytes).and_then(json::from_base64) {
+        values[1] = Payload::Binary(bytes);
+    }
+    values
 }
 
 /// Runs a function in slices, until it returns or its time is used up.

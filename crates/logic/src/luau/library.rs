@@ -8,18 +8,22 @@ use mlua::{
     chunk::{ChunkMode, Compiler},
 };
 use serde_json::value::RawValue;
+use tickwire_pubsub::Payload;
 
 use super::{
     decimal::{LuaDecimal, Operand},
-    values::{Nulls, Values},
+    encoder::{self, Form},
+    values::Values,
 };
-use crate::json;
 
 /// How the places in the prelude begin in the messages of errors.
 pub(super) const PRELUDE_NAME: &str = "prelude:";
 
 static PRELUDE: LazyLock<Vec<u8>> =
     LazyLock::new(|| Compiler::new().compile(include_str!("prelude.luau")).expect("the prelude is valid"));
+
+/// No effect but `log` has more arguments.
+const ARGUMENTS_MAX: usize = 3;
 
 /// They load code or reach the variables of other functions.
 const REMOVED: [&str; 8] =
@@ -37,8 +41,7 @@ pub(super) fn sandbox(values: &Rc<Values>, seed: u32) -> mlua::Result<Lua> {
     for name in ["send", "broadcast", "command", "log", "state.put", "state.patch", "state.drop"] {
         let values = Rc::clone(values);
         let effect = lua.create_function(move |_, arguments: MultiValue| {
-            let arguments =
-                arguments.iter().take(16).map(|value| values.output(value)).collect::<mlua::Result<Vec<_>>>()?;
+            let arguments = effect_arguments(&values, name, &arguments)?;
             values.scope.borrow_mut().add(name, &arguments).map_err(Error::runtime)
         })?;
         match name.strip_prefix("state.") {
@@ -72,11 +75,22 @@ pub(super) fn sandbox(values: &Rc<Values>, seed: u32) -> mlua::Result<Lua> {
     Ok(lua)
 }
 
+fn effect_arguments(values: &Values, name: &str, arguments: &MultiValue) -> mlua::Result<Vec<Payload>> {
+    if name == "log" {
+        return Ok(vec![encoder::log_line(values, arguments)?]);
+    }
+    let convert = |(index, value)| {
+        let form = if (name, index) == ("command", 1) { Form::JsonOrBytes } else { Form::Json };
+        encoder::output(values, value, form, None)
+    };
+    arguments.iter().take(ARGUMENTS_MAX).enumerate().map(convert).collect()
+}
+
 fn json_library(lua: &Lua, values: &Rc<Values>) -> mlua::Result<Table> {
     let library = lua.create_table()?;
     library.raw_set("null", Value::NULL)?;
-    let encoder = Rc::clone(values);
-    let encode = move |lua: &Lua, value: Value| lua.create_string(json::json_of(&encoder.encode(&value)?));
+    let writer = Rc::clone(values);
+    let encode = move |lua: &Lua, value: Value| lua.create_string(encoder::encode(&writer, &value)?.bytes());
     library.raw_set("encode", lua.create_function(encode)?)?;
     let decoder = Rc::clone(values);
     let decode = move |lua: &Lua, text: LuaString| {
@@ -89,7 +103,7 @@ fn json_library(lua: &Lua, values: &Rc<Values>) -> mlua::Result<Table> {
     let marker = Rc::clone(values);
     let array = move |lua: &Lua, table: Option<Table>| {
         let table = table.map_or_else(|| lua.create_table(), Ok)?;
-        marker.remember(lua, &table, Bytes::from_static(b"[]"), Nulls::Nil)?;
+        marker.lists(lua)?.mark(&table)?;
         Ok(table)
     };
     library.raw_set("array", lua.create_function(array)?)?;

@@ -1,7 +1,10 @@
 //! Scripts in Luau.
 
 mod decimal;
+mod encoder;
 mod library;
+mod lists;
+mod numbers;
 mod source;
 mod values;
 
@@ -12,7 +15,7 @@ use mlua::{Error, Function, Lua, MultiValue, Table, Value, VmState, chunk::Chunk
 use tickwire_pubsub::Payload;
 
 pub(crate) use self::source::LuauCode;
-use self::values::Values;
+use self::{encoder::Form, values::Values};
 use crate::{
     Call, Effects, Failure, FailureKind, Hook,
     engine::Machine,
@@ -88,7 +91,7 @@ impl LuauMachine {
                 (None, Value::Table(list)) if list.is_empty() => continue,
                 (None, _) => {
                     out.extend_from_slice(format!("\"{key}\":").as_bytes());
-                    json::write_payload(&mut out, &self.values.encode(&value)?);
+                    json::write_payload(&mut out, &encoder::encode(&self.values, &value)?);
                 }
             }
             out.push(b',');
@@ -135,7 +138,12 @@ impl LuauMachine {
 
     fn results(&self, call: &Call, results: &MultiValue) -> mlua::Result<Vec<Payload>> {
         let used = if call.hook().is_guard() || call.hook() == Hook::Derive { 2 } else { 0 };
-        results.iter().take(used).map(|value| self.values.output(value)).collect()
+        let (form, original) = match call {
+            Call::Message { payload: Payload::Json(json), .. } => (Form::Json, Some(&json[..])),
+            _ if call.is_binary_message() => (Form::JsonOrBytes, None),
+            _ => (Form::Json, None),
+        };
+        results.iter().take(used).map(|value| encoder::output(&self.values, value, form, original)).collect()
     }
 
     /// The memory that may be in use between calls.

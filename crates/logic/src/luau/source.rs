@@ -72,6 +72,10 @@ impl Code for LuauCode {
         Ok(Box::new(LuauMachine::start(&self.label, &self.bytecode, scope, seed)?))
     }
 
+    fn checks_for_numbers(&self) -> bool {
+        ["\"number\"", "'number'", "tonumber("].iter().any(|check| self.source.contains(check))
+    }
+
     fn mentions(&self, effect: &str) -> bool {
         let is_call = |(at, _): (usize, &str)| {
             !self.source[..at].ends_with(|before: char| before.is_alphanumeric() || "_.:".contains(before))

@@ -5,6 +5,7 @@
 mod guards;
 mod job;
 mod metrics;
+mod payloads;
 mod queue;
 mod script;
 mod stats;
@@ -20,7 +21,6 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
 use hashbrown::HashMap;
 use tickwire_logic::{Call, Hook, QuoteValue, STACK_BYTES};
 use tickwire_market::Symbol;
@@ -200,19 +200,18 @@ impl Scripts {
 
     /// Calls the hook `device` of each script that wants the messages on this MQTT topic. Commands call none, because scripts send them.
     /// Scripts for the edge have seen the messages of a site there.
-    pub(crate) fn offer_device_message(&self, message: &tickwire_broker::Message, decode: fn(&Bytes) -> Payload) {
+    pub(crate) fn offer_device_message(&self, message: &tickwire_broker::Message) {
         let (topic, payload) = (&message.topic, &message.payload);
         let Some(rest) = topic.strip_prefix("device/").filter(|_| self.threads.get().is_some()) else { return };
         let (device, path) = rest.split_once('/').unwrap_or((rest, ""));
         if path.split('/').next() == Some("commands") {
             return;
         }
-        let mut decoded = None;
         for script in self.by_name.load().values() {
             let version = script.version_for(device);
             let manifest = version.as_ref().map(|version| version.manifest());
             if manifest.is_some_and(|it| it.follows_device(device) && !(it.is_for_edge && message.is_from_site())) {
-                let payload = decoded.get_or_insert_with(|| decode(payload)).clone();
+                let payload = Payload::Binary(payload.clone());
                 self.call(script, Call::Device { device: device.into(), path: path.into(), payload }, Caller::Nobody);
             }
         }

@@ -13,6 +13,7 @@ use tickwire_workers::catch_panic;
 
 use super::{
     Answered, Caller, GuardRefusal, Job, Lane, Outcome, QuoteBatch, Release, Script, Stats, Version, job::Key,
+    payloads::decoded,
 };
 use crate::config::logic::LogicConfig;
 
@@ -253,7 +254,7 @@ impl VersionCopy {
                 Some(instance) => instance,
                 None => compiled.start(Arc::clone(states), fastrand::u32(..))?,
             };
-            let called = instance.call(call, Moment::now().unix_us);
+            let called = instance.call(&decoded(call, compiled.manifest()), Moment::now().unix_us);
             self.instance = Some(instance).filter(|instance| !instance.is_spoiled());
             called
         });

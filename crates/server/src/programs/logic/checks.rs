@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tickwire_logic::{Compiled, Hook, Manifest, find_cycle};
+use tickwire_logic::{Compiled, Hook, Manifest, find_cycle, unstable::may_miss_large_numbers};
 
 use super::states::topic_of;
 use crate::{
@@ -123,6 +123,13 @@ pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Re
     if duties.rights && live.channels.iter().any(|setting| is_open(&setting.rule.kind, setting.rule.join)) {
         warnings.push(
             "clients without a token are not checked, and may read tickers; set join = \"token\" in their [[channel]]"
+                .to_owned(),
+        );
+    }
+    if may_miss_large_numbers(script) {
+        warnings.push(
+            "whole numbers beyond 2^53 arrive as decimals, so type() and tonumber() do not take them for numbers; add \
+             large_numbers = \"float\" to the script, or \"decimal\" to keep this"
                 .to_owned(),
         );
     }

@@ -144,7 +144,7 @@ impl Host for NodeHost {
     }
 
     fn broadcast(&self, message: &Message, channel: Option<&Topic>) -> bool {
-        self.scripts.offer_device_message(message, to_payload);
+        self.scripts.offer_device_message(message);
         let named = || name_of(&message.topic).and_then(|name| Topic::new(&name).ok());
         let Some(topic) = channel.cloned().or_else(named) else { return false };
         // The subscribers of a name such as `stats:EURUSD` get only the values of the server.

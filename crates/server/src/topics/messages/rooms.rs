@@ -5,7 +5,7 @@ use std::{net::IpAddr, sync::Arc};
 use bytes::Bytes;
 use tickwire_broker::{Published, Refusal};
 use tickwire_market::{Answer, Moment};
-use tickwire_pubsub::{OriginId, Topic};
+use tickwire_pubsub::{OriginId, Payload, Topic};
 use tokio::sync::oneshot;
 
 use super::{Hub, channel::to_payload};
@@ -48,12 +48,11 @@ impl Hub {
             return publish(&self.parts.rooms, rule.history, room, message, from.origin);
         };
         let client = client_of(from.principal, Some(from.address));
-        let guarded = GuardedMessage {
-            client,
-            topic: room.as_str().into(),
-            event: event.into(),
-            payload: message.payload.clone(),
+        let payload = match live.fixed.scripts.takes_bytes(guard, &client) {
+            true => Payload::Binary(payload.clone()),
+            false => message.payload.clone(),
         };
+        let guarded = GuardedMessage { client, topic: room.as_str().into(), event: event.into(), payload };
         let (sender, published) = oneshot::channel();
         let rooms = Arc::clone(&self.parts.rooms);
         let history = rule.history;

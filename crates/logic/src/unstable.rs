@@ -1,0 +1,15 @@
+//! Items that only the crates of Tickwire use. They may change in any release.
+
+use crate::{Compiled, Manifest};
+
+/// Whether a script gets the messages of devices as bytes, also if they are valid JSON.
+#[must_use]
+pub fn takes_bytes(manifest: &Manifest) -> bool {
+    manifest.takes_bytes()
+}
+
+/// Whether a script seems to check for numbers, and has not set `large_numbers`. This is only good enough for a warning.
+#[must_use]
+pub fn may_miss_large_numbers(script: &Compiled) -> bool {
+    script.may_miss_large_numbers()
+}
