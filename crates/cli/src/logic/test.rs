@@ -17,7 +17,10 @@ use tickwire_feeds::{
 };
 use tickwire_logic::{Compiled, Limits, NO_ENGINES, Runner, STACK_BYTES};
 use tickwire_quotes::{Quote, text::Lines};
-use tickwire_server::config::{parse_duration, parse_size};
+use tickwire_server::{
+    config::{parse_duration, parse_size},
+    unstable::canonical_json,
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::read_script;
@@ -100,7 +103,7 @@ fn test(args: &Args) -> Outcome {
     if let Some(path) = &args.calls {
         let mut calls = JsonLines::open(path)?;
         while let Some(line) = calls.next()? {
-            let result = runner.line(&line).map_err(|cause| calls.mistake(&cause))?;
+            let result = runner.line(&as_on_a_node(line)).map_err(|cause| calls.mistake(&cause))?;
             result.map_or(Ok(()), |result| results.add(&result))?;
         }
     }
@@ -128,6 +131,11 @@ fn test(args: &Args) -> Outcome {
         _ if !is_complete => Err(Failure::Reported),
         _ => Ok(()),
     }
+}
+
+/// A node removes spaces, needless escapes and repeated keys before a script sees JSON. The runner describes the mistake in an invalid line.
+fn as_on_a_node(line: String) -> String {
+    canonical_json(&line.clone().into()).map_or(line, |json| String::from_utf8_lossy(&json).into_owned())
 }
 
 /// Returns whether all lines of the recordings could be read.
