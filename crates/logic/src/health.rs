@@ -9,7 +9,7 @@ use std::{
 use hashbrown::{HashMap, HashSet};
 use tickwire_timing::Backoff;
 
-use crate::FailureKind;
+use crate::{FailureKind, Hook};
 
 /// How long a call that has exceeded a limit counts.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -28,6 +28,9 @@ const FORGIVEN_AFTER: Duration = Duration::from_mins(2);
 
 /// If calls of so many users, symbols or devices have failed, and they are more than a hundredth of all, the version is withdrawn.
 const SUBJECTS_TO_WITHDRAW: usize = 10;
+
+/// The fewest failures of one symbol or device that withdraw a version.
+const FAILURES_TO_WITHDRAW: u64 = 10;
 
 /// The pauses of one version on one thread.
 #[derive(Debug, Default)]
@@ -120,6 +123,37 @@ impl FailureCount {
     }
 }
 
+/// The failures of one hook. Each has its own count, because the calls of a busy hook would hide another one that always fails.
+#[derive(Debug)]
+pub struct HookFailures {
+    hook: Hook,
+    count: FailureCount,
+}
+
+impl HookFailures {
+    /// Begins to count. The hook has had this many calls.
+    #[must_use]
+    pub fn new(hook: Hook, calls: u64) -> Self {
+        Self { hook, count: FailureCount::new(calls) }
+    }
+
+    /// Counts a failure. `calls` are those of the hook, and include it. Returns whether the version must be withdrawn.
+    pub fn failed(&mut self, subject: &Arc<str>, calls: u64) -> bool {
+        let is_widespread = self.count.failed(subject, calls);
+        let failures = self.count.failures;
+        let calls = calls.saturating_sub(self.count.calls_before);
+        // A script can have fewer than ten subjects. The more they can influence a call, the more calls must fail.
+        let is_frequent = match self.hook {
+            Hook::Derive | Hook::Timer => failures * 100 > calls,
+            Hook::Quote => failures * 2 > calls,
+            Hook::Device => failures >= calls,
+            // One client must not be able to bring an old guard back.
+            Hook::Rights | Hook::Join | Hook::Message | Hook::Leave => false,
+        };
+        is_widespread || (is_frequent && failures >= FAILURES_TO_WITHDRAW)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -155,6 +189,18 @@ mod tests {
             now += lengths[0];
             assert!(!pauses.include("anybody", now));
         }
+    }
+
+    #[test]
+    fn one_subject_withdraws_by_the_share_of_its_hook() {
+        let withdrawn_at = |hook, calls_per_failure: u64| {
+            let mut count = HookFailures::new(hook, 500);
+            (1..=200).find(|failures| count.failed(&user(1), 500 + failures * calls_per_failure))
+        };
+        for (hook, enough) in [(Hook::Derive, 99), (Hook::Quote, 1), (Hook::Device, 1)] {
+            assert_eq!((withdrawn_at(hook, enough), withdrawn_at(hook, enough + 1)), (Some(10), None), "{hook:?}");
+        }
+        assert_eq!(withdrawn_at(Hook::Message, 1), None);
     }
 
     #[test]

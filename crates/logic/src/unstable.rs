@@ -1,5 +1,6 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
+pub use crate::health::HookFailures;
 use crate::{Compiled, Manifest};
 
 /// Whether a script gets the messages of devices as bytes, also if they are valid JSON.

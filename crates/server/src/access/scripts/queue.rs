@@ -188,8 +188,8 @@ impl ScriptQueue {
         if copy.pauses.include(&job.subject, now) {
             stats.count(hook, Outcome::Paused);
             // A client can pause itself with its data.
-            if copy.pauses.are_for_all(now) || job.subject.is_empty() {
-                stats.count_against(&job.subject);
+            if copy.pauses.are_for_all(now) || matches!(hook, Hook::Timer | Hook::Derive | Hook::Quote) {
+                stats.count_against(hook, &job.subject);
             }
             return Err(GuardRefusal::Failed);
         }
@@ -201,7 +201,7 @@ impl ScriptQueue {
             Err(failure) => {
                 stats.failed(hook, &job.subject, &failure.message);
                 if failure.kind != FailureKind::Input {
-                    stats.count_against(&job.subject);
+                    stats.count_against(hook, &job.subject);
                 }
                 if let Some(length) =
                     failure.is_overrun().then(|| copy.pauses.overrun(&job.subject, failure.kind, now)).flatten()

@@ -9,7 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use tickwire_logic::{FailureCount, Hook, VersionId};
+use tickwire_logic::{Hook, VersionId, unstable::HookFailures};
 use tickwire_market::Moment;
 use tickwire_timing::RateLimit;
 use tokio::sync::mpsc;
@@ -79,7 +79,7 @@ pub(crate) struct Stats {
 struct Watch {
     revision: i64,
     until_us: i64,
-    count: FailureCount,
+    counts: [HookFailures; Hook::ALL.len()],
     withdrawals: mpsc::Sender<Withdrawal>,
 }
 
@@ -110,8 +110,8 @@ impl Stats {
     pub(crate) fn watch(&self, revision: i64, until_us: Option<i64>, withdrawals: &mpsc::Sender<Withdrawal>) {
         let mut watch = self.watch.lock();
         if watch.as_ref().is_none_or(|watch| watch.revision != revision) {
-            let count = FailureCount::new(self.calls());
-            *watch = until_us.map(|until_us| Watch { revision, until_us, count, withdrawals: withdrawals.clone() });
+            let counts = Hook::ALL.map(|hook| HookFailures::new(hook, self.runs_of(hook)));
+            *watch = until_us.map(|until_us| Watch { revision, until_us, counts, withdrawals: withdrawals.clone() });
         }
     }
 
@@ -167,17 +167,18 @@ impl Stats {
     }
 
     /// Counts a failure for the withdrawal.
-    pub(crate) fn count_against(&self, subject: &Arc<str>) {
+    pub(crate) fn count_against(&self, hook: Hook, subject: &Arc<str>) {
         let mut watch = self.watch.lock();
         watch.take_if(|watch| Moment::now().unix_us >= watch.until_us);
-        let Some(Watch { revision, count, withdrawals, .. }) = &mut *watch else { return };
-        if count.failed(subject, self.calls()) {
+        let Some(Watch { revision, counts, withdrawals, .. }) = &mut *watch else { return };
+        let count = &mut counts[hook as usize];
+        if count.failed(subject, self.runs_of(hook)) {
             let error = self.last_error().unwrap_or_default();
             let withdrawal =
                 Withdrawal { script: Arc::clone(&self.script), id: self.id.clone(), revision: *revision, error };
             // If it is lost, or the cluster cannot change the versions now, further failures ask again.
             let _ = withdrawals.try_send(withdrawal);
-            *count = FailureCount::new(self.calls());
+            *count = HookFailures::new(hook, self.runs_of(hook));
         }
     }
 
@@ -192,6 +193,12 @@ impl Stats {
     /// The number of calls with any outcome.
     pub(crate) fn calls(&self) -> u64 {
         Outcome::ALL.into_iter().map(|outcome| self.calls_with(outcome)).sum()
+    }
+
+    /// The calls of a hook, without those for which the node had no room or time.
+    fn runs_of(&self, hook: Hook) -> u64 {
+        let outcomes = Outcome::ALL.into_iter().filter(|outcome| *outcome != Outcome::Busy);
+        outcomes.map(|outcome| self.calls[hook as usize][outcome as usize].load(Relaxed)).sum()
     }
 
     pub(crate) fn calls_with(&self, outcome: Outcome) -> u64 {

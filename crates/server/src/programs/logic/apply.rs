@@ -84,7 +84,7 @@ impl Logic {
             };
             stats.dropped(left, &format!("state:{}", change.state), error.code, &error.message);
             if refusal == GuardRefusal::Failed {
-                stats.count_against(&job.subject);
+                stats.count_against(job.call.hook(), &job.subject);
             }
             return self.scripts.finish_change(job, Err(refusal));
         }
