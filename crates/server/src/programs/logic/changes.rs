@@ -2,13 +2,14 @@
 
 use std::{
     sync::{Arc, atomic::Ordering},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use futures_util::future::join_all;
+use hashbrown::HashMap;
 use serde_json::{Value, json};
-use tickwire_logic::{Hook, NO_ENGINES, Share, VersionChange, VersionId, Versions};
+use tickwire_logic::{Compiled, Hook, NO_ENGINES, Share, VersionChange, VersionId, Versions};
 
 use super::{
     Logic, LogicError,
@@ -23,6 +24,9 @@ const CHECK_DEADLINE: Duration = Duration::from_secs(10);
 
 /// How long the answer to an operator waits for a node to run the change.
 const RUN_DEADLINE: Duration = Duration::from_secs(3);
+
+/// The pause before a withdrawal is tried again. Each attempt compiles the earlier version.
+const WITHDRAWAL_RETRY: Duration = Duration::from_secs(2);
 
 /// The result of a change.
 #[derive(Debug)]
@@ -77,8 +81,33 @@ impl Logic {
 
     /// Returns to the version before. It needs no other node's consent, because it is the way out of a fault.
     pub(crate) async fn back(self: &Arc<Self>, name: &str, by: &str) -> Result<Changed, LogicError> {
-        let versions = self.catalog().await?.change(name, Some(&VersionChange::Back), None).await?;
-        Ok(self.announce(name, versions, Vec::new(), by).await)
+        let (versions, warnings) = self.restore(self.catalog().await?, name, &VersionChange::Back).await?;
+        Ok(self.announce(name, versions, warnings, by).await)
+    }
+
+    /// Applies `Back` or `Withdraw`, unless the computed symbols of the earlier version conflict with today's scripts. Other findings are warnings.
+    async fn restore(
+        &self,
+        catalog: &Catalog,
+        name: &str,
+        change: &VersionChange,
+    ) -> Result<(Versions, Vec<String>), LogicError> {
+        let mut warnings = Vec::new();
+        if let Some(earlier) = self.restored_by(catalog, name, change).await {
+            check_derived(&self.scripts, name, &earlier, Share::ALL)?;
+            let live = self.hub.live();
+            warnings = check_guards(&live, name, &earlier).unwrap_or_else(|error| vec![error.message]);
+            warnings.extend(check_states(&live, &earlier).err().map(|error| error.message));
+        }
+        Ok((catalog.change(name, Some(change), None).await?, warnings))
+    }
+
+    /// The version that a change would start. `None` if it only ends a share, or if the change or the loading will report an error.
+    async fn restored_by(&self, catalog: &Catalog, name: &str, change: &VersionChange) -> Option<Compiled> {
+        let versions = catalog.versions(name).filter(|versions| versions.trial.is_none())?;
+        let id = versions.changed(change, 0).ok()?.current?;
+        let file = unpack(&catalog.file(name, &id)?)?;
+        self.compile(format!("{name}@{id}"), file.into()).await.ok()
     }
 
     /// Removes a script with all its versions.
@@ -126,7 +155,7 @@ impl Logic {
         let version = self.prepare(name, file.clone()).await?;
         check_states(&self.hub.live(), &version.compiled)?;
         let mut warnings = check_guards(&self.hub.live(), name, &version.compiled)?;
-        check_derived(&self.scripts, name, &version.compiled)?;
+        check_derived(&self.scripts, name, &version.compiled, share)?;
         let is_guard = [Hook::Rights, Hook::Join, Hook::Message].into_iter().any(|hook| version.manifest().has(hook));
         let has_current = self.catalog().await?.versions(name).is_some_and(|versions| versions.current.is_some());
         if is_guard && share < Share::ALL && !has_current {
@@ -224,12 +253,16 @@ impl Logic {
     /// Restores the version before, when a new one has failed too often on this node.
     pub(super) async fn withdraw_failing(&self) {
         let mut withdrawals = self.waiting_withdrawals.lock().await;
+        let mut refused: HashMap<Arc<str>, (i64, Instant)> = HashMap::new();
         while let Some(Withdrawal { script, id, revision, error }) = withdrawals.recv().await {
             let Some(catalog) = self.catalog.get() else { continue };
+            refused.retain(|_, (_, retry_at)| Instant::now() < *retry_at);
+            if refused.get(&script).is_some_and(|(refused, _)| *refused == revision) {
+                continue;
+            }
             let label = format!("{script}@{id}");
-            match catalog.change(&script, Some(&VersionChange::Withdraw { revision, error: error.clone() }), None).await
-            {
-                Ok(versions) => {
+            match self.restore(catalog, &script, &VersionChange::Withdraw { revision, error: error.clone() }).await {
+                Ok((versions, _)) => {
                     let running = describe(&script, &versions);
                     tracing::warn!(
                         script = label,
@@ -246,7 +279,8 @@ impl Logic {
                 // Another node or an operator was faster.
                 Err(LogicError { code: "no_such_version" | "no_such_script", .. }) => {}
                 Err(cause) => {
-                    tracing::error!(script = label, %cause, "a failing version of a script cannot be withdrawn")
+                    tracing::error!(script = label, %cause, "a failing version of a script cannot be withdrawn");
+                    refused.insert(script, (revision, Instant::now() + WITHDRAWAL_RETRY));
                 }
             }
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tickwire_logic::{Compiled, Hook, Manifest, find_cycle, unstable::may_miss_large_numbers};
+use tickwire_logic::{Compiled, Hook, Manifest, Share, find_cycle, unstable::may_miss_large_numbers};
 
 use super::states::topic_of;
 use crate::{
@@ -152,8 +152,9 @@ pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Re
     Ok(warnings)
 }
 
-/// Refuses computed symbols that another script computes too, or that depend on themselves through other scripts.
-pub(super) fn check_derived(scripts: &Scripts, name: &str, script: &Compiled) -> Result<(), LogicError> {
+/// Refuses computed symbols that another script computes too, or that depend on themselves through other scripts. With a share, the current
+/// version stays, and can be part of a cycle too.
+pub(super) fn check_derived(scripts: &Scripts, name: &str, script: &Compiled, share: Share) -> Result<(), LogicError> {
     let invalid = |cause: String| LogicError::new("invalid_script", format!("{}: {cause}", script.label()));
     let all = scripts.all();
     let others = all.values().filter(|other| *other.name != *name);
@@ -166,6 +167,8 @@ pub(super) fn check_derived(scripts: &Scripts, name: &str, script: &Compiled) ->
             return Err(invalid(format!("{} computes {symbol} already", other.compiled.label())));
         }
     }
-    let manifests: Vec<&Manifest> = others.iter().map(|other| other.manifest()).chain([script.manifest()]).collect();
+    let current = all.get(name).filter(|_| share < Share::ALL).and_then(|own| own.running().current.clone());
+    let manifests: Vec<&Manifest> =
+        others.iter().chain(&current).map(|other| other.manifest()).chain([script.manifest()]).collect();
     find_cycle(manifests).map_or(Ok(()), |cycle| Err(invalid(cycle)))
 }

@@ -192,7 +192,7 @@ impl Logic {
     }
 
     /// Each file gets a thread, because the compiler has no time limit and needs a large stack.
-    async fn compile(&self, label: String, file: Bytes) -> Result<Compiled, LogicError> {
+    pub(super) async fn compile(&self, label: String, file: Bytes) -> Result<Compiled, LogicError> {
         let (sender, compiled) = oneshot::channel();
         let limits = self.scripts.config.limits;
         let compile = move || {
