@@ -8,6 +8,7 @@ use super::states::topic_of;
 use crate::{
     access::{live::Snapshot, scripts::Scripts},
     config::{Access, ChannelKind, PublishMode},
+    reading::Reader,
 };
 
 /// The codes of errors that other nodes can send.
@@ -101,6 +102,7 @@ pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Re
     if (duties.rights || duties.topics) && !manifest.is_for_edge && !live.settings.site_keys.is_empty() {
         warnings.push("the script has no edge = true, so sites refuse the clients that it would check".to_owned());
     }
+    warnings.extend(sites_without_states(live, manifest));
     let has_topic_hooks = [Hook::Join, Hook::Message, Hook::Leave].into_iter().any(|hook| manifest.has(hook));
     for (is_named, has_hook, setting, hooks) in [
         (duties.rights, manifest.has(Hook::Rights), "[auth]", "the hook rights"),
@@ -150,6 +152,22 @@ pub(super) fn check_guards(live: &Snapshot, name: &str, script: &Compiled) -> Re
         }
     }
     Ok(warnings)
+}
+
+/// A warning for each state of a script that some sites may not read. They cannot start the script.
+pub(super) fn sites_without_states(live: &Snapshot, manifest: &Manifest) -> Vec<String> {
+    let warning = |state: &String| {
+        let topic = topic_of(state);
+        let sites = live.settings.site_keys.keys().map(String::as_str);
+        let sites: Vec<_> = sites.filter(|site| Reader::Site(site).check_name(live, &topic).is_err()).collect();
+        (!sites.is_empty()).then(|| {
+            format!(
+                "add {topic} to allow in the keys of these sites, or they cannot run the script, and refuse the clients that it would check: {}",
+                sites.join(", ")
+            )
+        })
+    };
+    manifest.states.iter().filter(|_| manifest.is_for_edge).filter_map(warning).collect()
 }
 
 /// Refuses computed symbols that another script computes too, or that depend on themselves through other scripts. With a share, the current

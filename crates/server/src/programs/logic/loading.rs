@@ -13,7 +13,7 @@ use super::{
     Logic, LogicError,
     apply::ANSWERS_MAX,
     catalog::{Catalog, unpack},
-    checks::check_states,
+    checks::{check_states, sites_without_states},
     states::{ListedStates, topic_of},
 };
 use crate::{
@@ -156,6 +156,9 @@ impl Logic {
         };
         if let Err(error) = check_states(&self.hub.live(), &version.compiled) {
             tracing::error!(script = label, code = error.code, %error, "a state of a script is closed to clients, against the settings");
+        }
+        for cause in sites_without_states(&self.hub.live(), version.manifest()) {
+            tracing::warn!(script = label, cause, "sites may not read a state of a script");
         }
         script.stats_of(id, Some(&version.stats));
         Ok(version)
