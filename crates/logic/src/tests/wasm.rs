@@ -6,10 +6,14 @@ const DESCRIPTION: &str = r#"{"hooks":["message"],"states":["s"]}"#;
 
 /// A module that describes itself, and runs `body` for other calls. `result` is at the address 1,000, and `$result` returns it.
 fn module(extra: &str, body: &str, result: &str) -> Vec<u8> {
+    described_module(DESCRIPTION, extra, body, result)
+}
+
+fn described_module(description: &str, extra: &str, body: &str, result: &str) -> Vec<u8> {
     let text = format!(
         r#"(module {extra}
         (memory (export "memory") 1)
-        (data (i32.const 0) {DESCRIPTION:?})
+        (data (i32.const 0) {description:?})
         (data (i32.const 1000) {result:?})
         (func $result (result i64) (i64.const {}))
         (func (export "tw_alloc") (param i32) (result i32) (i32.const 4096))
@@ -17,7 +21,7 @@ fn module(extra: &str, body: &str, result: &str) -> Vec<u8> {
           (if (i32.eq (i32.load8_u (i32.const 4098)) (i32.const 100)) (then (return (i64.const {}))))
           {body}))"#,
         1_000 << 32 | result.len(),
-        DESCRIPTION.len(),
+        description.len(),
     );
     wat::parse_str(text).unwrap()
 }
@@ -30,6 +34,25 @@ fn module_reads_a_state_and_has_effects() {
     let file = module(import, body, r#"{"answer":[true,0],"effects":[{"send":["ann",{"a":1}]}]}"#);
     let results = run(file, PATIENT, &[r#"{"state.put": ["s", "s", 7]}"#, SHOUT]);
     assert_eq!(results, [r#"{"answer":[true,7],"effects":[{"send":["ann",{"a":1}]}]}"#]);
+}
+
+#[test]
+fn module_for_bytes_answers_and_commands_with_bytes() {
+    let result = r#"{"answer":[true,{"base64":"MTI="}],"effects":[{"command":["valve",{"base64":"MTM="}]}]}"#;
+    let call = SHOUT.replace("{}", r#"{"base64": "/w=="}"#);
+    let file = described_module(r#"{"hooks":["message"],"payloads":"bytes"}"#, "", "(call $result)", result);
+    assert_eq!(run(file, PATIENT, &[&call]), [r#"{"answer":[true,"12"],"effects":[{"command":["valve","13"]}]}"#]);
+    assert_eq!(run(module("", "(call $result)", result), PATIENT, &[&call]), [result]);
+}
+
+#[test]
+fn memory_may_exceed_its_limit_by_the_size_of_the_call() {
+    let accepted = r#"{"answer":[true],"effects":[]}"#;
+    let file = module("", "(drop (memory.grow (i32.const 1))) (call $result)", accepted);
+    let large = SHOUT.replace("{}", &format!("{:?}", "x".repeat(40_000)));
+    let results = run(file, Limits { memory_bytes: 100_000, ..PATIENT }, &[SHOUT, &large]);
+    assert!(results[0].contains("logic.memory"), "{results:?}");
+    assert_eq!(results[1], accepted);
 }
 
 #[test]
