@@ -82,7 +82,7 @@ impl<T: Send + Sync + 'static> App<T> {
 
     /// Adds a channel for one topic (`lobby`) or for all topics with a prefix (`orders:*`). The first pattern that matches applies.
     ///
-    /// `join` gets the client and the parameters of its join. It returns the [`Channel`](crate::Channel) for this client, or refuses it with an
+    /// `join` gets the client and the parameters of its join. It returns the [channel](crate::AsyncChannel) for this client, or refuses it with an
     /// error. Until its first `.await` that has to wait, it runs on a thread that serves many sockets, and must not block.
     ///
     /// Clients need a token that allows the topic. A `[[channel]]` with the same pattern and `kind = "app"` can change that, and turn on presence.

@@ -31,8 +31,8 @@ mod quotes;
 pub use serde_json::json;
 #[doc(inline)]
 pub use tickwire_server::own::{
-    Answer, Call, Channel, Client, Connection, Counter, Error, Gauge, Histogram, Joined, Live, Message, Node, Payload,
-    Reply, Session, Update,
+    Answer, AsyncChannel, Call, Channel, Client, Connection, Counter, Decimal, Error, Event, Gauge, Histogram, Joined,
+    Live, Message, Node, Payload, Quote, Reply, Session, Subscriber, Trade, Update,
 };
 
 pub use self::app::App;

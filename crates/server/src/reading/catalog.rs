@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use tickwire_market::{Market, Symbol};
-use tickwire_pubsub::Topic;
+use tickwire_market::{Market, Symbol, TICKER_PREFIX};
+use tickwire_pubsub::{Pattern, Topic};
 
 use super::{
     Family, Form, Interrupt, OpenRequest, Opened, Opening, ReadError, ReadParams, Reader, Subject, error::shown,
@@ -13,7 +13,7 @@ use crate::{
     access::{
         gate::Gate,
         live::{FamilyPattern, Route, Snapshot},
-        topic_names::{ALL_TICKERS, CLUSTER_EVENTS, DEVICE_PREFIX, INTERNAL_PREFIX},
+        topic_names::{ALL_TICKERS, CLUSTER_EVENTS, DEVICE_PREFIX, INTERNAL_PREFIX, OWN_STATE_PREFIX},
     },
     auth::Principal,
     config::ChannelKind,
@@ -96,10 +96,26 @@ impl Catalog {
             if permit.symbol.as_ref().is_some_and(|symbol| !is_ticker(&symbol.ticker_topic())) {
                 return Err(ReadError::unmatched(name));
             }
-            // A catch-all can give the plain name to other clients, which lack the right.
-            let alias = format!("{INTERNAL_PREFIX}{INTERNAL_PREFIX}{DEVICE_PREFIX}{name}");
-            permit.alias = Some(Topic::new(&alias).map_err(|_| ReadError::unmatched(name))?);
+            permit = permit.with_alias()?;
         }
+        Ok(permit)
+    }
+
+    /// The same for own code. It also reads its own topics and states, and market data that no entry offers to clients.
+    pub(crate) fn permit_program(&self, live: &Snapshot, name: &str) -> Result<ReadPermit, ReadError> {
+        let named = live.fixed.families.iter().find(|names| names.pattern.matches(name));
+        let permit = match (live.route_of(name), named) {
+            // The broadcasts of own channels follow the rules of local rooms.
+            (Some(Route::Own(_)), _) => ReadPermit::new(&self.entries.events, name)?,
+            _ if name.starts_with(TICKER_PREFIX) => ReadPermit::new(&self.entries.tickers, name)?,
+            _ if name.starts_with(OWN_STATE_PREFIX) => ReadPermit::new(&self.entries.states, name)?,
+            (Some(Route::Family(index)), _) => ReadPermit::new(&self.named[index], name)?,
+            (Some(Route::Channel(index)), Some(names)) if live.channels[index].rule.pattern == Pattern::all() => {
+                ReadPermit::new(&self.named[names.family], name)?.with_alias()?
+            }
+            _ => return self.permit(live, Reader::Server, name),
+        };
+        self.check_symbol(&permit)?;
         Ok(permit)
     }
 
@@ -173,12 +189,7 @@ impl Catalog {
         }
         self.check_right(live, route, reader, name)?;
         let family = self.family_of(live, route).ok_or_else(|| ReadError::Document { topic: shown(name) })?;
-        let symbol = match family.resolve(name)? {
-            Subject::Symbol(symbol) => Some(symbol),
-            Subject::Itself | Subject::AllSymbols => None,
-        };
-        let name = Topic::new(name).map_err(|_| ReadError::unmatched(name))?;
-        Ok(ReadPermit { family: Arc::clone(family), name, alias: None, symbol })
+        ReadPermit::new(family, name)
     }
 
     fn family_of(&self, live: &Snapshot, route: Route) -> Option<&Arc<dyn Family>> {
@@ -201,6 +212,21 @@ impl Catalog {
 }
 
 impl ReadPermit {
+    fn new(family: &Arc<dyn Family>, name: &str) -> Result<Self, ReadError> {
+        let symbol = match family.resolve(name)? {
+            Subject::Symbol(symbol) => Some(symbol),
+            Subject::Itself | Subject::AllSymbols => None,
+        };
+        let name = Topic::new(name).map_err(|_| ReadError::unmatched(name))?;
+        Ok(Self { family: Arc::clone(family), name, alias: None, symbol })
+    }
+
+    /// Reads on a hidden topic. A catch-all can give the plain name to other clients, which lack the right.
+    fn with_alias(self) -> Result<Self, ReadError> {
+        let alias = Topic::new(&format!("{INTERNAL_PREFIX}{INTERNAL_PREFIX}{DEVICE_PREFIX}{}", self.name));
+        Ok(Self { alias: Some(alias.map_err(|_| ReadError::unmatched(&self.name))?), ..self })
+    }
+
     pub(crate) fn family(&self) -> &Arc<dyn Family> {
         &self.family
     }

@@ -192,19 +192,19 @@ pub(crate) struct StreamSubscription {
 
 /// Notes that a message of a stream may be missing.
 #[derive(Debug, Default)]
-struct Interruption {
+pub(crate) struct Interruption {
     has_happened: AtomicBool,
     waker: AtomicWaker,
 }
 
 impl Interruption {
-    fn happen(&self) {
+    pub(crate) fn happen(&self) {
         self.has_happened.store(true, Ordering::Release);
         self.waker.wake();
     }
 
     /// If it has not, `waker` is woken when it does.
-    fn has_happened(&self, waker: &Waker) -> bool {
+    pub(crate) fn has_happened(&self, waker: &Waker) -> bool {
         self.waker.register(waker);
         self.has_happened.load(Ordering::Acquire)
     }

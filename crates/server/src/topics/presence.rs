@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 use crate::access::gate::Gate;
 
 /// With more entries than this, writing the list takes longer than a worker has for one join.
-const LONG_LIST: usize = 1_000;
+pub(crate) const LONG_LIST: usize = 1_000;
 
 /// Adds presence to the topics of another kind.
 pub(crate) struct TrackedKind {

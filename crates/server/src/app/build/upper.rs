@@ -135,6 +135,8 @@ impl Programs {
         let parts = OwnParts {
             live: access.live.clone(),
             peers: runtime.peers.clone(),
+            pubsub: runtime.pubsub.clone(),
+            catalog: Arc::clone(&access.streams.catalog),
             market: market.market.clone(),
             presence: topics.presence.clone(),
             rooms: Arc::clone(&topics.rooms),

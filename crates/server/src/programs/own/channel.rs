@@ -5,17 +5,22 @@ use std::{fmt, sync::Arc, time::Instant};
 use futures_util::FutureExt as _;
 use tickwire_broker::rooms::{MaybeReady, RoomGuard};
 use tickwire_channels::{
-    self as channels, Context, Flow, JoinRequest, Joining, Kind, Refusal, Status, Stop, channel::reason_payload,
+    self as channels, Context, Flow, JoinRequest, Joining, Kind, Refusal, ReservedReply, Status, Stop,
+    channel::reason_payload, unstable::without_broadcasts,
 };
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    ChannelEntry, Client, Error, Own, OwnFuture, Payload,
+    AsyncChannel, ChannelEntry, Client, Error, Own, OwnFuture, Payload,
+    async_channel::{ChannelTask, ClientEvent, NewTask},
     function::{Function, Running, WORKER_LIMIT},
 };
 use crate::{access::gate::Gate, runtime::telemetry};
 
 /// One client on one topic. Its fields are the data of this client. It is dropped when the client leaves, for whatever reason.
+///
+/// This is the cheapest kind of channel. One that waits, subscribes or filters broadcasts is an [`AsyncChannel`].
 pub trait Channel: Send + 'static {
     /// Handles an event of the client. Events arrive in the order in which they were sent.
     ///
@@ -29,14 +34,25 @@ pub trait Channel: Send + 'static {
 
 /// An accepted join.
 pub struct Joined {
-    channel: Box<dyn Channel>,
+    channel: Handler<NewTask>,
     response: Option<Payload>,
+}
+
+/// The place at which the events of a client are handled.
+enum Handler<Task> {
+    Worker(Box<dyn Channel>),
+    Task(Task),
 }
 
 impl Joined {
     /// Accepts a join with the response `{}`. The client gets all broadcasts since it has asked to join.
     pub fn new(channel: impl Channel) -> Self {
-        Self { channel: Box::new(channel), response: None }
+        Self { channel: Handler::Worker(Box::new(channel)), response: None }
+    }
+
+    /// The same for a channel whose handlers can wait.
+    pub fn new_async(channel: impl AsyncChannel) -> Self {
+        Self { channel: Handler::Task(NewTask::new(channel)), response: None }
     }
 
     /// Sets the response.
@@ -72,8 +88,8 @@ impl Reply {
         Self(Timing::Never)
     }
 
-    /// Replies with the result of a future, which runs on the threads of own code. The channel handles further events in the meantime. The future
-    /// continues if the client leaves.
+    /// Replies with the result of a future, which runs on the threads of own code. The channel handles further events in the meantime, **so later
+    /// events can overtake this one**. [`AsyncChannel::handle_in`] keeps their order. The future continues if the client leaves.
     ///
     /// If 1,024 replies of this channel or 65,536 futures of the node are pending, the future is dropped, and the client gets the reason `busy`.
     pub fn later(reply: impl Future<Output = Result<Self, Error>> + Send + 'static) -> Self {
@@ -123,7 +139,10 @@ impl Kind for OwnKind {
         };
         let join = Arc::clone(&self.entry.join);
         let joiner = client.clone();
-        let mut decision = Box::pin(async move { join(value, joiner, Payload(params)).await });
+        let mut decision = Box::pin(async move {
+            joiner.own.leaving.wait_for(&joiner).await;
+            join(value, joiner, Payload(params)).await
+        });
         let joining =
             OwnChannel { channel: None, client, function: self.function.begin(), gate: self.gate, _member: member };
         // Most joins wait for nothing. They need no other thread, so a blocked call does not delay them.
@@ -146,7 +165,7 @@ impl Kind for OwnKind {
 
 struct OwnChannel {
     /// `None` until the join is accepted.
-    channel: Option<Box<dyn Channel>>,
+    channel: Option<Handler<ChannelTask>>,
     client: Client,
     function: Running,
     gate: Gate,
@@ -155,37 +174,61 @@ struct OwnChannel {
 
 impl OwnChannel {
     fn decide(mut self, decision: Result<Joined, Error>) -> Result<channels::Joined, Refusal> {
-        let Joined { channel, response } = decision.map_err(|error| {
-            self.function.answered_with(&error);
-            if error.is_panic { Refusal::reason("join crashed") } else { Refusal(error.to_reply().0) }
-        })?;
-        self.channel = Some(channel);
-        Ok(channels::Joined::new(self).reply(response.map_or_else(channels::Payload::empty, |response| response.0)))
+        let Joined { channel, response } = decision.map_err(|error| self.refusal(&error))?;
+        let intercepts = matches!(&channel, Handler::Task(task) if task.intercepts);
+        match channel {
+            Handler::Task(task) => {
+                self.channel = Some(Handler::Task(task.start(&self.client, Arc::clone(&self.function))));
+            }
+            Handler::Worker(channel) => {
+                self.channel = Some(Handler::Worker(channel));
+                self.client.mailbox.disuse().map_err(|error| self.refusal(&error))?;
+            }
+        }
+        let response = response.map_or_else(channels::Payload::empty, |response| response.0);
+        let joined = channels::Joined::new(self).reply(response);
+        Ok(if intercepts { without_broadcasts(joined) } else { joined })
     }
 
-    fn defer(&self, mut reply: OwnFuture<Reply>, context: &mut Context<'_>) {
-        let Some(reserved) = context.reserve_reply() else {
-            telemetry::refused("busy", "event refused", &"too many replies of an own channel are pending");
-            return context.reply(Status::Error, reason_payload("busy"));
-        };
-        // The future continues after a leave, so the limit of the channel alone would not bound the memory.
-        let permit = match self.client.own.job_permit() {
-            Ok(permit) => permit,
-            Err(busy) => return reserved.send(Status::Error, busy.to_reply().0),
-        };
-        let function = Arc::clone(&self.function);
-        let handle = self.client.handle.clone();
-        drop(self.client.own.spawn(async move {
-            let _permit = permit;
-            loop {
-                match function.run(reply).await {
-                    Err(error) if error.is_panic => return handle.interrupt(),
-                    result => match timing(&function, result) {
-                        Timing::Never => return,
-                        Timing::Now(status, response) => return reserved.send(status, response.0),
-                        Timing::Later(later) => reply = later,
-                    },
-                }
+    fn refusal(&self, error: &Error) -> Refusal {
+        self.function.answered_with(error);
+        if error.is_panic { Refusal::reason("join crashed") } else { Refusal(error.to_reply().0) }
+    }
+}
+
+/// The reply to an event that is answered on the threads of own code.
+pub(super) struct PendingReply {
+    reserved: ReservedReply,
+    /// The work continues after a leave, so the limit of the channel alone would not bound the memory.
+    _permit: OwnedSemaphorePermit,
+}
+
+impl PendingReply {
+    /// `None` if the event has been refused with `busy`.
+    fn reserve(own: &Own, context: &mut Context<'_>) -> Option<Self> {
+        let reserved =
+            context.reserve_reply().ok_or_else(|| Error::busy("too many replies of an own channel are pending"));
+        let pending = reserved.and_then(|reserved| Ok(Self { reserved, _permit: own.job_permit()? }));
+        pending.inspect_err(|busy| context.reply(Status::Error, busy.to_reply().0)).ok()
+    }
+
+    pub(super) fn refuse(self, error: &Error) {
+        self.reserved.send(Status::Error, error.to_reply().0);
+    }
+
+    pub(super) fn answer(self, result: Result<Reply, Error>, client: &Client, function: &Arc<Function>) {
+        match timing(function, result) {
+            Timing::Never => {}
+            Timing::Now(status, response) => self.reserved.send(status, response.0),
+            Timing::Later(reply) => self.defer(reply, client.clone(), Arc::clone(function)),
+        }
+    }
+
+    fn defer(self, reply: OwnFuture<Reply>, client: Client, function: Arc<Function>) {
+        drop(Arc::clone(&client.own).spawn(async move {
+            match function.run(reply).await {
+                Err(error) if error.is_panic => client.handle.interrupt(),
+                result => self.answer(result, &client, &function),
             }
         }));
     }
@@ -206,15 +249,30 @@ impl channels::Channel for OwnChannel {
             context.reply(Status::Error, reason_payload("unauthorized"));
             return Flow::Continue;
         }
-        let Self { channel: Some(channel), client, function, .. } = self else { return Flow::Continue };
+        let Self { channel, client, function, .. } = self;
+        let payload = Payload(payload.clone());
+        let channel = match channel {
+            Some(Handler::Worker(channel)) => channel,
+            Some(Handler::Task(task)) => {
+                if let Some(reply) = PendingReply::reserve(&client.own, context) {
+                    task.send(client, ClientEvent { name: event.to_owned(), payload, reply });
+                }
+                return Flow::Continue;
+            }
+            None => return Flow::Continue,
+        };
         let handled = {
             let _runtime = client.own.threads.handle.enter();
-            function.call(WORKER_LIMIT, || channel.handle(event, &Payload(payload.clone()), client))
+            function.call(WORKER_LIMIT, || channel.handle(event, &payload, client))
         };
         match handled.map(|result| timing(function, result)) {
             Ok(Timing::Never) => {}
             Ok(Timing::Now(status, response)) => context.reply(status, response.0),
-            Ok(Timing::Later(reply)) => self.defer(reply, context),
+            Ok(Timing::Later(reply)) => {
+                if let Some(pending) = PendingReply::reserve(&client.own, context) {
+                    pending.defer(reply, client.clone(), Arc::clone(function));
+                }
+            }
             Err(crashed) => return Flow::Stop(Stop::Failed(crashed.to_string())),
         }
         Flow::Continue
@@ -223,9 +281,16 @@ impl channels::Channel for OwnChannel {
 
 impl Drop for OwnChannel {
     fn drop(&mut self) {
-        let Some(channel) = self.channel.take() else { return };
-        let _runtime = self.client.own.threads.handle.enter();
-        // A panic has been reported.
-        let _ = self.function.call(WORKER_LIMIT, || drop(channel));
+        self.client.mailbox.leave();
+        self.client.tracking.end();
+        match self.channel.take() {
+            Some(Handler::Worker(channel)) => {
+                let _runtime = self.client.own.threads.handle.enter();
+                // A panic has been reported.
+                let _ = self.function.call(WORKER_LIMIT, || drop(channel));
+            }
+            Some(Handler::Task(task)) => task.finish(self.client.clone(), Arc::clone(&self.function)),
+            None => {}
+        }
     }
 }

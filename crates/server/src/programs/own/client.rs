@@ -9,7 +9,7 @@ use std::{
 use serde_json::Value;
 use tickwire_channels::{ChannelHandle, HandleError, SocketInfo, Stop};
 
-use super::{Error, Own, Payload};
+use super::{Error, Own, Payload, async_channel::Mailbox, presence::Tracking, subscriptions::EventQueue};
 use crate::access::gate;
 use crate::programs::effects::check_event;
 
@@ -19,14 +19,17 @@ pub struct Client {
     pub(super) own: Arc<Own>,
     pub(super) handle: ChannelHandle,
     /// A socket counts towards the limits as long as this data exists, so a task must not keep it.
-    socket: Weak<SocketInfo>,
+    pub(super) socket: Weak<SocketInfo>,
     user: Option<Arc<str>>,
+    pub(super) mailbox: Arc<Mailbox>,
+    pub(super) tracking: Arc<Tracking>,
 }
 
 impl Client {
     pub(super) fn new(own: Arc<Own>, handle: ChannelHandle, socket: &Arc<SocketInfo>) -> Self {
         let user = gate::owner(socket).and_then(|owner| owner.principal().user().cloned());
-        Self { own, handle, socket: Arc::downgrade(socket), user }
+        let mailbox = Arc::new(Mailbox::new(EventQueue::of_channel(&own, handle.topic(), handle.origin())));
+        Self { own, handle, socket: Arc::downgrade(socket), user, mailbox, tracking: Arc::default() }
     }
 
     /// The topic, such as `orders:fx`.
@@ -54,13 +57,17 @@ impl Client {
         self.socket.upgrade().map(|socket| socket.peer)
     }
 
-    /// Sends an event to this client. Pushes keep their order, and follow the reply to the join or to the current event.
+    /// Sends an event to this client. Pushes keep their order, and follow the reply to the join.
+    ///
+    /// The pushes of `handle_in` come before its reply, as in Phoenix. In [`Channel::handle`](super::Channel::handle), the reply comes first.
     ///
     /// # Errors
-    /// `gone` if the channel has ended; `busy` if 256 pushes are waiting; `invalid_event` if the event begins with `phx_`.
+    /// `gone` if the channel has ended; `busy` if 4,096 pushes are waiting; `invalid_event` if the event begins with `phx_`.
     pub fn push(&self, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         check_event(event).map_err(Error::of_effect)?;
-        self.handle.push(event, payload.into().0).map_err(not_sent)
+        let payload = payload.into().0;
+        self.mailbox.pushed(payload.bytes().len());
+        self.handle.push(event, payload).map_err(not_sent)
     }
 
     /// Sends an event to all clients on the topic, on all nodes.
@@ -79,8 +86,14 @@ impl Client {
         self.own.broadcast(self.handle.topic(), event, payload.into(), Some(self.handle.origin()))
     }
 
-    /// Ends the channel after the pushes so far. The client gets `phx_close`, and keeps its socket.
+    /// Ends the channel after the running handler and the pushes so far. The client gets `phx_close`, and keeps its socket.
     pub fn close(&self) {
+        if !self.mailbox.close() {
+            self.stop();
+        }
+    }
+
+    pub(super) fn stop(&self) {
         if self.handle.stop(Stop::Normal) == Err(HandleError::Full) {
             self.handle.interrupt();
         }
@@ -90,7 +103,7 @@ impl Client {
 fn not_sent(error: HandleError) -> Error {
     match error {
         HandleError::Full => Error::busy(error.to_string()),
-        HandleError::Gone => Error::new("gone", error.to_string()),
+        HandleError::Gone => Error::gone(),
     }
 }
 

@@ -21,6 +21,7 @@ pub struct Error {
 
 pub(super) const FAILED: &str = "failed";
 pub(super) const REFUSED: &str = "refused";
+pub(super) const GONE: &str = "gone";
 pub(super) const CRASHED: &str = "crashed";
 pub(super) const INVALID_PAYLOAD: &str = "invalid_payload";
 
@@ -59,6 +60,10 @@ impl Error {
 
     pub(super) fn busy(message: impl Into<String>) -> Self {
         Self::reported("busy", message)
+    }
+
+    pub(super) fn gone() -> Self {
+        Self::new(GONE, "the channel has ended")
     }
 
     /// The response of an error reply to a client.

@@ -26,6 +26,8 @@ pub(super) const BLOCKED: &str = "tickwire_app_blocked";
 pub(super) const CALLS: &str = "tickwire_app_calls_total";
 /// Updates for own functions, by `name` and `outcome` (called, merged).
 pub(super) const UPDATES: &str = "tickwire_app_updates_total";
+/// Topics that channels and tasks have subscribed to.
+const SUBSCRIPTIONS: &str = "tickwire_app_subscriptions";
 
 /// The most series of a program on one node. Labels with values from clients would otherwise fill the memory.
 const SERIES_MAX: usize = 10_000;
@@ -42,6 +44,7 @@ pub(super) struct Metrics {
     recorder: ExactLabels<PrometheusRecorder>,
     handle: PrometheusHandle,
     known: Mutex<Known>,
+    pub(super) subscriptions: ::metrics::Gauge,
 }
 
 /// The series that the program has used.
@@ -62,7 +65,9 @@ impl Metrics {
         recorder.describe_gauge(BLOCKED.into(), None, "Threads that an own function blocks".into());
         recorder.describe_counter(UPDATES.into(), None, "Updates for own work on quotes".into());
         recorder.describe_counter(CALLS.into(), None, "Calls of own functions, by result".into());
-        Self { handle: recorder.handle(), recorder: ExactLabels(recorder), known: Mutex::default() }
+        recorder.describe_gauge(SUBSCRIPTIONS.into(), None, "Subscriptions of own channels and tasks".into());
+        let subscriptions = recorder.register_gauge(&key(SUBSCRIPTIONS, &[]), &SOURCE);
+        Self { subscriptions, handle: recorder.handle(), recorder: ExactLabels(recorder), known: Mutex::default() }
     }
 
     pub(super) fn count(&self, name: &'static str, labels: &[(&'static str, &str)], count: u64) {

@@ -4,6 +4,7 @@
 //! A [`Program`] lists the functions. `Own` runs them on one node, each within a `Function`, which catches its panics and
 //! notices when it blocks. A node whose program adds nothing has no `Own`.
 
+mod async_channel;
 pub(crate) mod calls;
 mod channel;
 mod client;
@@ -16,12 +17,15 @@ mod metrics;
 mod node;
 mod payload;
 mod ports;
+mod presence;
+mod prices;
 mod program;
 mod quotes;
 mod settings;
 mod singletons;
 mod spans;
 mod state;
+mod subscriptions;
 mod tasks;
 mod threads;
 pub(crate) mod wire;
@@ -31,11 +35,15 @@ use std::{collections::BTreeMap, fmt, io, sync::Arc};
 use parking_lot::RwLock;
 use tickwire_market::Market;
 use tickwire_presence::Presence;
-use tickwire_pubsub::requests::{Handlers, PeerClient};
+use tickwire_pubsub::{
+    PubSub, ReaderHub,
+    requests::{Handlers, PeerClient},
+};
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::{
+    async_channel::AsyncChannel,
     calls::{Answer, Call, CallEntry},
     channel::{Channel, Joined, Reply},
     client::Client,
@@ -43,11 +51,16 @@ pub use self::{
     metrics::{Counter, Gauge, Histogram},
     node::Node,
     payload::Payload,
+    prices::{Decimal, Quote, Trade},
     program::{ChannelEntry, OwnFuture, Program, TaskEntry, Value},
     settings::Live,
+    subscriptions::{Event, Subscriber},
+};
+use self::{
+    async_channel::LeavingChannels, events::Events, function::Functions, metrics::Metrics, ports::ConnectionList,
+    threads::Threads,
 };
 pub(crate) use self::{channel::OwnKind, settings::ApplySettings};
-use self::{events::Events, function::Functions, metrics::Metrics, ports::ConnectionList, threads::Threads};
 pub use self::{
     ports::{Connection, Message, PortEntry, Session},
     quotes::{QuotesEntry, Update},
@@ -63,6 +76,7 @@ use crate::{
         effects::Publisher,
         singletons::{Election, Singletons},
     },
+    reading::Catalog,
     runtime::{lifecycle::Lifecycle, traces::Traces},
     topics::{room::Rooms, state::States},
 };
@@ -72,6 +86,8 @@ use crate::{
 pub(crate) struct OwnParts {
     pub(crate) live: LiveSettings,
     pub(crate) peers: PeerClient,
+    pub(crate) pubsub: PubSub,
+    pub(crate) catalog: Arc<Catalog>,
     pub(crate) market: Market,
     pub(crate) presence: Presence,
     pub(crate) rooms: Arc<Rooms>,
@@ -100,6 +116,9 @@ pub(crate) struct Own {
     elections: BTreeMap<&'static str, Arc<Election>>,
     connections: ConnectionList,
     publisher: Publisher,
+    /// The queues of all subscribers.
+    readers: ReaderHub,
+    leaving: LeavingChannels,
     /// The threads of [`Node::compute`], after its first job.
     compute: parking_lot::Mutex<Option<crate::runtime::compute::Compute>>,
     /// Everything that the drain waits for: the supervisors of tasks, calls, deferred replies and spawned work.
@@ -135,6 +154,8 @@ impl Own {
             task_threads: program.tasks.iter().map(task_thread).collect::<io::Result<_>>()?,
             elections: singletons::elections(program, &parts.singletons),
             connections: ConnectionList::default(),
+            readers: ReaderHub::new(&parts.pubsub, threads),
+            leaving: LeavingChannels::default(),
             program: Arc::clone(program),
             parts,
             value: RwLock::new(None),

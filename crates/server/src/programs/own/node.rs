@@ -6,7 +6,11 @@ use tickwire_market::{Answer, LatestError, Moment, Symbol};
 use tickwire_pubsub::{OriginId, Topic};
 
 use super::{Error, Own, Payload, calls::node_names};
-use crate::{access::live::Route, programs::effects::room_message, runtime::telemetry::truncated};
+use crate::{
+    access::live::Route,
+    programs::effects::{room_message, unmatched},
+    runtime::telemetry::truncated,
+};
 
 /// The node that runs your program, and the way to the rest of the cluster. Cloning is cheap, and any thread can use it.
 #[derive(Clone)]
@@ -34,10 +38,37 @@ impl Node {
     /// topic; `invalid_event` if the event begins with `phx_`; `message_too_big` if the payload exceeds `limits.outbox_bytes` or 8 MiB.
     pub fn broadcast(&self, topic: &str, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         let is_own = matches!(self.0.parts.live.load().route_of(topic), Some(Route::Own(_)));
-        let unmatched = || format!("no channel of the program has the topic {:?}", truncated(topic));
+        let unmatched = || {
+            format!("no channel of the program has the topic {:?}; for a room, use broadcast_to_room", truncated(topic))
+        };
         let topic = Topic::new(topic).ok().filter(|_| is_own);
         let topic = topic.ok_or_else(|| Error::reported("unmatched_topic", unmatched()))?;
         self.0.broadcast(&topic, event, payload.into(), None)
+    }
+
+    /// Sends an event to all members of a room, with any protocol and on all nodes. It returns when the history of the room has the message.
+    ///
+    /// # Errors
+    /// As for [`broadcast`](Self::broadcast), with `unmatched_topic` if the topic is no room, and `not_at_edge`. After `home_timeout`, the
+    /// message may have been sent.
+    pub async fn broadcast_to_room(&self, room: &str, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
+        let payload = payload.into().0;
+        self.0.joined().await?;
+        let parts = &self.0.parts;
+        let live = parts.live.load();
+        let history = live.channel_of(room).and_then(|entry| entry.room.as_ref()).map(|rule| rule.history);
+        let Some((topic, history)) = Topic::new(room).ok().zip(history) else {
+            let message = format!("{:?} is no room of this node", truncated(room));
+            return Err(Error::reported(unmatched(&live, room).code, message));
+        };
+        let message = room_message(&live, event, payload).map_err(Error::of_effect)?;
+        let rooms = Arc::clone(&parts.rooms);
+        let send = async move { rooms.publish(history, &topic, message, None, Moment::now()).wait().await };
+        parts
+            .gateway
+            .on_node(send)
+            .await?
+            .map_err(|error| Error::reported(error.code(), "the room has not confirmed the message"))
     }
 
     /// The newest quote of a symbol, from whichever node owns it. It has the form of `GET /v1/quotes/SYMBOL`. `None` if the symbol has no quote.
@@ -53,8 +84,8 @@ impl Node {
         }
     }
 
-    /// The users on a topic with `presence = true`, in the whole cluster. It has the form of the event `presence_state`: an object with a key for each
-    /// user.
+    /// The clients that [`Client::track`](super::Client::track) or `presence = true` lists on a topic, in the whole cluster. It has the form of the
+    /// event `presence_state`: an object with a member for each key.
     #[must_use]
     pub fn presence(&self, topic: &str) -> Payload {
         let state = Topic::new(topic).map(|topic| self.0.parts.presence.roster(&topic).to_state());
@@ -69,6 +100,12 @@ impl fmt::Debug for Node {
 }
 
 impl Own {
+    /// Waits until the node has joined its cluster. Before that, it would take itself for the home of every topic.
+    pub(super) async fn joined(&self) -> Result<(), Error> {
+        let joined = tokio::time::timeout(std::time::Duration::from_secs(10), self.joined.cancelled()).await;
+        joined.map_err(|_| Error::busy("the node has not joined its cluster yet"))
+    }
+
     /// Sends a message by the rules of a room without a history.
     pub(super) fn broadcast(
         &self,

@@ -21,7 +21,7 @@ pub(crate) use self::{
     followed::FollowedTopic,
     host::{fingerprint_of_symbols, principal_of, session_id},
     hub::{COMMAND_DEADLINE, COMMAND_DEADLINE_MAX, Hub, HubParts},
-    payload::{content, marked, merged_content},
+    payload::{content, marked, merged_content, with_n},
     rights::{GUARD_MISSING, Place, ShownTopic, Topics, name_of, route_of, topic_of},
     rooms::{RoomSender, room_event},
     rows::BrokerRows,

@@ -15,7 +15,8 @@ pub(crate) fn merged_content(message: &Broadcast, n: u64) -> Option<Bytes> {
     }
 }
 
-fn with_n(payload: Bytes, n: u64) -> Bytes {
+/// An update with the number of updates that it stands for.
+pub(crate) fn with_n(payload: Bytes, n: u64) -> Bytes {
     if n == 1 {
         return payload;
     }

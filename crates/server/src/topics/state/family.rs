@@ -7,7 +7,11 @@ use tickwire_market::{Answer, Since};
 use tickwire_pubsub::Topic;
 
 use super::{StateGuard, StateSnapshot, States, protobuf};
-use crate::reading::{Family, GrpcMessage, OpenRequest, Opened, Opening, ReadError};
+use crate::{
+    access::topic_names::OWN_STATE_PREFIX,
+    config::DEFAULT_STATE,
+    reading::{Family, GrpcMessage, OpenRequest, Opened, Opening, ReadError},
+};
 
 #[derive(Debug)]
 pub(crate) struct StateFamily(pub(crate) Arc<States>);
@@ -15,13 +19,16 @@ pub(crate) struct StateFamily(pub(crate) Arc<States>);
 impl Family for StateFamily {
     fn open(&self, OpenRequest { live, permit, params, .. }: OpenRequest<'_>) -> Opening {
         let name = permit.name();
-        let Some(rule) = live.state_rule(name).filter(|_| !live.is_closed_to_site(name)) else {
+        // Without an entry, only own code gets a permit for its state.
+        let own_tick = || name.starts_with(OWN_STATE_PREFIX).then_some(DEFAULT_STATE.tick);
+        let tick = live.state_rule(name).map(|rule| rule.tick).or_else(own_tick);
+        let Some(tick) = tick.filter(|_| !live.is_closed_to_site(name)) else {
             return Answer::Ready(Err(ReadError::forbidden(name)));
         };
         let opened = |guard, StateSnapshot { reply, floor, stale }| {
             Ok(Opened { status: stale, ..Opened::new(reply, floor, guard) })
         };
-        self.0.open(name, rule.tick, params.since, opened).unwrap_or(Answer::Ready(Err(ReadError::TooManyStates)))
+        self.0.open(name, tick, params.since, opened).unwrap_or(Answer::Ready(Err(ReadError::TooManyStates)))
     }
 
     fn to_protobuf(&self, _: &str, event: Option<&str>, json: &Bytes) -> Option<GrpcMessage> {

@@ -130,7 +130,7 @@ impl OwnGateway {
     }
 
     /// Runs work of the broker on the runtime of the node. Other clients may wait for it, so own code must neither block nor cancel it.
-    fn on_node<T, W>(&self, work: W) -> impl Future<Output = Result<T, Error>> + Send + use<T, W>
+    pub(super) fn on_node<T, W>(&self, work: W) -> impl Future<Output = Result<T, Error>> + Send + use<T, W>
     where
         T: Send + 'static,
         W: Future<Output = T> + Send + 'static,

@@ -1,12 +1,19 @@
 //! The update that own code gets, and the merging of waiting updates.
 
-use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _};
 use tickwire_market::{Decimal, Symbol, TapUpdate};
+
+use crate::programs::own::{Error, Quote, prices};
+
+/// The share by which a float can change on its way through JSON.
+const FLOAT_ERROR: f64 = 4.0 * f64::EPSILON;
 
 /// The value of a symbol after one or several quotes. Updates that wait for your function are merged: the values are the newest ones, and
 /// [`n`](Self::n), [`low`](Self::low) and [`high`](Self::high) describe all of them.
 ///
-/// Numbers of up to 15 digits print as they were published, without zeros at their end.
+/// Numbers of up to 15 digits print as they were published, without zeros at their end. [`exact`](Self::exact) has all digits.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Update {
     pub(super) symbol: Symbol,
@@ -28,7 +35,26 @@ pub(super) struct MergedUpdate {
     pub(super) high: Option<f64>,
     ts: i64,
     pub(super) n: u64,
+    /// Empty in an update from a node up to 0.4.0.
+    #[serde(default)]
+    exact: ExactNumbers,
 }
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+struct ExactNumbers {
+    bid: Option<Digits>,
+    ask: Option<Digits>,
+    bid_size: Option<Digits>,
+    ask_size: Option<Digits>,
+    last: Option<Digits>,
+    last_size: Option<Digits>,
+    low: Option<Digits>,
+    high: Option<Digits>,
+}
+
+/// A number that is a text in JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Digits(Decimal);
 
 impl Update {
     /// The symbol, such as `EURUSD`.
@@ -91,6 +117,34 @@ impl Update {
         self.merged.high
     }
 
+    /// The newest values as decimal numbers.
+    ///
+    /// # Errors
+    /// If a number has more than 28 digits.
+    pub fn exact(&self) -> Result<Quote, Error> {
+        let exact = &self.merged.exact;
+        Ok(Quote {
+            symbol: self.symbol().to_owned(),
+            bid: to_decimal(exact.bid, self.bid())?,
+            ask: to_decimal(exact.ask, self.ask())?,
+            bid_size: to_decimal(exact.bid_size, self.bid_size())?,
+            ask_size: to_decimal(exact.ask_size, self.ask_size())?,
+            last: to_decimal(exact.last, self.last())?,
+            last_size: to_decimal(exact.last_size, self.last_size())?,
+            ts: Some(self.ts()),
+        })
+    }
+
+    /// [`low`](Self::low) and [`high`](Self::high) as decimal numbers.
+    ///
+    /// # Errors
+    /// If a number has more than 28 digits.
+    pub fn exact_range(&self) -> Result<Option<RangeInclusive<prices::Decimal>>, Error> {
+        let low = to_decimal(self.merged.exact.low, self.low())?;
+        let high = to_decimal(self.merged.exact.high, self.high())?;
+        Ok(low.zip(high).map(|(low, high)| low..=high))
+    }
+
     /// The publisher's time in microseconds since the Unix epoch. Without one, it is the time at which the quote was accepted.
     #[must_use]
     pub fn ts(&self) -> i64 {
@@ -113,19 +167,31 @@ impl Update {
 impl MergedUpdate {
     pub(super) fn new(update: &TapUpdate) -> Self {
         let last = update.last.map(|last| last.price);
-        let price = update.bid.zip(update.ask).map(|(bid, ask)| bid.midpoint(ask)).or(last).map(nearest_float);
+        let last_size = update.last.and_then(|last| last.size);
+        let exact_price = update.bid.zip(update.ask).map(|(bid, ask)| bid.midpoint(ask)).or(last);
+        let price = exact_price.map(nearest_float);
         Self {
             bid: update.bid.map(nearest_float),
             ask: update.ask.map(nearest_float),
             bid_size: update.bid_size.map(nearest_float),
             ask_size: update.ask_size.map(nearest_float),
             last: last.map(nearest_float),
-            last_size: update.last.and_then(|last| last.size).map(nearest_float),
+            last_size: last_size.map(nearest_float),
             price,
             low: price,
             high: price,
             ts: update.ts.unwrap_or(update.accepted_us),
             n: 1,
+            exact: ExactNumbers {
+                bid: update.bid.map(Digits),
+                ask: update.ask.map(Digits),
+                bid_size: update.bid_size.map(Digits),
+                ask_size: update.ask_size.map(Digits),
+                last: last.map(Digits),
+                last_size: last_size.map(Digits),
+                low: exact_price.map(Digits),
+                high: exact_price.map(Digits),
+            },
         }
     }
 
@@ -136,9 +202,33 @@ impl MergedUpdate {
             low: self.low.into_iter().chain(earlier.low).reduce(f64::min),
             high: self.high.into_iter().chain(earlier.high).reduce(f64::max),
             n: self.n.saturating_add(earlier.n),
+            exact: ExactNumbers {
+                low: self.exact.low.into_iter().chain(earlier.exact.low).min(),
+                high: self.exact.high.into_iter().chain(earlier.exact.high).max(),
+                ..self.exact
+            },
             ..self
         }
     }
+}
+
+impl Serialize for Digits {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Digits {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        String::deserialize(from)?.parse().map(Self).map_err(D::Error::custom)
+    }
+}
+
+/// The float counts if it is another number, because older nodes send only floats.
+fn to_decimal(digits: Option<Digits>, float: Option<f64>) -> Result<Option<prices::Decimal>, Error> {
+    let Some(float) = float else { return Ok(None) };
+    let digits = digits.filter(|digits| (nearest_float(digits.0) - float).abs() <= float * FLOAT_ERROR);
+    Ok(Some(prices::exact(&digits.map_or_else(|| float.to_string(), |digits| digits.0.to_string()))?))
 }
 
 /// One division rounds once, so a number of up to 15 digits equals the same literal in Rust. `Decimal::to_f64` rounds twice.
@@ -149,6 +239,15 @@ fn nearest_float(number: Decimal) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn peak_from_an_older_node_is_in_the_exact_range() {
+        let older = serde_json::from_str(r#"{"low":1.5,"high":2.25,"ts":1,"n":2}"#).unwrap();
+        let newer = r#"{"low":1.1,"high":1.1,"ts":2,"n":1,"exact":{"low":"1.10","high":"1.10"}}"#;
+        let merged = serde_json::from_str::<MergedUpdate>(newer).unwrap().after(Some(older));
+        let update = Update { symbol: Symbol::new("A").unwrap(), merged, is_first: false };
+        assert_eq!(format!("{:?}", update.exact_range()), "Ok(Some(1.10..=2.25))");
+    }
 
     #[test]
     fn prices_equal_their_literals() {

@@ -1,0 +1,98 @@
+//! The messages of one topic that wait for one subscriber.
+
+use std::{
+    collections::VecDeque,
+    task::{Poll, Waker},
+};
+
+use tickwire_pubsub::{Class, Delivery, OriginId, ReaderEnd, ReaderQueue, Stamp, Topic, unstable::resume_reader};
+use tokio::time::Instant;
+
+use super::Event;
+use crate::programs::own::Own;
+
+/// How many messages that cannot be merged may wait. Further ones are dropped, and the subscriber gets their number.
+const LOSSLESS_MAX: usize = 4_096;
+
+/// The room for events that is kept after a burst.
+const EVENTS_KEPT: usize = 4;
+
+/// Turns the messages of a topic into events. Updates are merged until the earlier events have been taken.
+pub(in crate::programs::own) struct EventQueue {
+    name: Topic,
+    queue: ReaderQueue,
+    /// The position of the snapshot, while older messages may still arrive.
+    floor: Option<Stamp>,
+    events: VecDeque<Event>,
+    /// The queue needs a time only for a `max_rate`, which own code does not have.
+    opened_at: Instant,
+}
+
+impl Own {
+    /// A queue without a topic. It leaves out the messages that `origin` sends to all others.
+    pub(super) fn reader_queue(&self, origin: Option<OriginId>) -> ReaderQueue {
+        let mut queue = self.readers.queue(LOSSLESS_MAX, None);
+        if let Some(origin) = origin {
+            queue.set_origin(origin);
+        }
+        queue
+    }
+}
+
+impl EventQueue {
+    /// Reads a queue whose subscription has started at `floor`.
+    pub(super) fn new(name: Topic, queue: ReaderQueue, floor: Option<Stamp>) -> Self {
+        Self { name, queue, floor, events: VecDeque::new(), opened_at: Instant::now() }
+    }
+
+    /// Collects the broadcasts to a channel from now on.
+    pub(in crate::programs::own) fn of_channel(own: &Own, topic: &Topic, origin: OriginId) -> Self {
+        let mut queue = own.reader_queue(Some(origin));
+        queue.subscribe(topic).expect("the queue is new").start(None);
+        Self::new(topic.clone(), queue, None)
+    }
+
+    pub(in crate::programs::own) fn poll_next(&mut self, waker: &Waker) -> Poll<Event> {
+        loop {
+            if let Some(event) = self.events.pop_front() {
+                return Poll::Ready(event);
+            }
+            if !self.take(waker) {
+                self.events.shrink_to(EVENTS_KEPT);
+                return Poll::Pending;
+            }
+        }
+    }
+
+    /// Takes all events that have arrived so far.
+    pub(super) fn drain(&mut self) -> VecDeque<Event> {
+        self.take(Waker::noop());
+        std::mem::take(&mut self.events)
+    }
+
+    /// Returns whether a message has arrived. If not, the next one wakes `waker`.
+    fn take(&mut self, waker: &Waker) -> bool {
+        let mut deliveries = Vec::new();
+        let is_slow = self.queue.take(waker, self.opened_at, &mut deliveries) == Err(ReaderEnd::SlowReader);
+        let dropped = is_slow.then(|| resume_reader(&mut self.queue, &mut deliveries));
+        if deliveries.is_empty() {
+            return false;
+        }
+        for delivery in deliveries {
+            if !self.is_in_snapshot(&delivery) {
+                self.events.push_back(Event::delivered(&self.name, delivery));
+            }
+        }
+        if let Some(n) = dropped {
+            self.events.push_back(Event::dropped(&self.name, n));
+        }
+        true
+    }
+
+    /// The queue checks this only for updates.
+    fn is_in_snapshot(&mut self, Delivery { message, .. }: &Delivery) -> bool {
+        let (Class::Lossless, Some(stamp)) = (message.class, message.stamp) else { return false };
+        self.floor.take_if(|floor| stamp > *floor);
+        self.floor.is_some()
+    }
+}

@@ -1,0 +1,118 @@
+//! Reads one topic through its family, and opens it again after a fault.
+
+use std::{
+    sync::{Arc, OnceLock},
+    task::{Context, Poll, ready},
+};
+
+use futures_util::{
+    FutureExt as _, StreamExt as _,
+    stream::{self, BoxStream},
+};
+use tickwire_market::Answer;
+use tickwire_pubsub::{OriginId, Topic};
+
+use super::{Event, EventQueue, trades::TradeCheck};
+use crate::{
+    programs::own::{Error, Own, OwnFuture, Payload},
+    reading::{Form, Hold, ReadError, ReadParams, ReadPermit, Updates, streams::Interruption, wait_for},
+};
+
+/// One topic of one subscriber.
+pub(super) struct Subscription {
+    own: Arc<Own>,
+    permit: ReadPermit,
+    origin: Option<OriginId>,
+    queue: EventQueue,
+    trades: Option<TradeCheck>,
+    /// Events that come before all others.
+    inserted: Option<BoxStream<'static, Event>>,
+    interruption: Option<Arc<Interruption>>,
+    reopening: Option<OwnFuture<(Self, Payload)>>,
+    _hold: Option<Hold>,
+}
+
+impl Subscription {
+    /// Subscribes to a topic, and returns its snapshot.
+    pub(super) async fn new(own: &Arc<Own>, name: &str, origin: Option<OriginId>) -> Result<(Self, Payload), Error> {
+        own.joined().await?;
+        let permit = own.parts.catalog.permit_program(&own.parts.live.load(), name).map_err(refused)?;
+        Self::open(Arc::clone(own), permit, origin).await
+    }
+
+    async fn open(own: Arc<Own>, permit: ReadPermit, origin: Option<OriginId>) -> Result<(Self, Payload), Error> {
+        let mut queue = own.reader_queue(origin);
+        let waiting = queue.subscribe(permit.topic()).expect("the queue is new");
+        let interruption = OnceLock::<Arc<Interruption>>::new();
+        let opening = {
+            let _runtime = own.parts.gateway.runtime.enter();
+            permit.open(&own.parts.live.load(), Form::Reply, ReadParams::default(), &|| {
+                let interruption = Arc::clone(interruption.get_or_init(Arc::default));
+                Box::new(move || interruption.happen())
+            })
+        };
+        let opened = match opening {
+            Answer::Ready(opened) => opened,
+            Answer::Waiting(opening) => {
+                let name = permit.name().clone();
+                own.parts.gateway.on_node(async move { wait_for(&name, opening).await }).await?
+            }
+        };
+        let opened = opened.map_err(refused)?;
+        waiting.start(opened.floor);
+        let snapshot = opened.first.map_or(Payload(tickwire_pubsub::Payload::empty()), Payload::json);
+        let traded = permit.symbol().filter(|_| permit.family().updates() == Updates::Log);
+        own.metrics.subscriptions.increment(1);
+        let subscription = Self {
+            queue: EventQueue::new(permit.name().clone(), queue, opened.floor),
+            trades: traded.map(|symbol| TradeCheck::new(symbol.clone(), &snapshot)),
+            own,
+            permit,
+            origin,
+            inserted: None,
+            interruption: interruption.into_inner(),
+            reopening: None,
+            _hold: opened.hold,
+        };
+        Ok((subscription, snapshot))
+    }
+
+    pub(super) fn name(&self) -> &Topic {
+        self.permit.name()
+    }
+
+    /// An error means that the topic cannot be opened again. Drop the subscription then.
+    pub(super) fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Result<Event, Error>> {
+        loop {
+            if let Some(inserted) = &mut self.inserted {
+                match ready!(inserted.poll_next_unpin(context)) {
+                    Some(event) => return Poll::Ready(Ok(event)),
+                    None => self.inserted = None,
+                }
+            } else if let Some(reopening) = &mut self.reopening {
+                let (subscription, snapshot) = ready!(reopening.poll_unpin(context))?;
+                *self = subscription;
+                return Poll::Ready(Ok(Event::lost(self.name(), 0).with_snapshot(&snapshot)));
+            } else if self.interruption.as_ref().is_some_and(|it| it.has_happened(context.waker())) {
+                self.inserted = Some(stream::iter(self.queue.drain()).boxed());
+                self.reopening = Some(Box::pin(Self::open(Arc::clone(&self.own), self.permit.clone(), self.origin)));
+            } else {
+                let event = ready!(self.queue.poll_next(context.waker()));
+                self.inserted = self.trades.as_mut().and_then(|trades| trades.repair(&self.own, &event));
+                if self.inserted.is_none() {
+                    return Poll::Ready(Ok(event));
+                }
+            }
+        }
+    }
+}
+
+impl Drop for Subscription {
+    fn drop(&mut self) {
+        self.own.metrics.subscriptions.decrement(1);
+    }
+}
+
+fn refused(error: ReadError) -> Error {
+    Error::reported(error.code(), error.to_string())
+}
