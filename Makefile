@@ -438,7 +438,7 @@ bench-sinks: build ## Measure the memory of a sink that is down, its time to cat
 	"$(TARGET)/tools/analytics/bin/python" bench/bench_sinks.py "$(TARGET)/release/tickwire"
 
 .PHONY: bench-own
-bench-own: ## Measure own code: an endless loop beside tickers, calls, idle sockets, and the start of a test (3 minutes after the builds)
+bench-own: tools-guard ## Measure own code: an endless loop beside tickers, calls, idle sockets, an update, and the start of a test (3 minutes after the builds)
 	$(CARGO) build --release --bin tickwire --bin example
 	ulimit -n "$$(ulimit -Hn)"; python3 bench/bench_own.py "$(TARGET)/release/tickwire" "$(TARGET)/release/example"
 	$(CARGO) test --quiet --workspace --all-features --bench start

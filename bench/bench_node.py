@@ -61,9 +61,9 @@ class Node:
 
 
 @contextlib.contextmanager
-def started(program: str, *settings: str, **variables: str) -> Iterator[Node]:
+def started(program: str | list[str], *settings: str, **variables: str) -> Iterator[Node]:
     """Runs a node until the block ends, and then kills it. `variables` are added to its environment."""
-    command = [program, "serve", *(f"--set={setting}" for setting in [*SETTINGS, *settings])]
+    command = [*([program] if isinstance(program, str) else program), "serve", *(f"--set={setting}" for setting in [*SETTINGS, *settings])]
     with tempfile.NamedTemporaryFile() as log:
         began = time.monotonic()
         process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=log, env={**os.environ, **variables})

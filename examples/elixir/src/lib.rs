@@ -3,8 +3,11 @@
 
 pub mod aggregator;
 pub mod chat;
+pub mod dealer;
+pub mod large_trades;
 pub mod orders;
 pub mod presence;
+pub mod quotes;
 pub mod refresh;
 pub mod tcp_gateway;
 pub mod telemetry;

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Instant};
 
 use serde::Deserialize;
-use tickwire::{App, Channel, Client, Counter, Error, Histogram, Joined, Node, Payload, Reply};
+use tickwire::{App, AsyncChannel, Client, Counter, Error, Histogram, Joined, Node, Payload, Reply};
 
 /// The value of one node.
 pub struct Prices {
@@ -19,13 +19,13 @@ struct Request {
 
 struct Asker(Arc<Prices>);
 
-impl Channel for Asker {
-    fn handle(&mut self, _event: &str, payload: &Payload, _client: &Client) -> Result<Reply, Error> {
-        Ok(Reply::later(look_up(Arc::clone(&self.0), payload.parse()?)))
+impl AsyncChannel for Asker {
+    async fn handle_in(&mut self, _event: &str, payload: &Payload, _client: &Client) -> Result<Reply, Error> {
+        look_up(&self.0, payload.parse()?).await
     }
 }
 
-async fn look_up(prices: Arc<Prices>, Request { symbol }: Request) -> Result<Reply, Error> {
+async fn look_up(prices: &Prices, Request { symbol }: Request) -> Result<Reply, Error> {
     let began = Instant::now();
     let quote = prices.node.span("look up", prices.node.latest(&symbol)).await?;
     prices.durations.record(began.elapsed().as_secs_f64());
@@ -45,5 +45,5 @@ async fn create(node: Node) -> Result<Prices, Error> {
 
 /// The program.
 pub fn app() -> App<Prices> {
-    App::new(create).channel("prices", async |prices, _, _| Ok(Joined::new(Asker(prices))))
+    App::new(create).channel("prices", async |prices, _, _| Ok(Joined::new_async(Asker(prices))))
 }

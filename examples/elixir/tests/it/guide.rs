@@ -13,7 +13,14 @@ fn each_rust_sample_is_in_an_example_or_its_test() {
     let files = ["src", "tests/it"].into_iter().flat_map(|folder| fs::read_dir(package.join(folder)).unwrap());
     let sources: Vec<_> = files.filter_map(|file| fs::read_to_string(file.unwrap().path()).ok()).collect();
     let sources: Vec<_> = sources.iter().map(|source| lines(source)).collect();
-    for page in ["README.md", "docs/elixir.md", "docs/own-code.md", "docs/own-quotes.md", "docs/own-ports.md"] {
+    for page in [
+        "README.md",
+        "docs/elixir.md",
+        "docs/own-code.md",
+        "docs/own-channels.md",
+        "docs/own-quotes.md",
+        "docs/own-ports.md",
+    ] {
         let text = fs::read_to_string(package.join("../..").join(page)).unwrap();
         let samples: Vec<_> = text.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
         assert!(!samples.is_empty(), "{page}");

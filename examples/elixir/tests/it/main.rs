@@ -1,6 +1,7 @@
 //! Runs the examples on three nodes, and tests the promises of the crate `tickwire`.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod async_channels;
 mod calls;
 mod channels;
 mod examples;
@@ -12,6 +13,7 @@ mod probe;
 mod processes;
 mod quotes;
 mod settings;
+mod subscribers;
 mod tasks;
 mod telemetry;
 mod trades;
