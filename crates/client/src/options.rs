@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use http::Uri;
+use http::{HeaderMap, Uri};
 use rustls::ClientConfig;
 
 use crate::Backoff;
@@ -11,6 +11,8 @@ use crate::Backoff;
 #[derive(Clone)]
 pub struct Options {
     url: Uri,
+    /// Further headers of the upgrade request, such as `Cookie`.
+    pub headers: HeaderMap,
     /// The token, sent as the parameter `token`.
     pub token: Option<String>,
     /// Further connection parameters.
@@ -66,6 +68,7 @@ impl Options {
         let url = Uri::builder().scheme(scheme).authority(authority).path_and_query(format!("{path}/websocket"));
         Ok(Self {
             url: url.build().map_err(|error| invalid(&error.to_string()))?,
+            headers: HeaderMap::new(),
             token: None,
             params: Vec::new(),
             tls: None,

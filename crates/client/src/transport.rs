@@ -6,7 +6,7 @@ use http::Response;
 use tokio::net::TcpStream;
 use tokio_tungstenite::{
     Connector, MaybeTlsStream, WebSocketStream, connect_async_tls_with_config,
-    tungstenite::{Error, protocol::WebSocketConfig},
+    tungstenite::{Error, client::IntoClientRequest as _, protocol::WebSocketConfig},
 };
 
 use crate::Options;
@@ -90,7 +90,10 @@ pub(crate) async fn open(options: &Options) -> Result<Socket, ConnectError> {
         .max_message_size(Some(options.max_message))
         .max_frame_size(Some(options.max_message));
     let tls = options.tls.clone().map(Connector::Rustls);
-    let connect = Box::pin(connect_async_tls_with_config(options.request_uri(), Some(config), true, tls));
+    let mut request =
+        options.request_uri().into_client_request().map_err(|error| connect_error(options.address(), error))?;
+    request.headers_mut().extend(options.headers.clone());
+    let connect = Box::pin(connect_async_tls_with_config(request, Some(config), true, tls));
     let address = options.address();
     match tokio::time::timeout(options.timeout, connect).await {
         Ok(Ok((socket, _))) => Ok(socket),
