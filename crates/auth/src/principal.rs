@@ -127,6 +127,10 @@ impl Principal {
         Self { limit: Limit::Unknown, ..self }
     }
 
+    pub(super) fn expiring_at(self, expires_at: Option<u64>) -> Self {
+        Self { expires_at, ..self }
+    }
+
     pub(super) fn without_claims(self) -> Self {
         Self { claims: None, ..self }
     }

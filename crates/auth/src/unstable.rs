@@ -1,6 +1,14 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
-use crate::{Auth, Principal};
+use std::sync::Arc;
+
+use http::HeaderMap;
+
+use crate::{
+    API_KEY_HEADER, Auth, Pattern, Principal, bearer_of,
+    claims::{TokenRights, USER_BYTES_MAX},
+    is_credential,
+};
 
 /// A number with which the server notes when it has identified a client. 0 if it has set none.
 pub fn generation_of(principal: &Principal) -> u64 {
@@ -19,4 +27,39 @@ pub fn is_key_withdrawn(auth: &Auth, principal: &Principal) -> bool {
     const BEFORE_ANY_EXPIRY: u64 = 0;
     let Some((name, print)) = principal.key() else { return false };
     auth.key_of_print(name, print, BEFORE_ANY_EXPIRY).is_none_or(|present| !present.has_rights_of(principal))
+}
+
+/// The unchecked credential that [`Auth::request`] would use.
+pub fn credential_of(headers: &HeaderMap) -> Option<&str> {
+    let key = headers.get(API_KEY_HEADER).and_then(|key| key.to_str().ok());
+    key.filter(|key| is_credential(key)).or_else(|| bearer_of(headers).ok()?)
+}
+
+/// The content of a token, for a user whom a program has identified.
+#[derive(Debug)]
+pub struct UserGrant {
+    /// The name.
+    pub user: Arc<str>,
+    /// The topics to read.
+    pub allow: Arc<[Pattern]>,
+    /// The topics to send on.
+    pub publish: Arc<[Pattern]>,
+    /// JSON.
+    pub claims: Arc<[u8]>,
+    /// Unix seconds.
+    pub expires_at: Option<u64>,
+}
+
+/// The principal that a token with this content would have.
+///
+/// # Errors
+///
+/// The name is empty or too long.
+pub fn principal_of_user(auth: &Auth, grant: UserGrant) -> Result<Principal, String> {
+    let UserGrant { user, allow, publish, claims, expires_at } = grant;
+    if !(1..=USER_BYTES_MAX).contains(&user.len()) {
+        return Err(format!("the name of the user has {} bytes, expected 1 to {USER_BYTES_MAX}", user.len()));
+    }
+    let rights = TokenRights { user: Some(user), allow, publish, expires_at: 0 };
+    Ok(auth.as_client(Principal::of_token(rights, auth.scopes(&[]), Some(claims)).expiring_at(expires_at)))
 }

@@ -41,7 +41,7 @@ impl<T: Send + Sync + 'static> App<T> {
     /// A program whose value `create` returns. It can open a database, for example. If it fails, the process ends with the exit code 1.
     ///
     /// The node serves nothing and has not joined its cluster until `create` has returned. So calls, broadcasts and states belong in a
-    /// [task](Self::task).
+    /// [task](Self::task). Here, functions that would wait for the cluster fail with `busy`, and the others see only this node.
     pub fn new<F>(create: impl FnOnce(Node) -> F + Send + 'static) -> Self
     where
         F: Future<Output = Result<T, Error>> + Send + 'static,

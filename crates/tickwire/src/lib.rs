@@ -27,12 +27,17 @@ mod app;
 mod commands;
 mod ports;
 mod quotes;
+mod web;
 
 pub use serde_json::json;
+/// The version of axum that [`App::routes`] takes.
+pub use tickwire_server::own::axum;
 #[doc(inline)]
 pub use tickwire_server::own::{
     Answer, AsyncChannel, Call, Channel, Client, Connection, Counter, Decimal, Error, Event, Gauge, Histogram, Joined,
     Live, Message, Node, Payload, Quote, Reply, Session, Subscriber, Trade, Update,
 };
+#[doc(inline)]
+pub use tickwire_server::own::{Caller, Credentials, Login};
 
 pub use self::app::App;

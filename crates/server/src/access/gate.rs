@@ -18,13 +18,29 @@ use crate::{
     runtime::telemetry,
 };
 
-/// Why a client is not let in: by its credentials, or by a script.
+/// Why a client is not let in: by its credentials, by a script, or by own code.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Denied {
     #[error(transparent)]
     Credential(#[from] AuthError),
     #[error(transparent)]
     Guard(#[from] GuardRefusal),
+    #[error(transparent)]
+    Hook(#[from] HookRefusal),
+}
+
+/// Why the connect hook of a program does not let a client in. The error of a hook is only in the log.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum HookRefusal {
+    /// With the reason that the hook has given.
+    #[error("{0}")]
+    Refused(String),
+    #[error("the connect hook has failed; see the server log")]
+    Failed,
+    #[error("the connect hook has not answered in time; try again in a moment")]
+    Timeout,
+    #[error("the connect hook cannot decide now; try again in a moment")]
+    Busy,
 }
 
 impl Denied {
@@ -33,6 +49,10 @@ impl Denied {
         match self {
             Self::Credential(error) => error.code(),
             Self::Guard(refusal) => refusal.code(),
+            Self::Hook(HookRefusal::Refused(_)) => "connect_refused",
+            Self::Hook(HookRefusal::Failed) => "connect_failed",
+            Self::Hook(HookRefusal::Timeout) => "connect_timeout",
+            Self::Hook(HookRefusal::Busy) => "busy",
         }
     }
 
@@ -40,6 +60,8 @@ impl Denied {
         match self {
             Self::Credential(error) => error.status(),
             Self::Guard(refusal) => refusal.status(),
+            Self::Hook(HookRefusal::Refused(_)) => StatusCode::UNAUTHORIZED,
+            Self::Hook(_) => StatusCode::SERVICE_UNAVAILABLE,
         }
     }
 

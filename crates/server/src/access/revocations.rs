@@ -93,13 +93,18 @@ impl Default for Revocations {
 impl Revocations {
     /// Notes that a client is identified now. Call it before a script reads the client's rights.
     pub(crate) fn identified(&self, principal: Principal) -> Principal {
-        with_generation(principal, self.generation.load(Ordering::Acquire))
+        with_generation(principal, self.generation())
+    }
+
+    /// The generation of a client whose login begins now.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Acquire)
     }
 
     /// Whether the user was disconnected after this client was identified. A user can have the name of a server's key, so servers are exempt.
     pub(crate) fn is_disconnected(&self, principal: &Principal) -> bool {
         let identified = generation_of(principal);
-        if identified == 0 || identified == self.generation.load(Ordering::Acquire) || principal.is_server() {
+        if identified == 0 || identified == self.generation() || principal.is_server() {
             return false;
         }
         let Some(name) = principal.name() else { return false };

@@ -124,6 +124,7 @@ impl Node {
             sockets: Arc::clone(&self.sockets),
             mqtt: Arc::clone(&self.mqtt),
             traces: self.traces.clone(),
+            own: self.own.clone(),
         })
     }
 

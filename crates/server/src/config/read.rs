@@ -102,7 +102,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
     let sinks = sink::sinks(root, tick_log.is_some());
     let (bars, bar_prices) = root.fixed_section("bars", |s| bars::bars(s, instruments.as_ref()));
     let logic = root.fixed_section("logic", |s| logic::logic(s, limits.outbox_bytes));
-    let (runtime, app_threads) = root.fixed_section("runtime", runtime);
+    let (runtime, app_threads, app_request_timeout) = root.fixed_section("runtime", runtime);
     let (feeds, sources) = feed::feeds(root, source::Surroundings::new(tick_log.as_ref(), &sinks));
     let log = root.field(|it| &it.log, |root| root.section("log", log));
     let otel = root.field(|it| &it.otel, |root| root.fixed_section("otel", otel));
@@ -159,6 +159,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         bar_prices,
         logic,
         app_threads,
+        app_request_timeout,
     };
     root.on_load(|| check_sections(root, &config, &settings));
     (config, settings)
@@ -251,12 +252,13 @@ fn presence(s: &Section<'_>) -> PresenceConfig {
     }
 }
 
-/// Also returns the number of threads for own code.
-fn runtime(s: &Section<'_>) -> (RuntimeConfig, usize) {
+/// Also returns the number of threads for own code, and the timeout of its routes.
+fn runtime(s: &Section<'_>) -> (RuntimeConfig, usize, Duration) {
     let workers = s.auto("workers", 1, 1_024);
     let compute_threads = s.between("compute_threads", 1, 1, 64);
     let app_threads = s.between("app_threads", 4, 1, 1_024);
-    (RuntimeConfig { workers, compute_threads, pin: pin(s) }, app_threads)
+    let app_request_timeout = s.between("app_request_timeout", secs(30), millis(100), HOUR);
+    (RuntimeConfig { workers, compute_threads, pin: pin(s) }, app_threads, app_request_timeout)
 }
 
 fn pin(s: &Section<'_>) -> bool {

@@ -69,6 +69,8 @@ pub(crate) struct Settings {
     pub(crate) logic: LogicConfig,
     /// `runtime.app_threads`: the number of threads for own code.
     pub(crate) app_threads: usize,
+    /// `runtime.app_request_timeout`
+    pub(crate) app_request_timeout: Duration,
 }
 
 /// `[balance]`.

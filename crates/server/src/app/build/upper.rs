@@ -186,6 +186,7 @@ impl Doors {
             lifecycle: runtime.lifecycle.clone(),
             peers: runtime.peers.clone(),
             session_tokens,
+            own: programs.own.clone(),
         });
         let mqtt = Arc::new(Gateway {
             hub: Arc::clone(&access.hub),
@@ -198,6 +199,9 @@ impl Doors {
         let sessions = Arc::clone(&access.hub);
         let disconnects =
             Arc::new(Disconnects::new(runtime.peers.clone(), workers.clone(), access.live.clone(), sessions));
+        if let Some(own) = &programs.own {
+            own.set_disconnects(&disconnects);
+        }
         let site_links = SiteLinks::new(LinkParts {
             streams: Arc::clone(&access.streams),
             formation: Arc::clone(&runtime.formation),

@@ -1,29 +1,26 @@
 //! Decides whether a client may open a socket or a long-polling session. The rules are the same for every transport.
 
-use std::{
-    fmt::Display,
-    net::{IpAddr, SocketAddr},
-    sync::Arc,
-};
+use std::{fmt::Display, net::SocketAddr, sync::Arc};
 
-use axum::http::{HeaderMap, StatusCode};
+use axum::http::{HeaderMap, StatusCode, request::Parts};
 use tickwire_channels::{
     SocketInfo, WireFormat, Workers,
     handshake::{AuthToken, Params, Policy, ProtocolError, Protocols, Refusal},
 };
 use tickwire_pubsub::requests::PeerClient;
 
-use super::longpoll::SessionTokens;
+use super::{identity::Unidentified, longpoll::SessionTokens};
 use crate::{
     access::{
         admission::{Connection, ConnectionLimiter, LimitExceeded},
         disconnect::USER_ID_PREFIX,
         gate::{self, Denied, SocketOwner},
-        live::{LiveSettings, Snapshot},
+        live::LiveSettings,
         mount::Mount,
     },
-    auth::{Auth, Principal, is_credential},
+    auth::{Auth, is_credential},
     doors::phoenix::demo,
+    programs::own::Own,
     runtime::{lifecycle::Lifecycle, telemetry},
 };
 
@@ -37,6 +34,8 @@ pub(crate) struct SocketGateway {
     /// For long-polling sessions of other nodes.
     pub(crate) peers: PeerClient,
     pub(crate) session_tokens: SessionTokens,
+    /// For its connect hook.
+    pub(crate) own: Option<Arc<Own>>,
 }
 
 /// A client that wants to connect. Its transport has already checked the request.
@@ -105,12 +104,14 @@ impl SocketGateway {
     pub(super) async fn authorize(
         &self,
         mount: &Mount,
-        headers: &HeaderMap,
+        head: &Parts,
         request: ConnectRequest,
     ) -> Result<SocketInfo, ConnectError> {
         let live = self.live.load();
         let ConnectRequest { connection, format, params, is_session, auth_token } = request;
-        let principal = identify(&live, headers, &params, auth_token.as_ref(), connection.peer.ip()).await?;
+        let token = token_of(&params, auth_token.as_ref());
+        let client = Unidentified { head, peer: connection.peer, token, params: Some(&params) };
+        let principal = client.identify(&live, self.own.as_deref()).await?;
         let mut info = SocketInfo::new(connection.peer, format, Arc::clone(&mount.limits));
         info.user = principal.user().map(|user| user.to_string());
         info.id = info.user.as_ref().map(|user| socket_id(user));
@@ -150,20 +151,6 @@ pub(super) fn has_credential(headers: &HeaderMap, params: &Params, auth_token: O
 fn token_of<'a>(params: &'a Params, auth_token: Option<&'a AuthToken>) -> Option<&'a str> {
     let tokens = [auth_token.map(AuthToken::expose), params.get("token")];
     tokens.into_iter().flatten().find(|token| is_credential(token))
-}
-
-/// Identifies the user by the token, or by the request headers that clients other than browsers can set.
-async fn identify(
-    live: &Snapshot,
-    headers: &HeaderMap,
-    params: &Params,
-    auth_token: Option<&AuthToken>,
-    address: IpAddr,
-) -> Result<Principal, Denied> {
-    let Some(token) = token_of(params, auth_token) else {
-        return live.identify_request(headers, Some(address)).await;
-    };
-    live.identify_token(token, address).await
 }
 
 /// Counts and logs a refused handshake, and names the setting that would allow it.

@@ -110,7 +110,7 @@ async fn open(gateway: &SocketGateway, mount: &Mount, params: Params, request: &
     let auth_token = auth_token.map(|token| AuthToken::new(String::from_utf8_lossy(token.as_bytes()).into_owned()));
     let peer = connection.peer;
     let connect = ConnectRequest { connection, format, params, is_session: true, auth_token };
-    let info = match gateway.authorize(mount, &request.headers, connect).await {
+    let info = match gateway.authorize(mount, request, connect).await {
         Ok(info) => Arc::new(info),
         Err(error) => {
             error.report(peer);

@@ -9,6 +9,7 @@ mod demo;
 mod devices;
 mod direct;
 mod gateway;
+mod identity;
 mod import;
 mod large_body;
 pub(crate) mod longpoll;
@@ -16,6 +17,7 @@ mod mqtt;
 mod named_quotes;
 mod once;
 mod openapi;
+mod own_routes;
 pub(crate) mod page;
 pub(crate) mod path;
 mod presence;
@@ -56,8 +58,8 @@ use tickwire_market::{Market, Symbol};
 use tickwire_presence::Presence;
 use tickwire_pubsub::{PubSub, requests::PeerClient};
 
-use self::browser::PageRead;
 pub(crate) use self::gateway::SocketGateway;
+use self::{browser::PageRead, identity::Unidentified};
 use crate::{
     access::{
         admission::Connection,
@@ -71,6 +73,7 @@ use crate::{
         phoenix::demo::DisconnectGuard,
         problem::{self, HttpProblem},
     },
+    programs::own::Own,
     reading::{Reader, streams::StreamRegistry},
     runtime::{idempotency::IdempotencyKeys, lifecycle::Tasks, metrics, telemetry, traces::Traces},
     storage::{bar_history::BarReader, persistence::Persistence},
@@ -98,6 +101,7 @@ pub(crate) struct HttpState {
     pub(crate) sockets: Arc<SocketGateway>,
     pub(crate) mqtt: Arc<Gateway>,
     pub(crate) traces: Option<Arc<Traces>>,
+    pub(crate) own: Option<Arc<Own>>,
 }
 
 /// The router of the public port. `tasks` own all work that continues after a response.
@@ -178,9 +182,13 @@ async fn serve(State(entrance): State<Entrance>, request: Request, next: Next) -
     let read = PageRead::of(&state.live, &request);
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let response = observed(&method, uri.path(), async {
+        let built_in = |request| path::serve(&state, tidied, request, next);
         match read.as_ref().and_then(|read| read.answer_preflight(request.headers())) {
             Some(response) => response,
-            None => path::serve(&state, tidied, request, next).await,
+            None if let Some(own) = state.own.as_ref().filter(|own| own.may_route(uri.path())) => {
+                Box::pin(own_routes::serve(&state.live, own, request, built_in)).await
+            }
+            None => built_in(request).await,
         }
     });
     let response = response.await;
@@ -243,8 +251,13 @@ impl FromRequestParts<Arc<HttpState>> for Client {
     type Rejection = HttpProblem;
 
     async fn from_request_parts(parts: &mut Parts, state: &Arc<HttpState>) -> Result<Self, HttpProblem> {
-        let address = Connection::address_in(&parts.extensions);
-        Ok(Self { principal: state.live.load().identify_request(&parts.headers, address).await?, address })
+        let live = state.live.load();
+        let peer = parts.extensions.get::<Connection>().map(|connection| connection.peer);
+        let principal = match peer {
+            Some(peer) => Unidentified::request(parts, peer).identify(&live, state.own.as_deref()).await?,
+            None => live.identify_request(&parts.headers, None).await?,
+        };
+        Ok(Self { principal, address: Connection::address_in(&parts.extensions) })
     }
 }
 
@@ -266,8 +279,9 @@ impl FromRequestParts<Arc<HttpState>> for Writer {
             telemetry::refused("origin_not_allowed", "request refused", &detail);
             HttpProblem::forbidden("origin_not_allowed", detail)
         })?;
-        let Client { principal, .. } = Client::from_request_parts(parts, state).await?;
-        Ok(Self { principal })
+        // Each write needs a scope, which the connect hook cannot give.
+        let address = Connection::address_in(&parts.extensions);
+        Ok(Self { principal: state.live.load().identify_request(&parts.headers, address).await? })
     }
 }
 

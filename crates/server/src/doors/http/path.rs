@@ -16,7 +16,7 @@ use axum::{
 use tower::ServiceExt as _;
 
 use super::HttpState;
-use crate::doors::problem;
+use crate::{access::admission::Connection, doors::problem};
 
 /// Answers a request whose path has no route. `tidied` has the same routes, and gets the request if its path has empty segments.
 pub(crate) async fn serve_unrouted(tidied: Router, mut request: Request) -> Response {
@@ -72,11 +72,14 @@ pub(super) async fn serve(state: &HttpState, tidied: Router, request: Request, n
 }
 
 async fn serve_named(state: &HttpState, tidied: Router, request: Request, next: Next) -> Response {
-    // Without the extensions, because the names that the router has found in the first path are among them.
+    // Without the other extensions, because the names that the router has found in the first path are among them.
     let mut again = Request::new(Body::empty());
     *again.method_mut() = request.method().clone();
     *again.version_mut() = request.version();
     *again.headers_mut() = request.headers().clone();
+    if let Some(connection) = request.extensions().get::<Connection>() {
+        again.extensions_mut().insert(connection.clone());
+    }
     let uri = request.uri().clone();
     let response = next.run(request).await;
     if response.status() != StatusCode::NOT_FOUND {

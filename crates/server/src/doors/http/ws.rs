@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::{
     body::Body,
     extract::Request,
-    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
+    http::{HeaderValue, StatusCode, header, request::Parts},
     response::Response,
 };
 use hyper::upgrade::OnUpgrade;
@@ -50,7 +50,7 @@ impl SocketGateway {
         let decision = async move {
             let mut socket = None;
             let answer = async {
-                let decided = gateway.open(&mount, &head.headers, upgrade, Some(connection)).await;
+                let decided = gateway.open(&mount, &head, upgrade, Some(connection)).await;
                 socket = decided.socket;
                 decided.response
             };
@@ -64,7 +64,7 @@ impl SocketGateway {
     async fn open(
         &self,
         mount: &Mount,
-        headers: &HeaderMap,
+        head: &Parts,
         upgrade: Upgrade,
         connection: Option<Connection>,
     ) -> UpgradeDecision {
@@ -80,7 +80,7 @@ impl SocketGateway {
         let Upgrade { accept, format, params, protocol, auth_token, deflate } = upgrade;
         let peer = connection.peer;
         let request = ConnectRequest { connection, format, params, is_session: false, auth_token };
-        match self.authorize(mount, headers, request).await {
+        match self.authorize(mount, head, request).await {
             Ok(info) => {
                 let retires_at = info.retires_at.filter(|_| self.live.load().sockets_have_max_age());
                 UpgradeDecision {
@@ -105,7 +105,7 @@ pub(super) async fn upgrade(gateway: Arc<SocketGateway>, mount: Arc<Mount>, mut 
         Ok(upgrade) => upgrade,
         Err(refusal) => return refuse(&refusal, &mount),
     };
-    let UpgradeDecision { response, socket } = gateway.open(&mount, &head.headers, upgrade, connection).await;
+    let UpgradeDecision { response, socket } = gateway.open(&mount, &head, upgrade, connection).await;
     if let (Some(on_upgrade), Some(info)) = (on_upgrade, socket) {
         let workers = gateway.workers.clone();
         gateway.lifecycle.backend.spawn("upgrade", async move { adopt_upgraded(&workers, on_upgrade, info).await });

@@ -64,7 +64,7 @@ pub(super) async fn upgrade(
         auth_token: upgrade.auth_token,
     };
     let mut response = ws::switching_protocols(&upgrade.accept, upgrade.protocol, None);
-    let client = state.sockets.authorize(&mount, &head.headers, request).await;
+    let client = state.sockets.authorize(&mount, &head, request).await;
     if let Err(error) = &client {
         error.report(connection.peer);
         if error.status() != StatusCode::FORBIDDEN {

@@ -17,7 +17,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::{
     Error, Node, Own, OwnFuture, Value,
     error::{CRASHED, FAILED, REFUSED},
-    metrics, spans,
+    life, metrics, spans,
 };
 use crate::runtime::{
     cluster::find_node,
@@ -261,7 +261,8 @@ impl Node {
         let trace = spans::current();
         let request =
             |arguments| CallRequest { name: C::NAME.to_owned(), arguments, deadline, by_operator: false, trace };
-        let answers = ask_nodes(&self.0.parts.peers, Some(&self.0), nodes, to_json(call).map(request)).await;
+        let request = life::needs_cluster("a call").and_then(|()| to_json(call)).map(request);
+        let answers = ask_nodes(&self.0.parts.peers, Some(&self.0), nodes, request).await;
         let read = |json: Bytes| {
             serde_json::from_slice(&json).map_err(|error| Error::from(format!("the answer has another form: {error}")))
         };

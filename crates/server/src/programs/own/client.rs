@@ -38,13 +38,13 @@ impl Client {
         self.handle.topic()
     }
 
-    /// The user: the claim `sub` of the client's token.
+    /// The user: the claim `sub` of the client's token, or the user of its [`Login`](super::Login).
     #[must_use]
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
     }
 
-    /// All claims of the client's newest token, whose signature the node has verified. `null` without a token, and after the socket has closed.
+    /// All claims of the client's newest verified token, or of its [`Login`](super::Login). `null` without either, and after the socket has closed.
     #[must_use]
     pub fn claims(&self) -> Value {
         let principal = self.socket.upgrade().and_then(|socket| Some(gate::owner(&socket)?.principal()));

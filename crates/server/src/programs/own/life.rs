@@ -10,13 +10,48 @@ use super::{Error, Node, Own, error::CRASHED, threads::Threads};
 /// How often the node looks for blocked threads.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How long a function waits for the node to join its cluster.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+tokio::task_local! {
+    /// Set within the function of `App::new`. Futures that it spawns can wait for the cluster, so they do not have it.
+    static CREATING: ();
+}
+
+/// Fails within the function of `App::new`. Waiting would not help, because the node joins its cluster after that function.
+pub(super) fn needs_cluster(what: &str) -> Result<(), Error> {
+    if CREATING.try_with(|()| ()).is_err() {
+        return Ok(());
+    }
+    Err(Error::busy(format!(
+        "{what} cannot be used in App::new, because the node joins its cluster afterwards; move this to App::task"
+    )))
+}
+
+/// For functions that return at once within `App::new`, but see only this node. Released programs may call them there, so they must not fail.
+pub(super) fn warn_before_join(function: &str) {
+    if CREATING.try_with(|()| ()).is_ok() {
+        tracing::warn!(function, "App::new sees no other nodes and no saved data; move this to App::task");
+    }
+}
+
 impl Own {
+    /// Waits until the node has joined its cluster. Before that, it would take itself for the home of every topic.
+    pub(super) async fn joined(&self) -> Result<(), Error> {
+        needs_cluster("states, rooms and subscriptions")?;
+        let joined = tokio::time::timeout(JOIN_TIMEOUT, self.joined.cancelled()).await;
+        joined.map_err(|_| Error::busy("the node has not joined its cluster yet; App::task starts after it has"))
+    }
+
     /// Creates the program's value. The node serves nothing yet.
     pub(crate) async fn create_value(self: &Arc<Self>) -> Result<(), Error> {
         let create = self.program.create.as_ref().and_then(|create| create.lock().take());
         let create = create.ok_or("the program has already started a node")?;
-        let node = Node(Arc::clone(self));
-        let created = AbortOnDropHandle::new(self.spawn(async move { create(node).await }));
+        let own = Arc::clone(self);
+        let created =
+            AbortOnDropHandle::new(self.spawn(CREATING.scope((), async move {
+                create(Node(Arc::clone(&own))).await.inspect(|value| own.start_routes(value))
+            })));
         let value = created.await.map_err(|error| Error::new(CRASHED, error.to_string()))??;
         *self.value.write() = Some(value);
         self.spawn_beside("app watch", Arc::clone(self).watch());
@@ -42,7 +77,7 @@ impl Own {
         self.running.close();
         let drained = async {
             self.running.wait().await;
-            let value = self.value.write().take();
+            let value = self.take_value();
             // The hook has logged a panic.
             let _ = self.spawn(async move { drop(value) }).await;
         };
@@ -62,10 +97,15 @@ impl Own {
     pub(crate) fn end(&self) {
         self.draining.cancel();
         self.stopping.cancel();
-        let value = self.value.write().take();
+        let value = self.take_value();
         drop(self.spawn(async move { drop(value) }));
         self.end_quote_threads();
         self.shared_threads().chain(self.task_threads.values()).for_each(Threads::end);
+    }
+
+    /// Takes out everything that holds the program's value.
+    fn take_value(&self) -> impl Send + use<> {
+        (self.web.router.write().take(), self.value.write().take())
     }
 
     /// The threads that several functions use.

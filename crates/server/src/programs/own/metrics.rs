@@ -22,6 +22,8 @@ pub(super) const FAILURES: &str = "tickwire_app_failures_total";
 pub(super) const RUNNING: &str = "tickwire_app_running";
 /// Threads that an own function has blocked for more than a second, by `kind` and `name`.
 pub(super) const BLOCKED: &str = "tickwire_app_blocked";
+/// Responses of own routes, by `route`, `method` and `status`.
+pub(super) const REQUEST_DURATION: &str = "tickwire_app_request_duration_seconds";
 /// Calls that this node has served, by `name` and `result`.
 pub(super) const CALLS: &str = "tickwire_app_calls_total";
 /// Updates for own functions, by `name` and `outcome` (called, merged).
@@ -61,6 +63,7 @@ impl Metrics {
             builder.and_then(|it| it.set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS));
         let recorder = builder.expect("the buckets are not empty").build_recorder();
         recorder.describe_counter(FAILURES.into(), None, "Failures of own functions, by cause".into());
+        recorder.describe_histogram(REQUEST_DURATION.into(), None, "Time until the response of an own route".into());
         recorder.describe_gauge(RUNNING.into(), None, "Runs of own functions, and joined own channels".into());
         recorder.describe_gauge(BLOCKED.into(), None, "Threads that an own function blocks".into());
         recorder.describe_counter(UPDATES.into(), None, "Updates for own work on quotes".into());
@@ -76,6 +79,10 @@ impl Metrics {
 
     pub(super) fn set(&self, name: &'static str, labels: &[(&'static str, &str)], value: f64) {
         self.recorder.register_gauge(&key(name, labels), &SOURCE).set(value);
+    }
+
+    pub(super) fn record(&self, name: &'static str, labels: &[(&'static str, &str)], value: f64) {
+        self.recorder.register_histogram(&key(name, labels), &SOURCE).record(value);
     }
 
     /// Histograms keep every observation until this call.

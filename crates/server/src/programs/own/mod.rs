@@ -28,10 +28,12 @@ mod state;
 mod subscriptions;
 mod tasks;
 mod threads;
+mod web;
 pub(crate) mod wire;
 
 use std::{collections::BTreeMap, fmt, io, sync::Arc};
 
+pub use axum;
 use parking_lot::RwLock;
 use tickwire_market::Market;
 use tickwire_presence::Presence;
@@ -42,6 +44,8 @@ use tickwire_pubsub::{
 use tokio::sync::Semaphore;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+pub(crate) use self::web::MatchedRoute;
+pub use self::web::{Caller, ConnectEntry, Credentials, Login, RouteAccess, RoutesEntry};
 pub use self::{
     async_channel::AsyncChannel,
     calls::{Answer, Call, CallEntry},
@@ -115,6 +119,7 @@ pub(crate) struct Own {
     events: Arc<Events>,
     elections: BTreeMap<&'static str, Arc<Election>>,
     connections: ConnectionList,
+    web: web::Web,
     publisher: Publisher,
     /// The queues of all subscribers.
     readers: ReaderHub,
@@ -156,6 +161,7 @@ impl Own {
             connections: ConnectionList::default(),
             readers: ReaderHub::new(&parts.pubsub, threads),
             leaving: LeavingChannels::default(),
+            web: web::Web::default(),
             program: Arc::clone(program),
             parts,
             value: RwLock::new(None),

@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use tickwire_market::{Answer, LatestError, Moment, Symbol};
 use tickwire_pubsub::{OriginId, Topic};
 
-use super::{Error, Own, Payload, calls::node_names};
+use super::{Error, Own, Payload, calls::node_names, life};
 use crate::{
     access::live::Route,
     programs::effects::{room_message, unmatched},
@@ -37,6 +37,7 @@ impl Node {
     /// Nothing is sent after any error: `busy` if the node is at capacity, or starts or stops; `unmatched_topic` if none of your channels has the
     /// topic; `invalid_event` if the event begins with `phx_`; `message_too_big` if the payload exceeds `limits.outbox_bytes` or 8 MiB.
     pub fn broadcast(&self, topic: &str, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
+        life::warn_before_join("Node::broadcast");
         let is_own = matches!(self.0.parts.live.load().route_of(topic), Some(Route::Own(_)));
         let unmatched = || {
             format!("no channel of the program has the topic {:?}; for a room, use broadcast_to_room", truncated(topic))
@@ -76,6 +77,7 @@ impl Node {
     /// # Errors
     /// `timeout` if the owner does not answer.
     pub async fn latest(&self, symbol: &str) -> Result<Option<Payload>, Error> {
+        life::warn_before_join("Node::latest");
         let Ok(symbol) = Symbol::new(symbol) else { return Ok(None) };
         match self.0.parts.market.latest(&symbol).wait().await {
             Ok(latest) => Ok(Some(Payload::json(latest.to_json()))),
@@ -88,6 +90,7 @@ impl Node {
     /// event `presence_state`: an object with a member for each key.
     #[must_use]
     pub fn presence(&self, topic: &str) -> Payload {
+        life::warn_before_join("Node::presence");
         let state = Topic::new(topic).map(|topic| self.0.parts.presence.roster(&topic).to_state());
         Payload(state.unwrap_or_else(|_| tickwire_pubsub::Payload::empty()))
     }
@@ -100,12 +103,6 @@ impl fmt::Debug for Node {
 }
 
 impl Own {
-    /// Waits until the node has joined its cluster. Before that, it would take itself for the home of every topic.
-    pub(super) async fn joined(&self) -> Result<(), Error> {
-        let joined = tokio::time::timeout(std::time::Duration::from_secs(10), self.joined.cancelled()).await;
-        joined.map_err(|_| Error::busy("the node has not joined its cluster yet"))
-    }
-
     /// Sends a message by the rules of a room without a history.
     pub(super) fn broadcast(
         &self,

@@ -12,9 +12,13 @@ use super::{
     CallEntry, Client, Error, Joined, Live, Node, Payload, PortEntry, QuotesEntry,
     ports::address_warnings,
     settings::{self, ApplySettings, ReadSettings},
+    web::{ConnectEntry, RoutesEntry},
 };
 use crate::{
-    access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX},
+    access::{
+        mount::Mount,
+        topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX},
+    },
     config::{ChannelRule, Config, ConfigErrors, Origin, Problem, Sources},
     topics::derived::DerivedTopic,
 };
@@ -42,6 +46,10 @@ pub struct Program {
     pub quotes: Vec<QuotesEntry>,
     /// The ports with own protocols.
     pub ports: Vec<PortEntry>,
+    /// The HTTP routes.
+    pub routes: Vec<RoutesEntry>,
+    /// More than one is a mistake.
+    pub connect_hooks: Vec<ConnectEntry>,
     /// `None` without own code. The start of the node takes the function out.
     pub(super) create: Option<Mutex<Option<Create>>>,
     settings: Option<ReadSettings>,
@@ -108,7 +116,8 @@ impl Program {
     pub(crate) fn prepare(&self, sources: Sources) -> Result<(Config, ApplySettings), ConfigErrors> {
         let (config, table) = Config::load_with_app(sources);
         let apply = self.settings.as_ref().map_or_else(|| Ok(Box::new(|| ()) as ApplySettings), |read| read(&table));
-        let mistakes = self.mistakes();
+        let mounts = config.as_ref().map(|(config, _)| Mount::all(config)).unwrap_or_default();
+        let mistakes = self.mistakes(&mounts);
         match (config, apply) {
             (Ok((mut config, settings)), Ok(apply)) if mistakes.is_empty() => {
                 if self.settings.is_none() && table.is_set() {
@@ -137,17 +146,20 @@ impl Program {
         let calls = self.calls.iter().map(|entry| ("call", entry.name));
         let quotes = self.quotes.iter().map(|entry| ("quotes", entry.name));
         let ports = self.ports.iter().map(|entry| ("port", entry.name));
-        channels.chain(tasks).chain(calls).chain(quotes).chain(ports)
+        let hooks = self.connect_hooks.iter().map(|_| ConnectEntry::FUNCTION);
+        channels.chain(tasks).chain(calls).chain(quotes).chain(ports).chain(hooks)
     }
 
-    fn mistakes(&self) -> Vec<Problem> {
+    fn mistakes(&self, mounts: &[Arc<Mount>]) -> Vec<Problem> {
         let mut seen = BTreeSet::new();
         let repeated = self.names().filter(|name| !seen.insert(*name));
-        let repeated = repeated.map(|(kind, name)| format!("the program has the {kind} {name:?} twice; rename one"));
+        let repeated =
+            repeated.map(|(kind, name)| format!("the program has the {kind} {name:?} twice; rename or remove one"));
         let patterns = self.channels.iter().filter_map(|entry| check_pattern(entry.pattern).err());
         let patterns = patterns.chain(self.quotes.iter().filter_map(|entry| entry.pattern().err()));
         let problem = |message| Problem { key: String::new(), origin: Origin::Default, message };
-        repeated.chain(patterns).map(problem).collect()
+        let routes = self.routes.iter().flat_map(|entry| entry.clashes(mounts));
+        repeated.chain(patterns).chain(routes).map(problem).collect()
     }
 
     fn unused_rules(&self, rules: &[ChannelRule]) -> Vec<String> {

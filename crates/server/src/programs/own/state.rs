@@ -21,7 +21,7 @@ impl Node {
     /// `[[channel]]` of the kind `state` names this topic.
     ///
     /// # Errors
-    /// `busy` if the state cannot be read within 10 seconds; `invalid_topic` if the name is too long.
+    /// `busy` in `App::new`, or if the state cannot be read within 10 seconds; `invalid_topic` if the name is too long.
     pub async fn read_state(&self, name: &str) -> Result<Payload, Error> {
         Ok(Payload::json(StateSnapshot::read(&self.open_state(name).await?, None).reply))
     }
@@ -45,8 +45,7 @@ impl Node {
     async fn open_state(&self, name: &str) -> Result<StateGuard, Error> {
         let topic = Topic::new(&topic_of(name)).map_err(|error| Error::reported("invalid_topic", error.to_string()))?;
         let open = async {
-            // Before that, the node would take itself for the home of every state.
-            self.0.joined.cancelled().await;
+            self.0.joined().await?;
             let guard = self.0.parts.states.enter(&topic).ok_or_else(|| Error::busy("the node has too many states"))?;
             guard.topics().ready(guard.topic()).wait().await;
             Ok(guard)

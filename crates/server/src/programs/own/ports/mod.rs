@@ -25,7 +25,7 @@ use self::session::Login;
 pub use self::{connection::Connection, message::Message, port::PortEntry, session::Session};
 pub(super) use self::{list::ConnectionList, port::address_warnings};
 pub(crate) use self::{list::ConnectionReport, port::OwnPort};
-use super::{Error, Node, Payload, error::INVALID_PAYLOAD};
+use super::{Error, Node, Payload, error::INVALID_PAYLOAD, life};
 use crate::{
     access::admission::{ConnectionLimiter, LimitExceeded},
     programs::effects::{self, message},
@@ -53,6 +53,7 @@ impl Node {
     /// `timeout` if the device may have the command. It does not have it after `device_offline`, `device_unreachable`, `queue_full`,
     /// `message_too_big` or `invalid_topic`.
     pub async fn command(&self, device: &str, payload: &[u8], deadline: Duration) -> Result<Vec<u8>, Error> {
+        life::needs_cluster("Node::command")?;
         let gateway = &self.0.parts.gateway;
         let payload = effects::command_payload(&gateway.hub, device, payload).map_err(Error::of_effect)?;
         let broker = Arc::clone(&gateway.hub.broker);
@@ -71,6 +72,7 @@ impl Node {
     /// `offline` if the user has no connection, unless `offline_messages` keeps the message. Also `queue_full`, `busy`, `shutdown`,
     /// `message_too_big`, `invalid_payload` for bytes, and `invalid_topic` for a name with `/`.
     pub async fn send_to_user(&self, user: &str, payload: impl Into<Payload>) -> Result<(), Error> {
+        life::warn_before_join("Node::send_to_user");
         let gateway = &self.0.parts.gateway;
         let tickwire_pubsub::Payload::Json(json) = payload.into().0 else {
             return Err(Error::reported(INVALID_PAYLOAD, "a message to a user must be JSON"));
@@ -84,6 +86,7 @@ impl Node {
     /// # Errors
     /// `unmatched_topic`, also for the topics of devices and users; `message_too_big`, `queue_full`, `busy` or `shutdown`.
     pub async fn send_message(&self, topic: &str, payload: &[u8]) -> Result<(), Error> {
+        life::warn_before_join("Node::send_message");
         let gateway = &self.0.parts.gateway;
         let message = effects::topic_message(&gateway.hub, topic, payload).map_err(Error::of_effect)?;
         let broker = Arc::clone(&gateway.hub.broker);
@@ -97,6 +100,9 @@ impl Node {
     /// # Errors
     /// As for [`Connection::login`], and `too_many_connections` or `connections_per_address`.
     pub async fn login(&self, token: &str, peer: SocketAddr) -> Result<Session, Error> {
+        if !self.0.parts.peers.is_single_node() {
+            life::needs_cluster("Node::login")?;
+        }
         let gateway = &self.0.parts.gateway;
         let admitted = gateway.limiter.admit_connection(peer, Instant::now());
         let connection = admitted.map_err(|exceeded| over_limit(exceeded, peer))?;
