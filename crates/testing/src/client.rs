@@ -1,11 +1,11 @@
 //! A Phoenix client on one topic.
 
-use std::{collections::VecDeque, fmt, net::SocketAddr};
+use std::{collections::VecDeque, fmt};
 
 use serde_json::{Value, json};
-use tickwire_client::{CallError, Channel, Event, Options, Payload};
+use tickwire_client::{CallError, Channel, Event, Payload};
 
-use crate::{PATIENCE, in_time};
+use crate::in_time;
 
 /// A Phoenix client with its own socket, on one topic. Dropping it closes the socket.
 pub struct Client {
@@ -17,16 +17,7 @@ pub struct Client {
 }
 
 impl Client {
-    pub(crate) async fn join(
-        address: SocketAddr,
-        token: Option<String>,
-        topic: &str,
-        params: Value,
-    ) -> Result<Self, Value> {
-        let mut options = Options::new(&format!("ws://{address}")).expect("an address makes a valid URL").token(token);
-        options.timeout = PATIENCE;
-        let connected = tickwire_client::Client::connect(options).await;
-        let socket = connected.unwrap_or_else(|error| panic!("cannot connect to {address}: {error}"));
+    pub(crate) async fn join(socket: tickwire_client::Client, topic: &str, params: Value) -> Result<Self, Value> {
         let (response, channel) = socket.join(topic, params).await.map_err(|error| refusal(error.cause))?;
         Ok(Self { _socket: socket, channel, response: to_json(&response), skipped: VecDeque::new() })
     }

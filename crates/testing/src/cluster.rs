@@ -8,9 +8,13 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use reqwest::{Method, RequestBuilder};
+use reqwest::{Method, RequestBuilder, redirect::Policy};
 use serde_json::{Value, json};
-use tickwire::App;
+use tickwire::{
+    App,
+    axum::http::{HeaderName, Request, Response},
+};
+use tickwire_client::{ConnectError, Options};
 use tickwire_server::{Addresses, Failed, Stop, config::Sources, own::SimulatedCluster};
 use tokio::task::JoinHandle;
 use tokio_util::task::TaskTracker;
@@ -51,7 +55,7 @@ impl<T: Send + Sync + 'static> Cluster<T> {
             &format!("auth.key={key}"),
             &format!("auth.jwt.hs256_secret={}", token::SECRET),
         ];
-        let http = reqwest::Client::builder().no_proxy().tls_certs_only([]).build();
+        let http = reqwest::Client::builder().no_proxy().redirect(Policy::none()).tls_certs_only([]).build();
         Self {
             network: SimulatedCluster::default(),
             settings: defaults.iter().chain(settings).map(|setting| (*setting).to_owned()).collect(),
@@ -131,7 +135,50 @@ impl<T: Send + Sync + 'static> Cluster<T> {
     /// The response of the refusal.
     pub async fn join_as(&self, node: usize, topic: &str, claims: Value, params: Value) -> Result<Client, Value> {
         let token = (!claims.is_null()).then(|| self.token(claims));
-        Client::join(self.address(node), token, topic, params).await
+        let connected = tickwire_client::Client::connect(self.socket_options(node).token(token)).await;
+        Client::join(connected.unwrap_or_else(|error| panic!("cannot connect: {error}")), topic, params).await
+    }
+
+    /// Joins a topic with a socket that has these headers and parameters for the connect hook, such as `&[("cookie", "session=7")]` and
+    /// `json!({"token": "abc"})`.
+    ///
+    /// # Errors
+    /// `{"reason": CODE}` if the socket is refused, or the response of a refused join.
+    pub async fn join_with(
+        &self,
+        node: usize,
+        topic: &str,
+        headers: &[(&str, &str)],
+        socket_params: Value,
+    ) -> Result<Client, Value> {
+        let mut options = self.socket_options(node);
+        for (name, value) in headers {
+            let name: HeaderName = name.parse().expect("the name of the header is valid");
+            options.headers.append(name, value.parse().expect("the value of the header is valid"));
+        }
+        for (name, value) in socket_params.as_object().into_iter().flatten() {
+            options.params.push((name.clone(), value.as_str().map_or_else(|| value.to_string(), str::to_owned)));
+        }
+        match tickwire_client::Client::connect(options).await {
+            Ok(socket) => Client::join(socket, topic, json!({})).await,
+            Err(ConnectError::Refused { reason, .. }) => Err(json!({"reason": reason.trim_matches([' ', '(', ')'])})),
+            Err(error) => panic!("cannot connect: {error}"),
+        }
+    }
+
+    fn socket_options(&self, node: usize) -> Options {
+        let mut options = Options::new(&format!("ws://{}", self.address(node))).expect("an address makes a valid URL");
+        options.timeout = crate::PATIENCE;
+        options
+    }
+
+    /// Sends a request such as `Request::get("/api/orders").body("")`, and returns the whole response as text. It adds no credentials, and follows
+    /// no redirect.
+    pub async fn request(&self, node: usize, request: Request<impl Into<Vec<u8>>>) -> Response<String> {
+        let (head, body) = request.into_parts();
+        let body: Vec<u8> = body.into();
+        let request = self.http.request(head.method, format!("http://{}{}", self.address(node), head.uri));
+        response_to(request.headers(head.headers).body(body)).await
     }
 
     /// Publishes a quote or a list of quotes, such as `{"symbol": "EURUSD", "bid": "1.1", "ask": "1.2"}`.
@@ -218,13 +265,21 @@ fn name(node: usize) -> String {
 
 /// Sends a request, and returns the body of its successful response.
 async fn send(request: RequestBuilder) -> String {
-    let answered = async {
-        let response = request.send().await?;
-        Ok::<_, reqwest::Error>((response.status(), response.text().await?))
-    };
-    let (status, body) = in_time("a response", answered).await.unwrap_or_else(|error| panic!("{error}"));
-    assert!(status.is_success(), "{status}: {body}");
+    let (head, body) = response_to(request).await.into_parts();
+    assert!(head.status.is_success(), "{}: {body}", head.status);
     body
+}
+
+async fn response_to(request: RequestBuilder) -> Response<String> {
+    let answered = async {
+        let received = request.send().await?;
+        let mut response = Response::new(String::new());
+        *response.status_mut() = received.status();
+        *response.headers_mut() = received.headers().clone();
+        *response.body_mut() = received.text().await?;
+        Ok::<_, reqwest::Error>(response)
+    };
+    in_time("a response", answered).await.unwrap_or_else(|error| panic!("{error}"))
 }
 
 fn parse(body: &str) -> Value {
