@@ -6,6 +6,7 @@ pub mod chat;
 pub mod dealer;
 pub mod large_trades;
 pub mod orders;
+pub mod portfolio;
 pub mod presence;
 pub mod quotes;
 pub mod refresh;

@@ -19,6 +19,7 @@ fn main() -> ExitCode {
         "dealer" => examples::dealer::app().main(),
         "large_trades" => examples::large_trades::app().main(),
         "orders" => examples::orders::app().main(),
+        "portfolio" => examples::portfolio::app().main(),
         "presence" => examples::presence::app().main(),
         "quotes" => examples::quotes::app().main(),
         "refresh" => examples::refresh::app().main(),

@@ -36,7 +36,7 @@ export class PhoenixClient {
   /**
    * @param {object} options
    * @param {string} options.url the mount, as `ws://host:port/socket`
-   * @param {"websocket" | "longpoll" | "fallback"} options.transport
+   * @param {"websocket" | "longpoll" | "fallback" | Function} options.transport a name, or a class of WebSockets
    * @param {object} options.params connect parameters
    * @param {number} options.retryMs the delay before another attempt to connect or to join
    */
@@ -45,7 +45,7 @@ export class PhoenixClient {
     this.library = library;
     this.socket = new Socket(url, {
       params,
-      transport: transport === "longpoll" ? LongPoll : WebSocket,
+      transport: { websocket: WebSocket, fallback: WebSocket, longpoll: LongPoll }[transport] ?? transport,
       reconnectAfterMs: () => retryMs,
       rejoinAfterMs: () => retryMs,
       ...options,

@@ -20,6 +20,7 @@ fn each_rust_sample_is_in_an_example_or_its_test() {
         "docs/own-channels.md",
         "docs/own-quotes.md",
         "docs/own-ports.md",
+        "docs/own-http.md",
     ] {
         let text = fs::read_to_string(package.join("../..").join(page)).unwrap();
         let samples: Vec<_> = text.split("```rust\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();

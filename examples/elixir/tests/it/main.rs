@@ -4,6 +4,8 @@
 mod async_channels;
 mod calls;
 mod channels;
+mod connect;
+mod creation;
 mod examples;
 mod folder;
 mod guide;
@@ -12,6 +14,7 @@ mod ports;
 mod probe;
 mod processes;
 mod quotes;
+mod routes;
 mod settings;
 mod subscribers;
 mod tasks;
