@@ -80,7 +80,7 @@ export type Script = {
   edge: boolean?,
   --- With "bytes", the payload of a device is always a string. With "auto", it is decoded if it is valid JSON.
   payloads: ("auto" | "bytes")?,
-  --- What whole numbers beyond 2^53 in JSON become. By default they are decimals, whose type is not "number".
+  --- The type of whole numbers beyond 2^53 in JSON. By default they are decimals, whose type is not "number".
   large_numbers: ("decimal" | "float")?,
 
   --- Returns the patterns of the topics that the client may use.

@@ -36,7 +36,7 @@ pub struct Manifest {
     pub(crate) large_numbers: Option<LargeNumbers>,
 }
 
-/// How a script gets the messages of devices, which do not say what they contain.
+/// The form in which a script gets the messages of devices. These have no type.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Payloads {
@@ -46,7 +46,7 @@ pub(crate) enum Payloads {
     Bytes,
 }
 
-/// What whole numbers beyond 2^53 become in Luau.
+/// The type of whole numbers beyond 2^53 in Luau.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum LargeNumbers {

@@ -20,7 +20,7 @@ use crate::{
 /// Stopping the clock costs about as much as converting a string of this size.
 const SHORT_STRING_BYTES: usize = 1_024;
 
-/// What the receiver of a value takes.
+/// The form that the receiver of a value takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
     Json,
