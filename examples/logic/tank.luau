@@ -1,6 +1,6 @@
 -- Closes a valve when its tank is full. The device sends the litres as two bytes, and takes commands of one byte.
 local LITRES_MAX = 12000
-local CLOSE = "\xff"
+local CLOSE = string.char(255)
 
 return {
   devices = { "tank-*" },
