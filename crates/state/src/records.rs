@@ -306,6 +306,31 @@ impl Records {
         Refusal::Conflict { key: Arc::clone(key), record, seq: known.map_or(0, |record| record.seq) }
     }
 
+    /// The records after a change, if its conditions and limits allow it.
+    fn prepare<'a>(&self, change: &'a Change, accepted: Accepted) -> Result<Vec<(&'a Key, Record)>, Refusal> {
+        for (key, seq) in &change.conditions {
+            self.check_condition(key, *seq, accepted)?;
+        }
+        let mut changed = Vec::with_capacity(change.operations.len());
+        let (mut live, mut bytes) = (self.live, self.bytes);
+        for operation in &change.operations {
+            let Some(record) = self.changed(operation, change, accepted)? else { continue };
+            if let Some(before) = self.records.get(&operation.key) {
+                live -= usize::from(before.is_live());
+                bytes -= cost(&operation.key, before);
+            }
+            live += usize::from(record.is_live());
+            bytes += cost(&operation.key, &record);
+            changed.push((&operation.key, record));
+        }
+        let Limits { records, bytes: bytes_max, .. } = change.limits;
+        // A state that is too large after a change of the limits can still shrink.
+        if (live > records && live > self.live) || (bytes > bytes_max && bytes > self.bytes) {
+            return Err(Refusal::Full);
+        }
+        Ok(changed)
+    }
+
     /// The record after an operation. `None` if nothing happens.
     fn changed(&self, operation: &Operation, change: &Change, accepted: Accepted) -> Result<Option<Record>, Refusal> {
         let Operation { key, action, rule } = operation;
@@ -355,26 +380,7 @@ impl Fold for Records {
     type Refusal = Refusal;
 
     fn apply(&mut self, change: &Change, accepted: Accepted) -> Result<bool, Refusal> {
-        for (key, seq) in &change.conditions {
-            self.check_condition(key, *seq, accepted)?;
-        }
-        let mut changed = Vec::with_capacity(change.operations.len());
-        let (mut live, mut bytes) = (self.live, self.bytes);
-        for operation in &change.operations {
-            let Some(record) = self.changed(operation, change, accepted)? else { continue };
-            if let Some(before) = self.records.get(&operation.key) {
-                live -= usize::from(before.is_live());
-                bytes -= cost(&operation.key, before);
-            }
-            live += usize::from(record.is_live());
-            bytes += cost(&operation.key, &record);
-            changed.push((&operation.key, record));
-        }
-        let Limits { records, bytes: bytes_max, .. } = change.limits;
-        // A state that is too large after a change of the limits can still shrink.
-        if (live > records && live > self.live) || (bytes > bytes_max && bytes > self.bytes) {
-            return Err(Refusal::Full);
-        }
+        let changed = self.prepare(change, accepted)?;
         let is_changed = !changed.is_empty();
         for (key, record) in changed {
             self.set(key, Arc::new(record));
@@ -485,6 +491,14 @@ impl Record {
     fn merged_at(&self, seq: u64) -> Self {
         Self { seq, put_seq: if self.is_withdrawn() { 0 } else { seq }, ..self.clone() }
     }
+}
+
+/// Tries a change, without applying it.
+///
+/// # Errors
+/// If these records would refuse it.
+pub fn check_change(records: &Records, change: &Change, accepted: Accepted) -> Result<(), Refusal> {
+    records.prepare(change, accepted).map(drop)
 }
 
 /// The changes after a position, in the order in which a store must apply them.
