@@ -15,6 +15,7 @@ mod any_seed;
 mod attraction;
 mod balance;
 mod broker;
+mod calls;
 mod coap;
 mod detector;
 mod disconnects;

@@ -46,7 +46,7 @@ pub struct StateChange {
 
 pub(crate) type Fields = BTreeMap<String, Box<RawValue>>;
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Operation {
     Put(Box<RawValue>),
     /// Fields with `null` are removed.

@@ -12,6 +12,7 @@
 mod answer;
 mod budget;
 mod call;
+mod commit;
 mod decimal;
 mod effects;
 mod engine;

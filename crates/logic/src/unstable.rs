@@ -1,5 +1,9 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
+pub use crate::commit::{
+    CommitError, CommitMutation, Draft, Due, Position, Read, Receipt, StateHost, Step, TIMER_KEY, TURNS_STATE, Ticket,
+    Timer, Turn, Write,
+};
 pub use crate::health::HookFailures;
 use crate::{Compiled, Manifest};
 
