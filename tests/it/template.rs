@@ -20,6 +20,15 @@ fn template_has_the_compiler_allocator_and_release_profile_of_the_workspace() {
     assert_eq!(template["profile"]["release"].as_table(), Some(&release));
 }
 
+/// Errors advise `cargo build --features NAME`.
+#[test]
+fn template_passes_on_each_feature_of_the_library() {
+    let template = manifest("template/Cargo.toml");
+    for feature in manifest("crates/tickwire/Cargo.toml")["features"].as_table().unwrap().keys() {
+        assert_eq!(template["features"][feature][0].as_str(), Some(&*format!("tickwire/{feature}")));
+    }
+}
+
 /// `cargo package` refuses a dependency that has only a path.
 #[test]
 fn own_crates_depend_on_each_other_in_the_version_of_the_workspace() {
