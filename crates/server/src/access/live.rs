@@ -10,7 +10,7 @@ use http::HeaderMap;
 use tickwire_auth::unstable::is_key_withdrawn;
 use tickwire_edge::Rules;
 use tickwire_market::Symbol;
-use tickwire_pubsub::{Pattern, Payload};
+use tickwire_pubsub::Pattern;
 use tokio::sync::watch;
 
 use self::routes::Routes;
@@ -380,7 +380,7 @@ impl Snapshot {
         topic: &str,
     ) -> Result<(), GuardRefusal> {
         let Some(guard) = self.guard_of(topic).filter(|_| !principal.is_server()) else { return Ok(()) };
-        self.fixed.scripts.join(guard, client_of(principal, address), topic, Payload::empty()).await.map(drop)
+        self.fixed.scripts.pass(guard, client_of(principal, address), topic).await
     }
 
     /// Checks the right to write to a room or a state over the APIs, which call no guard. So `auth.publish = "open"` does not reach guarded topics,

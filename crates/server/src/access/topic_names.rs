@@ -14,6 +14,9 @@ pub(crate) const OWN_STATE_PREFIX: &str = "app-state:";
 /// The state with the versions of all scripts. One prefix would be the relay of a room.
 pub(crate) const SCRIPTS_STATE: &str = "\u{1}\u{1}logic";
 
+/// The beginning of the states with the turns and the receipts of scripts.
+pub(crate) const CALLS_PREFIX: &str = "\u{1}\u{1}logic:";
+
 /// The state that says how far the core has published the queues of sites.
 pub(crate) const SITES_STATE: &str = "\u{1}\u{1}sites";
 

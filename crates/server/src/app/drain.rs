@@ -118,6 +118,11 @@ impl Node {
                 departure.step("own code", own.drain(deadline.left())).await;
             }
         };
+        let scripts = departure
+            .step("scripts", self.logic.finish_calls(deadline.left_for_handovers().saturating_sub(deadline.reserve())));
+        let programs = Box::pin(async {
+            tokio::join!(own, scripts);
+        });
         let sessions = async { lost = departure.step("sessions", self.mqtt.hub.broker.hand_over_sessions()).await };
         let topics = Box::pin(async {
             tokio::join!(
@@ -127,7 +132,7 @@ impl Node {
                 departure.step("feeds", self.feeds.end()),
             );
         });
-        in_order(own, patience(), Box::pin(async { in_order(sessions, patience(), topics).await })).await;
+        in_order(programs, patience(), Box::pin(async { in_order(sessions, patience(), topics).await })).await;
         if lost > 0 {
             tracing::warn!(lost, "no other node could take these sessions of MQTT and CoAP clients");
         }

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::Node;
 use crate::{
     auth::update_token_keys,
+    programs::logic::keep_of_receipts,
     runtime::{
         cluster::{ClusterHealthMonitor, HealthChange},
         layout::Layout,
@@ -58,7 +59,8 @@ impl Node {
         let (states, live) = (Arc::clone(&self.states), self.live.clone());
         self.supervise("states", move |_| {
             let live = live.clone();
-            Arc::clone(&states).run(move |topic| live.load().state_rule(topic).map(|rule| rule.keep))
+            Arc::clone(&states)
+                .run(move |topic| keep_of_receipts(topic).or_else(|| Some(live.load().state_rule(topic)?.keep)))
         });
         let (documents, live) = (Arc::clone(&self.documents), self.live.clone());
         self.supervise("documents", move |_| {

@@ -290,6 +290,8 @@ impl StreamSubscription {
         if let Some((script, client)) = live.guard_of(topic).zip(self.client.as_deref()) {
             let admitted = Box::pin(live.fixed.scripts.join(script, client.clone(), topic, Payload::empty())).await;
             let admitted = admitted.map_err(|cause| ReadError::Guard { topic: topic.clone(), cause })?;
+            let interruption = Arc::clone(self.interruption.get_or_init(Arc::default));
+            admitted.member.on_expulsion(move || interruption.happen());
             self.holds.push(Box::new(admitted.member));
         }
         let Some(subscription) = self.queue.subscribe(topic) else { return Ok(Opened::default()) };

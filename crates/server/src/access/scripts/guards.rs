@@ -7,7 +7,7 @@ use tickwire_logic::{Answer, Call, Client, ClientKind, Hook};
 use tickwire_pubsub::{Pattern, Payload};
 use tokio::sync::oneshot;
 
-use super::{Caller, Release, Script, Scripts, Verdict, job::Callback};
+use super::{Caller, Job, Member, Release, Script, Scripts, Verdict, job::Callback, members::Stay};
 use crate::{
     auth::{Identity, Principal},
     runtime::telemetry,
@@ -25,6 +25,8 @@ pub(crate) enum GuardRefusal {
     Unavailable,
     #[error("the script that checks this is overloaded; try again in a moment")]
     Busy,
+    #[error("the script that checks this may have changed its states; look at them before you try again")]
+    Unknown,
 }
 
 impl GuardRefusal {
@@ -35,6 +37,7 @@ impl GuardRefusal {
             Self::Failed => "logic_failed",
             Self::Unavailable => "logic_unavailable",
             Self::Busy => "busy",
+            Self::Unknown => "outcome_unknown",
         }
     }
 
@@ -48,7 +51,7 @@ impl GuardRefusal {
 
     /// Whether the same request may pass in a moment.
     pub(crate) fn is_temporary(&self) -> bool {
-        matches!(self, Self::Unavailable | Self::Busy)
+        matches!(self, Self::Unavailable | Self::Busy | Self::Unknown)
     }
 
     pub(crate) fn status(&self) -> StatusCode {
@@ -65,15 +68,6 @@ pub(crate) fn client_of(principal: &Principal, address: Option<IpAddr>) -> Clien
         Identity::Anonymous => ClientKind::Anonymous,
     };
     Client { user: principal.name().cloned(), kind, address: address.map(|it| it.to_canonical()), claims: None }
-}
-
-/// A client that a guard has let in. Dropping it calls `leave`.
-#[derive(Debug)]
-pub(crate) struct Member {
-    scripts: Arc<Scripts>,
-    script: Arc<Script>,
-    client: Client,
-    topic: Arc<str>,
 }
 
 /// An accepted join.
@@ -109,9 +103,15 @@ impl Scripts {
         topic: &str,
         params: Payload,
     ) -> Result<Admission, GuardRefusal> {
-        self.ask_join(name, client.clone(), topic, params)
+        self.ask_join(name, client.clone(), topic, params, Stay::Lasting)
             .await
             .inspect_err(|refusal| self.report(name, &client, refusal))
+    }
+
+    /// Like [`join`](Self::join), for a client that reads once.
+    pub(crate) async fn pass(self: &Arc<Self>, name: &str, client: Client, topic: &str) -> Result<(), GuardRefusal> {
+        let admitted = self.ask_join(name, client.clone(), topic, Payload::empty(), Stay::OneRead).await;
+        admitted.map(drop).inspect_err(|refusal| self.report(name, &client, refusal))
     }
 
     async fn ask_join(
@@ -120,23 +120,20 @@ impl Scripts {
         client: Client,
         topic: &str,
         params: Payload,
+        stay: Stay,
     ) -> Result<Admission, GuardRefusal> {
         let script = self.find(name).ok_or(GuardRefusal::Unavailable)?;
         let topic: Arc<str> = topic.into();
         let call = Call::Join { client: client.clone(), topic: Arc::clone(&topic), params };
         let (sender, admission) = oneshot::channel();
-        let scripts = Arc::clone(self);
-        let joined = Arc::clone(&script);
+        let member = Member::new(self, &script, client, topic, stay);
+        let receipt = member.receipt();
         // If the client has given up in the meantime, the member is dropped here. So each accepted join has its `leave`.
         let admit = move |verdict, release| {
-            let admitted = accepted(verdict).map(|extra| Admission {
-                member: Member { scripts, script: joined, client, topic },
-                extra,
-                release,
-            });
+            let admitted = accepted(verdict).map(|extra| Admission { member: member.admitted(), extra, release });
             drop(sender.send(admitted));
         };
-        self.call(&script, call, Caller::anywhere(admit));
+        self.submit(Job::new(&script, call, Caller::anywhere(admit)).with_receipt(receipt));
         admission.await.unwrap_or(Err(GuardRefusal::Unavailable))
     }
 
@@ -216,14 +213,5 @@ impl Script {
     /// `NAME@VERSION` for a user, symbol or device.
     fn label_for(&self, subject: &str) -> String {
         self.version_for(subject).map_or_else(|| self.name.to_string(), |version| version.stats.label.clone())
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        if self.script.running().has(Hook::Leave) {
-            let call = Call::Leave { client: std::mem::take(&mut self.client), topic: Arc::clone(&self.topic) };
-            self.scripts.call(&self.script, call, Caller::Nobody);
-        }
     }
 }

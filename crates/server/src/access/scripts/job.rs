@@ -1,12 +1,13 @@
 //! A call on its way: through the queue, the script and its effects, back to its caller.
 
 use std::{
+    ops::Range,
     sync::{Arc, atomic::Ordering},
     time::Instant,
 };
 
-use tickwire_logic::{Answer, Call, Effects};
-use tickwire_market::Symbol;
+use tickwire_logic::{Answer, Call, Effect, unstable::Receipt};
+use tickwire_market::{Moment, Symbol};
 use tokio::sync::oneshot;
 
 use super::{GuardRefusal, Lane, Outcome, Script, Version, metrics::QUEUE};
@@ -63,15 +64,16 @@ pub(crate) struct Job {
     pub(crate) script: Arc<Script>,
     pub(crate) call: Call,
     pub(crate) subject: Arc<str>,
-    queued_at: Instant,
+    pub(crate) queued_at: Instant,
     /// Whether the other calls of its key wait for this one.
     pub(super) has_key: bool,
-    /// The number of runs that have ended in a conflict.
+    /// The number of its batches that have ended in a conflict.
     pub(crate) conflicts: u32,
-    /// When the first of them has ended.
-    pub(crate) first_conflict_at: Option<Instant>,
-    /// The states that an earlier run has changed. A later run leaves them alone.
-    pub(crate) changed_states: Vec<Arc<str>>,
+    pub(super) receipt: Option<Receipt>,
+    /// Whether its last batch has found that another node has made the call.
+    pub(crate) is_duplicate: bool,
+    /// For `timer`: from its time until the next one, in microseconds since 1970.
+    pub(crate) period: Option<Range<i64>>,
     pub(super) caller: Caller,
     is_admitted: bool,
 }
@@ -81,15 +83,27 @@ pub(crate) struct Answered {
     pub(crate) job: Box<Job>,
     pub(crate) version: Arc<Version>,
     pub(crate) answer: Answer,
-    pub(crate) effects: Effects,
+    pub(crate) effects: Vec<Effect>,
     pub(crate) at: Instant,
     /// Set if the caller has its verdict already.
     pub(crate) released: Option<oneshot::Receiver<()>>,
 }
 
+impl Answered {
+    /// Gives the caller its answer now, unless it needs the task of the effects.
+    pub(super) fn new(mut job: Box<Job>, version: Arc<Version>, answer: Answer, effects: Vec<Effect>) -> Self {
+        let released = job.can_answer_anywhere().then(|| {
+            let (release, released) = Release::new();
+            job.answer(Ok(answer.clone()), release);
+            released
+        });
+        Self { job, version, answer, effects, at: Instant::now(), released }
+    }
+}
+
 impl Job {
     /// Counts the call as waiting, until it is dropped.
-    pub(super) fn new(script: &Arc<Script>, call: Call, caller: Caller) -> Box<Self> {
+    pub(crate) fn new(script: &Arc<Script>, call: Call, caller: Caller) -> Box<Self> {
         let waiting = &script.waiting[Lane::of(call.hook()) as usize];
         let calls = waiting.calls.fetch_add(1, Ordering::Relaxed);
         let bytes = waiting.bytes.fetch_add(call.bytes(), Ordering::Relaxed);
@@ -100,11 +114,23 @@ impl Job {
             queued_at: Instant::now(),
             has_key: false,
             conflicts: 0,
-            first_conflict_at: None,
-            changed_states: Vec::new(),
+            receipt: None,
+            is_duplicate: false,
+            period: None,
             caller,
             is_admitted: calls < CALLS_MAX && bytes < BYTES_MAX,
         })
+    }
+
+    pub(crate) fn with_receipt(mut self: Box<Self>, receipt: Option<Receipt>) -> Box<Self> {
+        self.receipt = receipt;
+        self
+    }
+
+    /// The time that the script sees. A timer that makes up a missed time sees that time.
+    pub(super) fn now_us(&self) -> i64 {
+        let now_us = Moment::now().unix_us;
+        self.period.as_ref().filter(|period| !period.contains(&now_us)).map_or(now_us, |period| period.start)
     }
 
     /// Whether the queue had room for it.
@@ -119,6 +145,11 @@ impl Job {
         }
     }
 
+    /// Whether two calls must keep their order.
+    pub(crate) fn shares_key(&self, other: &Self) -> bool {
+        self.key() == other.key()
+    }
+
     pub(super) fn has_waited_long(&self, now: Instant) -> bool {
         now >= self.queued_at + self.script.wait
     }
@@ -126,6 +157,10 @@ impl Job {
     /// Whether its client must be refused. A call that has its key is the next one to run.
     pub(super) fn is_late(&self, now: Instant) -> bool {
         self.call.hook().is_guard() && !self.has_key && self.has_waited_long(now)
+    }
+
+    pub(super) fn can_answer_anywhere(&self) -> bool {
+        !matches!(self.caller, Caller::InTask(_))
     }
 
     /// Gives the caller the verdict, unless it has one.

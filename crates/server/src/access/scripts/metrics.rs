@@ -15,9 +15,12 @@ type Sample = (&'static str, String, f64);
 /// The name, the type, the description, and the samples of one version.
 type Family = (&'static str, &'static str, &'static str, fn(&Script, &Stats) -> Vec<Sample>);
 
-const FAMILIES: [Family; 9] = [
+const FAMILIES: [Family; 10] = [
     ("tickwire_logic_share", "gauge", "The share of a version, from 0 to 1", |script, stats| {
         single(script.running().share_of(&stats.id).map_or(0.0, Share::percent) / 100.0)
+    }),
+    ("tickwire_logic_unavailable", "gauge", "1 if this node cannot run a version of the cluster", |script, stats| {
+        single(u8::from(script.running().lacks(&stats.id)).into())
     }),
     ("tickwire_logic_calls_total", "counter", "Calls of scripts, by hook and outcome", calls),
     ("tickwire_logic_call_seconds", "histogram", "The processor time of calls", durations),

@@ -2,8 +2,10 @@
 //!
 //! This module only takes calls and returns their answers. `logic` decides which versions run, and applies their effects.
 
+mod batch;
 mod guards;
 mod job;
+mod members;
 mod metrics;
 mod payloads;
 mod queue;
@@ -16,6 +18,7 @@ use std::{
     fmt, io,
     sync::{
         Arc, OnceLock,
+        atomic::Ordering::Relaxed,
         mpsc::{self, Sender},
     },
 };
@@ -27,11 +30,13 @@ use tickwire_market::Symbol;
 use tickwire_pubsub::Payload;
 use tokio::sync::oneshot;
 
-use self::thread::ScriptThread;
+use self::{batch::OpenBatch, thread::ScriptThread};
 pub(crate) use self::{
-    guards::{Admission, GuardRefusal, GuardedMessage, Member, canonical, client_of},
+    batch::{Attempt, Batch},
+    guards::{Admission, GuardRefusal, GuardedMessage, canonical, client_of},
     job::{Answered, Caller, Job, Release, Verdict},
-    script::{Running, Script, Version},
+    members::{Member, Recording},
+    script::{Running, Script, Version, VersionStates},
     stats::{Outcome, Stats, Withdrawal},
 };
 use crate::config::logic::LogicConfig;
@@ -63,8 +68,8 @@ impl Lane {
 /// A message to a thread.
 enum Message {
     Call(Box<Job>),
-    /// A call must run again, after a conflict.
-    Again(Box<Job>),
+    /// Calls must be added to a draft.
+    Batch(Arc<Script>, Box<OpenBatch>),
     /// The changes of a call are applied, so the next call of its topic, symbol or device can run.
     Applied(Arc<Script>, job::Key),
     Quotes(QuoteBatch),
@@ -166,8 +171,11 @@ impl Scripts {
 
     /// Queues a call. The caller gets its verdict exactly once, perhaps before this returns.
     pub(crate) fn call(&self, script: &Arc<Script>, call: Call, caller: Caller) {
-        let lane = Lane::of(call.hook());
-        let job = Job::new(script, call, caller);
+        self.submit(Job::new(script, call, caller));
+    }
+
+    fn submit(&self, job: Box<Job>) {
+        let lane = Lane::of(job.call.hook());
         match job.is_admitted() {
             true => self.send(lane, Message::Call(job)),
             false => job.give_up(),
@@ -176,22 +184,38 @@ impl Scripts {
 
     /// Queues a call, and waits for its verdict.
     pub(crate) fn ask(&self, script: &Arc<Script>, call: Call) -> impl Future<Output = Verdict> + use<> {
+        self.ask_job(Job::new(script, call, Caller::Nobody))
+    }
+
+    /// Like [`ask`](Self::ask), for a job without a caller.
+    pub(crate) fn ask_job(&self, mut job: Box<Job>) -> impl Future<Output = Verdict> + use<> {
         let (sender, verdict) = oneshot::channel();
-        self.call(script, call, Caller::anywhere(move |verdict, _| drop(sender.send(verdict))));
+        job.caller = Caller::anywhere(move |verdict, _| drop(sender.send(verdict)));
+        self.submit(job);
         async move { verdict.await.unwrap_or(Err(GuardRefusal::Unavailable)) }
     }
 
-    /// Runs a call again, before all later ones of its topic, symbol or device.
-    pub(crate) fn call_again(&self, job: Box<Job>) {
-        self.send(Lane::of(job.call.hook()), Message::Again(job));
+    /// Adds calls of a batch to its draft. A call runs again if it would read other values now. `None` if the node ends.
+    pub(crate) async fn fill(&self, script: &Arc<Script>, lane: Lane, batch: Batch) -> Option<Batch> {
+        let (done, filled) = oneshot::channel();
+        self.send(lane, Message::Batch(Arc::clone(script), Box::new(OpenBatch::new(batch, done))));
+        filled.await.ok()
     }
 
-    /// Ends a call that has changed a state, and lets the next one run.
-    pub(crate) fn finish_change(&self, job: Box<Job>, verdict: Verdict) {
+    /// Answers a call whose changes are written or cancelled, queues its other effects, and lets the next call run.
+    pub(crate) async fn finish_attempt(&self, Attempt { job, version, verdict, effects, .. }: Attempt) {
+        let script = Arc::clone(&job.script);
         let lane = Lane::of(job.call.hook());
-        let applied = Message::Applied(Arc::clone(&job.script), job.key());
-        job.finish(verdict, Release::default());
-        self.send(lane, applied);
+        let key = job.key();
+        match (version, verdict) {
+            (Some(version), Ok(answer)) => {
+                version.stats.effects_applied.fetch_add((effects.len() - effects.others.len()) as u64, Relaxed);
+                // The receiver ends only with the node.
+                let _ = script.effects.send(Answered::new(job, version, answer, effects.others)).await;
+            }
+            (_, verdict) => job.finish(verdict, Release::default()),
+        }
+        self.send(lane, Message::Applied(script, key));
     }
 
     pub(crate) fn offer_quotes(&self, batch: QuoteBatch) {

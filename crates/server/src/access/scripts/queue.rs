@@ -2,17 +2,19 @@
 
 use std::{
     collections::VecDeque,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use hashbrown::HashMap;
-use tickwire_logic::{Answer, Budget, Call, Effects, Failure, FailureKind, Hook, Instance, Pauses, QuoteTurns};
-use tickwire_market::Moment;
+use parking_lot::Mutex;
+use tickwire_logic::{Answer, Budget, Effects, Failure, FailureKind, Hook, Instance, Pauses, QuoteTurns};
 use tickwire_workers::catch_panic;
 
 use super::{
-    Answered, Caller, GuardRefusal, Job, Lane, Outcome, QuoteBatch, Release, Script, Stats, Version, job::Key,
+    Answered, Attempt, Caller, GuardRefusal, Job, Lane, Outcome, QuoteBatch, Release, Script, Stats, Version,
+    batch::{OpenBatch, Reading, RecordingReader},
+    job::Key,
     payloads::decoded,
 };
 use crate::config::logic::LogicConfig;
@@ -29,13 +31,23 @@ pub(super) struct ScriptQueue {
     effects_budget: Budget,
     ready: VecDeque<Box<Job>>,
     /// The keys of calls whose changes are on their way, with the calls that wait for them.
-    held: HashMap<Key, VecDeque<Box<Job>>>,
+    held: HashMap<Key, Held>,
+    /// It comes before all other calls, because other nodes may wait for it.
+    batch: Option<OpenBatch>,
+    reading: Arc<Mutex<Reading>>,
     quotes: QuoteTurns,
     /// The times of `quotes` count from here.
     started_at: Instant,
     /// Quotes and other calls take turns.
     is_turn_of_quotes: bool,
     copies: Vec<VersionCopy>,
+}
+
+#[derive(Default)]
+struct Held {
+    /// The calls that have followed the first one into a batch, and are not answered.
+    followers: usize,
+    waiting: VecDeque<Box<Job>>,
 }
 
 struct VersionCopy {
@@ -55,6 +67,8 @@ impl ScriptQueue {
             effects_budget: Budget::default(),
             ready: VecDeque::new(),
             held: HashMap::new(),
+            batch: None,
+            reading: Arc::default(),
             quotes: QuoteTurns::default(),
             started_at: Instant::now(),
             is_turn_of_quotes: false,
@@ -66,16 +80,19 @@ impl ScriptQueue {
         self.ready.push_back(job);
     }
 
-    /// Its key stays held.
-    pub(super) fn push_again(&mut self, job: Box<Job>) {
-        self.ready.push_front(job);
+    pub(super) fn open(&mut self, batch: OpenBatch) {
+        self.batch = Some(batch);
     }
 
     /// Lets the calls run that have waited for this key. They are older than all others.
     pub(super) fn applied(&mut self, key: &Key) {
+        if let Some(held) = self.held.get_mut(key).filter(|held| held.followers > 0) {
+            held.followers -= 1;
+            return;
+        }
         match key {
             Key::Symbol(symbol) => self.quotes.finished(symbol),
-            Key::Name(_) => match self.held.get_mut(key).and_then(VecDeque::pop_front) {
+            Key::Name(_) => match self.held.get_mut(key).and_then(|held| held.waiting.pop_front()) {
                 // One after the other, because each may change a state again.
                 Some(mut next) => {
                     next.has_key = true;
@@ -98,11 +115,14 @@ impl ScriptQueue {
     }
 
     pub(super) fn has_calls(&self) -> bool {
-        !self.ready.is_empty() || !self.held.is_empty()
+        !self.ready.is_empty() || !self.held.is_empty() || self.batch.is_some()
     }
 
     /// When the next call is due, if there is one.
     pub(super) fn due_at(&self, now: Instant) -> Option<Instant> {
+        if self.batch.is_some() {
+            return Some(now);
+        }
         let due = if self.ready.is_empty() { self.started_at + self.quotes.next_at()? } else { now };
         Some(self.effects_budget.free_at().map_or(due, |at| at.max(due)))
     }
@@ -112,7 +132,7 @@ impl ScriptQueue {
         if self.lane == Lane::Hooks {
             return;
         }
-        for jobs in std::iter::once(&mut self.ready).chain(self.held.values_mut()) {
+        for jobs in std::iter::once(&mut self.ready).chain(self.held.values_mut().map(|held| &mut held.waiting)) {
             if jobs.iter().take_while(|job| job.has_key || job.has_waited_long(now)).any(|job| job.is_late(now)) {
                 let (late, others): (VecDeque<_>, _) =
                     std::mem::take(jobs).into_iter().partition(|job| job.is_late(now));
@@ -130,14 +150,20 @@ impl ScriptQueue {
 
     /// Runs one call. Returns the figures of its version, if it has reached the script.
     pub(super) fn run_next(&mut self, now: Instant) -> Option<Arc<Stats>> {
+        if let Some(open) = self.batch.take() {
+            return self.continue_batch(open, now);
+        }
         let job = self.take(now)?;
         let key = job.key();
         let has_key = job.has_key || matches!(key, Key::Symbol(_));
         if let Some(held) = self.held.get_mut(&key).filter(|_| !has_key) {
-            held.push_back(job);
+            held.waiting.push_back(job);
             return None;
         }
-        let (stats, is_changing) = self.run(job, now);
+        let version = self.script.version_for(&job.subject);
+        let (attempt, stats) = self.run(job, version, now);
+        self.charge(&attempt.effects, now);
+        let is_changing = self.pass_on(attempt, now);
         match key {
             Key::Name(_) if is_changing => drop(self.held.entry(key).or_default()),
             _ if has_key && !is_changing => self.applied(&key),
@@ -152,29 +178,76 @@ impl ScriptQueue {
         quote.flatten().map(|call| Job::new(&self.script, call, Caller::Nobody)).or_else(|| self.ready.pop_front())
     }
 
-    /// Also returns whether changes of states are on their way.
-    fn run(&mut self, job: Box<Job>, now: Instant) -> (Option<Arc<Stats>>, bool) {
-        let hook = job.call.hook();
-        let Some(version) = self.script.version_for(&job.subject) else {
-            job.finish(Err(GuardRefusal::Unavailable), Release::default());
-            return (None, false);
-        };
-        let called = match hook {
-            _ if version.manifest().takes(&job.call) => self.call(&version, &job, now),
-            Hook::Join | Hook::Message if version.guards_topics() => {
-                return (None, self.pass_on(job, version, Answer::Accept(None), Effects::default(), now));
+    /// Adds calls to a batch, until one had to run or the batch is complete.
+    fn continue_batch(&mut self, mut open: OpenBatch, now: Instant) -> Option<Arc<Stats>> {
+        while !open.is_full(now) {
+            let Some(attempt) = open.batch.waiting.pop_front() else {
+                let Some(job) = self.next_follower(&mut open, now) else { break };
+                return self.run_in_batch(open, job, now);
+            };
+            if !open.batch.draft.confirms(&attempt.reads) {
+                if let Some(version) = &attempt.version {
+                    version.stats.conflicts.fetch_add(1, Relaxed);
+                }
+                return self.run_in_batch(open, attempt.job, now);
             }
-            _ if hook.is_guard() => Err(GuardRefusal::Unavailable),
-            _ => Ok((Answer::Nothing, Effects::default())),
-        };
-        let stats = Some(Arc::clone(&version.stats));
-        match called {
-            Ok((answer, effects)) => (stats, self.pass_on(job, version, answer, effects, now)),
-            Err(refusal) => {
-                job.finish(Err(refusal), Release::default());
-                (stats, false)
+            open.add(attempt, now);
+        }
+        open.close();
+        self.drop_obsolete_copies();
+        None
+    }
+
+    /// A call that waits for a call of the batch. Without these, a busy topic or device would get one call into each batch.
+    fn next_follower(&mut self, open: &mut OpenBatch, now: Instant) -> Option<Box<Job>> {
+        if self.effects_budget.free_at() > Some(now) || !Arc::ptr_eq(&open.batch.running, &self.script.running()) {
+            return None;
+        }
+        loop {
+            let key = open.batch.added.get(open.followed)?.job.key();
+            open.followed += 1;
+            if let Some(held) = self.held.get_mut(&key)
+                && let Some(job) = held.waiting.pop_front()
+            {
+                held.followers += 1;
+                return Some(job);
             }
         }
+    }
+
+    fn run_in_batch(&mut self, open: OpenBatch, mut job: Box<Job>, now: Instant) -> Option<Arc<Stats>> {
+        let is_first_run = !std::mem::replace(&mut job.has_key, true);
+        let version = open.batch.running.version_for(&self.script.name, &job.subject);
+        self.reading.lock().open = Some(open);
+        let (attempt, stats) = self.run(job, version, now);
+        if is_first_run {
+            self.charge(&attempt.effects, now);
+        }
+        self.batch = self.reading.lock().open.take();
+        self.batch.as_mut()?.add(attempt, now);
+        stats
+    }
+
+    /// Also returns the figures of the version, if the call has reached the script.
+    fn run(&mut self, job: Box<Job>, version: Option<Arc<Version>>, now: Instant) -> (Attempt, Option<Arc<Stats>>) {
+        let mut stats = None;
+        let called = match (&version, job.call.hook()) {
+            (Some(version), _) if version.manifest().takes(&job.call) => {
+                stats = Some(Arc::clone(&version.stats));
+                self.call(version, &job, now)
+            }
+            (Some(version), Hook::Join | Hook::Message) if version.guards_topics() => {
+                Ok((Answer::Accept(None), Effects::default()))
+            }
+            (Some(_), hook) if !hook.is_guard() => Ok((Answer::Nothing, Effects::default())),
+            _ => Err(GuardRefusal::Unavailable),
+        };
+        let (verdict, effects) = match called {
+            Ok((answer, effects)) => (Ok(answer), effects),
+            Err(refusal) => (Err(refusal), Effects::default()),
+        };
+        let reads = std::mem::take(&mut self.reading.lock().reads);
+        (Attempt { job, version, verdict, effects, reads }, stats)
     }
 
     fn call(&mut self, version: &Arc<Version>, job: &Job, now: Instant) -> Result<(Answer, Effects), GuardRefusal> {
@@ -193,7 +266,7 @@ impl ScriptQueue {
             }
             return Err(GuardRefusal::Failed);
         }
-        let called = copy.call(&job.call, self.config.payload_bytes);
+        let called = copy.call(job, &self.reading, self.config.payload_bytes);
         stats.set_memory(self.lane, copy.instance.as_ref().map_or(0, Instance::memory_bytes));
         match &called {
             Ok((Answer::Refuse(_), _)) => stats.count(hook, Outcome::Refused),
@@ -213,48 +286,48 @@ impl ScriptQueue {
         called.map_err(|_| GuardRefusal::Failed)
     }
 
-    /// Answers the caller, and hands the effects to their task. Returns whether they change a state.
-    fn pass_on(
-        &mut self,
-        mut job: Box<Job>,
-        version: Arc<Version>,
-        answer: Answer,
-        mut effects: Effects,
-        now: Instant,
-    ) -> bool {
-        effects.changes.retain(|change| !job.changed_states.contains(&change.state));
-        let is_changing = !effects.changes.is_empty();
-        let can_answer = !is_changing && !matches!(job.caller, Caller::InTask(_));
-        if can_answer && effects.is_empty() {
-            job.finish(Ok(answer), Release::default());
-            return false;
-        }
-        let Ok(place) = self.script.effects.try_reserve() else {
-            job.give_up();
-            return false;
-        };
+    fn charge(&mut self, effects: &Effects, now: Instant) {
         let cost = effects.len().max(effects.bytes / BYTES_PER_EFFECT) as f64;
         self.effects_budget.charge(Duration::from_secs_f64(cost / f64::from(self.config.effects_per_second)), 1.0, now);
-        let released = can_answer.then(|| {
-            let (release, released) = Release::new();
-            job.answer(Ok(answer.clone()), release);
-            released
-        });
-        job.has_key = is_changing;
-        place.send(Answered { job, version, answer, effects, at: now, released });
-        is_changing
+    }
+
+    /// Hands a call to the task that changes states, and returns `true`. Or answers it, and hands its effects to their task.
+    fn pass_on(&self, mut attempt: Attempt, began_at: Instant) -> bool {
+        if attempt.needs_batch(began_at) {
+            attempt.job.has_key = true;
+            let sent = self.script.commits[self.lane as usize].try_send(attempt);
+            return sent.map_err(|unsent| unsent.into_inner().job.give_up()).is_ok();
+        }
+        let Attempt { job, version, verdict, effects, .. } = attempt;
+        match (version, verdict) {
+            (Some(version), Ok(answer)) if !effects.is_empty() || !job.can_answer_anywhere() => {
+                match self.script.effects.try_reserve() {
+                    Ok(place) => place.send(Answered::new(job, version, answer, effects.others)),
+                    Err(_) => job.give_up(),
+                }
+            }
+            (_, verdict) => job.finish(verdict, Release::default()),
+        }
+        false
     }
 }
 
 impl VersionCopy {
-    fn call(&mut self, call: &Call, payload_bytes: usize) -> Result<(Answer, Effects), Failure> {
-        let Version { compiled, states, .. } = &*self.version;
+    fn call(
+        &mut self,
+        job: &Job,
+        reading: &Arc<Mutex<Reading>>,
+        payload_bytes: usize,
+    ) -> Result<(Answer, Effects), Failure> {
+        let call = &job.call;
+        let compiled = &self.version.compiled;
+        let reader = || RecordingReader { version: Arc::clone(&self.version), reading: Arc::clone(reading) };
         let called = catch_panic(|| {
             let mut instance = match self.instance.take() {
                 Some(instance) => instance,
-                None => compiled.start(Arc::clone(states), fastrand::u32(..))?,
+                None => compiled.start(Arc::new(reader()), fastrand::u32(..))?,
             };
-            let called = instance.call(&decoded(call, compiled.manifest()), Moment::now().unix_us);
+            let called = instance.call(&decoded(call, compiled.manifest()), job.now_us());
             self.instance = Some(instance).filter(|instance| !instance.is_spoiled());
             called
         });

@@ -2,7 +2,10 @@
 
 use std::{
     fmt,
-    sync::{Arc, atomic::AtomicUsize},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicUsize},
+    },
     time::Duration,
 };
 
@@ -11,7 +14,8 @@ use parking_lot::Mutex;
 use tickwire_logic::{Compiled, Hook, Manifest, Share, StateReader, VersionId};
 use tokio::sync::{mpsc, watch};
 
-use super::{Answered, Stats};
+use super::{Answered, Attempt, Stats, members::Members};
+use crate::access::topic_names::CALLS_PREFIX;
 
 /// The number of versions whose figures stay after they have stopped running.
 const STATS_MAX: usize = 20;
@@ -28,6 +32,13 @@ pub(crate) struct Script {
     pub(super) wait: Duration,
     /// The task that applies effects.
     pub(super) effects: mpsc::Sender<Answered>,
+    /// The tasks that change states, for each thread.
+    pub(super) commits: [mpsc::Sender<Attempt>; 2],
+    /// The topic of the state with its members and the last time of its timer.
+    pub(crate) receipts: String,
+    /// Whether this node uses that state.
+    pub(crate) has_receipts: AtomicBool,
+    pub(crate) members: Members,
     /// The newest one is last.
     stats: Mutex<Vec<Arc<Stats>>>,
 }
@@ -51,12 +62,25 @@ pub(crate) struct Running {
 /// A version that is ready for calls.
 pub(crate) struct Version {
     pub(crate) compiled: Compiled,
-    pub(crate) states: Arc<dyn StateReader>,
+    pub(crate) states: Arc<dyn VersionStates>,
+    /// Whether its source seems to change a state.
+    pub(crate) changes_states: bool,
     pub(crate) stats: Arc<Stats>,
 }
 
+/// The copies of the states that a version lists, by their topics.
+pub(crate) trait VersionStates: StateReader {
+    /// Whether one of them has changed in this time.
+    fn changed_within(&self, time: Duration) -> bool;
+}
+
 impl Script {
-    pub(crate) fn new(name: &str, wait: Duration, effects: mpsc::Sender<Answered>) -> Self {
+    pub(crate) fn new(
+        name: &str,
+        wait: Duration,
+        effects: mpsc::Sender<Answered>,
+        commits: [mpsc::Sender<Attempt>; 2],
+    ) -> Self {
         Self {
             name: name.into(),
             running: ArcSwap::default(),
@@ -64,6 +88,10 @@ impl Script {
             waiting: Default::default(),
             wait,
             effects,
+            commits,
+            receipts: format!("{CALLS_PREFIX}receipts:{name}"),
+            has_receipts: AtomicBool::new(false),
+            members: Members::default(),
             stats: Mutex::default(),
         }
     }
@@ -80,10 +108,7 @@ impl Script {
 
     /// The version for a user, symbol or device.
     pub(crate) fn version_for(&self, subject: &str) -> Option<Arc<Version>> {
-        match &**self.running.load() {
-            Running { trial: Some((trial, share)), .. } if share.includes(&self.name, subject) => trial.clone(),
-            Running { current, .. } => current.clone(),
-        }
+        self.running.load().version_for(&self.name, subject)
     }
 
     /// Lists the figures of a version as the newest ones. Without `given` ones, they continue if it has run before.
@@ -112,6 +137,23 @@ impl Script {
 }
 
 impl Running {
+    pub(super) fn version_for(&self, script: &str, subject: &str) -> Option<Arc<Version>> {
+        match &self.trial {
+            Some((trial, share)) if share.includes(script, subject) => trial.clone(),
+            _ => self.current.clone(),
+        }
+    }
+
+    /// The states that the loaded versions list.
+    pub(crate) fn states(&self) -> impl Iterator<Item = &String> {
+        self.versions().flat_map(|version| &version.manifest().states)
+    }
+
+    /// Whether a version should run, but this node could not load it.
+    pub(crate) fn lacks(&self, id: &VersionId) -> bool {
+        self.share_of(id).is_some() && self.versions().all(|version| version.stats.id != *id)
+    }
+
     /// The versions that are loaded.
     pub(crate) fn versions(&self) -> impl Iterator<Item = &Arc<Version>> {
         self.current.iter().chain(self.trial.iter().filter_map(|(trial, _)| trial.as_ref()))

@@ -97,7 +97,7 @@ impl ScriptThread {
     fn receive(&mut self, message: Message) {
         match message {
             Message::Call(job) => self.queue_of(&Arc::clone(&job.script)).push(job),
-            Message::Again(job) => self.queue_of(&Arc::clone(&job.script)).push_again(job),
+            Message::Batch(script, batch) => self.queue_of(&script).open(*batch),
             Message::Applied(script, key) => self.queue_of(&script).applied(&key),
             Message::Quotes(batch) => self.take_quotes(&batch),
             Message::Changed => {

@@ -1,4 +1,4 @@
-//! Applies the effects of calls. Each script has one task for that, so its effects keep their order, and its floods delay no other script.
+//! Applies the effects of calls, apart from changes of states. Each script has one task for that, so its effects keep their order, and its floods delay no other script.
 
 use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
@@ -8,15 +8,15 @@ use std::{
 use bytes::Bytes;
 use futures_util::{FutureExt as _, future::BoxFuture};
 use tickwire_broker::{CommandOutcome, Published};
-use tickwire_logic::{Effect, StateChange};
+use tickwire_logic::Effect;
 use tickwire_market::{Answer, Moment};
 use tickwire_pubsub::{Payload, Topic};
 use tickwire_timing::RateLimit;
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Logic, states::topic_of};
+use super::Logic;
 use crate::{
-    access::scripts::{Answered, GuardRefusal, Release, Stats, canonical},
+    access::scripts::{Answered, Release, Stats, canonical},
     config::ChannelKind,
     programs::effects::{self, EffectError},
     topics::{messages::COMMAND_DEADLINE, room::PublishError},
@@ -27,9 +27,6 @@ pub(super) const ANSWERS_MAX: usize = 65_536;
 
 /// The pause before an effect is tried again while a queue is full.
 const RETRY: Duration = Duration::from_millis(10);
-
-/// A call runs again at least so often, however long that takes.
-const CONFLICTS_MIN: u32 = 3;
 
 /// How long effects wait for the message or join that has caused them.
 const RELEASE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -43,70 +40,10 @@ type Begun = BoxFuture<'static, Result<(), EffectError>>;
 impl Logic {
     pub(super) async fn apply_effects(self: Arc<Self>, mut answers: mpsc::Receiver<Answered>) {
         while let Some(answered) = answers.recv().await {
-            if !answered.effects.changes.is_empty() {
-                // Later calls of its topic wait for it in the queue of the script.
-                self.spawn("script change", Arc::clone(&self).apply_changes(answered));
-                continue;
-            }
             let Answered { job, version, answer, effects, at, released } = answered;
             job.finish(Ok(answer), Release::default());
-            self.apply_others(&version.stats, effects.others, at, released).await;
+            self.apply_others(&version.stats, effects, at, released).await;
         }
-    }
-
-    async fn apply_changes(self: Arc<Self>, Answered { mut job, version, answer, effects, .. }: Answered) {
-        let stats = &version.stats;
-        let mut left = effects.len();
-        for change in &effects.changes {
-            let (refusal, error) = match self.change_state(change).await {
-                Ok(true) => {
-                    stats.effects_applied.fetch_add(change.records() as u64, Relaxed);
-                    left -= change.records();
-                    job.changed_states.push(Arc::clone(&change.state));
-                    continue;
-                }
-                Ok(false) => {
-                    stats.conflicts.fetch_add(1, Relaxed);
-                    job.conflicts += 1;
-                    let since = *job.first_conflict_at.get_or_insert_with(Instant::now);
-                    if job.conflicts <= CONFLICTS_MIN || since.elapsed() < self.scripts.config.wait {
-                        return self.scripts.call_again(job);
-                    }
-                    (
-                        GuardRefusal::Busy,
-                        EffectError::new("conflict", "the records that the call reads change again and again"),
-                    )
-                }
-                Err(error) if ["busy", "home_timeout", "outcome_unknown"].contains(&error.code) => {
-                    (GuardRefusal::Busy, error)
-                }
-                Err(error) => (GuardRefusal::Failed, error),
-            };
-            stats.dropped(left, &format!("state:{}", change.state), error.code, &error.message);
-            if refusal == GuardRefusal::Failed {
-                stats.count_against(job.call.hook(), &job.subject);
-            }
-            return self.scripts.finish_change(job, Err(refusal));
-        }
-        let (release, released) = Release::new();
-        job.answer(Ok(answer.clone()), release);
-        self.apply_others(stats, effects.others, Instant::now(), Some(released)).await;
-        self.scripts.finish_change(job, Ok(answer));
-    }
-
-    /// `false` after a conflict.
-    async fn change_state(&self, change: &StateChange) -> Result<bool, EffectError> {
-        let topic = topic_of(&change.state);
-        let live = self.hub.live();
-        let rule = live
-            .state_rule(&topic)
-            .ok_or_else(|| EffectError::new("unmatched_topic", "no [[channel]] has the state"))?;
-        let copy =
-            self.states.open(&topic).await.ok_or_else(|| EffectError::new("busy", "the node has too many states"))?;
-        let Payload::Json(json) = canonical(Payload::Json(change.to_json())) else {
-            return Err(EffectError::new("invalid_change", "a record is nested too deeply"));
-        };
-        copy.change(&json, rule).await.map_err(|problem| EffectError::new(problem.code, problem.message))
     }
 
     async fn apply_others(

@@ -67,6 +67,8 @@ impl Kind for GuardedKind {
             let admitted =
                 guarded.scripts.join(&guarded.script, client.clone(), &request.topic, request.params.clone());
             let Admission { member, extra, release } = admitted.await.map_err(refused)?;
+            let handle = request.handle.clone();
+            member.on_expulsion(move || handle.interrupt());
             guarded.check_presence(client, &mut request).await.map_err(refused)?;
             let topic = request.topic.as_str().into();
             let joined = match guarded.kind.join(request) {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use hashbrown::HashSet;
 use tickwire_broker::fingerprint;
-use tickwire_logic::Versions;
+use tickwire_logic::{NO_ENGINES, Versions};
 use tickwire_pubsub::{Epoch, Stamp};
 use tickwire_state::{Records, Update};
 use tokio::sync::watch;
@@ -38,6 +38,10 @@ impl Logic {
     /// Removes the other scripts from the whole catalog. The epoch of the result is a fingerprint of its content. `None` if the node does not run
     /// this catalog yet.
     pub(crate) fn catalog_for_edge(&self, mut catalog: Update<Records>) -> Option<Update<Records>> {
+        // Such a build cannot tell which scripts are for the edge, and an empty catalog would remove them there.
+        if NO_ENGINES.is_some() {
+            return None;
+        }
         let mut keys = HashSet::new();
         let mut revisions = Vec::new();
         for (key, record) in catalog.part.records.iter().filter(|(_, record)| record.is_live()) {

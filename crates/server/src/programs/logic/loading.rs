@@ -1,11 +1,16 @@
 //! Lets this node run the versions that the catalog names.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures_util::future::join_all;
 use hashbrown::HashMap;
 use tickwire_logic::{Compiled, Hook, NO_ENGINES, STACK_BYTES, VersionId, Versions};
+use tickwire_pubsub::Topic;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -14,10 +19,11 @@ use super::{
     apply::ANSWERS_MAX,
     catalog::{Catalog, unpack},
     checks::{check_states, sites_without_states},
-    states::{ListedStates, topic_of},
+    commit::Committer,
+    states::{ListedStates, StateCopy, topic_of},
 };
 use crate::{
-    access::scripts::{Running, Script, Stats, Version},
+    access::scripts::{Lane, Recording, Running, Script, Stats, Version},
     config::parse_duration,
     runtime::compute::lower_priority,
 };
@@ -38,6 +44,10 @@ struct Loaded {
     is_settled: bool,
     /// Ends the candidacy for its timer and its computed symbols.
     singleton: Option<DropGuard>,
+    /// Set once a version has had `leave` or `timer`.
+    receipts: Option<Arc<StateCopy>>,
+    /// Ends the recording of its members.
+    members: Option<DropGuard>,
 }
 
 impl Logic {
@@ -56,6 +66,7 @@ impl Logic {
             let wanted = catalog.scripts();
             for (name, gone) in loaded.extract_if(.., |name, _| !wanted.contains_key(name)) {
                 self.scripts.remove(&gone.script);
+                self.forget_timer(&gone.script, gone.receipts.as_deref());
                 tracing::info!(script = name, "a script was removed");
             }
             for name in wanted.keys() {
@@ -77,10 +88,17 @@ impl Logic {
         let (effects, answers) = mpsc::channel(ANSWERS_MAX);
         // It ends when the script and its last call are dropped.
         self.spawn("script effects", Arc::clone(self).apply_effects(answers));
+        let commits = [Lane::Guards, Lane::Hooks].map(|lane| {
+            let (commits, attempts) = mpsc::channel(ANSWERS_MAX);
+            self.spawn("script changes", Committer::new(self, name, lane).run(attempts));
+            commits
+        });
         Loaded {
-            script: Arc::new(Script::new(name, self.scripts.config.wait, effects)),
+            script: Arc::new(Script::new(name, self.scripts.config.wait, effects, commits)),
             is_settled: false,
             singleton: None,
+            receipts: None,
+            members: None,
         }
     }
 
@@ -119,6 +137,10 @@ impl Logic {
             trial: versions.trial.as_ref().map(|(id, share)| (ready.remove(id), *share)),
             shares: versions.running().map(|(id, share)| (id.clone(), share)).collect(),
         };
+        self.keep_receipts(loaded, &running).await;
+        if before.has(Hook::Timer) && !running.has(Hook::Timer) {
+            self.forget_timer(&script, loaded.receipts.as_deref());
+        }
         let is_singleton = running.has(Hook::Timer) || running.has(Hook::Derive);
         // Before the revision is announced, so that no later quote is missed.
         if running.has(Hook::Quote) {
@@ -134,6 +156,34 @@ impl Logic {
             loaded.singleton = Some(ending.clone().drop_guard());
             self.spawn("script singleton", Arc::clone(self).run_singleton(script, ending));
         }
+    }
+
+    /// Opens the receipts before the first call that needs them.
+    async fn keep_receipts(self: &Arc<Self>, loaded: &mut Loaded, running: &Running) {
+        if self.states.are_read_only() || !(running.has(Hook::Leave) || running.has(Hook::Timer)) {
+            return;
+        }
+        loaded.receipts = self.open_receipts(&loaded.script).await;
+        match &loaded.receipts {
+            Some(receipts) if running.has(Hook::Leave) => {
+                loaded.members.get_or_insert_with(|| self.record_members(&loaded.script, receipts));
+            }
+            Some(_) => {}
+            None => {
+                loaded.is_settled = false;
+                *loaded.script.members.recording.lock() = Recording::Unavailable;
+                let script = &*loaded.script.name;
+                tracing::warn!(script, "a script cannot record its timer and its members at the moment");
+            }
+        }
+    }
+
+    /// `None` if the state cannot be read now.
+    async fn open_receipts(&self, script: &Script) -> Option<Arc<StateCopy>> {
+        let topic = Topic::new(&script.receipts).ok()?;
+        let receipts = tokio::time::timeout(OPEN_TIMEOUT, self.states.open(&topic)).await.ok()??;
+        script.has_receipts.store(true, Relaxed);
+        Some(receipts)
     }
 
     /// A version from the catalog. One that runs or was just checked is not compiled again.
@@ -173,17 +223,21 @@ impl Logic {
         let known =
             self.scripts.find(name).and_then(|script| script.all_stats().into_iter().find(|stats| stats.id == id));
         let stats = known.unwrap_or_else(|| Arc::new(Stats::new(name, id)));
-        let compiled = self.compile(stats.label.clone(), file).await?;
+        let compiled = self.compile(stats.label.clone(), file.clone()).await?;
         let open = async |state: &String| {
             let copy = tokio::time::timeout(OPEN_TIMEOUT, self.states.open(&topic_of(state))).await.ok().flatten();
             let unread = || LogicError::new("logic_unavailable", format!("state:{state} cannot be read at the moment"));
-            Ok((state.clone(), copy.ok_or_else(unread)?))
+            Ok((topic_of(state).as_str().to_owned(), copy.ok_or_else(unread)?))
         };
         let mut states = HashMap::new();
         for state in &compiled.manifest().states {
             states.extend([open(state).await?]);
         }
-        Ok(Arc::new(Version { compiled, states: Arc::new(ListedStates(states)), stats }))
+        // This also finds `local put = state.put`.
+        let is_named = |name: &str| file.windows(name.len()).any(|text| text == name.as_bytes());
+        let changes_states = compiled.changes_states()
+            || (!states.is_empty() && ["state.put", "state.patch", "state.drop"].into_iter().any(is_named));
+        Ok(Arc::new(Version { compiled, changes_states, states: Arc::new(ListedStates(states)), stats }))
     }
 
     /// Keeps a version for the moment at which the catalog names it.

@@ -6,27 +6,34 @@ mod changes;
 mod channel;
 mod checks;
 mod command_turns;
+mod commit;
 mod edge;
+mod host;
 mod loading;
+mod members;
 mod singleton;
 mod states;
 mod tap;
+mod timer;
 pub(crate) mod wire;
 
 use std::{
     collections::VecDeque,
     fmt,
     sync::{Arc, OnceLock},
+    time::{Duration, Instant},
 };
 
+use hashbrown::HashSet;
 use parking_lot::Mutex;
-use tickwire_logic::NO_ENGINES;
 use tickwire_pubsub::requests::Handlers;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::{catalog::Catalog, command_turns::CommandTurns, states::StateCopies};
-pub(crate) use self::{changes::Changed, channel::GuardedKind, checks::LogicError, tap::ScriptTap};
+pub(crate) use self::{
+    changes::Changed, channel::GuardedKind, checks::LogicError, states::keep_of_receipts, tap::ScriptTap,
+};
 use crate::{
     access::scripts::{Scripts, Version, Withdrawal},
     programs::{effects::Publisher, singletons::Singletons},
@@ -59,6 +66,8 @@ pub(crate) struct Logic {
     singletons: Arc<Singletons>,
     tasks: Tasks,
     states: StateCopies,
+    /// The keys of the tickets that tasks of this node work on.
+    tickets_in_use: Mutex<HashSet<String>>,
     /// Empty until the node has read the versions.
     catalog: OnceLock<Catalog>,
     /// The versions that were checked last, because they are about to run.
@@ -84,6 +93,7 @@ impl Logic {
             singletons,
             tasks,
             states: StateCopies::new(states),
+            tickets_in_use: Mutex::default(),
             catalog: OnceLock::new(),
             checked: Mutex::default(),
             rounds: watch::Sender::new(0),
@@ -101,12 +111,16 @@ impl Logic {
         handlers.serve(move |_, request| Arc::clone(&logic).answer(request));
     }
 
-    /// Follows the versions until the node ends. The node has joined its cluster.
+    /// Follows the versions until the node ends. The node has joined its cluster. A build without engines follows them too, to report them.
     pub(crate) async fn run(self: Arc<Self>, cancel: CancellationToken) {
-        if NO_ENGINES.is_some() {
-            return cancel.cancelled().await;
-        }
-        let work = async { tokio::join!(self.follow_catalog(), self.withdraw_failing(), self.tap.run(&self.scripts)) };
+        let work = async {
+            tokio::join!(
+                self.follow_catalog(),
+                self.withdraw_failing(),
+                Box::pin(self.recover_turns()),
+                self.tap.run(&self.scripts)
+            )
+        };
         cancel.run_until_cancelled(work).await;
     }
 
@@ -119,6 +133,21 @@ impl Logic {
     /// Lets timers and computed symbols move to other nodes.
     pub(crate) fn begin_drain(&self) {
         self.draining.cancel();
+    }
+
+    /// Waits for the calls that the last clients have caused.
+    pub(crate) async fn finish_calls(&self, timeout: Duration) {
+        const POLL: Duration = Duration::from_millis(10);
+        let began = Instant::now();
+        loop {
+            match self.scripts.all().values().map(|script| script.waiting_calls()).sum::<usize>() {
+                0 => return,
+                calls if began.elapsed() >= timeout => {
+                    return tracing::warn!(calls, "the drain has no more time for the waiting calls of scripts");
+                }
+                _ => tokio::time::sleep(POLL).await,
+            }
+        }
     }
 
     /// Runs a task until it ends or the node does.

@@ -9,7 +9,7 @@ use std::{
 
 use futures_util::{FutureExt as _, future::join_all};
 use tickwire_logic::{Answer, Call, QuoteValue};
-use tickwire_market::{Moment, Symbol};
+use tickwire_market::Symbol;
 use tickwire_pubsub::Delivery;
 use tokio_util::sync::CancellationToken;
 
@@ -34,10 +34,6 @@ struct Formula {
     version: Arc<Version>,
 }
 
-fn since_1970() -> Duration {
-    Duration::from_micros(Moment::now().unix_us.unsigned_abs())
-}
-
 impl Logic {
     /// Runs them whenever this node is chosen, until `ending` is cancelled.
     pub(super) async fn run_singleton(self: Arc<Self>, script: Arc<Script>, ending: CancellationToken) {
@@ -56,18 +52,6 @@ impl Logic {
                 _ = revisions.changed() => {}
                 _ = async { tokio::join!(self.run_timer(&script), self.run_formulas(&script), pending::<()>()) } => {}
             }
-        }
-    }
-
-    /// A call that is late does not cause further ones for the times that it has missed.
-    async fn run_timer(&self, script: &Arc<Script>) {
-        let Some(version) = script.version_for(&Call::Timer.subject()) else { return };
-        let mut last = Duration::ZERO;
-        while let Some(at) = version.manifest().next_timer(since_1970().max(last)) {
-            tokio::time::sleep(at.saturating_sub(since_1970())).await;
-            last = at;
-            // A failure is counted and logged.
-            let _ = self.scripts.ask(script, Call::Timer).await;
         }
     }
 

@@ -2,19 +2,23 @@
 
 use std::{
     sync::{Arc, Weak},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use hashbrown::HashMap;
 use parking_lot::{Mutex, RwLock};
-use tickwire_logic::StateReader;
+use tickwire_logic::{
+    StateReader,
+    unstable::{Position, TURNS_STATE},
+};
 use tickwire_pubsub::{Stamp, Topic};
-use tickwire_state::{Fold as _, Key, Record};
+use tickwire_state::{Accepted, Change, ChangeId, Fold as _, Key, Limits, Record, Refusal, unstable::check_change};
 use tokio::sync::watch;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
+    access::{scripts::VersionStates, topic_names::CALLS_PREFIX},
     config::StateConfig,
     topics::{
         shared::SubmitError,
@@ -24,6 +28,12 @@ use crate::{
 
 /// How long a change waits until the copy shows it. A later call that reads the old record gets a conflict.
 const CATCH_UP: Duration = Duration::from_secs(1);
+
+/// The pause before a change is repeated that its home has not answered.
+const RETRY: Duration = Duration::from_millis(50);
+
+/// How long the receipts of a script stay when no node uses them.
+const RECEIPTS_KEEP: Duration = Duration::from_secs(60);
 
 /// The copies that scripts of this node use.
 #[derive(Debug)]
@@ -51,6 +61,7 @@ struct Followed {
 struct CopiedRecords {
     by_key: HashMap<Key, Arc<Record>>,
     epoch: Option<Arc<str>>,
+    changed_at: Option<Instant>,
 }
 
 impl StateCopies {
@@ -58,9 +69,19 @@ impl StateCopies {
         Self { states, open: Mutex::default() }
     }
 
+    /// Whether this is an edge node.
+    pub(super) fn are_read_only(&self) -> bool {
+        self.states.is_mirror()
+    }
+
+    /// A state that is open already.
+    pub(super) fn find(&self, topic: &Topic) -> Option<Arc<StateCopy>> {
+        self.open.lock().get(topic).and_then(Weak::upgrade)
+    }
+
     /// Waits until the node has a state. `None` if it has too many.
     pub(super) async fn open(&self, topic: &Topic) -> Option<Arc<StateCopy>> {
-        if let Some(copy) = self.open.lock().get(topic).and_then(Weak::upgrade) {
+        if let Some(copy) = self.find(topic) {
             return Some(copy);
         }
         let guard = self.states.enter(topic)?;
@@ -76,6 +97,10 @@ impl StateCopies {
             }
         });
         let mut open = self.open.lock();
+        // Tasks that have opened it at the same time must see each other's changes.
+        if let Some(earlier) = open.get(topic).and_then(Weak::upgrade) {
+            return Some(earlier);
+        }
         open.retain(|_, copy| copy.strong_count() > 0);
         open.insert(topic.clone(), Arc::downgrade(&copy));
         Some(copy)
@@ -98,9 +123,13 @@ impl Followed {
             // A thread with a low priority may have been stopped while it reads. This thread has other tasks to run until then.
             if let Some(mut records) = self.records.try_write() {
                 if is_complete {
-                    *records =
-                        CopiedRecords { by_key: HashMap::new(), epoch: Some(position.epoch.tag().as_str().into()) };
+                    *records = CopiedRecords {
+                        by_key: HashMap::new(),
+                        epoch: Some(position.epoch.tag().as_str().into()),
+                        changed_at: None,
+                    };
                 }
+                records.changed_at = Some(Instant::now());
                 for (key, record) in changed.records {
                     if record.is_live() {
                         records.by_key.insert(key, record)
@@ -127,7 +156,26 @@ impl StateCopy {
     }
 
     pub(super) fn keys(&self) -> Vec<Key> {
-        self.content.records.read().by_key.keys().map(Arc::clone).collect()
+        self.keys_where(|_| true)
+    }
+
+    pub(super) fn keys_where(&self, is_wanted: impl Fn(&str) -> bool) -> Vec<Key> {
+        self.content.records.read().by_key.keys().filter(|key| is_wanted(key)).map(Arc::clone).collect()
+    }
+
+    pub(super) fn contains(&self, key: &str) -> bool {
+        self.content.records.read().by_key.contains_key(key)
+    }
+
+    /// The size that counts for the limits.
+    pub(super) fn bytes(&self) -> usize {
+        self.content.guard.read(|state| state.log.content().bytes())
+    }
+
+    /// Later reads see at least this position.
+    pub(super) fn position(&self) -> Position {
+        let Stamp { epoch, seq } = *self.content.position.borrow();
+        Position { epoch: Some(epoch.tag().as_str().into()), seq }
     }
 
     /// Reports each change of the copy.
@@ -141,25 +189,85 @@ impl StateCopy {
         let guard = &self.content.guard;
         let (position, is_applied) = match guard.topics().submit(guard.topic(), change, id).wait().await {
             Ok(position) => (position, true),
-            Err(SubmitError::Refused(tickwire_state::Refusal::Conflict { seq, .. }, position)) => {
+            Err(SubmitError::Refused(Refusal::Conflict { seq, .. }, position)) => {
                 (Stamp { seq: seq.max(position.seq), ..position }, false)
             }
             Err(error) => return Err(error.into()),
         };
-        let mut changes = self.changes();
-        let _ = tokio::time::timeout(CATCH_UP, changes.wait_for(|copied| *copied >= position)).await;
+        self.shows(position).await;
         Ok(is_applied)
+    }
+
+    /// Like [`change`](Self::change), but repeats the change until the home answers. Returns its position, or `None` after a conflict.
+    pub(super) async fn write(&self, change: &Change, id: Option<ChangeId>) -> Result<Option<u64>, ChangeProblem> {
+        let id = id.unwrap_or_else(|| ChangeId::of_node(fastrand::u128(..)));
+        let guard = &self.content.guard;
+        loop {
+            match guard.topics().submit(guard.topic(), change.clone(), Some(id)).wait().await {
+                Ok(position) => {
+                    self.shows(position).await;
+                    return Ok(Some(position.seq));
+                }
+                Err(
+                    SubmitError::Refused(Refusal::Conflict { seq, .. }, position)
+                    | SubmitError::Unknown(Refusal::Conflict { seq, .. }, position),
+                ) => {
+                    self.shows(Stamp { seq: seq.max(position.seq), ..position }).await;
+                    // An earlier attempt can have come with the copy of a former home.
+                    return Ok(guard.read(|state| state.log.position_of(id)));
+                }
+                Err(SubmitError::Busy | SubmitError::Timeout) => tokio::time::sleep(RETRY).await,
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// Waits until the copy has all that its home has now.
+    pub(super) async fn sync(&self) {
+        let limits = Limits { record_bytes: 0, records: 0, bytes: 0 };
+        let nothing = Change { operations: Vec::new(), conditions: Vec::new(), epoch: None, writer: None, limits };
+        // No home refuses an empty change.
+        let _ = self.write(&nothing, None).await;
+    }
+
+    /// Tries a change on the content of this node, without applying it. `false` after a conflict.
+    pub(super) fn would_take(&self, change: &Change) -> Result<bool, ChangeProblem> {
+        let (checked, position) = self.content.guard.read(|state| {
+            let position = state.log.position();
+            let accepted = Accepted { seq: position.seq + 1, at_us: 0, node: 0, now: Instant::now() };
+            (check_change(state.log.content(), change, accepted), position)
+        });
+        match checked {
+            Ok(()) => Ok(true),
+            Err(Refusal::Conflict { .. }) => Ok(false),
+            Err(refusal) => Err(SubmitError::Refused(refusal, position).into()),
+        }
+    }
+
+    async fn shows(&self, position: Stamp) {
+        let _ = tokio::time::timeout(CATCH_UP, self.changes().wait_for(|copied| *copied >= position)).await;
     }
 }
 
-/// The states that one version lists, by their names.
-#[derive(Debug)]
+/// Some states, by their topics.
+#[derive(Debug, Clone, Default)]
 pub(super) struct ListedStates(pub(super) HashMap<String, Arc<StateCopy>>);
 
-impl StateReader for ListedStates {
-    fn read(&self, state: &str, key: &str) -> tickwire_logic::Record {
-        self.0.get(state).map(|copy| copy.read(key)).unwrap_or_default()
+impl VersionStates for ListedStates {
+    fn changed_within(&self, time: Duration) -> bool {
+        self.0.values().any(|copy| copy.content.records.read().changed_at.is_some_and(|at| at.elapsed() < time))
     }
+}
+
+impl StateReader for ListedStates {
+    fn read(&self, topic: &str, key: &str) -> tickwire_logic::Record {
+        self.0.get(topic).map(|copy| copy.read(key)).unwrap_or_default()
+    }
+}
+
+/// How long an unused state stays, if it has the receipts of a script.
+pub(crate) fn keep_of_receipts(topic: &str) -> Option<Duration> {
+    (topic.starts_with(CALLS_PREFIX) && topic != TURNS_STATE).then_some(RECEIPTS_KEEP)
 }
 
 /// The topic of a state that a script names.

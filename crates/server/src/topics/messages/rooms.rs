@@ -12,7 +12,7 @@ use super::{Hub, channel::to_payload};
 use crate::{
     access::{
         live::RoomRule,
-        scripts::{Caller, GuardedMessage, client_of},
+        scripts::{Caller, GuardRefusal, GuardedMessage, client_of},
     },
     auth::Principal,
     topics::room::{PublishError, RoomMessage, Rooms},
@@ -61,6 +61,7 @@ impl Hub {
         live.fixed.scripts.message(guard, guarded, Caller::InTask, move |decision, _| {
             drop(sender.send(match decision {
                 Ok(payload) => publish(&rooms, history, &room, RoomMessage { payload, ..message }, from.origin),
+                Err(GuardRefusal::Unknown) => Published::Now(Err(Refusal::Unreachable)),
                 Err(refusal) if refusal.is_temporary() => Published::Now(Err(Refusal::NodeFull)),
                 Err(_) => Published::Now(Err(Refusal::Guard)),
             }));

@@ -30,7 +30,7 @@ use super::{
     topic::{Ask, TopicState, Waiting, WaitingChange},
 };
 use crate::{
-    access::topic_names::{SCRIPTS_STATE, SITES_STATE},
+    access::topic_names::{CALLS_PREFIX, SCRIPTS_STATE, SITES_STATE},
     runtime::{compute::Compute, lifecycle::Tasks},
 };
 
@@ -392,7 +392,8 @@ impl<C: Content> SharedTopics<C> {
             placement.others.push(unknown_nodes());
         }
         // The start of a node needs its scripts.
-        if self.saved.is_shared() || (self.saved.awaits_folders.get().is_some() && !is_internal) {
+        let is_needed_at_start = is_internal || name.starts_with(CALLS_PREFIX);
+        if self.saved.is_shared() || (self.saved.awaits_folders.get().is_some() && !is_needed_at_start) {
             placement.others.push(store_node());
         }
         placement
