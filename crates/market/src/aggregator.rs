@@ -22,6 +22,7 @@ use tickwire_pubsub::{
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Sides, Since,
     State, Status, Symbol, TapUpdate, TradesConfig,
+    computed::ComputedTerms,
     dedupe::{PublisherMarks, RecentIds},
     history_share::HistoryShare,
     ownership::{Arrivals, Directory, Owner, SymbolReplica, Withheld},
@@ -33,6 +34,7 @@ use crate::{
 };
 
 mod attraction;
+mod computed;
 mod forgotten;
 mod ownership;
 mod partitions;
@@ -47,6 +49,8 @@ mod withheld;
 pub(crate) enum Applied {
     /// The quote got a stamp. The slot belongs to its symbol.
     Stamped(Slot),
+    /// The same for a computed quote that does not count in bars.
+    StampedWithoutBar(Slot),
     /// A trade was accepted. It gets no stamp of its own.
     Traded(Slot),
     /// The quote was accepted before and changed nothing.
@@ -150,12 +154,13 @@ impl SymbolState {
         self.value.ts.map_or(accepted.saturating_sub(UNTIMED_US), |ts| ts.min(accepted))
     }
 
-    /// When bid and ask were accepted, if that was too long ago. Trades must not keep them live.
-    fn old_sides_us(&self, now: Moment, stale_after: Duration) -> Option<i64> {
-        self.sides_us.filter(|sides_us| {
+    /// When bid and ask or the inputs of a computed value were accepted, if that was too long ago. Later updates must not keep them live.
+    fn old_part_us(&self, now: Moment, stale_after: Duration) -> Option<i64> {
+        let sides_us = self.sides_us.filter(|sides_us| {
             let age = Duration::from_micros(now.unix_us.saturating_sub(*sides_us).try_into().unwrap_or(0));
             age >= stale_after && self.value.sides != Sides::default()
-        })
+        });
+        sides_us.or_else(|| self.stale_inputs_us(now, stale_after))
     }
 
     fn set_state(&mut self, state: State, since_us: i64, out: &mut Publications<'_>) {
@@ -222,7 +227,7 @@ impl SymbolState {
             resume: Resume::NotAsked,
             missed: Vec::new(),
             status: self.status,
-            age: self.value.is_known.then(|| now.since(self.accepted)),
+            age: self.value.is_known.then(|| self.age(now)),
         }
     }
 
@@ -401,8 +406,13 @@ impl Aggregator {
             return self.apply_trade(slot, quote, terms, now, out);
         }
         let state = &self.symbols[slot as usize];
-        if quote.id().is_some_and(|id| self.ids.contains(state.serial, id)) {
-            return Ok(Applied::Duplicate);
+        if let Some(id) = quote.id() {
+            if let Some(terms) = quote.mark().and_then(|_| ComputedTerms::read(id)) {
+                return Ok(self.apply_computed(slot, quote, terms, now, out));
+            }
+            if self.ids.contains(state.serial, id) {
+                return Ok(Applied::Duplicate);
+            }
         }
         match quote.mark() {
             Some(mark) if is_of_partition(mark) => self.apply_from_partition(slot, quote, mark, now, out),
@@ -455,6 +465,9 @@ impl Aggregator {
     fn stamp_live(&mut self, slot: u32, value: Value, quote: Option<&Quote>, now: Moment, out: &mut Publications<'_>) {
         let state = &mut self.symbols[slot as usize];
         let is_withheld = state.withheld.is_some();
+        if state.marks.input_age().is_some() {
+            state.marks.set_input_age(None);
+        }
         state.sides_us = match quote.and_then(Quote::sides) {
             Some(_) => None,
             None => state.sides_us.or(Some(state.accepted.unix_us)),
@@ -510,7 +523,7 @@ impl Aggregator {
         if let Some(since_us) = self.recovery.unconfirmed_sides_us(state) {
             state.set_state(State::Stale, since_us, out);
         } else if state.status.state != State::Ok && !state.is_backlog(now, self.config.stale_after) {
-            match state.old_sides_us(now, self.config.stale_after) {
+            match state.old_part_us(now, self.config.stale_after) {
                 // Some readers take each update for live, so the status follows it again.
                 Some(since_us) => state.set_state(State::Stale, since_us, out),
                 None => state.set_state(State::Ok, now.unix_us, out),
@@ -635,7 +648,7 @@ impl Aggregator {
             let is_old = || now.since(state.accepted) >= stale_after || state.is_backlog(now, stale_after);
             if state.status.state == State::Ok
                 && let Some(since_us) =
-                    state.old_sides_us(now, stale_after).or(is_old().then_some(state.accepted.unix_us))
+                    state.old_part_us(now, stale_after).or(is_old().then_some(state.accepted.unix_us))
             {
                 state.set_state(State::Stale, since_us, out);
             }
@@ -710,7 +723,7 @@ impl Aggregator {
             } else {
                 state.status
             },
-            age: now.since(state.accepted),
+            age: state.age(now),
         })
     }
 

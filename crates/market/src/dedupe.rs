@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use smol_str::SmolStr;
 use tickwire_faults::mutated;
 
-use crate::{PartitionMutation, PublisherMark, partitions::is_of_partition};
+use crate::{PartitionMutation, PublisherMark, computed::InputAge, partitions::is_of_partition};
 
 /// The serial number of a symbol, and the `id` of one of its quotes.
 type Key = (u32, SmolStr);
@@ -80,19 +80,36 @@ impl PublisherMarks {
         self.0.iter()
     }
 
-    /// Adds the marks of another replica, except for those of partitions.
+    /// Adds the marks of another replica, except for those that belong to its value.
     pub(crate) fn merge(&mut self, other: &Self) {
-        let is_new = |mark: &&PublisherMark| !self.covers(mark) && !is_of_partition(mark);
+        let is_new =
+            |mark: &&PublisherMark| !self.covers(mark) && !is_of_partition(mark) && InputAge::of_mark(mark).is_none();
         for mark in other.iter().filter(is_new).cloned().collect::<Vec<_>>() {
             self.note(&mark);
         }
     }
 
-    /// Takes the marks of partitions together with the value of another replica. With the mark of an older value, the quotes between the two
-    /// values would count as new.
+    /// Takes the marks of partitions and the age of inputs together with the value of another replica. With the mark of an older value, the quotes
+    /// between the two values would count as new.
     pub(crate) fn replace_partitions(&mut self, other: &Self) {
         self.0.retain(|known| !is_of_partition(known) || mutated(PartitionMutation::MarksOutliveValue));
         other.iter().filter(|mark| is_of_partition(mark)).for_each(|mark| self.note(mark));
+        // A value that clients have seen comes without any marks.
+        if !other.0.is_empty() {
+            self.set_input_age(other.input_age());
+        }
+    }
+
+    /// The age of the inputs, if the value is computed. It always has the mark of its publisher beside it.
+    #[inline]
+    pub(crate) fn input_age(&self) -> Option<InputAge> {
+        if self.0.len() < 2 { None } else { self.0.iter().find_map(InputAge::of_mark) }
+    }
+
+    #[inline(never)]
+    pub(crate) fn set_input_age(&mut self, age: Option<InputAge>) {
+        self.0.retain(|known| InputAge::of_mark(known).is_none());
+        age.into_iter().for_each(|age| self.note(&age.to_mark()));
     }
 
     /// Stores a mark that is not covered.

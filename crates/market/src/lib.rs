@@ -11,6 +11,7 @@ pub mod bars;
 mod batch;
 pub mod calendar;
 mod clock;
+mod computed;
 mod config;
 mod dedupe;
 #[cfg(test)]

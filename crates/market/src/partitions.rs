@@ -7,7 +7,7 @@ use smol_str::{SmolStr, format_smolstr};
 use tickwire_faults::mutated;
 use tickwire_pubsub::Stamp;
 
-use crate::{Decimal, Moment, PublisherMark, Quote, Rejection, Tick, TickKind, TradeTick};
+use crate::{Decimal, Moment, PublisherMark, Quote, Rejection, Tick, TickKind, TradeTick, computed::ComputedTerms};
 
 const PREFIX: &str = "stream/";
 
@@ -86,7 +86,7 @@ pub(crate) fn quote_tick(quote: &Quote, stamp: Stamp, accepted_us: i64) -> Tick 
         stamp,
         accepted_us,
         ts: quote.ts(),
-        id: quote.id().filter(|_| !is_trade).cloned(),
+        id: quote.id().filter(|id| !is_trade && ComputedTerms::read(id).is_none()).cloned(),
         mark: quote.mark().cloned(),
         source: quote.source(),
         kind: TickKind::Quote { sides: quote.sides().copied(), last: quote.last().filter(|_| !is_trade).copied() },

@@ -140,6 +140,18 @@ fn offer_with_causes(tap: &dyn UpdateTap, updates: &[TapUpdate], quotes: &[Index
     tap.offer_with_quotes(updates, &mut positions.iter().map(|&position| &quotes[position as usize].quote));
 }
 
+/// Bars skip an update without bid and ask, but still learn from it that its symbol has moved here.
+#[cold]
+fn without_mid_prices(updates: &[TapUpdate], places: &[usize]) -> Vec<TapUpdate> {
+    let mut updates = updates.to_vec();
+    for &place in places {
+        updates[place].bid = None;
+        updates[place].ask = None;
+    }
+    metrics::without_bar(places.len() as u64);
+    updates
+}
+
 /// The result of a batch on this node.
 #[derive(Debug, Default)]
 pub(crate) struct Outcome {
@@ -254,6 +266,7 @@ impl Shard {
         let report = &mut outcome.report;
         let mut tap_updates = Vec::with_capacity(if publisher.taps.is_empty() { 0 } else { positions.len() });
         let mut sides_of_trades = Vec::new();
+        let mut without_bar = Vec::new();
         let mut ticks = publisher.recorder.as_ref().map(|_| (Vec::with_capacity(positions.len()), Vec::new()));
         let mut aggregator = self.0.lock();
         if is_late() {
@@ -278,14 +291,19 @@ impl Shard {
                 aggregator.add_ticks(quote, applied.as_ref(), now, ticks, auctions);
             }
             match applied {
-                Ok(Ok(ref applied @ (Applied::Stamped(slot) | Applied::Traded(slot)))) => {
+                Ok(Ok(
+                    ref applied @ (Applied::Stamped(slot) | Applied::StampedWithoutBar(slot) | Applied::Traded(slot)),
+                )) => {
                     report.accepted += 1;
                     match way.map(|way| aggregator.note_arrival(slot, way.entrance, now, way.stay_time)) {
                         Some(Hint::Repeated) => outcome.arrivals.repeated.push(position),
                         Some(Hint::Switched) => outcome.arrivals.switched += 1,
                         Some(Hint::None) | None => {}
                     }
-                    if !publisher.taps.is_empty() && matches!(applied, Applied::Stamped(_)) {
+                    if !publisher.taps.is_empty() && !matches!(applied, Applied::Traded(_)) {
+                        if matches!(applied, Applied::StampedWithoutBar(_)) {
+                            without_bar.push(tap_updates.len());
+                        }
                         if quote.trade().is_some() {
                             sides_of_trades.push(tap_updates.len());
                         }
@@ -324,7 +342,12 @@ impl Shard {
         if !tap_updates.is_empty() {
             publisher.with_each_tap(|tap| match tap.as_bars() {
                 Some(BarsTap::Mid(bars)) => {
-                    report.without_bar += bars.queue_counted(&tap_updates, &sides_of_trades, aggregator.out_of_order())
+                    let updates = if without_bar.is_empty() {
+                        &tap_updates
+                    } else {
+                        &without_mid_prices(&tap_updates, &without_bar)
+                    };
+                    report.without_bar += bars.queue_counted(updates, &sides_of_trades, aggregator.out_of_order())
                 }
                 Some(BarsTap::Trade(_)) => {}
                 None => offer_with_causes(tap, &tap_updates, quotes, positions),

@@ -13,6 +13,7 @@ pub use crate::{
         dates::{first_bar_of_day, parse_day, start_of_day},
         listed::{list_instruments, lists_same_markets},
     },
+    computed::{ComputedKind, ComputedTerms, InputAge},
     history_share::HistoryShare,
     instruments::{Instrument, Instruments, InstrumentsError, InstrumentsFile, SplitRatio, Splits},
     market::unstable::{
@@ -23,6 +24,7 @@ pub use crate::{
         day::{TradingDay, TradingDays},
         session::{SessionState, end_of_bar},
     },
+    trades::prices::{trade_batch_prices, trade_batch_topic},
     trades::range::{TradeRange, TradeRangeQuery},
 };
 pub use crate::{

@@ -53,13 +53,13 @@ impl SymbolState {
         (self.value, self.accepted, self.marks, self.inherited) =
             (replica.value, replica.accepted, replica.marks, replica.stamp);
         self.sides_us = self.value.sides_us(self.accepted.unix_us);
-        let old_sides_us = self.old_sides_us(now, stale_after);
+        let old_part_us = self.old_part_us(now, stale_after);
         let is_live =
-            now.since(replica.accepted) < stale_after && old_sides_us.is_none() && !self.is_backlog(now, stale_after);
+            now.since(replica.accepted) < stale_after && old_part_us.is_none() && !self.is_backlog(now, stale_after);
         self.status = if is_live {
             Status { state: State::Ok, since_us: now.unix_us }
         } else {
-            Status { state: State::Stale, since_us: old_sides_us.unwrap_or(replica.accepted.unix_us) }
+            Status { state: State::Stale, since_us: old_part_us.unwrap_or(replica.accepted.unix_us) }
         };
         self.stamp.seq = 0;
     }

@@ -20,7 +20,7 @@ impl Aggregator {
         auctions: &mut Vec<(usize, Auction)>,
     ) {
         match result {
-            Ok(applied @ (Applied::Stamped(_) | Applied::Traded(_))) => {
+            Ok(applied @ (Applied::Stamped(_) | Applied::StampedWithoutBar(_) | Applied::Traded(_))) => {
                 self.add_accepted(quote, applied, now, ticks, auctions)
             }
             Ok(Applied::Duplicate) => self.add_repeated(quote, now, ticks),
@@ -53,7 +53,7 @@ impl Aggregator {
             auctions.extend(auction.map(|auction| (ticks.len(), auction)));
             ticks.push(tick);
         }
-        let Applied::Stamped(slot) = applied else {
+        let (Applied::Stamped(slot) | Applied::StampedWithoutBar(slot)) = applied else {
             if quote.sides().is_some() {
                 log_late_sides(quote, now, ticks);
             }

@@ -12,6 +12,7 @@ mod ledgers;
 mod mutation;
 mod overlap;
 mod page;
+pub(crate) mod prices;
 pub(crate) mod range;
 mod record;
 mod records;
