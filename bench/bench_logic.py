@@ -1,6 +1,6 @@
 """Measures scripts: bench_logic.py TICKWIRE. Runs with and without the code take turns.
 
-RUNS=5 is the number of runs, ONLY=ticker, guard, loop, ingest or push selects one part, and LOAD has the flags of `tickwire bench ticker`.
+RUNS=5 is the number of runs, ONLY=ticker, guard, loop, ingest, index or push selects one part, and LOAD has the flags of `tickwire bench ticker`.
 """
 
 import contextlib
@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from bench_node import SECRET, Node, cluster_settings, frame, joined, shown, started
+from bench_node import SECRET, Node, cluster_settings, frame, joined, request, shown, started
 
 TICKWIRE = sys.argv[1]
 RUNS = int(os.environ.get("RUNS", "5"))
@@ -24,6 +24,20 @@ CALL_TIME_MS = 5
 WORDS = (Path(__file__).parent.parent / "examples/logic/words.luau").read_text()
 ENDLESS = 'return { symbols = {"*"}, quote = function() while true do end end }'
 RANGES = 'return { symbols = {"*"}, quote = function(quote) if quote.high - quote.low > decimal(1000000) then log(quote.symbol) end end }'
+MEMBERS = 500
+CHANGES = 1_000
+INDEX = """local from = {} for member = 1, %d do from[member] = "S" .. member end
+local sum, bids = decimal(0), table.create(#from, 0)
+return { derive = { INDEX = { from = from, value = function(...)
+  %s
+  return {bid = sum, ask = sum}
+end } } }"""
+SUMS = {
+    "weighted sum": "sum = decimal(0) for weight, it in {...} do sum += it.bid * weight end",
+    "running sum": """for weight, it in {...} do
+      if not rawequal(it.bid, bids[weight]) then sum += (it.bid - bids[weight]) * weight bids[weight] = it.bid end
+    end""",
+}
 ROOMS = (
     'channel=[{pattern="room:plain",kind="room",broadcast=["shout"],echo=["shout"]},'
     '{pattern="room:guarded",kind="room",broadcast=["shout"],echo=["shout"],logic="script"}]'
@@ -64,6 +78,27 @@ def ingest() -> None:
         return node.bench(TICKWIRE, "ingest", "--for", "5s")["ingest"]["per_second"] / 1e6
 
     compare("ingest with a hook for all symbols", "million quotes/s", RANGES, millions)
+
+
+def change_members(node: Node, numbers: range, calls: int) -> float:
+    """Publishes a quote for each number. Returns the time of all calls in seconds, as soon as there are so many."""
+    quotes = [{"symbol": f"S{it % MEMBERS + 1}", "bid": f"{100 + it}.25", "ask": f"{100 + it}.75", "ts": 1_700_000_000_000_000 + it} for it in numbers]
+    request(node.url("http", "/v1/quotes"), json.dumps(quotes).encode())
+    while node.metric("tickwire_logic_effects_total") < calls:
+        assert node.metric("tickwire_dropped_total") == 0
+        time.sleep(0.2)
+    return node.metric("tickwire_logic_call_seconds_sum")
+
+
+def index() -> None:
+    for name, body in SUMS.items():
+        costs = []
+        for _ in range(RUNS):
+            with started(TICKWIRE, "auth.publish=open", "logic.cpu=2.0", "logic.call_time=1s") as node:
+                push(node, INDEX % (MEMBERS, body))
+                before = change_members(node, range(MEMBERS), 1)
+                costs.append((change_members(node, range(MEMBERS, MEMBERS + CHANGES), 1 + CHANGES) - before) / CHANGES * 1e3)
+        print(f"the call for a changed input of a {name} of {MEMBERS} symbols: {shown(costs, 'ms')}", flush=True)
 
 
 def round_trip_us(client: socket.socket, topic: str, expected: bytes) -> float:
@@ -117,6 +152,6 @@ def pushes() -> None:
     print(f"until three nodes run a change: push {shown(pushed, 'ms', 0)}; back {shown(returned, 'ms', 0)}", flush=True)
 
 
-for part in (ticker, guard, loop, ingest, pushes):
+for part in (ticker, guard, loop, ingest, index, pushes):
     if os.environ.get("ONLY", "") in part.__name__:
         part()

@@ -2,6 +2,7 @@
 
 mod decimal;
 mod encoder;
+mod inputs;
 mod library;
 mod lists;
 mod numbers;
@@ -15,7 +16,7 @@ use mlua::{Error, Function, Lua, MultiValue, Table, Value, VmState, chunk::Chunk
 use tickwire_pubsub::Payload;
 
 pub(crate) use self::source::LuauCode;
-use self::{encoder::Form, values::Values};
+use self::{encoder::Form, inputs::KeptInputs, values::Values};
 use crate::{
     Call, Effects, Failure, FailureKind, Hook,
     engine::Machine,
@@ -32,6 +33,7 @@ struct LuauMachine {
     /// Its functions at the end of its start, by hook.
     hooks: [Option<Function>; Hook::ALL.len()],
     derive: HashMap<String, Function>,
+    kept_inputs: RefCell<KeptInputs>,
     values: Rc<Values>,
     /// The memory after the last complete collection.
     collected_bytes: usize,
@@ -43,6 +45,7 @@ impl LuauMachine {
         let values = Rc::new(Values::new(RefCell::new(scope)));
         let started = || {
             let lua = library::sandbox(&values, seed)?;
+            let kept_inputs = RefCell::new(KeptInputs::new(&lua)?);
             lua.set_memory_limit(values.scope.borrow().limits.memory_bytes)?;
             let watched = Rc::clone(&values);
             let script = Arc::clone(label);
@@ -61,12 +64,12 @@ impl LuauMachine {
             values.check()?;
             let hooks = Hook::ALL.map(|hook| script.raw_get(hook.name()).ok());
             let derive = derived(&script)?.into_iter().map(|(symbol, (_, value))| (symbol, value)).collect();
-            Ok((lua, script, hooks, derive))
+            Ok((lua, script, hooks, derive, kept_inputs))
         };
         let started = started();
         values.forget_origins();
-        let (lua, script, hooks, derive) = started.map_err(|error| failure(label, &values, &error))?;
-        Ok(Self { label: Arc::clone(label), script, hooks, derive, values, collected_bytes: 0, lua })
+        let (lua, script, hooks, derive, kept_inputs) = started.map_err(|error| failure(label, &values, &error))?;
+        Ok(Self { label: Arc::clone(label), script, hooks, derive, kept_inputs, values, collected_bytes: 0, lua })
     }
 
     fn description(&self) -> mlua::Result<Vec<u8>> {
@@ -103,8 +106,12 @@ impl LuauMachine {
     }
 
     fn arguments(&self, call: &Call, now_us: i64) -> Result<MultiValue, Failure> {
-        let arguments = call.arguments(now_us).into_iter().map(|argument| self.values.argument(&self.lua, argument));
-        arguments.collect::<mlua::Result<_>>().map_err(|error| {
+        let kept = match call {
+            Call::Derive { symbol, inputs } => self.kept_inputs.borrow_mut().arguments(&self.lua, symbol, inputs),
+            _ => Ok(None),
+        };
+        let convert = || call.arguments(now_us).into_iter().map(|it| self.values.argument(&self.lua, it)).collect();
+        kept.transpose().unwrap_or_else(convert).map_err(|error| {
             let failure = failure(&self.label, &self.values, &error);
             // Memory can also be full of the script's own data.
             if failure.kind == FailureKind::Memory { failure } else { Failure { kind: FailureKind::Input, ..failure } }
@@ -148,7 +155,7 @@ impl LuauMachine {
 
     /// The memory that may be in use between calls.
     fn own_limit(&self) -> usize {
-        self.values.scope.borrow().limits.memory_bytes
+        self.values.scope.borrow().limits.memory_bytes.saturating_add(self.kept_inputs.borrow().bytes())
     }
 
     /// Makes room for the work of the node.

@@ -211,7 +211,7 @@ impl Values {
     }
 }
 
-fn quote_table(lua: &Lua, quote: &QuoteValue) -> mlua::Result<Table> {
+pub(super) fn quote_table(lua: &Lua, quote: &QuoteValue) -> mlua::Result<Table> {
     let table = lua.create_table_with_capacity(0, 12)?;
     table.raw_set("symbol", quote.symbol.as_str())?;
     for (name, value) in quote.decimals() {
