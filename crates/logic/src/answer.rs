@@ -5,7 +5,7 @@ use tickwire_pubsub::{Pattern, Payload};
 use tickwire_quotes::{Quote, Symbol, decode::decode_json};
 
 use crate::{
-    Call,
+    Call, QuoteValue,
     failure::shown,
     json::{self, Members},
 };
@@ -44,7 +44,7 @@ impl Answer {
                 Some(b"false") => refusal(second),
                 _ => Err(format!("{} must return true, or false and a reason", call.hook().name())),
             },
-            Call::Derive { symbol, .. } => first.map_or(Ok(Self::Nothing), |quote| derived(symbol, &quote)),
+            Call::Derive { symbol, inputs } => first.map_or(Ok(Self::Nothing), |quote| derived(symbol, inputs, &quote)),
             _ => Ok(Self::Nothing),
         }
     }
@@ -108,7 +108,7 @@ fn rights(list: Option<Payload>) -> Result<Answer, String> {
     texts.iter().map(parse).collect::<Result<_, _>>().map(Answer::Rights)
 }
 
-fn derived(symbol: &Symbol, quote: &Payload) -> Result<Answer, String> {
+fn derived(symbol: &Symbol, inputs: &[QuoteValue], quote: &Payload) -> Result<Answer, String> {
     const FIELDS: [&str; 7] = ["bid", "ask", "bid_size", "ask_size", "last", "last_size", "ts"];
     let expected = || format!("the value of {symbol} must be nil, or a table with some of {}", FIELDS.join(", "));
     let Members(members) = serde_json::from_slice(quote.bytes()).map_err(|_| expected())?;
@@ -123,7 +123,12 @@ fn derived(symbol: &Symbol, quote: &Payload) -> Result<Answer, String> {
         out.extend_from_slice(format!(",\"{name}\":{value}").as_bytes());
     }
     out.push(b'}');
-    decode_quote(&out).map_err(|cause| format!("the value of {symbol} is not a valid quote: {cause}"))?;
+    let quote = decode_quote(&out).map_err(|cause| format!("the value of {symbol} is not a valid quote: {cause}"))?;
+    // The formula has copied a side that an input lacks.
+    let is_one_sided = quote.sides().is_some_and(|sides| sides.bid.is_some() != sides.ask.is_some());
+    if is_one_sided && inputs.iter().any(QuoteValue::has_only_last) {
+        return Err(format!("the value of {symbol} has only one side"));
+    }
     Ok(Answer::Quote(out.into()))
 }
 

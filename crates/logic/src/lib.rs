@@ -14,6 +14,7 @@ mod budget;
 mod call;
 mod commit;
 mod decimal;
+mod derived;
 mod effects;
 mod engine;
 mod failure;
@@ -23,6 +24,7 @@ mod json;
 mod luau;
 mod manifest;
 mod quote;
+mod recorded;
 mod runner;
 mod scope;
 #[cfg(test)]

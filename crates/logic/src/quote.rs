@@ -97,10 +97,15 @@ impl QuoteValue {
         })
     }
 
-    /// Whether it can be the input of a computed symbol.
+    /// Whether it has a bid and an ask.
     #[must_use]
     pub fn has_both_sides(&self) -> bool {
         self.bid.is_some() && self.ask.is_some()
+    }
+
+    /// Whether it has a last price, but neither a bid nor an ask.
+    pub(crate) fn has_only_last(&self) -> bool {
+        self.last.is_some() && self.bid.or(self.ask).is_none()
     }
 
     /// Takes the values of a newer update, and keeps the extremes of both.

@@ -1,7 +1,7 @@
 //! Runs a script without a server, for `tickwire logic test`. Its states are in memory, and its time is that of the input.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -12,15 +12,24 @@ use tickwire_quotes::{Quote, Symbol};
 
 use crate::{
     Answer, Call, Compiled, Effects, Failure, Hook, Instance, QuoteTurns, QuoteValue, Record, StateReader,
-    answer::decode_quote,
+    derived::{ChangeCause, Computation, ComputationLimits, FormulaCalls, FormulaNeeds},
     effects::{Operation, patched},
     failure::shown,
     json::{self, Members},
+    recorded::RecordedTicker,
     scope::operation,
 };
 
 /// The most calls of the timer within one pause of a recording.
 const TIMERS_MAX: u32 = 100_000;
+
+/// A recording waits for its calls, so nothing is merged or stale.
+const UNLIMITED: ComputationLimits = ComputationLimits {
+    input_wait: Duration::ZERO,
+    call_wait: Duration::MAX,
+    changes_max: usize::MAX,
+    stale_after: Duration::MAX,
+};
 
 /// A script with its states.
 #[derive(Debug)]
@@ -29,7 +38,11 @@ pub struct Runner {
     instance: Option<Instance>,
     states: Arc<MemoryStates>,
     now_us: i64,
-    values: BTreeMap<Symbol, QuoteValue>,
+    tickers: BTreeMap<Symbol, RecordedTicker>,
+    computation: Computation,
+    needs: FormulaNeeds,
+    /// Why the last calls of computed symbols had no result.
+    missing_sides: BTreeMap<Arc<str>, String>,
     turns: QuoteTurns,
     /// `None` before the first quote, and without a timer.
     timer_at: Option<Duration>,
@@ -66,12 +79,18 @@ impl Runner {
     /// A script with empty states. Use it on a thread with [`STACK_BYTES`](crate::STACK_BYTES).
     #[must_use]
     pub fn new(script: Compiled) -> Self {
+        let formulas = &script.manifest().derive;
+        let mut computation = Computation::new(UNLIMITED);
+        computation.set_formulas(formulas, &formulas.keys().cloned().collect(), &BTreeSet::new());
         Self {
             script,
             instance: None,
             states: Arc::default(),
             now_us: 0,
-            values: BTreeMap::new(),
+            tickers: BTreeMap::new(),
+            computation,
+            needs: FormulaNeeds::default(),
+            missing_sides: BTreeMap::new(),
             turns: QuoteTurns::default(),
             timer_at: None,
             calls: 0,
@@ -128,61 +147,55 @@ impl Runner {
     }
 
     /// Plays a recorded quote at its time. Adds a line for each call with a result, an effect or a failure.
+    ///
+    /// Computed symbols wait for all quotes of one time, so their lines come with the next later quote or with [`finish`](Self::finish).
     pub fn quote(&mut self, quote: &Quote, lines: &mut Vec<String>) {
-        let is_first = self.values.is_empty();
+        let is_first = self.tickers.is_empty();
         let now_us = quote.ts().unwrap_or(0).max(if is_first { 0 } else { self.now_us });
         let now = Duration::from_micros(now_us.unsigned_abs());
         if is_first {
             self.timer_at = self.script.manifest().next_timer(now);
         }
+        if now_us > self.now_us {
+            self.compute(lines);
+        }
         self.run_until(now, lines);
         self.now_us = now_us;
-        let mut quotes = VecDeque::from([quote.clone()]);
-        while let Some(quote) = quotes.pop_front() {
-            let value = self.apply(&quote);
-            for call in self.derive_calls(&value.symbol) {
-                quotes.extend(self.play(&call, lines).and_then(|json| decode_quote(&json).ok()));
-            }
-            if self.script.manifest().follows_symbol(&value.symbol) {
-                self.turns.offer(value, now);
-            }
+        self.apply(quote);
+        if quote.ts().is_none() {
+            self.compute(lines);
         }
         self.run_until(now, lines);
     }
 
     /// Runs the calls that still wait at the end of a recording.
     pub fn finish(&mut self, lines: &mut Vec<String>) {
+        self.compute(lines);
         while let Some(at) = self.turns.next_at() {
             self.run_until(at, lines);
         }
     }
 
-    fn apply(&mut self, quote: &Quote) -> QuoteValue {
-        let value =
-            self.values.entry(quote.symbol().clone()).or_insert_with(|| QuoteValue::new(quote.symbol().clone()));
-        if let Some(sides) = quote.sides() {
-            value.bid = sides.bid;
-            value.ask = sides.ask;
-            value.bid_size = sides.bid_size;
-            value.ask_size = sides.ask_size;
+    /// Gives a quote to the formulas and to the hook `quote`.
+    fn apply(&mut self, quote: &Quote) {
+        let symbol = quote.symbol();
+        let ticker = self.tickers.entry(symbol.clone()).or_insert_with(|| RecordedTicker::new(symbol.clone()));
+        let Some(change) = ticker.apply(quote, self.now_us) else { return };
+        self.computation.offer(symbol, change, self.now_us);
+        if self.script.manifest().follows_symbol(symbol) {
+            let value = QuoteValue { ts: Some(self.now_us), ..ticker.value().clone() };
+            self.turns.offer(value, Duration::from_micros(self.now_us.unsigned_abs()));
         }
-        if let Some(last) = quote.last() {
-            value.last = Some(last.price);
-            value.last_size = last.size;
-        }
-        value.high = value.bid.or(value.last);
-        value.low = value.high;
-        value.ts = Some(self.now_us);
-        value.seq += 1;
-        value.clone()
     }
 
-    fn derive_calls(&self, changed: &Symbol) -> Vec<Call> {
-        let call = |(symbol, from): (&Symbol, &Vec<Symbol>)| {
-            let input = |symbol| self.values.get(symbol).filter(|value| value.has_both_sides()).cloned();
-            Some(Call::Derive { symbol: symbol.clone(), inputs: from.iter().map(input).collect::<Option<_>>()? })
-        };
-        self.script.manifest().derive.iter().filter(|(_, from)| from.contains(changed)).filter_map(call).collect()
+    /// Runs the formulas for all waiting changes.
+    fn compute(&mut self, lines: &mut Vec<String>) {
+        while let Some(FormulaCalls { group, calls, .. }) = self.computation.take(i64::MAX) {
+            let answers = calls.iter().map(|call| self.play(call, lines)).collect();
+            let quotes = self.computation.answer(group, answers);
+            quotes.iter().filter(|it| it.cause != ChangeCause::Status).for_each(|it| self.apply(&it.quote));
+            self.computation.resume(group);
+        }
     }
 
     /// Runs the timers and the turns of symbols that are due, in the order of their times.
@@ -202,20 +215,24 @@ impl Runner {
         }
     }
 
-    /// Returns the quote of a computed symbol.
-    fn play(&mut self, call: &Call, lines: &mut Vec<String>) -> Option<Bytes> {
+    /// Returns the answer, unless the call has failed.
+    fn play(&mut self, call: &Call, lines: &mut Vec<String>) -> Option<Answer> {
         let called = self.call(call);
-        let quote = match &called {
-            Ok((Answer::Nothing, effects)) if effects.is_empty() => return None,
-            Ok((Answer::Quote(quote), _)) => Some(quote.clone()),
-            _ => None,
+        if let Some(reason) = self.needs.missing_sides(call, &called) {
+            self.missing_sides.insert(call.subject(), reason);
+            return None;
+        }
+        self.missing_sides.remove(&call.subject());
+        let answer = match &called {
+            Ok((Answer::Nothing, effects)) if effects.is_empty() => return Some(Answer::Nothing),
+            called => called.as_ref().ok().map(|(answer, _)| answer.clone()),
         };
         let symbol = Some(call.subject()).filter(|symbol| !symbol.is_empty());
         let symbol =
             symbol.map(|symbol| format!("\"symbol\":{},", serde_json::Value::from(&*symbol))).unwrap_or_default();
         let head = format!("\"now\":{},\"hook\":\"{}\",{symbol}", self.now_us, call.hook().name());
         lines.push(self.conclude(&head, called));
-        quote
+        answer
     }
 
     fn call(&mut self, call: &Call) -> Result<(Answer, Effects), Failure> {
@@ -252,4 +269,10 @@ impl Runner {
         out.push(b'}');
         String::from_utf8_lossy(&out).into_owned()
     }
+}
+
+/// A message for each computed symbol that lacks an input at the end of a recording.
+#[must_use]
+pub fn uncomputed_symbols(runner: &Runner) -> Vec<String> {
+    runner.missing_sides.values().cloned().chain(runner.computation.obstacles().map(|(_, reason)| reason)).collect()
 }

@@ -6,6 +6,13 @@ pub use crate::commit::{
 };
 pub use crate::health::HookFailures;
 use crate::{Compiled, Manifest};
+pub use crate::{
+    derived::{
+        ChangeCause, Computation, ComputationLimits, ComputedQuote, FormulaCalls, FormulaNeeds, Formulas, GroupId,
+        InputChange, InputFollower,
+    },
+    runner::uncomputed_symbols,
+};
 
 /// Whether a script gets the messages of devices as bytes, also if they are valid JSON.
 #[must_use]

@@ -15,7 +15,7 @@ use tickwire_feeds::{
     Offered, QuoteSink, SinkError, Speed,
     replay::{Observer, Problem, Replay},
 };
-use tickwire_logic::{Compiled, Limits, NO_ENGINES, Runner, STACK_BYTES};
+use tickwire_logic::{Compiled, Limits, NO_ENGINES, Runner, STACK_BYTES, unstable::uncomputed_symbols};
 use tickwire_quotes::{Quote, text::Lines};
 use tickwire_server::{
     config::{parse_duration, parse_size},
@@ -115,6 +115,7 @@ fn test(args: &Args) -> Outcome {
             config.csv_start = None;
         })?;
         is_complete = play(replay, &mut runner, &mut results)?;
+        uncomputed_symbols(&runner).iter().for_each(output::print_warning);
     }
     let differences = results.finish()?;
     output::print_info(format_args!("{label}: {}, {} failed", output::count(runner.calls, "call"), runner.failures));

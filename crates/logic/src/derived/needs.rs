@@ -1,0 +1,25 @@
+//! Recognises a formula that fails only because an input has no bid and ask yet. Scripts for 0.4.0 rely on both sides.
+
+use std::collections::BTreeSet;
+
+use tickwire_quotes::Symbol;
+
+use crate::{Answer, Call, Effects, Failure, FailureKind};
+
+/// The symbols that a script has computed from last prices, in any version. Their failures are real ones.
+#[derive(Debug, Default)]
+pub struct FormulaNeeds(BTreeSet<Symbol>);
+
+impl FormulaNeeds {
+    /// Takes the result of each call. Returns a message if the formula only waits for a quote.
+    pub fn missing_sides(&mut self, call: &Call, result: &Result<(Answer, Effects), Failure>) -> Option<String> {
+        let Call::Derive { symbol, inputs } = call else { return None };
+        let input = &inputs.iter().find(|input| input.has_only_last())?.symbol;
+        if let Ok((Answer::Quote(_), _)) = result {
+            self.0.insert(symbol.clone());
+        }
+        let Failure { kind, message } = result.as_ref().err()?;
+        (matches!(kind, FailureKind::Error | FailureKind::Trap) && !self.0.contains(symbol))
+            .then(|| format!("{symbol} is not computed while {input} lacks bid or ask: {message}"))
+    }
+}
