@@ -10,7 +10,7 @@ use std::{
 use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_logic::QuoteValue;
-use tickwire_market::{Symbol, TapUpdate, UpdateTap};
+use tickwire_market::{Decimal, Symbol, TapTrades, TapUpdate, TradeEffect, UpdateTap};
 use tokio::sync::{Notify, oneshot};
 
 use crate::access::scripts::{QuoteBatch, Scripts};
@@ -30,6 +30,26 @@ pub(crate) struct ScriptTap {
 struct Changes {
     quotes: HashMap<Symbol, QuoteValue>,
     gone: Vec<Symbol>,
+    /// The trades of a batch come before their one update, and wait here for it.
+    traded: HashMap<Symbol, TradedRange>,
+}
+
+#[derive(Debug)]
+struct TradedRange {
+    accepted_us: i64,
+    extremes: [Option<Decimal>; 2],
+}
+
+impl Changes {
+    fn include_trades(&mut self, update: &TapUpdate) {
+        let range = self
+            .traded
+            .remove(&update.symbol)
+            .filter(|it| it.accepted_us == update.accepted_us && update.bid.is_none());
+        if let Some((range, quote)) = range.zip(self.quotes.get_mut(&update.symbol)) {
+            range.extremes.into_iter().for_each(|price| quote.widen(price));
+        }
+    }
 }
 
 impl ScriptTap {
@@ -38,13 +58,17 @@ impl ScriptTap {
     }
 
     pub(super) async fn run(&self, scripts: &Scripts) {
-        let mut taken = Changes::default();
+        let mut taken = HashMap::new();
         loop {
             self.changed.notified().await;
-            std::mem::swap(&mut *self.changes.lock(), &mut taken);
-            let quotes = taken.quotes.drain().map(|(_, quote)| quote).collect();
+            let gone = {
+                let mut changes = self.changes.lock();
+                std::mem::swap(&mut changes.quotes, &mut taken);
+                std::mem::take(&mut changes.gone)
+            };
+            let quotes = taken.drain().map(|(_, quote)| quote).collect();
             let (sender, is_taken) = oneshot::channel();
-            scripts.offer_quotes(QuoteBatch { quotes, gone: std::mem::take(&mut taken.gone), _taken: sender });
+            scripts.offer_quotes(QuoteBatch { quotes, gone, _taken: sender });
             let _ = tokio::join!(is_taken, tokio::time::sleep(INTERVAL));
         }
     }
@@ -67,10 +91,28 @@ impl UpdateTap for ScriptTap {
                 }
             }
         }
+        if !changes.traded.is_empty() {
+            updates.iter().for_each(|update| changes.include_trades(update));
+        }
         drop(changes);
         if was_empty {
             self.changed.notify_one();
         }
+    }
+
+    fn offer_trades(&self, trades: &TapTrades<'_>) {
+        if trades.changes.len() < 2 || self.is_idle() {
+            return;
+        }
+        let mut newest_ts = trades.newest_ts;
+        let new = trades.changes.iter().filter(|change| change.removed.is_none()).filter_map(|change| change.added);
+        // A late trade never was the last one.
+        let prices = new.filter(|trade| trade.effect == TradeEffect::All).filter_map(move |trade| {
+            newest_ts = newest_ts.max(Some(trade.ts));
+            (newest_ts == Some(trade.ts)).then_some(trade.price)
+        });
+        let range = TradedRange { accepted_us: trades.accepted_us, extremes: [prices.clone().min(), prices.max()] };
+        self.changes.lock().traded.insert(trades.symbol.clone(), range);
     }
 
     fn is_idle(&self) -> bool {
@@ -78,6 +120,7 @@ impl UpdateTap for ScriptTap {
     }
 
     fn forget(&self, symbol: &Symbol) {
+        self.changes.lock().traded.remove(symbol);
         if self.is_wanted.load(Relaxed) {
             self.changes.lock().gone.push(symbol.clone());
             self.changed.notify_one();
