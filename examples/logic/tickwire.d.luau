@@ -48,7 +48,7 @@ export type Quote = {
   n: number,
 }
 
---- An input of a computed symbol. It is a quote that always has a bid and an ask.
+--- An input of a computed symbol. Use `Quote` for one with only trades, which lacks bid and ask.
 export type Input = {
   symbol: string,
   bid: Decimal,

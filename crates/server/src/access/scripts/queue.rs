@@ -8,7 +8,9 @@ use std::{
 
 use hashbrown::HashMap;
 use parking_lot::Mutex;
-use tickwire_logic::{Answer, Budget, Effects, Failure, FailureKind, Hook, Instance, Pauses, QuoteTurns};
+use tickwire_logic::{
+    Answer, Budget, Effects, Failure, FailureKind, Hook, Instance, Pauses, QuoteTurns, unstable::FormulaNeeds,
+};
 use tickwire_workers::catch_panic;
 
 use super::{
@@ -41,6 +43,7 @@ pub(super) struct ScriptQueue {
     /// Quotes and other calls take turns.
     is_turn_of_quotes: bool,
     copies: Vec<VersionCopy>,
+    formula_needs: FormulaNeeds,
 }
 
 #[derive(Default)]
@@ -73,6 +76,7 @@ impl ScriptQueue {
             started_at: Instant::now(),
             is_turn_of_quotes: false,
             copies: Vec::new(),
+            formula_needs: FormulaNeeds::default(),
         }
     }
 
@@ -268,6 +272,11 @@ impl ScriptQueue {
         }
         let called = copy.call(job, &self.reading, self.config.payload_bytes);
         stats.set_memory(self.lane, copy.instance.as_ref().map_or(0, Instance::memory_bytes));
+        if let Some(reason) = self.formula_needs.missing_sides(&job.call, &called) {
+            stats.count(hook, Outcome::Refused);
+            stats.set_notice(&reason);
+            return Err(GuardRefusal::Failed);
+        }
         match &called {
             Ok((Answer::Refuse(_), _)) => stats.count(hook, Outcome::Refused),
             Ok(_) => stats.count(hook, Outcome::Ok),

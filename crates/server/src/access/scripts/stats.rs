@@ -24,7 +24,7 @@ pub(super) const BOUNDS_US: [u64; 12] = [2, 5, 10, 20, 50, 100, 200, 500, 1_000,
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     Ok,
-    /// The guard has refused on purpose.
+    /// The guard has refused on purpose, or a formula needs a bid or ask that an input lacks.
     Refused,
     Failed,
     /// It has not run, because the version or its subject pauses.
@@ -184,6 +184,19 @@ impl Stats {
 
     pub(crate) fn set_error(&self, error: &str) {
         *self.last_error.lock() = Some(error.to_owned());
+    }
+
+    /// Shows and logs why a symbol is not computed. That is no failure.
+    pub(crate) fn set_notice(&self, reason: &str) {
+        let is_new = self.last_error.lock().replace(reason.to_owned()).as_deref() != Some(reason);
+        if is_new && let Some(held_back) = self.failures_logged.pass(Instant::now()) {
+            tracing::warn!(script = self.label, reason, held_back, "a computed symbol waits for an input");
+        }
+    }
+
+    /// Removes the last error if it is this one.
+    pub(crate) fn clear_error(&self, error: &str) {
+        self.last_error.lock().take_if(|last| last == error);
     }
 
     pub(crate) fn last_error(&self) -> Option<String> {

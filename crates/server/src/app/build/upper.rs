@@ -122,7 +122,6 @@ impl Programs {
             tap: Arc::clone(&market.script_tap),
             hub: Arc::clone(&access.hub),
             states: Arc::clone(&topics.states),
-            streams: Arc::clone(&access.streams),
             singletons: Arc::clone(&singletons),
             tasks: runtime.lifecycle.backend.clone(),
         }));

@@ -21,6 +21,7 @@ pub(super) fn logic(s: &Section<'_>, outbox_bytes: usize) -> LogicConfig {
             memory_bytes: s.between("memory", Size(memory_bytes), Size(1 << 20), Size(1 << 30)).0,
         },
         wait: s.between("wait", secs(1), millis(10), secs(60)),
+        input_wait: s.between("input_wait", millis(20), millis(0), secs(10)),
         effects_per_second: s.between("effects_per_second", 10_000, 1, 10_000_000),
         payload_bytes: outbox_bytes / 2,
     }

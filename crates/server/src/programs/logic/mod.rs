@@ -7,6 +7,7 @@ mod channel;
 mod checks;
 mod command_turns;
 mod commit;
+mod derived;
 mod edge;
 mod host;
 mod loading;
@@ -30,14 +31,13 @@ use tickwire_pubsub::requests::Handlers;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use self::{catalog::Catalog, command_turns::CommandTurns, states::StateCopies};
+use self::{catalog::Catalog, command_turns::CommandTurns, derived::HeldScripts, states::StateCopies};
 pub(crate) use self::{
     changes::Changed, channel::GuardedKind, checks::LogicError, states::keep_of_receipts, tap::ScriptTap,
 };
 use crate::{
     access::scripts::{Scripts, Version, Withdrawal},
-    programs::{effects::Publisher, singletons::Singletons},
-    reading::streams::StreamRegistry,
+    programs::singletons::Singletons,
     runtime::lifecycle::Tasks,
     topics::{messages::Hub, state::States},
 };
@@ -52,7 +52,6 @@ pub(crate) struct LogicParts {
     pub(crate) tap: Arc<ScriptTap>,
     pub(crate) hub: Arc<Hub>,
     pub(crate) states: Arc<States>,
-    pub(crate) streams: Arc<StreamRegistry>,
     pub(crate) singletons: Arc<Singletons>,
     pub(crate) tasks: Tasks,
 }
@@ -62,7 +61,6 @@ pub(crate) struct Logic {
     pub(crate) scripts: Arc<Scripts>,
     tap: Arc<ScriptTap>,
     hub: Arc<Hub>,
-    streams: Arc<StreamRegistry>,
     singletons: Arc<Singletons>,
     tasks: Tasks,
     states: StateCopies,
@@ -77,19 +75,18 @@ pub(crate) struct Logic {
     command_turns: CommandTurns,
     withdrawals: mpsc::Sender<Withdrawal>,
     waiting_withdrawals: tokio::sync::Mutex<mpsc::Receiver<Withdrawal>>,
-    publisher: Publisher,
+    derived: HeldScripts,
     draining: CancellationToken,
 }
 
 impl Logic {
     pub(crate) fn new(parts: LogicParts) -> Self {
-        let LogicParts { scripts, tap, hub, states, streams, singletons, tasks } = parts;
+        let LogicParts { scripts, tap, hub, states, singletons, tasks } = parts;
         let (withdrawals, waiting_withdrawals) = mpsc::channel(WITHDRAWALS_MAX);
         Self {
             scripts,
             tap,
             hub,
-            streams,
             singletons,
             tasks,
             states: StateCopies::new(states),
@@ -100,7 +97,7 @@ impl Logic {
             command_turns: CommandTurns::default(),
             withdrawals,
             waiting_withdrawals: waiting_withdrawals.into(),
-            publisher: Publisher::new("tickwire-logic-"),
+            derived: HeldScripts::default(),
             draining: CancellationToken::new(),
         }
     }
@@ -118,6 +115,7 @@ impl Logic {
                 self.follow_catalog(),
                 self.withdraw_failing(),
                 Box::pin(self.recover_turns()),
+                Box::pin(self.compute_symbols()),
                 self.tap.run(&self.scripts)
             )
         };

@@ -1,0 +1,178 @@
+//! Follows the tickers and trades from which symbols are computed. Unlike a client's stream, it merges no updates.
+
+use std::{
+    collections::BTreeSet,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Instant,
+};
+
+use futures_util::{StreamExt as _, stream};
+use hashbrown::HashMap;
+use tickwire_logic::unstable::{Computation, InputChange, InputFollower};
+use tickwire_market::{
+    Moment, Symbol, TICKER_PREFIX, symbol_of_internal_topic,
+    unstable::{trade_batch_prices, trade_batch_topic},
+};
+use tickwire_pubsub::{Broadcast, Class, Role, Sink, SinkId, Subscription};
+use tokio::sync::mpsc;
+
+use super::count_skipped;
+use crate::{
+    reading::{Form, Opened, ReadParams},
+    runtime::metrics::{self, Counted},
+    topics::messages::Hub,
+};
+
+/// The messages that can wait. Further ones are dropped, and all inputs are read again.
+const MESSAGES_MAX: usize = 131_072;
+
+/// The snapshots that are requested at a time.
+const READS_MAX: usize = 256;
+
+pub(super) struct Inputs {
+    hub: Arc<Hub>,
+    inbox: Arc<Inbox>,
+    sink: SinkId,
+    pub(super) messages: mpsc::Receiver<Arc<Broadcast>>,
+    followed: HashMap<Symbol, FollowedInput>,
+    /// Times count from here, so a change of the system's clock delays no call.
+    start: Moment,
+    _counted: Counted,
+}
+
+struct FollowedInput {
+    symbol: Symbol,
+    follower: InputFollower,
+    _subscriptions: [Subscription; 2],
+}
+
+#[derive(Debug)]
+struct Inbox {
+    sender: mpsc::Sender<Arc<Broadcast>>,
+    has_overflowed: AtomicBool,
+}
+
+impl Sink for Inbox {
+    fn deliver(&self, batch: &[Arc<Broadcast>]) {
+        if batch.iter().any(|message| self.sender.try_send(Arc::clone(message)).is_err()) {
+            self.has_overflowed.store(true, Relaxed);
+        }
+    }
+}
+
+impl Inputs {
+    pub(super) fn new(hub: &Arc<Hub>) -> Self {
+        let (sender, messages) = mpsc::channel(MESSAGES_MAX);
+        let inbox = Arc::new(Inbox { sender, has_overflowed: AtomicBool::new(false) });
+        Self {
+            hub: Arc::clone(hub),
+            sink: hub.parts.pubsub.attach(Arc::<Inbox>::clone(&inbox)),
+            inbox,
+            messages,
+            followed: HashMap::new(),
+            start: Moment::now(),
+            _counted: Counted::new(metrics::STREAMS, "transport", "logic"),
+        }
+    }
+
+    /// The time of the computation.
+    pub(super) fn now(&self) -> Moment {
+        self.at(Instant::now())
+    }
+
+    fn at(&self, instant: Instant) -> Moment {
+        self.start.after(instant.saturating_duration_since(self.start.instant))
+    }
+
+    /// Follows exactly the inputs of a computation.
+    pub(super) async fn follow(&mut self, computation: &mut Computation) {
+        let mut new: BTreeSet<_> = computation.inputs().cloned().collect();
+        self.followed.retain(|symbol, _| new.remove(symbol));
+        for symbol in &new {
+            let topics = [symbol.ticker_topic(), trade_batch_topic(symbol)];
+            let input = FollowedInput {
+                symbol: symbol.clone(),
+                follower: InputFollower::default(),
+                _subscriptions: topics.map(|topic| self.hub.parts.pubsub.subscribe(&topic, self.sink)),
+            };
+            self.followed.insert(symbol.clone(), input);
+        }
+        self.read_snapshots(new, computation).await;
+    }
+
+    async fn read_snapshots(&mut self, symbols: BTreeSet<Symbol>, computation: &mut Computation) {
+        let reads: Vec<_> = symbols.into_iter().map(|symbol| read_snapshot(Arc::clone(&self.hub), symbol)).collect();
+        let mut snapshots = stream::iter(reads).buffer_unordered(READS_MAX);
+        while let Some((symbol, Opened { first, floor, .. })) = snapshots.next().await {
+            let now_us = self.now().unix_us;
+            let Some((input, json)) = self.followed.get_mut(&symbol).zip(first) else { continue };
+            let change = input.follower.ticker(Role::Snapshot, floor.unwrap_or_default(), &json, now_us);
+            input.pass_on(change, computation, now_us);
+        }
+    }
+
+    /// Gives the computation the messages that wait now.
+    pub(super) async fn receive_waiting(&mut self, computation: &mut Computation) {
+        for _ in 0..self.messages.len() {
+            let Some(message) = self.messages.recv().await else { break };
+            self.receive(&message, computation);
+        }
+        if self.inbox.has_overflowed.swap(false, Relaxed) {
+            self.read_snapshots(self.followed.keys().cloned().collect(), computation).await;
+        }
+    }
+
+    pub(super) fn receive(&mut self, message: &Broadcast, computation: &mut Computation) {
+        let (Class::Latest(role), Some(stamp)) = (message.class, message.stamp) else { return };
+        let now_us = self.now().unix_us;
+        let accepted_us = self.at(message.accepted_at).unix_us;
+        let payload = message.payload.bytes();
+        if let Some(input) = message.topic.strip_prefix(TICKER_PREFIX).and_then(|name| self.followed.get_mut(name)) {
+            let change = input.follower.ticker(role, stamp, payload, accepted_us);
+            input.pass_on(change, computation, now_us);
+        } else if let Some(input) = symbol_of_internal_topic(&message.topic).and_then(|it| self.followed.get_mut(&it)) {
+            let (count, prices) = trade_batch_prices(payload.clone());
+            let changes = input.follower.trades(stamp, count, &prices, accepted_us);
+            input.pass_on(changes, computation, now_us);
+        }
+    }
+
+    /// Gives the computation the last prices that no trade has brought.
+    pub(super) fn reconcile(&mut self, computation: &mut Computation) {
+        let now_us = self.now().unix_us;
+        for input in self.followed.values_mut() {
+            if let Some(change) = input.follower.reconcile() {
+                input.pass_on([change], computation, now_us);
+            }
+        }
+    }
+}
+
+impl FollowedInput {
+    fn pass_on(&mut self, changes: impl IntoIterator<Item = InputChange>, computation: &mut Computation, now_us: i64) {
+        computation.set_stale(&self.symbol, self.follower.is_stale());
+        changes.into_iter().for_each(|change| computation.offer(&self.symbol, change, now_us));
+        count_skipped(
+            self.follower.take_missed(),
+            &format_args!("updates of {} have not reached this node", self.symbol),
+        );
+    }
+}
+
+impl Drop for Inputs {
+    fn drop(&mut self) {
+        self.followed.clear();
+        self.hub.parts.pubsub.detach(self.sink);
+    }
+}
+
+/// A symbol that the market does not accept has no first value.
+async fn read_snapshot(hub: Arc<Hub>, symbol: Symbol) -> (Symbol, Opened) {
+    let permit = hub.parts.catalog.permit_ticker(&symbol);
+    let params = ReadParams { since: None, min_interval: None, limit: None };
+    let opening = permit.open(&hub.live(), Form::Stream, params, &|| Box::new(|| ()));
+    (symbol, opening.wait().await.unwrap_or_default())
+}
