@@ -14,6 +14,7 @@ use tickwire_store::Entry;
 use super::{
     ImportError,
     keys::{bars_row, name_row},
+    reading::MissingRows,
     wire::ImportRequest,
     with_bars,
 };
@@ -133,9 +134,11 @@ impl BarReader {
         for (interval, time) in import.levels().into_iter().rev() {
             let query = BarsQuery { interval, from: Some(time.start), to: Some(time.end), limit: EXISTING_MAX };
             let live = self.live_history(&name.symbol, query, Some(name.price())).await;
-            let mut live = live.map_err(|_| unavailable("the symbol is moving to another node"))?;
-            let (imported, from) = self.imported(name, interval, time.clone(), EXISTING_MAX, &mut live.missing).await;
-            needs_all(&live.missing)?;
+            let live = live.map_err(|_| unavailable("the symbol is moving to another node"))?;
+            let mut missing = MissingRows { silent: live.missing, ..MissingRows::default() };
+            let (imported, from) = self.imported(name, interval, time.clone(), EXISTING_MAX, &mut missing).await;
+            needs_all(&missing.silent)?;
+            needs_readable(&missing.unreadable)?;
             if live.bars.len() >= EXISTING_MAX || from > time.start {
                 let reason =
                     format!("this time has over {EXISTING_MAX} bars of {interval}; import it in shorter parts");
@@ -172,6 +175,14 @@ impl BarReader {
 
 fn unavailable(reason: &str) -> ImportError {
     ImportError::Unavailable(reason.to_owned())
+}
+
+/// An import saves whole rows, so it would overwrite the bars in an unreadable one.
+fn needs_readable(unreadable: &BTreeSet<String>) -> Result<(), ImportError> {
+    let Some(node) = unreadable.first() else { return Ok(()) };
+    Err(ImportError::Refused(format!(
+        "imported bars of this time are unreadable at {node}; restore them with `tickwire store import`, or remove the symbol"
+    )))
 }
 
 /// An import could hide bars that it has not seen.

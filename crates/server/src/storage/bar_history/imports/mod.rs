@@ -72,10 +72,17 @@ impl Imports {
         }
     }
 
-    /// Notes the series that rows name. Returns how many rows name none.
+    /// Notes the series that rows name. Returns how many rows name none, or are damaged.
     fn note(&self, rows: &[Entry]) -> usize {
-        let named = rows.iter().filter_map(keys::read_name_row);
-        rows.len() - named.map(|(name, imported)| self.note_series(name, imported)).count()
+        let mut unreadable = 0;
+        for row in rows {
+            let named = keys::read_name_row(row);
+            unreadable += usize::from(named.is_none());
+            if let Some((name, imported)) = named.or_else(|| keys::recover_name_row(row)) {
+                self.note_series(name, imported);
+            }
+        }
+        unreadable
     }
 
     fn note_series(&self, name: SeriesName, imported: Imported) {

@@ -1,7 +1,6 @@
 //! Keeps the newest imported bars of a node's own symbols in its memory.
 
 use std::{
-    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -13,7 +12,7 @@ use tickwire_market::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{Imports, keys::bars_row, wire::RowsQuery, with_bars};
+use super::{Imports, keys::bars_row, reading::MissingRows, wire::RowsQuery, with_bars};
 use crate::{
     runtime::telemetry,
     storage::bar_history::BarReader,
@@ -115,15 +114,15 @@ impl BarReader {
         let asked = self.peers.view();
         let is_same_cluster = || self.peers.view().members().iter().all(|it| asked.member(&it.node).is_some());
         let mut recent = RecentImports::default();
-        let mut silent = BTreeSet::new();
+        let mut missing = MissingRows::default();
         for (interval, end) in Interval::ALL.into_iter().zip(imported.ends).filter(|(_, end)| *end > i64::MIN) {
             let limit = RecentImports::rows(interval);
             let query = RowsQuery { name: name.clone(), interval, time: i64::MIN..end, limit };
             let mut series = ImportedSeries::new(interval);
-            let from = self.read_imported_rows(query, &mut series, &mut silent).await;
+            let from = self.read_imported_rows(query, &mut series, &mut missing).await;
             recent.set(series, from);
         }
         self.imports.collect(name);
-        (recent, if silent.is_empty() && is_same_cluster() { imported.version } else { 0 })
+        (recent, if missing.silent.is_empty() && is_same_cluster() { imported.version } else { 0 })
     }
 }

@@ -1,7 +1,7 @@
 //! Reads imported rows from all stores, and lays them over the live bars.
 
 use std::{
-    cmp::Reverse,
+    cmp::{Ordering, Reverse},
     collections::BTreeSet,
     ops::{Range, RangeInclusive},
     time::Duration,
@@ -38,6 +38,21 @@ const DEADLINE: Duration = Duration::from_secs(5);
 /// The fewest live bars of a further read, which is needed because an import has removed those of the first one.
 const FURTHER_BARS_MIN: usize = 5_000;
 
+/// The names of the nodes whose rows a read lacks.
+#[derive(Debug, Default)]
+pub(super) struct MissingRows {
+    /// They, or their stores, are absent or do not answer.
+    pub(super) silent: BTreeSet<String>,
+    /// They have the newest version of a row, and no copy of it can be read.
+    pub(super) unreadable: BTreeSet<String>,
+}
+
+/// A row as one node has it.
+struct RowCopy {
+    node: String,
+    row: Entry,
+}
+
 impl BarReader {
     /// The newest bars of a range of time, with the imported ones.
     pub(in crate::storage) async fn history_with_imports(
@@ -71,11 +86,11 @@ impl BarReader {
         let mut left = query.limit;
         // The parts and their bars are in the reverse order of time.
         let mut parts = Vec::<CompactBars>::new();
+        let mut missing = MissingRows::default();
         loop {
             let live_from = live.iter().next().filter(|_| live.len() >= asked.limit).map_or(from, |bar| bar.start);
             let to = asked.to.unwrap_or(i64::MAX);
-            let (imported, start) =
-                self.imported(name, query.interval, live_from..to, left, &mut history.missing).await;
+            let (imported, start) = self.imported(name, query.interval, live_from..to, left, &mut missing).await;
             let part: CompactBars = blocking(move || {
                 let live = live.iter_any().rev().take_while(|any| any.bar.start >= start);
                 imported.over(live, start..to).take(left).collect()
@@ -92,6 +107,7 @@ impl BarReader {
             history.lost.extend(earlier.lost);
             live = earlier.bars;
         }
+        history.missing.extend(missing.silent.into_iter().chain(missing.unreadable));
         history.bars = blocking(move || parts.iter().flat_map(CompactBars::iter_any).rev().collect()).await;
         Ok(())
     }
@@ -103,7 +119,7 @@ impl BarReader {
         interval: Interval,
         time: Range<i64>,
         bars: usize,
-        missing: &mut BTreeSet<String>,
+        missing: &mut MissingRows,
     ) -> (ImportedSeries, i64) {
         let mut series = ImportedSeries::new(interval);
         let mut end = self.quotes.imported.get(name).map_or(i64::MIN, |it| it.ends[interval.index()]).min(time.end);
@@ -111,7 +127,7 @@ impl BarReader {
         while time.start < end && series.count_before(time.end) < bars {
             let query = RowsQuery { name: name.clone(), interval, time: time.start..end, limit };
             end = self.read_imported_rows(query, &mut series, missing).await;
-            missing.extend(self.persistence.absent_nodes(&self.peers.view()).into_keys());
+            missing.silent.extend(self.persistence.absent_nodes(&self.peers.view()).into_keys());
             limit = ROWS_MAX.min(2 * limit);
         }
         (series, end.max(time.start))
@@ -122,36 +138,41 @@ impl BarReader {
         &self,
         query: RowsQuery,
         series: &mut ImportedSeries,
-        silent: &mut BTreeSet<String>,
+        missing: &mut MissingRows,
     ) -> i64 {
+        let mut copies = self.copies_of_rows(&query, &mut missing.silent).await;
+        copies.sort_by(|one, other| newest_first(&one.row, &other.row));
+        let rows: Vec<_> = copies.chunk_by(|one, other| one.row.key == other.row.key).take(query.limit).collect();
+        for copies in &rows {
+            missing.unreadable.extend(add_newest(series, copies));
+            tokio::task::coop::consume_budget().await;
+        }
+        let has_more = rows.len() == query.limit;
+        let oldest = rows.iter().rev().find_map(|copies| read_bars_row(copies[0].row.clone())).filter(|_| has_more);
+        oldest.map_or(query.time.start, |(interval, row)| ImportedSeries::start_of(interval, row.number))
+    }
+
+    async fn copies_of_rows(&self, query: &RowsQuery, silent: &mut BTreeSet<String>) -> Vec<RowCopy> {
         // In a shared store, only the owner can have newer rows.
         let owner = self.quotes.market.owner_elsewhere(&query.name.symbol);
         let view = self.peers.view();
         let nodes = view.members().iter().map(|member| member.node.clone());
         let skipped = nodes.filter(|node| self.bar_rows.is_shared() && Some(node) != owner.as_ref()).collect();
         let others = self.peers.ask_others_except(&skipped, &ImportRequest::Read(query.clone()), DEADLINE);
-        let (own, others) = tokio::join!(self.own_imported_rows(&query), others);
+        let (own, others) = tokio::join!(self.own_imported_rows(query), others);
         silent.extend(own.is_err().then(|| self.peers.local().name.to_string()));
-        let mut rows = own.unwrap_or_default();
+        let own_copy = |row| RowCopy { node: self.peers.local().name.to_string(), row };
+        let mut copies: Vec<_> = own.unwrap_or_default().into_iter().map(own_copy).collect();
         for NodeAnswer { node, answer, .. } in others {
             match answer {
-                Ok(Ok(answer)) => rows.extend(answer.rows),
+                Ok(Ok(answer)) => {
+                    copies.extend(answer.rows.into_iter().map(|row| RowCopy { node: node.name.to_string(), row }))
+                }
                 Err(CallError::NotUnderstood) => {}
                 Ok(Err(_)) | Err(_) => silent.extend([node.name.to_string()]),
             }
         }
-        keep_newest(&mut rows, query.limit);
-        let has_more = rows.len() == query.limit;
-        let mut from = query.time.start;
-        for (interval, row) in rows.into_iter().filter_map(read_bars_row) {
-            from = if has_more { ImportedSeries::start_of(interval, row.number) } else { from };
-            if let Err(error) = series.add(row) {
-                counter!(metrics::STORE_UNREADABLE).increment(1);
-                telemetry::warn("import_unavailable", "a row with imported bars is unreadable", &error);
-            }
-            tokio::task::coop::consume_budget().await;
-        }
-        from
+        copies
     }
 
     /// The rows of a query in the memory and the store of this node.
@@ -197,9 +218,29 @@ impl BarReader {
     }
 }
 
+/// Adds a readable copy of the newest version of a row, which comes first. If there is none, returns the nodes with that version.
+fn add_newest(series: &mut ImportedSeries, copies: &[RowCopy]) -> Vec<String> {
+    let mut unreadable = Vec::new();
+    for RowCopy { node, row } in copies.iter().take_while(|copy| copy.row.stamp == copies[0].row.stamp) {
+        if read_bars_row(row.clone()).is_some_and(|(_, row)| series.add(row).is_ok()) {
+            return Vec::new();
+        }
+        counter!(metrics::STORE_UNREADABLE).increment(1);
+        let place = format!("{} at {node}", row.key.escape_ascii());
+        telemetry::warn("import_unavailable", "a row with imported bars is unreadable", &place);
+        unreadable.push(node.clone());
+    }
+    unreadable
+}
+
+/// Orders rows by their times, and the copies of a row by their versions.
+fn newest_first(one: &Entry, other: &Entry) -> Ordering {
+    (&one.key, Reverse(one.stamp)).cmp(&(&other.key, Reverse(other.stamp)))
+}
+
 /// Keeps the newest copy of each row, and of these the `limit` rows with the latest times.
 fn keep_newest(rows: &mut Vec<Entry>, limit: usize) {
-    rows.sort_by(|one, other| (&one.key, Reverse(one.stamp)).cmp(&(&other.key, Reverse(other.stamp))));
+    rows.sort_by(newest_first);
     rows.dedup_by(|next, row| next.key == row.key);
     rows.truncate(limit);
 }

@@ -30,10 +30,25 @@ pub(crate) fn name_row(name: &SeriesName, Imported { version, ends, changed }: &
 }
 
 pub(crate) fn read_name_row(row: &Entry) -> Option<(SeriesName, Imported)> {
-    let name = SeriesName::parse(str::from_utf8(row.key.strip_prefix(NAMES)?).ok()?)?;
+    let name = name_in(row)?;
     let pb::ImportedSeries { ends, changed } = pb::ImportedSeries::decode(row.value.clone()).ok()?;
     let changed = changed.map(|time| time.from..time.to)?;
     Some((name, Imported { version: row.stamp.clock, ends: *ends.first_chunk()?, changed }))
+}
+
+/// Reads a row with a damaged value from its key and its stamp. Otherwise its series would be hidden, and the next import would overwrite it.
+pub(crate) fn recover_name_row(row: &Entry) -> Option<(SeriesName, Imported)> {
+    /// A version is the time of an import, whose bars are finished. Only the trading day of a night session can begin later.
+    const DAYS_AHEAD_MAX: i64 = 30;
+    let end = i64::try_from(row.stamp.clock).ok()?.saturating_add(DAYS_AHEAD_MAX * Interval::Day.micros());
+    Some((
+        name_in(row)?,
+        Imported { version: row.stamp.clock, ends: Interval::ALL.map(|_| end), ..Imported::default() },
+    ))
+}
+
+fn name_in(row: &Entry) -> Option<SeriesName> {
+    SeriesName::parse(str::from_utf8(row.key.strip_prefix(NAMES)?).ok()?)
 }
 
 fn key(name: &SeriesName, interval: Interval, number: i64) -> Bytes {
