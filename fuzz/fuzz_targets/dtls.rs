@@ -44,7 +44,7 @@ fuzz_target!(|data: &[u8]| {
         }
         rest = after;
     }
-    port.wait(31);
+    port.wait(301);
     port.listener.tick(port.now + Duration::from_secs(60));
     assert!(port.listener.next_event().is_none(), "a handshake has outlived its time");
 });

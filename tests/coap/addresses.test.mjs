@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { after, before, describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { coapSockets, eventually, metric, nodeFor, openMqtt, publishQuote, reaches, startNode, textOf, tokenOf } from "./nodes.mjs";
 import { block, clientHello, ECHO, encode, OBSERVE, sendOnce, Udp } from "./raw.mjs";
 
@@ -16,14 +17,15 @@ async function assertWithinCredit(client, what = "") {
   assert.ok(client.receivedBytes - 4 * resets <= 3 * sentBytes, `${what} sent ${sentBytes} bytes and got ${client.receivedBytes}`);
 }
 
-// The handshake waits for its timeout of 30 s beside the other tests.
+// The handshake waits beside the other tests. A unit test follows it to its timeout, in virtual time.
 describe("addresses", { concurrency: 2 }, () => {
-  test("a ClientHello gets at most three times its bytes until its handshake has ended", async (t) => {
+  test("a ClientHello gets at most three times its bytes although the node repeats its answer", async (t) => {
     const node = await nodeFor(t);
     const hello = clientHello();
     const { answers } = sendOnce(t, node.coaps, hello);
     await reaches(node, "tickwire_coap_dtls_handshakes", 1);
-    await eventually(async () => await metric(node, "tickwire_coap_dtls_handshakes") === 0, { what: "the end of the handshake", within: 60_000 });
+    // Without the limit, the fourth answer would exceed it within 9 s.
+    await sleep(10_000);
     const HELLO_VERIFY_REQUEST = 3;
     assert.deepEqual([...new Set(answers.map((answer) => answer[13]))], [HELLO_VERIFY_REQUEST]);
     assert.ok(Buffer.concat(answers).length <= 3 * hello.length, `sent ${hello.length} bytes and got ${Buffer.concat(answers).length}`);

@@ -3,6 +3,8 @@
 //! A handshake and a connection of the same address exist side by side. So a forged or late ClientHello does not end a connection, and a client that
 //! has restarted gets a new one (RFC 6347, section 4.2.8).
 
+mod failure;
+mod hello;
 mod provider;
 #[cfg(test)]
 mod tests;
@@ -22,10 +24,14 @@ use hashbrown::HashMap;
 use parking_lot::Mutex;
 use tickwire_broker::Credential;
 
+use self::{failure::Failure, hello::ClientHello};
 use crate::{AMPLIFICATION_MAX, Peer, Refusal, RefusalKind, Transport, metrics};
 
-/// How long a client may take for its handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a client may take for its handshake. That needs two round trips, and each can take a minute in a narrowband network.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// How often a flight is repeated. The pauses double from one second, so the repeats outlast [`HANDSHAKE_TIMEOUT`].
+const FLIGHT_RETRIES: usize = 10;
 
 /// The longest record with its header.
 const RECORD_BYTES_MAX: usize = 18 * 1024;
@@ -83,7 +89,6 @@ struct Handshake {
     association: Association,
     number: u64,
     began_at: Instant,
-    /// Tells a repeated ClientHello from a new one.
     client_random: [u8; 32],
     /// How many bytes the address may still get.
     credit: usize,
@@ -116,6 +121,16 @@ enum Progress {
     Closed,
 }
 
+impl Claim {
+    /// Why the client could not prove the key.
+    fn failure(&self) -> Failure {
+        match self.credential {
+            Some(_) => Failure::WrongSecret(self.identity.clone()),
+            None => Failure::UnknownName(self.identity.clone()),
+        }
+    }
+}
+
 impl PskResolver for Keys {
     fn resolve(&self, identity: &[u8]) -> Option<Vec<u8>> {
         let identity = String::from_utf8_lossy(identity);
@@ -132,20 +147,9 @@ fn config() -> ConfigBuilder {
         .dtls13_cipher_suites(&[])
         .require_client_certificate(false)
         .handshake_timeout(HANDSHAKE_TIMEOUT)
+        .flight_retries(FLIGHT_RETRIES)
         // A block of 1,024 bytes with its options fits into one record.
         .mtu(2_400)
-}
-
-/// The random bytes of a ClientHello at the beginning of a datagram (RFC 6347, sections 4.1 and 4.2.2).
-fn client_random(datagram: &[u8]) -> Option<[u8; 32]> {
-    const HANDSHAKE: u8 = 22;
-    const CLIENT_HELLO: u8 = 1;
-    let (record, message) = datagram.split_first_chunk::<13>()?;
-    let (head, body) = message.split_first_chunk::<14>()?;
-    let is_first_epoch = record[3..5] == [0, 0];
-    let is_first_fragment = head[6..9] == [0, 0, 0];
-    let is_hello = record[..2] == [HANDSHAKE, 0xfe] && is_first_epoch && head[0] == CLIENT_HELLO && is_first_fragment;
-    body.first_chunk().copied().filter(|_| is_hello)
 }
 
 impl DtlsListener {
@@ -174,13 +178,17 @@ impl DtlsListener {
 
     /// Takes a datagram. `local` becomes part of the peer.
     pub fn receive(&mut self, address: SocketAddr, local: u8, datagram: &[u8], now: Instant) {
-        if let Some(random) = client_random(datagram) {
-            if self.handshakes.get(&address).is_none_or(|known| known.client_random != random) {
-                self.begin_handshake(address, local, random, now);
+        let sender = Peer { address, transport: Transport::Dtls, link: 0, local };
+        if let Some(hello) = ClientHello::read(datagram) {
+            if let Err(failure) = self.receive_hello(sender, &hello, datagram, now) {
+                self.outputs.fail(sender, &failure, datagram.len());
             }
-            return self.continue_handshake(address, Some(datagram), now);
+            return;
         }
         if !self.connections.contains_key(&address) && !self.handshakes.contains_key(&address) {
+            if hello::is_key_exchange(datagram) {
+                return self.outputs.fail(sender, &Failure::UnknownHandshake, datagram.len());
+            }
             let detail = "the datagram is not a ClientHello, and its address has no DTLS connection";
             return self.outputs.refuse(address, RefusalKind::Malformed.because(detail));
         }
@@ -232,7 +240,36 @@ impl DtlsListener {
         }
     }
 
-    fn begin_handshake(&mut self, address: SocketAddr, local: u8, client_random: [u8; 32], now: Instant) {
+    fn receive_hello(
+        &mut self,
+        sender: Peer,
+        hello: &ClientHello<'_>,
+        datagram: &[u8],
+        now: Instant,
+    ) -> Result<(), Failure> {
+        let address = sender.address;
+        if self.handshakes.get(&address).is_some_and(|known| known.client_random == hello.random) {
+            self.continue_handshake(address, Some(datagram), now);
+            return Ok(());
+        }
+        hello.check()?;
+        if hello.is_answer {
+            // With a connection, this is a late repeat. An alert would end a client that still waits for the last flight.
+            return if self.connections.contains_key(&address) { Ok(()) } else { Err(Failure::UnknownHandshake) };
+        }
+        self.begin_handshake(sender, hello.random, now);
+        let event_count = self.outputs.events.len();
+        self.continue_handshake(address, Some(datagram), now);
+        // The library ignores a message that it cannot read.
+        if self.outputs.events.len() == event_count && !hello.is_fragment {
+            self.remove_handshake(address);
+            return Err(Failure::Malformed);
+        }
+        Ok(())
+    }
+
+    fn begin_handshake(&mut self, sender: Peer, client_random: [u8; 32], now: Instant) {
+        let address = sender.address;
         self.remove_handshake(address);
         if self.handshakes.len() >= self.limits.handshakes
             && let Some(&oldest) = self.handshake_order.values().next()
@@ -244,7 +281,7 @@ impl DtlsListener {
         self.last_number += 1;
         let number = self.last_number;
         let link = u32::try_from(number % u64::from(u32::MAX)).unwrap_or_default();
-        let peer = Peer { address, transport: Transport::Dtls, link, local };
+        let peer = Peer { link, ..sender };
         let association = Association { dtls: Dtls::new_12_psk(Arc::clone(&self.config), now), peer, heard_at: now };
         let handshake = Handshake { association, number, began_at: now, client_random, credit: 0, claim: None };
         self.handshakes.insert(address, Box::new(handshake));
@@ -259,30 +296,24 @@ impl DtlsListener {
 
     fn continue_handshake(&mut self, address: SocketAddr, datagram: Option<&[u8]>, now: Instant) {
         let Some(handshake) = self.handshakes.get_mut(&address) else { return };
-        let is_first = handshake.credit == 0 && handshake.began_at == now;
         let dtls = &mut handshake.association.dtls;
         let handled = dtls.handle_timeout(now).and_then(|()| datagram.map_or(Ok(()), |it| dtls.handle_packet(it)));
         handshake.claim = self.keys.last_claim.lock().take().or(handshake.claim.take());
         handshake.credit += AMPLIFICATION_MAX * datagram.map_or(0, <[u8]>::len);
         let first_event = self.outputs.events.len();
         let progress = self.outputs.take(&mut handshake.association, &mut handshake.credit, now);
-        let failure = match (&handshake.claim, handled) {
+        let failure = match (&handshake.claim, handled.map_err(Failure::from)) {
             (Some(Claim { credential: Some(_), .. }), Ok(())) if progress == Progress::Connected => {
                 return self.open_connection(address, first_event, now);
             }
-            (Some(Claim { identity, credential: None }), _) => format!("no [[auth.key]] has the name {identity:?}"),
-            (_, Ok(())) if is_first && self.outputs.events.len() == first_event => {
-                "the ClientHello is malformed or in fragments".to_owned()
-            }
             (_, Ok(())) if progress == Progress::None && now < handshake.began_at + HANDSHAKE_TIMEOUT => return,
-            (Some(Claim { identity, .. }), _) => {
-                format!("the client has not proved the key {identity:?}; is its secret right?")
-            }
-            (None, Ok(())) => "the client has not finished its handshake".to_owned(),
-            (None, Err(error)) => format!("{error}; clients need DTLS 1.2 with TLS_PSK_WITH_AES_128_CCM_8"),
+            (_, Ok(())) => Failure::Timeout,
+            // An unknown name fails at the same message as a wrong secret, so the client cannot tell them apart.
+            (Some(claim), Err(Failure::Other(_))) => claim.failure(),
+            (_, Err(failure)) => failure,
         };
+        self.outputs.fail(handshake.association.peer, &failure, handshake.credit);
         self.remove_handshake(address);
-        self.outputs.refuse(address, RefusalKind::Handshake.because(failure));
     }
 
     /// Makes a connection of a handshake. Its first messages may be among the events from `first_event` on.
@@ -350,6 +381,13 @@ impl Outputs {
             let mut unlimited = usize::MAX;
             self.take(association, &mut unlimited, now);
         }
+    }
+
+    /// Reports a failed handshake, and sends its alert if that fits into `credit`.
+    fn fail(&mut self, peer: Peer, failure: &Failure, credit: usize) {
+        let alert = failure.alert().filter(|alert| alert.len() <= credit);
+        self.events.extend(alert.map(|alert| DtlsEvent::Send(peer, alert)));
+        self.refuse(peer.address, RefusalKind::Handshake.because(failure.to_string()));
     }
 
     fn refuse(&mut self, address: SocketAddr, refusal: Refusal) {
