@@ -14,7 +14,7 @@ const read = (...path) => readFileSync(join(CHART, ...path), "utf8");
 const secrets = {
   "tickwire-cluster": { secret: "a".repeat(64), previous: "b".repeat(64) },
   "tickwire-keys": { "pricing-engine": "c".repeat(64), operations: "d".repeat(64), publisher: "e".repeat(64) },
-  "device-keys": { "meter-7": "h".repeat(32) },
+  "device-keys": { "meter-7": "h".repeat(32), "meter-8": "0f".repeat(16) },
   "site-keys": { paris: "i".repeat(64) },
   "tickwire-site": { key: "i".repeat(64) },
   "kafka-user": { password: "g".repeat(20) },

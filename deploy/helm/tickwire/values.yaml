@@ -85,6 +85,7 @@ auth:
   # -- API keys of publishers, operators and devices (without `scopes`), each in a Secret:
   # `{name: pricing, scopes: [publish], existingSecret: tickwire-keys, secretKey: pricing}`. To set an expiry time, add `expires: "2030-01-01T00:00:00Z"`.
   # The key of a site has `scopes: [edge]`, and the lists `allow`, `publish` and `devices`.
+  # For a binary DTLS key, store its hexadecimal digits and add `pskEncoding: hex`.
   keys: []
   tokens:
     # -- Secret that signs client tokens (HS256), at least 32 bytes. For other kinds of keys, use `config.auth.jwt`.

@@ -21,6 +21,7 @@ pub(crate) mod network;
 mod otlp;
 mod overrides;
 mod own_ports;
+mod pre_shared_keys;
 mod problem;
 mod read;
 mod reader;

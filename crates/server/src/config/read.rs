@@ -108,6 +108,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
     let otel = root.field(|it| &it.otel, |root| root.fixed_section("otel", otel));
     warnings.extend(security_warnings(&auth, &listen, is_edge));
     root.on_load(|| warnings.extend(cluster::warnings(&cluster, listen.mesh)));
+    warnings.extend(ports.coaps.and_then(|_| auth::dtls_warning(&auth, &rights)));
     let entries = Vec::new();
     let config = Config {
         node,
@@ -139,6 +140,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         coap,
         edge,
         site_keys: rights.site_keys,
+        psk_encodings: rights.psk_encodings,
         rights_script: rights.script,
         is_anonymous_write_set: rights.is_anonymous_write_set,
         room_bounds: memory.rooms,

@@ -17,6 +17,7 @@ use super::{
     instruments::read_instruments,
     logic::LogicConfig,
     own_ports::OwnAddress,
+    pre_shared_keys::PskEncodings,
     read,
     reader::Reader,
 };
@@ -32,6 +33,8 @@ pub(crate) struct Settings {
     pub(crate) edge: Option<EdgeConfig>,
     /// The keys of sites, by their names.
     pub(crate) site_keys: BTreeMap<String, SiteKey>,
+    /// Which API keys are binary keys for DTLS.
+    pub(crate) psk_encodings: PskEncodings,
     /// `auth.logic`: the script that limits the topics of clients.
     pub(crate) rights_script: Option<Arc<str>>,
     /// Whether a source sets `auth.anonymous.write`.

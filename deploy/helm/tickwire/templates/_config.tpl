@@ -85,6 +85,9 @@ auth:
     {{- range . }}
     - name: {{ .name | quote }}
       secret_file: {{ $secrets }}/keys/{{ .name }}
+      {{- with .pskEncoding }}
+      psk_encoding: {{ . }}
+      {{- end }}
       {{- with .scopes }}
       scopes: {{ toJson . }}
       {{- end }}

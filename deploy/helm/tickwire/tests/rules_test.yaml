@@ -759,6 +759,12 @@ tests:
         - {name: control, scopes: [devices], existingSecret: keys, secretKey: control}
     asserts:
       - matchRegex: {path: "data['tickwire.toml']", pattern: '(?s)name = "meter-7"\nsecret_file.*name = "control"\nscopes = \["devices"\]'}
+  - it: passes the encoding of a binary key on
+    template: nodes.yaml
+    documentSelector: {path: kind, value: ConfigMap}
+    set: {auth.keys: [{name: meter-8, existingSecret: keys, secretKey: meter-8, pskEncoding: hex}]}
+    asserts:
+      - matchRegex: {path: "data['tickwire.toml']", pattern: 'name = "meter-8"\npsk_encoding = "hex"'}
   - it: says that CoAP without encryption takes no logins
     template: NOTES.txt
     set: {service.coapPort: 5683}

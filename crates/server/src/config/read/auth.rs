@@ -5,10 +5,11 @@ mod jwt;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use tickwire_auth::digest_of;
+use tickwire_auth::{Secret, digest_of};
 use tickwire_market::parse_ts;
 
 use crate::config::edge::SiteKey;
+use crate::config::pre_shared_keys::{PskEncodings, decode_hex};
 use crate::config::reader::Section;
 use crate::config::sections::{AnonymousRights, ApiKeyConfig, AuthConfig, PublishMode, Scope};
 use crate::config::units::{UNIX_SECONDS_MAX, show_time};
@@ -21,6 +22,7 @@ const API_KEY_BYTES: usize = 16;
 pub(super) struct Rights {
     pub(super) script: Option<Arc<str>>,
     pub(super) site_keys: BTreeMap<String, SiteKey>,
+    pub(super) psk_encodings: PskEncodings,
     pub(super) is_anonymous_write_set: bool,
 }
 
@@ -35,8 +37,9 @@ pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, Rights) {
     let mut names = HashSet::new();
     let mut secrets = HashSet::new();
     let mut site_keys = BTreeMap::new();
+    let mut psk_encodings = PskEncodings::default();
     s.sections("key", |k| {
-        let key = api_key(k, &mut site_keys)?;
+        let key = api_key(k, &mut site_keys, &mut psk_encodings)?;
         if !names.insert(key.name.clone()) {
             k.problem("name", format!("{} is also the name of an earlier key; use a unique name", key.name.to_toml()));
         }
@@ -46,16 +49,30 @@ pub(super) fn auth(s: &Section<'_>) -> (AuthConfig, Rights) {
         keys.push(key);
         Some(())
     });
-    (AuthConfig { publish, anonymous, keys, jwt }, Rights { script, site_keys, is_anonymous_write_set })
+    (AuthConfig { publish, anonymous, keys, jwt }, Rights { script, site_keys, psk_encodings, is_anonymous_write_set })
 }
 
-/// Adds the lists of a site's key to `site_keys`, also if its secret is masked.
-fn api_key(s: &Section<'_>, site_keys: &mut BTreeMap<String, SiteKey>) -> Option<ApiKeyConfig> {
+/// A warning if DTLS clients may be unable to use the keys of devices. Those are the keys without scopes, and the binary ones.
+pub(super) fn dtls_warning(auth: &AuthConfig, rights: &Rights) -> Option<String> {
+    let has_scope = |key: &ApiKeyConfig| !key.scopes.is_empty() || rights.site_keys.contains_key(&key.name);
+    let encodings = &rights.psk_encodings;
+    encodings.length_warning(auth.keys.iter().filter(|key| !has_scope(key) || encodings.hex.contains(&key.name)))
+}
+
+/// Adds the lists of a site's key to `site_keys`, and the encoding to `psk_encodings`, also if the secret is masked.
+fn api_key(
+    s: &Section<'_>,
+    site_keys: &mut BTreeMap<String, SiteKey>,
+    psk_encodings: &mut PskEncodings,
+) -> Option<ApiKeyConfig> {
     let name = s.option::<String>("name");
     if name.as_ref().is_some_and(|name| name.trim().is_empty()) {
         s.problem("name", "is empty; set the name of the key for the logs");
     }
     let secret = s.on_load(|| s.secret("secret", API_KEY_BYTES)).flatten();
+    if is_binary(s, secret.as_ref()) {
+        psk_encodings.hex.extend(name.clone());
+    }
     // Programs match on `Scope`, so it cannot get another variant. `None` stands for the scope `edge`.
     let read_scope = |name: &String| match name.as_str() {
         "publish" => Ok(Some(Scope::Publish)),
@@ -90,6 +107,20 @@ fn api_key(s: &Section<'_>, site_keys: &mut BTreeMap<String, SiteKey>) -> Option
     }
     let scopes = scopes.into_iter().flatten().flatten().collect();
     Some(ApiKeyConfig { name: name?, secret: secret?, scopes, expires })
+}
+
+/// Reads `psk_encoding`, and checks the secret of a binary key.
+fn is_binary(s: &Section<'_>, secret: Option<&Secret>) -> bool {
+    let is_hex = s.choice("psk_encoding", false, &[("text", false), ("hex", true)]);
+    let is_invalid = |secret: &Secret| decode_hex(secret.expose()).is_none_or(|key| key.len() < API_KEY_BYTES);
+    if is_hex && secret.is_some_and(is_invalid) {
+        let expected = format!("{API_KEY_BYTES} or more pairs of hexadecimal digits");
+        s.problem(
+            "psk_encoding",
+            format!("is \"hex\", but the secret is not {expected}; create one with: openssl rand -hex 16"),
+        );
+    }
+    is_hex
 }
 
 /// Parses a time such as `2027-01-01T00:00:00Z`, with or without quotes, as Unix seconds.

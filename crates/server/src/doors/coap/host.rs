@@ -110,7 +110,7 @@ impl CoapHost {
     pub(super) fn pre_shared_key(&self, name: &str) -> Option<(Vec<u8>, Credential)> {
         let live = self.hub.live();
         let (secret, principal) = live.auth.pre_shared_key(name, unix_now())?;
-        Some((secret.to_vec(), Arc::new(principal)))
+        Some((live.settings.psk_encodings.decode(name, secret)?, Arc::new(principal)))
     }
 
     /// Asks the script for the rights of a pre-shared key. `None` if no script limits it.
