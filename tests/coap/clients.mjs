@@ -130,7 +130,8 @@ class Program extends Client {
 class Aiocoap extends Program {
   start() {
     const env = this.certificates && { SSL_CERT_FILE: this.certificates.authority };
-    return this.spawn(AIOCOAP, [new URL("python/driver.py", import.meta.url).pathname], env);
+    const key = this.key ? [this.key.name, Buffer.from(this.key.secret).toString("hex")] : [];
+    return this.spawn(AIOCOAP, [new URL("python/driver.py", import.meta.url).pathname, ...key], env);
   }
 }
 

@@ -19,6 +19,7 @@ const CASES = [
   ["libcoap with GnuTLS", "TLS", "certificate", (options) => libcoap("gnutls", options)],
   ["aiocoap", "UDP", "login", aiocoap],
   ["aiocoap", "TCP", "login", aiocoap],
+  ["aiocoap", "DTLS", "key", aiocoap],
   ["aiocoap", "TLS", "login", aiocoap],
   ["node-coap", "UDP", "login", nodeCoap],
   ["Californium", "UDP", "login", californium],

@@ -1,5 +1,6 @@
 // Starts nodes with the ports of CoAP, and uses them as an operator does.
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { once } from "node:events";
 import http from "node:http";
 import https from "node:https";
@@ -51,8 +52,8 @@ join = "token"
 write = "token"
 `;
 
-/** The secret of a device's API key, which is also its pre-shared key. */
-export const secretOf = (device) => `the-secret-of-the-device-${device}`.padEnd(32, "-");
+/** The secret of a device's API key, which is also its pre-shared key. tinydtls takes at most 16 bytes. */
+export const secretOf = (device) => createHash("sha256").update(device).digest("hex").slice(0, 16);
 
 /** The TOML of the API keys of devices. */
 export const keysOf = (...devices) => devices.map((device) => `[[auth.key]]\nname = "${device}"\nsecret = "${secretOf(device)}"\n`).join("");

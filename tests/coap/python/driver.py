@@ -1,4 +1,4 @@
-"""aiocoap as a program that clients.mjs drives."""
+"""aiocoap as a program that clients.mjs drives. Its arguments, if any, are the name and the hexadecimal bytes of a pre-shared key."""
 
 import asyncio
 import sys
@@ -23,6 +23,9 @@ async def serve(context, number, method, uri, payload):
 
 async def main():
     context = await aiocoap.Context.create_client_context()
+    if sys.argv[1:]:
+        name, key = sys.argv[1:]
+        context.client_credentials.load_from_dict({"coaps://*": {"dtls": {"client-identity": name.encode(), "psk": bytes.fromhex(key)}}})
     requests = []
     while line := await asyncio.to_thread(sys.stdin.readline):
         requests.append(asyncio.create_task(serve(context, *line.rstrip("\n").split("\t"))))
