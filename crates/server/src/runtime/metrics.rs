@@ -101,6 +101,7 @@ pub(crate) const STORE_BYTES: &str = "tickwire_store_bytes";
 pub(crate) const STORE_BYTES_MAX: &str = "tickwire_store_bytes_max";
 /// Bars that imports have added or replaced.
 pub(crate) const BARS_IMPORTED: &str = "tickwire_bars_imported_total";
+pub(crate) const IMPORTS_WITHOUT_COPY: &str = "tickwire_bars_imports_without_copy_total";
 /// Changes of bars and rooms that were not saved because the store is full.
 pub(crate) const STORE_DROPPED: &str = "tickwire_store_dropped_total";
 /// Reasons for which the store may lose data, or has lost some.
@@ -158,6 +159,7 @@ pub(crate) fn describe() {
         "How long the oldest value has been waiting to be written to the cache"
     );
     describe_counter!(BARS_IMPORTED, Unit::Count, "Bars that imports have added or replaced");
+    describe_counter!(IMPORTS_WITHOUT_COPY, Unit::Count, "Imports whose second copy no other node has saved");
     describe_gauge!(STORE_BYTES, Unit::Bytes, "Size of the store");
     describe_gauge!(STORE_BYTES_MAX, Unit::Bytes, "The setting store.bytes");
     describe_counter!(

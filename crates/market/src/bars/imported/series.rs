@@ -178,6 +178,11 @@ impl ImportedSeries {
         self.rows.values().map(|row| row.version).max().unwrap_or(0)
     }
 
+    /// The rows that [`take_unsaved`](Self::take_unsaved) would leave out.
+    pub fn unchanged(&self) -> impl Iterator<Item = ImportedRow> {
+        self.rows.iter().filter(|(_, row)| !row.is_unsaved).map(|(number, row)| row.encode(*number, self.interval))
+    }
+
     /// The rows that have changed since the last call. They get at least this version.
     pub fn take_unsaved(&mut self, version: u64) -> Vec<ImportedRow> {
         let mut unsaved = Vec::new();

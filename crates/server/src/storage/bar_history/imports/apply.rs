@@ -8,7 +8,7 @@ use tickwire_market::{
     bars::BarsQuery,
     unstable::{BarImport, ImportCounts, ImportLevel},
 };
-use tickwire_pubsub::requests::NodeAnswer;
+use tickwire_pubsub::{NodeId, requests::NodeAnswer};
 use tickwire_store::Entry;
 
 use super::{
@@ -18,7 +18,11 @@ use super::{
     wire::ImportRequest,
     with_bars,
 };
-use crate::{runtime::metrics, storage::bar_history::BarReader, topics::quotes::SeriesName};
+use crate::{
+    runtime::metrics,
+    storage::bar_history::BarReader,
+    topics::quotes::{Imported, SeriesName},
+};
 
 /// How long the owner may take, with the imports before this one.
 const OWNER_DEADLINE: Duration = Duration::from_mins(1);
@@ -74,32 +78,22 @@ impl BarReader {
         let hours = self.imports.live.load().config.bars.hours(&name.symbol);
         let mut imported = self.quotes.imported.get(name).unwrap_or_default();
         let series = name.clone();
+        let heirs = self.persistence.heirs();
+        let has_heirs = !heirs.is_empty();
         let apply = move || {
             let counts = import.apply(&mut levels, hours.as_deref());
-            let version =
-                ImportLevel::next_version(&levels, Moment::now().unix_us.unsigned_abs().max(imported.version + 1));
-            let mut rows = Vec::new();
-            for ((interval, _), mut level) in import.levels().into_iter().zip(levels) {
-                let end = &mut imported.ends[interval.index()];
-                *end = level.imported.end().unwrap_or(i64::MIN).max(*end);
-                rows.extend(
-                    level.imported.take_unsaved(version).into_iter().map(|row| bars_row(&series, interval, row)),
-                );
-            }
-            if !rows.is_empty() {
-                imported.change(version, import.time());
-                rows.push(name_row(&series, &imported));
-            }
+            let rows = rows_to_save(&series, &import, levels, &mut imported, has_heirs);
             (counts, imported, rows)
         };
         // A panic was logged by its hook.
         let applied = tokio::task::spawn_blocking(apply).await.map_err(|_| unavailable("the import has failed"));
         let (counts, imported, rows) = applied?;
         self.check_owner(name)?;
+        let mut copied = Ok(());
         if !rows.is_empty() {
             self.persistence.save_imported(rows.clone()).await?;
             counter!(metrics::BARS_IMPORTED).increment(counts.added + counts.replaced);
-            self.save_copy(name, rows).await;
+            copied = self.save_copy(name, rows, heirs).await;
         }
         // A repeat tells the nodes that the first attempt has not reached.
         if imported.version > 0 {
@@ -112,7 +106,7 @@ impl BarReader {
             self.imports.note_series(name.clone(), imported);
             told?;
         }
-        Ok(counts)
+        copied.map(|()| counts)
     }
 
     /// Two nodes must not change a row at the same time, and existing bars must be known.
@@ -150,17 +144,21 @@ impl BarReader {
     }
 
     /// Saves rows in a second folder, so that they do not leave with this node.
-    async fn save_copy(&self, name: &SeriesName, rows: Vec<Entry>) {
-        let mut peers = self.persistence.heirs();
+    async fn save_copy(&self, name: &SeriesName, rows: Vec<Entry>, mut peers: Vec<NodeId>) -> Result<(), ImportError> {
         // Each node chooses the next one by name, which spreads the copies.
         peers.sort_by_key(|peer| (peer.name < self.peers.local().name, peer.name.clone()));
         let request = ImportRequest::Save { rows, keep: true };
+        let mut copied = Ok(());
         for peer in peers {
-            match self.peers.ask(&peer, &request, PEER_DEADLINE).await {
-                Ok(Ok(_)) => return,
-                answer => tracing::warn!(%peer, symbol = %name.symbol, ?answer, "node keeps no copy of imported bars"),
-            }
+            let error = match self.peers.ask(&peer, &request, PEER_DEADLINE).await {
+                Ok(Ok(_)) => return Ok(()),
+                Ok(Err(error)) => error,
+                Err(error) => ImportError::of_call(&peer, error),
+            };
+            tracing::warn!(%peer, symbol = %name.symbol, %error, "node keeps no copy of imported bars");
+            copied = Err(unavailable(&format!("the bars are saved, but {} keeps no second copy: {error}", peer.name)));
         }
+        copied.inspect_err(|_| counter!(metrics::IMPORTS_WITHOUT_COPY).increment(1))
     }
 
     /// Sends all nodes the rows that name series.
@@ -171,6 +169,35 @@ impl BarReader {
         }
         Ok(())
     }
+}
+
+/// The rows of an applied import, whose changes it notes in `imported`. `with_unchanged` lets a repeated import save a copy that has failed before.
+fn rows_to_save(
+    name: &SeriesName,
+    import: &BarImport,
+    levels: Vec<ImportLevel>,
+    imported: &mut Imported,
+    with_unchanged: bool,
+) -> Vec<Entry> {
+    let version = ImportLevel::next_version(&levels, Moment::now().unix_us.unsigned_abs().max(imported.version + 1));
+    let mut rows = Vec::new();
+    let mut unchanged = Vec::new();
+    for ((interval, _), mut level) in import.levels().into_iter().zip(levels) {
+        let end = &mut imported.ends[interval.index()];
+        *end = level.imported.end().unwrap_or(i64::MIN).max(*end);
+        if with_unchanged {
+            unchanged.extend(level.imported.unchanged().map(|row| bars_row(name, interval, row)));
+        }
+        rows.extend(level.imported.take_unsaved(version).into_iter().map(|row| bars_row(name, interval, row)));
+    }
+    if !rows.is_empty() {
+        imported.change(version, import.time());
+    }
+    rows.append(&mut unchanged);
+    if !rows.is_empty() {
+        rows.push(name_row(name, imported));
+    }
+    rows
 }
 
 fn unavailable(reason: &str) -> ImportError {
