@@ -23,4 +23,8 @@ tickwire_faults::mutations! {
     HeardElsewhereIgnored,
     /// A logout ends the session, but the token stays valid.
     LoginOutlivesLogout,
+    /// All addresses of a login share one upload to a topic.
+    UploadsShared,
+    /// A first block replaces the upload that its endpoint is still sending.
+    UploadReplaced,
 }

@@ -2,7 +2,6 @@
 
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures_util::TryFutureExt as _;
 use tickwire_broker::{Connecting, Connection, Credential, Published, SessionId};
 use tickwire_timing::RateLimit;
@@ -10,10 +9,11 @@ use tickwire_timing::RateLimit;
 use super::{
     Server,
     clients::ClientRef,
-    publish::{Upload, check_size},
+    publish::check_size,
     record::{Login, LoginKey, Record, SessionToken},
     request::Request,
     respond::Reply,
+    uploads::UploadBlock,
 };
 use crate::{Peer, Permit, Refusal, RefusalKind, Transport, packet::Code};
 
@@ -186,10 +186,10 @@ impl Server {
         check_size(request, reply.block1, SECRET_BYTES_MAX, "")?;
         let payload = match reply.block1 {
             Some(block) => {
-                let digest = self.sender.addresses.digest((peer, &request.query, request.tag));
-                self.login_uploads.add_block(Upload { digest, block, payload: request.payload }, self.sender.now)?
+                let target = self.sender.addresses.digest((peer, &request.query, request.tag));
+                self.login_uploads.add(UploadBlock { target, block, request, reply }, &self.sender)?
             }
-            None => Some(Bytes::copy_from_slice(request.payload)),
+            None => Some(request.whole_payload()),
         };
         self.remember_response(request, reply);
         let Some(payload) = payload else {
@@ -197,17 +197,17 @@ impl Server {
             return Ok(());
         };
         self.host.pace_login(peer.address)?;
-        let identified = match (secret_of(&payload)?, self.sender.links.get(&peer).and_then(|it| it.identity.as_ref()))
-        {
-            ((_, ""), Some(identity)) => Box::pin(std::future::ready(self.with_present_rights(identity))),
-            ((_, ""), None) => return Err(RefusalKind::Unauthorized.because("send an API key or a token")),
-            ((line, bare), _) if line == bare => self.host.identify(line, peer.address),
-            ((line, bare), _) => {
-                let exact = self.host.identify(line, peer.address);
-                let cleaned = self.host.identify(bare, peer.address);
-                Box::pin(exact.or_else(|_| cleaned))
-            }
-        };
+        let identified =
+            match (secret_of(&payload.body)?, self.sender.links.get(&peer).and_then(|it| it.identity.as_ref())) {
+                ((_, ""), Some(identity)) => Box::pin(std::future::ready(self.with_present_rights(identity))),
+                ((_, ""), None) => return Err(RefusalKind::Unauthorized.because("send an API key or a token")),
+                ((line, bare), _) if line == bare => self.host.identify(line, peer.address),
+                ((line, bare), _) => {
+                    let exact = self.host.identify(line, peer.address);
+                    let cleaned = self.host.identify(bare, peer.address);
+                    Box::pin(exact.or_else(|_| cleaned))
+                }
+            };
         self.check_room_for(reply, TOKEN_RESPONSE_BYTES)?;
         let login = NewLogin {
             reply: *reply,

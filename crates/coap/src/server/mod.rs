@@ -21,6 +21,7 @@ mod resources;
 mod respond;
 mod timers;
 mod transfers;
+mod uploads;
 mod used_ids;
 mod wire;
 
@@ -48,6 +49,7 @@ use self::{
     record::LoginKey,
     respond::{Content, Sender},
     transfers::Transfers,
+    uploads::Uploads,
 };
 pub use self::{clients::ClientReport, record::end_logins};
 use crate::{
@@ -117,9 +119,9 @@ pub struct Server {
     publications: Recent<Outcome>,
     /// Responses that cannot be made again, for the repeats of their requests. They are empty while the request runs.
     responses: Recent<Bytes>,
-    uploads: Transfers<Vec<u8>>,
+    uploads: Uploads,
     /// Anybody can begin these, so they must not replace other uploads.
-    login_uploads: Transfers<Vec<u8>>,
+    login_uploads: Uploads,
     downloads: Transfers<Content>,
     echo_key: hmac::Key,
     counts: Counts,
@@ -162,8 +164,8 @@ impl Server {
             last_number: 0,
             publications: Recent::new(PUBLICATIONS_REMEMBERED),
             responses: Recent::new(RESPONSES_REMEMBERED),
-            uploads: Transfers::new(settings.transfer_bytes),
-            login_uploads: Transfers::new(settings.transfer_bytes / 16),
+            uploads: Uploads::new(settings.transfer_bytes),
+            login_uploads: Uploads::new(settings.transfer_bytes / 16),
             downloads: Transfers::new(settings.transfer_bytes),
             echo_key: hmac::Key::new(hmac::HMAC_SHA256, &echo_key),
             counts: Counts::default(),

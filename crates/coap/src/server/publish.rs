@@ -1,4 +1,4 @@
-//! Publishes the messages of clients, once for all repeats of a request, and puts their blocks together.
+//! Publishes the messages of clients, once for all repeats of a request.
 
 use bytes::Bytes;
 use tickwire_broker::{Message, Qos, is_valid_topic};
@@ -9,7 +9,7 @@ use super::{
     login::Caller,
     request::{Request, check_length, shown},
     respond::Reply,
-    transfers::Transfers,
+    uploads::{Payload, UploadBlock},
 };
 use crate::{
     CoapMutation, Refusal, RefusalKind, Transport,
@@ -59,15 +59,6 @@ impl Publisher {
     }
 }
 
-/// One block of an upload.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Upload<'a> {
-    /// Stands for the client, the path and the Request-Tag.
-    pub(super) digest: u64,
-    pub(super) block: Block,
-    pub(super) payload: &'a [u8],
-}
-
 /// Checks the size of a payload, or of the upload that it belongs to.
 pub(super) fn check_size(request: &Request<'_>, block: Option<Block>, max: usize, limit: &str) -> Result<(), Refusal> {
     let end = block.map_or(0, Block::offset) + request.payload.len();
@@ -75,37 +66,6 @@ pub(super) fn check_size(request: &Request<'_>, block: Option<Block>, max: usize
         return Err(RefusalKind::TooLarge.because(format!("the payload has more than {max} bytes{limit}")));
     }
     Ok(())
-}
-
-impl Transfers<Vec<u8>> {
-    /// Adds a block. Returns the whole payload after the last one.
-    pub(super) fn add_block(&mut self, upload: Upload<'_>, now: u64) -> Result<Option<Bytes>, Refusal> {
-        let Upload { digest, block, payload } = upload;
-        let is_full = payload.len() == block.size() || block.exponent == 7 && payload.len() % block.size() == 0;
-        if block.has_more && !is_full {
-            return Err(RefusalKind::BadRequest.because("only the last block may differ from the block size"));
-        }
-        let mut body = self.take(digest).filter(|_| block.number > 0).unwrap_or_default();
-        let is_next = block.offset() == body.len();
-        // The answer to this block was lost, and the client has used a new message id.
-        let is_known = block.has_more && body.get(block.offset()..block.offset() + payload.len()) == Some(payload);
-        if is_next {
-            body.extend_from_slice(payload);
-            if !block.has_more {
-                body.shrink_to_fit();
-                return Ok(Some(body.into()));
-            }
-        }
-        if !body.is_empty() {
-            let bytes = body.capacity();
-            self.insert(digest, body, bytes, now);
-        }
-        if is_next || is_known {
-            return Ok(None);
-        }
-        Err(RefusalKind::Incomplete
-            .because("earlier blocks are missing; begin with block 0, and see coap.transfer_bytes"))
-    }
 }
 
 impl Server {
@@ -153,7 +113,7 @@ impl Server {
         let is_removal = request.method == Code::DELETE;
         let is_confirmable = reply.header.is_none_or(|header| header.kind == Kind::Confirmable);
         let qos = if is_confirmable { Qos::AtLeastOnce } else { Qos::AtMostOnce };
-        let message = Message::new(topic.into(), payload, Bytes::new(), qos, is_removal || request.query.retain);
+        let message = Message::new(topic.into(), payload.body, Bytes::new(), qos, is_removal || request.query.retain);
         self.sender.counters.published.increment(1);
         let published = self.host.publish(&caller.credential, message, request.query.event, reply.peer.address);
         let reply = *reply;
@@ -186,7 +146,7 @@ impl Server {
         request: &Request<'_>,
         reply: &Reply,
         topic: &str,
-    ) -> Result<Option<Bytes>, Refusal> {
+    ) -> Result<Option<Payload>, Refusal> {
         check_length(topic)?;
         if !is_valid_topic(topic) {
             return Err(RefusalKind::BadRequest.because(format!("{:?} is empty or has a wildcard", shown(topic))));
@@ -196,31 +156,20 @@ impl Server {
             self.take_turn(caller)?;
         }
         let Some(block) = reply.block1.filter(|_| request.method != Code::DELETE) else {
-            let payload = if request.method == Code::DELETE { &[] } else { request.payload };
-            return Ok(Some(Bytes::copy_from_slice(payload)));
+            return Ok(Some(if request.method == Code::DELETE { Payload::default() } else { request.whole_payload() }));
         };
         self.host.may_publish(&caller.credential, topic).map_err(|refusal| caller.explain(refusal))?;
         // An upload with a token survives a change of the address.
         let login = caller.client.and_then(|index| self.clients[index].login.as_ref()).map(|login| login.key);
         let endpoint = (login.is_none() || reply.peer.transport != Transport::Udp).then_some(reply.peer);
-        let digest = self.sender.addresses.digest((login, endpoint, topic, request.tag));
-        self.uploads.add_block(Upload { digest, block, payload: request.payload }, self.sender.now)
+        let target = self.sender.addresses.digest((login, endpoint, topic, &request.query, request.tag));
+        self.uploads.add(UploadBlock { target, block, request, reply }, &self.sender)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn add(
-        uploads: &mut Transfers<Vec<u8>>,
-        number: u32,
-        has_more: bool,
-        payload: &[u8],
-    ) -> Result<Option<Bytes>, RefusalKind> {
-        let upload = Upload { digest: 1, block: Block { number, has_more, exponent: 0 }, payload };
-        uploads.add_block(upload, 0).map_err(|refusal| refusal.kind)
-    }
 
     #[test]
     fn equal_datagram_of_a_program_that_runs_once_is_a_new_message() {
@@ -232,19 +181,5 @@ mod tests {
         assert!(called_again.repeats(first, 1, false) && called_again.repeats(first, 4, true));
         let fast = (0..REPEATS_WITHIN).fold(first, |publisher, _| publisher.next(1));
         assert!(!fast.repeats(first, 1, true));
-    }
-
-    #[test]
-    fn blocks_are_joined_in_their_order_only() {
-        let uploads = &mut Transfers::new(1 << 20);
-        assert_eq!(add(uploads, 1, false, b"late"), Err(RefusalKind::Incomplete));
-        assert_eq!(add(uploads, 0, true, b"short"), Err(RefusalKind::BadRequest));
-        assert_eq!(uploads.bytes(), 0);
-        assert_eq!(add(uploads, 0, true, &[0; 16]), Ok(None));
-        assert_eq!(add(uploads, 2, true, &[2; 16]), Err(RefusalKind::Incomplete));
-        assert_eq!(add(uploads, 1, true, &[1; 16]), Ok(None));
-        assert_eq!(add(uploads, 1, true, &[1; 16]), Ok(None));
-        assert_eq!(add(uploads, 2, false, b"end"), Ok(Some([&[0; 16][..], &[1; 16], b"end"].concat().into())));
-        assert_eq!(uploads.bytes(), 0);
     }
 }

@@ -1,8 +1,9 @@
 //! Reads the options of a request.
 
+use bytes::Bytes;
 use tickwire_broker::Filter;
 
-use super::respond::Reply;
+use super::{respond::Reply, uploads::Payload};
 use crate::{
     Refusal, RefusalKind,
     packet::{Block, Code, Packet, option},
@@ -23,6 +24,7 @@ pub(super) struct Request<'a> {
     pub(super) tag: Option<&'a [u8]>,
     /// The size of the whole payload, if the client has said it.
     pub(super) size: Option<u32>,
+    pub(super) format: Option<u32>,
     pub(super) payload: &'a [u8],
     /// The whole message.
     pub(super) bytes: &'a [u8],
@@ -70,6 +72,7 @@ impl<'a> Request<'a> {
             echo: None,
             tag: None,
             size: None,
+            format: None,
             payload: packet.payload,
             bytes,
         };
@@ -108,6 +111,7 @@ impl<'a> Request<'a> {
             option::ECHO => self.echo = Some(value),
             option::REQUEST_TAG => self.tag = Some(value),
             option::SIZE1 => self.size = short_number(4),
+            option::CONTENT_FORMAT => self.format = short_number(2),
             option::NO_RESPONSE => reply.unwanted = short_number(1).unwrap_or(0),
             option::ACCEPT => return Ok(short_number(2).map(|format| reply.accept = Some(format)).is_some()),
             option::BLOCK1 => return Ok(block(reply.peer)?.map(|block| reply.block1 = Some(block)).is_some()),
@@ -123,6 +127,11 @@ impl<'a> Request<'a> {
             "/.well-known/core" => Resource::Links,
             path => path.strip_prefix("/ps/").map_or(Resource::Unknown, Resource::Topic),
         }
+    }
+
+    /// The payload of a request that has no further blocks.
+    pub(super) fn whole_payload(&self) -> Payload {
+        Payload { body: Bytes::copy_from_slice(self.payload), format: self.format }
     }
 
     pub(super) fn path(&self) -> &str {

@@ -215,7 +215,7 @@ impl Server {
     }
 
     pub(super) fn has_download(&self, peer: Peer, filter: &Filter) -> bool {
-        self.downloads.contains(self.download_digest(peer, filter))
+        self.downloads.get(self.download_digest(peer, filter)).is_some()
     }
 
     fn download_digest(&self, peer: Peer, filter: &Filter) -> u64 {

@@ -38,8 +38,8 @@ impl<T> Transfers<T> {
         self.bytes
     }
 
-    pub(super) fn contains(&self, digest: u64) -> bool {
-        self.entries.contains_key(&digest)
+    pub(super) fn get(&self, digest: u64) -> Option<&T> {
+        self.entries.get(&digest).map(|transfer| &transfer.value)
     }
 
     pub(super) fn take(&mut self, digest: u64) -> Option<T> {
