@@ -72,7 +72,8 @@ pub fn describe() {
     for name in [REQUESTS, REPEATED, PUBLISHED, NOTIFICATIONS, RETRANSMITTED] {
         counter!(name).increment(0);
     }
-    let of_messages = ["not_observed", "topic_too_long", "blocks_unread", "transfers_full", "repeats_full"];
+    let of_messages =
+        ["not_observed", "not_acceptable", "topic_too_long", "blocks_unread", "transfers_full", "repeats_full"];
     for reason in of_messages.into_iter().chain(["send_failed", "receive_full"]) {
         counter!(DROPPED, "reason" => reason).increment(0);
     }

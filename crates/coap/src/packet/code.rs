@@ -21,6 +21,8 @@ impl Code {
     pub const CREATED: Self = Self::new(2, 1);
     /// 2.02
     pub const DELETED: Self = Self::new(2, 2);
+    /// 2.03: the client has the content already.
+    pub(crate) const VALID: Self = Self::new(2, 3);
     /// 2.04
     pub const CHANGED: Self = Self::new(2, 4);
     /// 2.05
@@ -33,6 +35,8 @@ impl Code {
     pub const TOO_MANY_REQUESTS: Self = Self::new(4, 29);
     /// 5.03
     pub const UNAVAILABLE: Self = Self::new(5, 3);
+    /// 5.05
+    pub(crate) const PROXYING_NOT_SUPPORTED: Self = Self::new(5, 5);
     /// 7.01: the capabilities and settings of a connection.
     pub const SETTINGS: Self = Self::new(7, 1);
     /// 7.02

@@ -32,6 +32,10 @@ pub const BLOCK2: u16 = 23;
 pub const BLOCK1: u16 = 27;
 /// The size of a response in blocks.
 pub const SIZE2: u16 = 28;
+/// The resource that a proxy is asked for.
+pub(crate) const PROXY_URI: u16 = 35;
+/// The scheme of that resource, if other options have its parts.
+pub(crate) const PROXY_SCHEME: u16 = 39;
 /// The size of a request in blocks, or its limit.
 pub const SIZE1: u16 = 60;
 /// Data that a client returns to prove its address.

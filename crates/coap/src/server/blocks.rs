@@ -7,12 +7,13 @@ use tickwire_broker::Filter;
 use super::{
     Server,
     addresses::Trust,
+    content::Written,
     login::Caller,
     observer::{LastBlock, Stage},
     request::Request,
-    respond::{Reply, Written},
+    respond::Reply,
 };
-use crate::{Refusal, RefusalKind, metrics, packet::Code};
+use crate::{Refusal, RefusalKind, metrics};
 
 /// How long a client may take for the next block. It repeats its request for 45 s.
 const NEXT_BLOCK_WAIT_MS: u64 = 50_000;
@@ -56,7 +57,7 @@ impl Server {
             self.acknowledge(reply);
             let last = LastBlock { token: reply.token, block, has_options: number.is_some() };
             self.sender.send_last_block(index, &mut self.clients[index].observers[position], reply.peer, last);
-        } else if self.send_content(reply, Code::CONTENT, &mut content, number)? == Written::End {
+        } else if self.send_content(reply, &mut content, number)? == Written::End {
             self.finish_delivery(index, position);
         } else if let Some(delivery) = self.clients[index].observers[position].delivery.as_deref_mut()
             && delivery.last_block.is_none()

@@ -7,6 +7,9 @@
 mod addresses;
 mod blocks;
 mod clients;
+mod content;
+mod discovery;
+mod format;
 mod inbox;
 mod links;
 mod login;
@@ -42,14 +45,8 @@ use slab::Slab;
 use tickwire_broker::Broker;
 
 use self::{
-    clients::Client,
-    inbox::Inbox,
-    publish::Outcome,
-    recent::Recent,
-    record::LoginKey,
-    respond::{Content, Sender},
-    transfers::Transfers,
-    uploads::Uploads,
+    clients::Client, content::Content, inbox::Inbox, publish::Outcome, recent::Recent, record::LoginKey,
+    respond::Sender, transfers::Transfers, uploads::Uploads,
 };
 pub use self::{clients::ClientReport, record::end_logins};
 use crate::{

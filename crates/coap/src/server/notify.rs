@@ -9,14 +9,14 @@ use tickwire_faults::mutated;
 use super::{
     Server,
     addresses::Trust,
+    content::Content,
+    format::Format,
     observer::{FIRST_BLOCK_WAIT_MS, Live, Notification, Observer, SentId, Stage},
-    record::SavedObservation,
     request::TOPIC_BYTES_MAX,
-    resources::format_of,
-    respond::{Content, Sender},
+    respond::Sender,
 };
 use crate::{
-    CoapMutation, Peer, Transport, metrics,
+    CoapMutation, Peer, Refusal, Transport, metrics,
     packet::{Code, Outgoing, Token},
 };
 
@@ -33,21 +33,29 @@ struct ObserverOutlet<'a> {
     observers: &'a mut [Observer],
     /// The packet identifiers of the messages that need no acknowledgement.
     finished: SmallVec<[u16; 4]>,
+    /// An observation that must end before the next message: the position of its observer, its own, and the cause.
+    refused: Option<(usize, usize, Refusal)>,
 }
 
 impl ObserverOutlet<'_> {
-    /// The newest observation that selects a topic, with the position of its observer.
-    fn observation_of(&self, topic: &str) -> Option<(usize, &SavedObservation)> {
+    /// The newest observation that selects a topic: the position of its observer, and its own.
+    fn observation_of(&self, topic: &str) -> Option<(usize, usize)> {
         self.observers.iter().enumerate().rev().find_map(|(position, observer)| {
-            let mut of_session = observer.observations.iter().rev().filter(|it| it.live.is_none());
-            Some((position, &of_session.find(|it| it.saved.filter.matches(topic))?.saved))
+            let number =
+                observer.observations.iter().rposition(|it| it.live.is_none() && it.saved.filter.matches(topic));
+            Some((position, number?))
         })
+    }
+
+    fn report_drop(&self, position: usize, reason: &'static str, what: &'static str) {
+        metrics::dropped(reason, 1);
+        self.sender.host.warn(self.observers[position].peer.address, reason, what);
     }
 }
 
 impl Outlet for ObserverOutlet<'_> {
     fn has_room(&mut self) -> bool {
-        self.observers.iter().any(|observer| observer.is_idle(self.sender))
+        self.refused.is_none() && self.observers.iter().any(|observer| observer.is_idle(self.sender))
     }
 
     /// Messages that nobody observes wait, except those with QoS 0.
@@ -60,21 +68,35 @@ impl Outlet for ObserverOutlet<'_> {
 
     fn send(&mut self, queued: &Queued, packet_id: Option<u16>, _is_repeat: bool, now: u64) -> bool {
         let topic = &queued.message.topic;
-        let Some((position, observation)) = self.observation_of(topic) else {
+        let Some((position, number)) = self.observation_of(topic) else {
             metrics::dropped("not_observed", 1);
             return false;
         };
+        let observation = &self.observers[position].observations[number].saved;
         let is_named = observation.filter.has_wildcard();
         if is_named && (topic.len() > TOPIC_BYTES_MAX || topic.split('/').any(|level| level.len() > LEVEL_BYTES_MAX)) {
-            metrics::dropped("topic_too_long", 1);
-            let what = "a message is dropped, because its topic is too long for CoAP";
-            self.sender.host.warn(self.observers[position].peer.address, "topic_too_long", what);
+            self.report_drop(
+                position,
+                "topic_too_long",
+                "a message is dropped, because its topic is too long for CoAP",
+            );
+            return false;
+        }
+        let content = Content::of(&queued.message);
+        if let Err(refusal) = content.format.check(observation.accept) {
+            self.report_drop(
+                position,
+                "not_acceptable",
+                "a message is dropped, because its CoAP observer accepts another format",
+            );
+            // RFC 7641, section 4.2. The other topics of a filter may still have the format.
+            self.refused = (!is_named).then_some((position, number, refusal));
             return false;
         }
         let notification = Notification {
             observation: observation.clone(),
             topic: is_named.then(|| Arc::clone(topic)),
-            content: Content::new(queued.message.payload.clone(), format_of(topic, false)),
+            content,
             packet_id,
             is_confirmable: packet_id.is_some(),
             ends_at: command_end(&queued.message).map(|end| self.sender.now + end.saturating_sub(now)),
@@ -96,23 +118,27 @@ impl Server {
     /// Sends the waiting messages of a client to its idle observers.
     pub(super) fn pump(&mut self, index: usize) {
         self.send_live(index, |observer| observer.is_lives_turn);
-        self.send_messages(index);
+        while let Some((position, number, refusal)) = self.send_messages(index) {
+            self.refuse_observation(index, position, number, &refusal);
+        }
         self.send_live(index, |_| true);
         self.arm(index);
     }
 
-    fn send_messages(&mut self, index: usize) {
-        let (Some(connection), observers) = self.clients[index].parts_mut() else { return };
+    /// Stops at an observation that must end, and returns it.
+    fn send_messages(&mut self, index: usize) -> Option<(usize, usize, Refusal)> {
+        let (Some(connection), observers) = self.clients[index].parts_mut() else { return None };
         if observers.len() > 1 {
             // Messages may have waited only for an observer that was busy.
             connection.offer_again();
         }
-        let mut outlet = ObserverOutlet { sender: &mut self.sender, index, observers, finished: SmallVec::new() };
+        let mut outlet =
+            ObserverOutlet { sender: &mut self.sender, index, observers, finished: SmallVec::new(), refused: None };
         loop {
             // If the outlet is full, the end of a delivery or a write comes next.
             let _ = connection.flush(&mut outlet);
             if outlet.finished.is_empty() {
-                return;
+                return outlet.refused;
             }
             for packet_id in outlet.finished.drain(..) {
                 connection.finish(packet_id, true);
@@ -130,7 +156,11 @@ impl Server {
                     let observation = &observer.observations[number];
                     let is_ticker = observation.live.as_ref().is_some_and(|live| live.is_ticker);
                     let is_json = observation.live.as_deref().is_some_and(Live::has_first_value);
-                    let content = Content::new(body, format_of("", is_json));
+                    let content = Content::new(body, Format::json_if(is_json));
+                    if let Err(refusal) = content.format.check(observation.saved.accept) {
+                        self.refuse_observation(index, position, number, &refusal);
+                        continue;
+                    }
                     let observation = observation.saved.clone();
                     let notification = Notification {
                         observation,
@@ -144,14 +174,20 @@ impl Server {
                     observer.is_lives_turn = false;
                     self.sender.notify(index, observer, notification);
                 }
-                Some((number, Err(refusal))) => {
-                    self.host.refused(observer.peer.address, &refusal);
-                    self.remove_observation(index, position, number, Some(&refusal));
-                    self.drop_empty_observers(index);
-                    self.observations_changed(index);
-                }
+                Some((number, Err(refusal))) => self.refuse_observation(index, position, number, &refusal),
             }
         }
+    }
+
+    fn refuse_observation(&mut self, index: usize, position: usize, number: usize, refusal: &Refusal) {
+        let observer = &self.clients[index].observers[position];
+        let peer = observer.peer;
+        let filter = observer.observations[number].saved.filter.clone();
+        self.host.refused(peer.address, refusal);
+        self.remove_observation(index, position, number, Some(refusal));
+        self.unobserved(index, &filter, peer);
+        self.drop_empty_observers(index);
+        self.observations_changed(index);
     }
 
     /// Asks an observer whether it is still there.

@@ -12,13 +12,14 @@ use super::{
     Server,
     addresses::Trust,
     clients::ClientRef,
+    content::{Content, Written},
+    format::Format,
     inbox::LiveWaker,
     login::Caller,
     observer::{Delivery, Live, Notification, Observation, Observer},
     record::SavedObservation,
     request::Request,
-    resources::format_of,
-    respond::{Content, Reply, Written, unverified},
+    respond::{Reply, unverified},
 };
 use crate::{
     Followed, Peer, Refusal, RefusalKind, Transport,
@@ -70,7 +71,7 @@ impl Server {
         reply.has_client = true;
         self.remember_response(request, reply);
         let block_exponent = reply.block2.map_or(Block::EXPONENT_MAX, |it| it.exponent.min(Block::EXPONENT_MAX));
-        let saved = SavedObservation { token: reply.token, filter, block_exponent };
+        let saved = SavedObservation { token: reply.token, filter, block_exponent, accept: reply.accept };
         let wish = Wish { saved, peer: reply.peer, route, reply: Some(*reply) };
         if caller.client.is_none() && route == Route::Gateway {
             self.begin(index, wish);
@@ -122,7 +123,7 @@ impl Server {
         let same = own.find(|it| it.saved.token == wish.saved.token && it.saved.filter == wish.saved.filter);
         match same.map(|observation| observation.live.as_deref().is_some_and(Live::has_first_value)) {
             // The client renews its observation. Nothing that waits for it may be lost.
-            Some(false) => return self.confirm_observation(index, &wish, self.retained_for(&wish), false),
+            Some(false) => return self.confirm_observation(index, &wish, None, false),
             None if observers.iter().map(|it| it.observations.len()).sum::<usize>() >= OBSERVATIONS_MAX => {
                 let detail = format!("a client can observe {OBSERVATIONS_MAX} topics and filters");
                 return wish.refuse(self, &RefusalKind::TooManyRequests.because(detail));
@@ -201,12 +202,17 @@ impl Server {
                 return wish.refuse(server, &session_moved());
             }
             connection.start(subscribed, added.is_new);
-            server.add(index, &wish, None, server.retained_for(&wish));
+            server.add(index, &wish, None, None);
         });
     }
 
-    fn retained_for(&self, wish: &Wish) -> Option<Bytes> {
-        self.retained(&wish.saved.filter).filter(|_| wish.route != Route::Gateway)
+    /// The content of the first response. `first` is the value of a ticker or a topic with `$`.
+    fn first_content(&self, observation: &Observation, first: Option<Bytes>) -> Content {
+        if let Some(live) = &observation.live {
+            return Content::new(first.unwrap_or_default(), Format::json_if(live.has_first_value()));
+        }
+        let retained = self.retained(&observation.saved.filter);
+        retained.as_deref().map(Content::of).unwrap_or_default()
     }
 
     /// Adds an observation whose messages are ready. It replaces those with the same token or the same subscription.
@@ -263,9 +269,10 @@ impl Server {
     fn confirm_observation(&mut self, index: usize, wish: &Wish, first: Option<Bytes>, is_ticker: bool) {
         let is_own = |peer: Peer, saved: &SavedObservation| peer == wish.peer && saved.token == wish.saved.token;
         let Some((position, number)) = self.find_observation(index, is_own) else { return };
+        let mut content = self.first_content(&self.clients[index].observers[position].observations[number], first);
         let observer = &mut self.clients[index].observers[position];
-        let is_json = observer.observations[number].live.as_deref().is_some_and(Live::has_first_value);
-        let mut content = Content::new(first.unwrap_or_default(), format_of(wish.saved.filter.levels(), is_json));
+        // A renewal may ask for another format or block size.
+        observer.observations[number].saved = wish.saved.clone();
         let notification = |content, number| Notification {
             observation: wish.saved.clone(),
             topic: None,
@@ -286,7 +293,7 @@ impl Server {
         observer.is_resumed = false;
         let order = if is_busy { observer.earlier_number() } else { observer.next_number(self.sender.unix_us) };
         let reply = Reply { is_verified: observer.trust == Trust::Verified, ..reply };
-        match self.send_content(&reply, Code::CONTENT, &mut content, Some(order)) {
+        match self.send_content(&reply, &mut content, Some(order)) {
             Ok(Written::End) => {}
             Ok(Written::Part) if self.clients[index].observers[position].delivery.is_none() => {
                 let delivery = Delivery::reading(notification(content, order), self.now() + FIRST_RESPONSE_WAIT_MS);

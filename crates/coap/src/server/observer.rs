@@ -11,9 +11,10 @@ use smallvec::SmallVec;
 use super::{
     Counted,
     addresses::Trust,
+    content::{Content, Room, Written},
     inbox::LiveWaker,
     record::SavedObservation,
-    respond::{Content, PING_RESERVE, Room, Sender, Written},
+    respond::{PING_RESERVE, Sender},
     used_ids::UsedIds,
 };
 use crate::{

@@ -1,11 +1,11 @@
 //! Publishes the messages of clients, once for all repeats of a request.
 
-use bytes::Bytes;
 use tickwire_broker::{Message, Qos, is_valid_topic};
 use tickwire_faults::mutated;
 
 use super::{
     Server,
+    format::Format,
     login::Caller,
     request::{Request, check_length, shown},
     respond::Reply,
@@ -113,7 +113,9 @@ impl Server {
         let is_removal = request.method == Code::DELETE;
         let is_confirmable = reply.header.is_none_or(|header| header.kind == Kind::Confirmable);
         let qos = if is_confirmable { Qos::AtLeastOnce } else { Qos::AtMostOnce };
-        let message = Message::new(topic.into(), payload.body, Bytes::new(), qos, is_removal || request.query.retain);
+        let format = payload.format.map_or(Format::Unknown, |number| Format::Number(number).on_topic(topic));
+        let message =
+            Message::new(topic.into(), payload.body, format.properties(), qos, is_removal || request.query.retain);
         self.sender.counters.published.increment(1);
         let published = self.host.publish(&caller.credential, message, request.query.event, reply.peer.address);
         let reply = *reply;

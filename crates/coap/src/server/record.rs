@@ -64,6 +64,8 @@ pub(super) struct SavedObservation {
     pub(super) filter: Filter,
     /// The largest block that the client accepts.
     pub(super) block_exponent: u8,
+    /// The only format that it accepts.
+    pub(super) accept: Option<u32>,
 }
 
 fn short_digest(parts: &[&[u8]]) -> [u8; PART_BYTES] {

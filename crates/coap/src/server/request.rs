@@ -34,6 +34,7 @@ pub(super) struct Request<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Resource<'a> {
     Login,
+    Topics,
     Topic(&'a str),
     Links,
     Unknown,
@@ -105,6 +106,11 @@ impl<'a> Request<'a> {
         match number {
             option::URI_PATH => self.path.extend(["/", text(value)?]),
             option::URI_QUERY => self.query.read(text(value)?)?,
+            option::ETAG => {
+                if let Some(free) = reply.etags.iter_mut().find(|etag| etag.is_none()) {
+                    *free = value.try_into().ok();
+                }
+            }
             _ if is_repeated => return Ok(false),
             option::URI_HOST | option::URI_PORT => {}
             option::OBSERVE => self.observe = short_number(3),
@@ -125,6 +131,7 @@ impl<'a> Request<'a> {
         match self.path.as_str() {
             "/login" | "/login/" => Resource::Login,
             "/.well-known/core" => Resource::Links,
+            "/ps" | "/ps/" => Resource::Topics,
             path => path.strip_prefix("/ps/").map_or(Resource::Unknown, Resource::Topic),
         }
     }

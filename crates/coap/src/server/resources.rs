@@ -1,29 +1,25 @@
 //! Finds the resource of a request, and serves GET.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use tickwire_broker::{Filter, Route};
+use tickwire_broker::{Filter, Message, Route};
 
 use super::{
     PENDING_MAX, Server,
+    content::{Content, Written},
+    format::Format,
     login::Caller,
     request::{Request, Resource, filter_of, shown},
-    respond::{Content, JSON, LINK_FORMAT, Reply, Written},
+    respond::Reply,
 };
 use crate::{
     Peer, Refusal, RefusalKind,
-    packet::{Code, Kind, Packet},
+    packet::{Code, Kind, Packet, option},
 };
 
 /// The longest datagram of a client. A token for a login fits, and larger payloads need blocks.
 const DATAGRAM_BYTES_MAX: usize = 16 * 1024;
-
-/// The resources, in the format of RFC 6690.
-const LINKS: &str = "</login>;rt=\"tickwire.login\",</ps>;rt=\"core.ps\";obs";
-
-/// The format of the messages of a topic, if it is known.
-pub(super) fn format_of(topic: &str, is_json: bool) -> Option<u32> {
-    (is_json || topic.starts_with("user/")).then_some(JSON)
-}
 
 impl Server {
     pub(super) fn serve(&mut self, peer: Peer, packet: &Packet<'_>, bytes: &[u8]) {
@@ -36,6 +32,7 @@ impl Server {
             block1: None,
             block2: None,
             accept: None,
+            etags: Default::default(),
             unwanted: 0,
             remembered_as: None,
             has_client: false,
@@ -45,6 +42,11 @@ impl Server {
         else {
             return;
         };
+        if packet.options.into_iter().any(|(number, _)| matches!(number, option::PROXY_URI | option::PROXY_SCHEME)) {
+            let refusal = RefusalKind::BadOption.because("the server is not a proxy");
+            self.host.refused(peer.address, &refusal);
+            return self.explain_as(&reply, Code::PROXYING_NOT_SUPPORTED, &refusal);
+        }
         // RFC 7252, section 5.4.1.
         if refusal.kind == RefusalKind::BadOption && reply.header.is_some_and(|it| it.kind == Kind::NonConfirmable) {
             return self.host.refused(peer.address, &refusal);
@@ -77,10 +79,9 @@ impl Server {
             (Resource::Login, Code::POST | Code::PUT) => self.login(request, reply),
             (Resource::Login, Code::GET) => self.check_login(request, reply),
             (Resource::Login, Code::DELETE) => self.logout(request, reply),
-            (Resource::Links, Code::GET) => {
-                let mut links = Content::new(Bytes::from_static(LINKS.as_bytes()), Some(LINK_FORMAT));
-                self.send_content(reply, Code::CONTENT, &mut links, None).map(drop)
-            }
+            (Resource::Links, Code::GET) => self.list_resources(reply),
+            (Resource::Topics, Code::GET) => self.list_topics(request, reply),
+            (Resource::Links | Resource::Topics, _) => Err(RefusalKind::Method.because("use GET, or name a topic")),
             (Resource::Unknown, _) => {
                 let path = shown(request.path());
                 Err(RefusalKind::NotFound.because(format!("{path:?} is not /login or /ps/TOPIC")))
@@ -172,37 +173,42 @@ impl Server {
 
     /// Answers with the retained message, the newest quote, or the last message of a room.
     fn read(&mut self, caller: &Caller, reply: &Reply, filter: Filter, route: Route) -> Result<(), Refusal> {
-        let newest = match route {
-            Route::Gateway => self.host.newest(&caller.credential, &filter),
-            Route::Session | Route::Checked => Box::pin(std::future::ready(Ok(self.retained(&filter)))),
-        };
+        if route != Route::Gateway {
+            let content = self.retained(&filter).as_deref().map(Content::of);
+            return self.send_value(reply, &filter, content);
+        }
         let reply = *reply;
-        self.later(newest, move |server, newest| {
-            let sent = newest.and_then(|body| {
-                let Some(body) = body else {
-                    // This is a result, so it is not logged.
-                    server.explain(&reply, &RefusalKind::NotFound.because("the topic has no value"));
-                    return Ok(());
-                };
-                let topic = filter.levels();
+        self.later(self.host.newest(&caller.credential, &filter), move |server, newest| {
+            let topic = filter.levels();
+            let content_of = |body: Bytes| {
                 let is_json = topic.starts_with("ticker/") || (topic.starts_with('$') && body.starts_with(b"{"));
-                let format = format_of(topic, route == Route::Gateway && is_json);
-                server.send_download(&reply, &filter, Content::new(body, format))
-            });
+                Content::new(body, Format::json_if(is_json))
+            };
+            let sent = newest.and_then(|body| server.send_value(&reply, &filter, body.map(content_of)));
             sent.unwrap_or_else(|refusal| server.refuse(&reply, &refusal));
         });
         Ok(())
     }
 
+    fn send_value(&mut self, reply: &Reply, filter: &Filter, content: Option<Content>) -> Result<(), Refusal> {
+        let Some(content) = content else {
+            // This is a result, so it is not logged.
+            self.explain(reply, &RefusalKind::NotFound.because("the topic has no value"));
+            return Ok(());
+        };
+        self.send_download(reply, filter, content)
+    }
+
     /// The retained message of a topic that the client may read.
-    pub(super) fn retained(&self, filter: &Filter) -> Option<Bytes> {
-        let message = self.broker.retained_on(filter.as_str()).filter(|_| !filter.has_wildcard())?;
-        (!message.is_expired(self.now())).then(|| message.payload.clone())
+    pub(super) fn retained(&self, filter: &Filter) -> Option<Arc<Message>> {
+        self.broker
+            .retained_on(filter.as_str())
+            .filter(|message| !filter.has_wildcard() && !message.is_expired(self.now()))
     }
 
     /// Sends a content or one of its blocks. The topic may change before the client has all blocks, so the content is kept.
     fn send_download(&mut self, reply: &Reply, filter: &Filter, mut content: Content) -> Result<(), Refusal> {
-        let written = self.send_content(reply, Code::CONTENT, &mut content, None);
+        let written = self.send_content(reply, &mut content, None);
         if written == Ok(Written::Part) || reply.block2.is_some_and(|block| block.number > 0) {
             self.keep_download(reply.peer, filter, content);
         }

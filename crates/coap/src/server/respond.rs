@@ -5,11 +5,11 @@ use std::{ops::Range, sync::Arc, time::Duration};
 use bytes::Bytes;
 use hashbrown::HashMap;
 use ring::hmac;
-use tickwire_broker::fingerprint;
 
 use super::{
     Output, Server,
     addresses::{Addresses, Trust},
+    content::{Content, Etag, Room, Written},
     links::Link,
     millis,
 };
@@ -25,9 +25,8 @@ pub(super) const PING_RESERVE: usize = 5 * 4;
 /// An Echo value is valid in its own period and in the next one.
 const ECHO_PERIOD_MS: u64 = 60_000;
 
-/// The formats of payloads (RFC 7252, section 12.3).
-pub(super) const LINK_FORMAT: u32 = 40;
-pub(super) const JSON: u32 = 50;
+/// Further ETags of a request are ignored, so their client gets the content.
+const ETAGS_MAX: usize = 8;
 
 /// Everything that the response to a request needs.
 #[derive(Debug, Clone, Copy)]
@@ -39,6 +38,8 @@ pub(super) struct Reply {
     pub(super) block1: Option<Block>,
     pub(super) block2: Option<Block>,
     pub(super) accept: Option<u32>,
+    /// The versions of the content that the client has.
+    pub(super) etags: [Option<Etag>; ETAGS_MAX],
     /// The value of the option No-Response.
     pub(super) unwanted: u32,
     /// The digest under which the response is kept for repeats.
@@ -47,35 +48,6 @@ pub(super) struct Reply {
     pub(super) has_client: bool,
     /// Whether the address may get a response of any size.
     pub(super) is_verified: bool,
-}
-
-/// A payload that may need blocks.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Content {
-    pub(super) body: Bytes,
-    pub(super) format: Option<u32>,
-    /// It is computed for the first block.
-    etag: Option<[u8; 4]>,
-}
-
-/// How much of a content a message has.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Written {
-    /// All of it, or its last block.
-    End,
-    /// A block, and more follow.
-    Part,
-}
-
-/// The limits of one message.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Room {
-    /// The block that the client has asked for.
-    pub(super) block: Option<Block>,
-    /// A larger payload needs blocks.
-    pub(super) payload: usize,
-    /// The bytes of the whole message.
-    pub(super) message: usize,
 }
 
 /// The messages to send, and the state that sending needs.
@@ -112,48 +84,6 @@ fn shortened(text: String, bytes: usize) -> String {
     }
     let fitting = &text[..text.floor_char_boundary(bytes.saturating_sub(DOTS.len()))];
     fitting.rfind(' ').map_or_else(String::new, |space| format!("{}{DOTS}", &fitting[..=space]))
-}
-
-fn etag_of(body: &[u8]) -> [u8; 4] {
-    *fingerprint(&[body]).to_le_bytes().first_chunk().expect("a fingerprint has 8 bytes")
-}
-
-impl Content {
-    pub(super) fn new(body: Bytes, format: Option<u32>) -> Self {
-        Self { format: format.filter(|_| !body.is_empty()), body, etag: None }
-    }
-
-    /// Writes the content, or the largest block that fits. `None` if not even the smallest one does.
-    pub(super) fn write(&mut self, head: &Outgoing<'_>, room: Room, out: &mut Vec<u8>) -> Option<Written> {
-        let with_format = |format: Option<u32>| {
-            let mut message = head.clone();
-            if let Some(format) = format {
-                message.number(option::CONTENT_FORMAT, format);
-            }
-            message
-        };
-        let offset = room.block.map_or(0, Block::offset);
-        if offset == 0 && self.body.len() <= room.block.map_or(room.payload, Block::size) {
-            with_format(self.format).write(&self.body, out);
-            if out.len() <= room.message {
-                return Some(Written::End);
-            }
-        }
-        let etag = *self.etag.get_or_insert_with(|| etag_of(&self.body));
-        let largest = room.block.map_or(Block::EXPONENT_MAX, |block| block.exponent.min(Block::EXPONENT_MAX));
-        (0..=largest).rev().find_map(|exponent| {
-            let size = 16 << exponent;
-            let end = self.body.len().min(offset + size);
-            let block = Block { number: u32::try_from(offset / size).ok()?, has_more: end < self.body.len(), exponent };
-            let mut message: Outgoing<'_> = with_format(self.format);
-            message.bytes(option::ETAG, &etag).number(option::BLOCK2, block.bits());
-            if offset == 0 {
-                message.number(option::SIZE2, self.body.len().try_into().ok()?);
-            }
-            message.write(self.body.get(offset..end)?, out);
-            (out.len() <= room.message).then_some(if block.has_more { Written::Part } else { Written::End })
-        })
-    }
 }
 
 impl Sender {
@@ -241,8 +171,13 @@ impl Server {
 
     /// Answers with the code of a refusal, and with as much of its text as the address may get.
     pub(super) fn explain(&mut self, reply: &Reply, refusal: &Refusal) {
+        self.explain_as(reply, refusal.kind.status(), refusal);
+    }
+
+    /// The same with another status.
+    pub(super) fn explain_as(&mut self, reply: &Reply, status: Code, refusal: &Refusal) {
         let echo = (refusal.kind == RefusalKind::Unverified).then(|| self.echo_value(reply.peer, self.now()));
-        let Some(head) = self.begin_response(reply, refusal.kind.status()) else { return };
+        let Some(head) = self.begin_response(reply, status) else { return };
         let mut head: Outgoing<'_> = head;
         if let Some(echo) = &echo {
             head.bytes(option::ECHO, echo);
@@ -262,29 +197,33 @@ impl Server {
     pub(super) fn send_content(
         &mut self,
         reply: &Reply,
-        code: Code,
         content: &mut Content,
         observe: Option<u32>,
     ) -> Result<Written, Refusal> {
-        if let (Some(wanted), Some(format)) = (reply.accept, content.format)
-            && wanted != format
-        {
-            return Err(RefusalKind::NotAcceptable.because(format!("the content has the format {format}")));
-        }
+        content.format.check(reply.accept)?;
         if reply.block2.is_some_and(|block| block.number > 0 && block.offset() >= content.body.len()) {
             return Err(RefusalKind::BadOption.because("the content has no such block"));
         }
-        let Some(mut head) = self.begin_response(reply, code) else { return Ok(Written::End) };
+        let is_first = reply.block2.is_none_or(|block| block.number == 0);
+        let etag = (!content.body.is_empty()).then(|| content.etag());
+        let valid = etag.filter(|_| is_first && reply.etags.contains(&etag));
+        let code = if valid.is_some() { Code::VALID } else { Code::CONTENT };
+        let Some(head) = self.begin_response(reply, code) else { return Ok(Written::End) };
+        let mut head: Outgoing<'_> = head;
         match observe {
             Some(number) => head.number(option::OBSERVE, number),
             // A cache must not answer with an old quote.
-            None if code == Code::CONTENT => head.number(option::MAX_AGE, 0),
-            None => &mut head,
+            None => head.number(option::MAX_AGE, 0),
         };
+        if let Some(etag) = &valid {
+            head.bytes(option::ETAG, etag).write(&[], &mut self.sender.buffer);
+            self.finish_response(reply);
+            return Ok(Written::End);
+        }
         let room = self.room_of(reply, if observe.is_some() { PING_RESERVE } else { 0 });
         let mut written = content.write(&head, room, &mut self.sender.buffer);
         let is_limited = room.message < self.sender.room(reply.peer, None).message;
-        if written == Some(Written::Part) && is_limited && reply.block2.is_none_or(|block| block.number == 0) {
+        if written == Some(Written::Part) && is_limited && is_first {
             let echo = self.echo_value(reply.peer, self.now());
             let mut offer: Outgoing<'_> = head.clone();
             offer.bytes(option::ECHO, &echo);

@@ -35,6 +35,8 @@ struct WireObservation {
     filter: String,
     #[prost(uint32, tag = "3")]
     block_exponent: u32,
+    #[prost(uint32, optional, tag = "4")]
+    accept: Option<u32>,
 }
 
 pub(super) fn encode(record: &Record) -> Bytes {
@@ -42,6 +44,7 @@ pub(super) fn encode(record: &Record) -> Bytes {
         token: saved.token.as_bytes().to_vec(),
         filter: saved.filter.as_str().to_owned(),
         block_exponent: saved.block_exponent.into(),
+        accept: saved.accept,
     });
     let record = WireRecord {
         secret_digest: record.login.secret_digest.to_vec(),
@@ -65,6 +68,7 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Record> {
             token: Token::new(&saved.token)?,
             filter: Filter::new(&saved.filter).ok()?,
             block_exponent,
+            accept: saved.accept,
         })
     });
     let secret_digest = record.secret_digest.as_slice().try_into().ok()?;
