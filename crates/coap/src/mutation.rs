@@ -27,4 +27,12 @@ tickwire_faults::mutations! {
     UploadsShared,
     /// A first block replaces the upload that its endpoint is still sending.
     UploadReplaced,
+    /// The Observe numbers follow the clock.
+    NumbersFollowClock,
+    /// The next holder continues right after the Observe number in the record.
+    NumbersNotSkipped,
+    /// A renewed observation gets a retained message that is older than its last notification.
+    SupersededRetainedSent,
+    /// The record of a login does not have the message ids that its client has got.
+    UsedIdsNotSaved,
 }

@@ -39,6 +39,8 @@ pub(super) struct Endpoint {
     pub(super) credit: u16,
     /// It has rejected a message that was not confirmable, and may no longer observe.
     pub(super) has_reset: bool,
+    /// The range of ids that was last found unused for its client, or 0.
+    pub(super) id_range: u8,
     next_id: u16,
     strays: u8,
 }
@@ -64,7 +66,7 @@ impl Trust {
 
 impl Endpoint {
     pub(super) fn new(trust: Trust, next_id: u16) -> Self {
-        Self { trust, credit: 0, has_reset: false, next_id, strays: 0 }
+        Self { trust, credit: 0, has_reset: false, id_range: 0, next_id, strays: 0 }
     }
 
     /// A message id that the endpoint has not had for 65,535 messages.

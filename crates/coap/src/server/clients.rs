@@ -14,6 +14,7 @@ use super::{
     login::login_ended,
     millis,
     observer::Observer,
+    progress::Progress,
     publish::Publisher,
     record::{Login, LoginKey, Record, SessionToken},
 };
@@ -27,6 +28,9 @@ const TAKEN_PAUSE_MS: u64 = 5_000;
 
 /// How long changes of the observations are gathered before the record is written.
 const RECORD_DELAY_MS: u64 = 100;
+
+/// The record of a client with so many observations is written at once. With more, changes are gathered, because each write has all of them.
+const SAVED_AT_ONCE: usize = 8;
 
 /// How long after the release of a client its record is looked at again.
 const RELEASE_CHECK_MS: u64 = 1_000;
@@ -42,6 +46,8 @@ pub(super) struct Client {
     attachment: Attachment,
     /// The endpoints that observe. Most clients have one or none.
     pub(super) observers: Vec<Observer>,
+    /// The observations that it may renew or continue, the oldest first.
+    pub(super) ended: Vec<Progress>,
     pub(super) heard_from: Peer,
     pub(super) heard_at: u64,
     began_at: u64,
@@ -194,12 +200,17 @@ impl Server {
     /// The client of a valid record.
     pub(super) fn client_of_record(&mut self, key: LoginKey, record: &Record, peer: Peer) -> Result<usize, Refusal> {
         match self.by_login.get(&key) {
-            Some(&index) if self.clients[index].login.is_some_and(|it| it.login == record.login) => return Ok(index),
+            Some(&index) if self.clients[index].login.is_some_and(|it| it.login == record.login) => {
+                self.sender.restore_ids(index, record);
+                return Ok(index);
+            }
             Some(_) => {}
             None => self.check_room()?,
         }
         let credential = self.host.restore(&record.credential).ok_or_else(login_ended)?;
-        Ok(self.insert_client(Some((key, record)), credential, peer))
+        let index = self.insert_client(Some((key, record)), credential, peer);
+        self.sender.restore_ids(index, record);
+        Ok(index)
     }
 
     /// Adds a client. It replaces one with an earlier login of the same session.
@@ -224,6 +235,7 @@ impl Server {
             }),
             attachment: Attachment::Detached(0),
             observers: Vec::new(),
+            ended: Vec::new(),
             heard_from: peer,
             heard_at: now,
             began_at: now,
@@ -254,6 +266,8 @@ impl Server {
         self.end_observers(index, refusal);
         let client = self.clients.remove(index);
         self.timers.remove(&(client.timer_at, index));
+        self.sender.used_ids.remove(&index);
+        self.sender.unsaved.remove(&index);
         match client.login {
             Some(login) => self.by_login.remove(&login.key),
             None => self.anonymous.remove(&client.heard_from),
@@ -304,6 +318,9 @@ impl Server {
             let over_udp = client.observers.iter().filter(|observer| observer.peer.transport == Transport::Udp);
             record.observations = over_udp.flat_map(|it| &it.observations).map(|it| it.saved.clone()).collect();
             record.holder = Some(self.host.node());
+            record.progress = client.progress().cloned().collect();
+            record.id_ranges = self.sender.saved_ids(index);
+            self.sender.unsaved.remove(&index);
         }
         change(&mut record);
         self.clients[index].expires_at = self.expiry_of(&credential);
@@ -316,6 +333,21 @@ impl Server {
     /// Has the session offer its messages again, and the record written soon.
     pub(super) fn observations_changed(&mut self, index: usize) {
         self.clients[index].connection().into_iter().for_each(Connection::offer_again);
+        self.write_record_soon(index);
+    }
+
+    /// Writes the records that lack something for the next holder.
+    pub(super) fn save_records(&mut self) {
+        while let Some(index) = self.sender.unsaved.pop_first() {
+            let count: usize = self.clients[index].observers.iter().map(|it| it.observations.len()).sum();
+            // If the login has ended, the timer finds that.
+            if count > SAVED_AT_ONCE || count > 0 && !self.update_record(index, |_| {}) {
+                self.write_record_soon(index);
+            }
+        }
+    }
+
+    fn write_record_soon(&mut self, index: usize) {
         let due_at = self.now() + RECORD_DELAY_MS;
         if let Some(login) = &mut self.clients[index].login {
             login.write_at = login.write_at.min(due_at);
@@ -404,6 +436,9 @@ impl Server {
     pub(super) fn open(&mut self, index: usize, connection: Connection, permit: Option<Permit>) -> Result<(), Refusal> {
         if !connection.open(self.inbox.clone(), index) {
             return Err(RefusalKind::Busy.because("the session has a newer connection"));
+        }
+        if let Some(record) = self.clients[index].login.and_then(|login| self.read_record(login.key)) {
+            self.restore_progress(index, record);
         }
         let mut earlier = Vec::new();
         connection.subscriptions(|subscribed, _| earlier.push(subscribed.filter.clone()));

@@ -98,7 +98,7 @@ impl Server {
                 return Ok(Caller { credential, client: None, unheld: None });
             }
         };
-        reply.has_client = true;
+        reply.client = Some(self.client_ref(index));
         let is_unheld = record.is_some_and(|record| !self.is_held_elsewhere(&record));
         if !self.hear(index, peer) {
             return Err(login_ended());
@@ -276,7 +276,11 @@ impl Server {
         let index = self.insert_client(Some((key, &record)), credential, reply.peer);
         let client = self.client_ref(index);
         self.open(index, connection, permit).inspect_err(|_| self.remove_client(index, None))?;
-        let reply = Reply { has_client: true, ..*reply };
+        // A client that logs in may have restarted, and then needs all retained messages.
+        self.clients[index].ended.iter_mut().for_each(|progress| progress.superseded.clear());
+        let progress = self.clients[index].ended.clone();
+        let record = Record { progress, id_ranges: self.sender.saved_ids(index), ..record };
+        let reply = Reply { client: Some(client), ..*reply };
         self.replace_record(key, Some(record), move |server, written| {
             if let Some(link) = server.sender.links.get_mut(&reply.peer).filter(|_| written.is_ok()) {
                 link.login = Some(token);
@@ -319,6 +323,8 @@ impl Server {
             holder: None,
             heard_at: self.now(),
             observations: Vec::new(),
+            progress: Vec::new(),
+            id_ranges: Vec::new(),
         }
     }
 

@@ -16,6 +16,7 @@ mod login;
 mod notify;
 mod observe;
 mod observer;
+mod progress;
 mod publish;
 mod recent;
 mod record;
@@ -219,8 +220,14 @@ impl Server {
         for wake in self.inbox.take() {
             self.wake(wake);
         }
-        // The newest steps have not seen the waker yet.
-        self.run_steps(context);
+        loop {
+            self.save_records();
+            // The newest steps have not seen the waker yet.
+            self.run_steps(context);
+            if self.sender.unsaved.is_empty() {
+                break;
+            }
+        }
         self.inbox.register(context.waker());
         if self.now() >= self.sweep_at {
             self.sweep();
@@ -240,6 +247,11 @@ impl Server {
         self.is_draining = true;
         let indexes: Vec<_> = self.clients.iter().rev().take(count).map(|(index, _)| index).collect();
         for index in indexes {
+            if self.sender.unsaved.contains(&index)
+                || self.clients[index].login.is_some_and(|it| it.write_at < u64::MAX)
+            {
+                self.write_due_record(index);
+            }
             self.remove_client(index, Some(&RefusalKind::Busy.because("the node stops; observe again")));
         }
         self.clients.is_empty() && self.pending.is_empty()

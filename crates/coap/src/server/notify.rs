@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use smallvec::SmallVec;
-use tickwire_broker::{Connection, Outlet, Qos, Queued, unstable::command_end};
+use tickwire_broker::{Broker, Connection, Message, Outlet, Qos, Queued, unstable::command_end};
 use tickwire_faults::mutated;
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
     addresses::Trust,
     content::Content,
     format::Format,
-    observer::{FIRST_BLOCK_WAIT_MS, Live, Notification, Observer, SentId, Stage},
+    observer::{FIRST_BLOCK_WAIT_MS, Live, Notification, Observation, Observer, SentId, Stage},
     request::TOPIC_BYTES_MAX,
     respond::Sender,
 };
@@ -33,6 +33,8 @@ struct ObserverOutlet<'a> {
     observers: &'a mut [Observer],
     /// The packet identifiers of the messages that need no acknowledgement.
     finished: SmallVec<[u16; 4]>,
+    /// The sent messages that are not retained, each with the positions of its observer and its observation.
+    unretained: SmallVec<[(usize, usize, Arc<Message>); 4]>,
     /// An observation that must end before the next message: the position of its observer, its own, and the cause.
     refused: Option<(usize, usize, Refusal)>,
 }
@@ -45,6 +47,16 @@ impl ObserverOutlet<'_> {
                 observer.observations.iter().rposition(|it| it.live.is_none() && it.saved.filter.matches(topic));
             Some((position, number?))
         })
+    }
+
+    /// Notes the retained messages that are older than the sent ones. The broker must not be called during a flush.
+    fn note_superseded(&mut self, broker: &Broker) {
+        for (position, number, sent) in self.unretained.drain(..) {
+            let older = broker.retained_on(&sent.topic).filter(|it| it.published_us < sent.published_us);
+            if older.is_some_and(|it| self.observers[position].observations[number].progress.supersede(&it)) {
+                self.sender.unsaved.insert(self.index);
+            }
+        }
     }
 
     fn report_drop(&self, position: usize, reason: &'static str, what: &'static str) {
@@ -72,7 +84,10 @@ impl Outlet for ObserverOutlet<'_> {
             metrics::dropped("not_observed", 1);
             return false;
         };
-        let observation = &self.observers[position].observations[number].saved;
+        let Observation { saved: observation, progress, .. } = &self.observers[position].observations[number];
+        if queued.retain && progress.is_superseded(&queued.message) {
+            return false;
+        }
         let is_named = observation.filter.has_wildcard();
         if is_named && (topic.len() > TOPIC_BYTES_MAX || topic.split('/').any(|level| level.len() > LEVEL_BYTES_MAX)) {
             self.report_drop(
@@ -100,8 +115,11 @@ impl Outlet for ObserverOutlet<'_> {
             packet_id,
             is_confirmable: packet_id.is_some(),
             ends_at: command_end(&queued.message).map(|end| self.sender.now + end.saturating_sub(now)),
-            number: 0,
+            number: self.sender.next_number(self.index, &mut self.observers[position], number),
         };
+        if !queued.message.retain {
+            self.unretained.push((position, number, Arc::clone(&queued.message)));
+        }
         let observer = &mut self.observers[position];
         observer.is_lives_turn = true;
         self.finished.extend(self.sender.notify(self.index, observer, notification).and(packet_id));
@@ -132,11 +150,18 @@ impl Server {
             // Messages may have waited only for an observer that was busy.
             connection.offer_again();
         }
-        let mut outlet =
-            ObserverOutlet { sender: &mut self.sender, index, observers, finished: SmallVec::new(), refused: None };
+        let mut outlet = ObserverOutlet {
+            sender: &mut self.sender,
+            index,
+            observers,
+            finished: SmallVec::new(),
+            unretained: SmallVec::new(),
+            refused: None,
+        };
         loop {
             // If the outlet is full, the end of a delivery or a write comes next.
             let _ = connection.flush(&mut outlet);
+            outlet.note_superseded(&self.broker);
             if outlet.finished.is_empty() {
                 return outlet.refused;
             }
@@ -169,7 +194,7 @@ impl Server {
                         packet_id: None,
                         is_confirmable: !is_ticker,
                         ends_at: None,
-                        number: 0,
+                        number: self.sender.next_number(index, observer, number),
                     };
                     observer.is_lives_turn = false;
                     self.sender.notify(index, observer, notification);

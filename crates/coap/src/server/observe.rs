@@ -29,9 +29,6 @@ use crate::{
 /// The observations of one client. They are searched one by one.
 const OBSERVATIONS_MAX: usize = 1_000;
 
-/// The record is written at once for so many observations of an endpoint. Further ones are gathered, because each write has all of them.
-const SAVED_AT_ONCE: usize = 8;
-
 /// How long notifications wait for a client to ask for the second block of the first response.
 const FIRST_RESPONSE_WAIT_MS: u64 = 2_000;
 
@@ -68,7 +65,7 @@ impl Server {
         route: Route,
     ) -> Result<(), Refusal> {
         let index = caller.client.map_or_else(|| self.anonymous_client(caller, reply.peer), Ok)?;
-        reply.has_client = true;
+        reply.client = Some(self.client_ref(index));
         self.remember_response(request, reply);
         let block_exponent = reply.block2.map_or(Block::EXPONENT_MAX, |it| it.exponent.min(Block::EXPONENT_MAX));
         let saved = SavedObservation { token: reply.token, filter, block_exponent, accept: reply.accept };
@@ -211,7 +208,7 @@ impl Server {
         if let Some(live) = &observation.live {
             return Content::new(first.unwrap_or_default(), Format::json_if(live.has_first_value()));
         }
-        let retained = self.retained(&observation.saved.filter);
+        let retained = self.retained(&observation.saved.filter).filter(|it| !observation.progress.is_superseded(it));
         retained.as_deref().map(Content::of).unwrap_or_default()
     }
 
@@ -246,21 +243,25 @@ impl Server {
             }
         }
         let trust = self.trust_of(wish.peer);
+        let mut progress = self.clients[index].take_progress(&wish.saved, self.sender.unix_us);
+        if wish.reply.is_some() && (!wish.saved.has_distinct_token() || wish.peer.transport.is_reliable()) {
+            progress.superseded.clear();
+        }
         let observers = &mut self.clients[index].observers;
         let position = observers.iter().position(|observer| observer.peer == wish.peer).unwrap_or_else(|| {
             observers.reserve_exact(1);
             observers.push(Observer::new(wish.peer, trust, self.sender.now));
             observers.len() - 1
         });
-        let observation = Observation { saved: wish.saved.clone(), live, _counted: self.counts.observations.clone() };
+        let observation =
+            Observation { saved: wish.saved.clone(), progress, live, _counted: self.counts.observations.clone() };
         observers[position].observations.push(observation);
-        let is_one_of_few = observers[position].observations.len() <= SAVED_AT_ONCE;
         self.confirm_observation(index, wish, first, is_ticker);
         self.drop_empty_observers(index);
         self.observations_changed(index);
-        if is_one_of_few && wish.reply.is_some() && wish.peer.transport == Transport::Udp {
-            // The client could not know that a crash has lost it. If the login has ended, the timer finds that.
-            self.update_record(index, |_| {});
+        if wish.reply.is_some() && wish.peer.transport == Transport::Udp {
+            // The client could not know that a crash has lost it.
+            self.sender.unsaved.insert(index);
         }
         self.pump(index);
     }
@@ -282,16 +283,22 @@ impl Server {
             ends_at: None,
             number,
         };
-        let is_busy = observer.delivery.as_ref().is_some_and(|delivery| delivery.notification.is_some());
+        let on_its_way = observer.delivery.as_ref().and_then(|it| Some(it.notification.as_ref()?.observation.token));
         let Some(reply) = wish.reply else {
             // The price may have changed since the client got its last quote.
-            if is_ticker && !is_busy && !content.body.is_empty() {
-                self.sender.notify(index, observer, notification(content, 0));
+            if is_ticker && on_its_way.is_none() && !content.body.is_empty() {
+                let order = self.sender.next_number(index, observer, number);
+                self.sender.notify(index, observer, notification(content, order));
             }
             return;
         };
         observer.is_resumed = false;
-        let order = if is_busy { observer.earlier_number() } else { observer.next_number(self.sender.unix_us) };
+        let is_busy = on_its_way == Some(wish.saved.token);
+        let progress = &mut observer.observations[number].progress;
+        if !is_busy && progress.advance_for_registration(self.sender.unix_us) {
+            self.sender.unsaved.insert(index);
+        }
+        let order = if is_busy { progress.earlier_number() } else { progress.number };
         let reply = Reply { is_verified: observer.trust == Trust::Verified, ..reply };
         match self.send_content(&reply, &mut content, Some(order)) {
             Ok(Written::End) => {}
@@ -329,6 +336,8 @@ impl Server {
                 saved.filter == filter && (peer == reply.peer || saved.token == reply.token)
             };
             while let Some((position, number)) = server.find_observation(index, is_meant) {
+                // The next registration is not a renewal.
+                server.clients[index].observers[position].observations[number].progress.superseded.clear();
                 server.remove_observation(index, position, number, None);
             }
             let is_observed = server.find_observation(index, |_, saved| saved.filter == filter).is_some();
@@ -365,10 +374,12 @@ impl Server {
 
     /// Removes an observation. Its message that is on its way returns to the session. The observer stays, even without observations.
     pub(super) fn remove_observation(&mut self, index: usize, position: usize, number: usize, tell: Option<&Refusal>) {
-        let observer = &mut self.clients[index].observers[position];
-        let Observation { saved, .. } = observer.observations.remove(number);
+        let client = &mut self.clients[index];
+        let observer = &mut client.observers[position];
+        let Observation { saved, progress, .. } = observer.observations.remove(number);
+        client.ended.push(progress);
         if let Some(refusal) = tell {
-            self.sender.send_end(observer, saved.token, refusal);
+            self.sender.send_end(index, observer, saved.token, refusal);
         }
         let on_its_way = observer.delivery.as_ref().and_then(|delivery| delivery.notification.as_ref());
         if on_its_way.is_some_and(|notification| notification.observation.filter == saved.filter) {
@@ -401,10 +412,11 @@ impl Server {
             let is_ambiguous =
                 |refusal: &Refusal| refusal.kind == RefusalKind::Replaced && observer.peer.transport == Transport::Udp;
             if let Some(refusal) = tell.filter(|refusal| !is_ambiguous(refusal)) {
-                self.sender.send_end(&observer, saved.token, refusal);
+                self.sender.send_end(index, &observer, saved.token, refusal);
             }
             self.unobserved(index, &saved.filter, observer.peer);
         }
+        self.clients[index].ended.extend(observer.observations.into_iter().map(|it| it.progress));
         self.observations_changed(index);
     }
 

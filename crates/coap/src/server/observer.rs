@@ -13,9 +13,9 @@ use super::{
     addresses::Trust,
     content::{Content, Room, Written},
     inbox::LiveWaker,
+    progress::Progress,
     record::SavedObservation,
     respond::{PING_RESERVE, Sender},
-    used_ids::UsedIds,
 };
 use crate::{
     LiveTopic, Peer, Refusal,
@@ -36,10 +36,6 @@ pub(super) const UNWRITTEN_QUOTES_MAX: usize = 2 * 1024;
 
 /// How long the next message waits for a client to ask for the second block of a notification.
 pub(super) const FIRST_BLOCK_WAIT_MS: u64 = 5_000;
-
-/// The number of a notification rises by one in 32 µs, so it also rises when another node continues (RFC 7641, section 4.4).
-const NUMBER_STEP_US: i64 = 32;
-const NUMBER_MASK: i64 = (1 << 24) - 1;
 
 /// One endpoint of a client.
 pub(super) struct Observer {
@@ -65,12 +61,11 @@ pub(super) struct Observer {
     pub(super) is_lives_turn: bool,
     /// The position of the observation that is asked first for a message of a ticker or a room.
     pub(super) next_live: u16,
-    last_number: i64,
-    used_ids: UsedIds,
 }
 
 pub(super) struct Observation {
     pub(super) saved: SavedObservation,
+    pub(super) progress: Progress,
     /// `None` if its messages come from the session.
     pub(super) live: Option<Box<Live>>,
     pub(super) _counted: Counted,
@@ -108,7 +103,7 @@ pub(super) struct Notification {
     pub(super) is_confirmable: bool,
     /// When a command must no longer be sent.
     pub(super) ends_at: Option<u64>,
-    /// The value of the option Observe with which it was sent last.
+    /// The value of the option Observe. Repeats keep it, because some clients recognise them only by it.
     pub(super) number: u32,
 }
 
@@ -195,8 +190,6 @@ impl Observer {
             is_resumed: true,
             is_lives_turn: false,
             next_live: 0,
-            last_number: 0,
-            used_ids: UsedIds::default(),
         }
     }
 
@@ -250,20 +243,18 @@ impl Observer {
             Some((position, next))
         })
     }
-
-    /// The number for the next notification. Each leaves a gap before it, for [`earlier_number`](Self::earlier_number).
-    pub(super) fn next_number(&mut self, unix_us: i64) -> u32 {
-        self.last_number = (self.last_number + 2).max(unix_us / NUMBER_STEP_US);
-        u32::try_from(self.last_number & NUMBER_MASK).unwrap_or_default()
-    }
-
-    /// A number for a response that must not make the notification on its way look old.
-    pub(super) fn earlier_number(&self) -> u32 {
-        u32::try_from((self.last_number - 1) & NUMBER_MASK).unwrap_or_default()
-    }
 }
 
 impl Sender {
+    /// The value of the option Observe for the next notification of the observation at this position.
+    pub(super) fn next_number(&mut self, index: usize, observer: &mut Observer, position: usize) -> u32 {
+        let progress = &mut observer.observations[position].progress;
+        if progress.advance(self.unix_us) && !observer.peer.transport.is_reliable() {
+            self.unsaved.insert(index);
+        }
+        progress.number
+    }
+
     /// Sends a notification to an idle observer of the client with this index. Returns it if nothing more is to be done for it.
     pub(super) fn notify(
         &mut self,
@@ -292,10 +283,10 @@ impl Sender {
                     return None;
                 }
                 observer.unconfirmed += 1;
-                Some(Header { kind: Kind::NonConfirmable, message_id: observer.used_ids.take(endpoint, 0) })
+                Some(Header { kind: Kind::NonConfirmable, message_id: self.take_id(index, peer, observer.trust) })
             }
         };
-        let written = self.write_notification(peer, header, observer.next_number(self.unix_us), &mut new);
+        let written = self.write_notification(peer, header, &mut new);
         self.send(peer);
         if written == Written::End {
             return Some(new);
@@ -329,41 +320,31 @@ impl Sender {
     /// Sends the delivery of an observer to one address of its client. If that may not get so many bytes yet, or if a command has expired, it gets a ping.
     pub(super) fn transmit(&mut self, index: usize, observer: &mut Observer, peer: Peer) {
         let trust = if peer == observer.peer { observer.trust } else { Trust::of(peer) };
-        let number = observer.next_number(self.unix_us);
         let Some(delivery) = observer.delivery.as_deref_mut() else { return };
         if delivery.notification.as_ref().is_some_and(|it| !it.has_expired(self.now)) {
-            let message_id = self.id_for(index, delivery, &mut observer.used_ids, peer, trust, false);
+            let message_id = self.id_for(index, delivery, peer, trust, false);
             let header = Some(Header { kind: Kind::Confirmable, message_id });
             let written = delivery.notification.as_mut().map(|notification| match delivery.last_block {
                 Some(last) => self.write_last_block(header, last, notification),
-                None => self.write_notification(peer, header, number, notification),
+                None => self.write_notification(peer, header, notification),
             });
             delivery.has_more = written == Some(Written::Part);
             if self.addresses.endpoint(peer, trust, self.now).spend(self.buffer.len(), PING_RESERVE) {
                 return self.send(peer);
             }
         }
-        let message_id = self.id_for(index, delivery, &mut observer.used_ids, peer, trust, true);
+        let message_id = self.id_for(index, delivery, peer, trust, true);
         if self.addresses.endpoint(peer, trust, self.now).spend(4, 0) {
             self.send_empty(peer, Header { kind: Kind::Confirmable, message_id });
         }
     }
 
     /// Each address has its own ids, so that an acknowledgement proves that its sender can read at that address.
-    fn id_for(
-        &mut self,
-        index: usize,
-        delivery: &mut Delivery,
-        used: &mut UsedIds,
-        peer: Peer,
-        trust: Trust,
-        is_ping: bool,
-    ) -> u16 {
+    fn id_for(&mut self, index: usize, delivery: &mut Delivery, peer: Peer, trust: Trust, is_ping: bool) -> u16 {
         if let Some(sent) = delivery.sent.iter().find(|sent| sent.peer == peer && sent.is_ping == is_ping) {
             return sent.message_id;
         }
-        let secret = if trust < Trust::Verified { self.addresses.digest((peer, self.now)).to_le_bytes()[0] } else { 0 };
-        let message_id = used.take(self.addresses.endpoint(peer, trust, self.now), secret.into());
+        let message_id = self.take_id(index, peer, trust);
         delivery.sent.push(SentId { peer, message_id, is_ping });
         self.awaited.insert((peer, message_id), index);
         message_id
@@ -376,18 +357,11 @@ impl Sender {
         }
     }
 
-    fn write_notification(
-        &mut self,
-        peer: Peer,
-        header: Option<Header>,
-        number: u32,
-        it: &mut Notification,
-    ) -> Written {
+    fn write_notification(&mut self, peer: Peer, header: Option<Header>, it: &mut Notification) -> Written {
         let block = Some(first_block(it)).filter(|block| block.exponent < Block::EXPONENT_MAX);
         let room = self.room(peer, block);
-        it.number = number;
         let head =
-            with_options(Outgoing::new(header, Code::CONTENT, it.observation.token), number, it.topic.as_deref());
+            with_options(Outgoing::new(header, Code::CONTENT, it.observation.token), it.number, it.topic.as_deref());
         let written = it.content.write(&head, room, &mut self.buffer);
         // A topic can be longer than the frames of a client. The smallest block is all that the server can do then.
         let smallest =
@@ -403,10 +377,10 @@ impl Sender {
     }
 
     /// Tells a client that an observation has ended, if its address may get that. It is not repeated.
-    pub(super) fn send_end(&mut self, observer: &Observer, token: Token, refusal: &Refusal) {
+    pub(super) fn send_end(&mut self, index: usize, observer: &Observer, token: Token, refusal: &Refusal) {
         let peer = observer.peer;
+        let header = Header { kind: Kind::NonConfirmable, message_id: self.take_id(index, peer, observer.trust) };
         let endpoint = self.addresses.endpoint(peer, observer.trust, self.now);
-        let header = Header { kind: Kind::NonConfirmable, message_id: endpoint.take_id() };
         let mut end =
             Outgoing::new(Some(header).filter(|_| !peer.transport.is_reliable()), refusal.kind.status(), token);
         if refusal.kind.status() == Code::UNAVAILABLE {

@@ -11,7 +11,7 @@ use ring::digest::{Context, SHA256};
 use tickwire_broker::{Broker, Filter, Message, Published, Qos, SessionId};
 use tickwire_faults::mutated;
 
-use super::{Server, millis, wire};
+use super::{Server, millis, progress::Progress, wire};
 use crate::{CoapMutation, Refusal, packet::Token};
 
 /// No filter selects these topics, because of `$` and `#`. No channel has their name, because of the colon.
@@ -55,6 +55,10 @@ pub(super) struct Record {
     pub(super) heard_at: u64,
     /// The observations over UDP, which the next holder continues.
     pub(super) observations: Vec<SavedObservation>,
+    /// How far the observations have come, also those that have ended lately.
+    pub(super) progress: Vec<Progress>,
+    /// The ranges of the message ids that the client has got, the newest first.
+    pub(super) id_ranges: Vec<u8>,
 }
 
 /// An observation without its endpoint.
@@ -72,6 +76,13 @@ fn short_digest(parts: &[&[u8]]) -> [u8; PART_BYTES] {
     let mut context = Context::new(&SHA256);
     parts.iter().for_each(|part| context.update(part));
     *context.finish().as_ref().first_chunk().expect("a digest has 32 bytes")
+}
+
+impl SavedObservation {
+    /// Whether its token can tell a renewal from the registration of another program. Each run of `coap-client` begins with the same byte.
+    pub(super) fn has_distinct_token(&self) -> bool {
+        self.token.as_bytes().len() > 1
+    }
 }
 
 impl LoginKey {

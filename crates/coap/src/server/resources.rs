@@ -35,7 +35,7 @@ impl Server {
             etags: Default::default(),
             unwanted: 0,
             remembered_as: None,
-            has_client: false,
+            client: None,
             is_verified: false,
         };
         let Err(refusal) = Request::read(packet, bytes, &mut reply).and_then(|it| self.dispatch(&it, &mut reply))

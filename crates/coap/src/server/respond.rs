@@ -1,6 +1,6 @@
 //! Writes responses, whole or in blocks, within the size that their address may get.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, ops::Range, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use hashbrown::HashMap;
@@ -9,9 +9,11 @@ use ring::hmac;
 use super::{
     Output, Server,
     addresses::{Addresses, Trust},
+    clients::ClientRef,
     content::{Content, Etag, Room, Written},
     links::Link,
     millis,
+    used_ids::UsedIds,
 };
 use crate::{
     AMPLIFICATION_MAX, Host, Peer, Refusal, RefusalKind, Transport,
@@ -44,8 +46,8 @@ pub(super) struct Reply {
     pub(super) unwanted: u32,
     /// The digest under which the response is kept for repeats.
     pub(super) remembered_as: Option<u64>,
-    /// Whether the request is of a client that may get notifications. Its unused credit is kept then.
-    pub(super) has_client: bool,
+    /// The client of the request, if it may get notifications. Its unused credit is kept then.
+    pub(super) client: Option<ClientRef>,
     /// Whether the address may get a response of any size.
     pub(super) is_verified: bool,
 }
@@ -62,6 +64,10 @@ pub(super) struct Sender {
     pub(super) links: HashMap<Peer, Link>,
     /// The index of the client that waits for the acknowledgement of a message id.
     pub(super) awaited: HashMap<(Peer, u16), usize>,
+    /// By the index of the client.
+    pub(super) used_ids: HashMap<usize, UsedIds>,
+    /// The clients whose records lack something that their next holder needs.
+    pub(super) unsaved: BTreeSet<usize>,
     pub(super) counters: Counters,
     /// Spreads retransmissions.
     pub(super) random: fastrand::Rng,
@@ -98,6 +104,8 @@ impl Sender {
             addresses,
             links: HashMap::new(),
             awaited: HashMap::new(),
+            used_ids: HashMap::new(),
+            unsaved: BTreeSet::new(),
             counters: Counters::new(),
             buffer: Vec::new(),
             output_bytes: Vec::new(),
@@ -253,9 +261,7 @@ impl Server {
             }
             _ if is_unwanted => return None,
             Some(Header { message_id, .. }) => {
-                // An endpoint that gets no notifications needs no state: its own ids do not return too soon.
-                let known = self.sender.addresses.known(reply.peer, self.sender.now);
-                Some(Header { kind: Kind::NonConfirmable, message_id: known.map_or(message_id, |it| it.take_id()) })
+                Some(Header { kind: Kind::NonConfirmable, message_id: self.response_id(reply).unwrap_or(message_id) })
             }
             None => None,
         };
@@ -275,6 +281,14 @@ impl Server {
         Some(head)
     }
 
+    /// The id of a response that is not an acknowledgement. An endpoint that gets no notifications needs none: its own ids do not return too soon.
+    fn response_id(&mut self, reply: &Reply) -> Option<u16> {
+        match reply.client.and_then(|client| self.index_of(client)) {
+            Some(index) => Some(self.sender.take_id(index, reply.peer, Trust::of(reply.peer))),
+            None => Some(self.sender.addresses.known(reply.peer, self.sender.now)?.take_id()),
+        }
+    }
+
     /// Sends the response in the buffer.
     fn finish_response(&mut self, reply: &Reply) {
         let now = self.now();
@@ -287,7 +301,7 @@ impl Server {
         if let Some(digest) = reply.remembered_as {
             self.responses.insert(digest, Bytes::copy_from_slice(&self.sender.buffer), now);
         }
-        if reply.has_client && reply.peer.transport == Transport::Udp {
+        if reply.client.is_some() && reply.peer.transport == Transport::Udp {
             let endpoint = self.sender.addresses.endpoint(reply.peer, Trust::of(reply.peer), now);
             endpoint.credit =
                 endpoint.credit.saturating_add(allowed.saturating_sub(len).try_into().unwrap_or(u16::MAX));

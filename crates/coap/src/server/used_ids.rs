@@ -1,9 +1,16 @@
-//! The message ids that an observer has got lately, at any of its addresses.
+//! The message ids that a client has got lately, at any of its addresses and from any node.
 //!
-//! The ids of each address begin at a random number. A client behind a NAT does not know that its address has changed. If it gets an id again, it
-//! takes the message for a repeat: it acknowledges it and drops it.
+//! The ids of each address begin at a random number. A client behind a NAT does not know that its address or its node has changed. If it gets an id
+//! again, it takes the message for a repeat: it acknowledges it and drops it.
 
-use super::addresses::{Endpoint, Trust};
+use tickwire_faults::mutated;
+
+use super::{
+    addresses::{Endpoint, Trust},
+    record::Record,
+    respond::Sender,
+};
+use crate::{CoapMutation, Peer};
 
 /// Ids are remembered in ranges of this size.
 const RANGE_IDS: u16 = 1_024;
@@ -16,23 +23,53 @@ const RANGES_MAX: usize = 16;
 pub(super) struct UsedIds([u8; RANGES_MAX]);
 
 impl UsedIds {
-    /// The next id of an endpoint that the observer has not had. `secret` is a number that the client cannot know. A verified endpoint needs none.
-    pub(super) fn take(&mut self, endpoint: &mut Endpoint, secret: u16) -> u16 {
+    /// The next id of an endpoint that the client has not had. `secret` is a number that the client cannot know. A verified endpoint needs none.
+    fn take(&mut self, endpoint: &mut Endpoint, secret: u16) -> u16 {
         let mut id = endpoint.take_id();
-        // The ids jump until the address is verified. Later ones enter a range only at its start.
-        if endpoint.trust < Trust::Verified || id.is_multiple_of(RANGE_IDS) {
+        if range_of(id) != endpoint.id_range {
             // An odd number of ranges reaches each range in the end.
             let step = ((secret % 16) | 1) * RANGE_IDS;
             while self.0.contains(&range_of(id)) {
                 id = endpoint.skip_ids(step);
             }
+            endpoint.id_range = range_of(id);
         }
-        let range = range_of(id);
-        if self.0[0] != range && !self.0.contains(&range) {
+        self.insert(endpoint.id_range);
+        id
+    }
+
+    fn insert(&mut self, range: u8) {
+        if !self.0.contains(&range) {
             self.0.rotate_right(1);
             self.0[0] = range;
         }
+    }
+}
+
+impl Sender {
+    /// The id for a message to an endpoint of the client with this index.
+    pub(super) fn take_id(&mut self, index: usize, peer: Peer, trust: Trust) -> u16 {
+        let secret = if trust < Trust::Verified { self.addresses.digest((peer, self.now)).to_le_bytes()[0] } else { 0 };
+        let endpoint = self.addresses.endpoint(peer, trust, self.now);
+        let range = endpoint.id_range;
+        let secret = if endpoint.trust < Trust::Verified { secret.into() } else { 0 };
+        let id = self.used_ids.entry(index).or_default().take(endpoint, secret);
+        if endpoint.id_range != range {
+            self.unsaved.insert(index);
+        }
         id
+    }
+
+    /// The ranges for the record of a client.
+    pub(super) fn saved_ids(&self, index: usize) -> Vec<u8> {
+        let used = self.used_ids.get(&index).filter(|_| !mutated(CoapMutation::UsedIdsNotSaved));
+        used.into_iter().flat_map(|used| used.0).filter(|range| *range != 0).collect()
+    }
+
+    pub(super) fn restore_ids(&mut self, index: usize, record: &Record) {
+        for range in record.id_ranges.iter().rev() {
+            self.used_ids.entry(index).or_default().insert(*range);
+        }
     }
 }
 

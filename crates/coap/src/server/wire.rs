@@ -4,7 +4,10 @@ use bytes::Bytes;
 use prost::Message as _;
 use tickwire_broker::{Filter, SessionId};
 
-use super::record::{Login, Record, SavedObservation};
+use super::{
+    progress::Progress,
+    record::{Login, Record, SavedObservation},
+};
 use crate::packet::Token;
 
 #[derive(prost::Message)]
@@ -25,6 +28,24 @@ struct WireRecord {
     credential: Vec<u8>,
     #[prost(message, repeated, tag = "8")]
     observations: Vec<WireObservation>,
+    #[prost(message, repeated, tag = "9")]
+    progress: Vec<WireProgress>,
+    #[prost(bytes = "vec", tag = "10")]
+    id_ranges: Vec<u8>,
+}
+
+#[derive(prost::Message)]
+struct WireProgress {
+    #[prost(fixed64, tag = "1")]
+    key: u64,
+    #[prost(uint32, tag = "2")]
+    number: u32,
+    #[prost(uint32, tag = "3")]
+    holders: u32,
+    #[prost(fixed64, repeated, tag = "4")]
+    superseded_topics: Vec<u64>,
+    #[prost(int64, repeated, tag = "5")]
+    superseded_us: Vec<i64>,
 }
 
 #[derive(prost::Message)]
@@ -37,6 +58,17 @@ struct WireObservation {
     block_exponent: u32,
     #[prost(uint32, optional, tag = "4")]
     accept: Option<u32>,
+}
+
+fn encode_progress(progress: &Progress) -> WireProgress {
+    let Progress { key, number, holders, .. } = *progress;
+    let (superseded_topics, superseded_us) = progress.superseded.iter().copied().unzip();
+    WireProgress { key, number, holders, superseded_topics, superseded_us }
+}
+
+fn decode_progress(progress: WireProgress) -> Progress {
+    let WireProgress { key, number, holders, superseded_topics, superseded_us } = progress;
+    Progress { key, number, holders, superseded: superseded_topics.into_iter().zip(superseded_us).collect() }
 }
 
 pub(super) fn encode(record: &Record) -> Bytes {
@@ -54,6 +86,8 @@ pub(super) fn encode(record: &Record) -> Bytes {
         owner: record.session.owner.to_string(),
         client_id: record.session.client_id.to_string(),
         credential: record.credential.clone(),
+        progress: record.progress.iter().map(encode_progress).collect(),
+        id_ranges: record.id_ranges.clone(),
         observations: observations.collect(),
     };
     record.encode_to_vec().into()
@@ -79,6 +113,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<Record> {
         observations: observations.collect(),
         session: SessionId { owner: record.owner.into(), client_id: record.client_id.into() },
         credential: record.credential,
+        progress: record.progress.into_iter().map(decode_progress).collect(),
+        id_ranges: record.id_ranges,
     })
 }
 
