@@ -35,4 +35,10 @@ tickwire_faults::mutations! {
     SupersededRetainedSent,
     /// The record of a login does not have the message ids that its client has got.
     UsedIdsNotSaved,
+    /// A request does not make the node repeat an unanswered notification.
+    WakingIgnored,
+    /// A holder keeps other nodes from a client that does not answer it.
+    OverdueSessionHeld,
+    /// The renewal of one observation at another node ends the other observations.
+    RenewalEndsOthers,
 }

@@ -53,6 +53,8 @@ pub(super) struct Client {
     began_at: u64,
     /// When its credential expires.
     pub(super) expires_at: u64,
+    /// When the node looks whether the holder has given it up.
+    pub(super) check_holder_at: u64,
     /// The time of its entry in the timers.
     pub(super) timer_at: u64,
     pub(super) rate_used_until: Duration,
@@ -241,6 +243,7 @@ impl Server {
             began_at: now,
             expires_at: self.expiry_of(&credential),
             timer_at: u64::MAX,
+            check_holder_at: u64::MAX,
             rate_used_until: Duration::ZERO,
             publisher: Publisher::default(),
             unverified: None,
@@ -317,7 +320,7 @@ impl Server {
         if client.connection().is_some() {
             let over_udp = client.observers.iter().filter(|observer| observer.peer.transport == Transport::Udp);
             record.observations = over_udp.flat_map(|it| &it.observations).map(|it| it.saved.clone()).collect();
-            record.holder = Some(self.host.node());
+            record.holder = (!client.is_overdue()).then(|| self.host.node());
             record.progress = client.progress().cloned().collect();
             record.id_ranges = self.sender.saved_ids(index);
             self.sender.unsaved.remove(&index);
@@ -358,20 +361,20 @@ impl Server {
     /// Takes the session of a client that has no holder, and continues its observations at the address where it was heard.
     pub(super) fn attach_and_resume(&mut self, client: ClientRef) {
         let Some(index) = self.index_of(client) else { return };
-        let Client { attachment: Attachment::Detached(paused_until), login: Some(login), .. } = self.clients[index]
+        let Client { attachment: Attachment::Detached(paused_until), login: Some(_), heard_from: peer, .. } =
+            self.clients[index]
         else {
             return;
         };
         if paused_until > self.now() || self.check_capacity().is_err() {
             return;
         }
-        let observations = self.read_record(login.key).map(|record| record.observations).unwrap_or_default();
-        let address = self.clients[index].heard_from.address;
+        let observations = self.paused_observations(index, peer).unwrap_or_default();
         self.when_attached(
             index,
             Box::new(move |server, attached| match attached {
-                Ok(index) => server.resume(index, observations),
-                Err(refusal) => server.host.refused(address, &refusal),
+                Ok(_) => server.resume(client, peer, observations),
+                Err(refusal) => server.host.refused(peer.address, &refusal),
             }),
         );
     }
@@ -470,6 +473,7 @@ impl Server {
         if !is_logged_in || !self.update_record(index, give_up) {
             return self.remove_client(index, None);
         }
+        self.pause_on_links(index);
         self.detach(index, None, 0);
         let check_at = self.now() + RELEASE_CHECK_MS;
         self.clients[index].login.iter_mut().for_each(|login| login.write_at = check_at);

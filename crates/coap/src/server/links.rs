@@ -5,9 +5,14 @@ use std::collections::BTreeMap;
 use smallvec::SmallVec;
 use tickwire_broker::Credential;
 
-use super::{Server, Settings, clients::ClientRef, observer::UNWRITTEN_QUOTES_MAX, record::SessionToken};
+use super::{
+    Server, Settings,
+    clients::ClientRef,
+    observer::UNWRITTEN_QUOTES_MAX,
+    record::{Login, SavedObservation, SessionToken},
+};
 use crate::{
-    Peer, Refusal, RefusalKind,
+    Peer, Refusal, RefusalKind, Transport,
     packet::{Code, Outgoing, Packet, Token, option},
 };
 
@@ -34,6 +39,8 @@ pub(super) struct Link {
     pub(super) frame_max: usize,
     /// The bytes that wait for the connection.
     pub(super) unwritten: usize,
+    /// The observations of the last client that has stopped answering on it. They continue only on this connection.
+    paused: Option<Box<(Login, Vec<SavedObservation>)>>,
 }
 
 impl Settings {
@@ -47,8 +54,14 @@ impl Settings {
 impl Server {
     /// A client has connected, with the credential of its certificate or pre-shared key.
     pub fn link_opened(&mut self, peer: Peer, identity: Option<Credential>) {
-        let link =
-            Link { identity, login: None, clients: BTreeMap::new(), frame_max: FRAME_BYTES_DEFAULT, unwritten: 0 };
+        let link = Link {
+            identity,
+            login: None,
+            clients: BTreeMap::new(),
+            frame_max: FRAME_BYTES_DEFAULT,
+            unwritten: 0,
+            paused: None,
+        };
         self.sender.links.insert(peer, link);
         if peer.transport.is_reliable() {
             let mut settings = Outgoing::new(None, Code::SETTINGS, Token::default());
@@ -104,6 +117,27 @@ impl Server {
         let client = self.client_ref(index);
         if let Some(link) = self.sender.links.get_mut(&peer) {
             link.clients.insert(index, client);
+        }
+    }
+
+    /// Keeps the observations of a vanished client with their DTLS connections.
+    pub(super) fn pause_on_links(&mut self, index: usize) {
+        let client = &self.clients[index];
+        for observer in client.observers.iter().filter(|observer| observer.peer.transport == Transport::Dtls) {
+            if let (Some(link), Some(own)) = (self.sender.links.get_mut(&observer.peer), client.login) {
+                let observations = observer.observations.iter().map(|it| it.saved.clone()).collect();
+                link.paused = Some(Box::new((own.login, observations)));
+            }
+        }
+    }
+
+    /// The observations that a client without its session can continue at an endpoint.
+    pub(super) fn paused_observations(&mut self, index: usize, peer: Peer) -> Option<Vec<SavedObservation>> {
+        let client = &self.clients[index];
+        let own = client.login.filter(|_| client.connection().is_none() && !client.is_connecting())?;
+        match self.sender.links.get_mut(&peer) {
+            Some(link) => Some(link.paused.take_if(|paused| paused.0 == own.login)?.1),
+            None => Some(self.read_record(own.key).filter(|_| peer.transport == Transport::Udp)?.observations),
         }
     }
 

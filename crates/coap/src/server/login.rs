@@ -99,7 +99,10 @@ impl Server {
             }
         };
         reply.client = Some(self.client_ref(index));
-        let is_unheld = record.is_some_and(|record| !self.is_held_elsewhere(&record));
+        let is_unheld = record.as_ref().is_some_and(|record| !self.is_held_elsewhere(record));
+        if peer.transport == Transport::Udp && record.is_some_and(|it| !is_unheld && !it.observations.is_empty()) {
+            self.check_holder_later(index);
+        }
         if !self.hear(index, peer) {
             return Err(login_ended());
         }

@@ -23,6 +23,7 @@ mod record;
 mod request;
 mod resources;
 mod respond;
+mod retransmit;
 mod timers;
 mod transfers;
 mod uploads;

@@ -16,12 +16,9 @@ use super::{
     respond::Sender,
 };
 use crate::{
-    CoapMutation, Peer, Refusal, Transport, metrics,
+    CoapMutation, Peer, Refusal, metrics,
     packet::{Code, Outgoing, Token},
 };
-
-/// `MAX_RETRANSMIT` of RFC 7252.
-const RETRANSMISSIONS_MAX: u8 = 4;
 
 /// The longest value of the option Location-Path. Clients discard a message with a longer one.
 const LEVEL_BYTES_MAX: usize = 255;
@@ -236,6 +233,9 @@ impl Server {
         let client = &mut self.clients[index];
         let observer = &mut client.observers[position];
         let is_own = peer == observer.peer;
+        if (is_own || !is_reset) && std::mem::take(&mut observer.is_overdue) {
+            self.sender.unsaved.insert(index);
+        }
         let trust = self.sender.addresses.prove(peer, if is_own { observer.trust } else { Trust::of(peer) }, now);
         if is_own && trust > Trust::None {
             observer.trust = trust;
@@ -257,7 +257,7 @@ impl Server {
             Some(_) if sent.is_ping => self.sender.transmit(index, observer, peer),
             // A late request has asked for this block, and the client has forgotten its token.
             Some(delivery) if is_reset && delivery.last_block.is_some() => self.abandon_delivery(index, position),
-            Some(delivery) if is_reset && !is_own => delivery.is_rejected_elsewhere = true,
+            Some(delivery) if is_reset && !is_own => delivery.rejected_by = Some(peer),
             Some(_) if is_reset => self.notification_rejected(index, position),
             Some(_) => self.notification_arrived(index, position, peer, trust),
         }
@@ -297,7 +297,7 @@ impl Server {
         let now = self.now();
         let observer = &mut self.clients[index].observers[position];
         let Some(delivery) = observer.delivery.as_deref_mut() else { return };
-        if let Stage::Unacknowledged { sent_at, retransmissions: 0, .. } = delivery.stage {
+        if let Stage::Unacknowledged { sent_at: Some(sent_at), .. } = delivery.stage {
             observer.round_trip = u32::try_from(now - sent_at).ok();
         }
         observer.peer = peer;
@@ -305,66 +305,12 @@ impl Server {
         observer.confirmed_at = now;
         observer.unconfirmed = 0;
         observer.must_confirm = false;
-        observer.is_resumed = false;
         if !delivery.has_more || mutated(CoapMutation::FirstBlockFinishes) {
             return self.finish_delivery(index, position);
         }
         self.sender.forget_ids(Some(delivery));
         delivery.stage = Stage::Reading { has_begun: false };
         delivery.due_at = now + FIRST_BLOCK_WAIT_MS;
-    }
-
-    pub(super) fn delivery_timed_out(&mut self, index: usize, position: usize) {
-        let now = self.now();
-        let other = self.other_address(index, position);
-        let observer = &mut self.clients[index].observers[position];
-        let Some(delivery) = observer.delivery.as_deref_mut() else { return };
-        match &mut delivery.stage {
-            Stage::Unacknowledged { retransmissions: RETRANSMISSIONS_MAX.., .. } => self.observer_lost(index, position),
-            Stage::Unacknowledged { retransmissions, timeout, .. } => {
-                *retransmissions += 1;
-                *timeout *= 2;
-                delivery.due_at = now + *timeout;
-                self.sender.counters.retransmitted.increment(1);
-                for peer in [Some(observer.peer), other].into_iter().flatten() {
-                    self.sender.transmit(index, observer, peer);
-                }
-            }
-            // The message is sent again from its first block.
-            Stage::Reading { has_begun: true } => self.abandon_delivery(index, position),
-            Stage::Reading { has_begun: false } => self.blocks_unread(index, position),
-        }
-    }
-
-    /// The address at which a client was heard after its observer, if the observer may have moved there.
-    fn other_address(&self, index: usize, position: usize) -> Option<Peer> {
-        let client = &self.clients[index];
-        let observer = &client.observers[position];
-        let delivery = observer.delivery.as_ref()?;
-        let other = client.heard_from;
-        let is_over_udp = other.transport == Transport::Udp && observer.peer.transport == Transport::Udp;
-        let is_free = client.observers.iter().all(|observer| observer.peer != other);
-        let is_wanted = delivery.notification.is_some() && !delivery.is_rejected_elsewhere;
-        (is_over_udp && is_free && is_wanted && !mutated(CoapMutation::NewAddressIgnored)).then_some(other)
-    }
-
-    /// An observer has not answered. If it was the only one, its client counts as gone until any node hears it.
-    fn observer_lost(&mut self, index: usize, position: usize) {
-        let client = &self.clients[index];
-        let observer = &client.observers[position];
-        if client.unverified.is_none() {
-            metrics::gone("no_ack");
-            self.host.warn(
-                observer.peer.address,
-                "no_ack",
-                "a CoAP observer does not answer, and its observations end",
-            );
-        }
-        // Observations that could not be continued are not tried again.
-        if client.observers.len() == 1 && !observer.is_resumed {
-            return self.release(index, true);
-        }
-        self.end_observer(index, position, None);
     }
 
     /// The client has the whole message, so it leaves the session.

@@ -7,6 +7,7 @@ use std::sync::{Arc, atomic::AtomicBool};
 
 use bytes::Bytes;
 use tickwire_broker::{Filter, Qos, RetainHandling, Route, SubscribeRefusal, Subscribed};
+use tickwire_faults::mutated;
 
 use super::{
     Server,
@@ -22,7 +23,7 @@ use super::{
     respond::{Reply, unverified},
 };
 use crate::{
-    Followed, Peer, Refusal, RefusalKind, Transport,
+    CoapMutation, Followed, Peer, Refusal, RefusalKind, Transport,
     packet::{Block, Code},
 };
 
@@ -74,14 +75,28 @@ impl Server {
             self.begin(index, wish);
             return Ok(());
         }
+        let others = self.renewed_with(index, &wish);
+        let client = self.client_ref(index);
+        let peer = wish.peer;
         self.when_attached(
             index,
-            Box::new(|server, attached| match attached {
-                Ok(index) => server.begin(index, wish),
+            Box::new(move |server, attached| match attached {
+                Ok(index) => {
+                    server.begin(index, wish);
+                    server.resume(client, peer, others);
+                }
                 Err(refusal) => wish.refuse(server, &refusal),
             }),
         );
         Ok(())
+    }
+
+    /// The other observations of a client that renews one. It still knows its tokens, unlike a client that has restarted.
+    fn renewed_with(&mut self, index: usize, wish: &Wish) -> Vec<SavedObservation> {
+        let paused = self.paused_observations(index, wish.peer).unwrap_or_default();
+        let (renewed, others): (Vec<_>, Vec<_>) = paused.into_iter().partition(|it| it.filter == wish.saved.filter);
+        let is_renewal = renewed.iter().any(|it| it.token == wish.saved.token && it.has_distinct_token());
+        if is_renewal && !mutated(CoapMutation::RenewalEndsOthers) { others } else { Vec::new() }
     }
 
     fn anonymous_client(&mut self, caller: &Caller, peer: Peer) -> Result<usize, Refusal> {
@@ -101,11 +116,9 @@ impl Server {
         Ok(index)
     }
 
-    /// Continues the observations of a record at the address where the client was heard.
-    pub(super) fn resume(&mut self, index: usize, observations: Vec<SavedObservation>) {
-        let client = self.client_ref(index);
-        let peer = self.clients[index].heard_from;
-        for saved in observations.into_iter().filter(|_| peer.transport == Transport::Udp) {
+    /// Continues observations at the endpoint where their client was heard.
+    pub(super) fn resume(&mut self, client: ClientRef, peer: Peer, observations: Vec<SavedObservation>) {
+        for saved in observations {
             if let Some(index) = self.index_of(client)
                 && let Ok(route) = self.host.route(&self.clients[index].credential, &saved.filter)
             {
@@ -292,7 +305,6 @@ impl Server {
             }
             return;
         };
-        observer.is_resumed = false;
         let is_busy = on_its_way == Some(wish.saved.token);
         let progress = &mut observer.observations[number].progress;
         if !is_busy && progress.advance_for_registration(self.sender.unix_us) {

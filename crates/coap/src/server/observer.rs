@@ -37,6 +37,9 @@ pub(super) const UNWRITTEN_QUOTES_MAX: usize = 2 * 1024;
 /// How long the next message waits for a client to ask for the second block of a notification.
 pub(super) const FIRST_BLOCK_WAIT_MS: u64 = 5_000;
 
+/// A message has other ids at each address of its client. Only so many of the newest ones can be acknowledged.
+const SENT_IDS_MAX: usize = 16;
+
 /// One endpoint of a client.
 pub(super) struct Observer {
     pub(super) peer: Peer,
@@ -55,8 +58,8 @@ pub(super) struct Observer {
     pub(super) unread: u8,
     /// The next notification is confirmable.
     pub(super) must_confirm: bool,
-    /// All its observations come from the record, and the client has acknowledged none of their notifications yet.
-    pub(super) is_resumed: bool,
+    /// It has missed several transmissions over UDP, and has answered nothing since.
+    pub(super) is_overdue: bool,
     /// Tickers and rooms take turns with the session.
     pub(super) is_lives_turn: bool,
     /// The position of the observation that is asked first for a message of a ticker or a room.
@@ -129,14 +132,14 @@ pub(super) struct Delivery {
     pub(super) last_block: Option<LastBlock>,
     /// The ids under which it was sent.
     pub(super) sent: SmallVec<[SentId; 1]>,
-    /// The other address of the client has rejected it, so that address belongs to another program.
-    pub(super) is_rejected_elsewhere: bool,
+    /// This other address of the client has rejected it, so the address belongs to another program.
+    pub(super) rejected_by: Option<Peer>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// It waits for an acknowledgement.
-    Unacknowledged { sent_at: u64, retransmissions: u8, timeout: u64 },
+    /// It waits for an acknowledgement. After a repeat, `sent_at` is gone, because it would not give the round trip.
+    Unacknowledged { sent_at: Option<u64>, retransmissions: u8, timeout: u64 },
     /// The client has the first block, and fetches the others.
     Reading { has_begun: bool },
 }
@@ -168,7 +171,7 @@ impl Delivery {
             has_more: false,
             last_block: None,
             sent: SmallVec::new(),
-            is_rejected_elsewhere: false,
+            rejected_by: None,
         })
     }
 }
@@ -187,7 +190,7 @@ impl Observer {
             unconfirmed: 0,
             unread: 0,
             must_confirm: false,
-            is_resumed: true,
+            is_overdue: false,
             is_lives_turn: false,
             next_live: 0,
         }
@@ -314,7 +317,7 @@ impl Sender {
     /// The stage of a confirmable message that is sent now, and when it is repeated (RFC 7252, section 4.2).
     fn first_transmission(&mut self) -> (Stage, u64) {
         let timeout = self.ack_timeout + self.random.u64(..=self.ack_timeout / 2);
-        (Stage::Unacknowledged { sent_at: self.now, retransmissions: 0, timeout }, self.now + timeout)
+        (Stage::Unacknowledged { sent_at: Some(self.now), retransmissions: 0, timeout }, self.now + timeout)
     }
 
     /// Sends the delivery of an observer to one address of its client. If that may not get so many bytes yet, or if a command has expired, it gets a ping.
@@ -345,6 +348,10 @@ impl Sender {
             return sent.message_id;
         }
         let message_id = self.take_id(index, peer, trust);
+        if delivery.sent.len() == SENT_IDS_MAX {
+            let oldest = delivery.sent.remove(0);
+            self.awaited.remove(&(oldest.peer, oldest.message_id));
+        }
         delivery.sent.push(SentId { peer, message_id, is_ping });
         self.awaited.insert((peer, message_id), index);
         message_id

@@ -100,7 +100,7 @@ impl Server {
             Code::GET => self.get(&caller, request, reply, topic),
             _ => self.publish(&caller, request, reply, topic),
         };
-        // A registration takes the session itself, and shows that the client knows its observations.
+        // A registration takes the session itself, and decides which observations continue.
         if let Some(client) = caller.unheld.filter(|_| !is_registration || served.is_err()) {
             self.attach_and_resume(client);
         }

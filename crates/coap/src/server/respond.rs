@@ -259,7 +259,10 @@ impl Server {
             Some(Header { kind: Kind::Confirmable, message_id }) => {
                 Some(Header { kind: Kind::Acknowledgement, message_id })
             }
-            _ if is_unwanted => return None,
+            _ if is_unwanted => {
+                self.request_ended(reply, AMPLIFICATION_MAX * reply.request_len);
+                return None;
+            }
             Some(Header { message_id, .. }) => {
                 Some(Header { kind: Kind::NonConfirmable, message_id: self.response_id(reply).unwrap_or(message_id) })
             }
@@ -301,10 +304,18 @@ impl Server {
         if let Some(digest) = reply.remembered_as {
             self.responses.insert(digest, Bytes::copy_from_slice(&self.sender.buffer), now);
         }
-        if reply.client.is_some() && reply.peer.transport == Transport::Udp {
-            let endpoint = self.sender.addresses.endpoint(reply.peer, Trust::of(reply.peer), now);
-            endpoint.credit =
-                endpoint.credit.saturating_add(allowed.saturating_sub(len).try_into().unwrap_or(u16::MAX));
+        self.request_ended(reply, allowed.saturating_sub(len));
+    }
+
+    /// Lets notifications use the bytes that the response to a client has left.
+    fn request_ended(&mut self, reply: &Reply, credit: usize) {
+        let Some(client) = reply.client else { return };
+        if reply.peer.transport == Transport::Udp {
+            let endpoint = self.sender.addresses.endpoint(reply.peer, Trust::of(reply.peer), self.sender.now);
+            endpoint.credit = endpoint.credit.saturating_add(credit.try_into().unwrap_or(u16::MAX));
+        }
+        if let Some(index) = self.index_of(client) {
+            self.repeat_soon(index, reply);
         }
     }
 

@@ -31,7 +31,12 @@ impl Server {
             Some(delivery) => delivery.due_at.min(observer.ticker_due_at(&self.sender)),
             None => self.ping_at(client, observer).min(observer.ticker_due_at(&self.sender)),
         };
-        let of_client = [client.expires_at, self.end_at(client), client.login.map_or(u64::MAX, |login| login.write_at)];
+        let of_client = [
+            client.expires_at,
+            client.check_holder_at,
+            self.end_at(client),
+            client.login.map_or(u64::MAX, |login| login.write_at),
+        ];
         client.observers.iter().map(of_observer).chain(of_client).min().unwrap_or(u64::MAX)
     }
 
@@ -71,6 +76,9 @@ impl Server {
         }
         if self.end_at(&self.clients[index]) <= now {
             self.end_silent(index);
+        }
+        if self.index_of(client).is_some_and(|index| self.clients[index].check_holder_at <= now) {
+            self.check_holder(index);
         }
         let mut position = self.index_of(client).map_or(0, |index| self.clients[index].observers.len());
         while let Some(earlier) = position.checked_sub(1)
