@@ -41,6 +41,10 @@ impl Server {
             (is_reader && notification.observation.filter == *filter).then_some((position, observer, notification))
         });
         let (Some((position, observer, notification)), Some(block)) = (found, reply.block2) else { return Ok(false) };
+        if block.offset() >= notification.content.body.len() && self.has_download(reply.peer, filter) {
+            // The client reads a longer value of the same topic.
+            return Ok(false);
+        }
         if notification.has_expired(self.sender.now) {
             self.abandon_delivery(index, position);
             self.pump(index);
