@@ -9,6 +9,7 @@ import { Responses } from "./responses.mjs";
 
 /** The packet library knows these options only by their numbers. */
 export const ECHO = "252";
+export const NO_RESPONSE = "258";
 export const REQUEST_TAG = "292";
 
 export const OBSERVE = { Observe: 0 };

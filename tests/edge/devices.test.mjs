@@ -62,7 +62,7 @@ const large = (number) => String(number).padEnd(32 << 10);
 
 describe("devices at sites", { concurrency: true }, () => {
   test("with a core that keeps running", { concurrency: true }, async (t) => {
-    const core = await startCoreFor(t, "alone", "cut40", "cut500", "kill40", "kill500", "rights", "commands", "refuse", "drop", "restored", "late");
+    const core = await startCoreFor(t, "alone", "cut40", "cut500", "kill40", "kill500", "rights", "commands", "refuse", "drop", "restored", "late", "format");
     const tests = [];
     const add = (name, body) => tests.push(t.test(name, body));
 
@@ -168,6 +168,17 @@ describe("devices at sites", { concurrency: true }, () => {
       edge.line.mend();
       await replyTo(core[0], "late-valve", "after");
       assert.deepEqual(valve.received.map(({ payload }) => payload), ["before", "after"]);
+    });
+
+    add("the format of a CoAP message reaches the core through the queue", async (t) => {
+      const edge = await startPlant(t, core, "format", { edge: 'send = ["plant/*"]' });
+      const subscriber = await mqttAt(t, core[2], { filters: ["plant/format/heat"] });
+      const types = [];
+      subscriber.connection.on("message", (topic, payload, { properties }) => types.push(properties.contentType));
+      const meter = await coapDevice(t, edge, "format-meter");
+      assert.equal(await meter.post("plant/format/heat", "21", { "Content-Format": 112 }), "2.04");
+      await payloadsOf(subscriber, "plant/format/heat", 1, [edge]);
+      assert.deepEqual(types, ["application/senml+cbor"]);
     });
 
     add("the site refuses topics outside of its key, and the core does not reach devices outside of devices", async (t) => {

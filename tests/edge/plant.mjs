@@ -82,7 +82,7 @@ export async function mqttDevice(t, node, name) {
 export async function coapDevice(t, node, name) {
   const udp = Object.assign(await Udp.open(t, node.coap), { repeatMs: 2_000 });
   const login = await udp.login(tokenOf(name));
-  const post = async (topic, payload) => (await udp.request("POST", `/ps/${topic}?${login}`, payload)).code;
+  const post = async (topic, payload, options) => (await udp.request("POST", `/ps/${topic}?${login}`, payload, options)).code;
   const get = async (topic) => (await udp.request("GET", `/ps/${topic}?${login}`)).payload;
   const observe = (filter) => udp.observe(`/ps/${filter}?${login}`);
   /** Observes the commands. Returns a function that waits for the next one, and answers it like `mqttDevice`. */

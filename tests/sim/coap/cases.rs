@@ -24,16 +24,16 @@ const NOT_FOUND: Code = Code::new(4, 4);
 const COMMANDS: &str = "device/meter/commands/#";
 
 /// An observer that acknowledges nothing is lost after this time.
-const LOST_AFTER_MS: u64 = 10_000;
+pub(super) const LOST_AFTER_MS: u64 = 10_000;
 
 /// A reader of `hall/#` at node 0, and a writer at node 1.
-async fn reader_and_writer(cluster: &mut Cluster<'_>) -> (Arc<Client>, Arc<Client>) {
+pub(super) async fn reader_and_writer(cluster: &mut Cluster<'_>) -> (Arc<Client>, Arc<Client>) {
     let reader = cluster.client("reader", 0).await;
     reader.observe("hall/#").await;
     (reader, cluster.client("writer", 1).await)
 }
 
-async fn assert_received(cluster: &Cluster<'_>, client: &Client, numbers: &[u64]) {
+pub(super) async fn assert_received(cluster: &Cluster<'_>, client: &Client, numbers: &[u64]) {
     cluster.wait(2_000).await;
     assert_eq!(client.state().numbers(), numbers, "{} has these messages", client.name);
 }

@@ -1,4 +1,5 @@
-//! A device that speaks CoAP over UDP. It repeats its requests, drops repeated message ids, rejects unknown tokens and fetches blocks.
+//! A device that speaks CoAP over UDP. It repeats its requests, drops repeated message ids and older Observe numbers, rejects unknown tokens and
+//! fetches blocks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -52,6 +53,10 @@ pub(super) struct ClientState {
     pub(super) ends: Vec<Code>,
     /// Its requests for further blocks.
     pub(super) block_requests: Vec<Vec<u8>>,
+    /// The ids of the notifications and pings that it has answered.
+    pub(super) message_ids: Vec<u16>,
+    /// The newest Observe number of each token.
+    orders: BTreeMap<Vec<u8>, i64>,
     last_id: u16,
     /// The requests without a response, by their message ids.
     exchanges: BTreeMap<u16, (Token, oneshot::Sender<Response>)>,
@@ -75,8 +80,22 @@ impl ClientState {
         self.received.iter().map(|(_, number)| *number).collect()
     }
 
+    /// Takes the Observe number of a message if it is newer. As in Zephyr, the time does not count, and the first one is compared with -1.
+    fn take_order(&mut self, packet: &Packet<'_>) -> bool {
+        let Some(order) = packet.options.get(option::OBSERVE).and_then(option::number).map(i64::from) else {
+            return true;
+        };
+        let last = self.orders.entry(packet.token.as_bytes().to_vec()).or_insert(-1);
+        let is_newer = (1..1 << 23).contains(&(order - *last).rem_euclid(1 << 24));
+        if is_newer {
+            *last = order;
+        }
+        is_newer
+    }
+
     fn end_exchange(&mut self, message_id: u16, response: &Packet<'_>) {
         if let Some((_, exchange)) = self.exchanges.remove(&message_id) {
+            self.take_order(response);
             // The request may have been given up.
             let _ = exchange.send(Response::of(response));
         }
@@ -120,6 +139,8 @@ impl Client {
             mixed_up: BTreeSet::new(),
             ends: Vec::new(),
             block_requests: Vec::new(),
+            message_ids: Vec::new(),
+            orders: BTreeMap::new(),
             last_id: 0,
             exchanges: BTreeMap::new(),
             answers: BTreeMap::new(),
@@ -204,10 +225,14 @@ impl Client {
 
     /// Begins or renews an observation. Returns whether the node has accepted it.
     pub(super) async fn try_to_observe(&self, filter: &str) -> bool {
+        self.register(filter).await.is_some_and(|response| response.code == Code::CONTENT)
+    }
+
+    pub(super) async fn register(&self, filter: &str) -> Option<Response> {
         let new_token = self.state().new_token();
         let token = *self.state().observations.entry(filter.to_owned()).or_insert(new_token);
         let request = Request { token, ..Request::on_topic(Code::GET, filter).with_number(option::OBSERVE, 0) };
-        self.ask(request).await == Some(Code::CONTENT)
+        self.exchange(None, &self.datagram(request)).await
     }
 
     pub(super) async fn observe(&self, filter: &str) {
@@ -265,6 +290,7 @@ impl Client {
             (None, None) => self.notified(&mut state, gateway.index, &packet),
         };
         state.answers.insert(key, answer);
+        state.message_ids.push(message_id);
         if kind == Kind::Confirmable {
             self.paths.send_to_node(gateway.index, to, &empty(Header { kind: answer, message_id }));
         }
@@ -274,6 +300,9 @@ impl Client {
     fn notified(self: &Arc<Self>, state: &mut ClientState, node: usize, packet: &Packet<'_>) -> Kind {
         let observation = state.observations.iter().find(|(_, token)| **token == packet.token);
         let Some(filter) = observation.map(|(filter, _)| filter.clone()) else { return Kind::Reset };
+        if !state.take_order(packet) {
+            return Kind::Acknowledgement;
+        }
         let mut first = Response::of(packet);
         if first.topic.is_empty() {
             first.topic.clone_from(&filter);

@@ -1,7 +1,7 @@
 //! The real CoAP gateways on the brokers of three nodes, with clients whose datagrams are lost, repeated and late, and which change their addresses and
 //! nodes.
 //!
-//! [`scenarios`] has the random runs, [`cases`] the direct ones, and [`noise`] sends requests without sense. In all of them, [`paths`] checks the
+//! [`scenarios`] has the random runs, [`cases`] and [`devices`] the direct ones, and [`noise`] sends requests without sense. In all of them, [`paths`] checks the
 //! bytes that an address gets, [`host`] that no node publishes a message twice, and [`cluster`] that nothing is left at the end.
 //! `TICKWIRE_SIM_STORY=1` prints the events of a run.
 #![expect(clippy::disallowed_methods, reason = "tasks end with the runtime of their run")]
@@ -9,6 +9,7 @@
 mod cases;
 mod client;
 mod cluster;
+mod devices;
 mod gateway;
 mod host;
 mod messages;
@@ -58,6 +59,16 @@ fn each_mutation_of_the_gateway_is_found() {
         LostHolderTrusted => (cases::crash_of_the_holder, "the command arrives"),
         HeardElsewhereIgnored => (cases::silence, "the session stays"),
         LoginOutlivesLogout => (cases::logout, "the token has ended"),
+        UploadsShared => (devices::uploads_of_two_programs, "both uploads continue"),
+        UploadReplaced => (devices::uploads_of_one_endpoint, "the second upload waits"),
+        NumbersFollowClock => (devices::quiet_observation, "reader has"),
+        NumbersNotSkipped => (devices::numbers_after_crashes, "reader has"),
+        SupersededRetainedSent => (devices::renewals, "no older value"),
+        RenewalEndsOthers => (devices::renewal_of_one_filter, "reader has"),
+        WakingIgnored => (devices::waking_at_the_holder, "reader has"),
+        OverdueSessionHeld => (devices::waking_at_other_nodes, "reader has"),
+        UsedIdsNotSaved => (devices::ids_after_losses, "the ids are new"),
+
         other => panic!("no scenario finds {other:?}"),
     });
 }
@@ -96,7 +107,7 @@ fn same_seed_gives_the_same_run() {
 }
 
 mod any_seed {
-    use super::{cases, noise, scenarios, try_all};
+    use super::{cases, devices, noise, scenarios, try_all};
 
     #[test]
     fn repeat_to_the_same_node_is_published_once() {
@@ -176,6 +187,56 @@ mod any_seed {
     #[test]
     fn renewal_at_another_node_undoes_no_login() {
         try_all(cases::login_during_a_renewal);
+    }
+
+    #[test]
+    fn programs_with_one_login_have_their_own_uploads() {
+        try_all(devices::uploads_of_two_programs);
+    }
+
+    #[test]
+    fn second_upload_of_an_endpoint_waits_for_the_first() {
+        try_all(devices::uploads_of_one_endpoint);
+    }
+
+    #[test]
+    fn notification_is_newer_after_five_quiet_minutes() {
+        try_all(devices::quiet_observation);
+    }
+
+    #[test]
+    fn notification_is_newer_after_a_crash() {
+        try_all(devices::numbers_after_crashes);
+    }
+
+    #[test]
+    fn renewal_brings_no_older_retained_message() {
+        try_all(devices::renewals);
+    }
+
+    #[test]
+    fn renewal_of_one_observation_continues_the_others() {
+        try_all(devices::renewal_of_one_filter);
+    }
+
+    #[test]
+    fn woken_device_gets_its_message_from_its_holder() {
+        try_all(devices::waking_at_the_holder);
+    }
+
+    #[test]
+    fn woken_device_gets_its_message_from_any_node() {
+        try_all(devices::waking_at_other_nodes);
+    }
+
+    #[test]
+    fn observations_survive_a_second_sleep() {
+        try_all(devices::short_waking);
+    }
+
+    #[test]
+    fn next_holder_avoids_the_used_message_ids() {
+        try_all(devices::ids_after_losses);
     }
 
     #[test]
