@@ -55,7 +55,7 @@ pub(super) struct Record {
     pub(super) heard_at: u64,
     /// The observations over UDP, which the next holder continues.
     pub(super) observations: Vec<SavedObservation>,
-    /// How far the observations have come, also those that have ended lately.
+    /// How far the observations have come, including the last ended ones.
     pub(super) progress: Vec<Progress>,
     /// The ranges of the message ids that the client has got, the newest first.
     pub(super) id_ranges: Vec<u8>,

@@ -329,7 +329,7 @@ groups:
       # Messages with QoS 0 for a client that is not observing are normal.
       - alert: TickwireCoapDropped
         expr: |
-          sum by (cluster, namespace, job, instance, reason) (rate(tickwire_coap_dropped_total{reason=~"topic_too_long|blocks_unread|send_failed|receive_full"}[5m])) > 0.1
+          sum by (cluster, namespace, job, instance, reason) (rate(tickwire_coap_dropped_total{reason=~"not_acceptable|topic_too_long|blocks_unread|send_failed|receive_full"}[5m])) > 0.1
         for: 10m
         labels:
           severity: warning
