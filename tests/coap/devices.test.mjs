@@ -106,6 +106,22 @@ describe("devices on three nodes", { concurrency: 4 }, () => {
     }
   });
 
+  test("an upload ends if a refused sender continues, and the next one takes repeated blocks", async (t) => {
+    const device = await openDevice(t, nodes[0], "stubborn");
+    const upload = async (letter, numbers) => {
+      const codes = [];
+      for (const number of numbers) {
+        codes.push((await device.request("PUT", `${device.path("log")}&retain=1`, letter.repeat(16), { Block1: block(number, number < 2, 0) })).code);
+      }
+      return codes;
+    };
+    assert.deepEqual(await upload("A", [0, 1]), ["2.31", "2.31"]);
+    assert.deepEqual(await upload("B", [0, 1, 2]), ["4.29", "4.08", "4.08"]);
+    assert.deepEqual(await upload("C", [0, 2, 1, 1, 2]), ["2.31", "4.08", "2.31", "2.31", "2.04"]);
+    assert.equal((await device.request("GET", device.path("log"))).payload, "C".repeat(48));
+    assert.equal((await device.request("PUT", device.path("log"), "short", { Block1: block(0, true, 0) })).code, "4.00");
+  });
+
   test("concurrent downloads are whole, also beside a notification of their topic", async (t) => {
     const device = await openDevice(t, nodes[0], "loader");
     const sender = await mqttAt(t, nodes[1]);

@@ -59,6 +59,8 @@ struct Upload {
     format: Option<u32>,
     /// How many senders have begun with these bytes, and have not ended.
     senders: u32,
+    /// Whether there has been more than one.
+    was_shared: bool,
     /// Another payload cannot replace it before this time.
     held_until: u64,
     last_id: u16,
@@ -146,6 +148,13 @@ impl Upload {
     fn add(&mut self, new: UploadBlock<'_>, sender: &Sender) -> Result<Option<Payload>, Refusal> {
         let UploadBlock { block, request, .. } = new;
         let (before, known) = self.body.split_at_checked(block.offset()).ok_or_else(incomplete)?;
+        let (repeated, further) = request.payload.split_at(known.len().min(request.payload.len()));
+        let agrees = known.starts_with(repeated);
+        if !agrees && block.number > 0 && !self.was_shared {
+            // A refused sender continues, and its next block could pass for a block of this payload.
+            self.senders = 0;
+            return Err(incomplete());
+        }
         if !block.has_more {
             self.senders -= 1;
             // A further sender may be only an earlier attempt of this one.
@@ -153,13 +162,13 @@ impl Upload {
             let body = [before, request.payload].concat().into();
             return Ok(Some(Payload { body, format: request.format.or(self.format) }));
         }
-        let (repeated, further) = request.payload.split_at(known.len().min(request.payload.len()));
-        if !known.starts_with(repeated) {
+        if !agrees {
             let detail = "the endpoint has another upload to this resource; try again, or set Request-Tag";
             return Err(RefusalKind::TooManyRequests.because(detail));
         }
         self.body.extend_from_slice(further);
         self.senders = self.senders.saturating_add((block.number == 0).into());
+        self.was_shared |= self.senders > 1;
         self.last_id = new.message_id();
         // The attempts of a payload that only begins with the same bytes must not hold it for ever.
         if !further.is_empty() {
