@@ -29,7 +29,7 @@ const FORGIVEN_AFTER: Duration = Duration::from_mins(2);
 /// If calls of so many users, symbols or devices have failed, and they are more than a hundredth of all, the version is withdrawn.
 const SUBJECTS_TO_WITHDRAW: usize = 10;
 
-/// The fewest failures of one symbol or device that withdraw a version.
+/// The fewest failures of one symbol that withdraw a version.
 const FAILURES_TO_WITHDRAW: u64 = 10;
 
 /// The pauses of one version on one thread.
@@ -146,9 +146,8 @@ impl HookFailures {
         let is_frequent = match self.hook {
             Hook::Derive | Hook::Timer => failures * 100 > calls,
             Hook::Quote => failures * 2 > calls,
-            Hook::Device => failures >= calls,
-            // One client must not be able to bring an old guard back.
-            Hook::Rights | Hook::Join | Hook::Message | Hook::Leave => false,
+            // One client or device must not be able to bring an old version back.
+            Hook::Device | Hook::Rights | Hook::Join | Hook::Message | Hook::Leave => false,
         };
         is_widespread || (is_frequent && failures >= FAILURES_TO_WITHDRAW)
     }
@@ -197,10 +196,10 @@ mod tests {
             let mut count = HookFailures::new(hook, 500);
             (1..=200).find(|failures| count.failed(&user(1), 500 + failures * calls_per_failure))
         };
-        for (hook, enough) in [(Hook::Derive, 99), (Hook::Quote, 1), (Hook::Device, 1)] {
+        for (hook, enough) in [(Hook::Derive, 99), (Hook::Quote, 1)] {
             assert_eq!((withdrawn_at(hook, enough), withdrawn_at(hook, enough + 1)), (Some(10), None), "{hook:?}");
         }
-        assert_eq!(withdrawn_at(Hook::Message, 1), None);
+        assert_eq!([Hook::Message, Hook::Device].map(|hook| withdrawn_at(hook, 1)), [None; 2]);
     }
 
     #[test]
