@@ -33,27 +33,29 @@ describe("channels of own code", { concurrency: 2 }, () => {
   });
 
   test("a client that does not read gets merged updates with their count", async (t) => {
-    const nodes = await startExample(t, "quotes");
-    await nodes[0].publish({ symbol: "A", bid: "1" });
+    const ROUNDS = 30;
+    const symbols = range(100).map((number) => `S${number}`);
+    // All updates together are larger than the outbox.
+    const nodes = await startExample(t, "quotes", '[limits]\noutbox_bytes = "160KiB"\n[[socket]]\npath = "/socket"\nlongpoll_window = "1m"\n');
+    const publish = (round) => nodes[round % 3].publish(...symbols.map((symbol) => ({ symbol, bid: `1.${round}` })));
+    await publish(0);
     const client = connect(t, nodes[1], "ann", { transport: "longpoll" });
-    const topic = await client.join("quote:A");
+    const topics = await Promise.all(symbols.map((symbol) => client.join(`quote:${symbol}`)));
     // Unlike a WebSocket, a session without polls has no buffers in the kernel that must fill first.
     const polling = client.socket.conn;
-    polling.poll = () => {};
-    const QUOTES = 600;
-    for (const number of range(QUOTES)) await nodes[number % 3].publish({ symbol: "A", bid: String(number + 1) });
+    const paused = new Promise((resolve) => { polling.poll = resolve; });
+    for (const round of range(ROUNDS)) await publish(round + 1);
+    await paused;
     delete polling.poll;
     polling.poll();
-    await until("the last quote", () => topic.of("update").at(-1)?.bid === String(QUOTES), nodes);
-    const updates = topic.of("update");
-    assert.equal(updates.reduce((sum, { n = 1 }) => sum + n, 0), QUOTES);
-    assert.ok(updates.length < QUOTES / 2, `${updates.length} updates`);
-    assert.equal(topic.errors, 0);
+    await until("the last quotes", () => topics.every((topic) => topic.of("update").at(-1)?.bid === `1.${ROUNDS}`), nodes);
+    for (const topic of topics) assert.equal(topic.of("update").reduce((sum, { n = 1 }) => sum + n, 0), ROUNDS);
+    assert.ok(topics.flatMap((topic) => topic.of("update")).length < (symbols.length * ROUNDS) / 2);
   });
 
   test("each customer of the dealer gets its own prices and deals", async (t) => {
     const nodes = await startExample(t, "dealer");
-    const customer = (node, user, claims) => connect(t, node, user, { params: { token: tokenOf(user, claims) } });
+    const customer = (node, user, claims) => connect(t, node, user, { params: { token: tokenOf(user, { symbols: ["A", "B"], ...claims }) } });
     const ann = customer(await startBalancer(t, nodes), "ann", { firm: "north", markup: "0.1" });
     const bob = customer(nodes[2], "bob", { firm: "south", markup: "0.2" });
     const topics = await Promise.all([ann.join("dealer", { presence: { role: "dealer" } }), bob.join("dealer")]);

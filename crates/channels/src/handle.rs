@@ -39,6 +39,7 @@ struct Inner {
     deferred: AtomicU32,
     ended: AtomicBool,
     interrupted: AtomicBool,
+    behind: AtomicBool,
 }
 
 /// The location of a channel in its worker. Socket and slot numbers are reused, identities are not.
@@ -91,6 +92,7 @@ impl ChannelHandle {
             deferred: AtomicU32::new(0),
             ended: AtomicBool::new(false),
             interrupted: AtomicBool::new(false),
+            behind: AtomicBool::new(false),
         }))
     }
 
@@ -176,6 +178,11 @@ impl ChannelHandle {
 
     pub(crate) fn address(&self) -> ChannelAddress {
         self.0.address
+    }
+
+    /// Set if a push since the last flush has found much data in the outbox.
+    pub(crate) fn behind(&self) -> &AtomicBool {
+        &self.0.behind
     }
 
     /// Marks the channel as ended.

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use serde::Deserialize;
+use serde_json::Value;
 use tickwire::{App, AsyncChannel, Client, Decimal, Error, Event, Joined, Payload, Quote, Reply, json};
 
 /// The claims of a customer's token.
 #[derive(Deserialize)]
 struct Customer {
     firm: String,
+    symbols: Vec<String>,
     markup: Decimal,
 }
 
@@ -42,6 +44,7 @@ impl AsyncChannel for Customer {
     async fn handle_in(&mut self, event: &str, payload: &Payload, client: &Client) -> Result<Reply, Error> {
         let Request { symbol } = payload.parse()?;
         match event {
+            _ if !self.symbols.contains(&symbol) => return Err(Error::refused("not your symbol")),
             "watch" => {
                 let snapshot: Snapshot = client.subscribe(&format!("ticker:{symbol}")).await?.parse()?;
                 self.show(snapshot.quote, client)?;
@@ -54,11 +57,15 @@ impl AsyncChannel for Customer {
     }
 
     async fn handle_info(&mut self, event: &Event, client: &Client) -> Result<(), Error> {
+        if event.name() == "status" {
+            let status: Value = event.payload().parse()?;
+            client.push("status", json!({"topic": event.topic(), "state": status["state"]}))?;
+        }
         self.show(event.quote()?, client)
     }
 
     async fn handle_out(&mut self, event: &Event, client: &Client) -> Result<(), Error> {
-        let deal: serde_json::Value = event.payload().parse()?;
+        let deal: Value = event.payload().parse()?;
         client.push("deal", if deal["firm"] == self.firm { deal } else { json!({"symbol": deal["symbol"]}) })
     }
 }

@@ -13,7 +13,7 @@ async fn announce(node: Arc<Node>) -> Result<(), Error> {
             node.broadcast_to_room("room:large", "incomplete", event.payload()).await?;
         }
         for trade in event.trades()? {
-            let value = trade.price * trade.size.unwrap_or_default();
+            let value = trade.price.saturating_mul(trade.size.unwrap_or_default());
             if value >= Decimal::from(1_000_000) {
                 let message = json!({"trade": trade.id, "action": trade.action, "value": value});
                 node.broadcast_to_room("room:large", "trade", message).await?;

@@ -234,7 +234,10 @@ impl Turn<'_> {
             return;
         }
         match command {
-            ChannelCommand::Push(event, payload) => self.push_to_channel(key, slot, &event, &payload),
+            ChannelCommand::Push(event, payload) => {
+                self.push_to_channel(key, slot, &event, &payload);
+                handle.behind().store(self.worker.waiting_bytes(key) > FLUSHED_BYTES, Ordering::Relaxed);
+            }
             ChannelCommand::Reply(msg_ref, status, response) => {
                 self.reply(key, slot, msg_ref.as_ref(), status, &response);
             }

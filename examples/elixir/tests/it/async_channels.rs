@@ -22,10 +22,13 @@ impl AsyncChannel for Waiter {
     async fn handle_in(&mut self, event: &str, payload: &Payload, client: &Client) -> Result<Reply, Error> {
         match event {
             "wait" => self.0.released.notified().await,
-            "note" => self.0.notes.lock().push(payload.parse()?),
+            "note" if client.claims().is_object() => self.0.notes.lock().push(payload.parse()?),
             "subscribe" => drop(client.subscribe(payload.parse()?).await?),
             "track" => client.track("desk", payload).await?,
-            "close" => client.close(),
+            "close" => {
+                client.broadcast("goodbye", json!({}))?;
+                client.close();
+            }
             _ => panic!("provoked"),
         }
         Ok(Reply::ok(json!({})))
@@ -82,11 +85,32 @@ async fn waiting_events_are_limited_and_handled_in_order_after_their_client_has_
 }
 
 #[tokio::test]
+async fn close_drops_the_later_events_of_a_client_that_has_left() {
+    let cluster = start(1, app).await;
+    let desk = cluster.value(0);
+    let without_channel = Arc::strong_count(&desk);
+    let client = cluster.join(0, "own:a").await;
+    client.push("subscribe", json!("room:a")).await.unwrap();
+    for (event, number) in [("wait", 0), ("note", 1), ("close", 0), ("note", 2)] {
+        client.send(event, json!(number)).await;
+    }
+    // The node answers this itself, so the earlier events have arrived.
+    client.push("access_token", json!({})).await.unwrap_err();
+    drop(client);
+    eventually("the client leaves", async || cluster.metric(0, "tickwire_app_subscriptions").await == Some(0.0)).await;
+    desk.released.notify_one();
+    eventually("the channel ends", async || Arc::strong_count(&desk) == without_channel).await;
+    assert_eq!(*desk.notes.lock(), [1]);
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn broadcasts_during_the_join_are_intercepted_too() {
     let cluster = start(1, app).await;
     let mut client = cluster.join(0, "own:a").await;
     assert_eq!([client.receive("secret").await, client.receive("news").await], ["hidden", "for all"]);
     assert_eq!(client.push("close", json!({})).await, Ok(json!({})));
+    client.receive("goodbye").await;
     client.receive("phx_close").await;
     cluster.stop().await;
 }

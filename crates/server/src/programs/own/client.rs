@@ -3,15 +3,15 @@
 use std::{
     fmt,
     net::SocketAddr,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
 use serde_json::Value;
 use tickwire_channels::{ChannelHandle, HandleError, SocketInfo, Stop};
 
 use super::{Error, Own, Payload, async_channel::Mailbox, presence::Tracking, subscriptions::EventQueue};
-use crate::access::gate;
 use crate::programs::effects::check_event;
+use crate::{access::gate, auth::Principal};
 
 /// A client on one topic. Cloning is cheap, so a task can keep it and push events later.
 #[derive(Clone)]
@@ -21,6 +21,8 @@ pub struct Client {
     /// A socket counts towards the limits as long as this data exists, so a task must not keep it.
     pub(super) socket: Weak<SocketInfo>,
     user: Option<Arc<str>>,
+    /// The credentials and the address at the end of an `AsyncChannel`, for the events that still wait.
+    last_sender: Arc<OnceLock<Option<(Arc<Principal>, SocketAddr)>>>,
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) tracking: Arc<Tracking>,
 }
@@ -29,7 +31,15 @@ impl Client {
     pub(super) fn new(own: Arc<Own>, handle: ChannelHandle, socket: &Arc<SocketInfo>) -> Self {
         let user = gate::owner(socket).and_then(|owner| owner.principal().user().cloned());
         let mailbox = Arc::new(Mailbox::new(EventQueue::of_channel(&own, handle.topic(), handle.origin())));
-        Self { own, handle, socket: Arc::downgrade(socket), user, mailbox, tracking: Arc::default() }
+        Self {
+            own,
+            handle,
+            socket: Arc::downgrade(socket),
+            user,
+            last_sender: Arc::default(),
+            mailbox,
+            tracking: Arc::default(),
+        }
     }
 
     /// The topic, such as `orders:fx`.
@@ -44,17 +54,30 @@ impl Client {
         self.user.as_deref()
     }
 
-    /// All claims of the client's newest verified token, or of its [`Login`](super::Login). `null` without either, and after the socket has closed.
+    /// All claims of the client's newest verified token, or of its [`Login`](super::Login). `null` without either.
+    ///
+    /// An `AsyncChannel` keeps them after the socket has closed, and a plain `Channel` does not.
     #[must_use]
     pub fn claims(&self) -> Value {
-        let principal = self.socket.upgrade().and_then(|socket| Some(gate::owner(&socket)?.principal()));
-        principal.and_then(|principal| serde_json::from_slice(principal.claims()?).ok()).unwrap_or_default()
+        self.sender().and_then(|(principal, _)| serde_json::from_slice(principal.claims()?).ok()).unwrap_or_default()
     }
 
-    /// The client's address. `None` after the socket has closed.
+    /// The client's address. For a plain `Channel`, it is `None` after the socket has closed.
     #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
-        self.socket.upgrade().map(|socket| socket.peer)
+        self.sender().map(|(_, address)| address)
+    }
+
+    pub(super) fn remember_sender(&self) {
+        let sender = self.sender();
+        self.last_sender.get_or_init(|| sender);
+    }
+
+    fn sender(&self) -> Option<(Arc<Principal>, SocketAddr)> {
+        match self.socket.upgrade() {
+            Some(socket) => Some((gate::owner(&socket)?.principal(), socket.peer)),
+            None => self.last_sender.get()?.clone(),
+        }
     }
 
     /// Sends an event to this client. Pushes keep their order, and follow the reply to the join.

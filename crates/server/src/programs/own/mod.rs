@@ -130,6 +130,8 @@ pub(crate) struct Own {
     running: TaskTracker,
     call_permits: Arc<Semaphore>,
     job_permits: Arc<Semaphore>,
+    /// Long lists of presence are written one after the other, so that many joins do not occupy all threads.
+    list_permit: Semaphore,
     /// Cancelled when the node has joined its cluster.
     joined: CancellationToken,
     /// Cancelled when the drain begins.
@@ -173,6 +175,7 @@ impl Own {
             running: TaskTracker::new(),
             call_permits: Arc::new(Semaphore::new(calls::RUNNING_MAX)),
             job_permits: Arc::new(Semaphore::new(tasks::JOBS_MAX)),
+            list_permit: Semaphore::new(1),
             joined: CancellationToken::new(),
             draining: CancellationToken::new(),
             stopping: CancellationToken::new(),

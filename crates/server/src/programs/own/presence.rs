@@ -40,10 +40,13 @@ impl Client {
             return Ok(());
         }
         let presence = &self.own.parts.presence;
-        if presence.count(self.handle.topic()).entries > LONG_LIST {
+        let _turn = if presence.count(self.handle.topic()).entries > LONG_LIST {
             // This moves a join away from the worker of its socket.
             tokio::task::yield_now().await;
-        }
+            self.own.list_permit.acquire().await.ok()
+        } else {
+            None
+        };
         self.push("presence_state", Payload(presence.roster(self.handle.topic()).to_state()))
     }
 

@@ -8,7 +8,10 @@ use tickwire_pubsub::Topic;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::ChannelTask;
-use crate::programs::own::{Client, function::Function};
+use crate::{
+    programs::own::{Client, error::GONE, function::Function},
+    runtime::telemetry,
+};
 
 /// After this time, the task is dropped at its next `.await`.
 const LEAVE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -32,17 +35,20 @@ impl ChannelTask {
     pub(in crate::programs::own) fn finish(self, client: Client, function: Arc<Function>) {
         let Self { handle, has_events } = self;
         let own = Arc::clone(&client.own);
+        client.remember_sender();
         if has_events {
             own.leaving.0.lock().insert(key(&client), CancellationToken::new());
         }
         let _runtime = own.parts.gateway.runtime.enter();
         own.spawn_beside("app channel", async move {
             let is_late = tokio::time::timeout(LEAVE_TIMEOUT, AbortOnDropHandle::new(handle)).await.is_err();
-            let dropped = client.mailbox.clear();
             if is_late {
-                let message =
-                    format!("still busy {LEAVE_TIMEOUT:?} after its client has left; dropped with {dropped} events");
-                function.failed(&message.into());
+                function.failed(
+                    &format!("dropped, because it was still busy {LEAVE_TIMEOUT:?} after its client had left").into(),
+                );
+            }
+            for _ in 0..client.mailbox.clear() {
+                telemetry::refused(GONE, "event refused", &"its own channel has ended while it waited");
             }
             if has_events && let Some(ended) = client.own.leaving.0.lock().remove(&key(&client)) {
                 ended.cancel();

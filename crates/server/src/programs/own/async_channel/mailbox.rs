@@ -17,6 +17,9 @@ use crate::programs::own::{
 /// Further events of the client get `busy`. The pending replies of a channel limit their number.
 const WAITING_BYTES_MAX: usize = 16 << 20;
 
+/// Only so many events may wait for a channel while the node has many waiting. So a few clients cannot take the places of all others.
+const FAIR_SHARE: usize = 8;
+
 /// After pushes of this size, a channel reads no topics until its socket has caught up. Their updates merge in the meantime.
 const UNFLUSHED_BYTES_MAX: usize = 4_096;
 
@@ -38,6 +41,8 @@ enum State {
 
 struct Queues {
     phase: Phase,
+    /// The program ends the channel after the running handler and the broadcasts so far.
+    is_closing: bool,
     from_client: VecDeque<ClientEvent>,
     waiting_bytes: usize,
     topics: SubscriptionSet,
@@ -52,8 +57,6 @@ struct Queues {
 enum Phase {
     Joining,
     Running,
-    /// The program ends the channel after the running handler.
-    Closing,
     /// The client has left. Its last events are still handled.
     Left,
 }
@@ -77,6 +80,7 @@ impl Mailbox {
     pub(in crate::programs::own) fn new(broadcasts: EventQueue) -> Self {
         let queues = Queues {
             phase: Phase::Joining,
+            is_closing: false,
             from_client: VecDeque::new(),
             waiting_bytes: 0,
             topics: SubscriptionSet::default(),
@@ -105,22 +109,19 @@ impl Mailbox {
 
     /// Asks the task to end the channel. `false` if none runs.
     pub(in crate::programs::own) fn close(&self) -> bool {
-        let phase = self.change(|queues| {
-            if queues.phase == Phase::Running {
-                queues.phase = Phase::Closing;
+        let close = |queues: &mut Queues| {
+            if queues.phase != Phase::Joining {
+                queues.is_closing = true;
+                queues.broadcasts.iter_mut().for_each(|broadcasts| broadcasts.close());
             }
-            queues.phase
-        });
-        phase == Some(Phase::Closing)
+            queues.is_closing
+        };
+        self.change(close) == Some(true)
     }
 
     /// Ends all subscriptions. The task ends after the waiting events of the client.
     pub(in crate::programs::own) fn leave(&self) {
-        self.change(|queues| {
-            if std::mem::replace(&mut queues.phase, Phase::Left) == Phase::Closing {
-                queues.from_client.clear();
-            }
-        });
+        self.change(|queues| queues.phase = Phase::Left);
         self.unsubscribe_all();
     }
 
@@ -135,10 +136,10 @@ impl Mailbox {
     }
 
     /// Queues an event, or refuses it with `busy`.
-    pub(super) fn send(&self, event: ClientEvent) {
+    pub(super) fn send(&self, event: ClientEvent, is_node_crowded: bool) {
         self.change(|queues| {
-            if queues.waiting_bytes > WAITING_BYTES_MAX {
-                return event.reply.refuse(&Error::busy("too many bytes wait for an own channel"));
+            if queues.waiting_bytes > WAITING_BYTES_MAX || (is_node_crowded && queues.from_client.len() >= FAIR_SHARE) {
+                return event.reply.refuse(&Error::busy("too many events wait for an own channel"));
             }
             queues.waiting_bytes += event.bytes();
             queues.from_client.push_back(event);
@@ -190,8 +191,11 @@ impl Mailbox {
 impl Queues {
     fn poll_next(&mut self, task: &Waker, reads_topics: bool) -> Poll<Input> {
         const SOURCES: usize = 3;
-        if self.phase == Phase::Closing || (self.phase == Phase::Left && self.from_client.is_empty()) {
-            return Poll::Ready(Input::End);
+        if self.is_closing || (self.phase == Phase::Left && self.from_client.is_empty()) {
+            return Poll::Ready(match self.broadcasts.as_mut().map(|broadcasts| broadcasts.poll_next(task)) {
+                Some(Poll::Ready(event)) => Input::Out(event),
+                _ => Input::End,
+            });
         }
         for _ in 0..SOURCES {
             self.turn = (self.turn + 1) % SOURCES;

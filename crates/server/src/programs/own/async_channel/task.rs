@@ -3,11 +3,11 @@
 use std::{future::poll_fn, sync::Arc};
 
 use futures_util::FutureExt as _;
-use tickwire_channels::unstable::flush;
+use tickwire_channels::unstable::{flush, is_behind};
 use tokio::{sync::oneshot, task::JoinHandle};
 
 use super::{AsyncChannel, ClientEvent, mailbox::Input};
-use crate::programs::own::{Client, Error, OwnFuture, error::GONE, function::Function};
+use crate::programs::own::{Client, Error, OwnFuture, error::GONE, function::Function, tasks::JOBS_MAX};
 
 /// A channel without its type, before its task starts.
 pub(in crate::programs::own) struct NewTask {
@@ -50,7 +50,7 @@ impl NewTask {
 impl ChannelTask {
     pub(in crate::programs::own) fn send(&mut self, client: &Client, event: ClientEvent) {
         self.has_events = true;
-        client.mailbox.send(event);
+        client.mailbox.send(event, client.own.job_permits.available_permits() < JOBS_MAX / 2);
     }
 }
 
@@ -89,7 +89,7 @@ impl Runner {
         // A busy channel must not keep the others from its thread.
         tokio::task::consume_budget().await;
         poll_fn(|context| {
-            if self.flush.is_none() && self.client.mailbox.needs_flush() {
+            if self.flush.is_none() && (self.client.mailbox.needs_flush() || is_behind(&self.client.handle)) {
                 self.flush = Some(flush(&self.client.handle));
             }
             self.flush.take_if(|flush| flush.poll_unpin(context).is_ready());

@@ -55,7 +55,7 @@ impl Subscriber {
     /// Waits for the next event of any topic. No event is lost if the future is dropped, so it is safe in `select!`.
     ///
     /// # Errors
-    /// If a topic cannot be read again after a fault. Its subscription has then ended.
+    /// If the node no longer has a topic, for example because a site has lost the right to it. Its subscription has then ended.
     pub async fn next(&mut self) -> Result<Event, Error> {
         // A busy topic must not keep the task from being stopped.
         tokio::task::consume_budget().await;

@@ -20,7 +20,8 @@ const EVENTS_KEPT: usize = 4;
 /// Turns the messages of a topic into events. Updates are merged until the earlier events have been taken.
 pub(in crate::programs::own) struct EventQueue {
     name: Topic,
-    queue: ReaderQueue,
+    /// `None` after it has been closed.
+    queue: Option<ReaderQueue>,
     /// The position of the snapshot, while older messages may still arrive.
     floor: Option<Stamp>,
     events: VecDeque<Event>,
@@ -42,7 +43,7 @@ impl Own {
 impl EventQueue {
     /// Reads a queue whose subscription has started at `floor`.
     pub(super) fn new(name: Topic, queue: ReaderQueue, floor: Option<Stamp>) -> Self {
-        Self { name, queue, floor, events: VecDeque::new(), opened_at: Instant::now() }
+        Self { name, queue: Some(queue), floor, events: VecDeque::new(), opened_at: Instant::now() }
     }
 
     /// Collects the broadcasts to a channel from now on.
@@ -64,6 +65,12 @@ impl EventQueue {
         }
     }
 
+    /// Keeps the events that have arrived so far, and gets no further ones.
+    pub(in crate::programs::own) fn close(&mut self) {
+        self.take(Waker::noop());
+        self.queue = None;
+    }
+
     /// Takes all events that have arrived so far.
     pub(super) fn drain(&mut self) -> VecDeque<Event> {
         self.take(Waker::noop());
@@ -72,9 +79,10 @@ impl EventQueue {
 
     /// Returns whether a message has arrived. If not, the next one wakes `waker`.
     fn take(&mut self, waker: &Waker) -> bool {
+        let Some(queue) = &mut self.queue else { return false };
         let mut deliveries = Vec::new();
-        let is_slow = self.queue.take(waker, self.opened_at, &mut deliveries) == Err(ReaderEnd::SlowReader);
-        let dropped = is_slow.then(|| resume_reader(&mut self.queue, &mut deliveries));
+        let is_slow = queue.take(waker, self.opened_at, &mut deliveries) == Err(ReaderEnd::SlowReader);
+        let dropped = is_slow.then(|| resume_reader(queue, &mut deliveries));
         if deliveries.is_empty() {
             return false;
         }

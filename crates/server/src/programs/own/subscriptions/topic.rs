@@ -3,6 +3,7 @@
 use std::{
     sync::{Arc, OnceLock},
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use futures_util::{
@@ -18,6 +19,8 @@ use crate::{
     reading::{Form, Hold, ReadError, ReadParams, ReadPermit, Updates, streams::Interruption, wait_for},
 };
 
+const REOPEN_PAUSE: Duration = Duration::from_secs(1);
+
 /// One topic of one subscriber.
 pub(super) struct Subscription {
     own: Arc<Own>,
@@ -28,7 +31,7 @@ pub(super) struct Subscription {
     /// Events that come before all others.
     inserted: Option<BoxStream<'static, Event>>,
     interruption: Option<Arc<Interruption>>,
-    reopening: Option<OwnFuture<(Self, Payload)>>,
+    reopening: Option<OwnFuture<Self>>,
     _hold: Option<Hold>,
 }
 
@@ -37,10 +40,10 @@ impl Subscription {
     pub(super) async fn new(own: &Arc<Own>, name: &str, origin: Option<OriginId>) -> Result<(Self, Payload), Error> {
         own.joined().await?;
         let permit = own.parts.catalog.permit_program(&own.parts.live.load(), name).map_err(refused)?;
-        Self::open(Arc::clone(own), permit, origin).await
+        Self::open(Arc::clone(own), permit, origin).await.map_err(refused)
     }
 
-    async fn open(own: Arc<Own>, permit: ReadPermit, origin: Option<OriginId>) -> Result<(Self, Payload), Error> {
+    async fn open(own: Arc<Own>, permit: ReadPermit, origin: Option<OriginId>) -> Result<(Self, Payload), ReadError> {
         let mut queue = own.reader_queue(origin);
         let waiting = queue.subscribe(permit.topic()).expect("the queue is new");
         let interruption = OnceLock::<Arc<Interruption>>::new();
@@ -55,10 +58,10 @@ impl Subscription {
             Answer::Ready(opened) => opened,
             Answer::Waiting(opening) => {
                 let name = permit.name().clone();
-                own.parts.gateway.on_node(async move { wait_for(&name, opening).await }).await?
+                let opened = own.parts.gateway.on_node(async move { wait_for(&name, opening).await }).await;
+                opened.unwrap_or_else(|error| Err(ReadError::unavailable(permit.name(), "busy", error)))
             }
-        };
-        let opened = opened.map_err(refused)?;
+        }?;
         waiting.start(opened.floor);
         let snapshot = opened.first.map_or(Payload(tickwire_pubsub::Payload::empty()), Payload::json);
         let traded = permit.symbol().filter(|_| permit.family().updates() == Updates::Log);
@@ -77,6 +80,23 @@ impl Subscription {
         Ok((subscription, snapshot))
     }
 
+    /// The subscription that replaces this one after a fault. It begins with the events so far, and with the notice of the loss.
+    fn reopen(&mut self) -> OwnFuture<Self> {
+        let (own, permit, origin) = (Arc::clone(&self.own), self.permit.clone(), self.origin);
+        let mut events = self.queue.drain();
+        Box::pin(async move {
+            let (mut subscription, snapshot) = loop {
+                match Self::open(Arc::clone(&own), permit.clone(), origin).await {
+                    Err(ReadError::Unavailable { .. }) => tokio::time::sleep(REOPEN_PAUSE).await,
+                    opened => break opened.map_err(refused)?,
+                }
+            };
+            events.push_back(Event::lost(permit.name(), 0).with_snapshot(&snapshot));
+            subscription.inserted = Some(stream::iter(events).boxed());
+            Ok(subscription)
+        })
+    }
+
     pub(super) fn name(&self) -> &Topic {
         self.permit.name()
     }
@@ -90,12 +110,9 @@ impl Subscription {
                     None => self.inserted = None,
                 }
             } else if let Some(reopening) = &mut self.reopening {
-                let (subscription, snapshot) = ready!(reopening.poll_unpin(context))?;
-                *self = subscription;
-                return Poll::Ready(Ok(Event::lost(self.name(), 0).with_snapshot(&snapshot)));
+                *self = ready!(reopening.poll_unpin(context))?;
             } else if self.interruption.as_ref().is_some_and(|it| it.has_happened(context.waker())) {
-                self.inserted = Some(stream::iter(self.queue.drain()).boxed());
-                self.reopening = Some(Box::pin(Self::open(Arc::clone(&self.own), self.permit.clone(), self.origin)));
+                self.reopening = Some(self.reopen());
             } else {
                 let event = ready!(self.queue.poll_next(context.waker()));
                 self.inserted = self.trades.as_mut().and_then(|trades| trades.repair(&self.own, &event));
