@@ -157,8 +157,6 @@ impl Upload {
         }
         if !block.has_more {
             self.senders -= 1;
-            // A further sender may be only an earlier attempt of this one.
-            self.held_until = sender.now + sender.ack_timeout;
             let body = [before, request.payload].concat().into();
             return Ok(Some(Payload { body, format: request.format.or(self.format) }));
         }
