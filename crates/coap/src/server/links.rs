@@ -40,7 +40,7 @@ pub(super) struct Link {
     /// The bytes that wait for the connection.
     pub(super) unwritten: usize,
     /// The observations of the last client that has stopped answering on it. They continue only on this connection.
-    paused: Option<Box<(Login, Vec<SavedObservation>)>>,
+    pub(super) paused: Option<Box<(Login, Vec<SavedObservation>)>>,
 }
 
 impl Settings {
@@ -132,11 +132,11 @@ impl Server {
     }
 
     /// The observations that a client without its session can continue at an endpoint.
-    pub(super) fn paused_observations(&mut self, index: usize, peer: Peer) -> Option<Vec<SavedObservation>> {
+    pub(super) fn paused_observations(&self, index: usize, peer: Peer) -> Option<Vec<SavedObservation>> {
         let client = &self.clients[index];
         let own = client.login.filter(|_| client.connection().is_none() && !client.is_connecting())?;
-        match self.sender.links.get_mut(&peer) {
-            Some(link) => Some(link.paused.take_if(|paused| paused.0 == own.login)?.1),
+        match self.sender.links.get(&peer) {
+            Some(link) => Some(link.paused.as_deref().filter(|paused| paused.0 == own.login)?.1.clone()),
             None => Some(self.read_record(own.key).filter(|_| peer.transport == Transport::Udp)?.observations),
         }
     }

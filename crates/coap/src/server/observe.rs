@@ -91,12 +91,13 @@ impl Server {
         Ok(())
     }
 
-    /// The other observations of a client that renews one. It still knows its tokens, unlike a client that has restarted.
-    fn renewed_with(&mut self, index: usize, wish: &Wish) -> Vec<SavedObservation> {
+    /// The other observations of a client that renews one or keeps its connection. It still knows its tokens, unlike a client that has restarted.
+    fn renewed_with(&self, index: usize, wish: &Wish) -> Vec<SavedObservation> {
         let paused = self.paused_observations(index, wish.peer).unwrap_or_default();
         let (renewed, others): (Vec<_>, Vec<_>) = paused.into_iter().partition(|it| it.filter == wish.saved.filter);
-        let is_renewal = renewed.iter().any(|it| it.token == wish.saved.token && it.has_distinct_token());
-        if is_renewal && !mutated(CoapMutation::RenewalEndsOthers) { others } else { Vec::new() }
+        let knows_tokens = wish.peer.transport == Transport::Dtls
+            || renewed.iter().any(|it| it.token == wish.saved.token && it.has_distinct_token());
+        if knows_tokens && !mutated(CoapMutation::RenewalEndsOthers) { others } else { Vec::new() }
     }
 
     fn anonymous_client(&mut self, caller: &Caller, peer: Peer) -> Result<usize, Refusal> {
@@ -118,6 +119,10 @@ impl Server {
 
     /// Continues observations at the endpoint where their client was heard.
     pub(super) fn resume(&mut self, client: ClientRef, peer: Peer, observations: Vec<SavedObservation>) {
+        let login = self.index_of(client).and_then(|index| self.clients[index].login).map(|own| own.login);
+        if let Some(link) = self.sender.links.get_mut(&peer) {
+            link.paused.take_if(|paused| Some(paused.0) == login);
+        }
         for saved in observations {
             if let Some(index) = self.index_of(client)
                 && let Ok(route) = self.host.route(&self.clients[index].credential, &saved.filter)
