@@ -134,6 +134,8 @@ pub(super) struct Delivery {
     pub(super) sent: SmallVec<[SentId; 1]>,
     /// This other address of the client has rejected it, so the address belongs to another program.
     pub(super) rejected_by: Option<Peer>,
+    /// How often a request has made its repeats begin again.
+    pub(super) restarts: u8,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -172,6 +174,7 @@ impl Delivery {
             last_block: None,
             sent: SmallVec::new(),
             rejected_by: None,
+            restarts: 0,
         })
     }
 }

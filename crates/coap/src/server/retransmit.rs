@@ -15,6 +15,9 @@ use crate::{CoapMutation, Peer, Transport, metrics};
 /// `MAX_RETRANSMIT` of RFC 7252.
 const RETRANSMISSIONS_MAX: u8 = 4;
 
+/// How often the repeats of one message begin again. A client that only sends must count as lost in the end.
+const RESTARTS_MAX: u8 = 8;
+
 /// With this repeat, an observer is overdue.
 const OVERDUE_AT_REPEAT: u8 = 2;
 
@@ -100,8 +103,10 @@ impl Server {
             let has_same_token = delivery.notification.iter().any(|it| it.observation.token == reply.token);
             if let Stage::Unacknowledged { retransmissions: 1.., timeout: waiting, .. } = delivery.stage
                 && (observer.peer == reply.peer || may_have_moved && !has_same_token)
+                && delivery.restarts < RESTARTS_MAX
                 && !mutated(CoapMutation::WakingIgnored)
             {
+                delivery.restarts += 1;
                 let timeout = self.sender.ack_timeout;
                 let repeated_at = delivery.due_at - waiting;
                 delivery.due_at = repeated_at + timeout;
