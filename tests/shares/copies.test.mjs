@@ -63,7 +63,7 @@ async function allShow(nodes, expected, symbol = "A") {
   for (const node of nodes) await same(`the days at ${node.name}`, () => shown(node), { missing: [], ...expected }, [node]);
 }
 
-describe("copies of an import", { concurrency: 3 }, () => {
+describe("copies of an import", { concurrency: 4 }, () => {
   test("an unreadable row is missing and is not overwritten, until one copy is restored", async (t) => {
     const nodes = await startWithFolders(t);
     await importDay(nodes[0], 2);
@@ -81,6 +81,22 @@ describe("copies of an import", { concurrency: 3 }, () => {
     await allShow(nodes, { days: [2] });
     await importDay(nodes[0], 3);
     await allShow(nodes, { days: [2, 3] });
+  });
+
+  test("a longer bar keeps its repair, and gets a gap, if the repaired minute is unreadable", async (t) => {
+    const nodes = await startWithFolders(t);
+    const at = (minute) => `2026-03-04T15:0${minute}:00Z`;
+    const trade = (minute, last) => nodes[0].publish({ symbol: "A", trade: at(minute), last, last_size: 1, ts: at(minute) });
+    const longer = async () => (await get(nodes[0], "/v1/bars/A?interval=5m")).bars.map((bar) => [Number(bar.high), Boolean(bar.gap)]);
+    await trade(0, 999);
+    await same("the bad price", longer, [[999, false]]);
+    const repair = { method: "POST", headers: KEY, body: `time,open,high,low,close,volume\n${at(0)},5,5,5,5,1` };
+    await until("the repair", async () => (await fetch(nodes[0].url("/v1/bars/A?interval=1m&price=trade&replace=true"), repair)).ok, nodes);
+    await stopAll(nodes);
+    await Promise.all((await copiesOf(nodes, "imports/A trade 1m")).map(damage));
+    await startAll(nodes);
+    await trade(1, 4);
+    await same("the repaired price", longer, [[5, true]]);
   });
 
   test("a series keeps its bars if the row with its name is unreadable", async (t) => {

@@ -120,7 +120,9 @@ impl BarReader {
             let query = RowsQuery { name: name.clone(), interval, time: i64::MIN..end, limit };
             let mut series = ImportedSeries::new(interval);
             let from = self.read_imported_rows(query, &mut series, &mut missing).await;
-            recent.set(series, from);
+            // A longer bar would lose its repair if it were built again without an unreadable row. No bar is built from days.
+            let readable_from = missing.unreadable_until.take().filter(|_| interval != Interval::Day);
+            recent.set(series, readable_from.unwrap_or(from));
         }
         self.imports.collect(name);
         (recent, if missing.silent.is_empty() && is_same_cluster() { imported.version } else { 0 })

@@ -45,6 +45,8 @@ pub(super) struct MissingRows {
     pub(super) silent: BTreeSet<String>,
     /// They have the newest version of a row, and no copy of it can be read.
     pub(super) unreadable: BTreeSet<String>,
+    /// The time at which the newest unreadable row ends.
+    pub(super) unreadable_until: Option<i64>,
 }
 
 /// A row as one node has it.
@@ -144,7 +146,10 @@ impl BarReader {
         copies.sort_by(|one, other| newest_first(&one.row, &other.row));
         let rows: Vec<_> = copies.chunk_by(|one, other| one.row.key == other.row.key).take(query.limit).collect();
         for copies in &rows {
-            missing.unreadable.extend(add_newest(series, copies));
+            for node in add_newest(series, copies) {
+                missing.unreadable.insert(node);
+                missing.unreadable_until = missing.unreadable_until.max(end_of(&copies[0].row));
+            }
             tokio::task::coop::consume_budget().await;
         }
         let has_more = rows.len() == query.limit;
@@ -231,6 +236,11 @@ fn add_newest(series: &mut ImportedSeries, copies: &[RowCopy]) -> Vec<String> {
         unreadable.push(node.clone());
     }
     unreadable
+}
+
+fn end_of(row: &Entry) -> Option<i64> {
+    let (interval, row) = read_bars_row(row.clone())?;
+    Some(ImportedSeries::start_of(interval, row.number.saturating_add(1)))
 }
 
 /// Orders rows by their times, and the copies of a row by their versions.
