@@ -13,6 +13,8 @@ use super::{Error, Own, Payload, async_channel::Mailbox, presence::Tracking, sub
 use crate::programs::effects::check_event;
 use crate::{access::gate, auth::Principal};
 
+type Sender = (Arc<Principal>, SocketAddr);
+
 /// A client on one topic. Cloning is cheap, so a task can keep it and push events later.
 #[derive(Clone)]
 pub struct Client {
@@ -22,7 +24,7 @@ pub struct Client {
     pub(super) socket: Weak<SocketInfo>,
     user: Option<Arc<str>>,
     /// The credentials and the address at the end of an `AsyncChannel`, for the events that still wait.
-    last_sender: Arc<OnceLock<Option<(Arc<Principal>, SocketAddr)>>>,
+    last_sender: Arc<OnceLock<Option<Sender>>>,
     pub(super) mailbox: Arc<Mailbox>,
     pub(super) tracking: Arc<Tracking>,
 }
@@ -73,7 +75,7 @@ impl Client {
         self.last_sender.get_or_init(|| sender);
     }
 
-    fn sender(&self) -> Option<(Arc<Principal>, SocketAddr)> {
+    fn sender(&self) -> Option<Sender> {
         match self.socket.upgrade() {
             Some(socket) => Some((gate::owner(&socket)?.principal(), socket.peer)),
             None => self.last_sender.get()?.clone(),
