@@ -14,7 +14,16 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from bench_node import SECRET, Node, cluster_settings, frame, joined, request, shown, started
+from bench_node import (
+    SECRET,
+    Node,
+    cluster_settings,
+    frame,
+    joined,
+    request,
+    shown,
+    started,
+)
 
 TICKWIRE = sys.argv[1]
 RUNS = int(os.environ.get("RUNS", "5"))
