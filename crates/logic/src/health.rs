@@ -137,7 +137,7 @@ impl HookFailures {
         Self { hook, count: FailureCount::new(calls) }
     }
 
-    /// Counts a failure. `calls` are those of the hook, and include it. Returns whether the version must be withdrawn.
+    /// Counts a failure. `calls` counts the calls of the hook, including this one. Returns whether the version must be withdrawn.
     pub fn failed(&mut self, subject: &Arc<str>, calls: u64) -> bool {
         let is_widespread = self.count.failed(subject, calls);
         let failures = self.count.failures;

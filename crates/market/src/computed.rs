@@ -17,7 +17,7 @@ const STALE: &str = "tickwire-inputs/stale";
 /// The reason for a computed quote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ComputedKind {
-    /// Only the status of an input has changed. The quote is no update.
+    /// Only the status of an input has changed. The quote is not an update.
     Status,
     /// The inputs were read again. The quote is an update only if its value is new.
     Repeat,

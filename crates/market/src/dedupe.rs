@@ -80,7 +80,7 @@ impl PublisherMarks {
         self.0.iter()
     }
 
-    /// Adds the marks of another replica, except for those that belong to its value.
+    /// Adds the marks of another replica, without its partitions and the age of its inputs.
     pub(crate) fn merge(&mut self, other: &Self) {
         let is_new =
             |mark: &&PublisherMark| !self.covers(mark) && !is_of_partition(mark) && InputAge::of_mark(mark).is_none();
@@ -100,7 +100,7 @@ impl PublisherMarks {
         }
     }
 
-    /// The age of the inputs, if the value is computed. It always has the mark of its publisher beside it.
+    /// The age of the inputs, if the value is computed. Such a value also has the mark of its publisher.
     #[inline]
     pub(crate) fn input_age(&self) -> Option<InputAge> {
         if self.0.len() < 2 { None } else { self.0.iter().find_map(InputAge::of_mark) }

@@ -312,7 +312,8 @@ impl Records {
             self.check_condition(key, *seq, accepted)?;
         }
         let mut changed = Vec::with_capacity(change.operations.len());
-        let (mut live, mut bytes) = (self.live, self.bytes);
+        let mut live = self.live;
+        let mut bytes = self.bytes;
         for operation in &change.operations {
             let Some(record) = self.changed(operation, change, accepted)? else { continue };
             if let Some(before) = self.records.get(&operation.key) {

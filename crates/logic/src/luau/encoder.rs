@@ -247,7 +247,7 @@ impl<'a> Encoder<'a> {
     }
 }
 
-/// Whether a number or a string is the one that a text of JSON stands for.
+/// Whether a number or a string equals its original JSON.
 fn is_unchanged(value: &Value, original: &[u8]) -> bool {
     let number = || std::str::from_utf8(original).ok()?.parse::<f64>().ok();
     match value {

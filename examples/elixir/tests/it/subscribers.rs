@@ -42,9 +42,10 @@ fn trades(ids: Range<u64>) -> Value {
     ids.map(|id| json!({"symbol": "ACME", "trade": id, "last": LONG_PRICE, "last_size": "0.1"})).collect()
 }
 
-/// Reads the trades up to this id, and returns how many of them were missed. Each id must be in its place.
+/// Reads the trades up to this id, and returns how many of them were missed. The ids must follow each other.
 async fn read_trades(subscriber: &mut Subscriber, end: u64) -> u64 {
-    let (mut id, mut missed) = (0, 0);
+    let mut id = 0;
+    let mut missed = 0;
     while id < end {
         let event = next(subscriber).await;
         let ids: Vec<_> =
@@ -92,7 +93,8 @@ async fn slow_subscriber_gets_the_newest_quote_with_the_count() {
         let mut subscriber = subscribe(&cluster, node, &format!("ticker:{symbol}")).await;
         cluster.publish(0, (1..500).map(|bid| json!({"symbol": symbol, "bid": bid})).collect()).await;
         cluster.publish(0, json!({"symbol": symbol, "bid": LONG_PRICE})).await;
-        let (mut updates, mut bid) = (0, String::new());
+        let mut updates = 0;
+        let mut bid = String::new();
         while bid != LONG_PRICE {
             let event = next_named(&mut subscriber, "update").await;
             assert_eq!(payload(&event)["n"].as_u64().unwrap_or(1), event.n());

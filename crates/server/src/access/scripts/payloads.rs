@@ -7,7 +7,7 @@ use tickwire_pubsub::Payload;
 
 use super::{Scripts, canonical};
 
-/// A call as a version gets it. Calls of `device` wait with their bytes, because the version can change meanwhile.
+/// A call as a version gets it. Calls of `device` wait with their bytes, because the version can change before they run.
 pub(super) fn decoded<'a>(call: &'a Call, manifest: &Manifest) -> Cow<'a, Call> {
     match call {
         Call::Device { device, path, payload } if !takes_bytes(manifest) => {

@@ -186,7 +186,7 @@ impl Stats {
         *self.last_error.lock() = Some(error.to_owned());
     }
 
-    /// Shows and logs why a symbol is not computed. That is no failure.
+    /// Shows and logs why a symbol is not computed. This does not count as a failure.
     pub(crate) fn set_notice(&self, reason: &str) {
         let is_new = self.last_error.lock().replace(reason.to_owned()).as_deref() != Some(reason);
         if is_new && let Some(held_back) = self.failures_logged.pass(Instant::now()) {

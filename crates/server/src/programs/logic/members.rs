@@ -17,7 +17,7 @@ use crate::{
 /// The time between two comparisons.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// The calls of `leave` that wait at the same time. Guards of connected clients wait behind them.
+/// The calls of `leave` that wait at the same time. Guards of connected clients run after these calls.
 const LEAVES_MAX: usize = 256;
 
 /// Beyond this size, new members get no record. The rest is for the joins until the next comparison.

@@ -9,7 +9,7 @@ use std::{
 use serde_json::Value;
 use tickwire_channels::{ChannelHandle, HandleError, SocketInfo, Stop};
 
-use super::{Error, Own, Payload, async_channel::Mailbox, presence::Tracking, subscriptions::EventQueue};
+use super::{Caller, Error, Own, Payload, async_channel::Mailbox, presence::Tracking, subscriptions::EventQueue};
 use crate::programs::effects::check_event;
 use crate::{access::gate, auth::Principal};
 
@@ -61,7 +61,7 @@ impl Client {
     /// An `AsyncChannel` keeps them after the socket has closed, and a plain `Channel` does not.
     #[must_use]
     pub fn claims(&self) -> Value {
-        self.sender().and_then(|(principal, _)| serde_json::from_slice(principal.claims()?).ok()).unwrap_or_default()
+        self.sender().map(|(principal, _)| Caller(principal).claims()).unwrap_or_default()
     }
 
     /// The client's address. For a plain `Channel`, it is `None` after the socket has closed.

@@ -50,7 +50,7 @@ impl Node {
     /// Sends an event to all members of a room, with any protocol and on all nodes. It returns when the history of the room has the message.
     ///
     /// # Errors
-    /// As for [`broadcast`](Self::broadcast), with `unmatched_topic` if the topic is no room, and `not_at_edge`. After `home_timeout`, the
+    /// As for [`broadcast`](Self::broadcast), with `unmatched_topic` if the topic is not a room, and `not_at_edge`. After `home_timeout`, the
     /// message may have been sent.
     pub async fn broadcast_to_room(&self, room: &str, event: &str, payload: impl Into<Payload>) -> Result<(), Error> {
         let payload = payload.into().0;

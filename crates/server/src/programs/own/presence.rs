@@ -32,7 +32,7 @@ impl Client {
     /// The client gets `presence_state`, and all clients on the topic get `presence_diff`. No client can change its entry.
     ///
     /// # Errors
-    /// `gone` if the channel has ended. `failed` if `meta` is no JSON object, the entry is too long, or the `[[channel]]` has `presence = true`.
+    /// `gone` if the channel has ended. `failed` if `meta` is not a JSON object, the entry is too long, or the `[[channel]]` has `presence = true`.
     pub async fn track(&self, key: &str, meta: impl Into<Payload>) -> Result<(), Error> {
         let meta = meta.into();
         self.check_settings()?;

@@ -172,7 +172,6 @@ impl Drop for Inputs {
 /// A symbol that the market does not accept has no first value.
 async fn read_snapshot(hub: Arc<Hub>, symbol: Symbol) -> (Symbol, Opened) {
     let permit = hub.parts.catalog.permit_ticker(&symbol);
-    let params = ReadParams { since: None, min_interval: None, limit: None };
-    let opening = permit.open(&hub.live(), Form::Stream, params, &|| Box::new(|| ()));
+    let opening = permit.open(&hub.live(), Form::Stream, ReadParams::default(), &|| Box::new(|| ()));
     (symbol, opening.wait().await.unwrap_or_default())
 }

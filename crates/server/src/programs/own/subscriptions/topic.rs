@@ -82,7 +82,9 @@ impl Subscription {
 
     /// The subscription that replaces this one after a fault. It begins with the events so far, and with the notice of the loss.
     fn reopen(&mut self) -> OwnFuture<Self> {
-        let (own, permit, origin) = (Arc::clone(&self.own), self.permit.clone(), self.origin);
+        let own = Arc::clone(&self.own);
+        let permit = self.permit.clone();
+        let origin = self.origin;
         let mut events = self.queue.drain();
         Box::pin(async move {
             let (mut subscription, snapshot) = loop {

@@ -57,7 +57,9 @@ impl TradeCheck {
         let is_new_epoch = self.epoch.replace(epoch.clone()).is_some_and(|before| before != epoch);
         let earlier = match message.seq.checked_sub(message.n).filter(|_| !is_new_epoch) {
             Some(after) => {
-                let (own, topic, symbol) = (Arc::clone(own), event.topic.clone(), self.symbol.clone());
+                let own = Arc::clone(own);
+                let topic = event.topic.clone();
+                let symbol = self.symbol.clone();
                 let gap = Gap { own, topic, symbol, epoch, after, until: after + message.absent() };
                 stream::unfold(gap, |mut gap| async move { Some((gap.next().await?, gap)) }).boxed()
             }
@@ -80,7 +82,8 @@ impl Gap {
     async fn fetch(&self, left: u64) -> Option<Event> {
         let since = Since::new(&self.epoch, self.after).ok()?;
         let limit = usize::try_from(left).unwrap_or(usize::MAX).min(TRADES_PER_MESSAGE);
-        let (market, symbol) = (self.own.parts.market.clone(), self.symbol.clone());
+        let market = self.own.parts.market.clone();
+        let symbol = self.symbol.clone();
         let read = self.own.parts.gateway.on_node(async move { market.trades(symbol, Some(since), limit).await });
         let json = read.await.ok()?.ok()?.to_json();
         let page = serde_json::from_slice::<Trades<'_>>(&json).ok()?;
