@@ -83,8 +83,10 @@ async fn serve(config: Config, sources: Sources, program: Program) -> Outcome {
         app.run().await.map_err(Failure::failed)
     };
     tokio::select! {
-        ended = run => ended,
+        // The handlers must be installed before the node says that it is ready. Until then, a signal kills it.
+        biased;
         Err(error) = signals => Err(Failure::Failed(anyhow::Error::from(error).context("listen for signals"))),
+        ended = run => ended,
     }
 }
 
