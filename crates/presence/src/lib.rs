@@ -40,3 +40,9 @@ pub use entry::{BadEntry, Entry};
 pub use occupancy::PREFIX as OCCUPANCY_PREFIX;
 pub use roster::{Count, Roster};
 pub use tracker::{Presence, PresenceConfig, PresenceGuard};
+
+/// For the other crates of Tickwire. It can change in any release.
+#[doc(hidden)]
+pub mod unstable {
+    pub use crate::tracker::filter_occupancy;
+}

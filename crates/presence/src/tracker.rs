@@ -5,7 +5,7 @@ use std::{
     fmt,
     hash::BuildHasher as _,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -81,6 +81,7 @@ struct Inner {
     occupancy: Mutex<Occupancy>,
     /// Topics that became occupied since the last round.
     newly_occupied: Mutex<Vec<Topic>>,
+    occupancy_filter: OnceLock<TopicFilter>,
     wake: Notify,
     /// Notified when a peer has sent its complete state, or is gone.
     synced: Notify,
@@ -88,6 +89,13 @@ struct Inner {
     keeps_entries: AtomicBool,
     diff_event: Arc<str>,
     meters: Meters,
+}
+
+type TopicFilter = Box<dyn Fn(&Topic) -> bool + Send + Sync>;
+
+/// Publishes `occupied` and `vacated` only on the topics for which `filter` is true. The first filter stays.
+pub fn filter_occupancy(presence: &Presence, filter: impl Fn(&Topic) -> bool + Send + Sync + 'static) {
+    presence.0.occupancy_filter.get_or_init(|| Box::new(filter));
 }
 
 /// The progress of sending this node's changes to a peer.
@@ -131,6 +139,7 @@ impl Presence {
             peer_cursors: Mutex::default(),
             pending: Mutex::default(),
             newly_occupied: Mutex::default(),
+            occupancy_filter: OnceLock::new(),
             wake: Notify::new(),
             synced: Notify::new(),
             keeps_entries: AtomicBool::new(false),
@@ -329,6 +338,7 @@ impl Presence {
     /// Sends the event to local subscribers only: every node knows the whole cluster and does the same.
     fn publish_occupancy(&self, topic: &Topic, event: &str) {
         let wanted = topics_for(topic).filter(|name| self.0.pubsub.is_wanted_here(name));
+        let wanted = wanted.filter(|name| self.0.occupancy_filter.get().is_none_or(|filter| filter(name)));
         let payload = Payload::Json(serde_json::json!({"topic": topic.as_str()}).to_string().into());
         let now = Instant::now().into_std();
         let messages: Vec<_> =

@@ -5,10 +5,21 @@
 
 use serde_json::json;
 use tickwire_market::Answer;
-use tickwire_presence::{OCCUPANCY_PREFIX, Presence};
+use tickwire_presence::{OCCUPANCY_PREFIX, Presence, unstable::filter_occupancy};
 use tickwire_pubsub::Topic;
 
-use crate::reading::{Family, Form, OpenRequest, Opened, Opening, ReadError, ReadParams};
+use crate::{
+    access::live::LiveSettings,
+    reading::{Family, Form, OpenRequest, Opened, Opening, ReadError, ReadParams},
+};
+
+/// Own code tracks clients without a setting, so a catch-all can own the names `occupancy:*`. Its clients must not learn which topics are in use.
+pub(crate) fn hide_from_catch_all(presence: &Presence, live: LiveSettings) {
+    let first_word = OCCUPANCY_PREFIX.trim_end_matches(':');
+    filter_occupancy(presence, move |name| {
+        live.load().channel_of(name).is_none_or(|entry| entry.rule.pattern.to_string().starts_with(first_word))
+    });
+}
 
 #[derive(Debug)]
 pub(crate) struct OccupancyFamily(pub(crate) Presence);

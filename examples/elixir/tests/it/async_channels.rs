@@ -148,10 +148,24 @@ async fn tracked_entry_is_replaced_and_ends_with_its_channel() {
 }
 
 #[tokio::test]
-async fn track_fails_if_it_would_list_twice_or_show_its_topic() {
-    for entry in [r#"{pattern="own:*",kind="app",presence=true}"#, r#"{pattern="*",kind="room"}"#] {
-        let cluster = start_with(1, &[&format!("channel=[{entry}]")], app).await;
-        assert_eq!(cluster.join(0, "own:a").await.push("track", json!({})).await, Err(json!({"reason": "failed"})));
-        cluster.stop().await;
-    }
+async fn track_fails_if_it_would_list_twice() {
+    let cluster = start_with(1, &[r#"channel=[{pattern="own:*",kind="app",presence=true}]"#], app).await;
+    assert_eq!(cluster.join(0, "own:a").await.push("track", json!({})).await, Err(json!({"reason": "failed"})));
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn catch_all_does_not_show_the_names_of_tracked_topics() {
+    let entries = r#"channel=[{pattern="occupancy:own:*",kind="occupancy"},{pattern="*",kind="room"}]"#;
+    let cluster = start_with(1, &[entries], app).await;
+    let node = cluster.value(0).node.clone();
+    let mut room = node.subscriber();
+    room.subscribe("occupancy:*").await.unwrap();
+    let mut watcher = cluster.join(0, "occupancy:own:*").await;
+    let client = cluster.join(0, "own:a").await;
+    client.push("track", json!({})).await.unwrap();
+    assert_eq!(watcher.receive("occupied").await, json!({"topic": "own:a"}));
+    node.broadcast_to_room("occupancy:*", "news", json!({})).await.unwrap();
+    assert_eq!(room.next().await.unwrap().name(), "news");
+    cluster.stop().await;
 }

@@ -49,6 +49,7 @@ use crate::{
         derived::DerivedTopics,
         doc::Documents,
         messages::{Hub, HubParts, MessagesFamily},
+        occupancy,
         quotes::{ImportedList, Quotes, Sessions},
         room::Rooms,
         state::States,
@@ -253,6 +254,7 @@ impl Access {
         let Plan { config, settings, program, .. } = plan;
         let live = live_settings(plan, market.site.as_deref(), &topics.catalog);
         market.quotes.live.get_or_init(|| live.clone());
+        occupancy::hide_from_catch_all(&topics.presence, live.clone());
         let connections = config.limits.connections_for(part_settings::open_files());
         let limiter = Arc::new(ConnectionLimiter::new(connections, &config.limits));
         let parts = HubParts {

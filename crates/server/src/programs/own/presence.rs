@@ -2,10 +2,10 @@
 
 use parking_lot::Mutex;
 use serde_json::value::RawValue;
-use tickwire_presence::{OCCUPANCY_PREFIX, PresenceGuard};
+use tickwire_presence::PresenceGuard;
 
 use super::{Client, Error, Payload};
-use crate::{access::live::Route, config::ChannelKind, topics::presence::LONG_LIST};
+use crate::{access::live::Route, topics::presence::LONG_LIST};
 
 /// The entry of a channel in the list of its topic.
 #[derive(Default)]
@@ -66,11 +66,6 @@ impl Client {
         let live = self.own.parts.live.load();
         if matches!(live.route_of(self.topic()), Some(Route::Own(index)) if live.own_channels[index].presence) {
             return Err("track would list the client twice; remove presence = true from its [[channel]]".into());
-        }
-        // Presence publishes the names of occupied topics there.
-        if live.channel_of(OCCUPANCY_PREFIX).is_some_and(|entry| entry.rule.kind != ChannelKind::Occupancy) {
-            let advice = r#"add a [[channel]] with pattern = "occupancy:*" and kind = "occupancy" before it"#;
-            return Err(format!("a catch-all would show clients the names of tracked topics; {advice}").into());
         }
         Ok(())
     }
