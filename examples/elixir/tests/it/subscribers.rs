@@ -79,7 +79,9 @@ async fn rooms_and_states_of_another_node_arrive_after_their_snapshots() {
     sender.change_state("desk", json!({"put": {"limit": 2}})).await.unwrap();
     assert_eq!(payload(&next(&mut subscriber).await)["put"], json!({"limit": 2}));
     assert_eq!(cluster.metric(1, "tickwire_app_subscriptions").await, Some(1.0));
-    assert_eq!(subscriber.subscribe("other:a").await.unwrap_err().code(), "unmatched_topic");
+    for name in ["other:a", "room:*", "room:+/a", "room:a/#", ""] {
+        assert_eq!(subscriber.subscribe(name).await.unwrap_err().code(), "unmatched_topic");
+    }
     assert_eq!(sender.broadcast_to_room("own:a", "news", json!(4)).await.unwrap_err().code(), "unmatched_topic");
     cluster.stop().await;
 }
@@ -117,6 +119,27 @@ async fn slow_subscriber_gets_each_trade_also_under_a_catch_all() {
     for subscriber in &mut subscribers {
         assert_eq!(read_trades(subscriber, 4_500).await, 0);
     }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn subscriber_continues_at_another_node_with_the_parameters_of_a_join() {
+    let cluster = start(3, app).await;
+    cluster.publish(0, trades(0..1)).await;
+    let before: Value = cluster.value(1).subscriber().subscribe("trades:ACME").await.unwrap().parse().unwrap();
+    cluster.publish(0, trades(1..201)).await;
+    let mut subscriber = cluster.value(2).subscriber();
+    let params = json!({"since": {"epoch": before["epoch"], "seq": before["seq"]}, "max_rate": "200ms"});
+    let snapshot: Value = subscriber.subscribe_with("trades:ACME", params).await.unwrap().parse().unwrap();
+    assert_eq!(snapshot["recovered"], true);
+    assert_eq!(snapshot["trades"].as_array().unwrap().len(), 200);
+    // The rate holds the later ones back, and no further message wakes the subscriber.
+    for id in 201..204 {
+        cluster.publish(0, trades(id..id + 1)).await;
+        assert_eq!(next(&mut subscriber).await.trades().unwrap()[0].id, Some(id.to_string()));
+    }
+    let invalid = subscriber.subscribe_with("ticker:ACME", json!({"max_rate": "fast"})).await;
+    assert_eq!(invalid.unwrap_err().code(), "invalid_params");
     cluster.stop().await;
 }
 

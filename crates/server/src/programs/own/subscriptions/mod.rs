@@ -42,7 +42,15 @@ impl Subscriber {
     /// # Errors
     /// `unmatched_topic`, `unknown_symbol`, `not_at_edge`, or `too_many_topics` above 100,000. After `busy` and `owner_unreachable`, try again.
     pub async fn subscribe(&mut self, topic: &str) -> Result<Payload, Error> {
-        let (subscription, snapshot) = Subscription::new(&self.own, topic, None).await?;
+        self.subscribe_with(topic, Payload(tickwire_pubsub::Payload::empty())).await
+    }
+
+    /// The same with the parameters of a join, such as `since`, `limit` and `max_rate`.
+    ///
+    /// # Errors
+    /// Those of [`subscribe`](Self::subscribe), and `invalid_params`.
+    pub async fn subscribe_with(&mut self, topic: &str, params: impl Into<Payload>) -> Result<Payload, Error> {
+        let (subscription, snapshot) = Subscription::new(&self.own, topic, params.into(), None).await?;
         self.topics.insert(subscription, SUBSCRIBER_TOPICS_MAX)?;
         Ok(snapshot)
     }
@@ -72,8 +80,16 @@ impl Client {
     /// # Errors
     /// As for a [`Subscriber`], with at most 10,000 topics. `gone` if the channel has ended; `failed` if it is no `AsyncChannel`.
     pub async fn subscribe(&self, topic: &str) -> Result<Payload, Error> {
+        self.subscribe_with(topic, Payload(tickwire_pubsub::Payload::empty())).await
+    }
+
+    /// The same with the parameters of a join. Pass on those of the client, so that it can continue with `since` when it joins again.
+    ///
+    /// # Errors
+    /// Those of [`subscribe`](Self::subscribe), and `invalid_params`.
+    pub async fn subscribe_with(&self, topic: &str, params: impl Into<Payload>) -> Result<Payload, Error> {
         let (subscription, snapshot) =
-            Box::pin(Subscription::new(&self.own, topic, Some(self.handle.origin()))).await?;
+            Box::pin(Subscription::new(&self.own, topic, params.into(), Some(self.handle.origin()))).await?;
         self.mailbox.with_topics(|topics| topics.insert(subscription, CHANNEL_TOPICS_MAX))??;
         Ok(snapshot)
     }

@@ -2,11 +2,13 @@
 
 use std::{
     collections::VecDeque,
-    task::{Poll, Waker},
+    pin::Pin,
+    task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use tickwire_pubsub::{Class, Delivery, OriginId, ReaderEnd, ReaderQueue, Stamp, Topic, unstable::resume_reader};
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep};
 
 use super::Event;
 use crate::programs::own::Own;
@@ -25,14 +27,16 @@ pub(in crate::programs::own) struct EventQueue {
     /// The position of the snapshot, while older messages may still arrive.
     floor: Option<Stamp>,
     events: VecDeque<Event>,
-    /// The queue needs a time only for a `max_rate`, which own code does not have.
+    /// Stands for the current time if there is no timer, because reading the clock is slow.
     opened_at: Instant,
+    /// With a `max_rate`, it wakes the subscriber for an update that was held back.
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl Own {
     /// A queue without a topic. It leaves out the messages that `origin` sends to all others.
-    pub(super) fn reader_queue(&self, origin: Option<OriginId>) -> ReaderQueue {
-        let mut queue = self.readers.queue(LOSSLESS_MAX, None);
+    pub(super) fn reader_queue(&self, origin: Option<OriginId>, min_interval: Option<Duration>) -> ReaderQueue {
+        let mut queue = self.readers.queue(LOSSLESS_MAX, min_interval);
         if let Some(origin) = origin {
             queue.set_origin(origin);
         }
@@ -42,15 +46,17 @@ impl Own {
 
 impl EventQueue {
     /// Reads a queue whose subscription has started at `floor`.
-    pub(super) fn new(name: Topic, queue: ReaderQueue, floor: Option<Stamp>) -> Self {
-        Self { name, queue: Some(queue), floor, events: VecDeque::new(), opened_at: Instant::now() }
+    pub(super) fn new(name: Topic, queue: ReaderQueue, floor: Option<Stamp>, has_max_rate: bool) -> Self {
+        let opened_at = Instant::now();
+        let timer = has_max_rate.then(|| Box::pin(tokio::time::sleep_until(opened_at)));
+        Self { name, queue: Some(queue), floor, events: VecDeque::new(), opened_at, timer }
     }
 
     /// Collects the broadcasts to a channel from now on.
     pub(in crate::programs::own) fn of_channel(own: &Own, topic: &Topic, origin: OriginId) -> Self {
-        let mut queue = own.reader_queue(Some(origin));
+        let mut queue = own.reader_queue(Some(origin), None);
         queue.subscribe(topic).expect("the queue is new").start(None);
-        Self::new(topic.clone(), queue, None)
+        Self::new(topic.clone(), queue, None, false)
     }
 
     pub(in crate::programs::own) fn poll_next(&mut self, waker: &Waker) -> Poll<Event> {
@@ -81,8 +87,15 @@ impl EventQueue {
     fn take(&mut self, waker: &Waker) -> bool {
         let Some(queue) = &mut self.queue else { return false };
         let mut deliveries = Vec::new();
-        let is_slow = queue.take(waker, self.opened_at, &mut deliveries) == Err(ReaderEnd::SlowReader);
-        let dropped = is_slow.then(|| resume_reader(queue, &mut deliveries));
+        let now = if self.timer.is_some() { Instant::now() } else { self.opened_at };
+        let taken = queue.take(waker, now, &mut deliveries);
+        if let (Ok(Some(due)), Some(timer)) = (&taken, &mut self.timer) {
+            timer.as_mut().reset(*due);
+            if timer.as_mut().poll(&mut Context::from_waker(waker)).is_ready() {
+                waker.wake_by_ref();
+            }
+        }
+        let dropped = (taken == Err(ReaderEnd::SlowReader)).then(|| resume_reader(queue, &mut deliveries));
         if deliveries.is_empty() {
             return false;
         }

@@ -11,6 +11,7 @@ use futures_util::{
     stream::{self, BoxStream},
 };
 use tickwire_market::Answer;
+use tickwire_presence::OCCUPANCY_PREFIX;
 use tickwire_pubsub::{OriginId, Topic};
 
 use super::{Event, EventQueue, trades::TradeCheck};
@@ -25,6 +26,8 @@ const REOPEN_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct Subscription {
     own: Arc<Own>,
     permit: ReadPermit,
+    /// For the next opening, so without `since`.
+    params: ReadParams,
     origin: Option<OriginId>,
     queue: EventQueue,
     trades: Option<TradeCheck>,
@@ -37,19 +40,32 @@ pub(super) struct Subscription {
 
 impl Subscription {
     /// Subscribes to a topic, and returns its snapshot.
-    pub(super) async fn new(own: &Arc<Own>, name: &str, origin: Option<OriginId>) -> Result<(Self, Payload), Error> {
+    pub(super) async fn new(
+        own: &Arc<Own>,
+        name: &str,
+        params: Payload,
+        origin: Option<OriginId>,
+    ) -> Result<(Self, Payload), Error> {
         own.joined().await?;
+        refuse_wildcards(name)?;
         let permit = own.parts.catalog.permit_program(&own.parts.live.load(), name).map_err(refused)?;
-        Self::open(Arc::clone(own), permit, origin).await.map_err(refused)
+        let params = permit.family().read_params(params.bytes());
+        let params = params.map_err(|message| Error::reported("invalid_params", message))?;
+        Self::open(Arc::clone(own), permit, params, origin).await.map_err(refused)
     }
 
-    async fn open(own: Arc<Own>, permit: ReadPermit, origin: Option<OriginId>) -> Result<(Self, Payload), ReadError> {
-        let mut queue = own.reader_queue(origin);
+    async fn open(
+        own: Arc<Own>,
+        permit: ReadPermit,
+        params: ReadParams,
+        origin: Option<OriginId>,
+    ) -> Result<(Self, Payload), ReadError> {
+        let mut queue = own.reader_queue(origin, params.min_interval);
         let waiting = queue.subscribe(permit.topic()).expect("the queue is new");
         let interruption = OnceLock::<Arc<Interruption>>::new();
         let opening = {
             let _runtime = own.parts.gateway.runtime.enter();
-            permit.open(&own.parts.live.load(), Form::Reply, ReadParams::default(), &|| {
+            permit.open(&own.parts.live.load(), Form::Reply, params.clone(), &|| {
                 let interruption = Arc::clone(interruption.get_or_init(Arc::default));
                 Box::new(move || interruption.happen())
             })
@@ -67,10 +83,11 @@ impl Subscription {
         let traded = permit.symbol().filter(|_| permit.family().updates() == Updates::Log);
         own.metrics.subscriptions.increment(1);
         let subscription = Self {
-            queue: EventQueue::new(permit.name().clone(), queue, opened.floor),
+            queue: EventQueue::new(permit.name().clone(), queue, opened.floor, params.min_interval.is_some()),
             trades: traded.map(|symbol| TradeCheck::new(symbol.clone(), &snapshot)),
             own,
             permit,
+            params: ReadParams { since: None, ..params },
             origin,
             inserted: None,
             interruption: interruption.into_inner(),
@@ -84,11 +101,12 @@ impl Subscription {
     fn reopen(&mut self) -> OwnFuture<Self> {
         let own = Arc::clone(&self.own);
         let permit = self.permit.clone();
+        let params = self.params.clone();
         let origin = self.origin;
         let mut events = self.queue.drain();
         Box::pin(async move {
             let (mut subscription, snapshot) = loop {
-                match Self::open(Arc::clone(&own), permit.clone(), origin).await {
+                match Self::open(Arc::clone(&own), permit.clone(), params.clone(), origin).await {
                     Err(ReadError::Unavailable { .. }) => tokio::time::sleep(REOPEN_PAUSE).await,
                     opened => break opened.map_err(refused)?,
                 }
@@ -130,6 +148,15 @@ impl Drop for Subscription {
     fn drop(&mut self) {
         self.own.metrics.subscriptions.decrement(1);
     }
+}
+
+/// Such a name would be taken literally, and its subscriber would wait for ever.
+fn refuse_wildcards(name: &str) -> Result<(), Error> {
+    let has_wildcard = name.split([':', '/']).any(|level| matches!(level, "*" | "+" | "#"));
+    if name.is_empty() || (has_wildcard && !name.starts_with(OCCUPANCY_PREFIX)) {
+        return Err(refused(ReadError::invalid_name(name, "unmatched_topic", "name one topic, without wildcards")));
+    }
+    Ok(())
 }
 
 fn refused(error: ReadError) -> Error {
