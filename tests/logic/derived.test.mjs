@@ -90,6 +90,17 @@ async function values(t) {
       for (const node of nodes) assert.equal(await calls(node, "bids", "failed"), 0);
     },
 
+    async "a change that arrives after a newer one was computed is counted"() {
+      await push(n1, "late", script({ BOTH: ["NEAR FAR", "a.bid + b.bid"] }));
+      await awaitsInput(nodes, "NEAR");
+      await n1.publish(quote("NEAR", 10, 3), quote("FAR", 1, 1));
+      await shows(n2, "BOTH", { bid: "11" });
+      await n1.publish(quote("FAR", 2, 2), quote("FAR", 3, 4));
+      await shows(n2, "BOTH", { bid: "13" });
+      const counts = await Promise.all(nodes.map((node) => metric(node, "tickwire_logic_late_inputs_total", { script: "late" })));
+      assert.deepEqual(counts.sort(), [0, 0, 1]);
+    },
+
     async "a deleted input makes a chain stale until it returns"() {
       await push(n1, "chain", script({ SUM: ["GONE STAYS", "a.bid + b.bid"], NEXT: ["SUM", "a.bid + 1"] }));
       await n1.publish(quote("GONE", 1, 1), quote("STAYS", 10, 1));

@@ -47,6 +47,8 @@ pub(super) struct Formula {
     newest: Option<Quote>,
     /// The steps whose calls have no answers yet.
     planned: Vec<PlannedStep>,
+    /// The late changes of its inputs since its last calls.
+    pub(super) late_changes: u64,
 }
 
 #[derive(Debug)]
@@ -65,6 +67,7 @@ impl Formula {
             is_valid: false,
             newest: None,
             planned: Vec::new(),
+            late_changes: 0,
         }
     }
 

@@ -6,12 +6,12 @@ use hashbrown::HashMap;
 use tickwire_quotes::Symbol;
 
 use super::{
-    ChangeCause, ComputedQuote, InputValue,
+    ChangeCause, ComputedQuote, FormulaCalls, GroupId, InputChange, InputValue,
     formula::{Formula, StepId, StepValue},
     order::Chain,
-    timeline::Timeline,
+    timeline::{StepTimes, Timeline},
 };
-use crate::{Answer, Call};
+use crate::Answer;
 
 /// The most steps that are computed together. The calls of a formula then need one trip to the thread of the scripts.
 const STEPS_MAX: usize = 128;
@@ -66,6 +66,15 @@ impl Group {
         }
     }
 
+    pub(super) fn push(&mut self, input: usize, change: InputChange, times: StepTimes) {
+        let is_late = self.timeline.push(input, change, times);
+        if is_late && change.cause == ChangeCause::Update {
+            for (formula, _) in &self.users[&self.inputs[input].quote.symbol] {
+                self.formulas[*formula].late_changes += 1;
+            }
+        }
+    }
+
     /// When it has work. A status waits for the next step, because `ok` belongs to the update before it.
     pub(super) fn due_us(&self) -> Option<i64> {
         if self.needs_snapshot || !self.pending.is_empty() {
@@ -75,14 +84,16 @@ impl Group {
     }
 
     /// The next formula with its calls.
-    pub(super) fn take(&mut self, now_us: i64, stale_after_us: i64) -> Option<(Symbol, Vec<Call>)> {
+    pub(super) fn take(&mut self, id: GroupId, now_us: i64, stale_after_us: i64) -> Option<FormulaCalls> {
         if self.pending.is_empty() {
             self.begin_steps(now_us, stale_after_us);
         }
         let (index, values) = self.pending.pop_first()?;
         self.called = Some(index);
         let formula = &mut self.formulas[index];
-        Some((formula.symbol().clone(), formula.plan(values)))
+        let calls = formula.plan(values);
+        let late_changes = std::mem::take(&mut formula.late_changes);
+        Some(FormulaCalls { group: id, symbol: formula.symbol().clone(), calls, late_changes })
     }
 
     fn begin_steps(&mut self, now_us: i64, stale_after_us: i64) {

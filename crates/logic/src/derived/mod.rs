@@ -63,6 +63,8 @@ pub struct FormulaCalls {
     pub symbol: Symbol,
     /// The calls.
     pub calls: Vec<Call>,
+    /// The changes of its inputs that have arrived after newer ones were computed, since its last calls.
+    pub late_changes: u64,
 }
 
 /// The computed symbols of a node. Groups that do not depend on each other do not wait for each other.
@@ -199,7 +201,7 @@ impl Computation {
             let Some(ScheduledGroup { group, .. }) = self.groups.get_mut(&id) else { continue };
             let due_us = if is_whole && group.inputs.len() == 1 { now_us } else { now_us + wait_us };
             let overdue_us = due_us.saturating_add(micros(self.limits.call_wait).max(allowed_us));
-            group.timeline.push(number, change, StepTimes { arrived_us: now_us, due_us, overdue_us });
+            group.push(number, change, StepTimes { arrived_us: now_us, due_us, overdue_us });
             if self.waiting_changes >= self.limits.changes_max && group.timeline.len() > part_max {
                 self.merged_steps += group.timeline.merge_older_half();
             }
@@ -230,11 +232,11 @@ impl Computation {
             let (_, id) = *self.due.first().filter(|(due_us, _)| *due_us <= now_us)?;
             let ScheduledGroup { group, is_resting, .. } = self.groups.get_mut(&id)?;
             self.merged_steps += group.timeline.merge_overdue(now_us);
-            let taken = group.take(now_us, micros(self.limits.stale_after));
+            let taken = group.take(id, now_us, micros(self.limits.stale_after));
             *is_resting = taken.is_some();
             self.schedule(id);
-            if let Some((symbol, calls)) = taken {
-                return Some(FormulaCalls { group: id, symbol, calls });
+            if taken.is_some() {
+                return taken;
             }
         }
     }

@@ -41,6 +41,8 @@ pub(super) struct Timeline {
     due: BTreeSet<(i64, Place)>,
     /// The place of the newest waiting change of each part of each input.
     newest: Vec<[Option<Place>; 2]>,
+    /// The time of the change of each input that was taken last.
+    taken_us: Vec<i64>,
     /// The time that changes without one have got last.
     untimed_us: i64,
     changes: usize,
@@ -52,6 +54,7 @@ impl Timeline {
             steps: BTreeMap::new(),
             due: BTreeSet::new(),
             newest: vec![[None; 2]; inputs],
+            taken_us: vec![i64::MIN; inputs],
             untimed_us: 0,
             changes: 0,
         }
@@ -62,9 +65,11 @@ impl Timeline {
         self.changes
     }
 
-    pub(super) fn push(&mut self, input: usize, change: InputChange, times: StepTimes) {
+    /// Returns whether the change is late: a newer one of another input was taken before it.
+    pub(super) fn push(&mut self, input: usize, change: InputChange, times: StepTimes) -> bool {
         let place = self.place_of(input, &change);
         self.insert(place, Step { changes: vec![(input, change)], times });
+        self.taken_us.iter().enumerate().any(|(other, taken_us)| *taken_us > place.0 && other != input)
     }
 
     /// A change never overtakes a waiting one that it replaces.
@@ -99,6 +104,7 @@ impl Timeline {
         self.due_us().filter(|due_us| *due_us <= now_us)?;
         let (place, step) = self.pop_if(|_| true)?;
         for (input, _) in &step.changes {
+            self.taken_us[*input] = place.0;
             self.newest[*input] = self.newest[*input].map(|newest| newest.filter(|at| *at > place));
         }
         Some(step)

@@ -15,7 +15,7 @@ type Sample = (&'static str, String, f64);
 /// The name, the type, the description, and the samples of one version.
 type Family = (&'static str, &'static str, &'static str, fn(&Script, &Stats) -> Vec<Sample>);
 
-const FAMILIES: [Family; 10] = [
+const FAMILIES: [Family; 11] = [
     ("tickwire_logic_share", "gauge", "The share of a version, from 0 to 1", |script, stats| {
         single(script.running().share_of(&stats.id).map_or(0.0, Share::percent) / 100.0)
     }),
@@ -30,6 +30,9 @@ const FAMILIES: [Family; 10] = [
     }),
     ("tickwire_logic_conflicts_total", "counter", "Calls that have read a record which then changed", |_, stats| {
         single(stats.conflicts.load(Relaxed) as f64)
+    }),
+    ("tickwire_logic_late_inputs_total", "counter", "Changes that were combined with newer prices", |_, stats| {
+        single(stats.late_inputs.load(Relaxed) as f64)
     }),
     ("tickwire_logic_withdrawals_total", "counter", "Versions that this node has withdrawn", |_, stats| {
         single(stats.withdrawals.load(Relaxed) as f64)

@@ -1,6 +1,11 @@
 //! Connects a computation to its inputs, the scripts and the market.
 
-use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    pin::pin,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tickwire_logic::{
@@ -11,7 +16,10 @@ use tickwire_market::Symbol;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::{Logic, count_skipped, inputs::Inputs, publisher::ComputedPublisher};
-use crate::access::scripts::{Script, Scripts, Version};
+use crate::{
+    access::scripts::{Script, Scripts, Version},
+    runtime::telemetry,
+};
 
 /// The changes of inputs that can wait before they are merged. They take about 100 MiB.
 const CHANGES_MAX: usize = 262_144;
@@ -121,6 +129,7 @@ impl ComputationTask {
         while self.under_way.len() < UNDER_WAY_MAX
             && let Some(calls) = self.computation.take(now_us)
         {
+            self.count_late(&calls);
             self.under_way.push(self.call(calls));
         }
         count_skipped(self.computation.take_merged(), &"the scripts cannot keep up; raise logic.cpu");
@@ -128,7 +137,17 @@ impl ComputationTask {
         Some(Duration::from_micros(due_us.saturating_sub(self.inputs.now().unix_us).try_into().unwrap_or(0)))
     }
 
-    fn call(&self, FormulaCalls { group, symbol, calls }: FormulaCalls) -> BoxFuture<'static, Progress> {
+    fn count_late(&self, FormulaCalls { symbol, late_changes, .. }: &FormulaCalls) {
+        if *late_changes > 0
+            && let Some(Definition { version, .. }) = self.definitions.get(symbol)
+        {
+            version.stats.late_inputs.fetch_add(*late_changes, Relaxed);
+            let reason = format_args!("an input of {symbol} has arrived later than logic.input_wait");
+            telemetry::warn("logic_late_input", "a computed symbol combines prices of different times", &reason);
+        }
+    }
+
+    fn call(&self, FormulaCalls { group, symbol, calls, .. }: FormulaCalls) -> BoxFuture<'static, Progress> {
         // A new version can have other inputs.
         let script = self
             .definitions
