@@ -87,6 +87,8 @@ struct Input {
     newest: InputValue,
     /// The groups that take it, with its number there.
     users: Vec<(GroupId, usize)>,
+    /// Whether its snapshot is being read.
+    is_loading: bool,
 }
 
 #[derive(Debug)]
@@ -96,6 +98,7 @@ struct ScheduledGroup {
     /// Its part of `waiting_changes`.
     changes: usize,
     is_resting: bool,
+    loading_inputs: usize,
     /// Set if its formulas belong to other groups now. These begin when it has computed its waiting changes.
     successors: Option<Vec<GroupId>>,
     predecessors: usize,
@@ -153,7 +156,15 @@ impl Computation {
         let predecessors = predecessors.len();
         self.groups.insert(
             id,
-            ScheduledGroup { group, due_us: None, changes: 0, is_resting: false, successors: None, predecessors },
+            ScheduledGroup {
+                group,
+                due_us: None,
+                changes: 0,
+                is_resting: false,
+                loading_inputs: 0,
+                successors: None,
+                predecessors,
+            },
         );
     }
 
@@ -161,11 +172,16 @@ impl Computation {
         let mut inputs = BTreeMap::new();
         for (id, group) in self.current_groups() {
             for (number, symbol) in group.inputs.iter().map(|input| &input.quote.symbol).enumerate() {
-                let new_input = || Input { newest: self.newest(symbol), users: Vec::new() };
+                let is_loading = self.inputs.get(symbol).is_some_and(|input| input.is_loading);
+                let new_input = || Input { newest: self.newest(symbol), users: Vec::new(), is_loading };
                 inputs.entry(symbol.clone()).or_insert_with(new_input).users.push((id, number));
             }
         }
         self.inputs = inputs;
+        self.groups.values_mut().for_each(|it| it.loading_inputs = 0);
+        for (id, _) in self.inputs.values().filter(|input| input.is_loading).flat_map(|input| &input.users) {
+            self.groups.entry(*id).and_modify(|it| it.loading_inputs += 1);
+        }
     }
 
     fn current_groups(&self) -> impl Iterator<Item = (GroupId, &Group)> {
@@ -179,7 +195,8 @@ impl Computation {
 
     /// The symbols that lack an input, each with a message.
     pub fn obstacles(&self) -> impl Iterator<Item = (&Symbol, String)> {
-        let formulas: Vec<_> = self.current_groups().flat_map(|(_, group)| &group.formulas).collect();
+        let loaded = self.current_groups().filter(|(id, _)| self.groups[id].loading_inputs == 0);
+        let formulas: Vec<_> = loaded.flat_map(|(_, group)| &group.formulas).collect();
         let empty: BTreeSet<_> = formulas.iter().copied().filter(|it| it.is_empty()).map(|it| it.symbol()).collect();
         let cyclic =
             self.cyclic.iter().map(|it| (it, format!("{it} is not computed, because its inputs form a cycle")));
@@ -190,7 +207,7 @@ impl Computation {
 
     /// Adds a change of an input.
     pub fn offer(&mut self, symbol: &Symbol, change: InputChange, now_us: i64) {
-        let Some(Input { newest, users }) = self.inputs.get_mut(symbol) else { return };
+        let Some(Input { newest, users, .. }) = self.inputs.get_mut(symbol) else { return };
         newest.apply(&change);
         // Trades and the end of staleness arrive in further messages.
         let is_whole = newest.quote.last.is_none() && !newest.provenance.is_stale;
@@ -212,10 +229,21 @@ impl Computation {
     /// Sets the status of an input.
     pub fn set_stale(&mut self, symbol: &Symbol, is_stale: bool) {
         let changed = self.inputs.get_mut(symbol).filter(|input| input.newest.provenance.is_stale != is_stale);
-        let Some(Input { newest, users }) = changed else { return };
+        let Some(Input { newest, users, .. }) = changed else { return };
         newest.provenance.is_stale = is_stale;
         for (id, number) in users.clone() {
             self.groups.entry(id).and_modify(|it| it.group.statuses.extend([(number, is_stale)]));
+            self.schedule(id);
+        }
+    }
+
+    /// Sets whether the snapshot of an input is being read. Only the groups that take it wait for that.
+    pub fn set_loading(&mut self, symbol: &Symbol, is_loading: bool) {
+        let Some(input) = self.inputs.get_mut(symbol).filter(|input| input.is_loading != is_loading) else { return };
+        input.is_loading = is_loading;
+        for (id, _) in input.users.clone() {
+            let Some(ScheduledGroup { loading_inputs, .. }) = self.groups.get_mut(&id) else { continue };
+            *loading_inputs = if is_loading { *loading_inputs + 1 } else { *loading_inputs - 1 };
             self.schedule(id);
         }
     }
@@ -262,7 +290,7 @@ impl Computation {
         let Some(it) = self.groups.get_mut(&id) else { return };
         self.waiting_changes -= std::mem::replace(&mut it.changes, it.group.timeline.len());
         self.waiting_changes += it.changes;
-        let may_run = !it.is_resting && it.predecessors == 0;
+        let may_run = !it.is_resting && it.predecessors == 0 && it.loading_inputs == 0;
         if let Some(before) = std::mem::replace(&mut it.due_us, it.group.due_us().filter(|_| may_run)) {
             self.due.remove(&(before, id));
         }

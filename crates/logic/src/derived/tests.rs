@@ -143,3 +143,15 @@ fn cycle_is_reported_and_stops_no_other_symbol() {
     assert_eq!(bench.quotes_after(0), ["X=1"]);
     assert_eq!(Vec::from_iter(bench.computation.obstacles().map(|(it, _)| it.as_str())), ["Y", "Z"]);
 }
+
+#[test]
+fn slow_snapshot_delays_only_its_users_and_loses_no_change() {
+    let mut bench = Bench::new("X=A+B");
+    bench.computation.set_loading(&symbol("B"), true);
+    bench.set("X=A+B Y=A");
+    bench.offer("A", [(1, 100), (2, 200)]);
+    assert_eq!(bench.quotes_after(WAIT_US), ["Y=100", "Y=200"]);
+    bench.offer("B", [(-SECOND_US, 1)]);
+    bench.computation.set_loading(&symbol("B"), false);
+    assert_eq!(bench.quotes_after(0), ["X=101", "X=201"]);
+}

@@ -9,7 +9,11 @@ use std::{
     time::Instant,
 };
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::{
+    FutureExt as _, StreamExt as _,
+    future::{AbortHandle, BoxFuture, abortable},
+    stream::FuturesUnordered,
+};
 use hashbrown::HashMap;
 use tickwire_logic::unstable::{Computation, InputChange, InputFollower};
 use tickwire_market::{
@@ -17,7 +21,7 @@ use tickwire_market::{
     unstable::{trade_batch_prices, trade_batch_topic},
 };
 use tickwire_pubsub::{Broadcast, Class, Role, Sink, SinkId, Subscription};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use super::count_skipped;
 use crate::{
@@ -36,8 +40,14 @@ pub(super) struct Inputs {
     hub: Arc<Hub>,
     inbox: Arc<Inbox>,
     sink: SinkId,
-    pub(super) messages: mpsc::Receiver<Arc<Broadcast>>,
+    messages: mpsc::Receiver<Arc<Broadcast>>,
     followed: HashMap<Symbol, FollowedInput>,
+    loading: HashMap<Symbol, Loading>,
+    /// The number of messages in `loading`.
+    early_messages: usize,
+    /// An aborted read returns `None`.
+    reads: FuturesUnordered<BoxFuture<'static, Option<(Symbol, Opened)>>>,
+    read_slots: Arc<Semaphore>,
     /// Times count from here, so a change of the system's clock delays no call.
     start: Moment,
     _counted: Counted,
@@ -47,6 +57,13 @@ struct FollowedInput {
     symbol: Symbol,
     follower: InputFollower,
     _subscriptions: [Subscription; 2],
+}
+
+/// An input whose snapshot is being read.
+struct Loading {
+    abort: AbortHandle,
+    /// They have arrived before the snapshot, and must follow it.
+    messages: Vec<Arc<Broadcast>>,
 }
 
 #[derive(Debug)]
@@ -73,6 +90,10 @@ impl Inputs {
             inbox,
             messages,
             followed: HashMap::new(),
+            loading: HashMap::new(),
+            early_messages: 0,
+            reads: FuturesUnordered::new(),
+            read_slots: Arc::new(Semaphore::new(READS_MAX)),
             start: Moment::now(),
             _counted: Counted::new(metrics::STREAMS, "transport", "logic"),
         }
@@ -88,9 +109,13 @@ impl Inputs {
     }
 
     /// Follows exactly the inputs of a computation.
-    pub(super) async fn follow(&mut self, computation: &mut Computation) {
+    pub(super) fn follow(&mut self, computation: &mut Computation) {
         let mut new: BTreeSet<_> = computation.inputs().cloned().collect();
         self.followed.retain(|symbol, _| new.remove(symbol));
+        for (_, unused) in self.loading.extract_if(|symbol, _| !self.followed.contains_key(symbol)) {
+            unused.abort.abort();
+            self.early_messages -= unused.messages.len();
+        }
         for symbol in &new {
             let topics = [symbol.ticker_topic(), trade_batch_topic(symbol)];
             let input = FollowedInput {
@@ -100,17 +125,39 @@ impl Inputs {
             };
             self.followed.insert(symbol.clone(), input);
         }
-        self.read_snapshots(new, computation).await;
+        self.request_snapshots(new, computation);
     }
 
-    async fn read_snapshots(&mut self, symbols: BTreeSet<Symbol>, computation: &mut Computation) {
-        let reads: Vec<_> = symbols.into_iter().map(|symbol| read_snapshot(Arc::clone(&self.hub), symbol)).collect();
-        let mut snapshots = stream::iter(reads).buffer_unordered(READS_MAX);
-        while let Some((symbol, Opened { first, floor, .. })) = snapshots.next().await {
-            let now_us = self.now().unix_us;
-            let Some((input, json)) = self.followed.get_mut(&symbol).zip(first) else { continue };
-            let change = input.follower.ticker(Role::Snapshot, floor.unwrap_or_default(), &json, now_us);
-            input.pass_on(change, computation, now_us);
+    fn request_snapshots(&mut self, symbols: BTreeSet<Symbol>, computation: &mut Computation) {
+        for symbol in symbols {
+            computation.set_loading(&symbol, true);
+            let (read, abort) = abortable(self.read_snapshot(symbol.clone()));
+            self.loading.insert(symbol.clone(), Loading { abort, messages: Vec::new() });
+            self.reads.push(read.map(|opened| Some((symbol, opened.ok()?))).boxed());
+        }
+    }
+
+    /// A symbol that the market does not accept has no first value.
+    fn read_snapshot(&self, symbol: Symbol) -> BoxFuture<'static, Opened> {
+        let hub = Arc::clone(&self.hub);
+        let read_slots = Arc::clone(&self.read_slots);
+        Box::pin(async move {
+            let _slot = read_slots.acquire().await;
+            let permit = hub.parts.catalog.permit_ticker(&symbol);
+            let opening = permit.open(&hub.live(), Form::Stream, ReadParams::default(), &|| Box::new(|| ()));
+            opening.wait().await.unwrap_or_default()
+        })
+    }
+
+    /// Gives the computation the next message or snapshot. It is safe to cancel.
+    pub(super) async fn receive_next(&mut self, computation: &mut Computation) {
+        tokio::select! {
+            Some(message) = self.messages.recv() => self.receive(&message, computation),
+            Some(read) = self.reads.next() => {
+                if let Some((symbol, opened)) = read {
+                    self.receive_snapshot(&symbol, opened, computation);
+                }
+            }
         }
     }
 
@@ -120,23 +167,56 @@ impl Inputs {
             let Some(message) = self.messages.recv().await else { break };
             self.receive(&message, computation);
         }
-        if self.inbox.has_overflowed.swap(false, Relaxed) {
-            self.read_snapshots(self.followed.keys().cloned().collect(), computation).await;
+        if self.loading.is_empty() && self.inbox.has_overflowed.swap(false, Relaxed) {
+            self.request_snapshots(self.followed.keys().cloned().collect(), computation);
         }
     }
 
-    pub(super) fn receive(&mut self, message: &Broadcast, computation: &mut Computation) {
+    fn receive_snapshot(
+        &mut self,
+        symbol: &Symbol,
+        Opened { first, floor, .. }: Opened,
+        computation: &mut Computation,
+    ) {
+        let Some(Loading { messages, .. }) = self.loading.remove(symbol) else { return };
+        let now_us = self.now().unix_us;
+        if let Some((input, json)) = self.followed.get_mut(symbol).zip(first) {
+            let change = input.follower.ticker(Role::Snapshot, floor.unwrap_or_default(), &json, now_us);
+            input.pass_on(change, computation, now_us);
+        }
+        self.early_messages -= messages.len();
+        for message in messages {
+            self.receive(&message, computation);
+        }
+        computation.set_loading(symbol, false);
+    }
+
+    fn receive(&mut self, message: &Arc<Broadcast>, computation: &mut Computation) {
         let (Class::Latest(role), Some(stamp)) = (message.class, message.stamp) else { return };
         let now_us = self.now().unix_us;
         let accepted_us = self.at(message.accepted_at).unix_us;
         let payload = message.payload.bytes();
-        if let Some(input) = message.topic.strip_prefix(TICKER_PREFIX).and_then(|name| self.followed.get_mut(name)) {
-            let change = input.follower.ticker(role, stamp, payload, accepted_us);
-            input.pass_on(change, computation, now_us);
-        } else if let Some(input) = symbol_of_internal_topic(&message.topic).and_then(|it| self.followed.get_mut(&it)) {
-            let (count, prices) = trade_batch_prices(payload.clone());
-            let changes = input.follower.trades(stamp, count, &prices, accepted_us);
-            input.pass_on(changes, computation, now_us);
+        let ticker = message.topic.strip_prefix(TICKER_PREFIX);
+        let input = match ticker {
+            Some(name) => self.followed.get_mut(name),
+            None => symbol_of_internal_topic(&message.topic).and_then(|it| self.followed.get_mut(&it)),
+        };
+        let Some(input) = input else { return };
+        match self.loading.get_mut(&input.symbol) {
+            Some(_) if self.early_messages >= MESSAGES_MAX => self.inbox.has_overflowed.store(true, Relaxed),
+            Some(loading) => {
+                loading.messages.push(Arc::clone(message));
+                self.early_messages += 1;
+            }
+            None if ticker.is_some() => {
+                let change = input.follower.ticker(role, stamp, payload, accepted_us);
+                input.pass_on(change, computation, now_us);
+            }
+            None => {
+                let (count, prices) = trade_batch_prices(payload.clone());
+                let changes = input.follower.trades(stamp, count, &prices, accepted_us);
+                input.pass_on(changes, computation, now_us);
+            }
         }
     }
 
@@ -167,11 +247,4 @@ impl Drop for Inputs {
         self.followed.clear();
         self.hub.parts.pubsub.detach(self.sink);
     }
-}
-
-/// A symbol that the market does not accept has no first value.
-async fn read_snapshot(hub: Arc<Hub>, symbol: Symbol) -> (Symbol, Opened) {
-    let permit = hub.parts.catalog.permit_ticker(&symbol);
-    let opening = permit.open(&hub.live(), Form::Stream, ReadParams::default(), &|| Box::new(|| ()));
-    (symbol, opening.wait().await.unwrap_or_default())
 }

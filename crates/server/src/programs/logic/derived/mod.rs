@@ -63,7 +63,7 @@ impl Logic {
             };
             if names.iter().any(|name| self.has_formulas(name)) {
                 let task = task.get_or_insert_with(|| ComputationTask::new(self));
-                task.load_formulas(&names).await;
+                task.set_formulas(&names);
                 task.run_until(changed).await;
             } else {
                 task = None;

@@ -83,12 +83,7 @@ impl ComputationTask {
     }
 
     /// Computes the symbols that the running versions of these scripts have.
-    pub(super) async fn load_formulas(&mut self, held: &[Arc<str>]) {
-        self.set_formulas(held);
-        self.inputs.follow(&mut self.computation).await;
-    }
-
-    fn set_formulas(&mut self, held: &[Arc<str>]) {
+    pub(super) fn set_formulas(&mut self, held: &[Arc<str>]) {
         let before = std::mem::replace(&mut self.definitions, definitions(&self.scripts, held));
         let all = || self.definitions.iter();
         let formulas =
@@ -99,6 +94,7 @@ impl ComputationTask {
         };
         let changed = all().filter(is_changed).map(|(symbol, _)| symbol.clone()).collect();
         self.computation.set_formulas(&formulas, &wanted, &changed);
+        self.inputs.follow(&mut self.computation);
     }
 
     pub(super) async fn run_until(&mut self, end: impl Future<Output = ()>) {
@@ -112,7 +108,7 @@ impl ComputationTask {
             let pause = self.start_calls(now_us);
             tokio::select! {
                 () = &mut end => return,
-                Some(message) = self.inputs.messages.recv() => self.inputs.receive(&message, &mut self.computation),
+                () = self.inputs.receive_next(&mut self.computation) => {}
                 Some(progress) = self.under_way.next() => self.advance(progress),
                 () = tokio::time::sleep(pause.unwrap_or_default()), if pause.is_some() => {}
                 _ = reconciliations.tick() => self.inputs.reconcile(&mut self.computation),
