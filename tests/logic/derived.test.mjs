@@ -124,6 +124,23 @@ async function values(t) {
     },
   };
   await Promise.all(Object.entries(cases).map(([name, run]) => t.test(name, run)));
+  await t.test("an input that returns nil keeps its published value after a takeover", () => takeover(nodes));
+}
+
+async function takeover(nodes) {
+  await push(nodes[0], "band", `return { derive = {
+    BAND = { from = {"RAW"}, value = function(raw) return if raw.bid < decimal(100) then {bid = raw.bid, ask = raw.ask} else nil end },
+    TOTAL = { from = {"BAND", "FEE"}, value = function(band, fee) return {bid = band.bid + fee.bid, ask = band.ask + fee.ask} end },
+  } }`);
+  await awaitsInput(nodes, "RAW");
+  await nodes[0].publish(quote("RAW", 50, 1), quote("RAW", 500, 2), quote("FEE", 1, 3));
+  await shows(nodes[0], "TOTAL", { bid: "51" });
+  const counts = await Promise.all(nodes.map((node) => calls(node, "band", "ok")));
+  const [stopped] = nodes.splice(counts.findIndex(Boolean), 1);
+  await stopped.down("SIGTERM");
+  await formCluster(nodes);
+  await until("a quote after the stop", () => nodes[0].publish(quote("FEE", 2, 4)).then(() => true), nodes);
+  await shows(nodes[1], "TOTAL", { bid: "52" });
 }
 
 /** Publishes quotes again and again, until a symbol is live with this bid. */

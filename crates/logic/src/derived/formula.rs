@@ -45,6 +45,7 @@ pub(super) struct Formula {
     /// Whether the value belongs to the present inputs. If not, other formulas must not use it.
     is_valid: bool,
     newest: Option<Quote>,
+    pub(super) was_called: bool,
     /// The steps whose calls have no answers yet.
     planned: Vec<PlannedStep>,
     /// The late changes of its inputs since its last calls.
@@ -66,6 +67,7 @@ impl Formula {
             value: InputValue::new(symbol.clone()),
             is_valid: false,
             newest: None,
+            was_called: false,
             planned: Vec::new(),
             late_changes: 0,
         }
@@ -105,7 +107,16 @@ impl Formula {
             let inputs = self.inputs.iter().map(|input| input.provenance).reduce(Provenance::with);
             self.planned.push(PlannedStep { step: of_step[0].1.step, cause, inputs: inputs.filter(|_| is_complete) });
         }
+        self.was_called |= !calls.is_empty();
         calls
+    }
+
+    /// Begins with a published value, unless another node has computed it from later inputs than those of the first call.
+    pub(super) fn seed(&mut self, published: &InputChange) {
+        let first = self.planned.iter().find_map(|step| step.inputs);
+        if first.is_some_and(|inputs| published.ts.unwrap_or(published.accepted_us) <= inputs.time_us) {
+            self.value.apply(published);
+        }
     }
 
     /// Takes the answers of these calls, and adds the quotes to publish. Returns the new values for other formulas.
@@ -113,6 +124,7 @@ impl Formula {
         let mut answers = answers.into_iter();
         let mut values = Vec::new();
         for PlannedStep { step, cause, inputs } in std::mem::take(&mut self.planned) {
+            let was_valid = self.is_valid;
             let changed = match inputs {
                 None => self.keep_value(false, true),
                 Some(inputs) if cause == ChangeCause::Status => self.keep_value(self.is_valid, inputs.is_stale),
@@ -121,8 +133,10 @@ impl Formula {
                     answer => self.keep_value(answer.is_some(), inputs.is_stale),
                 },
             };
-            let Some(cause) = changed else { continue };
-            quotes.extend(self.to_publish(step, cause));
+            let Some(changed) = changed else { continue };
+            quotes.extend(self.to_publish(step, changed));
+            // Other formulas need a call when a kept value becomes valid.
+            let cause = if self.is_valid && !was_valid { cause } else { changed };
             let value = if self.is_valid { self.value.clone() } else { InputValue::new(self.symbol().clone()) };
             values.push(StepValue { step, cause, value: Arc::new(value) });
         }

@@ -91,9 +91,10 @@ impl Group {
         let (index, values) = self.pending.pop_first()?;
         self.called = Some(index);
         let formula = &mut self.formulas[index];
+        let needs_seed = !formula.was_called && !self.users[formula.symbol()].is_empty();
         let calls = formula.plan(values);
         let late_changes = std::mem::take(&mut formula.late_changes);
-        Some(FormulaCalls { group: id, symbol: formula.symbol().clone(), calls, late_changes })
+        Some(FormulaCalls { group: id, symbol: formula.symbol().clone(), calls, late_changes, needs_seed })
     }
 
     fn begin_steps(&mut self, now_us: i64, stale_after_us: i64) {
@@ -123,6 +124,12 @@ impl Group {
     fn pass_on(&mut self, new: &StepValue) {
         for &(formula, position) in &self.users[&new.value.quote.symbol] {
             self.pending.entry(formula).or_default().push((position, new.clone()));
+        }
+    }
+
+    pub(super) fn seed(&mut self, published: &InputChange) {
+        if let Some(index) = self.called {
+            self.formulas[index].seed(published);
         }
     }
 

@@ -65,6 +65,8 @@ pub struct FormulaCalls {
     pub calls: Vec<Call>,
     /// The changes of its inputs that have arrived after newer ones were computed, since its last calls.
     pub late_changes: u64,
+    /// Whether other formulas need its [published value](Computation::seed) if the first call returns no quote.
+    pub needs_seed: bool,
 }
 
 /// The computed symbols of a node. Groups that do not depend on each other do not wait for each other.
@@ -267,6 +269,11 @@ impl Computation {
                 return taken;
             }
         }
+    }
+
+    /// Takes the published value of the symbol whose calls are under way. A call that returns `nil` keeps it.
+    pub fn seed(&mut self, id: GroupId, published: &InputChange) {
+        self.groups.entry(id).and_modify(|it| it.group.seed(published));
     }
 
     /// Takes an answer for each call, or `None` for a failure. Missing answers are failures. Returns the quotes to publish.

@@ -40,7 +40,7 @@ impl InputChange {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Provenance {
     /// The publisher's time of the newest change, or else its acceptance.
-    time_us: i64,
+    pub(super) time_us: i64,
     /// The same time, if it is from the publisher.
     pub(super) ts: Option<i64>,
     /// When the oldest part was accepted.

@@ -149,6 +149,17 @@ impl Inputs {
         })
     }
 
+    /// Reads the value that clients see.
+    pub(super) fn read_published(&self, symbol: Symbol) -> BoxFuture<'static, Option<InputChange>> {
+        let read = self.read_snapshot(symbol);
+        let start = self.start;
+        Box::pin(async move {
+            let Opened { first, floor, .. } = read.await;
+            let now_us = start.after(start.instant.elapsed()).unix_us;
+            InputFollower::default().ticker(Role::Snapshot, floor.unwrap_or_default(), &first?, now_us)
+        })
+    }
+
     /// Gives the computation the next message or snapshot. It is safe to cancel.
     pub(super) async fn receive_next(&mut self, computation: &mut Computation) {
         tokio::select! {

@@ -10,7 +10,7 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use tickwire_logic::{
     Answer,
-    unstable::{Computation, ComputationLimits, FormulaCalls, GroupId},
+    unstable::{Computation, ComputationLimits, FormulaCalls, GroupId, InputChange},
 };
 use tickwire_market::Symbol;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -53,7 +53,7 @@ struct Definition {
 }
 
 enum Progress {
-    Answered(GroupId, Symbol, Vec<Option<Answer>>),
+    Answered { group: GroupId, symbol: Symbol, answers: Vec<Option<Answer>>, seed: Option<Box<InputChange>> },
     Published(GroupId),
 }
 
@@ -143,7 +143,10 @@ impl ComputationTask {
         }
     }
 
-    fn call(&self, FormulaCalls { group, symbol, calls, .. }: FormulaCalls) -> BoxFuture<'static, Progress> {
+    fn call(
+        &self,
+        FormulaCalls { group, symbol, calls, needs_seed, .. }: FormulaCalls,
+    ) -> BoxFuture<'static, Progress> {
         // A new version can have other inputs.
         let script = self
             .definitions
@@ -151,6 +154,7 @@ impl ComputationTask {
             .filter(|it| calls.first().is_some_and(|call| it.version.manifest().takes(call)));
         let verdicts: Vec<_> =
             calls.into_iter().filter_map(|call| Some(self.scripts.ask(&script?.script, call))).collect();
+        let published = needs_seed.then(|| self.inputs.read_published(symbol.clone()));
         Box::pin(async move {
             // With the last one first, the task is woken once.
             let mut answers = Vec::new();
@@ -158,15 +162,23 @@ impl ComputationTask {
                 answers.push(verdict.await.ok());
             }
             answers.reverse();
-            Progress::Answered(group, symbol, answers)
+            let lacks_quote = answers.first().is_some_and(|first| !matches!(first, Some(Answer::Quote(_))));
+            let seed = match published {
+                Some(read) if lacks_quote => read.await.map(Box::new),
+                _ => None,
+            };
+            Progress::Answered { group, symbol, answers, seed }
         })
     }
 
     fn advance(&mut self, progress: Progress) {
-        let (group, symbol, answers) = match progress {
-            Progress::Answered(group, symbol, answers) => (group, symbol, answers),
+        let (group, symbol, answers, seed) = match progress {
+            Progress::Answered { group, symbol, answers, seed } => (group, symbol, answers, seed),
             Progress::Published(group) => return self.computation.resume(group),
         };
+        if let Some(published) = seed {
+            self.computation.seed(group, &published);
+        }
         let quotes = self.computation.answer(group, answers);
         let Some(Definition { version, is_held: true, .. }) = self.definitions.get(&symbol) else {
             return self.computation.resume(group);
