@@ -82,6 +82,7 @@ export type Script = {
   payloads: ("auto" | "bytes")?,
   --- The type of whole numbers beyond 2^53 in JSON. By default they are decimals, whose type is not "number".
   large_numbers: ("decimal" | "float")?,
+  optional_sides: boolean?,
 
   --- Returns the patterns of the topics that the client may use.
   rights: ((client: Client) -> { string })?,

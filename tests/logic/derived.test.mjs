@@ -82,7 +82,7 @@ async function values(t) {
     },
 
     async "a formula that needs a bid waits for it without a failure, and says so"() {
-      await push(n1, "bids", script({ BIDS: ["LATE", "a.bid * 2"] }));
+      await push(n1, "bids", script({ BIDS: ["LATE", "(a.bid or 1) * 2"] }));
       await n1.publish(trade("LATE", 1, 100));
       await until("the reason", async () => (await operate(n2, "observe", "logic", "--json")).stdout.includes("BIDS is not computed while LATE lacks bid or ask"), nodes);
       await n1.publish(quote("LATE", 7, 2));
@@ -99,6 +99,11 @@ async function values(t) {
       await shows(n2, "BOTH", { bid: "13" });
       const counts = await Promise.all(nodes.map((node) => metric(node, "tickwire_logic_late_inputs_total", { script: "late" })));
       assert.deepEqual(counts.sort(), [0, 0, 1]);
+    },
+
+    async "with optional_sides, an absent bid is nil"() {
+      const source = script({ ANY: ["THIN", "a.bid or a.last"] }).replace("derive", "optional_sides = true, derive");
+      assert.deepEqual(bidsOf(await computedOffline(source, [trade("THIN", 1, 100), quote("THIN", 7, 2)]), "ANY"), [100, 7]);
     },
 
     async "a deleted input makes a chain stale until it returns"() {

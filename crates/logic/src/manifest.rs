@@ -32,6 +32,8 @@ pub struct Manifest {
     /// Whether edge nodes run it too.
     pub is_for_edge: bool,
     pub(crate) payloads: Payloads,
+    /// Whether its formulas expect inputs without bid and ask. Those for 0.4.0 do not.
+    pub(crate) optional_sides: bool,
     /// `None` if the script has not chosen. Then they are decimals.
     pub(crate) large_numbers: Option<LargeNumbers>,
 }
@@ -81,6 +83,7 @@ struct Described {
     private: Vec<String>,
     every: Option<Value>,
     edge: bool,
+    optional_sides: bool,
     payloads: Payloads,
     large_numbers: Option<LargeNumbers>,
     derive: BTreeMap<String, Derived>,
@@ -93,8 +96,18 @@ struct Derived {
 }
 
 /// The keys of a description besides its hooks.
-pub(crate) const SETTINGS: [&str; 9] =
-    ["symbols", "devices", "states", "private", "every", "edge", "payloads", "large_numbers", "derive"];
+pub(crate) const SETTINGS: [&str; 10] = [
+    "symbols",
+    "devices",
+    "states",
+    "private",
+    "every",
+    "edge",
+    "payloads",
+    "large_numbers",
+    "optional_sides",
+    "derive",
+];
 
 impl Manifest {
     /// Reads and checks a description.
@@ -115,6 +128,7 @@ impl Manifest {
             private,
             every,
             edge,
+            optional_sides,
             payloads,
             large_numbers,
             derive,
@@ -133,6 +147,7 @@ impl Manifest {
             every: every.map(|every| interval(&every, parse_duration)).transpose()?,
             derive: derived_symbols(derive)?,
             is_for_edge: edge,
+            optional_sides,
             payloads,
             large_numbers,
         };
@@ -179,6 +194,16 @@ impl Manifest {
     pub fn next_timer(&self, since_1970: Duration) -> Option<Duration> {
         let every = self.every?.as_micros();
         u64::try_from((since_1970.as_micros() / every + 1) * every).ok().map(Duration::from_micros)
+    }
+
+    /// The positions of the inputs of a call that lack bid and ask, unless the script expects that.
+    pub(crate) fn unexpected_inputs(&self, call: &Call) -> Vec<usize> {
+        match call {
+            Call::Derive { inputs, .. } if !self.optional_sides => {
+                (0..inputs.len()).filter(|position| inputs[*position].has_only_last()).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     pub(crate) fn takes_bytes(&self) -> bool {

@@ -187,6 +187,13 @@ impl Machine for WasmMachine {
     }
 
     fn call(&mut self, call: &Call, now_us: i64) -> Result<(Vec<Payload>, Effects), Failure> {
+        // A module could take an absent price for zero.
+        if !self.store.data().scope.manifest.unexpected_inputs(call).is_empty() {
+            return Err(Failure::mistake(
+                &self.label,
+                "an input with only a last price needs the setting optional_sides",
+            ));
+        }
         let line = call.to_json(now_us);
         self.make_room(line.len());
         self.store.data_mut().scope.begin(call, now_us);

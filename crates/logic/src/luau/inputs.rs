@@ -1,7 +1,7 @@
-//! Keeps the converted inputs of large formulas, so that a call converts only the changed ones.
+//! The inputs of formulas as tables. Those of large formulas are kept, so that a call converts only the changed ones.
 
 use hashbrown::HashMap;
-use mlua::{Function, Lua, MultiValue, Table};
+use mlua::{Error, Function, Lua, MultiValue, Table, Value};
 use tickwire_quotes::{Decimal, Symbol};
 
 use super::values::quote_table;
@@ -66,6 +66,19 @@ impl KeptInputs {
         }
         self.copy_all.call(&*tables).map(Some)
     }
+}
+
+/// The metatable of an input without bid and ask. Reading them fails, because `nil` would silently drop out of a list or a result.
+pub(super) fn absent_sides(lua: &Lua) -> mlua::Result<Table> {
+    let index = lua.create_function(|_, (_, key): (Value, Value)| match key {
+        Value::String(key) if matches!(&*key.as_bytes(), b"bid" | b"ask") => {
+            Err(Error::runtime("the input has only a last price; with optional_sides = true, its bid and ask are nil"))
+        }
+        _ => Ok(Value::Nil),
+    })?;
+    let metatable = lua.create_table_from([("__index", index)])?;
+    metatable.set_readonly(true);
+    Ok(metatable)
 }
 
 /// `1.10` equals `1.1`, but gives other results.

@@ -111,11 +111,28 @@ impl LuauMachine {
             _ => Ok(None),
         };
         let convert = || call.arguments(now_us).into_iter().map(|it| self.values.argument(&self.lua, it)).collect();
-        kept.transpose().unwrap_or_else(convert).map_err(|error| {
-            let failure = failure(&self.label, &self.values, &error);
-            // Memory can also be full of the script's own data.
-            if failure.kind == FailureKind::Memory { failure } else { Failure { kind: FailureKind::Input, ..failure } }
-        })
+        kept.transpose().unwrap_or_else(convert).and_then(|arguments| self.guard_sides(call, arguments)).map_err(
+            |error| {
+                let failure = failure(&self.label, &self.values, &error);
+                // Memory can also be full of the script's own data.
+                if failure.kind == FailureKind::Memory {
+                    failure
+                } else {
+                    Failure { kind: FailureKind::Input, ..failure }
+                }
+            },
+        )
+    }
+
+    fn guard_sides(&self, call: &Call, arguments: MultiValue) -> mlua::Result<MultiValue> {
+        let positions = self.values.scope.borrow().manifest.unexpected_inputs(call);
+        if !positions.is_empty() {
+            let metatable = inputs::absent_sides(&self.lua)?;
+            for input in positions.into_iter().filter_map(|position| arguments.get(position)?.as_table()) {
+                input.set_metatable(Some(metatable.clone()))?;
+            }
+        }
+        Ok(arguments)
     }
 
     /// Runs a hook with as much free memory as the script had without the arguments.
