@@ -1,7 +1,8 @@
 // Over a recorded day, three nodes and `logic test` compute the same cross rate and index as this file does with whole numbers.
 //
 // There is no recording of 500 symbols, so the ticks of gold go to 500 symbols in turn, with their times and prices. A debug build is too slow for
-// all ticks, so the test takes every 16th of the currencies and every 256th of gold. CROSS_STEP=1 and GOLD_STEP=1 take all.
+// all ticks, so the test takes every 16th of the currencies and every 256th of gold, and raises the limits.
+// For an optimised build, CROSS_STEP=1 GOLD_STEP=1 takes all ticks, with the default settings.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -13,6 +14,7 @@ import { GENEROUS, logged, push, startNodes, until } from "./nodes.mjs";
 
 const GOLD_STEP = Number(process.env.GOLD_STEP ?? 256);
 const CROSS_STEP = Number(process.env.CROSS_STEP ?? 16);
+const SETTINGS = GOLD_STEP === 1 && CROSS_STEP === 1 ? "" : `${GENEROUS}input_wait = "2s"\n[market]\nstale_after = "1h"\n`;
 const MIDNIGHT_US = Date.UTC(2014, 4, 8) * 1000;
 const BAR_US = 5 * 60e6;
 const BATCH = 2_000;
@@ -96,13 +98,14 @@ async function checkDay(t, nodes, { symbol, source, inputs, ticks, formula }) {
     let end = start + BATCH;
     while (end < ticks.length && ticks[end].ts === ticks[end - 1].ts) end++;
     await nodes[batch % nodes.length].publish(...ticks.slice(start, end));
-    // The limit of waiting changes stays far away.
-    await until("progress", async () => (await computed()) >= (ticks[start - 20 * BATCH]?.ts ?? 0), nodes);
     start = end;
   }
   const offline = await computedOffline(source, ticks);
   assertRows(offline.map(({ ts, bid, ask }) => [ts, units(bid), units(ask)]), values, "logic test");
 
+  for (let done = 0; done < values.length; done += BATCH) {
+    await until(`value ${done}`, async () => (await computed()) >= values[done][0], nodes);
+  }
   await shows(nodes[2], symbol, offline.at(-1));
   for (const node of nodes) {
     assert.equal(await metric(node, "tickwire_dropped_total", { reason: "logic_inputs" }), 0, node.log);
@@ -115,7 +118,7 @@ async function checkDay(t, nodes, { symbol, source, inputs, ticks, formula }) {
 
 test("over a recorded day on three nodes", async (t) => {
   if (!process.env.TICKWIRE_DATA) return t.skip("TICKWIRE_DATA does not name the recorded data");
-  const nodes = await startNodes(t, 3, `${GENEROUS}input_wait = "2s"\n[market]\nstale_after = "1h"\n`);
+  const nodes = await startNodes(t, 3, SETTINGS);
 
   await t.test("a cross rate equals an independent computation", (t) => {
     const inputs = ["EURUSD", "NZDUSD"];
