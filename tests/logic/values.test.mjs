@@ -165,7 +165,7 @@ test("on three nodes with the channels of the examples", async (t) => {
     await pushExample(n1, "alerts");
     const inboxOf = (user) => connect(t, n2, user).join(`user:${user}`);
     const present = await inboxOf(users.A);
-    const overMqtt = await device(t, n3, users.C, ["user/+"]);
+    const overMqtt = await device(t, n3, users.A, ["user/+"]);
     await n3.publish(...Object.keys(users).map((symbol) => ({ symbol, bid: "3", ask: "4" })));
     const effects = async (labels) => (await Promise.all(nodes.map((node) => metric(node, "tickwire_logic_effects_total", { script: "alerts", ...labels }))))
       .reduce((sum, count) => sum + count);
@@ -176,7 +176,9 @@ test("on three nodes with the channels of the examples", async (t) => {
       await until(`the alert of ${user}`, () => inbox.of("message").length > 0, nodes);
       assert.deepEqual(inbox.of("message"), [{ from: null, payload: { symbol, bid: "3" } }]);
     }
-    assert.deepEqual(overMqtt.bytes, [], "MQTT forbids + in the topic of a message");
+    const alert = { from: null, payload: { symbol: "A", bid: "3" } };
+    await until("the alert over MQTT", () => overMqtt.bytes.length > 0, nodes);
+    assert.deepEqual(overMqtt.bytes.map((hex) => JSON.parse(Buffer.from(hex, "hex"))), [alert]);
   });
 
   await t.test("a push warns if a node keeps no messages for absent users", async () => {
