@@ -60,12 +60,15 @@ pub(crate) trait Machine {
     fn memory_bytes(&self) -> usize;
 }
 
+const STATE_EFFECTS: [&str; 3] = ["state.put", "state.patch", "state.drop"];
+
 /// A script that has been compiled, and started once. All threads share it.
 pub struct Compiled {
     label: Arc<str>,
     code: Box<dyn Code>,
     manifest: Arc<Manifest>,
     limits: Limits,
+    pub(crate) may_change_states: bool,
 }
 
 /// The states of a script that only starts.
@@ -94,7 +97,11 @@ impl Compiled {
         let code = compile(label, file)?;
         let described = code.start(Scope::new(limits, Arc::default(), Arc::new(NoStates)), 0)?.describe()?;
         let manifest = Manifest::read(&described, parse_duration).map_err(|cause| Failure::mistake(label, cause))?;
-        Ok(Self { label: label.into(), code, manifest: Arc::new(manifest), limits })
+        let is_named = |effect: &str| file.windows(effect.len()).any(|text| text == effect.as_bytes());
+        let may_change_states = STATE_EFFECTS
+            .into_iter()
+            .any(|effect| code.mentions(effect) || (!manifest.states.is_empty() && is_named(effect)));
+        Ok(Self { label: label.into(), code, manifest: Arc::new(manifest), limits, may_change_states })
     }
 
     /// The name in messages.
@@ -118,7 +125,7 @@ impl Compiled {
     /// Whether the script seems to change a state. One that hides it is refused when it tries.
     #[must_use]
     pub fn changes_states(&self) -> bool {
-        ["state.put", "state.patch", "state.drop"].into_iter().any(|effect| self.mentions(effect))
+        STATE_EFFECTS.into_iter().any(|effect| self.mentions(effect))
     }
 
     pub(crate) fn may_miss_large_numbers(&self) -> bool {

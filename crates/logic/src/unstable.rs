@@ -20,6 +20,12 @@ pub fn takes_bytes(manifest: &Manifest) -> bool {
     manifest.takes_bytes()
 }
 
+/// Like [`Compiled::changes_states`], but it also finds `local put = state.put`. It finds comments too, so it must not refuse a script.
+#[must_use]
+pub fn may_change_states(script: &Compiled) -> bool {
+    script.may_change_states
+}
+
 /// Whether a script seems to check for numbers, and has not set `large_numbers`. This is only good enough for a warning.
 #[must_use]
 pub fn may_miss_large_numbers(script: &Compiled) -> bool {

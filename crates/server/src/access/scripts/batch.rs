@@ -58,7 +58,8 @@ impl Attempt {
             Hook::Rights | Hook::Derive => false,
             hook => hook.is_guard() || !self.effects.is_empty(),
         };
-        let Some(version) = self.version.as_ref().filter(|it| matters && it.changes_states && self.reads.len() > 1)
+        let Some(version) =
+            self.version.as_ref().filter(|it| matters && it.may_change_states() && self.reads.len() > 1)
         else {
             return false;
         };

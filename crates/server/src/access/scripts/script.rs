@@ -63,8 +63,6 @@ pub(crate) struct Running {
 pub(crate) struct Version {
     pub(crate) compiled: Compiled,
     pub(crate) states: Arc<dyn VersionStates>,
-    /// Whether its source seems to change a state.
-    pub(crate) changes_states: bool,
     pub(crate) stats: Arc<Stats>,
 }
 
@@ -171,6 +169,10 @@ impl Running {
 }
 
 impl Version {
+    pub(crate) fn may_change_states(&self) -> bool {
+        tickwire_logic::unstable::may_change_states(&self.compiled)
+    }
+
     pub(crate) fn manifest(&self) -> &Manifest {
         self.compiled.manifest()
     }

@@ -122,11 +122,11 @@ impl Committer {
         let couples_states = |script: &Arc<Script>| {
             script.running().versions().any(|version| {
                 let listed = &version.manifest().states;
-                version.changes_states && listed.len() > 1 && listed.iter().any(|state| states.contains(state))
+                version.may_change_states() && listed.len() > 1 && listed.iter().any(|state| states.contains(state))
             })
         };
         let next = || self.waiting.iter().take(self.calls_max);
-        let is_writing = running.versions().any(|version| version.changes_states)
+        let is_writing = running.versions().any(|version| version.may_change_states())
             || next().any(|attempt| !attempt.effects.changes.is_empty());
         self.is_contended()
             || (is_writing && (states.len() > 1 || next().any(|attempt| attempt.receipt().is_some())))

@@ -223,7 +223,7 @@ impl Logic {
         let known =
             self.scripts.find(name).and_then(|script| script.all_stats().into_iter().find(|stats| stats.id == id));
         let stats = known.unwrap_or_else(|| Arc::new(Stats::new(name, id)));
-        let compiled = self.compile(stats.label.clone(), file.clone()).await?;
+        let compiled = self.compile(stats.label.clone(), file).await?;
         let open = async |state: &String| {
             let copy = tokio::time::timeout(OPEN_TIMEOUT, self.states.open(&topic_of(state))).await.ok().flatten();
             let unread = || LogicError::new("logic_unavailable", format!("state:{state} cannot be read at the moment"));
@@ -233,11 +233,7 @@ impl Logic {
         for state in &compiled.manifest().states {
             states.extend([open(state).await?]);
         }
-        // This also finds `local put = state.put`.
-        let is_named = |name: &str| file.windows(name.len()).any(|text| text == name.as_bytes());
-        let changes_states = compiled.changes_states()
-            || (!states.is_empty() && ["state.put", "state.patch", "state.drop"].into_iter().any(is_named));
-        Ok(Arc::new(Version { compiled, changes_states, states: Arc::new(ListedStates(states)), stats }))
+        Ok(Arc::new(Version { compiled, states: Arc::new(ListedStates(states)), stats }))
     }
 
     /// Keeps a version for the moment at which the catalog names it.
