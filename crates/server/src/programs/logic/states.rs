@@ -186,35 +186,22 @@ impl StateCopy {
     /// Applies a change in the form of `PATCH /v1/state`, and waits until the copy shows it. `false` after a conflict: then the copy shows its cause.
     pub(super) async fn change(&self, json: &Bytes, rule: &StateConfig) -> Result<bool, ChangeProblem> {
         let (change, id) = read_change(json, rule, None)?;
-        let guard = &self.content.guard;
-        let (position, is_applied) = match guard.topics().submit(guard.topic(), change, id).wait().await {
-            Ok(position) => (position, true),
-            Err(SubmitError::Refused(Refusal::Conflict { seq, .. }, position)) => {
-                (Stamp { seq: seq.max(position.seq), ..position }, false)
-            }
-            Err(error) => return Err(error.into()),
-        };
-        self.shows(position).await;
-        Ok(is_applied)
+        match self.submit(change, id).await {
+            Ok(_) => Ok(true),
+            Err(SubmitError::Refused(Refusal::Conflict { .. }, _)) => Ok(false),
+            Err(error) => Err(error.into()),
+        }
     }
 
     /// Like [`change`](Self::change), but repeats the change until the home answers. Returns its position, or `None` after a conflict.
     pub(super) async fn write(&self, change: &Change, id: Option<ChangeId>) -> Result<Option<u64>, ChangeProblem> {
         let id = id.unwrap_or_else(|| ChangeId::of_node(fastrand::u128(..)));
-        let guard = &self.content.guard;
         loop {
-            match guard.topics().submit(guard.topic(), change.clone(), Some(id)).wait().await {
-                Ok(position) => {
-                    self.shows(position).await;
-                    return Ok(Some(position.seq));
-                }
-                Err(
-                    SubmitError::Refused(Refusal::Conflict { seq, .. }, position)
-                    | SubmitError::Unknown(Refusal::Conflict { seq, .. }, position),
-                ) => {
-                    self.shows(Stamp { seq: seq.max(position.seq), ..position }).await;
-                    // An earlier attempt can have come with the copy of a former home.
-                    return Ok(guard.read(|state| state.log.position_of(id)));
+            match self.submit(change.clone(), Some(id)).await {
+                Ok(position) => return Ok(Some(position.seq)),
+                // An earlier attempt can have come with the copy of a former home.
+                Err(error) if conflict_position(&error).is_some() => {
+                    return Ok(self.content.guard.read(|state| state.log.position_of(id)));
                 }
                 Err(SubmitError::Busy | SubmitError::Timeout) => tokio::time::sleep(RETRY).await,
                 Err(error) => return Err(error.into()),
@@ -244,8 +231,26 @@ impl StateCopy {
         }
     }
 
-    async fn shows(&self, position: Stamp) {
-        let _ = tokio::time::timeout(CATCH_UP, self.changes().wait_for(|copied| *copied >= position)).await;
+    /// Sends a change once, and waits until the copy shows it or the cause of its conflict.
+    async fn submit(&self, change: Change, id: Option<ChangeId>) -> Result<Stamp, SubmitError<Refusal>> {
+        let guard = &self.content.guard;
+        let result = guard.topics().submit(guard.topic(), change, id).wait().await;
+        let position = result.as_ref().copied().map_or_else(conflict_position, Some);
+        if let Some(position) = position {
+            let _ = tokio::time::timeout(CATCH_UP, self.changes().wait_for(|copied| *copied >= position)).await;
+        }
+        result
+    }
+}
+
+/// The position at which a copy shows the cause of a conflict. `None` for other errors.
+fn conflict_position(error: &SubmitError<Refusal>) -> Option<Stamp> {
+    match *error {
+        SubmitError::Refused(Refusal::Conflict { seq, .. }, position)
+        | SubmitError::Unknown(Refusal::Conflict { seq, .. }, position) => {
+            Some(Stamp { seq: seq.max(position.seq), ..position })
+        }
+        _ => None,
     }
 }
 
