@@ -9,7 +9,7 @@ use std::{
 };
 
 use hashbrown::HashMap;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tickwire_logic::{Call, Client, Hook, unstable::Receipt};
 
 use super::{Caller, Job, Script, Scripts};
@@ -35,9 +35,21 @@ pub(crate) enum Recording {
 pub(crate) struct Members {
     pub(crate) recording: Mutex<Recording>,
     by_key: Mutex<HashMap<Arc<str>, Option<Interrupt>>>,
+    revision: AtomicU64,
 }
 
 impl Members {
+    /// It grows with each join and leave.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision.load(Relaxed)
+    }
+
+    fn change(&self) -> MutexGuard<'_, HashMap<Arc<str>, Option<Interrupt>>> {
+        let by_key = self.by_key.lock();
+        self.revision.fetch_add(1, Relaxed);
+        by_key
+    }
+
     pub(crate) fn contains(&self, key: &str) -> bool {
         self.by_key.lock().contains_key(key)
     }
@@ -76,14 +88,14 @@ impl MemberKey {
                 return None;
             }
         };
-        script.members.by_key.lock().insert(Arc::clone(&key), None);
+        script.members.change().insert(Arc::clone(&key), None);
         Some(Self(key, Arc::clone(script)))
     }
 }
 
 impl Drop for MemberKey {
     fn drop(&mut self) {
-        self.1.members.by_key.lock().remove(&self.0);
+        self.1.members.change().remove(&self.0);
     }
 }
 
@@ -138,7 +150,7 @@ impl Member {
     /// Sets the function that makes the client join again. It runs if another node has taken this one for dead, and has called `leave`.
     pub(crate) fn on_expulsion(&self, interrupt: impl Fn() + Send + 'static) {
         if let Some(MemberKey(key, script)) = &self.key {
-            script.members.by_key.lock().insert(Arc::clone(key), Some(Box::new(interrupt)));
+            script.members.change().insert(Arc::clone(key), Some(Box::new(interrupt)));
         }
     }
 }

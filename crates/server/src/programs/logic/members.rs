@@ -14,7 +14,7 @@ use crate::{
     programs::singletons::SCRIPT_PREFIX,
 };
 
-/// The time between two comparisons.
+/// The time between two comparisons. One that has found no difference is repeated only after a change.
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// The calls of `leave` that wait at the same time. Guards of connected clients run after these calls.
@@ -63,9 +63,15 @@ impl MemberList {
     /// A node must be missing twice, because its records can arrive before the news that it has joined.
     async fn watch_nodes(self) {
         let mut missing_before = HashSet::new();
+        let mut agreed = None;
         loop {
-            let living = self.logic.living_tags();
-            let missing = self.receipts.keys_where(|key| node_of(key).is_some_and(|node| !living.contains(node)));
+            let inputs = (self.receipts.stamp(), self.logic.living_tags());
+            let (_, living) = &inputs;
+            let missing = match agreed.as_ref() == Some(&inputs) {
+                true => Vec::new(),
+                false => self.receipts.keys_where(|key| node_of(key).is_some_and(|node| !living.contains(node))),
+            };
+            agreed = missing.is_empty().then_some(inputs);
             let lost: Vec<_> = missing.iter().filter(|key| missing_before.contains(*key)).cloned().collect();
             if !lost.is_empty() {
                 let script = &*self.script.name;
@@ -81,14 +87,20 @@ impl MemberList {
     async fn watch_own_members(&self) {
         let Self { logic, script, receipts } = self;
         let local = logic.local_tag();
+        let mut agreed = None;
         loop {
             tokio::time::sleep(INTERVAL).await;
             logic.update_recording(script, receipts);
+            let inputs = (receipts.stamp(), script.members.revision());
+            if agreed == Some(inputs) {
+                continue;
+            }
             let mut gone = receipts.keys_where(|key| node_of(key) == Some(&local));
             gone.retain(|key| !script.members.contains(key));
             self.leave(&gone).await;
             let mut expelled = script.members.joined();
             expelled.retain(|key| !receipts.contains(key));
+            agreed = (gone.is_empty() && expelled.is_empty()).then_some(inputs);
             if !expelled.is_empty() {
                 receipts.sync().await;
                 expelled.iter().filter(|key| !receipts.contains(key)).for_each(|key| script.members.interrupt(key));

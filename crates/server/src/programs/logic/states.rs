@@ -174,8 +174,13 @@ impl StateCopy {
 
     /// Later reads see at least this position.
     pub(super) fn position(&self) -> Position {
-        let Stamp { epoch, seq } = *self.content.position.borrow();
+        let Stamp { epoch, seq } = self.stamp();
         Position { epoch: Some(epoch.tag().as_str().into()), seq }
+    }
+
+    /// It is another one after each change of the copy.
+    pub(super) fn stamp(&self) -> Stamp {
+        *self.content.position.borrow()
     }
 
     /// Reports each change of the copy.
