@@ -51,7 +51,7 @@ async function state(node, name, change) {
 }
 
 /** Waits until an assertion holds. */
-const holds = (what, assertion) => until(what, () => assertion().then(() => true));
+const holds = (what, assertion, nodes) => until(what, () => assertion().then(() => true), nodes);
 
 /** A client of DESK. It adds its confirmed orders to `confirmed`. */
 async function trader(t, node, user, confirmed) {
@@ -117,14 +117,17 @@ describe("calls of scripts on three nodes", { concurrency: 2 }, () => {
   });
 
   test("a sum counts each acknowledged reading of 300 devices once, also if a node drains", async (t) => {
+    // The threads of scripts have a low priority. On a full machine, these calls can outlast the usual time of a drain.
+    const args = ["--set", "drain.deadline=3m"];
     // With so short a wait, each machine is a busy one.
-    const nodes = await startNodes(t, 3, GENEROUS.replace('"30s"', '"10ms"') + CHANNELS, { mqtt: true });
+    const nodes = await startNodes(t, 3, GENEROUS.replace('"30s"', '"10ms"') + CHANNELS, { mqtt: true, args });
     await push(nodes[0], "sum", SUM);
     const meters = [];
     for (const index of range(100)) meters.push(...await Promise.all(nodes.map((node) => meter(t, node, `meter-${node.name}-${index}`))));
     await Promise.all(meters.flatMap((report) => [1, 10, 100].map(report)));
     await nodes[0].down();
-    await holds("the sum", async () => assert.equal((await state(nodes[1], "sum")).total, 300 * 111));
+    assert.deepEqual(logged(nodes[0], "the drain has no more time for the waiting calls of scripts"), []);
+    await holds("the sum", async () => assert.equal((await state(nodes[1], "sum")).total, 300 * 111), nodes);
   });
 
   test("a timer makes up the times of a freeze once, and a short one reports them", async (t) => {
