@@ -47,6 +47,8 @@ function decode(datagram) {
 export class Udp {
   /** Whether it acknowledges nothing. */
   isSilent = false;
+  /** The tokens that it neither acknowledges nor rejects. */
+  ignoredTokens = [];
   /** The pause before a request is repeated. Without it there are no repeats, which a test would have to count. */
   repeatMs;
   sentBytes = 0;
@@ -76,12 +78,15 @@ export class Udp {
     const message = decode(datagram);
     const responses = this.#byToken.get(message.token.toString("hex"));
     const answer = { code: "0.00", messageId: message.messageId, [responses ? "ack" : "reset"]: true };
-    if (message.confirmable && !this.isSilent) this.send(generate(answer), port);
+    const isIgnored = this.isSilent || this.ignoredTokens.some((token) => token.equals(message.token));
+    if (message.confirmable && !isIgnored) this.send(generate(answer), port);
     const id = `${port} ${message.ack} ${message.messageId} ${message.token.toString("hex")}`;
     if (!this.#seen.has(id)) responses?.add(message);
     this.#seen.add(id);
     this.messages.add(message);
   }
+
+  acknowledge({ messageId }) { this.send(generate({ code: "0.00", messageId, ack: true })); }
 
   #takeId() { return this.#nextId++ % (1 << 16); }
 

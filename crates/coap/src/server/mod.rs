@@ -10,6 +10,7 @@ mod clients;
 mod content;
 mod discovery;
 mod format;
+mod ignored;
 mod inbox;
 mod links;
 mod login;

@@ -11,7 +11,7 @@ use super::{
     addresses::Trust,
     content::Content,
     format::Format,
-    observer::{FIRST_BLOCK_WAIT_MS, Live, Notification, Observation, Observer, SentId, Stage},
+    observer::{Delivery, FIRST_BLOCK_WAIT_MS, Live, Notification, Observation, Observer, SentId, Stage},
     request::TOPIC_BYTES_MAX,
     respond::Sender,
 };
@@ -70,7 +70,9 @@ impl Outlet for ObserverOutlet<'_> {
     /// Messages that nobody observes wait, except those with QoS 0.
     fn takes(&self, queued: &Queued) -> bool {
         match self.observation_of(&queued.message.topic) {
-            Some((position, _)) => self.observers[position].is_idle(self.sender),
+            Some((position, number)) => {
+                self.observers[position].is_idle(self.sender) && !self.observers[position].is_busy(number)
+            }
             None => queued.qos == Qos::AtMostOnce,
         }
     }
@@ -132,11 +134,13 @@ impl Outlet for ObserverOutlet<'_> {
 impl Server {
     /// Sends the waiting messages of a client to its idle observers.
     pub(super) fn pump(&mut self, index: usize) {
+        self.redirect_ignored(index);
         self.send_live(index, |observer| observer.is_lives_turn);
         while let Some((position, number, refusal)) = self.send_messages(index) {
             self.refuse_observation(index, position, number, &refusal);
         }
         self.send_live(index, |_| true);
+        self.clients[index].observers.iter_mut().for_each(Observer::resume_delivery);
         self.arm(index);
     }
 
@@ -201,7 +205,7 @@ impl Server {
         }
     }
 
-    fn refuse_observation(&mut self, index: usize, position: usize, number: usize, refusal: &Refusal) {
+    pub(super) fn refuse_observation(&mut self, index: usize, position: usize, number: usize, refusal: &Refusal) {
         let observer = &self.clients[index].observers[position];
         let peer = observer.peer;
         let filter = observer.observations[number].saved.filter.clone();
@@ -226,6 +230,9 @@ impl Server {
 
     /// An endpoint has acknowledged or rejected a message.
     pub(super) fn acknowledged(&mut self, peer: Peer, message_id: u16, is_reset: bool) {
+        if self.answer_paused(peer, message_id) {
+            return;
+        }
         let now = self.now();
         let Some((index, position, sent)) = self.take_awaited(peer, message_id) else {
             return self.sender.addresses.note_stray(peer, is_reset, now);
@@ -296,6 +303,7 @@ impl Server {
     fn notification_arrived(&mut self, index: usize, position: usize, peer: Peer, trust: Trust) {
         let now = self.now();
         let observer = &mut self.clients[index].observers[position];
+        observer.note_answer(&self.sender);
         let Some(delivery) = observer.delivery.as_deref_mut() else { return };
         if let Stage::Unacknowledged { sent_at: Some(sent_at), .. } = delivery.stage {
             observer.round_trip = u32::try_from(now - sent_at).ok();
@@ -330,8 +338,21 @@ impl Server {
     }
 
     pub(super) fn end_delivery(&mut self, index: usize, position: usize, end: impl FnOnce(&Connection, u16) -> bool) {
-        let (connection, observers) = self.clients[index].parts_mut();
-        let mut delivery = observers[position].delivery.take();
+        let delivery = self.clients[index].observers[position].delivery.take();
+        self.close_delivery(index, delivery, end);
+    }
+
+    pub(super) fn close_delivery(
+        &mut self,
+        index: usize,
+        mut delivery: Option<Box<Delivery>>,
+        end: impl FnOnce(&Connection, u16) -> bool,
+    ) {
+        let connection = self.clients[index].connection();
+        if delivery.as_ref().is_some_and(|delivery| delivery.has_given_way) {
+            // The session has skipped the later messages of its observation.
+            connection.into_iter().for_each(Connection::offer_again);
+        }
         self.sender.forget_ids(delivery.as_deref_mut());
         if let (Some(connection), Some(packet_id)) = (connection, delivery.and_then(|it| it.notification?.packet_id)) {
             end(connection, packet_id);

@@ -271,8 +271,14 @@ impl Server {
             observers.push(Observer::new(wish.peer, trust, self.sender.now));
             observers.len() - 1
         });
-        let observation =
-            Observation { saved: wish.saved.clone(), progress, live, _counted: self.counts.observations.clone() };
+        let observation = Observation {
+            saved: wish.saved.clone(),
+            progress,
+            live,
+            may_be_forgotten: false,
+            paused: None,
+            _counted: self.counts.observations.clone(),
+        };
         observers[position].observations.push(observation);
         self.confirm_observation(index, wish, first, is_ticker);
         self.drop_empty_observers(index);
@@ -290,6 +296,9 @@ impl Server {
         let Some((position, number)) = self.find_observation(index, is_own) else { return };
         let mut content = self.first_content(&self.clients[index].observers[position].observations[number], first);
         let observer = &mut self.clients[index].observers[position];
+        for (other, observation) in observer.observations.iter_mut().enumerate() {
+            observation.may_be_forgotten = other != number || wish.reply.is_none();
+        }
         // A renewal may ask for another format or block size.
         observer.observations[number].saved = wish.saved.clone();
         let notification = |content, number| Notification {
@@ -301,16 +310,16 @@ impl Server {
             ends_at: None,
             number,
         };
-        let on_its_way = observer.delivery.as_ref().and_then(|it| Some(it.notification.as_ref()?.observation.token));
+        let is_idle = observer.delivery.as_ref().is_none_or(|it| it.notification.is_none());
         let Some(reply) = wish.reply else {
             // The price may have changed since the client got its last quote.
-            if is_ticker && on_its_way.is_none() && !content.body.is_empty() {
+            if is_ticker && is_idle && !content.body.is_empty() {
                 let order = self.sender.next_number(index, observer, number);
                 self.sender.notify(index, observer, notification(content, order));
             }
             return;
         };
-        let is_busy = on_its_way == Some(wish.saved.token);
+        let is_busy = observer.is_busy(number);
         let progress = &mut observer.observations[number].progress;
         if !is_busy && progress.advance_for_registration(self.sender.unix_us) {
             self.sender.unsaved.insert(index);
@@ -319,7 +328,7 @@ impl Server {
         let reply = Reply { is_verified: observer.trust == Trust::Verified, ..reply };
         match self.send_content(&reply, &mut content, Some(order)) {
             Ok(Written::End) => {}
-            Ok(Written::Part) if self.clients[index].observers[position].delivery.is_none() => {
+            Ok(Written::Part) if !is_busy && self.clients[index].observers[position].delivery.is_none() => {
                 let delivery = Delivery::reading(notification(content, order), self.now() + FIRST_RESPONSE_WAIT_MS);
                 self.clients[index].observers[position].delivery = Some(delivery);
                 self.arm(index);
@@ -391,6 +400,7 @@ impl Server {
 
     /// Removes an observation. Its message that is on its way returns to the session. The observer stays, even without observations.
     pub(super) fn remove_observation(&mut self, index: usize, position: usize, number: usize, tell: Option<&Refusal>) {
+        self.abandon_paused(index, position, number);
         let client = &mut self.clients[index];
         let observer = &mut client.observers[position];
         let Observation { saved, progress, .. } = observer.observations.remove(number);
@@ -423,6 +433,9 @@ impl Server {
     /// Removes an observer with all its observations.
     pub(super) fn end_observer(&mut self, index: usize, position: usize, tell: Option<&Refusal>) {
         self.abandon_delivery(index, position);
+        for number in 0..self.clients[index].observers[position].observations.len() {
+            self.abandon_paused(index, position, number);
+        }
         let observer = self.clients[index].observers.remove(position);
         for Observation { saved, .. } in &observer.observations {
             // The same program may use the token again at its new address or node, and would take this for the end of that request.

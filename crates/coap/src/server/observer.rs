@@ -12,6 +12,7 @@ use super::{
     Counted,
     addresses::Trust,
     content::{Content, Room, Written},
+    ignored::Ignored,
     inbox::LiveWaker,
     progress::Progress,
     record::SavedObservation,
@@ -71,6 +72,10 @@ pub(super) struct Observation {
     pub(super) progress: Progress,
     /// `None` if its messages come from the session.
     pub(super) live: Option<Box<Live>>,
+    /// Since the client has last used this token, it has sent another registration, or was lost. So it may have restarted.
+    pub(super) may_be_forgotten: bool,
+    /// Its unanswered notification, while another one is on its way.
+    pub(super) paused: Option<Box<Delivery>>,
     pub(super) _counted: Counted,
 }
 
@@ -136,6 +141,9 @@ pub(super) struct Delivery {
     pub(super) rejected_by: Option<Peer>,
     /// How often a request has made its repeats begin again.
     pub(super) restarts: u8,
+    /// `None` unless it gives way to other notifications.
+    pub(super) ignored: Option<Ignored>,
+    pub(super) has_given_way: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -175,6 +183,8 @@ impl Delivery {
             sent: SmallVec::new(),
             rejected_by: None,
             restarts: 0,
+            ignored: None,
+            has_given_way: false,
         })
     }
 }
@@ -199,9 +209,9 @@ impl Observer {
         }
     }
 
-    /// Whether it takes another message. A notification replaces a ping.
+    /// Whether it takes another message. A notification replaces a ping, and passes an ignored one between its repeats.
     pub(super) fn is_idle(&self, sender: &Sender) -> bool {
-        self.delivery.as_ref().is_none_or(|delivery| delivery.notification.is_none())
+        self.delivery.as_ref().is_none_or(|it| it.notification.is_none() || it.gives_way() && sender.now < it.due_at)
             && self.unwritten(sender) < UNWRITTEN_MAX
     }
 
@@ -219,7 +229,8 @@ impl Observer {
 
     /// When a quote can be sent that only waits for its time.
     pub(super) fn ticker_due_at(&self, sender: &Sender) -> u64 {
-        let mut lives = self.observations.iter().filter_map(|observation| observation.live.as_deref());
+        let free = (0..self.observations.len()).filter(|&number| !self.is_busy(number));
+        let mut lives = free.filter_map(|number| self.observations[number].live.as_deref());
         let has_quote = self.takes_quotes(sender) && lives.any(|live| live.waker.is_ready.load(Ordering::Acquire));
         if has_quote { self.paced_until.max(sender.now + 1) } else { u64::MAX }
     }
@@ -230,6 +241,9 @@ impl Observer {
         let count = self.observations.len();
         let first = usize::from(self.next_live);
         (0..count).map(|step| (first + step) % count).find_map(|position| {
+            if self.is_busy(position) {
+                return None;
+            }
             let live = self.observations[position].live.as_mut().filter(|live| takes_quotes || !live.is_ticker)?;
             if !live.waker.is_ready.swap(false, Ordering::AcqRel) {
                 return None;
@@ -269,6 +283,7 @@ impl Sender {
         mut new: Notification,
     ) -> Option<Notification> {
         self.counters.notifications.increment(1);
+        observer.pause_delivery();
         self.forget_ids(observer.delivery.take().as_deref_mut());
         let peer = observer.peer;
         let header = match peer.transport.is_reliable() {

@@ -13,10 +13,10 @@ use super::{
 use crate::{CoapMutation, Peer, Transport, metrics};
 
 /// `MAX_RETRANSMIT` of RFC 7252.
-const RETRANSMISSIONS_MAX: u8 = 4;
+pub(super) const RETRANSMISSIONS_MAX: u8 = 4;
 
 /// How often the repeats of one message begin again. A client that only sends must count as lost in the end.
-const RESTARTS_MAX: u8 = 8;
+pub(super) const RESTARTS_MAX: u8 = 8;
 
 /// With this repeat, an observer is overdue.
 const OVERDUE_AT_REPEAT: u8 = 2;
@@ -39,7 +39,11 @@ impl Server {
         let other = self.other_address(index, position);
         let observer = &mut self.clients[index].observers[position];
         let Some(delivery) = observer.delivery.as_deref_mut() else { return };
+        let gives_way = delivery.gives_way();
         match &mut delivery.stage {
+            Stage::Unacknowledged { retransmissions: RETRANSMISSIONS_MAX.., .. } if gives_way => {
+                self.round_ended(index, position);
+            }
             Stage::Unacknowledged { retransmissions: RETRANSMISSIONS_MAX.., .. } => self.observer_lost(index, position),
             Stage::Unacknowledged { sent_at, retransmissions, timeout } => {
                 *sent_at = None;
@@ -54,6 +58,7 @@ impl Server {
                 for peer in [Some(observer.peer), other].into_iter().flatten() {
                     self.sender.transmit(index, observer, peer);
                 }
+                self.note_repeat(index, position);
             }
             // The message is sent again from its first block.
             Stage::Reading { has_begun: true } => self.abandon_delivery(index, position),
@@ -96,6 +101,7 @@ impl Server {
     /// A request shows that its client listens. The repeats of an unanswered message begin again, without their long pauses.
     pub(super) fn repeat_soon(&mut self, index: usize, reply: &Reply) {
         for position in 0..self.clients[index].observers.len() {
+            self.interrupt_probe(index, position);
             let may_have_moved = self.other_address(index, position) == Some(reply.peer);
             let observer = &mut self.clients[index].observers[position];
             let Some(delivery) = observer.delivery.as_deref_mut() else { continue };
