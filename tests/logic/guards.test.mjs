@@ -422,3 +422,17 @@ test("no catch-all opens the state that has the scripts", async (t) => {
   }
   for (const door of [mqttSubscribe(), mqttPublish(), coap(UDP, "POST")]) assert.notEqual(await door(node, user("eve"), SCRIPTS, {}), "ok");
 });
+
+test("payloads that exceed the memory for their conversion neither pause nor withdraw a version", async (t) => {
+  // The first line belongs to [logic].
+  const [node] = await startWithDoors(t, `memory = "1MiB"\n${channel("room:plain", "room", ...ROOM, 'logic = "plain"')}`);
+  await push(node, "plain", 'return { message = function() return false, "old" end }');
+  await push(node, "plain", 'return { message = function() return false, "new" end }');
+  const shout = (name, payload) => phoenix("websocket", "shout")(node, user(name), "room:plain", payload);
+  // Each byte of it needs about 30 as a table.
+  const odd = Array(20_000).fill([[[[[[[[]]]]]]]]);
+  for (const number of numbers(12)) assert.equal(await shout(`odd-${number}`, { odd }), "logic_failed");
+  assert.match(node.log, /the values of the call need too much/);
+  assert.doesNotMatch(node.log, /a script pauses/);
+  assert.equal(await shout("ann", {}), "new");
+});
