@@ -8,7 +8,7 @@ import { keysOf, secretOf } from "../coap/nodes.mjs";
 import { SERVER, device, eventStream, openGrpc, openMqtt, reload, startWithDoors, user } from "./doors.mjs";
 import { connect, push } from "./nodes.mjs";
 import {
-  DISCONNECTED, KEY_DOORS, News, READERS, SETTINGS, SITE_DOORS, TOKEN_DOORS, WITHDRAWN, assertEnded, disconnect, gets, grpcEndingOf,
+  DISCONNECTED, KEY_DOORS, News, READERS, SETTINGS, SITE_DOORS, TOKEN_DOORS, WITHDRAWN, assertEnded, disconnect, gets, grpcEndingOf, has, publish,
 } from "./readers.mjs";
 
 const key = (name, ...lines) => `${keysOf(name)}${lines.join("\n")}\n`;
@@ -51,10 +51,12 @@ async function openPublisher(t, node, who, method) {
   call.on("status", (result) => { ending = grpcEndingOf(result); });
   const symbol = `${who.name}.${method}`.toUpperCase();
   const witness = await READERS["event stream"](t, node, SERVER, `ticker:${symbol}`);
-  const send = (bid) => {
+  // A busy node can reject a quote.
+  const send = (bid) => eventually(() => {
+    if (has(witness, bid)) return true;
     call.write({ quotes: [{ symbol, bid, ask: "9" }] });
-    return gets(witness, bid);
-  };
+    return false;
+  }, { what: `${symbol} gets ${bid}`, within: 30_000, detail: () => ending ?? "open", stop: () => ending });
   await send("1.0625");
   return { door: "gRPC", label: `${who.name}, ${method}`, ending: () => ending, send };
 }
@@ -93,7 +95,7 @@ async function narrowsSocket(t, [first, second]) {
   await client.push("ticker:LOST", "access_token", { access_token: user("eve", { allow: ["ticker:KEPT"] }).secret });
   const open = () => names.filter((name) => client.topics.get(name).closes === 0);
   await eventually(() => open().length === 0, { what: "closed channels", detail: open });
-  await first.publish({ symbol: "KEPT", trade: 1, last: "1" });
+  await publish(first, { symbol: "KEPT", trade: 1, last: "1" });
   await eventually(() => kept.of("trades").length > 0, { what: "a trade" });
   assert.deepEqual([kept.closes, kept.errors], [0, 0]);
 }
@@ -137,7 +139,7 @@ async function narrowsCoap(t, before, after, area) {
     return (topic) => client.observe(`/ps/${topic}?t=${token}`);
   };
   const symbol = area.toUpperCase();
-  await before.publish({ symbol, bid: "1", ask: "9" });
+  await publish(before, { symbol, bid: "1", ask: "9" });
   const wide = await login(before, user("hal"));
   const old = [await wide(`${area}/+`), await wide(`ticker/${symbol}`)];
   // A new login ends the observations, and its session keeps the messages.
@@ -149,7 +151,7 @@ async function narrowsCoap(t, before, after, area) {
   const narrow = await login(after, user("hal", { allow: [`${area}:kept`] }));
   const messages = await narrow(`${area}/+`);
   const witness = await READERS.CoAP(t, before, SERVER, `ticker:${symbol}`);
-  await before.publish({ symbol, bid: "2.0625", ask: "9" });
+  await publish(before, { symbol, bid: "2.0625", ask: "9" });
   await gets(witness, "2.0625");
   await sendBoth(before, area, "2.0625");
   await messages.until((all) => all.some(({ topic, payload }) => topic.endsWith("kept") && payload === "2.0625"));

@@ -169,6 +169,11 @@ export async function disconnect(node, selector) {
   assert.equal(await http("POST", () => "/v1/disconnect")(node, SERVER, "", selector), "ok");
 }
 
+/** Repeats a quote until it is accepted. A node answers `busy` while the owner of the symbol is slow. */
+export function publish(node, quote) {
+  return eventually(() => node.publish(quote).then(() => true), { what: "an accepted quote", within: 30_000 });
+}
+
 /** A ticker and a document with the same name, which show who still reads. */
 export class News {
   #sent = 0;
@@ -192,7 +197,7 @@ export class News {
   async reaches(open, ended = []) {
     const bid = `${++this.#sent}.0625`;
     this.editor.text.insert(0, `${bid} `);
-    await eventually(() => this.node.publish({ symbol: this.name, bid, ask: "999" }).then(() => true), { what: "an accepted quote", within: 30_000 });
+    await publish(this.node, { symbol: this.name, bid, ask: "999" });
     await Promise.all(open.map((reader) => gets(reader, bid)));
     assert.deepEqual(ended.filter((reader) => has(reader, bid)).map(({ label }) => label), []);
   }
