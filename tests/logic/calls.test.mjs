@@ -130,6 +130,15 @@ describe("calls of scripts on three nodes", { concurrency: 2 }, () => {
     await holds("the sum", async () => assert.equal((await state(nodes[1], "sum")).total, 300 * 111), nodes);
   });
 
+  test("a sum counts the readings that arrive while a node loads its scripts", async (t) => {
+    // Without a guard, a node is ready at once.
+    const nodes = await startNodes(t, 3, GENEROUS + CHANNELS.replace('logic = "desk"', ""), { mqtt: true });
+    await until("a script with a slow start", () => push(nodes[0], "sum", `for _ = 1, 2e6 do end ${SUM}`));
+    await nodes[0].restart();
+    await Promise.all([1, 10, 100].map(await meter(t, nodes[0], "meter-1")));
+    await holds("the sum", async () => assert.equal((await state(nodes[1], "sum")).total, 111), nodes);
+  });
+
   test("a timer makes up the times of a freeze once, and a short one reports them", async (t) => {
     const nodes = await startNodes(t, 3, GENEROUS + CHANNELS);
     await push(nodes[0], "runs", `return { every = "1s", states = {"runs"}, timer = function(time)

@@ -14,10 +14,10 @@ use super::{GuardRefusal, Lane, Outcome, Script, Version, metrics::QUEUE};
 use crate::runtime::telemetry;
 
 /// The most calls of one script that wait for one thread. All clients of a room can leave at once.
-const CALLS_MAX: usize = 65_536;
+pub(super) const CALLS_MAX: usize = 65_536;
 
 /// The size of their payloads. One call that waits alone can be larger.
-const BYTES_MAX: usize = 32 << 20;
+pub(super) const BYTES_MAX: usize = 32 << 20;
 
 /// The result of a call for its caller.
 pub(crate) type Verdict = Result<Answer, GuardRefusal>;

@@ -3,6 +3,7 @@
 //! This module only takes calls and returns their answers. `logic` decides which versions run, and applies their effects.
 
 mod batch;
+mod devices;
 mod guards;
 mod job;
 mod members;
@@ -27,10 +28,9 @@ use arc_swap::ArcSwap;
 use hashbrown::HashMap;
 use tickwire_logic::{Call, Hook, QuoteValue, STACK_BYTES};
 use tickwire_market::Symbol;
-use tickwire_pubsub::Payload;
 use tokio::sync::oneshot;
 
-use self::{batch::OpenBatch, thread::ScriptThread};
+use self::{batch::OpenBatch, devices::EarlyMessages, thread::ScriptThread};
 pub(crate) use self::{
     batch::{Attempt, Batch},
     guards::{Admission, GuardRefusal, GuardedMessage, canonical, client_of},
@@ -49,6 +49,7 @@ pub(crate) struct Scripts {
     trusted: ArcSwap<HashMap<String, bool>>,
     /// A node without scripts has no threads for them.
     threads: OnceLock<[Sender<Message>; 2]>,
+    early: EarlyMessages,
 }
 
 /// One of the two threads.
@@ -89,7 +90,13 @@ pub(crate) struct QuoteBatch {
 
 impl Scripts {
     pub(crate) fn new(config: LogicConfig) -> Self {
-        Self { config, by_name: ArcSwap::default(), trusted: ArcSwap::default(), threads: OnceLock::new() }
+        Self {
+            config,
+            by_name: ArcSwap::default(),
+            trusted: ArcSwap::default(),
+            threads: OnceLock::new(),
+            early: EarlyMessages::default(),
+        }
     }
 
     /// The script with this name, if the node has it.
@@ -220,25 +227,6 @@ impl Scripts {
 
     pub(crate) fn offer_quotes(&self, batch: QuoteBatch) {
         self.send(Lane::Hooks, Message::Quotes(batch));
-    }
-
-    /// Calls the hook `device` of each script that wants the messages on this MQTT topic. Commands call none, because scripts send them.
-    /// Scripts for the edge have seen the messages of a site there.
-    pub(crate) fn offer_device_message(&self, message: &tickwire_broker::Message) {
-        let (topic, payload) = (&message.topic, &message.payload);
-        let Some(rest) = topic.strip_prefix("device/").filter(|_| self.threads.get().is_some()) else { return };
-        let (device, path) = rest.split_once('/').unwrap_or((rest, ""));
-        if path.split('/').next() == Some("commands") {
-            return;
-        }
-        for script in self.by_name.load().values() {
-            let version = script.version_for(device);
-            let manifest = version.as_ref().map(|version| version.manifest());
-            if manifest.is_some_and(|it| it.follows_device(device) && !(it.is_for_edge && message.is_from_site())) {
-                let payload = Payload::Binary(payload.clone());
-                self.call(script, Call::Device { device: device.into(), path: path.into(), payload }, Caller::Nobody);
-            }
-        }
     }
 }
 

@@ -75,6 +75,7 @@ impl Logic {
             join_all(loaded.values_mut().zip(wanted.values()).map(|(it, versions)| self.update(catalog, it, versions)))
                 .await;
             self.tap.set_wanted(loaded.values().any(|it| it.script.running().has(Hook::Quote)));
+            self.scripts.release_early_messages();
             self.rounds.send_modify(|rounds| *rounds += 1);
             tokio::select! {
                 _ = changes.changed() => {}

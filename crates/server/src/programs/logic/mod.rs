@@ -138,7 +138,9 @@ impl Logic {
         const POLL: Duration = Duration::from_millis(10);
         let began = Instant::now();
         loop {
-            match self.scripts.all().values().map(|script| script.waiting_calls()).sum::<usize>() {
+            // Without the catalog, such as at a site that is cut off, no script may ever load.
+            let early = self.catalog.get().map_or(0, |_| self.scripts.early_messages());
+            match early + self.scripts.all().values().map(|script| script.waiting_calls()).sum::<usize>() {
                 0 => return,
                 calls if began.elapsed() >= timeout => {
                     return tracing::warn!(calls, "the drain has no more time for the waiting calls of scripts");
