@@ -178,9 +178,8 @@ test("the word filter keeps the text of the members that it does not change", as
 });
 
 /** Builds a module whose hook `message` runs this C code for the event "bad", and accepts all other events. */
-async function moduleWith(code, declarations = "") {
-  const source = fileWith(
-    "bad.c",
+function moduleWith(code, declarations = "") {
+  return compiled(
     String.raw`#include "abi.h"
     ${declarations}
     static void respond(Text call) {
@@ -189,6 +188,10 @@ async function moduleWith(code, declarations = "") {
       append(arguments.length ? TEXT("{\"answer\":[true]}") : TEXT("{\"hooks\":[\"message\"]}"));
     }`,
   );
+}
+
+async function compiled(text) {
+  const source = fileWith("bad.c", text);
   await run("clang", ["--target=wasm32", "-nostdlib", "-ffreestanding", "-O2", "-Wl,--no-entry", "-I", folderOf("C"), "-o", "bad.wasm", source], { cwd: dirname(source) });
   return join(dirname(source), "bad.wasm");
 }
@@ -278,4 +281,18 @@ describe("tickwire.d.luau", () => {
     const [, hooks, settings] = stderr.match(/the hooks are (.*), and the settings are (.*)/);
     assert.deepEqual(fieldsAfter("type Script = {"), `${hooks}, ${settings}`.split(", ").sort());
   });
+});
+
+test("a module gets an input without bid and ask only with optional_sides", async () => {
+  const records = fileWith("records.csv", "symbol,last,ts\nA,100,1700000000000000\n");
+  const literal = (value) => `TEXT(${JSON.stringify(JSON.stringify(value))})`;
+  for (const isOptional of [false, true]) {
+    const description = { derive: { B: { from: ["A"] } }, optional_sides: isOptional };
+    const file = await compiled(`#include "abi.h"
+      static void respond(Text call) {
+        append(member(call, ${literal("derive")}).length ? ${literal({ answer: [{ last: "7" }] })} : ${literal(description)});
+      }`);
+    const { stdout, stderr } = await tickwire(["logic", "test", file, "--quotes", records, "--call-time", "1s"]);
+    assert.deepEqual([stdout.includes('"last":"7"'), stderr.includes("optional_sides")], [isOptional, !isOptional], stdout + stderr);
+  }
 });
