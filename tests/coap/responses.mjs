@@ -1,8 +1,8 @@
 // The responses to one request, recorded in the same way for every client.
 import { EventEmitter, once } from "node:events";
 
-/** How long a test waits for a response that must come. */
-const WAIT_MS = 20_000;
+/** How long a test waits for a response that must come. On a full machine, a client in Java can need half a minute to start. */
+const WAIT_MS = 60_000;
 
 export class Responses {
   /** Each has at least `{ code, topic, payload }`. Those after the first one are notifications. */
