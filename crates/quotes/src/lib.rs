@@ -10,6 +10,7 @@ mod bar;
 mod batch;
 mod decimal;
 pub mod decode;
+mod mapping;
 mod quote;
 mod rejection;
 mod symbol;

@@ -297,6 +297,13 @@ pub fn identify(quote: &mut Quote, mark: PublisherMark, id: Option<&str>) {
     quote.mark = Some(mark);
 }
 
+/// Notes that the trades before this one may be missing.
+pub fn mark_gap(quote: &mut Quote) {
+    if let Some(terms) = &mut quote.trade {
+        terms.follows_gap = true;
+    }
+}
+
 #[inline]
 fn sides_of(bid: Level, ask: Level) -> Option<Sides> {
     (bid != Level::Absent || ask != Level::Absent).then(|| Sides {

@@ -9,6 +9,12 @@ pub use crate::{
         csv::{decode_body, decode_file},
         notes::BodyNotes,
     },
+    mapping::{
+        fields::{FieldError, Fields},
+        filter::{Filter, match_pattern},
+        message::{JsonMessage, json_elements, json_text},
+    },
+    quote::mark_gap,
     table::{
         reader::{FileFacts, FileOptions, TableReader},
         records::Records,

@@ -11,9 +11,10 @@ use tickwire_quotes::{
     decode::{BodyError, decode_csv, decode_json, decode_ndjson, decode_publish},
     internal::{BatchParts, Indexed, identify},
     text::{split_lines, to_utf8, without_padding},
+    unstable::{Filter, json_elements},
 };
 
-use crate::{Fields, Format, filter::Filter};
+use crate::{Fields, Format};
 
 /// `pseq` has the offset of the record in its upper bits, and the place of the quote in these lower ones.
 const PLACE_BITS: u32 = 16;
@@ -192,10 +193,17 @@ fn text_of(body: &[u8]) -> Result<String, BodyError> {
 /// A line that is not JSON stays as it is, so that the decoder rejects it with its number.
 fn rename_lines(fields: &Fields, text: &[u8], symbol: Option<&str>) -> Vec<u8> {
     let mut out = Vec::with_capacity(text.len());
+    let mut write = |line: &[u8]| {
+        out.extend_from_slice(line);
+        out.push(b'\n');
+    };
     for line in split_lines(text) {
         let renamed = std::str::from_utf8(without_padding(line)).ok().and_then(|line| fields.rename(line, symbol).ok());
-        out.extend_from_slice(renamed.as_ref().map_or(line, String::as_bytes));
-        out.push(b'\n');
+        match renamed {
+            Some(records) if fields.has_each() => json_elements(&records).for_each(|record| write(record.as_bytes())),
+            Some(record) => write(record.as_bytes()),
+            None => write(line),
+        }
     }
     out
 }

@@ -10,8 +10,6 @@ mod config;
 mod dead_letters;
 mod decode;
 mod feed;
-mod fields;
-mod filter;
 pub mod metrics;
 mod mutation;
 mod names;
@@ -27,8 +25,8 @@ pub mod unstable;
 mod wire;
 
 pub use config::{Ack, DeadLetterPlace, Format, SourceConfig};
-pub use fields::{FieldError, Fields};
 pub use mutation::SourceMutation;
 pub use names::rename_reserved_publishers;
 pub use sources::{SourceSeams, Sources};
 pub use status::{PartitionStatus, SourceState, SourceStatus};
+pub use tickwire_quotes::unstable::{FieldError, Fields};

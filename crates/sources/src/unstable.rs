@@ -6,8 +6,8 @@ use tickwire_connectors::{
     Start,
     unstable::{ConnectionOptions, connector},
 };
+pub use tickwire_quotes::unstable::Filter;
 
-pub use crate::filter::Filter;
 use crate::{SourceConfig, Sources};
 
 /// The settings of a feed besides the fields of [`SourceConfig`].

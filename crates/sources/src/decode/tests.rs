@@ -232,3 +232,23 @@ proptest! {
         prop_assert_eq!(read(json(&[("bid", "b")]), &usual.replace("\"bid\"", "\"b\"")), read(json(&[]), &usual));
     }
 }
+
+#[test]
+fn each_reads_the_records_inside_a_message() {
+    let fields = fields(&[("symbol", "^.s"), ("bid", "b")]).with_each(Some("data".into())).unwrap();
+    for decoder in [Format::Json(fields.clone()), Format::Ndjson(fields)].map(decoder) {
+        let read = |text: &str| summary(&decoder, &record(text));
+        assert_eq!(read(r#"{"s":"A","data":[{"b":1.10}, 7 ,{"b":2}]}"#), "A 1.10, A 2, missing_field [1]");
+        assert_eq!(read(r#"{"s":"A","data":{"b":3}}"#), "A 3");
+        assert_eq!(read(r#"{"s":"A","data":[]}"#), "");
+        assert_eq!(read(r#"{"s":"A","b":3}"#), "missing_field [0]");
+    }
+}
+
+#[test]
+fn key_does_not_replace_the_symbol_of_a_message_with_each() {
+    let decoder = decoder(Format::Json(Fields::default().with_each(Some("ticks".into())).unwrap()));
+    let read = |text: &str| summary(&decoder, &Record { key: Some("FX".into()), ..record(text) });
+    assert_eq!(read(r#"{"ticks":[{"bid":1}]}"#), "FX 1");
+    assert_eq!(read(r#"{"symbol":"A","ticks":[{"bid":1}]}"#), "missing_field [0]");
+}

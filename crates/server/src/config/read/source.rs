@@ -132,13 +132,15 @@ fn format(s: &Section<'_>) -> (Format, Filter) {
     }
     let (Format::Json(paths) | Format::Ndjson(paths)) = &mut format else {
         only_with(s, "filter", "format = \"json\" or \"ndjson\"");
+        only_with(s, "each", "format = \"json\" or \"ndjson\"");
         if s.has("fields") && fields(s).is_some() {
             s.problem("fields", "only applies to JSON and NDJSON; remove it");
         }
         return (format, Filter::default());
     };
     let filter = Filter::new(s.string_map("filter")).map_err(|error| s.problem("filter", error.to_string()));
-    *paths = fields(s).unwrap_or_default();
+    let fields = fields(s).unwrap_or_default().with_each(s.option_by("each", read_name, String::to_toml));
+    *paths = fields.map_err(|error| s.problem("each", error.to_string())).unwrap_or_default();
     (format, filter.unwrap_or_default())
 }
 

@@ -1,14 +1,14 @@
-//! Chooses the objects of a topic that are meant for a feed, before they are decoded.
+//! Chooses the messages that are meant for a feed, before they are decoded.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
 use serde_json::value::RawValue;
-use tickwire_quotes::text::{split_lines, to_utf8, without_padding};
 
-use crate::{
-    FieldError,
-    fields::{Nested, check_paths},
+use super::{
+    fields::{FieldError, check_paths},
+    message::{JsonMessage, json_text},
 };
+use crate::text::{split_lines, to_utf8, without_padding};
 
 /// For each path, the pattern that its value must match.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,12 +25,15 @@ impl Filter {
         Ok(Self(patterns))
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Whether it keeps everything.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// An object if it matches, or the matching part of an array.
-    pub(crate) fn of_json<'a>(&self, body: &'a [u8]) -> Option<Cow<'a, [u8]>> {
+    #[must_use]
+    pub fn of_json<'a>(&self, body: &'a [u8]) -> Option<Cow<'a, [u8]>> {
         let text = to_utf8(body);
         let text = without_padding(&text);
         let elements = text.starts_with(b"[").then(|| serde_json::from_slice::<Vec<&RawValue>>(text).ok());
@@ -40,7 +43,8 @@ impl Filter {
     }
 
     /// The matching lines, if there are any.
-    pub(crate) fn of_lines(&self, body: &[u8]) -> Option<Vec<u8>> {
+    #[must_use]
+    pub fn of_lines(&self, body: &[u8]) -> Option<Vec<u8>> {
         let text = to_utf8(body);
         let kept: Vec<_> =
             split_lines(&text).map(without_padding).filter(|it| !it.is_empty() && self.keeps(it)).collect();
@@ -49,19 +53,25 @@ impl Filter {
 
     /// A text that is not an object stays, so that it becomes a dead letter.
     fn keeps(&self, text: &[u8]) -> bool {
-        let Ok(object) = serde_json::from_slice(text) else { return true };
-        let mut nested = Nested::default();
-        self.0.iter().all(|(path, pattern)| nested.find(&object, path).is_some_and(|value| matches(pattern, value)))
+        let message = std::str::from_utf8(text).ok().and_then(|text| JsonMessage::object(text).ok());
+        message.is_none_or(|mut message| self.matches(&mut message))
+    }
+
+    /// Whether each path has a value that matches its pattern.
+    pub fn matches<'a>(&'a self, message: &mut JsonMessage<'a>) -> bool {
+        self.0.iter().all(|(path, pattern)| {
+            message.find(path).is_some_and(|json| json != "null" && match_pattern(pattern, &json_text(json)).is_some())
+        })
     }
 }
 
-fn matches(pattern: &str, json: &str) -> bool {
-    let value = serde_json::from_str(json).unwrap_or(Cow::Borrowed(json));
-    json != "null"
-        && pattern.split('|').any(|choice| match choice.split_once('*') {
-            Some((start, end)) => value.strip_prefix(start).is_some_and(|rest| rest.ends_with(end)),
-            None => value == choice,
-        })
+/// If a text matches a pattern, the part for which `*` stands.
+#[must_use]
+pub fn match_pattern<'a>(pattern: &str, text: &'a str) -> Option<&'a str> {
+    pattern.split('|').find_map(|choice| match choice.split_once('*') {
+        Some((start, end)) => text.strip_prefix(start)?.strip_suffix(end),
+        None => (text == choice).then_some(""),
+    })
 }
 
 #[cfg(test)]
