@@ -40,6 +40,7 @@ mod delivery;
 mod fixtures;
 pub mod metrics;
 mod pace;
+mod profile;
 pub mod replay;
 pub mod simulated;
 mod supervisor;

@@ -1,3 +1,4 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
+pub use crate::profile::{BUILT_IN, Event, Limits, Ping, Profile, ProfileError, Reader, Secrets};
 pub use crate::replay::{file_name::describe_file, warnings::Warnings};

@@ -1,0 +1,194 @@
+//! Profiles: how a venue speaks JSON over WebSocket. A [`Profile`] gives the texts to send, and a [`Reader`] turns the answers into quotes.
+//!
+//! Nothing here has a socket or a clock. `docs/profiles.md` describes the format.
+
+mod reader;
+mod record;
+mod requests;
+mod rule;
+mod secrets;
+mod syntax;
+mod template;
+#[cfg(test)]
+mod tests;
+
+use std::{collections::BTreeMap, path::Path, time::Duration};
+
+use serde::Deserialize;
+use tickwire_quotes::text::{ReadError, Text, split_lines, without_padding};
+
+pub use self::{
+    reader::{Event, Reader},
+    secrets::Secrets,
+};
+use self::{
+    rule::{Condition, Rule},
+    syntax::List,
+    template::Template,
+};
+
+/// The names and texts of the built-in profiles.
+pub const BUILT_IN: [(&str, &str); 5] = [
+    ("alpaca", include_str!("../../profiles/alpaca.toml")),
+    ("bybit", include_str!("../../profiles/bybit.toml")),
+    ("coinbase", include_str!("../../profiles/coinbase.toml")),
+    ("kraken", include_str!("../../profiles/kraken.toml")),
+    ("okx", include_str!("../../profiles/okx.toml")),
+];
+
+/// The longest file with a profile or a secret.
+const FILE_BYTES_MAX: usize = 1 << 20;
+
+/// Why a profile or a secret cannot be used.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct ProfileError(String);
+
+/// The protocol of a venue.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Profile {
+    url: Template,
+    url_item: Option<Template>,
+    url_separator: Option<String>,
+    #[serde(default)]
+    headers: BTreeMap<String, Template>,
+    /// The venue's symbols for a feed that names none.
+    #[serde(default)]
+    pub symbols: Vec<String>,
+    /// What the venue allows.
+    #[serde(default)]
+    pub limits: Limits,
+    login: Option<Login>,
+    /// What keeps the connection open.
+    pub ping: Option<Ping>,
+    reply: Option<Reply>,
+    #[serde(default)]
+    error: List<ErrorRule>,
+    #[serde(default)]
+    ignore: List<Condition>,
+    #[serde(default)]
+    read: List<Rule>,
+}
+
+/// The limits of a venue. A count without a limit is `usize::MAX`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Limits {
+    /// The most symbols in one subscription.
+    #[serde(deserialize_with = "syntax::count")]
+    pub symbols_per_message: usize,
+    /// The most symbols on one connection.
+    #[serde(deserialize_with = "syntax::count")]
+    pub symbols_per_connection: usize,
+    /// The most connections at a time.
+    #[serde(deserialize_with = "syntax::count")]
+    pub connections: usize,
+    /// The shortest time between two messages to the venue.
+    #[serde(deserialize_with = "syntax::duration")]
+    pub message_every: Duration,
+    /// The shortest time between two attempts to connect.
+    #[serde(deserialize_with = "syntax::duration")]
+    pub dial_every: Duration,
+    /// The age at which a connection is renewed.
+    #[serde(deserialize_with = "syntax::some_duration")]
+    pub lifetime: Option<Duration>,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            symbols_per_message: usize::MAX,
+            symbols_per_connection: usize::MAX,
+            connections: usize::MAX,
+            message_every: Duration::from_millis(250),
+            dial_every: Duration::from_secs(1),
+            lifetime: None,
+        }
+    }
+}
+
+/// A regular message to the venue.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Ping {
+    /// `None` for a ping frame.
+    pub text: Option<String>,
+    /// The exact text of the answer, which need not be JSON.
+    pub answer: Option<String>,
+    /// The time between two pings.
+    #[serde(deserialize_with = "syntax::duration")]
+    pub every: Duration,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Login {
+    text: Template,
+    accepted: Option<Condition>,
+}
+
+/// The answer to the venue's own pings.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Reply {
+    when: Condition,
+    text: Template,
+    /// The path of `{value}`.
+    value: Option<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ErrorRule {
+    when: Condition,
+    /// The paths of the explanation.
+    #[serde(default)]
+    text: List<String>,
+}
+
+impl Profile {
+    /// The built-in profile with this name, or else the one in this file.
+    ///
+    /// # Errors
+    /// If the file cannot be read, or is invalid.
+    pub fn load(name_or_path: &str) -> Result<Self, ProfileError> {
+        if let Some((_, text)) = BUILT_IN.iter().find(|(name, _)| name.eq_ignore_ascii_case(name_or_path)) {
+            return Self::parse(text);
+        }
+        let text = read_file(Path::new(name_or_path)).map_err(|error| {
+            let names = BUILT_IN.map(|(name, _)| name).join(", ");
+            ProfileError(format!("cannot read the profile {name_or_path}: {error}; name a file, or one of {names}"))
+        })?;
+        Self::parse(&text).map_err(|error| ProfileError(format!("{name_or_path}: {error}")))
+    }
+
+    /// Parses TOML.
+    ///
+    /// # Errors
+    /// If a key is unknown, or a value is invalid.
+    pub fn parse(text: &str) -> Result<Self, ProfileError> {
+        let mut profile: Self = toml::from_str(text).map_err(|error| ProfileError(syntax::explain(&error, text)))?;
+        if profile.read.is_empty() {
+            return Err(ProfileError("the profile reads nothing; add a [[read]] with fields".to_owned()));
+        }
+        rule::name_all(&mut profile.read.0);
+        for rule in profile.read.iter() {
+            rule.check().map_err(|problem| ProfileError(format!("[[read]] {}: {problem}", rule.name)))?;
+        }
+        profile.check_requests().map_err(ProfileError)?;
+        Ok(profile)
+    }
+
+    /// The names of the rules, in the order of their numbers in an [`Event`].
+    pub fn rule_names(&self) -> impl Iterator<Item = &str> {
+        self.read.iter().map(|rule| rule.name.as_str())
+    }
+}
+
+/// A file in any usual encoding, with any line ends.
+fn read_file(path: &Path) -> Result<String, ReadError> {
+    let bytes = Text::open(path)?.read_all(FILE_BYTES_MAX)?;
+    let lines: Vec<_> = split_lines(without_padding(&bytes)).map(String::from_utf8_lossy).collect();
+    Ok(lines.join("\n"))
+}

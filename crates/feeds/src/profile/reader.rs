@@ -1,0 +1,257 @@
+//! Turns the messages of one connection into events.
+
+use std::{collections::HashMap, io::Cursor, sync::Arc};
+
+use serde::de::IgnoredAny;
+use tickwire_quotes::{
+    Quote, Rejection, Sides, Symbol, TradeAction,
+    internal::quote_numbers,
+    text::Text,
+    unstable::{JsonMessage, json_elements, json_text, mark_gap},
+};
+
+use super::{Profile, record::Record, rule::Rule};
+
+const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
+const UNPACKED_BYTES_MAX: usize = 32 << 20;
+
+/// The longest name of an instrument at a venue. All records of a message can share one, so looking it up must be quick.
+const NAME_BYTES_MAX: usize = 256;
+
+/// A message, or a record in it. Its texts can be long, and can repeat secrets.
+#[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "most events are records, and none is stored")]
+pub enum Event<'a> {
+    /// A quote or a trade.
+    Record {
+        /// The number of its rule, from 0.
+        rule: usize,
+        /// The record under our symbol.
+        quote: Quote,
+    },
+    /// An invalid record. It has changed nothing.
+    Rejected {
+        /// The number of its rule, from 0.
+        rule: usize,
+        /// The reason.
+        rejection: Rejection,
+    },
+    /// Why the message is not a JSON object.
+    Malformed(&'a str),
+    /// The venue's explanation of an error.
+    Error(&'a str),
+    /// The venue has accepted the login.
+    LoggedIn,
+    /// The venue expects this answer.
+    Reply(String),
+    /// Something that the profile ignores.
+    Ignored,
+    /// A message that the profile does not know, or a record of another symbol.
+    Unmatched(&'a str),
+}
+
+/// The reader of one connection. It remembers bid and ask of each symbol.
+#[derive(Debug)]
+pub struct Reader {
+    profile: Arc<Profile>,
+    /// By the venue's names.
+    instruments: HashMap<String, Instrument>,
+    reads_all: bool,
+    /// For each rule, the fields that no record has had so far.
+    unseen: Vec<Vec<String>>,
+}
+
+#[derive(Debug)]
+struct Instrument {
+    symbol: Symbol,
+    sides: Sides,
+    has_gap: bool,
+}
+
+impl Instrument {
+    fn new(symbol: Symbol) -> Self {
+        Self { symbol, sides: Sides::default(), has_gap: false }
+    }
+}
+
+/// The name of an instrument that nobody has asked for.
+struct OtherSymbol(String);
+
+impl Reader {
+    /// Takes the venue's names with our symbols. Without any, it reads all instruments under their own names.
+    pub fn new(profile: Arc<Profile>, symbols: impl IntoIterator<Item = (String, Symbol)>) -> Self {
+        let instruments: HashMap<_, _> =
+            symbols.into_iter().map(|(name, symbol)| (name, Instrument::new(symbol))).collect();
+        let unseen = profile.read.iter().map(|rule| rule.fields.keys().cloned().collect()).collect();
+        Self { profile, reads_all: instruments.is_empty(), instruments, unseen }
+    }
+
+    /// Lets the next trade of each symbol say that trades may be missing.
+    pub fn mark_gap(&mut self) {
+        self.instruments.values_mut().for_each(|instrument| instrument.has_gap = true);
+    }
+
+    /// The fields of a rule that no record has had so far. Their paths may be wrong.
+    #[must_use]
+    pub fn unseen_fields(&self, rule: usize) -> &[String] {
+        &self.unseen[rule]
+    }
+
+    /// Reads a text or binary message, in a time that is linear in its size.
+    pub fn read(&mut self, message: &[u8], emit: &mut dyn FnMut(Event<'_>)) {
+        let result = if message.starts_with(GZIP_MAGIC) {
+            let unpacked = Text::new(Cursor::new(message.to_vec())).and_then(|text| text.read_all(UNPACKED_BYTES_MAX));
+            unpacked
+                .map_err(|error| format!("cannot unpack the message: {error}"))
+                .and_then(|bytes| self.read_text(&bytes, emit))
+        } else {
+            self.read_text(message, emit)
+        };
+        if let Err(problem) = result {
+            emit(Event::Malformed(&problem));
+        }
+    }
+
+    fn read_text(&mut self, bytes: &[u8], emit: &mut dyn FnMut(Event<'_>)) -> Result<(), String> {
+        let text = std::str::from_utf8(bytes).map_err(|_| "the message is not UTF-8")?;
+        let text = text.trim_start_matches('\u{feff}').trim_ascii();
+        if self.profile.ping.as_ref().is_some_and(|ping| ping.answer.as_deref() == Some(text)) {
+            emit(Event::Ignored);
+            return Ok(());
+        }
+        let Err(error) = self.read_json(text, emit) else { return Ok(()) };
+        // `NaN` or `Infinity` in one record must not cost the others.
+        quote_numbers(text)
+            .and_then(|text| self.read_json(&text, emit).ok())
+            .ok_or_else(|| format!("the message is not a JSON object: {error}"))
+    }
+
+    /// After an error, nothing was emitted.
+    fn read_json(&mut self, text: &str, emit: &mut dyn FnMut(Event<'_>)) -> Result<(), serde_json::Error> {
+        let profile = Arc::clone(&self.profile);
+        if !text.starts_with('[') {
+            self.read_message(&profile, &mut JsonMessage::object(text)?, text, emit);
+            return Ok(());
+        }
+        serde_json::from_str::<IgnoredAny>(text)?;
+        let mut array = JsonMessage::array(text);
+        let mut conditions = profile
+            .read
+            .iter()
+            .map(|rule| &rule.when)
+            .chain(profile.ignore.iter())
+            .chain(profile.error.iter().map(|error| &error.when))
+            .chain(profile.reply.iter().map(|reply| &reply.when))
+            .chain(profile.login.iter().filter_map(|login| login.accepted.as_ref()));
+        if conditions.any(|when| !when.is_empty() && when.matches(&mut array)) {
+            self.read_message(&profile, &mut array, text, emit);
+            return Ok(());
+        }
+        for element in json_elements(text) {
+            match JsonMessage::object(element) {
+                Ok(mut message) => self.read_message(&profile, &mut message, element, emit),
+                Err(_) => emit(Event::Malformed("an element of the array is not a JSON object")),
+            }
+        }
+        Ok(())
+    }
+
+    fn read_message<'a>(
+        &mut self,
+        profile: &'a Profile,
+        message: &mut JsonMessage<'a>,
+        text: &str,
+        emit: &mut dyn FnMut(Event<'_>),
+    ) {
+        if let Some(error) = profile.error.iter().find(|error| error.when.matches(message)) {
+            let parts: Vec<_> = error.text.iter().filter_map(|path| message.find(path)).map(json_text).collect();
+            let explanation = parts.join(": ");
+            return emit(Event::Error(if explanation.is_empty() { text } else { &explanation }));
+        }
+        if let Some(event) = control(profile, message) {
+            return emit(event);
+        }
+        let mut is_matched = false;
+        for (number, rule) in profile.read.iter().enumerate() {
+            if rule.when.matches(message) {
+                is_matched = true;
+                self.read_records(number, rule, message, emit);
+            }
+        }
+        if !is_matched {
+            emit(Event::Unmatched(text));
+        }
+    }
+
+    fn read_records<'a>(
+        &mut self,
+        number: usize,
+        rule: &'a Rule,
+        message: &mut JsonMessage<'a>,
+        emit: &mut dyn FnMut(Event<'_>),
+    ) {
+        let captured = rule.when.symbol(message);
+        let is_complete = message.for_each(rule.each.as_deref(), &mut |source| {
+            if !rule.keep.matches(source) {
+                return emit(Event::Ignored);
+            }
+            self.unseen[number].retain(|name| rule.fields[name].iter().any(|path| source.find(path).is_none()));
+            match Record::read(rule, source).and_then(|record| self.quote(rule, record, captured.as_deref())) {
+                Ok(Ok(quote)) => emit(Event::Record { rule: number, quote }),
+                Ok(Err(OtherSymbol(name))) => {
+                    emit(Event::Unmatched(&format!("a record of {name}, which is not in the symbols")))
+                }
+                Err(rejection) => emit(Event::Rejected { rule: number, rejection }),
+            }
+        });
+        if !is_complete {
+            let rejection = Rejection::MissingField("the message has nothing at the path in `each`");
+            emit(Event::Rejected { rule: number, rejection });
+        }
+    }
+
+    fn quote(
+        &mut self,
+        rule: &Rule,
+        mut record: Record<'_>,
+        captured: Option<&str>,
+    ) -> Result<Result<Quote, OtherSymbol>, Rejection> {
+        let name = record.symbol().or(captured).filter(|name| (1..=NAME_BYTES_MAX).contains(&name.len()));
+        let name = name.ok_or(Rejection::MissingField("a record needs a symbol of 1 to 256 bytes"))?;
+        if self.reads_all && !self.instruments.contains_key(name) {
+            self.instruments.insert(name.to_owned(), Instrument::new(Symbol::new(name)?));
+        }
+        let Some(instrument) = self.instrument(name) else { return Ok(Err(OtherSymbol(name.to_owned()))) };
+        record.complete(rule, &instrument.sides);
+        let mut quote = record.into_quote(&instrument.symbol)?;
+        instrument.sides = quote.sides().copied().unwrap_or(instrument.sides);
+        if quote.trade().is_some_and(|terms| terms.action == TradeAction::New)
+            && std::mem::take(&mut instrument.has_gap)
+        {
+            mark_gap(&mut quote);
+        }
+        Ok(Ok(quote))
+    }
+
+    /// Some venues take names in one case, and answer in the other.
+    fn instrument(&mut self, name: &str) -> Option<&mut Instrument> {
+        if self.instruments.contains_key(name) {
+            return self.instruments.get_mut(name);
+        }
+        let spellings = [name.to_ascii_lowercase(), name.to_ascii_uppercase()];
+        let known = spellings.iter().find(|name| self.instruments.contains_key(*name))?;
+        self.instruments.get_mut(known)
+    }
+}
+
+/// The event of a message that is about the connection.
+fn control<'a>(profile: &'a Profile, message: &mut JsonMessage<'a>) -> Option<Event<'static>> {
+    if profile.login.as_ref().and_then(|login| login.accepted.as_ref()).is_some_and(|when| when.matches(message)) {
+        return Some(Event::LoggedIn);
+    }
+    if let Some(reply) = profile.reply.as_ref().filter(|reply| reply.when.matches(message)) {
+        let value = reply.value.as_ref().and_then(|path| message.find(path)).unwrap_or("null");
+        return Some(Event::Reply(reply.text.fill(&|_| value.to_owned())));
+    }
+    profile.ignore.iter().any(|when| when.matches(message)).then_some(Event::Ignored)
+}

@@ -1,0 +1,129 @@
+//! Collects the texts of one record under the usual names, so that the usual decoder decides about the values.
+
+use std::{borrow::Cow, collections::BTreeMap};
+
+use tickwire_quotes::{
+    Decimal, Quote, Rejection, Sides, Symbol, TradeEffect,
+    decode::decode_json,
+    internal::{BatchParts, excerpt},
+    unstable::{JsonMessage, json_elements, json_text, match_pattern},
+};
+
+use super::{rule::Rule, syntax::Texts};
+
+/// The price and the size of each side.
+const SIDES: [[&str; 2]; 2] = [["bid", "bid_size"], ["ask", "ask_size"]];
+
+/// Only the fields that a rule lists. `null` is an empty text.
+#[derive(Debug)]
+pub(super) struct Record<'a>(BTreeMap<&'a str, Cow<'a, str>>);
+
+impl<'a> Record<'a> {
+    pub(super) fn read(rule: &'a Rule, source: &mut JsonMessage<'a>) -> Result<Self, Rejection> {
+        let mut texts = BTreeMap::new();
+        for (name, paths) in &rule.fields {
+            if let Some(text) = joined(name, paths, rule.values.get(name), source)? {
+                texts.insert(name.as_str(), text);
+            }
+        }
+        for (name, text) in &rule.defaults.0 {
+            texts.entry(name.as_str()).or_insert(Cow::Borrowed(text));
+        }
+        // Without its id, the trade would become a quote, and its volume would be lost.
+        if rule.has("trade") && texts.get("trade").is_none_or(|id| id.is_empty()) {
+            texts.insert("trade", "true".into());
+        }
+        Ok(Self(texts))
+    }
+
+    pub(super) fn symbol(&self) -> Option<&str> {
+        self.0.get("symbol").map(AsRef::as_ref)
+    }
+
+    /// Adds the parts of bid and ask that an update leaves out, because a quote replaces both sides.
+    pub(super) fn complete(&mut self, rule: &Rule, known: &Sides) {
+        if !SIDES.as_flattened().iter().any(|name| self.0.contains_key(name)) {
+            return;
+        }
+        let levels = [(known.bid, known.bid_size), (known.ask, known.ask_size)];
+        for ([price, size], (known_price, known_size)) in SIDES.into_iter().zip(levels) {
+            match self.0.get_mut(price) {
+                Some(text) if text.is_empty() || Decimal::parse(text.as_bytes()).is_ok_and(Decimal::is_zero) => {
+                    *text = "0".into()
+                }
+                Some(_) if rule.has(size) => self.fill(size, known_size),
+                Some(_) => {}
+                None => {
+                    self.fill(price, known_price);
+                    self.fill(size, known_size);
+                }
+            }
+        }
+    }
+
+    fn fill(&mut self, name: &'a str, known: Option<Decimal>) {
+        if let Some(number) = known {
+            self.0.entry(name).or_insert_with(|| number.to_string().into());
+        }
+    }
+
+    pub(super) fn into_quote(mut self, symbol: &Symbol) -> Result<Quote, Rejection> {
+        self.0.insert("symbol", symbol.as_str().to_owned().into());
+        self.0.retain(|_, text| !text.is_empty());
+        let json = serde_json::to_vec(&self.0).expect("a map of texts is JSON");
+        let batch = decode_json(&json, 1).map_err(|error| Rejection::malformed(error.to_string()))?;
+        let BatchParts { mut quotes, mut rejected, .. } = batch.into();
+        quotes
+            .pop()
+            .map(|it| it.quote)
+            .ok_or_else(|| rejected.pop().expect("an object is a quote or is rejected").rejection)
+    }
+}
+
+/// The texts at the paths of a field, with colons between them. `None` if one is missing.
+fn joined<'a>(
+    name: &str,
+    paths: &'a [String],
+    values: Option<&'a Texts>,
+    source: &mut JsonMessage<'a>,
+) -> Result<Option<Cow<'a, str>>, Rejection> {
+    let mut whole = None;
+    for path in paths {
+        let Some(json) = source.find(path) else { return Ok(None) };
+        let part = text_of(name, json, values)?;
+        whole = Some(match whole {
+            Some(start) => Cow::Owned(format!("{start}:{part}")),
+            None => part,
+        });
+    }
+    Ok(whole)
+}
+
+fn text_of<'a>(name: &str, json: &'a str, values: Option<&'a Texts>) -> Result<Cow<'a, str>, Rejection> {
+    match (json.as_bytes(), values) {
+        (b"null", _) => Ok("".into()),
+        ([b'[', ..], Some(values)) => {
+            let words = json_elements(json).filter_map(|code| translate(values, &json_text(code)));
+            Ok(words.max_by_key(|word| strictness(word)).unwrap_or_default().into())
+        }
+        ([b'[' | b'{', ..], _) => {
+            Err(Rejection::malformed(format!("{name} must be a text or a number, seen {}", excerpt(json.as_bytes()))))
+        }
+        _ => {
+            let text = json_text(json);
+            Ok(values.and_then(|values| translate(values, &text)).map_or(text, Cow::Borrowed))
+        }
+    }
+}
+
+/// The pattern that leaves the least to its `*` wins.
+fn translate<'a>(values: &'a Texts, text: &str) -> Option<&'a str> {
+    let matches = values.0.iter().filter_map(|(pattern, word)| Some((match_pattern(pattern, text)?.len(), word)));
+    matches.min().map(|(_, word)| word.as_str())
+}
+
+fn strictness(word: &str) -> Option<usize> {
+    [TradeEffect::All, TradeEffect::Volume, TradeEffect::None]
+        .iter()
+        .position(|effect| effect.as_str().eq_ignore_ascii_case(word))
+}

@@ -1,0 +1,145 @@
+//! What a profile sends: the address, the headers, the login and the subscriptions.
+
+use std::collections::BTreeSet;
+
+use serde::de::IgnoredAny;
+
+use super::{
+    Profile, ProfileError, Secrets,
+    template::{Place, SECRET_PREFIX, Template},
+};
+
+/// Stands for all secrets in a list of allowed placeholders.
+const ANY_SECRET: &str = "secret.NAME";
+
+impl Profile {
+    /// Replaces the address.
+    ///
+    /// # Errors
+    /// If it is not an address of a WebSocket, or has an unknown placeholder.
+    pub fn set_url(&mut self, url: &str) -> Result<(), ProfileError> {
+        self.url = Template(url.to_owned());
+        self.check_requests().map_err(ProfileError)
+    }
+
+    /// The address with its placeholders.
+    #[must_use]
+    pub fn url_template(&self) -> &str {
+        &self.url.0
+    }
+
+    /// The secrets that the profile needs.
+    #[must_use]
+    pub fn secret_names(&self) -> BTreeSet<&str> {
+        let names = self.templates().into_iter().flat_map(|(_, template, _)| template.names());
+        names.filter_map(|name| name.strip_prefix(SECRET_PREFIX)).collect()
+    }
+
+    /// The address of a connection for these symbols of the venue.
+    #[must_use]
+    pub fn url(&self, symbols: &[String], secrets: &Secrets) -> String {
+        let items =
+            items(self.url_item.as_ref(), symbols, Place::Url).join(self.url_separator.as_deref().unwrap_or(","));
+        self.url.fill(&|name| if name == "items" { items.clone() } else { secret(name, secrets, Place::Url) })
+    }
+
+    /// The headers of the handshake.
+    #[must_use]
+    pub fn headers(&self, secrets: &Secrets) -> Vec<(String, String)> {
+        let fill = |value: &Template| value.fill(&|name| secret(name, secrets, Place::Plain));
+        self.headers.iter().map(|(name, value)| (name.clone(), fill(value))).collect()
+    }
+
+    /// The first message.
+    #[must_use]
+    pub fn login(&self, secrets: &Secrets) -> Option<String> {
+        self.login.as_ref().map(|login| login.text.fill(&|name| secret(name, secrets, login.text.place())))
+    }
+
+    /// Whether the subscriptions must wait until the venue has accepted the login.
+    #[must_use]
+    pub fn awaits_login(&self) -> bool {
+        self.login.as_ref().is_some_and(|login| login.accepted.is_some())
+    }
+
+    /// The messages that subscribe to these symbols of the venue.
+    #[must_use]
+    pub fn subscriptions(&self, symbols: &[String], secrets: &Secrets) -> Vec<String> {
+        let mut messages = Vec::new();
+        for rule in self.read.iter() {
+            for template in rule.subscribe.iter() {
+                let place = template.place();
+                for chunk in symbols.chunks(self.symbols_in(template)) {
+                    let id = messages.len() + 1;
+                    messages.push(template.fill(&|name| match name {
+                        "id" => id.to_string(),
+                        "symbol" => place.escape(&chunk[0]),
+                        "items" => items(rule.item.as_ref(), chunk, place).join(","),
+                        _ => secret(name, secrets, place),
+                    }));
+                }
+            }
+        }
+        messages
+    }
+
+    fn symbols_in(&self, subscription: &Template) -> usize {
+        if subscription.has("symbol") {
+            1
+        } else if subscription.has("items") {
+            self.limits.symbols_per_message
+        } else {
+            usize::MAX
+        }
+    }
+
+    /// Each template with its key and the placeholders that it may have.
+    fn templates(&self) -> Vec<(&'static str, &Template, &'static [&'static str])> {
+        let mut all = vec![("url", &self.url, &["items", ANY_SECRET][..])];
+        all.extend(self.url_item.iter().map(|it| ("url_item", it, &["symbol"][..])));
+        all.extend(self.headers.values().map(|it| ("headers", it, &[ANY_SECRET][..])));
+        all.extend(self.login.iter().map(|it| ("login.text", &it.text, &[ANY_SECRET][..])));
+        all.extend(self.reply.iter().map(|it| ("reply.text", &it.text, &["value"][..])));
+        for rule in self.read.iter() {
+            all.extend(rule.subscribe.iter().map(|it| ("subscribe", it, &["items", "symbol", "id", ANY_SECRET][..])));
+            all.extend(rule.item.iter().map(|it| ("item", it, &["symbol"][..])));
+        }
+        all
+    }
+
+    pub(super) fn check_requests(&self) -> Result<(), String> {
+        if !["ws://", "wss://"].iter().any(|scheme| self.url.0.starts_with(scheme)) {
+            return Err("url must begin with wss:// or ws://".to_owned());
+        }
+        for (key, template, allowed) in self.templates() {
+            let is_allowed =
+                |name: &str| allowed.contains(&if name.starts_with(SECRET_PREFIX) { ANY_SECRET } else { name });
+            if let Some(name) = template.names().find(|name| !is_allowed(name)) {
+                return Err(format!("{key} cannot have {{{name}}}; its placeholders are {{{}}}", allowed.join("}, {")));
+            }
+        }
+        if self.reply.as_ref().is_some_and(|reply| reply.text.has("value") != reply.value.is_some()) {
+            return Err("reply.value and {value} in reply.text need each other".to_owned());
+        }
+        // Digits are valid with and without quotation marks, and some venues have numbers as symbols.
+        let subscriptions = self.subscriptions(&["1".to_owned(), "2".to_owned()], &Secrets::default());
+        subscriptions.iter().try_for_each(|text| check_json("subscribe with its items", text))?;
+        self.login(&Secrets::default()).map_or(Ok(()), |text| check_json("login.text", &text))
+    }
+}
+
+fn check_json(key: &str, text: &str) -> Result<(), String> {
+    match serde_json::from_str::<IgnoredAny>(text) {
+        Err(error) if text.trim_start().starts_with(['{', '[']) => Err(format!("{key} is not JSON: {error}")),
+        _ => Ok(()),
+    }
+}
+
+fn items(item: Option<&Template>, symbols: &[String], place: Place) -> Vec<String> {
+    let usual = Template(if place == Place::Json { r#""{symbol}""# } else { "{symbol}" }.to_owned());
+    symbols.iter().map(|symbol| item.unwrap_or(&usual).fill(&|_| place.escape(symbol))).collect()
+}
+
+fn secret(placeholder: &str, secrets: &Secrets, place: Place) -> String {
+    place.escape(placeholder.strip_prefix(SECRET_PREFIX).and_then(|name| secrets.get(name)).unwrap_or_default())
+}
