@@ -89,7 +89,7 @@ impl<'a, S: QuoteSink> Delivery<'a, S> {
 
     /// Counts malformed input of the feed.
     pub(super) fn bad_input(&self, reason: &'static str) {
-        metrics::counter!(names::BAD_INPUT, "feed" => self.feed.clone(), "reason" => reason).increment(1);
+        names::count_bad_input(&self.feed, reason);
     }
 
     /// Updates the gauges for the queue between the reader and the playback.

@@ -35,6 +35,7 @@
 
 pub mod binance;
 mod book_ticker;
+mod connection;
 mod delivery;
 #[cfg(test)]
 mod fixtures;

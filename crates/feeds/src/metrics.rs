@@ -37,3 +37,7 @@ pub fn describe() {
     describe_gauge!(UP, "1 while a feed delivers, else 0");
     describe_gauge!(AGE, Unit::Seconds, "Time since a live feed last received a valid message");
 }
+
+pub(crate) fn count_bad_input(feed: &str, reason: &'static str) {
+    metrics::counter!(BAD_INPUT, "feed" => feed.to_owned(), "reason" => reason).increment(1);
+}

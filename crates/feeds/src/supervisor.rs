@@ -159,8 +159,16 @@ pub(super) struct Reporter {
 }
 
 impl Reporter {
-    fn new(status: watch::Sender<FeedStatus>) -> Self {
-        Self { status, last_quote: Mutex::new(Instant::now()) }
+    pub(super) fn new(name: &str, kind: &'static str) -> Self {
+        let status = FeedStatus {
+            name: name.into(),
+            kind,
+            state: FeedState::Starting,
+            restarts: 0,
+            reconnects: 0,
+            last_error: None,
+        };
+        Self { status: watch::Sender::new(status), last_quote: Mutex::new(Instant::now()) }
     }
 
     /// Records a valid quote of a live feed.
@@ -214,18 +222,12 @@ impl Feeds {
         cancel: &CancellationToken,
     ) -> Self {
         let start = |config: FeedConfig| {
-            let (sender, receiver) = watch::channel(FeedStatus {
-                name: config.name.as_str().into(),
-                kind: config.kind.name(),
-                state: FeedState::Starting,
-                restarts: 0,
-                reconnects: 0,
-                last_error: None,
-            });
+            let reporter = Reporter::new(&config.name, config.kind.name());
+            let receiver = reporter.status.subscribe();
             let feed = SupervisedFeed {
                 config,
                 sink: sink.clone(),
-                reporter: Reporter::new(sender),
+                reporter,
                 tracker: tracker.clone(),
                 cancel: cancel.clone(),
             };
@@ -253,63 +255,16 @@ struct SupervisedFeed<S> {
 
 impl<S: QuoteSink> SupervisedFeed<S> {
     async fn run(self) {
-        if !matches!(self.config.kind, FeedKind::Binance(_)) {
-            return self.supervise().await;
-        }
-        let age = ::metrics::gauge!(names::AGE, "feed" => self.config.name.clone());
-        // The age of a failed feed keeps rising, because its quotes are missing as long as it is configured.
-        let wanted = async {
-            self.supervise().await;
-            self.cancel.cancelled().await;
-        };
-        tokio::select! {
-            () = wanted => {}
-            never = self.reporter.publish_age(&age) => match never {},
-        }
-        // A feed that was removed has no age. Otherwise an alert on it would never end.
-        age.set(f64::NAN);
-    }
-
-    async fn supervise(&self) {
-        let Self { config: FeedConfig { name, restart, .. }, reporter, cancel, .. } = self;
-        let mut failures = 0_u32;
-        // The jitter need not be secret. Two nodes that start together only need different values.
-        let mut rng = fastrand::Rng::with_seed(unix_us().unsigned_abs());
-        loop {
-            reporter.set_state(FeedState::Starting, None);
-            let began = Instant::now();
-            let error = match AssertUnwindSafe(self.run_once(&mut rng)).catch_unwind().await {
-                Ok(Ok(())) => {
-                    tracing::info!(feed = name, "feed ended");
-                    return reporter.set_state(FeedState::Ended, None);
-                }
-                Ok(Err(error)) => error,
-                Err(panic) => RunError::Panicked(panic_message(&*panic)),
-            };
-            if cancel.is_cancelled() {
-                return reporter.set_state(FeedState::Ended, None);
-            }
-            if began.elapsed() >= restart.healthy_after {
-                failures = 0;
-            }
-            if error.is_permanent() || failures >= restart.budget {
-                tracing::error!(feed = name, %error, "feed failed for good and is not restarted");
-                return reporter.set_state(FeedState::Failed, Some(error.to_string()));
-            }
-            let pause = restart.back_off.steady_delay_at(failures, rng.f64());
-            failures = failures.saturating_add(1);
-            let reason = if matches!(error, RunError::Panicked(_)) { "panic" } else { "error" };
-            tracing::error!(feed = name, %error, ?pause, "feed failed and restarts");
-            ::metrics::counter!(names::RESTARTS, "feed" => name.clone(), "reason" => reason).increment(1);
-            reporter.set_state(FeedState::Restarting, Some(error.to_string()));
-            if cancel.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
-                return reporter.set_state(FeedState::Ended, None);
-            }
+        let Self { config, reporter, cancel, .. } = &self;
+        let supervised = supervise(reporter, config.restart, cancel, |rng| self.run_once(rng));
+        match config.kind {
+            FeedKind::Binance(_) => with_age(reporter, cancel, Box::pin(supervised)).await,
+            FeedKind::Replay(_) | FeedKind::Simulated(_) => supervised.await,
         }
     }
 
     /// Runs the feed until it ends, is cancelled or fails.
-    async fn run_once(&self, rng: &mut fastrand::Rng) -> Result<(), RunError> {
+    async fn run_once(&self, rng: fastrand::Rng) -> Result<(), RunError> {
         let Self { config, sink, reporter, tracker, cancel } = self;
         match &config.kind {
             FeedKind::Replay(replay) => {
@@ -338,6 +293,67 @@ impl<S: QuoteSink> SupervisedFeed<S> {
             }
         }
         Ok(())
+    }
+}
+
+/// Runs a live feed, and publishes the age of its last quote until cancelled.
+pub(super) async fn with_age(reporter: &Reporter, cancel: &CancellationToken, feed: impl Future<Output = ()>) {
+    let age = ::metrics::gauge!(names::AGE, "feed" => reporter.name().to_string());
+    reporter.note_quote(Instant::now());
+    // The age of a failed feed keeps rising, because its quotes are missing as long as it is configured.
+    let wanted = async {
+        feed.await;
+        cancel.cancelled().await;
+    };
+    tokio::select! {
+        () = wanted => {}
+        never = reporter.publish_age(&age) => match never {},
+    }
+    // A feed that was removed has no age. Otherwise an alert on it would never end.
+    age.set(f64::NAN);
+}
+
+/// Runs a feed again after each failure, until it ends or fails for good.
+pub(super) async fn supervise<F: Future<Output = Result<(), RunError>>>(
+    reporter: &Reporter,
+    restart: RestartPolicy,
+    cancel: &CancellationToken,
+    run_once: impl Fn(fastrand::Rng) -> F,
+) {
+    let name = &reporter.name().to_string();
+    let mut failures = 0_u32;
+    // The jitter need not be secret. Two nodes that start together only need different values.
+    let mut rng = fastrand::Rng::with_seed(unix_us().unsigned_abs());
+    loop {
+        reporter.set_state(FeedState::Starting, None);
+        let began = Instant::now();
+        let error = match AssertUnwindSafe(run_once(rng.fork())).catch_unwind().await {
+            Ok(Ok(())) => {
+                tracing::info!(feed = name, "feed ended");
+                return reporter.set_state(FeedState::Ended, None);
+            }
+            Ok(Err(error)) => error,
+            Err(panic) => RunError::Panicked(panic_message(&*panic)),
+        };
+        if cancel.is_cancelled() {
+            return reporter.set_state(FeedState::Ended, None);
+        }
+        if began.elapsed() >= restart.healthy_after {
+            failures = 0;
+        }
+        if error.is_permanent() || failures >= restart.budget {
+            tracing::error!(feed = name, %error, "feed failed for good and is not restarted");
+            return reporter.set_state(FeedState::Failed, Some(error.to_string()));
+        }
+        let pause = restart.back_off.steady_delay_at(failures, rng.f64());
+        failures = failures.saturating_add(1);
+        let reason = if matches!(error, RunError::Panicked(_)) { "panic" } else { "error" };
+        tracing::error!(feed = name, %error, ?pause, "feed failed and restarts");
+        ::metrics::counter!(names::RESTARTS, "feed" => name.clone(), "reason" => reason).increment(1);
+        reporter.set_state(FeedState::Restarting, Some(error.to_string()));
+        if cancel.run_until_cancelled(tokio::time::sleep(pause)).await.is_none() {
+            return reporter.set_state(FeedState::Ended, None);
+        }
     }
 }
 

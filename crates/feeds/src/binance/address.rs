@@ -9,6 +9,7 @@ use tickwire_quotes::Symbol;
 use tokio_tungstenite::tungstenite::http::Uri;
 
 use super::{BinanceConfig, BinanceError};
+use crate::connection::origin;
 
 /// The most streams of a connection. The spot market allows 1,024, COIN-M futures allow 200.
 const STREAMS_MAX: usize = 200;
@@ -43,13 +44,6 @@ pub(super) fn connection_urls(config: &BinanceConfig) -> Result<Vec<String>, Bin
         return Ok([urls(&base, &[QUOTES]), urls(&market, &[TRADES])].concat());
     }
     Ok(urls(&base, &[QUOTES, TRADES]))
-}
-
-/// The scheme and the host of a URL, for messages. The rest can have the key of a relay.
-pub(super) fn origin(url: &str) -> String {
-    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |colon| colon + 3));
-    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
-    format!("{scheme}{}", authority.rsplit('@').next().unwrap_or_default())
 }
 
 /// Whether a URL already has the streams, in its query or as the path of a raw stream.

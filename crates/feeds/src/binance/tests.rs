@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use futures_util::SinkExt;
-use tokio::net::TcpListener;
+use futures_util::{SinkExt, StreamExt};
+use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request, Response};
 use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::fixtures::{TestSink, eventually, fixture, recorded_data};
-use crate::{FeedConfig, FeedKind, FeedStatus, Feeds, RestartPolicy};
+use crate::{FeedConfig, FeedKind, FeedState, FeedStatus, Feeds, RestartPolicy};
 
 /// An action of the venue on a connection.
 #[derive(Debug, Clone)]

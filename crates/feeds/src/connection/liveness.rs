@@ -4,9 +4,14 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// After this many times the limit of silence without a quote, the connection is replaced although the venue still answers. The venue may
-/// have lost the subscription.
-const QUIET_MAX: u32 = 10;
+/// The times of a [`Policy`](super::Policy) that decide about life.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Times {
+    pub(super) silence: Duration,
+    pub(super) mute_after: Duration,
+    pub(super) renew_after: Duration,
+    pub(super) ping_every: Option<Duration>,
+}
 
 /// An action that is due on a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,8 +20,10 @@ pub(super) enum Due {
     Nothing,
     /// Ask the venue for a sign of life.
     Ping,
-    /// Open another connection and close this one after it.
+    /// The connection is old, and must be replaced.
     Renew,
+    /// The venue answers, but sends no quotes.
+    Mute,
     /// The connection is dead.
     Close,
 }
@@ -24,21 +31,31 @@ pub(super) enum Due {
 /// The signs of life of a connection. In a quiet market these are only pings and their answers.
 #[derive(Debug)]
 pub(super) struct Liveness {
-    silence: Duration,
+    times: Times,
     last_sign: Instant,
+    last_ping: Instant,
     pinged: bool,
+    was_market_closed: bool,
     renew_at: Instant,
     last_quote: Instant,
 }
 
 impl Liveness {
-    pub(super) fn new(silence: Duration, renew_after: Duration, now: Instant) -> Self {
-        Self { silence, last_sign: now, pinged: false, renew_at: now + renew_after, last_quote: now }
+    pub(super) fn new(times: Times, now: Instant) -> Self {
+        Self {
+            times,
+            last_sign: now,
+            last_ping: now,
+            pinged: false,
+            was_market_closed: false,
+            renew_at: now + times.renew_after,
+            last_quote: now,
+        }
     }
 
     /// Notes a quote.
     pub(super) fn note_quote(&mut self, now: Instant) {
-        self.last_quote = now;
+        self.note_open_market(now);
         self.note_sign(now);
     }
 
@@ -49,8 +66,25 @@ impl Liveness {
     }
 
     /// Notes that a ping was sent.
-    pub(super) fn note_ping(&mut self) {
+    pub(super) fn note_ping(&mut self, now: Instant) {
         self.pinged = true;
+        self.last_ping = now;
+    }
+
+    /// Notes that no quote was expected until now.
+    pub(super) fn note_closed_market(&mut self, now: Instant) {
+        self.last_quote = now;
+        self.was_market_closed = true;
+    }
+
+    /// Notes that quotes are expected from now on.
+    pub(super) fn note_open_market(&mut self, now: Instant) {
+        self.last_quote = now;
+        self.was_market_closed = false;
+    }
+
+    pub(super) fn was_market_closed(&self) -> bool {
+        self.was_market_closed
     }
 
     /// Replaces the connection at this time, at the latest.
@@ -66,21 +100,28 @@ impl Liveness {
 
     /// When to look at [`due`](Self::due) again.
     pub(super) fn next_check(&self) -> Instant {
-        let sign = self.last_sign + if self.pinged { self.silence } else { self.silence / 2 };
-        sign.min(self.renew_at).min(self.last_quote + self.silence * QUIET_MAX)
+        let end = (self.last_sign + self.times.silence).min(self.renew_at).min(self.last_quote + self.times.mute_after);
+        self.next_ping().map_or(end, |ping| ping.min(end))
     }
 
     /// The most urgent action at this time.
     pub(super) fn due(&self, now: Instant) -> Due {
-        if now >= self.last_sign + self.silence {
+        if now >= self.last_sign + self.times.silence {
             Due::Close
-        } else if now >= self.renew_at || now >= self.last_quote + self.silence * QUIET_MAX {
+        } else if now >= self.renew_at {
             Due::Renew
-        } else if !self.pinged && now >= self.last_sign + self.silence / 2 {
+        } else if now >= self.last_quote + self.times.mute_after {
+            Due::Mute
+        } else if self.next_ping().is_some_and(|ping| now >= ping) {
             Due::Ping
         } else {
             Due::Nothing
         }
+    }
+
+    fn next_ping(&self) -> Option<Instant> {
+        let probe = (!self.pinged).then(|| self.last_sign + self.times.silence / 2);
+        probe.into_iter().chain(self.times.ping_every.map(|every| self.last_ping + every)).min()
     }
 }
 
@@ -88,7 +129,9 @@ impl Liveness {
 mod tests {
     use super::*;
 
-    const SILENCE: Duration = Duration::from_secs(30);
+    fn times(renew_after: Duration) -> Times {
+        Times { silence: secs(30), mute_after: secs(300), renew_after, ping_every: None }
+    }
 
     fn secs(seconds: u64) -> Duration {
         Duration::from_secs(seconds)
@@ -97,24 +140,24 @@ mod tests {
     #[test]
     fn quiet_connection_lives_as_long_as_the_venue_answers() {
         let start = Instant::now();
-        let mut liveness = Liveness::new(SILENCE, secs(100_000), start);
+        let mut liveness = Liveness::new(times(secs(100_000)), start);
         assert_eq!(liveness.due(start + secs(14)), Due::Nothing);
         for round in 1..=19 {
             let at = start + secs(round * 15);
             assert_eq!((liveness.next_check(), liveness.due(at)), (at, Due::Ping));
-            liveness.note_ping();
+            liveness.note_ping(at);
             assert_eq!(liveness.due(at), Due::Nothing, "one ping is enough");
             liveness.note_sign(at);
         }
-        assert_eq!(liveness.due(start + secs(300)), Due::Renew, "the subscription may be lost");
+        assert_eq!(liveness.due(start + secs(300)), Due::Mute, "the subscription may be lost");
     }
 
     #[test]
     fn connection_without_an_answer_is_dead() {
         let start = Instant::now();
-        let mut liveness = Liveness::new(SILENCE, secs(100_000), start);
+        let mut liveness = Liveness::new(times(secs(100_000)), start);
         liveness.note_quote(start + secs(5));
-        liveness.note_ping();
+        liveness.note_ping(start + secs(20));
         assert_eq!(liveness.next_check(), start + secs(35));
         assert_eq!(liveness.due(start + secs(35)), Due::Close);
     }
@@ -122,7 +165,7 @@ mod tests {
     #[test]
     fn old_connection_is_replaced() {
         let start = Instant::now();
-        let mut liveness = Liveness::new(SILENCE, secs(100), start);
+        let mut liveness = Liveness::new(times(secs(100)), start);
         liveness.note_quote(start + secs(99));
         assert_eq!((liveness.due(start + secs(99)), liveness.due(start + secs(100))), (Due::Nothing, Due::Renew));
         liveness.postpone_renewal(start + secs(110));

@@ -1,0 +1,381 @@
+//! The connection loop of live feeds: it dials, reads, pings and reconnects. A [`Protocol`] knows the messages of the venue.
+
+mod liveness;
+mod socket;
+mod states;
+mod turns;
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use futures_util::{FutureExt, SinkExt, StreamExt, future::try_join_all};
+use tickwire_quotes::{Quote, unstable::mark_gap};
+use tickwire_timing::Backoff;
+use tokio::time::Instant;
+use tokio_tungstenite::tungstenite::{self, Message};
+use tokio_util::sync::CancellationToken;
+
+use self::liveness::{Due, Liveness};
+pub(crate) use self::socket::{Disconnect, Endpoint, origin};
+use self::socket::{Socket, close};
+use self::states::ConnectionStates;
+use self::turns::Outbox;
+pub(crate) use self::turns::Turns;
+use crate::delivery::{Delivery, RetryLimit};
+use crate::supervisor::Reporter;
+use crate::{QuoteSink, SinkError, metrics as names};
+
+/// The most messages that are read at once, and the most quotes in one offer.
+const BURST_MAX: usize = 256;
+/// How long the old connection is read after the next one has opened.
+const OVERLAP: Duration = Duration::from_secs(1);
+/// The pause after a failed attempt to open the next connection.
+const RENEWAL_PAUSE: Duration = Duration::from_secs(10);
+/// The pause of all dials after a refusal. Venues ban an address that repeats a wrong login.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(60);
+/// How long a quote may wait while the market is busy.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The messages of a venue on one connection and on those that follow it.
+pub(crate) trait Protocol: Send {
+    /// A connection has opened after a time without one. Returns the first messages to send.
+    fn begin(&mut self) -> Vec<String>;
+
+    fn read_text(&mut self, message: &[u8], burst: &mut Burst);
+
+    fn read_binary(&mut self, message: &[u8], burst: &mut Burst);
+
+    /// Records were dropped because the market was busy.
+    fn note_loss(&mut self);
+
+    /// An overlapping connection has taken over. It can repeat updates.
+    fn note_overlap(&mut self) {}
+
+    /// Whether the venue has yet to accept the login.
+    fn awaits_login(&self) -> bool {
+        false
+    }
+
+    /// Whether a connection that answers counts as restored before its first quote.
+    fn is_established(&self) -> bool {
+        false
+    }
+
+    /// Whether a long time without quotes is a fault now.
+    fn expects_quotes(&self) -> bool {
+        true
+    }
+
+    /// Can replace the reason for an end by a more exact one.
+    fn explain(&mut self, ended: Disconnect) -> Disconnect {
+        ended
+    }
+
+    /// Masks the secrets in a text for logs and status pages.
+    fn redact(&self, text: &str) -> String {
+        text.to_owned()
+    }
+}
+
+/// The result of the messages that arrived together.
+#[derive(Default)]
+pub(crate) struct Burst {
+    pub(crate) quotes: Vec<Quote>,
+    /// Messages that wait for their turn.
+    pub(crate) requests: Vec<String>,
+    /// Answers to pings of the venue. They cannot wait.
+    pub(crate) replies: Vec<String>,
+    /// Whether there was a sign of life.
+    pub(crate) has_sign: bool,
+    /// Whether the venue announced its shutdown.
+    pub(crate) has_shutdown: bool,
+    pub(crate) end: Option<Disconnect>,
+}
+
+/// The times and limits of the connections of a feed.
+pub(crate) struct Policy {
+    pub(crate) connect_timeout: Duration,
+    pub(crate) message_bytes_max: usize,
+    /// A connection without a sign of life, or without an answer to its login, is closed after this time.
+    pub(crate) silence: Duration,
+    /// A connection without a quote is replaced after this time, although the venue still answers. It may have lost the subscription.
+    pub(crate) mute_after: Duration,
+    pub(crate) renew_after: Duration,
+    /// Whether the next connection opens before the one that it replaces is closed. Only for venues that need no requests.
+    pub(crate) overlaps: bool,
+    pub(crate) ping: Message,
+    /// Some venues want pings also while they send data.
+    pub(crate) ping_every: Option<Duration>,
+    pub(crate) dial_every: Duration,
+    pub(crate) message_every: Duration,
+    /// After a connection of this length, the back-off starts again with the shortest pause.
+    pub(crate) settled_after: Duration,
+    pub(crate) back_off: Backoff,
+}
+
+/// What all connections of a feed share.
+pub(crate) struct Connections<'a, S> {
+    policy: Policy,
+    turns: &'a Turns,
+    reporter: &'a Reporter,
+    states: ConnectionStates<'a>,
+    delivery: Delivery<'a, S>,
+}
+
+impl<'a, S: QuoteSink> Connections<'a, S> {
+    pub(crate) fn new(policy: Policy, turns: &'a Turns, sink: &'a S, reporter: &'a Reporter) -> Self {
+        let delivery = Delivery::new(&reporter.name(), sink, RetryLimit::For(DELIVERY_TIMEOUT));
+        Self { policy, turns, reporter, states: ConnectionStates::new(reporter), delivery }
+    }
+
+    /// Keeps a connection to each endpoint until cancelled.
+    pub(crate) async fn run<P: Protocol>(
+        &self,
+        endpoints: Vec<(Endpoint, P)>,
+        mut rng: fastrand::Rng,
+        cancel: &CancellationToken,
+    ) -> Result<(), SinkError> {
+        let mut connections = Vec::new();
+        for (endpoint, protocol) in endpoints {
+            connections.push(Box::pin(self.add(endpoint, protocol).run(rng.fork())));
+        }
+        cancel.run_until_cancelled(try_join_all(connections)).await.transpose().map(drop)
+    }
+
+    /// Runs one connection, and returns why it ended.
+    pub(crate) async fn run_once(&self, endpoint: Endpoint, protocol: impl Protocol) -> Result<Disconnect, SinkError> {
+        self.add(endpoint, protocol).read_connection().await
+    }
+
+    fn add<P>(&self, endpoint: Endpoint, protocol: P) -> Connection<'_, S, P> {
+        Connection { feed: self, index: self.states.add(), endpoint, protocol }
+    }
+}
+
+/// The reason to stop reading: the connection ended, or the sink is gone.
+#[derive(Debug, thiserror::Error)]
+enum StopReason {
+    #[error(transparent)]
+    Disconnected(#[from] Disconnect),
+    #[error(transparent)]
+    Sink(#[from] SinkError),
+}
+
+struct Connection<'a, S, P> {
+    feed: &'a Connections<'a, S>,
+    /// The place in the states of the feed.
+    index: usize,
+    endpoint: Endpoint,
+    protocol: P,
+}
+
+impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
+    /// Opens one connection after the other. It may be cancelled at any point.
+    async fn run(mut self, mut rng: fastrand::Rng) -> Result<Infallible, SinkError> {
+        let Connections { policy, turns, reporter, states, .. } = self.feed;
+        let feed = reporter.name();
+        let mut failures = 0_u32;
+        loop {
+            turns.dials.wait(policy.dial_every).await;
+            let began = Instant::now();
+            let ended = self.read_connection().await?;
+            if began.elapsed() >= policy.settled_after {
+                failures = 0;
+            }
+            let mut pause = policy.back_off.steady_delay_at(failures, rng.f64());
+            failures = failures.saturating_add(1);
+            if matches!(ended, Disconnect::Refused(_)) {
+                pause = REFUSAL_PAUSE;
+                turns.dials.hold(pause);
+            }
+            let reason = self.protocol.redact(&ended.to_string());
+            tracing::warn!(feed = &*feed, %reason, ?pause, "feed disconnected, reconnecting");
+            ::metrics::counter!(names::RECONNECTS, "feed" => feed.to_string(), "reason" => ended.label()).increment(1);
+            states.set_disconnected(self.index, reason);
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Runs one connection from start to end, with those that overlap it.
+    async fn read_connection(&mut self) -> Result<Disconnect, SinkError> {
+        let Policy { connect_timeout, message_bytes_max, .. } = self.feed.policy;
+        let mut socket = match self.endpoint.connect(connect_timeout, message_bytes_max).await {
+            Ok(socket) => socket,
+            Err(ended) => return Ok(self.protocol.explain(ended)),
+        };
+        let url = origin(&self.protocol.redact(&self.endpoint.url));
+        tracing::info!(feed = &*self.feed.reporter.name(), url, "feed connected");
+        let Err(reason) = self.read(&mut socket).await;
+        close(&mut socket);
+        match reason {
+            StopReason::Disconnected(ended) => Ok(self.protocol.explain(ended)),
+            StopReason::Sink(error) => Err(error),
+        }
+    }
+
+    /// Reads until the connection ends. The feed is up after its first valid quote.
+    async fn read(&mut self, socket: &mut Socket) -> Result<Infallible, StopReason> {
+        let Connections { policy, turns, .. } = self.feed;
+        let mut liveness = policy.liveness();
+        let mut outbox = Outbox::new(&turns.messages, policy.message_every);
+        outbox.extend(self.protocol.begin());
+        let mut last_request = Instant::now();
+        loop {
+            let awaits_login = self.protocol.awaits_login() && outbox.is_empty();
+            tokio::select! {
+                message = socket.next() => {
+                    let mut burst = self.take_burst(socket, message);
+                    outbox.extend(std::mem::take(&mut burst.requests));
+                    self.apply(burst, socket, &mut liveness).await?;
+                }
+                request = outbox.next() => {
+                    socket::send(socket, request, policy.silence).await?;
+                    last_request = Instant::now();
+                }
+                () = tokio::time::sleep_until(last_request + policy.silence), if awaits_login => {
+                    return Err(Disconnect::Refused("no answer to the login".to_owned()).into());
+                }
+                () = tokio::time::sleep_until(liveness.next_check()) => {}
+            }
+            self.keep_alive(socket, &mut liveness).await?;
+        }
+    }
+
+    async fn apply(&mut self, burst: Burst, socket: &mut Socket, liveness: &mut Liveness) -> Result<(), StopReason> {
+        let now = Instant::now();
+        if burst.has_sign {
+            liveness.note_sign(now);
+        }
+        if burst.has_shutdown {
+            liveness.renew_by(now);
+        }
+        if !burst.quotes.is_empty() {
+            liveness.note_quote(now);
+        }
+        self.deliver(burst.quotes).await?;
+        if let Some(ended) = burst.end {
+            return Err(ended.into());
+        }
+        if burst.has_sign && self.protocol.is_established() {
+            self.feed.states.set_connected(self.index);
+        }
+        for reply in burst.replies {
+            socket::send(socket, reply, self.feed.policy.silence).await?;
+        }
+        Ok(())
+    }
+
+    /// Pings, replaces or ends the connection if that is due.
+    async fn keep_alive(&mut self, socket: &mut Socket, liveness: &mut Liveness) -> Result<(), StopReason> {
+        let policy = &self.feed.policy;
+        let now = Instant::now();
+        match liveness.due(now) {
+            Due::Nothing => {}
+            Due::Ping => {
+                liveness.note_ping(now);
+                // If the ping cannot be sent, there is no answer, and the connection is closed.
+                let _ = socket.send(policy.ping.clone()).now_or_never();
+            }
+            Due::Close => return Err(Disconnect::Silent(policy.silence).into()),
+            Due::Mute if !self.protocol.expects_quotes() => liveness.note_closed_market(now),
+            // The market may have opened only a moment ago.
+            Due::Mute if liveness.was_market_closed() => liveness.note_open_market(now),
+            Due::Mute | Due::Renew if policy.overlaps => match self.overlap(socket).await? {
+                Some(next) => {
+                    close(&mut std::mem::replace(socket, next));
+                    *liveness = policy.liveness();
+                }
+                None => liveness.postpone_renewal(Instant::now() + RENEWAL_PAUSE),
+            },
+            Due::Mute => return Err(Disconnect::Mute(policy.mute_after).into()),
+            Due::Renew => return Err(Disconnect::Expired.into()),
+        }
+        Ok(())
+    }
+
+    async fn deliver(&mut self, quotes: Vec<Quote>) -> Result<(), SinkError> {
+        if quotes.is_empty() {
+            return Ok(());
+        }
+        self.feed.reporter.note_quote(Instant::now());
+        self.feed.states.set_delivering(self.index);
+        let mut quotes = quotes.into_iter();
+        while quotes.len() > 0 {
+            let offer: Vec<_> = quotes.by_ref().take(BURST_MAX).collect();
+            let offered = offer.len() as u64;
+            let delivered = self.feed.delivery.deliver(offer).await?;
+            if delivered.accepted + delivered.rejected < offered {
+                self.protocol.note_loss();
+                quotes.as_mut_slice().iter_mut().for_each(mark_gap);
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens the next connection while the old one is read. `None` if this fails; the old one may still work.
+    ///
+    /// The old connection is read a little longer, so that it delivers what was on its way when the new one opened.
+    async fn overlap(&mut self, old: &mut Socket) -> Result<Option<Socket>, SinkError> {
+        let feed = self.feed.reporter.name();
+        let Policy { connect_timeout, message_bytes_max, .. } = self.feed.policy;
+        let endpoint = self.endpoint.clone();
+        let mut dial = Box::pin(async {
+            let socket = endpoint.connect(connect_timeout, message_bytes_max).await;
+            tokio::time::sleep(OVERLAP).await;
+            socket
+        });
+        let mut is_old_open = true;
+        let next = loop {
+            let message = tokio::select! {
+                next = &mut dial => break next,
+                message = old.next(), if is_old_open => message,
+            };
+            let burst = self.take_burst(old, message);
+            is_old_open = burst.end.is_none();
+            self.deliver(burst.quotes).await?;
+        };
+        match next {
+            Ok(socket) => {
+                tracing::info!(feed = &*feed, "feed changed to a new connection");
+                if !is_old_open {
+                    self.protocol.begin();
+                }
+                self.protocol.note_overlap();
+                Ok(Some(socket))
+            }
+            Err(error) => {
+                tracing::warn!(feed = &*feed, %error, "feed cannot open its next connection yet");
+                Ok(None)
+            }
+        }
+    }
+
+    /// Reads this message and the others that have already arrived.
+    fn take_burst(&mut self, socket: &mut Socket, first: Option<Result<Message, tungstenite::Error>>) -> Burst {
+        let mut burst = Burst::default();
+        let arrived = std::iter::from_fn(|| socket.next().now_or_never());
+        for message in std::iter::once(first).chain(arrived).take(BURST_MAX) {
+            match message {
+                Some(Ok(Message::Text(text))) => self.protocol.read_text(text.as_bytes(), &mut burst),
+                Some(Ok(Message::Binary(bytes))) => self.protocol.read_binary(&bytes, &mut burst),
+                // The library answers pings.
+                Some(Ok(Message::Ping(_) | Message::Pong(_))) => burst.has_sign = true,
+                Some(Ok(Message::Frame(_))) => {}
+                Some(Ok(Message::Close(frame))) => burst.end = Some(Disconnect::closed(frame)),
+                None => burst.end = Some(Disconnect::closed(None)),
+                Some(Err(error)) => burst.end = Some(Disconnect::Lost(Box::new(error))),
+            }
+            if burst.end.is_some() || burst.quotes.len() >= BURST_MAX {
+                break;
+            }
+        }
+        burst
+    }
+}
+
+impl Policy {
+    fn liveness(&self) -> Liveness {
+        let Self { silence, mute_after, renew_after, ping_every, .. } = *self;
+        Liveness::new(liveness::Times { silence, mute_after, renew_after, ping_every }, Instant::now())
+    }
+}

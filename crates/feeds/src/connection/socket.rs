@@ -1,0 +1,96 @@
+//! Opens, writes and closes the socket of a live feed.
+
+use std::time::Duration;
+
+use futures_util::{FutureExt, SinkExt};
+use tokio::net::TcpStream;
+use tokio_tungstenite::tungstenite::{
+    self, Message,
+    client::IntoClientRequest,
+    http::HeaderMap,
+    protocol::{CloseFrame, WebSocketConfig},
+};
+use tokio_tungstenite::{MaybeTlsStream, WebSocketStream};
+
+pub(super) type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+
+/// Where a connection goes. Both fields can contain secrets.
+#[derive(Clone, PartialEq, Default)]
+pub(crate) struct Endpoint {
+    pub(crate) url: String,
+    pub(crate) headers: HeaderMap,
+}
+
+impl Endpoint {
+    pub(super) async fn connect(&self, timeout: Duration, bytes_max: usize) -> Result<Socket, Disconnect> {
+        let failed = |error| Disconnect::Connect(Box::new(error));
+        let mut request = self.url.as_str().into_client_request().map_err(failed)?;
+        request.headers_mut().extend(self.headers.clone());
+        let limits = WebSocketConfig::default().max_message_size(Some(bytes_max)).max_frame_size(Some(bytes_max));
+        let dial = tokio_tungstenite::connect_async_with_config(request, Some(limits), true);
+        match tokio::time::timeout(timeout, Box::pin(dial)).await {
+            Ok(Ok((socket, _))) => Ok(socket),
+            Ok(Err(error)) => Err(failed(error)),
+            Err(_) => Err(Disconnect::ConnectTimeout(timeout)),
+        }
+    }
+}
+
+/// The reason why a connection ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Disconnect {
+    #[error("cannot connect: {0}")]
+    Connect(Box<tungstenite::Error>),
+    #[error("connection timeout after {0:?}")]
+    ConnectTimeout(Duration),
+    #[error("no quote for {0:?}, and no answer to a ping")]
+    Silent(Duration),
+    #[error("no quote for {0:?}, although the venue answers")]
+    Mute(Duration),
+    #[error("the venue refused the feed: {0}")]
+    Refused(String),
+    #[error("the connection has reached its lifetime")]
+    Expired,
+    #[error("the venue closed the connection{0}")]
+    Closed(String),
+    #[error("connection lost: {0}")]
+    Lost(Box<tungstenite::Error>),
+}
+
+impl Disconnect {
+    /// Venues explain refusals in the close frame.
+    pub(super) fn closed(frame: Option<CloseFrame>) -> Self {
+        let detail = frame.map(|frame| format!(": {} {}", u16::from(frame.code), frame.reason.as_str()));
+        Self::Closed(detail.unwrap_or_default())
+    }
+
+    pub(super) fn label(&self) -> &'static str {
+        match self {
+            Self::Connect(_) => "connect",
+            Self::ConnectTimeout(_) => "connect_timeout",
+            Self::Silent(_) => "silent",
+            Self::Mute(_) => "mute",
+            Self::Refused(_) => "refused",
+            Self::Expired => "lifetime",
+            Self::Closed(_) => "closed",
+            Self::Lost(_) => "lost",
+        }
+    }
+}
+
+pub(super) async fn send(socket: &mut Socket, text: String, timeout: Duration) -> Result<(), Disconnect> {
+    let sent = tokio::time::timeout(timeout, socket.send(Message::text(text))).await;
+    sent.map_err(|_| Disconnect::Silent(timeout))?.map_err(|error| Disconnect::Lost(Box::new(error)))
+}
+
+/// Sends the close message without waiting for an answer, because the venue may be unresponsive.
+pub(super) fn close(socket: &mut Socket) {
+    let _ = socket.close(None).now_or_never();
+}
+
+/// The scheme and the host of a URL, for messages. The rest can have the key of a relay.
+pub(crate) fn origin(url: &str) -> String {
+    let (scheme, rest) = url.split_at(url.find("://").map_or(0, |colon| colon + 3));
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    format!("{scheme}{}", authority.rsplit('@').next().unwrap_or_default())
+}
