@@ -3,7 +3,7 @@
 //! A feed has a pure part, which reads or generates [`Tick`]s, and a small loop, which waits until each tick is due and offers it to a
 //! [`QuoteSink`]. The sink is the market, or a publisher that sends to another server.
 //!
-//! To add a kind of feed, add a variant to [`FeedKind`], and read its settings in `server::config::read::feed`.
+//! A venue that sends JSON over WebSocket needs no code, only a profile. See `docs/profiles.md`.
 //!
 //! - [`Feeds::start`] runs the feeds of a server. Each feed is supervised and has a name, a state, a restart policy and metrics.
 //! - [`replay::Replay`] plays recordings once, for a command line. Call [`Replay::open`](replay::Replay::open) and then
@@ -51,6 +51,7 @@ pub mod testing;
 pub mod unstable;
 mod venue_message;
 mod venue_trade;
+mod websocket;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

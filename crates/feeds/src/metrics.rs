@@ -20,6 +20,10 @@ pub const RECONNECTS: &str = "tickwire_feed_reconnects_total";
 pub const UP: &str = "tickwire_feed_up";
 /// Seconds since a live feed last received a valid message.
 pub const AGE: &str = "tickwire_feed_last_message_age_seconds";
+/// Valid records of a `websocket` feed, by the `rule` of its profile.
+pub(crate) const RULE_RECORDS: &str = "tickwire_feed_rule_records_total";
+/// Symbols of a `websocket` feed without a record on their current connection.
+pub(crate) const WITHOUT_DATA: &str = "tickwire_feed_symbols_without_data";
 /// The number of batches between the reader and the playback, as `queue="feed:NAME"`.
 pub const QUEUE_DEPTH: &str = "tickwire_queue_depth";
 /// The capacity of this queue.
@@ -34,6 +38,8 @@ pub fn describe() {
     describe_counter!(BAD_INPUT, "Malformed lines and messages of a feed");
     describe_counter!(RESTARTS, "Restarts of a feed by its supervisor");
     describe_counter!(RECONNECTS, "Reconnects of a live feed");
+    describe_counter!(RULE_RECORDS, "Valid records that a rule of a profile has read");
+    describe_gauge!(WITHOUT_DATA, "Symbols of a feed without a record on their current connection");
     describe_gauge!(UP, "1 while a feed delivers, else 0");
     describe_gauge!(AGE, Unit::Seconds, "Time since a live feed last received a valid message");
 }

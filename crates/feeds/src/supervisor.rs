@@ -201,6 +201,15 @@ impl Reporter {
         ::metrics::gauge!(names::UP, "feed" => name.to_string()).set(if state == FeedState::Up { 1.0 } else { 0.0 });
     }
 
+    /// Replaces the last error, and keeps the state.
+    pub(super) fn set_error(&self, error: Option<String>) {
+        self.status.send_modify(|status| status.last_error = error);
+    }
+
+    pub(super) fn status(&self) -> FeedStatus {
+        self.status.borrow().clone()
+    }
+
     /// The name of the feed.
     pub(super) fn name(&self) -> Arc<str> {
         self.status.borrow().name.clone()

@@ -2,3 +2,4 @@
 
 pub use crate::profile::{BUILT_IN, Event, Limits, Ping, Profile, ProfileError, Reader, Secrets};
 pub use crate::replay::{file_name::describe_file, warnings::Warnings};
+pub use crate::websocket::{Activity, IsOpen, RuleActivity, Venue, VenueError, WebSocketFeed, listen};

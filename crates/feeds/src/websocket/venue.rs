@@ -1,0 +1,171 @@
+//! A profile with its symbols and secrets, divided over connections.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tickwire_quotes::Symbol;
+use tokio_tungstenite::tungstenite::http::{HeaderName, HeaderValue};
+use tokio_tungstenite::tungstenite::{Message, client::IntoClientRequest};
+
+use crate::connection::{Endpoint, Policy};
+use crate::profile::{Profile, ProfileError, Secrets};
+use crate::supervisor::FEED_BACK_OFF;
+
+/// Some venues begin with a message of several megabytes.
+const MESSAGE_BYTES_MAX: usize = 32 << 20;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const SETTLED_AFTER: Duration = Duration::from_secs(30);
+/// The lifetime of a connection if the profile sets none.
+const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
+
+/// All that a feed needs to connect.
+pub struct Venue {
+    /// A connection without any message for this long is closed.
+    pub silence: Duration,
+    /// A connection without a quote or trade for this long is closed, if one of its markets is open.
+    pub mute_after: Duration,
+    pub(super) profile: Arc<Profile>,
+    pub(super) secrets: Secrets,
+    /// Never empty.
+    pub(super) groups: Vec<SymbolGroup>,
+}
+
+/// The symbols of one connection, and the texts that ask for them. These contain the secrets.
+#[derive(PartialEq)]
+pub(super) struct SymbolGroup {
+    pub(super) symbols: Vec<(String, Symbol)>,
+    pub(super) endpoint: Endpoint,
+    pub(super) login: Option<String>,
+    pub(super) subscriptions: Vec<String>,
+}
+
+/// Settings that do not fit a profile, by the setting that must change. No text contains a secret.
+#[derive(Debug, thiserror::Error)]
+pub enum VenueError {
+    /// The address is invalid.
+    #[error("{0}")]
+    Url(String),
+    /// There are no symbols, or too many.
+    #[error("{0}")]
+    Symbols(String),
+    /// A secret is missing or cannot be used.
+    #[error("{0}")]
+    Secrets(String),
+}
+
+impl Venue {
+    /// The default of [`silence`](Self::silence).
+    pub const SILENCE: Duration = Duration::from_secs(30);
+    /// The default of [`mute_after`](Self::mute_after).
+    pub const MUTE_AFTER: Duration = Duration::from_secs(300);
+
+    /// Reads the secrets, which blocks. `symbols` are by the venue's names. If there are none, those of the profile are used.
+    ///
+    /// # Errors
+    /// If the settings do not fit the profile.
+    pub fn new(
+        mut profile: Profile,
+        url: Option<&str>,
+        symbols: BTreeMap<String, Symbol>,
+        secret_files: &BTreeMap<String, PathBuf>,
+    ) -> Result<Self, VenueError> {
+        if let Some(url) = url {
+            profile.set_url(url).map_err(|error| VenueError::Url(error.to_string()))?;
+        }
+        let secrets = read_secrets(&profile, secret_files).map_err(VenueError::Secrets)?;
+        let symbols = choose_symbols(&profile, symbols).map_err(VenueError::Symbols)?;
+        let groups = symbols.chunks(profile.limits.symbols_per_connection);
+        let groups = groups.map(|symbols| SymbolGroup::new(&profile, symbols, &secrets)).collect::<Result<_, _>>()?;
+        Ok(Self { silence: Self::SILENCE, mute_after: Self::MUTE_AFTER, profile: Arc::new(profile), secrets, groups })
+    }
+
+    /// The symbols that the feed publishes.
+    pub fn symbols(&self) -> impl Iterator<Item = &Symbol> {
+        self.groups.iter().flat_map(|group| &group.symbols).map(|(_, symbol)| symbol)
+    }
+
+    pub(super) fn has_secrets(&self) -> bool {
+        !self.profile.secret_names().is_empty()
+    }
+
+    pub(super) fn policy(&self) -> Policy {
+        let limits = &self.profile.limits;
+        let ping = self.profile.ping.as_ref();
+        Policy {
+            connect_timeout: CONNECT_TIMEOUT,
+            message_bytes_max: MESSAGE_BYTES_MAX,
+            silence: self.silence,
+            mute_after: self.mute_after,
+            renew_after: limits.lifetime.unwrap_or(LIFETIME_MAX),
+            // Venues count connections.
+            overlaps: false,
+            ping: ping.and_then(|ping| ping.text.clone()).map_or(Message::Ping(Bytes::new()), Message::text),
+            ping_every: ping.map(|ping| ping.every),
+            dial_every: limits.dial_every,
+            message_every: limits.message_every,
+            settled_after: SETTLED_AFTER,
+            back_off: FEED_BACK_OFF,
+        }
+    }
+}
+
+impl PartialEq for Venue {
+    fn eq(&self, other: &Self) -> bool {
+        // The groups contain the secrets.
+        (self.silence, self.mute_after, &self.profile, &self.groups)
+            == (other.silence, other.mute_after, &other.profile, &other.groups)
+    }
+}
+
+impl fmt::Debug for Venue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Venue").field("connections", &self.groups.len()).finish_non_exhaustive()
+    }
+}
+
+impl SymbolGroup {
+    fn new(profile: &Profile, symbols: &[(String, Symbol)], secrets: &Secrets) -> Result<Self, VenueError> {
+        let names: Vec<_> = symbols.iter().map(|(name, _)| name.clone()).collect();
+        let mut endpoint = Endpoint { url: profile.url(&names, secrets), ..Endpoint::default() };
+        if endpoint.url.as_str().into_client_request().is_err() {
+            return Err(VenueError::Url("the address is not a valid URL".to_owned()));
+        }
+        for (name, value) in profile.headers(secrets) {
+            let (Ok(header), Ok(value)) = (HeaderName::try_from(&name), HeaderValue::try_from(value)) else {
+                return Err(VenueError::Secrets(format!("the header {name:?} has a character that HTTP forbids")));
+            };
+            endpoint.headers.append(header, value);
+        }
+        let subscriptions = profile.subscriptions(&names, secrets);
+        Ok(Self { symbols: symbols.to_vec(), endpoint, login: profile.login(secrets), subscriptions })
+    }
+}
+
+fn read_secrets(profile: &Profile, files: &BTreeMap<String, PathBuf>) -> Result<Secrets, String> {
+    let needed = profile.secret_names();
+    if let Some(name) = needed.iter().find(|name| !files.contains_key(**name)) {
+        return Err(format!("the profile needs the secret {name:?}; name its file"));
+    }
+    if let Some(name) = files.keys().find(|name| !needed.contains(name.as_str())) {
+        return Err(format!("the profile has no secret {name:?}; remove it"));
+    }
+    Secrets::read(files).map_err(|error: ProfileError| error.to_string())
+}
+
+fn choose_symbols(profile: &Profile, mut symbols: BTreeMap<String, Symbol>) -> Result<Vec<(String, Symbol)>, String> {
+    if symbols.is_empty() {
+        for name in &profile.symbols {
+            symbols.insert(name.clone(), Symbol::new(name).map_err(|error| error.to_string())?);
+        }
+    }
+    let allowed = profile.limits.connections.saturating_mul(profile.limits.symbols_per_connection);
+    match symbols.len() {
+        0 => Err("the profile has no default symbols; name at least one".to_owned()),
+        count if count > allowed => Err(format!("{count} symbols are more than the {allowed} that the profile allows")),
+        _ => Ok(symbols.into_iter().collect()),
+    }
+}
