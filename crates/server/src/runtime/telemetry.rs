@@ -129,8 +129,18 @@ fn write_field(line: &mut Writer<'_>, field: &Field, value: &dyn fmt::Debug) -> 
 
 /// Whether the DEBUG and TRACE lines of a library contain data from clients, such as credentials. These lines are never logged.
 fn logs_client_data(target: &str) -> bool {
-    const LIBRARIES: [&str; 9] =
-        ["h2", "hyper", "hyper_util", "tonic", "tower", "axum", "reqwest", "rustls", "tokio_tungstenite"];
+    const LIBRARIES: [&str; 10] = [
+        "h2",
+        "hyper",
+        "hyper_util",
+        "tonic",
+        "tower",
+        "axum",
+        "reqwest",
+        "rustls",
+        "tokio_tungstenite",
+        "tungstenite",
+    ];
     let library = target.split("::").next().unwrap_or(target);
     LIBRARIES.contains(&library)
 }
