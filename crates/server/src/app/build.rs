@@ -105,8 +105,9 @@ impl App {
         families: &[NewFamily],
     ) -> Result<Self, BuildError> {
         describe_metrics();
-        let settings = Settings::of(&config).and_then(Settings::with_instruments).map_err(|errors| {
-            BuildError::Threads { what: "with these settings", cause: std::io::Error::other(errors) }
+        let settings = Settings::of(&config).and_then(Settings::with_files).map_err(|errors| BuildError::Threads {
+            what: "with these settings",
+            cause: std::io::Error::other(errors),
         })?;
         let bind = |kind: PortKind, address| listener::bind(kind.setting(), address);
         let http = bind(PortKind::Http, config.listen.http)?;

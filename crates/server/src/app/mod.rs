@@ -158,8 +158,11 @@ impl App {
         }
         let broker_feeds = Arc::clone(&node.feeds.sources);
         node.supervise("feeds from brokers", move |_| Arc::clone(&broker_feeds).run());
-        node.feeds.replace(&node.live.load()).await;
         // A node that has not met the others would take the singletons.
+        if !has_joined {
+            node.feeds.venues.end().await;
+        }
+        node.feeds.replace(&node.live.load()).await;
         if let Some(own) = node.own.as_ref().filter(|_| has_joined) {
             own.start();
         }

@@ -184,7 +184,10 @@ impl Reloader {
         let (new, apply_own) = self.program.prepare(self.sources.clone())?;
         let old = self.live.load();
         let Plan { config, mut applied, waiting } = plan(&old.config, new);
-        let settings = Settings::of(&config)?.with_instruments()?;
+        let settings = Settings::of(&config)?.with_files()?;
+        if settings.venues != old.settings.venues && !applied.iter().any(|change| change.starts_with("feed")) {
+            applied.push("feed: changed profile or secret".to_owned());
+        }
         if settings.instruments != old.settings.instruments {
             applied.push("market.instruments: changed file".to_owned());
         }

@@ -31,6 +31,7 @@ mod sections;
 mod settings;
 mod units;
 mod values;
+mod venues;
 
 use std::path::PathBuf;
 

@@ -20,6 +20,7 @@ mod source;
 mod store;
 mod tick_log;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::num::NonZeroU32;
 use std::sync::Arc;
@@ -103,7 +104,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
     let (bars, bar_prices) = root.fixed_section("bars", |s| bars::bars(s, instruments.as_ref()));
     let logic = root.fixed_section("logic", |s| logic::logic(s, limits.outbox_bytes));
     let (runtime, app_threads, app_request_timeout) = root.fixed_section("runtime", runtime);
-    let (feeds, sources) = feed::feeds(root, source::Surroundings::new(tick_log.as_ref(), &sinks));
+    let feeds = feed::feeds(root, source::Surroundings::new(tick_log.as_ref(), &sinks));
     let log = root.field(|it| &it.log, |root| root.section("log", log));
     let otel = root.field(|it| &it.otel, |root| root.fixed_section("otel", otel));
     warnings.extend(security_warnings(&auth, &listen, is_edge));
@@ -122,7 +123,7 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         sockets,
         channels: example_channels.into_iter().chain(channels.rules).collect(),
         presence,
-        feeds,
+        feeds: feeds.local,
         market,
         delivery,
         mqtt,
@@ -149,7 +150,9 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         own_channels: channels.own,
         channel_guards: channels.guards,
         has_channel_entries: channels.has_entries,
-        sources,
+        sources: feeds.sources,
+        venue_settings: feeds.venues,
+        venues: BTreeMap::new(),
         attract_max,
         instruments_file: instruments.map(|instruments| instruments.path),
         instruments: Arc::default(),

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use tickwire_broker::rooms::RoomBounds;
 use tickwire_cluster::balance::BalanceRule;
-use tickwire_market::{TradesConfig, bars::BarPrices, unstable::Instruments};
+use tickwire_market::{TradesConfig, bars::BarPrices, feed::unstable::Venue, unstable::Instruments};
 use tickwire_sinks::{log::TickLogConfig, unstable::SinkSettings};
 use tickwire_sources::SourceConfig;
 
@@ -20,6 +20,7 @@ use super::{
     pre_shared_keys::PskEncodings,
     read,
     reader::Reader,
+    venues::VenueSettings,
 };
 
 /// The typed values of the settings that have no field in [`Config`].
@@ -52,11 +53,15 @@ pub(crate) struct Settings {
     pub(crate) has_channel_entries: bool,
     /// The feeds from message brokers, in the order of the file.
     pub(crate) sources: Vec<SourceConfig>,
+    /// The feeds of the kind `websocket`.
+    pub(crate) venue_settings: Vec<VenueSettings>,
+    /// These feeds by their names. Empty until [`with_files`](Self::with_files) has read their profiles and secrets.
+    pub(crate) venues: BTreeMap<String, Arc<Venue>>,
     /// `market.attract_max`: up to how many symbols a node takes those whose quotes arrive at it.
     pub(crate) attract_max: usize,
     /// `market.instruments`
     pub(crate) instruments_file: Option<PathBuf>,
-    /// The content of that file. Empty until [`with_instruments`](Self::with_instruments) has read it.
+    /// The content of that file. Empty until [`with_files`](Self::with_files) has read it.
     pub(crate) instruments: Arc<Instruments>,
     pub(crate) trades: TradesConfig,
     /// `trades.topics`: whether `trades:SYMBOL` has trades even if a `[[channel]]` entry matches it.
@@ -98,11 +103,20 @@ impl Settings {
         if problems.is_empty() { Ok(settings) } else { Err(ConfigErrors(problems)) }
     }
 
-    /// Reads the file of instruments. A [`Config`] has checked it, but cannot carry its content.
+    /// Reads the files of instruments and venues. A [`Config`] has checked them, but cannot carry their content.
     ///
     /// # Errors
-    /// If the file has become invalid since then.
-    pub(crate) fn with_instruments(self) -> Result<Self, ConfigErrors> {
+    /// If a file has become invalid since then.
+    pub(crate) fn with_files(mut self) -> Result<Self, ConfigErrors> {
+        for settings in &self.venue_settings {
+            let problem = |(key, message)| Problem { key: format!("feed.{key}"), origin: Origin::Default, message };
+            let venue = settings.load().map_err(|error| ConfigErrors(vec![problem(error)]))?;
+            self.venues.insert(settings.name.clone(), Arc::new(venue));
+        }
+        self.with_instruments()
+    }
+
+    fn with_instruments(self) -> Result<Self, ConfigErrors> {
         let Some(path) = &self.instruments_file else { return Ok(self) };
         let problem = |message| Problem { key: "market.instruments".to_owned(), origin: Origin::Default, message };
         let file = read_instruments(path).map_err(|message| ConfigErrors(vec![problem(message)]))?;

@@ -1,18 +1,24 @@
 //! The running feeds. Each feed has its own group of tasks, so that a reload can replace one feed without touching the others.
 
 mod past;
+mod venues;
 
 use std::{sync::Arc, time::Duration};
 
 use tickwire_market::{
     Decimal, Quote, Symbol,
-    feed::{FeedConfig, FeedKind, FeedStatus, Feeds, Offered, QuoteSink, SinkError, simulated::SimulatedPast},
+    feed::{
+        FeedConfig, FeedKind, FeedStatus, Feeds, Offered, QuoteSink, SinkError, simulated::SimulatedPast,
+        unstable::WebSocketFeed,
+    },
 };
 use tickwire_sources::Sources;
 
 pub(crate) use self::past::SavedMarket;
+use self::venues::VenueFeeds;
 use crate::{
     access::live::Snapshot,
+    programs::singletons::Singletons,
     runtime::{
         lifecycle::Tasks,
         part_settings::{FeedSink, MarketSink},
@@ -24,6 +30,7 @@ use crate::{
 pub(crate) struct RunningFeeds {
     /// The feeds from message brokers.
     pub(crate) sources: Arc<Sources>,
+    pub(crate) venues: VenueFeeds,
     sink: MarketSink,
     saved: Arc<SavedMarket>,
     root: Tasks,
@@ -37,15 +44,48 @@ struct Running {
     tasks: Tasks,
 }
 
+/// The status of a feed on this node.
+#[derive(Debug)]
+pub(crate) struct NodeFeedStatus {
+    pub(crate) feed: FeedStatus,
+    /// Whether the feed is a singleton that this node does not run.
+    pub(crate) is_standby: bool,
+}
+
+impl NodeFeedStatus {
+    pub(crate) fn of_venue(feed: &WebSocketFeed) -> Self {
+        Self { feed: feed.status(), is_standby: feed.is_standby() }
+    }
+
+    pub(crate) fn state_name(&self) -> &'static str {
+        if self.is_standby { "standby" } else { self.feed.state.name() }
+    }
+}
+
 impl RunningFeeds {
     /// No feeds yet. All later ones end with `root`.
-    pub(crate) fn new(sink: MarketSink, saved: SavedMarket, sources: Sources, root: Tasks) -> Self {
-        Self { sources: Arc::new(sources), sink, saved: Arc::new(saved), root, running: parking_lot::Mutex::default() }
+    pub(crate) fn new(
+        sink: MarketSink,
+        saved: SavedMarket,
+        sources: Sources,
+        singletons: Arc<Singletons>,
+        root: Tasks,
+    ) -> Self {
+        let venues = VenueFeeds::new(sink.clone(), singletons, root.branch());
+        Self {
+            sources: Arc::new(sources),
+            venues,
+            sink,
+            saved: Arc::new(saved),
+            root,
+            running: parking_lot::Mutex::default(),
+        }
     }
 
     /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
     pub(crate) async fn replace(&self, live: &Snapshot) {
         self.replace_local(&live.config.feeds).await;
+        self.venues.replace(live).await;
         tickwire_sources::unstable::replace(&self.sources, &live.settings.sources).await;
     }
 
@@ -84,14 +124,17 @@ impl RunningFeeds {
         Running { config: config.clone(), feed, tasks }
     }
 
-    /// The status of all feeds but the [`sources`](Self::sources), in the order of the configuration.
-    pub(crate) fn status(&self) -> Vec<FeedStatus> {
-        self.running.lock().iter().flat_map(|feed| feed.feed.status()).collect()
+    /// The status of all feeds but the [`sources`](Self::sources).
+    pub(crate) fn status(&self) -> Vec<NodeFeedStatus> {
+        let local = |feed| NodeFeedStatus { feed, is_standby: false };
+        let mut all: Vec<_> = self.running.lock().iter().flat_map(|feed| feed.feed.status()).map(local).collect();
+        all.extend(self.venues.all().iter().map(|feed| NodeFeedStatus::of_venue(feed)));
+        all
     }
 
     /// Stops all feeds and waits for them.
     pub(crate) async fn end(&self) {
-        self.sources.stop().await;
+        tokio::join!(self.venues.end(), self.sources.stop());
         let ending: Vec<_> = self.running.lock().iter().map(|feed| feed.tasks.clone()).collect();
         futures_util::future::join_all(ending.iter().map(Tasks::end)).await;
     }

@@ -1,4 +1,4 @@
-//! Runs the rule of [`tickwire_cluster::singleton`] for the singletons of own code and of scripts.
+//! Runs the rule of [`tickwire_cluster::singleton`] for the singletons of own code, scripts and feeds.
 
 pub(crate) mod wire;
 
@@ -21,6 +21,9 @@ use crate::{access::live::LiveSettings, runtime::cluster::ClusterMode};
 
 /// The beginning of the names of singletons that belong to scripts.
 pub(crate) const SCRIPT_PREFIX: &str = "script:";
+
+/// The beginning of the names of singletons that are feeds.
+pub(crate) const FEED_PREFIX: &str = "websocket-feed:";
 
 /// How long another node may take to answer. It is asked again afterwards.
 const DEADLINE: Duration = Duration::from_secs(1);
@@ -57,8 +60,9 @@ impl Singletons {
         let singletons = Arc::clone(self);
         handlers.serve(move |from, AskForSingleton(name)| {
             let election = singletons.elections.lock().get(&name).and_then(Weak::upgrade);
-            // A node can get a script at any time, so it must be asked again.
-            let without = if name.starts_with(SCRIPT_PREFIX) { Stance::Yields } else { Stance::Unknown };
+            // A node can get a script or a feed at any time, so it must be asked again.
+            let may_get_it = name.starts_with(SCRIPT_PREFIX) || name.starts_with(FEED_PREFIX);
+            let without = if may_get_it { Stance::Yields } else { Stance::Unknown };
             ready(election.map_or(without, |election| election.rule.lock().answer(from)))
         });
     }

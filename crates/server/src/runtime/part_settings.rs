@@ -1,6 +1,10 @@
 //! Converts the configuration to the settings of the parts of a node, which are types of other crates.
 
-use std::{num::NonZeroU32, sync::Arc, time::Duration};
+use std::{
+    num::NonZeroU32,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use rustix::process::{Resource, Rlimit};
 use tickwire_channels::{MountLimits, Pattern, WorkersConfig, websocket};
@@ -9,6 +13,7 @@ use tickwire_market::{
     bars::{BarPrice, BarsConfig},
     feed::{Offered, QuoteSink, SinkError},
 };
+use tickwire_timing::unstable::Throttle;
 
 use crate::{
     config::{Config, Settings, SocketMount},
@@ -116,7 +121,7 @@ pub(crate) fn mount_limits(config: &Config, mount: &SocketMount) -> MountLimits 
 }
 
 /// Creates the sinks of feeds.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct MarketSink {
     pub(crate) market: Market,
     pub(crate) traces: Option<Arc<Traces>>,
@@ -125,7 +130,7 @@ pub(crate) struct MarketSink {
 impl MarketSink {
     /// The sink of the feed with this name.
     pub(crate) fn of_feed(&self, name: &str) -> FeedSink {
-        FeedSink { market: self.market.clone(), feed: name.to_owned(), traces: self.traces.clone() }
+        FeedSink { market: self.market.clone(), feed: name.to_owned(), traces: self.traces.clone(), log_limit: None }
     }
 }
 
@@ -136,6 +141,22 @@ pub(crate) struct FeedSink {
     /// Its name, which is the publisher in the log and the metrics.
     feed: String,
     traces: Option<Arc<Traces>>,
+    /// `None` if rejections are only counted.
+    log_limit: Option<Throttle>,
+}
+
+impl FeedSink {
+    /// Also logs some of the records that the market rejects.
+    pub(crate) fn with_log(self) -> Self {
+        const LOG_EVERY: Duration = Duration::from_secs(10);
+        Self { log_limit: Some(Throttle::new(LOG_EVERY)), ..self }
+    }
+
+    fn log_rejection(&self, quote: &Quote, code: &str) {
+        if let Some(suppressed) = self.log_limit.as_ref().and_then(|limit| limit.pass(Instant::now())) {
+            tracing::warn!(feed = self.feed, symbol = %quote.symbol(), code, suppressed, "the market rejects a record of a feed");
+        }
+    }
 }
 
 impl QuoteSink for FeedSink {
@@ -149,7 +170,11 @@ impl QuoteSink for FeedSink {
         for rejected in report.rejected {
             match quotes.get_mut(rejected.index as usize).and_then(Option::take) {
                 Some(quote) if rejected.rejection.retryable() => offered.rest.push(quote),
-                _ => offered.rejected += 1,
+                Some(quote) => {
+                    self.log_rejection(&quote, rejected.rejection.code());
+                    offered.rejected += 1;
+                }
+                None => offered.rejected += 1,
             }
         }
         Ok(offered)

@@ -141,7 +141,7 @@ groups:
           description: One percent of the updates take longer than {{ $value | humanizeDuration }}.
           runbook: Updates are late
 
-      # Every node reads each feed. Clients miss nothing as long as one node receives it.
+      # Clients miss nothing as long as one node receives the feed. A node on standby has no age.
       - alert: TickwireFeedStale
         expr: |
           min by (cluster, namespace, job, feed) (tickwire_feed_last_message_age_seconds) > 60

@@ -212,7 +212,16 @@ impl Doors {
             disconnects: Arc::clone(&disconnects),
             lifecycle: runtime.lifecycle.clone(),
         });
-        Ok(Self { channels, workers, sockets, mqtt, coap, feeds: lower.feeds(storage), disconnects, site_links })
+        Ok(Self {
+            channels,
+            workers,
+            sockets,
+            mqtt,
+            coap,
+            feeds: lower.feeds(storage, programs),
+            disconnects,
+            site_links,
+        })
     }
 }
 
@@ -232,7 +241,7 @@ impl Lower<'_> {
             .map_err(BuildError::of("the socket workers"))
     }
 
-    fn feeds(&self, storage: &Storage) -> Arc<RunningFeeds> {
+    fn feeds(&self, storage: &Storage, programs: &Programs) -> Arc<RunningFeeds> {
         let Self { runtime, market, .. } = self;
         let tasks = &runtime.lifecycle.backend;
         let sources = Sources::new(SourceSeams {
@@ -251,6 +260,7 @@ impl Lower<'_> {
                 bars: Arc::clone(&storage.bars),
             },
             tickwire_sources::unstable::with_bookmarks(sources, folder.map(|folder| folder.join("bookmarks.json"))),
+            Arc::clone(&programs.singletons),
             tasks.branch(),
         ))
     }

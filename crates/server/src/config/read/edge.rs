@@ -151,7 +151,11 @@ pub(super) fn check_others(root: &Section<'_>, config: &Config, settings: &Setti
         (auth.publish == PublishMode::Open, "auth.publish", "\"open\" would give everybody the rights of a server"),
         (has_guards(settings), "auth.logic", "the core names the guards, also those of channels"),
         (demo.enabled, "demo.enabled", "it would let everybody broadcast on every topic"),
-        (!config.feeds.is_empty() || !settings.sources.is_empty(), "feed", at_core),
+        (
+            !config.feeds.is_empty() || !settings.sources.is_empty() || !settings.venue_settings.is_empty(),
+            "feed",
+            at_core,
+        ),
         (!settings.sinks.is_empty(), "sink", at_core),
         (settings.tick_log.is_some(), "tick_log", at_core),
     ] {

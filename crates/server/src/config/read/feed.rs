@@ -1,7 +1,7 @@
 //! `[[feed]]`: sources of quotes other than publishers.
 
-use std::collections::{BTreeMap, HashSet};
-use std::path::PathBuf;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use tickwire_connectors::BrokerKind;
@@ -9,36 +9,77 @@ use tickwire_market::Symbol;
 use tickwire_market::feed::binance::BinanceConfig;
 use tickwire_market::feed::replay::{ReplayConfig, SymbolMap};
 use tickwire_market::feed::simulated::SimulatedConfig;
+use tickwire_market::feed::unstable::{Venue, WebSocketFeed};
 use tickwire_market::feed::{FeedConfig, FeedKind, RestartPolicy, Speed};
 use tickwire_market::table::{Columns, TableError};
 use tickwire_sources::SourceConfig;
 
 use super::source::{Surroundings, source};
-use super::{HOUR, secs};
+use super::{DAY, HOUR, secs};
 use crate::config::layers::{Item, TreeNode};
 use crate::config::reader::Section;
 use crate::config::values::Setting;
+use crate::config::venues::VenueSettings;
 
-const KINDS: &str = "\"replay\", \"binance\", \"simulated\", \"kafka\", \"nats\", \"rabbitmq\"";
+const KINDS: &str = "\"replay\", \"binance\", \"websocket\", \"simulated\", \"kafka\", \"nats\", \"rabbitmq\"";
 
-/// Returns the feeds that each node runs for itself, and those from message brokers.
-pub(super) fn feeds(root: &Section<'_>, mut surroundings: Surroundings<'_>) -> (Vec<FeedConfig>, Vec<SourceConfig>) {
+/// The entries, by the way in which a cluster runs them.
+#[derive(Default)]
+pub(super) struct FeedEntries {
+    /// Each node runs these for itself.
+    pub(super) local: Vec<FeedConfig>,
+    /// The nodes share the partitions of these.
+    pub(super) sources: Vec<SourceConfig>,
+    /// One node runs each of these.
+    pub(super) venues: Vec<VenueSettings>,
+}
+
+pub(super) fn feeds(root: &Section<'_>, mut surroundings: Surroundings<'_>) -> FeedEntries {
     let mut names = HashSet::new();
-    let mut feeds = Vec::new();
-    let mut sources = Vec::new();
+    let mut feeds = FeedEntries::default();
+    let mut writers = Writers::default();
     root.sections("feed", |s| {
         let kind = s.kind();
-        let name = s.value("name", kind.clone().unwrap_or_default());
-        match kind.as_deref().and_then(BrokerKind::named) {
-            Some(broker) => sources.push(source(s, broker, name.clone(), &mut surroundings)),
-            None => feeds.push(s.on_load(|| feed(s, kind, name.clone())).flatten()?),
+        let is_venue = kind.as_deref() == Some(WebSocketFeed::KIND);
+        let profile = is_venue.then(|| profile(s));
+        let name = s.value("name", profile.as_deref().and_then(file_stem).or(kind.clone()).unwrap_or_default());
+        if let Some(profile) = profile {
+            let venue = venue(s, name.clone(), profile);
+            s.on_load(|| check_venue(s, &venue, &feeds.venues, &mut writers));
+            feeds.venues.push(venue);
+        } else if let Some(broker) = kind.as_deref().and_then(BrokerKind::named) {
+            feeds.sources.push(source(s, broker, name.clone(), &mut surroundings));
+        } else {
+            let feed = s.on_load(|| feed(s, kind, name.clone())).flatten()?;
+            if let FeedKind::Binance(binance) = &feed.kind {
+                writers.add(s, &name, binance.symbols.values());
+            }
+            feeds.local.push(feed);
         }
         if !names.insert(name.clone()) {
             s.problem("name", format!("{} is also the name of an earlier [[feed]]; set a unique name", name.to_toml()));
         }
         Some(())
     });
-    (feeds, sources)
+    feeds
+}
+
+/// The last live feed that publishes each symbol.
+#[derive(Default)]
+struct Writers(HashMap<Symbol, String>);
+
+impl Writers {
+    fn add<'a>(&mut self, s: &Section<'_>, feed: &str, symbols: impl Iterator<Item = &'a Symbol>) {
+        let mut shared = None;
+        for symbol in symbols {
+            if let Some(first) = self.0.insert(symbol.clone(), feed.to_owned()).filter(|_| shared.is_none()) {
+                shared = Some(format!("the feed {first:?} also publishes {symbol}"));
+            }
+        }
+        if let Some(shared) = shared {
+            s.warn("symbols", format!("{shared}, so their prices mix; rename it: {{ \"NAME\" = \"VENUE:NAME\" }}"));
+        }
+    }
 }
 
 fn feed(s: &Section<'_>, kind: Option<String>, name: String) -> Option<FeedConfig> {
@@ -109,27 +150,71 @@ fn binance(s: &Section<'_>) -> BinanceConfig {
     };
     let url = s.value_by("url", BinanceConfig::URL.to_owned(), read_url, String::to_toml);
     let silence = s.between("silence", BinanceConfig::default().silence, secs(1), HOUR);
-    // A list keeps the names of the exchange, a table renames them.
+    let symbols = live_symbols(s, Some(BinanceConfig::default().symbols.into_values().collect()));
+    BinanceConfig { silence, symbols, ..BinanceConfig::of(&url, []) }
+}
+
+fn profile(s: &Section<'_>) -> String {
+    if !s.has("profile") {
+        s.problem("profile", "is missing; name a built-in profile such as \"kraken\", or a file");
+    }
+    s.option("profile").unwrap_or_default()
+}
+
+fn file_stem(path: &str) -> Option<String> {
+    Some(Path::new(path).file_stem()?.to_str()?.to_owned())
+}
+
+fn venue(s: &Section<'_>, name: String, profile: String) -> VenueSettings {
+    VenueSettings {
+        name,
+        profile,
+        url: s.option("url"),
+        symbols: live_symbols(s, None),
+        secret_files: s.string_map("secret_files").into_iter().map(|(name, path)| (name, path.into())).collect(),
+        silence: s.between("silence", Venue::SILENCE, secs(1), HOUR),
+        mute_after: s.between("mute_after", Venue::MUTE_AFTER, secs(1), DAY),
+    }
+}
+
+fn check_venue(s: &Section<'_>, settings: &VenueSettings, earlier: &[VenueSettings], writers: &mut Writers) {
+    if let Some(VenueSettings { name, .. }) = earlier.iter().find(|other| other.has_same_account(settings)) {
+        s.warn(
+            "profile",
+            format!("the feed {name:?} reads the same venue, and both together can exceed its limits; use one feed"),
+        );
+    }
+    match settings.load() {
+        Ok(venue) => writers.add(s, &settings.name, venue.symbols()),
+        Err((key, problem)) if s.is_valid(key) => s.problem(key, problem),
+        Err(_) => {}
+    }
+}
+
+/// A list keeps the names of the exchange, a table renames them.
+fn live_symbols(s: &Section<'_>, default: Option<Vec<Symbol>>) -> BTreeMap<String, Symbol> {
     let by_name = s.is_table("symbols").then(|| symbols_by_name(s));
     let symbols: BTreeMap<String, Symbol> = match by_name {
         Some(pairs) => pairs.into_iter().collect(),
         None => {
-            let own_names = BinanceConfig::default().symbols.into_values().collect();
             let read = |node: &TreeNode| {
                 let cure = "; an instrument with another name needs a table: { \"NAME\" = \"SYMBOL\" }";
                 Vec::<Symbol>::read(node).map_err(|expected| format!("{expected}{cure}"))
             };
-            let symbols = s.value_by("symbols", own_names, read, Vec::to_toml);
+            let symbols = match default {
+                Some(default) => s.value_by("symbols", default, read, Vec::to_toml),
+                None => s.option_by("symbols", read, Vec::to_toml).unwrap_or_default(),
+            };
             symbols.into_iter().map(|symbol| (symbol.to_string(), symbol)).collect()
         }
     };
-    if symbols.is_empty() && s.is_valid("symbols") {
+    if symbols.is_empty() && s.has("symbols") && s.is_valid("symbols") {
         s.problem(
             "symbols",
             "is empty; name at least one symbol, for example [\"BTCUSDT\"] or { BTCUSDT = \"BTC-USDT\" }",
         );
     }
-    BinanceConfig { silence, symbols, ..BinanceConfig::of(&url, []) }
+    symbols
 }
 
 /// Reads a table that maps names of recordings or of the exchange to symbols.

@@ -22,7 +22,6 @@ use axum::{
 };
 use serde_json::json;
 use tickwire_cluster::MemberReport;
-use tickwire_market::feed::FeedStatus;
 use tickwire_pubsub::MemberState;
 
 use crate::{
@@ -30,7 +29,7 @@ use crate::{
     auth::Principal,
     config::DrainConfig,
     doors::{
-        feeds::RunningFeeds,
+        feeds::{NodeFeedStatus, RunningFeeds},
         http::{page, path},
         problem::{self, HttpProblem},
     },
@@ -298,11 +297,12 @@ fn source_json(feed: &tickwire_sources::SourceStatus) -> serde_json::Value {
     })
 }
 
-fn feed_json(feed: &FeedStatus) -> serde_json::Value {
+fn feed_json(status: &NodeFeedStatus) -> serde_json::Value {
+    let feed = &status.feed;
     json!({
         "name": &*feed.name,
         "kind": feed.kind,
-        "state": feed.state.name(),
+        "state": status.state_name(),
         "restarts": feed.restarts,
         "reconnects": feed.reconnects,
         "last_error": feed.last_error,

@@ -1,13 +1,16 @@
 //! The checks of `/readyz`.
 
-use tickwire_market::feed::{FeedState, FeedStatus};
+use tickwire_market::feed::FeedState;
 use tickwire_sources::{SourceState, SourceStatus};
 
 use super::Observer;
-use crate::runtime::{
-    cluster::ClusterHealth,
-    lifecycle::Check,
-    telemetry::{printable, recorder_problem},
+use crate::{
+    doors::feeds::NodeFeedStatus,
+    runtime::{
+        cluster::ClusterHealth,
+        lifecycle::Check,
+        telemetry::{printable, recorder_problem},
+    },
 };
 
 impl Observer {
@@ -64,10 +67,11 @@ fn source_check(feed: &SourceStatus) -> Check {
 }
 
 /// A feed that reconnects does not make the node unready: its source may return at any moment, and is down for the other nodes too.
-fn feed_check(feed: &FeedStatus) -> Check {
+fn feed_check(status: &NodeFeedStatus) -> Check {
+    let feed = &status.feed;
     let gave_up = || feed.last_error.clone().unwrap_or_else(|| "given up".to_owned());
     let check = Check::new(format!("feed {}", feed.name), (feed.state == FeedState::Failed).then(gave_up));
-    let is_silent = matches!(feed.state, FeedState::Reconnecting | FeedState::Restarting);
+    let is_silent = status.is_standby || matches!(feed.state, FeedState::Reconnecting | FeedState::Restarting);
     let cause = feed.last_error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-    check.with_note(is_silent.then(|| format!("{}{cause}", feed.state.name())))
+    check.with_note(is_silent.then(|| format!("{}{cause}", status.state_name())))
 }

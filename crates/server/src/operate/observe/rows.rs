@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tickwire_market::feed::FeedStatus;
 use tickwire_pubsub::{MemberState, Topic};
 use tickwire_sources::SourceStatus;
 use tickwire_workers::survey::{
@@ -18,7 +17,10 @@ use super::{
     table::{matches, number},
 };
 use crate::{
-    doors::coap::{CoapGateway, CoapReport},
+    doors::{
+        coap::{CoapGateway, CoapReport},
+        feeds::NodeFeedStatus,
+    },
     programs::own::ConnectionReport,
     runtime::{
         memory,
@@ -315,11 +317,12 @@ fn source_row(feed: &SourceStatus) -> Row {
     }))
 }
 
-fn feed_row(feed: &FeedStatus) -> Row {
+fn feed_row(status: &NodeFeedStatus) -> Row {
+    let feed = &status.feed;
     row(json!({
         "feed": &*feed.name,
         "kind": feed.kind,
-        "state": feed.state.name(),
+        "state": status.state_name(),
         "restarts": feed.restarts,
         "reconnects": feed.reconnects,
         "last_error": feed.last_error,
