@@ -39,7 +39,7 @@ export no_proxy := 127.0.0.1,localhost,$(DIRECT)
 export NO_PROXY := $(no_proxy)
 endif
 
-# `make run`, `make cluster` and `make edge` play DATA=path (or TICKWIRE_DATA), FEED=binance, or a simulated market.
+# `make run`, `make cluster` and `make edge` play DATA=path (or TICKWIRE_DATA), FEED=venue, or a simulated market.
 DATA ?= $(TICKWIRE_DATA)
 FEED ?=
 SPEED ?= 1
@@ -48,7 +48,7 @@ SPEED ?= 1
 help: ## List the targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{ printf "  %-14s %s\n", $$1, $$2 }'
 	@echo
-	@echo "  make run, make cluster and make edge play a simulated market, DATA=path (recorded files) or FEED=binance (the live stream)"
+	@echo "  make run, make cluster and make edge play a simulated market, DATA=path (recorded files) or FEED=kraken (a live venue, see docs/venues.md)"
 
 .PHONY: run
 run: ## Start one node with quotes playing. Prints the address of its page
