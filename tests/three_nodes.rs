@@ -1,6 +1,6 @@
 //! `make cluster`: three nodes on this machine.
 //!
-//! The first argument is the feed of the first node, in the syntax of the configuration. With `haproxy` as the second, that stands in front of them.
+//! The first argument is the feed, in the syntax of the configuration. With `haproxy` as the second, that stands in front of them.
 //! The variable `FIRST_PORT` moves all ports.
 #![allow(clippy::unwrap_used, reason = "a tool for a terminal")]
 
@@ -38,7 +38,9 @@ macro_rules! say {
 /// Uses the same ports in each run, unless they are taken. Without a load balancer, the first node has the ports of `make run`.
 fn plan(feed: &str, first_port: u16, is_balanced: bool) -> Plan {
     let mut plan = Plan::new(0).with(&["auth.publish=open", "log.level=info"]);
-    plan.sets_of_each.push(vec![format!("feed=[{feed}]")]);
+    // The nodes choose one of them for such a feed.
+    let nodes_with_feed = if feed.contains("kind=\"websocket\"") { 3 } else { 1 };
+    plan.sets_of_each.extend(vec![vec![format!("feed=[{feed}]")]; nodes_with_feed]);
     for node in 0..3 {
         let port = first_port + (node + u16::from(is_balanced)) * 10;
         let ports = [port, port + 1, port + 40, port + 100];
