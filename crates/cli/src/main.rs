@@ -4,6 +4,7 @@ mod bench;
 mod completions;
 mod device;
 mod export;
+mod feed;
 mod import;
 mod logic;
 mod notices;
@@ -49,6 +50,7 @@ enum Command {
     Import(import::Args),
     Export(export::Args),
     Rewind(rewind::Args),
+    Feed(feed::Args),
     Publish(Box<publish::Args>),
     Watch(watch::Args),
     Check(check::Args),
@@ -70,6 +72,7 @@ impl Command {
         match self {
             Self::Serve(args) => serve::run(args, Program::default()),
             Self::Replay(args) => run_async(replay::run(args)),
+            Self::Feed(args) => run_async(feed::run(args)),
             Self::Import(args) => run_async(import::run(args)),
             Self::Export(args) => export::run(args),
             Self::Rewind(args) => run_async(rewind::run(args)),

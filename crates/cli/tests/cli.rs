@@ -60,6 +60,7 @@ fn help_lists_all_commands() {
         "import",
         "export",
         "rewind",
+        "feed",
         "publish",
         "watch",
         "check",

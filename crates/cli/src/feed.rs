@@ -1,0 +1,126 @@
+//! `tickwire feed`
+
+mod recording;
+mod report;
+
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+
+use tickwire_feeds::unstable::{BUILT_IN, Profile, Secrets, Venue, listen};
+use tickwire_quotes::Symbol;
+use tokio_util::sync::CancellationToken;
+
+use self::report::Report;
+use crate::{
+    failure::{Failure, Outcome},
+    output, remote,
+};
+
+/// Try and print the profiles of venues
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  tickwire feed try kraken --count 10
+  tickwire feed show okx > venue.toml")]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    Try(TryArgs),
+    /// Print a built-in profile, as a start for your own
+    #[command(after_help = "Examples:\n  tickwire feed show okx > venue.toml")]
+    Show {
+        /// The venue
+        #[arg(value_name = "NAME", value_parser = BUILT_IN.map(|(name, _)| name))]
+        name: String,
+    },
+}
+
+/// Show what a profile reads, live or from a recording
+///
+/// Records go to standard output as lines of JSON. Unmatched messages, problems and a summary go to standard error. The exit code is 1 if there
+/// was no record, or the connection has ended.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:
+  tickwire feed try kraken --symbols BTC/USD --count 10
+  tickwire feed try venue.toml --recording session.gz")]
+struct TryArgs {
+    /// A TOML file, or alpaca, bybit, coinbase, kraken or okx
+    #[arg(value_name = "PROFILE")]
+    profile: String,
+    /// Read this file instead of the venue: one message a line, also compressed; - is standard input
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["url", "duration"])]
+    recording: Option<PathBuf>,
+    /// The venue's symbols, with commas between them [default: those of the profile, or all of a recording]
+    #[arg(long, value_name = "SYMBOLS", value_delimiter = ',')]
+    symbols: Vec<String>,
+    /// Connect to this address instead of the profile's
+    #[arg(long, value_name = "URL")]
+    url: Option<String>,
+    /// The file with the value of {secret.NAME}; can be repeated
+    #[arg(long, value_name = "NAME=FILE", value_parser = secret_file)]
+    secret_file: Vec<(String, PathBuf)>,
+    /// Stop after this many records
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    /// Stop after this time, such as 30s [default: at Ctrl-C]
+    #[arg(long = "for", value_name = "TIME", value_parser = remote::parse_time)]
+    duration: Option<Duration>,
+    /// Print all unmatched messages and problems in full, instead of the starts of the first ten of each kind
+    #[arg(long)]
+    all: bool,
+}
+
+fn secret_file(text: &str) -> Result<(String, PathBuf), &'static str> {
+    text.split_once('=').map(|(name, path)| (name.to_owned(), path.into())).ok_or("expected NAME=FILE")
+}
+
+pub(crate) async fn run(args: Args) -> Outcome {
+    match args.command {
+        Command::Try(args) => try_profile(&args).await,
+        Command::Show { name } => {
+            BUILT_IN.iter().filter(|(known, _)| *known == name).try_for_each(|(_, text)| output::print(text))
+        }
+    }
+}
+
+async fn try_profile(args: &TryArgs) -> Outcome {
+    let profile = Profile::load(&args.profile).map_err(Failure::usage)?;
+    let names = if args.symbols.is_empty() && args.recording.is_none() { &profile.symbols } else { &args.symbols };
+    let symbols = names.iter().map(|name| Symbol::new(name.trim()).map(|symbol| (name.trim().to_owned(), symbol)));
+    let symbols = symbols.collect::<Result<BTreeMap<_, _>, _>>().map_err(Failure::usage)?;
+    let files = BTreeMap::from_iter(args.secret_file.clone());
+    let secrets = Secrets::read(&files).map_err(Failure::usage)?;
+    let mut report = Report::new(args, &profile, symbols.clone(), secrets);
+    let outcome = if let Some(path) = &args.recording {
+        recording::read(path, &mut report)
+            .map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))
+    } else if symbols.is_empty() {
+        return Err(Failure::usage("the profile has no symbols; add --symbols"));
+    } else if let Some(name) = profile.secret_names().into_iter().find(|name| !files.contains_key(*name)) {
+        return Err(Failure::usage(format!("the profile needs a secret; add --secret-file {name}=FILE")));
+    } else {
+        let venue = Venue::new(profile.clone(), args.url.as_deref(), symbols, &files).map_err(Failure::usage)?;
+        read_live(&venue, args.duration, &mut report).await
+    };
+    outcome.and(report.finish())
+}
+
+async fn read_live(venue: &Venue, duration: Option<Duration>, report: &mut Report) -> Outcome {
+    let done = CancellationToken::new();
+    let mut number = 0;
+    let connection = Box::pin(listen(venue, |message: &[u8]| {
+        number += 1;
+        report.read(&format!("message {number}"), message);
+        if report.is_done() {
+            done.cancel();
+        }
+    }));
+    tokio::select! {
+        why = connection => if done.is_cancelled() { Ok(()) } else { Err(Failure::failed(why)) },
+        () = done.cancelled() => Ok(()),
+        () = tokio::time::sleep(duration.unwrap_or(Duration::MAX)) => Ok(()),
+        _ = tokio::signal::ctrl_c() => Ok(()),
+    }
+}
