@@ -10,7 +10,7 @@ import { test } from "node:test";
 import { gunzipSync } from "node:zlib";
 import { metric } from "../streams/nodes.mjs";
 import { awaitsInput, barsOf, computedOffline, get, shows } from "./derived.mjs";
-import { GENEROUS, logged, push, startNodes, until } from "./nodes.mjs";
+import { fileWith, GENEROUS, logged, push, startNodes, tickwire, until } from "./nodes.mjs";
 
 const GOLD_STEP = Number(process.env.GOLD_STEP ?? 256);
 const CROSS_STEP = Number(process.env.CROSS_STEP ?? 16);
@@ -131,4 +131,11 @@ test("over a recorded day on three nodes", async (t) => {
     const ticks = gold.map((tick, index) => ({ ...tick, symbol: MEMBERS[index % MEMBERS.length] }));
     return checkDay(t, nodes, { symbol: "INDEX", source: INDEX, inputs: MEMBERS, ticks, formula: weightedSum });
   });
+});
+
+test("the time limit of an index grows with its inputs, and still ends an endless loop", async () => {
+  const script = fileWith("endless.luau", INDEX.replace("local sum", "while true do end local sum"));
+  const quotes = fileWith("members.csv", ["symbol,bid,ask,ts", ...MEMBERS.map((symbol) => `${symbol},1,2,${MIDNIGHT_US}`)].join("\n"));
+  const { stdout, stderr } = await tickwire(["logic", "test", script, "--quotes", quotes]);
+  assert.match(stdout + stderr, /used more than 100ms of processor time/);
 });

@@ -37,6 +37,10 @@ const CONVERSION_FACTOR: u32 = 20;
 /// The same for a call with a large payload.
 const LARGE_CONVERSION_FACTOR: u32 = 200;
 
+/// A formula gets the time of one call for each so many inputs, up to [`FORMULA_FACTOR_MAX`] times.
+const INPUTS_PER_CALL_TIME: usize = 25;
+const FORMULA_FACTOR_MAX: u32 = 40;
+
 /// How many times as much memory as the script its arguments may have. As tables, a list of points is twenty times as large as its JSON.
 pub(crate) const ARGUMENTS_MEMORY_FACTOR: usize = 8;
 
@@ -71,6 +75,8 @@ pub(crate) struct Scope {
     /// `None` while the script starts.
     hook: Option<Hook>,
     pub(crate) now_us: i64,
+    /// The processor time that the call may use.
+    allowed: Duration,
     /// The processor time of the thread at which the call is ended.
     ends_at: Duration,
     /// Before this time, the call cannot have used up its processor time. Reading that costs a system call.
@@ -88,6 +94,12 @@ pub(crate) struct Scope {
     kept_bytes: usize,
 }
 
+/// How many times `logic.call_time` a call may use. The work of a formula grows with its inputs.
+fn time_factor(call: &Call) -> u32 {
+    let Call::Derive { inputs, .. } = call else { return 1 };
+    u32::try_from(inputs.len().div_ceil(INPUTS_PER_CALL_TIME)).unwrap_or(u32::MAX).clamp(1, FORMULA_FACTOR_MAX)
+}
+
 impl Scope {
     /// The scope of a script's start.
     pub(crate) fn new(limits: Limits, manifest: Arc<Manifest>, states: Arc<dyn StateReader>) -> Self {
@@ -98,6 +110,7 @@ impl Scope {
             states,
             hook: None,
             now_us: 0,
+            allowed: time,
             ends_at: thread_time() + time,
             check_at: Instant::now() + time,
             conversion_time: time,
@@ -116,8 +129,9 @@ impl Scope {
         self.stopped = None;
         self.hook = Some(call.hook());
         self.now_us = now_us;
-        self.ends_at = thread_time() + self.limits.call_time;
-        self.check_at = Instant::now() + self.limits.call_time;
+        self.allowed = self.limits.call_time * time_factor(call);
+        self.ends_at = thread_time() + self.allowed;
+        self.check_at = Instant::now() + self.allowed;
         self.overrun = None;
         self.effect_count = 0;
         self.kept_bytes = 0;
@@ -177,7 +191,8 @@ impl Scope {
     }
 
     fn describe(&self, kind: FailureKind) -> String {
-        let Limits { call_time, memory_bytes, .. } = self.limits;
+        let Limits { memory_bytes, .. } = self.limits;
+        let allowed = self.allowed;
         match (kind, self.hook) {
             (FailureKind::Time, _) if self.stopped.is_some() => {
                 "the values of the call take too long to convert; make them smaller, or raise logic.call_time"
@@ -187,13 +202,10 @@ impl Scope {
                 "the values of the call need too much memory; make them smaller, or raise logic.memory".to_owned()
             }
             (FailureKind::Time, Some(_)) => {
-                format!("the call has used more than {call_time:?} of processor time (logic.call_time)")
+                format!("the call has used more than {allowed:?} of processor time (logic.call_time)")
             }
             (FailureKind::Time, None) => {
-                format!(
-                    "the start has used more than {:?} of processor time ({START_FACTOR} × logic.call_time)",
-                    call_time * START_FACTOR
-                )
+                format!("the start has used more than {allowed:?} of processor time ({START_FACTOR} × logic.call_time)")
             }
             (FailureKind::Memory, _) => {
                 format!("the script needs more than {} KiB of memory (logic.memory)", memory_bytes >> 10)
