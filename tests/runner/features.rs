@@ -5,7 +5,9 @@ use std::{collections::BTreeSet, process::Command};
 
 /// The packages that cargo would build, each with its features.
 fn packages(selection: &str) -> BTreeSet<String> {
-    let tree = format!("cargo tree $(tests/features) {selection} --locked --prefix=none --format='{{p}} [{{f}}]'");
+    // Without a target, cargo merges a library with its copy for macros, and lists the dependencies of only one of them.
+    let options = "--target=host-tuple --locked --prefix=none --format='{p} [{f}]'";
+    let tree = format!("cargo tree $(tests/features) {selection} {options}");
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
     let mut bash = Command::new("bash");
     let output = bash.args(["-c", &tree]).env("CARGO_TERM_COLOR", "never").current_dir(root).output().unwrap();
