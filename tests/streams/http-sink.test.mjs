@@ -24,6 +24,12 @@ function until(node, fits) {
   return eventually(async () => JSON.parse(await cluster(node)).sinks.slice(0, 1).find(fits), { what: String(fits), detail: () => node.log });
 }
 
+/** The present size of the tick log. Its metric shows only the size after the last retention. */
+async function logBytes(node) {
+  const { stdout } = await run(TICKWIRE, ["observe", "streams", "--once", "--json", "--admin", `http://127.0.0.1:${node.admin}`]);
+  return JSON.parse(stdout).rows.find((row) => row.stream === "log").bytes;
+}
+
 async function reload(node, change) {
   const before = await metric(node, "tickwire_config_reloads_total", { outcome: "ok" });
   writeFileSync(node.config, change(readFileSync(node.config, "utf8")));
@@ -158,7 +164,7 @@ test("ticks that the retention has removed are reported, and the others arrive",
   }
   // The retention runs once a second. It must not remove further segments while the sink reads them.
   await eventually(async () => (await metric(node, "tickwire_tick_log_segments_removed_total", { limit: "bytes" })) > 1);
-  await eventually(async () => (await metric(node, "tickwire_tick_log_bytes")) <= 1 << 20);
+  await eventually(async () => (await logBytes(node)) <= 1 << 20);
   db.answer = () => [200];
   await reload(node, String);
   const { lost } = await until(node, (status) => status.lag_ticks === 0);
