@@ -22,12 +22,6 @@ impl Profile {
         self.check_requests().map_err(ProfileError)
     }
 
-    /// The address with its placeholders.
-    #[must_use]
-    pub fn url_template(&self) -> &str {
-        &self.url.0
-    }
-
     /// The secrets that the profile needs.
     #[must_use]
     pub fn secret_names(&self) -> BTreeSet<&str> {
