@@ -63,7 +63,7 @@ impl WebSocketFeed {
         self.activity.lock().is_none()
     }
 
-    /// What the current run has read. `None` on standby.
+    /// The counts of the current run. `None` on standby.
     #[must_use]
     pub fn activity(&self) -> Option<Activity> {
         self.activity.lock().as_ref().map(|activity| activity.lock().clone())

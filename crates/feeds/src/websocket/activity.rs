@@ -1,4 +1,4 @@
-//! Counts what a feed reads. An open socket does not show that each rule and each symbol has data.
+//! Counts the records of a feed. An open socket does not show that each rule and each symbol has data.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::venue::Venue;
 use crate::metrics as names;
 
-/// What a feed has read since it began on this node.
+/// The counts of a feed since it began on this node.
 #[derive(Debug, Clone)]
 pub struct Activity {
     /// In the order of the profile.
@@ -22,7 +22,7 @@ pub struct Activity {
     without_data_gauge: Gauge,
 }
 
-/// What one `[[read]]` rule has read.
+/// The counts of one `[[read]]` rule.
 #[derive(Debug, Clone)]
 pub struct RuleActivity {
     /// Its name in the profile.

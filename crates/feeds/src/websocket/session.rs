@@ -161,7 +161,7 @@ fn is_refusal(error: &tungstenite::Error) -> bool {
     matches!(error, tungstenite::Error::Http(response) if REFUSALS.contains(&response.status()))
 }
 
-/// Counts and logs what the venue sends besides records. The venue can repeat a secret in any of it.
+/// Counts and logs bad input and errors of the venue. The venue can repeat a secret in any of them.
 struct Report<'a> {
     venue: &'a Venue,
     reporter: &'a Reporter,

@@ -63,7 +63,7 @@ impl Venue {
     /// The default of [`mute_after`](Self::mute_after).
     pub const MUTE_AFTER: Duration = Duration::from_secs(300);
 
-    /// Reads the secrets, which blocks. `symbols` are by the venue's names. If there are none, those of the profile are used.
+    /// Reads the secrets, which blocks. `symbols` are by the venue's names. If there are none, the profile's symbols are used.
     ///
     /// # Errors
     /// If the settings do not fit the profile.

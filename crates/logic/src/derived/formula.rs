@@ -111,7 +111,7 @@ impl Formula {
         calls
     }
 
-    /// Begins with a published value, unless another node has computed it from later inputs than those of the first call.
+    /// Begins with a published value, unless another node has computed it from later inputs than the first call has.
     pub(super) fn seed(&mut self, published: &InputChange) {
         let first = self.planned.iter().find_map(|step| step.inputs);
         if first.is_some_and(|inputs| published.ts.unwrap_or(published.accepted_us) <= inputs.time_us) {

@@ -122,7 +122,7 @@ impl Fields {
         Ok(out)
     }
 
-    /// Writes each record of a message, with a comma behind it.
+    /// Writes each record of a message, with a comma after it.
     fn write_records(&self, text: &str, symbol: Option<&str>, out: &mut String) -> Result<(), serde_json::Error> {
         let mut message = JsonMessage::object(text)?;
         let trusts_key = self.each.is_none() || self.paths.get("symbol").is_some_and(String::is_empty);

@@ -13,7 +13,7 @@ pub(crate) struct VenueSettings {
     /// The name of a built-in profile, or a path.
     pub(super) profile: String,
     pub(super) url: Option<String>,
-    /// Empty for those of the profile.
+    /// If empty, the profile's symbols are used.
     pub(super) symbols: BTreeMap<String, Symbol>,
     pub(super) secret_files: BTreeMap<String, PathBuf>,
     pub(super) silence: Duration,

@@ -71,7 +71,7 @@ impl VenueFeeds {
         self.candidates.lock().values().map(|candidate| Arc::clone(&candidate.feed)).collect()
     }
 
-    /// Leaves all feeds to other nodes, also those that are added later.
+    /// Leaves all feeds to other nodes, including feeds that are added later.
     pub(crate) async fn end(&self) {
         self.root.cancelled().cancel();
         self.end_where(|_| true).await;

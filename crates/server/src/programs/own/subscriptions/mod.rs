@@ -83,7 +83,7 @@ impl Client {
         self.subscribe_with(topic, Payload(tickwire_pubsub::Payload::empty())).await
     }
 
-    /// The same with the parameters of a join. Pass on those of the client, so that it can continue with `since` when it joins again.
+    /// The same with the parameters of a join. Pass on the client's parameters, so that it can continue with `since` when it joins again.
     ///
     /// # Errors
     /// Those of [`subscribe`](Self::subscribe), and `invalid_params`.
