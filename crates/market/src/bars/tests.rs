@@ -482,6 +482,20 @@ fn worker_panic_keeps_earlier_bars_and_marks_a_gap() {
 }
 
 #[test]
+fn bars_stay_while_updates_of_a_moved_symbol_wait() {
+    let hour = Duration::from_secs(3_600);
+    let (bars, _workers) =
+        Bars::start(&BarsConfig { back_off: Backoff { first: hour, cap: hour }, ..quick() }).unwrap();
+    let armed = arm(Unit::Bars, "BAD-PAUSE", 1);
+    bars.offer(&[update("X", Some(SECOND), LATER, "1", "1"), update("BAD-PAUSE", None, 0, "1", "1")]);
+    eventually("the worker pauses", || armed.fired() == 1);
+    bars.offer(&[update("X", Some(2 * SECOND), LATER, "1", "1")]);
+    drop(bars.prepare_states(&[symbol("X")]));
+    assert_eq!(bars.remove_state(&symbol("X")), None);
+    assert!(bars.is_state_late(&symbol("X")));
+}
+
+#[test]
 fn repeated_panics_clear_the_bars_and_the_worker_continues() {
     let (bars, _workers) = Bars::start(&quick()).unwrap();
     bars.offer(&[update("X", Some(SECOND), LATER, "1", "1")]);

@@ -1,6 +1,7 @@
 //! The worker threads that build bars, their supervision, and the handle for the market and for queries.
 
 pub(super) mod inputs;
+mod leaving;
 
 use std::any::Any;
 use std::collections::hash_map::{HashMap, RandomState};
@@ -23,7 +24,7 @@ use crate::{
     panic_message::panic_message, statistics::Activity, tap::BarsTap,
 };
 
-use self::inputs::Counts;
+use self::{inputs::Counts, leaving::Leaving};
 use super::builder::{BarBuilder, Bounds};
 use super::metrics as names;
 use super::query::{BarsAnswer, BarsQuery, SeriesAnswer};
@@ -114,6 +115,7 @@ struct Lane<B: SeriesBar> {
     builder: Mutex<BarBuilder<B>>,
     calendar: Option<Arc<Calendar>>,
     sessions: Mutex<Sessions>,
+    leaving: Mutex<Leaving>,
     crashes: CrashBudget,
     full_logged: Throttle,
 }
@@ -393,6 +395,15 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
         })
     }
 
+    fn prepare_states(&self, symbols: &[Symbol]) -> BoxFuture<'static, ()> {
+        self.lanes.iter().for_each(|lane| lane.leaving.lock().prepare(symbols, lane.queue.offered()));
+        self.caught_up()
+    }
+
+    fn is_state_late(&self, symbol: &Symbol) -> bool {
+        self.lanes[self.lane_of(symbol)].leaving.lock().is_late(symbol)
+    }
+
     fn forget(&self, symbol: &Symbol) {
         self.lanes[self.lane_of(symbol)].sessions.lock().remove(symbol);
         self.unconfirmed.lock().remove(symbol);
@@ -417,8 +428,12 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
     }
 
     fn remove_state(&self, symbol: &Symbol) -> Option<Bytes> {
-        self.lanes[self.lane_of(symbol)].sessions.lock().remove(symbol);
-        let mut bars = self.lanes[self.lane_of(symbol)].builder.lock().hand_over(symbol, Moment::now().unix_us)?;
+        let lane = &self.lanes[self.lane_of(symbol)];
+        if !lane.leaving.lock().release(symbol, lane.queue.done()) {
+            return None;
+        }
+        lane.sessions.lock().remove(symbol);
+        let mut bars = lane.builder.lock().hand_over(symbol, Moment::now().unix_us)?;
         let state = encode_symbol(&mut bars);
         self.unconfirmed.lock().insert(symbol.clone(), state.clone());
         Some(state)
@@ -437,6 +452,7 @@ impl<B: SeriesBar> UpdateTap for Bars<B> {
 
     fn merge_state(&self, symbol: &Symbol, state: Bytes) {
         let lane = &self.lanes[self.lane_of(symbol)];
+        lane.leaving.lock().forget(symbol);
         match decode_symbol(state, &lane.bounds) {
             Ok(earlier) => lane.builder.lock().merge_earlier(symbol, earlier),
             // The bars of this node keep their mark for a gap.
@@ -491,6 +507,7 @@ impl<B: SeriesBar> Lane<B> {
             builder: Mutex::new(builder.with_prices(prices.clone())),
             calendar: config.calendar.clone(),
             sessions: Mutex::default(),
+            leaving: Mutex::default(),
             crashes: CrashBudget::new(CRASHES_MAX),
             full_logged: Throttle::new(FULL_LOG_INTERVAL),
         }

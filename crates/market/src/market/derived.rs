@@ -22,7 +22,7 @@ use crate::{
 /// A message of this size gets no further symbol. The bars of one symbol have at most about 60 KiB.
 const MESSAGE_BYTES: usize = 64 << 10;
 
-/// How long to wait for taps that are behind. After that, the state is sent without the latest updates.
+/// How long to wait for taps that are behind. After that, bars wait for the next round, and other states lack the latest updates.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for one message.
