@@ -280,6 +280,12 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.logic)
     }
 
+    fn lacks_request(&self, node: &NodeId, number: u32) -> bool {
+        /// The last request of version 0.4.0. The later ones came in the same release as the capability `batch`.
+        const LAST_BEFORE_BATCH: u32 = 24;
+        number > LAST_BEFORE_BATCH && self.mesh.links.load().get(node).is_some_and(|link| !link.peer.capabilities.batch)
+    }
+
     fn relink(&self, peer: &NodeId) {
         if let Some(link) = self.mesh.links.load().get(peer) {
             link.cancel.cancel();

@@ -160,6 +160,13 @@ pub trait Peers: Send + Sync + Debug {
         false
     }
 
+    /// Whether a linked node is known to lack the request with this [number](crate::requests::Request::NUMBER).
+    #[doc(hidden)]
+    fn lacks_request(&self, node: &NodeId, number: u32) -> bool {
+        let _ = (node, number);
+        false
+    }
+
     /// Breaks the link to a node soon and reconnects. Call it if a message that must not be lost did not fit into a lane: the complete state is sent
     /// again on the new link.
     fn relink(&self, peer: &NodeId);

@@ -109,6 +109,9 @@ impl PeerClient {
         request: &R,
         deadline: Duration,
     ) -> BoxFuture<'static, Result<R::Answer, CallError>> {
+        if self.peers.lacks_request(node, R::NUMBER) {
+            return Box::pin(std::future::ready(Err(CallError::NotUnderstood)));
+        }
         let answer = self.peers.request(node, request.lane(), Part::Server, encode_request(request), deadline);
         Box::pin(async move { decode_answer::<R>(answer.await?).ok_or(CallError::NotUnderstood) })
     }
