@@ -12,6 +12,7 @@ use std::{
 use futures_util::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use tickwire_cluster::singleton::{Action, Question, Singleton, Stance, TICK};
+use tickwire_market::Moment;
 use tickwire_pubsub::requests::{CallError, Handlers, PeerClient};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -44,6 +45,8 @@ pub(crate) struct Election {
     name: String,
     rule: Mutex<Singleton>,
     view_changed: Notify,
+    /// When another node has last answered that it runs the task.
+    seen_elsewhere: Mutex<Option<Moment>>,
 }
 
 impl Singletons {
@@ -75,6 +78,7 @@ impl Singletons {
             name: name.to_owned(),
             rule,
             view_changed: Notify::new(),
+            seen_elsewhere: Mutex::default(),
         });
         let mut elections = self.elections.lock();
         elections.retain(|_, known| known.strong_count() > 0);
@@ -98,7 +102,7 @@ impl Election {
         ending: &CancellationToken,
         start: impl Fn(CancellationToken) -> BoxFuture<'static, ()>,
     ) {
-        let Self { singletons, name, rule, view_changed } = self;
+        let Self { singletons, name, rule, view_changed, .. } = self;
         let mut questions = FuturesUnordered::new();
         let mut run = pending().boxed();
         let mut stop = CancellationToken::new();
@@ -129,7 +133,7 @@ impl Election {
                 return;
             }
             tokio::select! {
-                Some((question, stance)) = questions.next() => rule.lock().answered(question, stance, Instant::now()),
+                Some((question, stance)) = questions.next() => self.answered(question, stance),
                 () = &mut run => {
                     tracing::info!(singleton = name, "singleton has ended on this node");
                     run = pending().boxed();
@@ -140,6 +144,18 @@ impl Election {
                 () = tokio::time::sleep(TICK) => {}
             }
         }
+    }
+
+    /// When another node was last seen to run the task, if that was after the previous call.
+    pub(crate) fn take_seen_elsewhere(&self) -> Option<Moment> {
+        self.seen_elsewhere.lock().take()
+    }
+
+    fn answered(&self, question: Question, stance: Option<Stance>) {
+        if stance == Some(Stance::Runs) {
+            *self.seen_elsewhere.lock() = Some(Moment::now());
+        }
+        self.rule.lock().answered(question, stance, Instant::now());
     }
 
     fn ask(&self, question: Question) -> BoxFuture<'static, (Question, Option<Stance>)> {

@@ -55,18 +55,26 @@ impl Logic {
         });
     }
 
-    pub(super) async fn run_timer(&self, script: &Arc<Script>) {
+    /// `seen_elsewhere` is the last time at which the previous node is known to have had the timer.
+    pub(super) async fn run_timer(&self, script: &Arc<Script>, seen_elsewhere: Option<Moment>) {
         let Some(version) = script.version_for(&Call::Timer.subject()) else { return };
         let Some(timer) = Timer::of(version.manifest()) else { return };
         let running = RunningTimer { logic: self, script, stats: &version.stats, timer };
         let began_us = now_us();
-        match Topic::new(&script.receipts).ok().and_then(|topic| self.states.find(&topic)) {
+        let receipts = Topic::new(&script.receipts).ok().and_then(|topic| self.states.find(&topic));
+        // A node of version 0.4.0 leaves no record. Its last call is unknown, so making up times could repeat one.
+        if let Some(seen) = seen_elsewhere
+            && receipts.as_ref().is_none_or(|receipts| receipts.read(TIMER_KEY).json.is_none())
+        {
+            running.report_gap(seen.unix_us..began_us);
+        }
+        match receipts {
             Some(receipts) if timer.has_receipts() => running.run_with_receipts(&receipts, began_us).await,
             Some(receipts) => {
                 let last_us = timer.last_in(receipts.read(TIMER_KEY).json.as_deref(), began_us);
                 // The record is always a little behind, so only an older one shows a gap.
                 if let Some(last_us) = last_us.filter(|last_us| began_us - last_us > CHECK_US * 5 / 4) {
-                    running.report((began_us / timer.every_us).abs_diff(last_us / timer.every_us));
+                    running.report_gap(last_us..began_us);
                 }
                 tokio::join!(running.run_alone(began_us), running.record_progress(&receipts));
             }
@@ -136,6 +144,13 @@ impl RunningTimer<'_> {
         job.period = Some(period);
         // A failure is counted and logged.
         let _ = self.logic.scripts.ask_job(job).await;
+    }
+
+    fn report_gap(&self, gap_us: Range<i64>) {
+        let skipped = gap_us.end / self.timer.every_us - gap_us.start / self.timer.every_us;
+        if skipped > 0 {
+            self.report(skipped.unsigned_abs());
+        }
     }
 
     fn report(&self, skipped: u64) {
