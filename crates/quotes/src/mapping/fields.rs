@@ -25,6 +25,9 @@ const NAMES: [&str; 14] = [
     "auction",
 ];
 
+/// The fields of a book record. The others count only in a record that has the first.
+const BOOK_NAMES: [&str; 8] = ["book", "bids", "asks", "book_seq", "book_prev", "partial", "window", "publisher"];
+
 /// For each field, where the records have it. A field that is not listed has its own name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Fields {
@@ -40,7 +43,7 @@ const SYMBOL_KEYS: [&str; 4] = ["symbol", "sym", "ticker", "instrument"];
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FieldError {
     /// The name is not a field.
-    #[error("{0:?} is not a field of a quote; write the field first, as in {{ bid = \"b\" }}; the fields are {names}", names = NAMES.join(", "))]
+    #[error("{0:?} is not a field of a quote; write the field first, as in {{ bid = \"b\" }}; the fields are {names}", names = [&NAMES[..], &BOOK_NAMES].concat().join(", "))]
     Name(String),
     /// The path has a syntax of other tools, such as `$.b`, `b[0]` or `/b`.
     #[error("{0:?} is not a path of keys and positions with dots between them, such as \"data.bids.0.0\"")]
@@ -54,7 +57,7 @@ impl Fields {
     /// If a name is not a field, or a path has another syntax.
     pub fn new(paths: impl IntoIterator<Item = (String, String)>) -> Result<Self, FieldError> {
         let paths: BTreeMap<_, _> = paths.into_iter().collect();
-        if let Some(unknown) = paths.keys().find(|name| !NAMES.contains(&name.as_str())) {
+        if let Some(unknown) = paths.keys().find(|name| !NAMES.iter().chain(&BOOK_NAMES).any(|known| known == name)) {
             return Err(FieldError::Name(unknown.clone()));
         }
         check_paths(paths.values())?;
@@ -141,11 +144,12 @@ impl Fields {
     fn write_object<'a>(&'a self, record: &mut JsonMessage<'a>, symbol: Option<&str>, out: &mut String) {
         let mut separator = "";
         out.push('{');
-        for name in NAMES {
-            let path = self.paths.get(name).map_or(name, String::as_str);
-            let value = match record.find(path).filter(|_| !path.is_empty()) {
+        let book_names = if self.is_book_record(record) { &BOOK_NAMES[..] } else { &[] };
+        for &name in NAMES.iter().chain(book_names) {
+            let value = match self.find(name, record) {
                 None | Some("null") if name == "symbol" => {
-                    let symbol = symbol.filter(|symbol| path.is_empty() || !names_other_symbol(record, symbol));
+                    let is_ignored = self.paths.get(name).is_some_and(String::is_empty);
+                    let symbol = symbol.filter(|symbol| is_ignored || !names_other_symbol(record, symbol));
                     symbol.map(|it| serde_json::Value::from(it).to_string().into())
                 }
                 value => value.map(Cow::Borrowed),
@@ -156,6 +160,24 @@ impl Fields {
             }
         }
         out.push('}');
+    }
+
+    /// A record with a price stays a quote or a trade, whatever else it has.
+    fn is_book_record<'a>(&'a self, record: &mut JsonMessage<'a>) -> bool {
+        let is_blank =
+            |value: &str| ["null", "", "nan"].iter().any(|it| value.trim_matches('"').eq_ignore_ascii_case(it));
+        let mut has = |name| !self.find(name, record).is_none_or(is_blank);
+        has("book") && !["bid", "ask", "last", "trade"].into_iter().any(has)
+    }
+
+    /// The JSON of a field. `book` can be a constant, for records that do not name their kind.
+    fn find<'a>(&'a self, name: &'a str, record: &mut JsonMessage<'a>) -> Option<&'a str> {
+        match (name, self.paths.get(name).map_or(name, String::as_str)) {
+            (_, "") => None,
+            ("book", "=snapshot") => Some(r#""snapshot""#),
+            ("book", "=delta") => Some(r#""delta""#),
+            (_, path) => record.find(path),
+        }
     }
 }
 
