@@ -1,7 +1,11 @@
 //! `tickwire watch`
 
+mod book;
 mod columns;
+mod content;
+mod ladder;
 mod lines;
+mod palette;
 mod screen;
 mod table;
 
@@ -12,6 +16,7 @@ use tickwire_client::{Change, Client, Disconnect, Event, Follow, Link, Options, 
 use tickwire_quotes::Symbol;
 use tokio::sync::watch;
 
+use self::{book::Book, content::Content};
 use crate::{
     failure::{Failure, Outcome},
     output, remote,
@@ -22,6 +27,8 @@ use crate::{
 #[command(after_help = "Examples:
   tickwire watch EURUSD GBPUSD                     a table; q quits
   tickwire watch ticker:BTCUSDT --max-rate 250ms   at most four updates per second
+  tickwire watch BTCUSDT book:BTCUSDT              the price, and a ladder of the order book
+  tickwire watch book:BTCUSDT@10@0.5               10 levels on each side, in steps of 0.5
   tickwire watch trades:BTCUSDT --json             every trade
   tickwire watch EURUSD --json | jq -r .payload.bid
   tickwire watch EURUSD --count 10 --for 5s        stop at the first limit
@@ -78,16 +85,21 @@ pub(crate) async fn run(args: Args) -> Outcome {
     let client = Client::connect(options).await?;
     let follow = Follow { max_rate: args.max_rate, since: None };
     let joins = topics.iter().enumerate().map(|(index, topic)| join(&client, index, topic, follow.clone()));
-    let feeds = future::try_join_all(joins).await?;
+    let mut feed = stream::SelectAll::new();
+    let mut content = Content::default();
+    for (topic, (events, book)) in topics.iter().zip(future::try_join_all(joins).await?) {
+        feed.push(events);
+        content.add(topic, book);
+    }
     let link = client.link();
     let limits = Limits { count: args.count, duration: args.duration };
-    let mut watched = WatchedTopics { topics, feed: stream::select_all(feeds), link: link.clone(), limits };
-    match open_screen(args.json, watched.topics.len()) {
+    let mut watched = WatchedTopics { topics, feed, link: link.clone(), limits };
+    match open_screen(args.json, &content) {
         Some(screen) => {
             let tickers = watched.topics.iter().enumerate();
             let symbols = tickers.filter_map(|(index, topic)| Some((index, topic.strip_prefix("ticker:")?)));
             watched.feed.extend(symbols.map(|(index, symbol)| follow_statistics(client.clone(), index, symbol)));
-            screen.show(watched).await?;
+            screen.show(watched, content).await?;
         }
         None => lines::show(watched).await?,
     }
@@ -100,11 +112,11 @@ pub(crate) async fn run(args: Args) -> Outcome {
 }
 
 /// Opens the live table if it is wanted and the terminal supports it.
-fn open_screen(json: bool, rows: usize) -> Option<screen::Screen> {
+fn open_screen(json: bool, content: &Content) -> Option<screen::Screen> {
     if json || !std::io::stdout().is_terminal() {
         return None;
     }
-    let opened = screen::Screen::open(rows);
+    let opened = screen::Screen::open(content);
     opened
         .map_err(|error| {
             output::print_info(format!("this terminal cannot show a table, so updates are printed as lines: {error:#}"))
@@ -153,14 +165,25 @@ fn parse_topic(text: &str) -> Result<String, String> {
     Ok(symbol.ticker_topic().to_string())
 }
 
-async fn join(client: &Client, index: usize, topic: &str, follow: Follow) -> Result<EventStream, Failure> {
+/// Joins a topic. Returns its messages, and its book if it is one.
+async fn join(
+    client: &Client,
+    index: usize,
+    topic: &str,
+    follow: Follow,
+) -> Result<(EventStream, Option<Book>), Failure> {
     if topic.starts_with("ticker:") {
         let ticker = Ticker::join(client, topic, follow).await.map_err(Failure::failed)?;
-        return Ok(Box::pin(ticker.map(move |change| (index, TopicEvent::Ticker(change)))));
+        return Ok((Box::pin(ticker.map(move |change| (index, TopicEvent::Ticker(change)))), None));
     }
-    let (reply, channel) = client.join(topic, Params::none()).await.map_err(Failure::failed)?;
+    let params = match follow.max_rate.filter(|_| topic.starts_with(book::PREFIX)) {
+        Some(rate) => serde_json::json!({"max_rate": format!("{}ms", rate.as_millis())}).into(),
+        None => Params::none(),
+    };
+    let (reply, channel) = client.join(topic, params).await.map_err(Failure::failed)?;
+    let book = Book::new(topic, &reply);
     let first = stream::iter([(index, TopicEvent::Joined(reply))]);
-    Ok(Box::pin(first.chain(channel.map(move |event| (index, TopicEvent::Channel(event))))))
+    Ok((Box::pin(first.chain(channel.map(move |event| (index, TopicEvent::Channel(event))))), book))
 }
 
 /// The statistics of a symbol, which have its volume. If the server refuses them, the table has no volume.

@@ -4,7 +4,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use serde_json::json;
 use tickwire_client::{Change, Event, Interruption, Payload};
 
-use super::{TopicEvent, WatchedTopics, describe};
+use super::{TopicEvent, WatchedTopics, book::Book, describe};
 use crate::{
     failure::Outcome,
     output::{self, StdoutWriter},
@@ -52,7 +52,12 @@ fn line(topic: &str, seen: TopicEvent) -> Option<String> {
     let (event, payload) = match seen {
         TopicEvent::Ticker(change) => ticker_line(topic, change)?,
         TopicEvent::Statistics(_) => return None,
-        TopicEvent::Joined(payload) => ("joined".to_owned(), text(&payload)),
+        TopicEvent::Joined(payload) => {
+            if Book::new(topic, &payload).is_some_and(|book| book.is_missing()) {
+                output::print_info(format_args!("{topic}: no book yet; waiting for a snapshot"));
+            }
+            ("joined".to_owned(), text(&payload))
+        }
         TopicEvent::Channel(Event::Message { event, payload }) => (event, text(&payload)),
         TopicEvent::Channel(Event::Rejoined(payload)) => ("joined".to_owned(), text(&payload)),
         TopicEvent::Channel(Event::Interrupted(why)) => {

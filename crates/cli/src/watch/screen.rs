@@ -1,4 +1,4 @@
-//! The live table on a terminal, below the prompt.
+//! The live table and the ladders on a terminal, below the prompt.
 
 use std::{
     io::{Stdout, Write as _, stdout},
@@ -12,7 +12,7 @@ use ratatui::{
     Frame, Terminal, TerminalOptions, Viewport,
     backend::CrosstermBackend,
     layout::{Alignment, Constraint, Layout, Rect},
-    style::{Color, Modifier, Style},
+    style::{Modifier, Style},
     text::{Line, Text},
     widgets::{Cell, Clear, Paragraph, Table, Wrap},
 };
@@ -21,9 +21,12 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::{
     WatchedTopics,
+    book::Book,
     columns::{self, Column},
-    describe,
-    table::{Direction, Price, Row},
+    content::Content,
+    describe, ladder,
+    palette::Palette,
+    table::Row,
 };
 use crate::{failure::Outcome, output};
 
@@ -52,9 +55,10 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    /// Reserves space for `rows` rows. Fails on a terminal that does not report its cursor position.
-    pub(super) fn open(rows: usize) -> Result<Self, anyhow::Error> {
-        let height = u16::try_from(rows + 1 + usize::from(FOOTER_MAX))
+    /// Reserves space for the content. Fails on a terminal that does not report its cursor position.
+    pub(super) fn open(content: &Content) -> Result<Self, anyhow::Error> {
+        let body = table_height(&content.rows, &content.books) + ladder::height(&content.books);
+        let height = u16::try_from(body + usize::from(FOOTER_MAX))
             .unwrap_or(u16::MAX)
             .min(crossterm::terminal::size().context("ask for the terminal's size")?.1);
         crossterm::terminal::enable_raw_mode().context("set up the terminal")?;
@@ -70,9 +74,8 @@ impl Screen {
     }
 
     /// Shows messages until a limit is reached or the user quits.
-    pub(super) async fn show(mut self, watched: WatchedTopics) -> Outcome {
-        let WatchedTopics { topics, mut feed, link, limits } = watched;
-        let mut rows: Vec<Row> = topics.iter().map(|topic| Row::new(topic)).collect();
+    pub(super) async fn show(mut self, watched: WatchedTopics, mut content: Content) -> Outcome {
+        let WatchedTopics { mut feed, link, limits, .. } = watched;
         let mut terminate = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
         let mut frames = tokio::time::interval(FRAME);
         let mut timed_out = std::pin::pin!(limits.timed_out());
@@ -83,11 +86,11 @@ impl Screen {
                     if wants_to_quit()? {
                         break;
                     }
-                    self.draw(&rows, &link.borrow())?;
+                    self.draw(&content, &link.borrow())?;
                 }
                 seen = feed.next() => {
                     let Some((index, seen)) = seen else { break };
-                    if rows.get_mut(index).is_some_and(|row| row.apply(seen, Instant::now())) {
+                    if content.apply(index, seen, Instant::now()) {
                         seen_count += 1;
                     }
                 }
@@ -95,12 +98,12 @@ impl Screen {
                 _ = terminate.recv() => break,
             }
         }
-        self.draw(&rows, &link.borrow())
+        self.draw(&content, &link.borrow())
     }
 
-    fn draw(&mut self, rows: &[Row], link: &Link) -> Outcome {
+    fn draw(&mut self, Content { rows, books, .. }: &Content, link: &Link) -> Outcome {
         let palette = Palette { colors: self.colors };
-        self.terminal.draw(|frame| draw(frame, rows, link, &palette, Instant::now())).context("draw")?;
+        self.terminal.draw(|frame| draw(frame, rows, books, link, &palette, Instant::now())).context("draw")?;
         Ok(())
     }
 }
@@ -116,31 +119,29 @@ impl Drop for Screen {
     }
 }
 
-/// Styles, or no styles without colours. Every colour is accompanied by a symbol or a word.
-struct Palette {
-    colors: bool,
+/// The lines of the table, with its titles and an empty line above ladders.
+fn table_height(rows: &[Row], books: &[Book]) -> usize {
+    if rows.is_empty() { 0 } else { rows.len() + 1 + usize::from(!books.is_empty()) }
 }
 
-impl Palette {
-    fn style(&self, style: Style) -> Style {
-        if self.colors { style } else { Style::new() }
-    }
-
-    fn price(&self, price: &Price, now: Instant) -> Text<'static> {
-        let (sign, style) = match price.flash(now) {
-            Some(Direction::Up) => ("▲", Style::new().fg(Color::Green)),
-            Some(Direction::Down) => ("▼", Style::new().fg(Color::Red)),
-            None => (" ", Style::new()),
-        };
-        let line = Line::styled(format!("{}{sign}", price.text), self.style(style));
-        Text::from(line.alignment(Alignment::Right))
-    }
-}
-
-fn draw(frame: &mut Frame<'_>, rows: &[Row], link: &Link, palette: &Palette, now: Instant) {
+fn draw(frame: &mut Frame<'_>, rows: &[Row], books: &[Book], link: &Link, palette: &Palette, now: Instant) {
     let [body, footer] =
-        Layout::vertical([Constraint::Fill(1), Constraint::Length(footer_height(rows, link, frame.area()))])
+        Layout::vertical([Constraint::Fill(1), Constraint::Length(footer_height(rows, books, link, frame.area()))])
             .areas(frame.area());
+    // If the terminal is too low for both, ladders get up to half of it.
+    let reserved = ladder::height(books).min(usize::from(body.height / 2));
+    let height = table_height(rows, books).min(usize::from(body.height) - reserved);
+    let height = Constraint::Length(u16::try_from(height).unwrap_or(u16::MAX));
+    let [table, ladders] = Layout::vertical([height, Constraint::Fill(1)]).areas(body);
+    let hidden = Hidden {
+        rows: rows.len() - draw_table(frame, rows, table, palette, now),
+        books: books.len() - ladder::draw(frame, books, ladders, palette),
+    };
+    frame.render_widget(Paragraph::new(status(rows, hidden, link)).wrap(Wrap { trim: true }), footer);
+}
+
+/// Draws the rows that fit, and returns their number.
+fn draw_table(frame: &mut Frame<'_>, rows: &[Row], body: Rect, palette: &Palette, now: Instant) -> usize {
     let columns = columns::fitting(rows, body.width, now);
     let right = |text: String| Cell::from(Text::from(text).alignment(Alignment::Right));
     let header = columns.iter().map(|(column, _)| match column {
@@ -148,7 +149,7 @@ fn draw(frame: &mut Frame<'_>, rows: &[Row], link: &Link, palette: &Palette, now
         _ => right(format!("{} ", column.title())),
     });
     let header = ratatui::widgets::Row::new(header).style(palette.style(Style::new().add_modifier(Modifier::DIM)));
-    let visible = usize::from(body.height.saturating_sub(1));
+    let visible = usize::from(body.height.saturating_sub(1)).min(rows.len());
     let lines = rows.iter().take(visible).map(|row| {
         let cells = columns.iter().map(|(column, _)| match (column, column.price(row)) {
             (_, Some(price)) => Cell::from(palette.price(price, now)),
@@ -163,9 +164,9 @@ fn draw(frame: &mut Frame<'_>, rows: &[Row], link: &Link, palette: &Palette, now
         _ => Constraint::Length(width),
     });
     frame.render_widget(Table::new(lines, widths).header(header).column_spacing(1), body);
-    frame.render_widget(Paragraph::new(status(rows, visible, link)).wrap(Wrap { trim: true }), footer);
     let rate = columns.last().filter(|(column, _)| *column == Column::Rate).map_or(0, |(_, width)| width + 1);
-    draw_last_events(frame, &rows[..visible.min(rows.len())], body, rate);
+    draw_last_events(frame, &rows[..visible], body, rate);
+    visible
 }
 
 /// Draws the last event of topics other than tickers. It covers all columns except the name and the rate, which has this width.
@@ -180,12 +181,20 @@ fn draw_last_events(frame: &mut Frame<'_>, rows: &[Row], body: Rect, rate: u16) 
 }
 
 /// The footer has as many lines as its text needs, up to [`FOOTER_MAX`].
-fn footer_height(rows: &[Row], link: &Link, area: Rect) -> u16 {
-    if status(rows, rows.len(), link).width() > usize::from(area.width) { FOOTER_MAX } else { 1 }
+fn footer_height(rows: &[Row], books: &[Book], link: &Link, area: Rect) -> u16 {
+    let hidden = Hidden { rows: 0, books: books.len() - ladder::widths(books, area.width.into()).len() };
+    if status(rows, hidden, link).width() > usize::from(area.width) { FOOTER_MAX } else { 1 }
+}
+
+/// How many topics do not fit on the screen.
+#[derive(Clone, Copy)]
+struct Hidden {
+    rows: usize,
+    books: usize,
 }
 
 /// The footer. The reason for a lost connection comes last, because it can be long.
-fn status(rows: &[Row], visible: usize, link: &Link) -> Line<'static> {
+fn status(rows: &[Row], hidden: Hidden, link: &Link) -> Line<'static> {
     let (state, reason) = match link {
         Link::Up => ("connected".to_owned(), None),
         Link::Down { why, retry_in, .. } => {
@@ -194,8 +203,13 @@ fn status(rows: &[Row], visible: usize, link: &Link) -> Line<'static> {
         Link::Closed(_) => (describe(link), None),
     };
     let mut parts = vec![state];
-    if rows.len() > visible {
-        parts.push(format!("{} more rows do not fit", rows.len() - visible));
+    if hidden.rows > 0 {
+        parts.push(format!("{} more rows do not fit", hidden.rows));
+    }
+    match hidden.books {
+        0 => {}
+        1 => parts.push("1 book does not fit".to_owned()),
+        books => parts.push(format!("{books} books do not fit")),
     }
     let lost: u64 = rows.iter().map(|row| row.lost).sum();
     if lost > 0 {
@@ -217,7 +231,7 @@ mod tests {
     fn render(rows: &[Row], link: &Link, width: u16) -> Vec<String> {
         let mut terminal = Terminal::new(TestBackend::new(width, 4)).unwrap();
         let palette = Palette { colors: false };
-        terminal.draw(|frame| draw(frame, rows, link, &palette, Instant::now())).unwrap();
+        terminal.draw(|frame| draw(frame, rows, &[], link, &palette, Instant::now())).unwrap();
         let buffer = terminal.backend().buffer();
         (0..4).map(|y| (0..width).map(|x| buffer[(x, y)].symbol()).collect::<String>()).collect()
     }
