@@ -347,6 +347,45 @@ describe("the page in Chromium, with published quotes", () => {
     assert.ok(await page.getByTestId("tape").isVisible());
   });
 
+  test("the ladder shows a book with its state, and only to readers with the right", async (t) => {
+    const { server, page } = await start(t, '[market]\nstale_after = "10m"');
+    const book = page.getByTestId("book");
+    const lines = async () => (await book.locator("tbody tr:visible").allInnerTexts()).map((text) => text.trim().replace(/\s+/g, " "));
+    const hasLines = (...expected) => eventually(async () => String(await lines()) === String(expected), { what: `the ladder ${expected}` });
+    const isGrey = (state) => page.locator('#book[data-live="false"]').getByText(state).waitFor();
+    const snapshot = { symbol: "ACME", book: "snapshot", bids: [["99.5", "0.1"], ["99.25", "0.2"]], asks: [["100.25", "4"], ["102", "1"]] };
+    const replies = [];
+    page.on("websocket", (socket) => socket.on("framereceived", ({ payload }) => replies.push(payload)));
+    const isHiddenAfter = async (reason) => {
+      await eventually(() => replies.some((reply) => reply.includes("book:ACME") && reply.includes(reason)), { what: reason });
+      await page.getByTestId("legend").getByText("UTC").waitFor();
+      assert.ok((await book.isHidden()) && (await page.getByTestId("problem").isHidden()));
+    };
+
+    await server.publish(quote("ACME"));
+    await page.goto(server.url("/?symbol=ACME"));
+    await isHiddenAfter("no_book");
+    await server.publish(snapshot);
+    await hasLines("102.00 1.0 5.0", "100.25 4.0 4.0", "Spread 0.75", "99.50 0.1 0.1", "99.25 0.2 0.3");
+    await book.getByLabel("Grouping").selectOption("0.5");
+    await hasLines("102.0 1.0 5.0", "100.5 4.0 4.0", "Spread ≤ 1.0", "99.5 0.1 0.1", "99.0 0.2 0.3");
+    await server.publish({ symbol: "ACME", book: "stale" });
+    await isGrey("stale: source lost");
+    await page.setViewportSize({ width: 390, height: 844 });
+    await server.publish({ ...snapshot, bids: [["101", "2"]], partial: true });
+    await hasLines("102.0 1.0 5.0", "100.5 4.0 4.0", "crossed incomplete", "101.0 2.0 2.0");
+    await eventually(() => page.evaluate(() => document.documentElement.scrollWidth <= window.innerWidth), { what: "the ladder fits on a phone" });
+    await server.down("SIGKILL");
+    await isGrey("offline");
+    await server.up();
+    await isGrey("no book");
+    await server.publish(quote("ACME"), snapshot);
+    await page.locator('#book[data-live="true"]').waitFor();
+
+    await page.goto(server.url(`/?symbol=ACME&token=${mint({ sub: "ann", allow: ["ticker:ACME"], exp: Date.now() / 1000 + 600 })}`));
+    await isHiddenAfter("unauthorized");
+  });
+
   test("an empty chart shows the first trade of its symbol", async (t) => {
     const { server, page } = await start(t);
     await server.publish({ symbol: "ACME", last: "10" });

@@ -3,9 +3,10 @@ import { defineConfig } from "vitest/config";
 /** The address of a running node for `npm run dev`. The built page connects to the host that served it. */
 const node = process.env.TICKWIRE_URL ?? "http://127.0.0.1:4000";
 
-const NOTICES = {
-  page: "/*! Includes phoenix, (c) 2014 Chris McCord, MIT licence */",
-  chart:
+/** By the name of the chunk. */
+const NOTICES: Readonly<Record<string, string>> = {
+  index: "/*! Includes phoenix, (c) 2014 Chris McCord, MIT licence */",
+  panel:
     "/*! Includes TradingView Lightweight Charts™, Copyright (c) 2025 TradingView, Inc. https://www.tradingview.com/, " +
     "Apache-2.0 licence, and fancy-canvas, (c) TradingView, Inc., MIT licence */",
 };
@@ -16,10 +17,10 @@ export default defineConfig({
     emptyOutDir: true,
     assetsDir: "assets",
     target: "es2022",
-    // The chart is loaded on demand, and needs no other module than the page itself.
+    // The chart and the ladder are loaded on demand, and need no other module than the page itself.
     modulePreload: false,
     // The licences of the bundled libraries require their notices in every copy.
-    rolldownOptions: { output: { postBanner: ({ isEntry }) => (isEntry ? NOTICES.page : NOTICES.chart) } },
+    rolldownOptions: { output: { postBanner: ({ name }) => NOTICES[name] ?? "" } },
   },
   server: {
     proxy: {

@@ -45,6 +45,12 @@ function align(left: string, right: string): { a: bigint; b: bigint; scale: numb
   };
 }
 
+/** `left + right`, with the larger of the two scales. */
+export function add(left: string, right: string): string {
+  const { a, b, scale } = align(left, right);
+  return format({ units: a + b, scale });
+}
+
 /** `left - right`, with the larger of the two scales. */
 export function subtract(left: string, right: string): string {
   const { a, b, scale } = align(left, right);

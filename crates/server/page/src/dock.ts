@@ -1,6 +1,7 @@
 /** The place of the chart in the page: opens and closes it, and keeps the address and the focus right. */
 
 import { DEFAULT_INTERVAL, readSelection, withSelection, type Selection } from "./address";
+import type { Ladder } from "./book/ladder";
 import { INTERVALS, PRICES } from "./chart/bars";
 import type { ChartPanel, PanelButtons, PanelElements, PanelSource } from "./chart/panel";
 import type { Ticker } from "./quotes";
@@ -11,6 +12,7 @@ export interface DockElements extends PanelElements {
   readonly instrument: HTMLElement;
   readonly intervals: HTMLElement;
   readonly prices: HTMLElement;
+  readonly book: HTMLElement;
   readonly close: HTMLButtonElement;
 }
 
@@ -20,6 +22,7 @@ export class Dock {
   readonly #changed: (symbol: string | null) => void;
   readonly #buttons: PanelButtons;
   #panel: Promise<ChartPanel> | null = null;
+  #ladder: Ladder | null = null;
   #selection: Selection | null = null;
   /** What the adjusted prices of the chart depend on. */
   #adjustment: string | null = null;
@@ -126,6 +129,7 @@ export class Dock {
       const panel = await this.#panel;
       // Another one may have been selected while the library was loading.
       if (selection !== this.#selection) return;
+      this.#ladder?.follow(this.symbol);
       if (selection === null) panel.close();
       else await panel.show(selection);
     } catch {
@@ -136,7 +140,8 @@ export class Dock {
   }
 
   async #load(): Promise<ChartPanel> {
-    const { ChartPanel } = await import("./chart/panel");
+    const [{ ChartPanel }, { Ladder }] = await Promise.all([import("./chart/panel"), import("./book/ladder")]);
+    this.#ladder ??= new Ladder(this.#elements.book, this.#source);
     return new ChartPanel(this.#elements, this.#buttons, this.#source);
   }
 }

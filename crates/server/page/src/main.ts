@@ -196,6 +196,7 @@ const dock = new Dock(
     instrument: find("chart-instrument", HTMLElement),
     intervals: find("intervals", HTMLElement),
     prices: find("prices", HTMLElement),
+    book: find("book", HTMLElement),
     tape: find("tape", HTMLElement),
     close: find("chart-close", HTMLButtonElement),
     legend: find("legend", HTMLElement),
