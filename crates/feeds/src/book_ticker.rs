@@ -21,6 +21,8 @@ pub(super) enum MessageError {
     Json(#[from] serde_json::Error),
     #[error("not a trade message: {0}")]
     Trade(serde_json::Error),
+    #[error("not a depth message: {0}")]
+    Depth(serde_json::Error),
     #[error("{field} is {seen:?}: {source}")]
     Number { field: &'static str, seen: String, source: DecimalError },
 }

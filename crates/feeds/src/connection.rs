@@ -8,8 +8,14 @@ mod turns;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use futures_util::{FutureExt, SinkExt, StreamExt, future::try_join_all};
-use tickwire_quotes::{Quote, unstable::mark_gap};
+use futures_util::{
+    FutureExt, SinkExt, StreamExt,
+    future::{join_all, try_join_all},
+};
+use tickwire_quotes::{
+    Quote,
+    unstable::{book_of, mark_gap},
+};
 use tickwire_timing::Backoff;
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::{self, Message};
@@ -21,11 +27,12 @@ use self::socket::{Socket, close};
 use self::states::ConnectionStates;
 use self::turns::Outbox;
 pub(crate) use self::turns::Turns;
-use crate::delivery::{Delivery, RetryLimit};
+use crate::books::{FeedBooks, POLL_EVERY};
+use crate::delivery::{Delivery, RetryLimit, next_offer};
 use crate::supervisor::Reporter;
-use crate::{QuoteSink, SinkError, metrics as names};
+use crate::{QuoteSink, SinkError, metrics as names, unix_us};
 
-/// The most messages that are read at once, and the most quotes in one offer.
+/// The most messages that are read at once.
 const BURST_MAX: usize = 256;
 /// How long the old connection is read after the next one has opened.
 const OVERLAP: Duration = Duration::from_secs(1);
@@ -47,6 +54,14 @@ pub(crate) trait Protocol: Send {
 
     /// Records were dropped because the market was busy.
     fn note_loss(&mut self);
+
+    /// The copies of the order books. The loop sends their heartbeats and repairs, and invalidates them when a connection ends.
+    fn books(&mut self) -> Option<&mut FeedBooks> {
+        None
+    }
+
+    /// Runs before each poll of the books while the connection is open.
+    fn tick(&mut self, _burst: &mut Burst) {}
 
     /// An overlapping connection has taken over. It can repeat updates.
     fn note_overlap(&mut self) {}
@@ -135,11 +150,15 @@ impl<'a, S: QuoteSink> Connections<'a, S> {
         mut rng: fastrand::Rng,
         cancel: &CancellationToken,
     ) -> Result<(), SinkError> {
-        let mut connections = Vec::new();
-        for (endpoint, protocol) in endpoints {
-            connections.push(Box::pin(self.add(endpoint, protocol).run(rng.fork())));
+        let mut connections: Vec<_> =
+            endpoints.into_iter().map(|(endpoint, protocol)| self.add(endpoint, protocol)).collect();
+        let mut runs = Vec::new();
+        for connection in &mut connections {
+            runs.push(Box::pin(connection.run(rng.fork())));
         }
-        cancel.run_until_cancelled(try_join_all(connections)).await.transpose().map(drop)
+        let result = cancel.run_until_cancelled(try_join_all(runs)).await;
+        join_all(connections.into_iter().map(Connection::close_books)).await;
+        result.transpose().map(drop)
     }
 
     /// Runs one connection, and returns why it ended.
@@ -148,7 +167,7 @@ impl<'a, S: QuoteSink> Connections<'a, S> {
     }
 
     fn add<P>(&self, endpoint: Endpoint, protocol: P) -> Connection<'_, S, P> {
-        Connection { feed: self, index: self.states.add(), endpoint, protocol }
+        Connection { feed: self, index: self.states.add(), endpoint, protocol, poll_at: Instant::now() }
     }
 }
 
@@ -167,15 +186,18 @@ struct Connection<'a, S, P> {
     index: usize,
     endpoint: Endpoint,
     protocol: P,
+    /// When the books are polled next.
+    poll_at: Instant,
 }
 
 impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
     /// Opens one connection after the other. It may be cancelled at any point.
-    async fn run(mut self, mut rng: fastrand::Rng) -> Result<Infallible, SinkError> {
+    async fn run(&mut self, mut rng: fastrand::Rng) -> Result<Infallible, SinkError> {
         let Connections { policy, turns, reporter, states, .. } = self.feed;
         let feed = reporter.name();
         let mut failures = 0_u32;
         loop {
+            self.invalidate_books().await?;
             turns.dials.wait(policy.dial_every).await;
             let began = Instant::now();
             let ended = self.read_connection().await?;
@@ -192,8 +214,19 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
             tracing::warn!(feed = &*feed, %reason, ?pause, "feed disconnected, reconnecting");
             ::metrics::counter!(names::RECONNECTS, "feed" => feed.to_string(), "reason" => ended.label()).increment(1);
             states.set_disconnected(self.index, reason);
-            tokio::time::sleep(pause).await;
+            self.pause(pause).await?;
         }
+    }
+
+    /// Waits without a connection. A `stale` that did not arrive is repeated meanwhile.
+    async fn pause(&mut self, pause: Duration) -> Result<(), SinkError> {
+        let until = Instant::now() + pause;
+        while self.protocol.books().is_some() && Instant::now() < until {
+            self.invalidate_books().await?;
+            tokio::time::sleep_until(until.min(Instant::now() + POLL_EVERY)).await;
+        }
+        tokio::time::sleep_until(until).await;
+        Ok(())
     }
 
     /// Runs one connection from start to end, with those that overlap it.
@@ -222,11 +255,18 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         let mut last_request = Instant::now();
         loop {
             let awaits_login = self.protocol.awaits_login() && outbox.is_empty();
+            let has_books = self.protocol.books().is_some();
             tokio::select! {
                 message = socket.next() => {
                     let mut burst = self.take_burst(socket, message);
                     outbox.extend(std::mem::take(&mut burst.requests));
                     self.apply(burst, socket, &mut liveness).await?;
+                }
+                () = tokio::time::sleep_until(self.poll_at), if has_books => {
+                    let mut burst = self.tick();
+                    outbox.extend(std::mem::take(&mut burst.requests));
+                    self.apply(burst, socket, &mut liveness).await?;
+                    self.poll_books(&liveness).await?;
                 }
                 request = outbox.next() => {
                     socket::send(socket, request, policy.silence).await?;
@@ -249,10 +289,7 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         if burst.has_shutdown {
             liveness.renew_by(now);
         }
-        if !burst.quotes.is_empty() {
-            liveness.note_quote(now);
-        }
-        self.deliver(burst.quotes).await?;
+        self.deliver(burst.quotes, liveness).await?;
         if let Some(ended) = burst.end {
             return Err(ended.into());
         }
@@ -280,10 +317,10 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
             Due::Mute if !self.protocol.expects_quotes() => liveness.note_closed_market(now),
             // The market may have opened only a moment ago.
             Due::Mute if liveness.was_market_closed() => liveness.note_open_market(now),
-            Due::Mute | Due::Renew if policy.overlaps => match self.overlap(socket).await? {
+            Due::Mute | Due::Renew if policy.overlaps => match self.overlap(socket, liveness).await? {
                 Some(next) => {
                     close(&mut std::mem::replace(socket, next));
-                    *liveness = policy.liveness();
+                    liveness.renew(Instant::now());
                 }
                 None => liveness.postpone_renewal(Instant::now() + RENEWAL_PAUSE),
             },
@@ -293,17 +330,24 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         Ok(())
     }
 
-    async fn deliver(&mut self, quotes: Vec<Quote>) -> Result<(), SinkError> {
-        if quotes.is_empty() {
-            return Ok(());
+    async fn deliver(&mut self, quotes: Vec<Quote>, liveness: &mut Liveness) -> Result<(), SinkError> {
+        let now = Instant::now();
+        let has_book = self.protocol.books().is_some_and(FeedBooks::take_news);
+        if has_book {
+            liveness.note_book(now);
         }
-        self.feed.reporter.note_quote(Instant::now());
-        self.feed.states.set_delivering(self.index);
+        if has_book || quotes.iter().any(|quote| book_of(quote).is_none()) {
+            liveness.note_quote(now);
+            self.feed.reporter.note_quote(now);
+            self.feed.states.set_delivering(self.index);
+        }
         let mut quotes = quotes.into_iter();
-        while quotes.len() > 0 {
-            let offer: Vec<_> = quotes.by_ref().take(BURST_MAX).collect();
+        while let Some(offer) = next_offer(&mut quotes) {
             let offered = offer.len() as u64;
-            let delivered = self.feed.delivery.deliver(offer).await?;
+            let delivered = match self.protocol.books() {
+                Some(books) => self.feed.delivery.deliver_with_books(offer, books).await?,
+                None => self.feed.delivery.deliver(offer).await?,
+            };
             if delivered.accepted + delivered.rejected < offered {
                 self.protocol.note_loss();
                 quotes.as_mut_slice().iter_mut().for_each(mark_gap);
@@ -312,10 +356,39 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         Ok(())
     }
 
+    fn tick(&mut self) -> Burst {
+        let mut burst = Burst::default();
+        self.protocol.tick(&mut burst);
+        burst
+    }
+
+    async fn poll_books(&mut self, liveness: &Liveness) -> Result<(), SinkError> {
+        let Some(books) = self.protocol.books() else { return Ok(()) };
+        let mut records = Vec::new();
+        books.poll(unix_us(), liveness.confirms_books(Instant::now()), &mut records);
+        self.feed.delivery.deliver_with_books(records, books).await?;
+        self.poll_at = Instant::now() + POLL_EVERY;
+        Ok(())
+    }
+
+    async fn invalidate_books(&mut self) -> Result<(), SinkError> {
+        let Some(books) = self.protocol.books() else { return Ok(()) };
+        let mut records = Vec::new();
+        books.invalidate_all(&mut records);
+        books.poll(unix_us(), false, &mut records);
+        self.feed.delivery.deliver_with_books(records, books).await.map(drop)
+    }
+
+    async fn close_books(mut self) {
+        if let Some(books) = self.protocol.books() {
+            self.feed.delivery.close_books(books).await;
+        }
+    }
+
     /// Opens the next connection while the old one is read. `None` if this fails; the old one may still work.
     ///
     /// The old connection is read a little longer, so that it delivers what was on its way when the new one opened.
-    async fn overlap(&mut self, old: &mut Socket) -> Result<Option<Socket>, SinkError> {
+    async fn overlap(&mut self, old: &mut Socket, liveness: &mut Liveness) -> Result<Option<Socket>, SinkError> {
         let feed = self.feed.reporter.name();
         let Policy { connect_timeout, message_bytes_max, .. } = self.feed.policy;
         let endpoint = self.endpoint.clone();
@@ -326,13 +399,21 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
         });
         let mut is_old_open = true;
         let next = loop {
+            let has_books = self.protocol.books().is_some();
             let message = tokio::select! {
                 next = &mut dial => break next,
                 message = old.next(), if is_old_open => message,
+                () = tokio::time::sleep_until(self.poll_at), if has_books => {
+                    self.poll_books(liveness).await?;
+                    continue;
+                }
             };
             let burst = self.take_burst(old, message);
             is_old_open = burst.end.is_none();
-            self.deliver(burst.quotes).await?;
+            self.deliver(burst.quotes, liveness).await?;
+            if !is_old_open {
+                self.invalidate_books().await?;
+            }
         };
         match next {
             Ok(socket) => {

@@ -3,16 +3,23 @@
 use std::time::Duration;
 
 use metrics::{Counter, Gauge};
-use tickwire_quotes::Quote;
+use tickwire_quotes::{Quote, Symbol, unstable::book_of};
 use tokio::time::Instant;
 
-use super::{QuoteSink, SinkError, metrics as names};
+use super::books::{FeedBooks, Refusal, level_count};
+use super::{QuoteSink, SinkError, metrics as names, unix_us};
 
 /// The shortest and the longest pause between retries, if the sink does not set one.
 const RETRY_FIRST: Duration = Duration::from_millis(2);
 const RETRY_MAX: Duration = Duration::from_millis(100);
 /// The longest pause that a sink can set.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
+/// The most records in one offer.
+const OFFER_RECORDS_MAX: usize = 256;
+/// An offer ends with the record that reaches this number of levels.
+const OFFER_LEVELS_MAX: usize = 20_000;
+/// How long a feed that stops tries to mark its books as stale.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long to retry if the sink is busy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,16 +69,50 @@ impl<'a, S: QuoteSink> Delivery<'a, S> {
 
     /// Offers quotes in order until all are accepted or the retry limit is reached. If the future is dropped, the remaining quotes are
     /// lost.
-    pub(super) async fn deliver(&self, mut quotes: Vec<Quote>) -> Result<Delivered, SinkError> {
+    pub(super) async fn deliver(&self, quotes: Vec<Quote>) -> Result<Delivered, SinkError> {
+        self.offer(quotes, |_, _| {}).await
+    }
+
+    /// Delivers any number of records, and tells `books` which of theirs were refused or dropped.
+    pub(super) async fn deliver_with_books(
+        &self,
+        quotes: Vec<Quote>,
+        books: &mut FeedBooks,
+    ) -> Result<Delivered, SinkError> {
+        let mut total = Delivered::default();
+        let mut quotes = quotes.into_iter();
+        while let Some(offer) = next_offer(&mut quotes) {
+            let delivered = self.offer(offer, |symbol, refusal| books.refused(symbol, refusal, unix_us())).await?;
+            total.accepted += delivered.accepted;
+            total.rejected += delivered.rejected;
+        }
+        Ok(total)
+    }
+
+    /// Marks the books of a feed that stops as stale. If that fails, their silence does it later.
+    pub(super) async fn close_books(&self, books: &mut FeedBooks) {
+        let mut records = Vec::new();
+        books.close(&mut records);
+        let _ = tokio::time::timeout(CLOSE_TIMEOUT, self.deliver_with_books(records, books)).await;
+    }
+
+    async fn offer(
+        &self,
+        mut quotes: Vec<Quote>,
+        mut refused: impl FnMut(&Symbol, Refusal),
+    ) -> Result<Delivered, SinkError> {
         let began = Instant::now();
         let mut pause = RETRY_FIRST;
         let mut delivered = Delivered::default();
         while !quotes.is_empty() {
-            let offered = self.sink.offer(quotes).await?;
+            let (offered, refusals) = self.sink.offer_with_books(quotes).await?;
+            refusals.iter().for_each(|(symbol, refusal)| refused(symbol, *refusal));
+            // It is no fault that the same feed on another node has a book.
+            let taken = refusals.iter().filter(|(_, refusal)| *refusal == Refusal::Taken).count();
             delivered.accepted += offered.accepted;
             delivered.rejected += offered.rejected;
             self.quotes.increment(offered.accepted);
-            self.rejected.increment(offered.rejected);
+            self.rejected.increment(offered.rejected.saturating_sub(taken as u64));
             quotes = offered.rest;
             if quotes.is_empty() {
                 break;
@@ -79,6 +120,8 @@ impl<'a, S: QuoteSink> Delivery<'a, S> {
             self.busy.increment(1);
             if matches!(self.retry_limit, RetryLimit::For(limit) if began.elapsed() + pause > limit) {
                 self.dropped.increment(quotes.len() as u64);
+                let records = quotes.iter().filter(|quote| book_of(quote).is_some());
+                records.for_each(|record| refused(record.symbol(), Refusal::Lost));
                 break;
             }
             tokio::time::sleep(offered.retry_after.unwrap_or(pause).min(RETRY_AFTER_MAX)).await;
@@ -97,6 +140,18 @@ impl<'a, S: QuoteSink> Delivery<'a, S> {
         self.queue_depth.set(u32::try_from(depth).unwrap_or(u32::MAX));
         self.queue_capacity.set(u32::try_from(capacity).unwrap_or(u32::MAX));
     }
+}
+
+/// Takes as many records as fit into one offer. `None` if there are none.
+pub(super) fn next_offer(quotes: &mut std::vec::IntoIter<Quote>) -> Option<Vec<Quote>> {
+    let mut levels = 0;
+    let fits = |quote: &&Quote| {
+        let has_room = levels < OFFER_LEVELS_MAX;
+        levels += level_count(quote);
+        has_room
+    };
+    let count = quotes.as_slice().iter().take(OFFER_RECORDS_MAX).take_while(fits).count();
+    (count > 0).then(|| quotes.take(count).collect())
 }
 
 #[cfg(test)]

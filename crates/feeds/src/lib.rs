@@ -35,6 +35,7 @@
 
 pub mod binance;
 mod book_ticker;
+mod books;
 mod connection;
 mod delivery;
 #[cfg(test)]
@@ -49,6 +50,7 @@ mod supervisor;
 pub mod testing;
 #[doc(hidden)]
 pub mod unstable;
+mod venue_depth;
 mod venue_message;
 mod venue_trade;
 mod websocket;
@@ -60,6 +62,7 @@ use tickwire_quotes::{Decimal, Quote, Symbol};
 pub use pace::{Speed, SpeedError};
 pub use supervisor::{FeedConfig, FeedKind, FeedState, FeedStatus, Feeds, RestartPolicy};
 
+use self::books::{BookOptions, Refusal};
 use self::simulated::SimulatedPast;
 
 /// A quote or a trade with its time in a playback.
@@ -104,6 +107,27 @@ pub trait QuoteSink: Send + Sync + 'static {
     /// Adds the past of a simulated market to the bars of the symbols that have none. Quotes are offered in the meantime.
     fn fill_past(&self, _past: SimulatedPast) -> impl Future<Output = ()> + Send {
         async {}
+    }
+
+    /// Like [`offer`](Self::offer), and names the books of the rejected book records.
+    #[doc(hidden)]
+    fn offer_with_books(
+        &self,
+        quotes: Vec<Quote>,
+    ) -> impl Future<Output = Result<(Offered, Vec<(Symbol, Refusal)>), SinkError>> + Send {
+        async { Ok((self.offer(quotes).await?, Vec::new())) }
+    }
+
+    /// `None` if the feed shall publish no order books.
+    #[doc(hidden)]
+    fn books(&self) -> Option<&BookOptions> {
+        None
+    }
+
+    /// The publisher in the book records of a feed that can run on several nodes at once.
+    #[doc(hidden)]
+    fn book_publisher(&self, feed: &str) -> String {
+        feed.to_owned()
     }
 }
 

@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+/// Books are stale after this time without a sign of life. The venue is pinged after half of it.
+const BOOK_SILENCE: Duration = Duration::from_secs(4);
+
 /// The times of a [`Policy`](super::Policy) that decide about life.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Times {
@@ -38,6 +41,8 @@ pub(super) struct Liveness {
     was_market_closed: bool,
     renew_at: Instant,
     last_quote: Instant,
+    /// When the venue last sent a book record.
+    last_book: Option<Instant>,
 }
 
 impl Liveness {
@@ -50,6 +55,7 @@ impl Liveness {
             was_market_closed: false,
             renew_at: now + times.renew_after,
             last_quote: now,
+            last_book: None,
         }
     }
 
@@ -57,6 +63,22 @@ impl Liveness {
     pub(super) fn note_quote(&mut self, now: Instant) {
         self.note_open_market(now);
         self.note_sign(now);
+    }
+
+    /// Notes a snapshot or a delta.
+    pub(super) fn note_book(&mut self, now: Instant) {
+        self.last_book = Some(now);
+        self.note_quote(now);
+    }
+
+    /// Whether unchanged books are still right. Answers to pings prove this only for a while, because a subscription can get lost.
+    pub(super) fn confirms_books(&self, now: Instant) -> bool {
+        now < self.last_sign + BOOK_SILENCE && self.last_book.is_some_and(|last| now < last + self.times.silence)
+    }
+
+    /// Continues with a connection that has overlapped this one.
+    pub(super) fn renew(&mut self, now: Instant) {
+        *self = Self { last_book: self.last_book, ..Self::new(self.times, now) };
     }
 
     /// Notes a ping of the venue, or its answer to a ping.
@@ -120,7 +142,9 @@ impl Liveness {
     }
 
     fn next_ping(&self) -> Option<Instant> {
-        let probe = (!self.pinged).then(|| self.last_sign + self.times.silence / 2);
+        let has_books = self.confirms_books(self.last_sign);
+        let silence = if has_books { self.times.silence.min(BOOK_SILENCE) } else { self.times.silence };
+        let probe = (!self.pinged).then(|| self.last_sign + silence / 2);
         probe.into_iter().chain(self.times.ping_every.map(|every| self.last_ping + every)).min()
     }
 }
