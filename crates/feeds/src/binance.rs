@@ -1,12 +1,15 @@
-//! Reads the live best bid and ask and the trades from the public combined stream of Binance.
+//! Reads the live best bid and ask, the trades and the order books from the public combined stream of Binance.
 //!
-//! One connection carries up to 100 symbols, and longer lists are divided over several. Connections end regularly: the venue closes them
+//! One connection carries up to 200 streams, and longer lists are divided over several. Connections end regularly: the venue closes them
 //! once a day, networks fail, and some connections become silent without being closed. In each case the feed reconnects after a pause with
 //! exponential back-off and jitter. Before an end that is known, after a day or when the venue announces a shutdown, the feed opens the next
 //! connection first, so that no update is lost. Malformed messages are counted and do not end the connection. The log shows only a few of
 //! them each minute.
 
-mod address;
+pub(crate) mod address;
+mod books;
+mod depth;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,14 +17,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use tickwire_quotes::{Quote, QuoteFields, Symbol, internal::excerpt};
 use tickwire_timing::{Backoff, unstable::Throttle};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_util::sync::CancellationToken;
 
-use self::address::connection_urls;
+use self::address::{connection_urls, snapshot_url, with_depth};
+use self::books::StreamBooks;
+use self::snapshots::SnapshotClient;
 use super::book_ticker;
-use super::connection::{Burst, Connections, Endpoint, Policy, Protocol, Turns};
+use super::books::{FeedBooks, Numbering};
+use super::connection::{Burst, Connections, Endpoint, Policy, Protocol, Turns, origin};
 use super::supervisor::{FEED_BACK_OFF, Reporter, RunError};
+use super::venue_depth;
 use super::venue_message::VenueMessage;
 use super::venue_trade::TradeStream;
 use super::{QuoteSink, metrics::count_bad_input, unix_us};
@@ -107,12 +115,30 @@ pub(super) async fn run<S: QuoteSink>(
     cancel: &CancellationToken,
 ) -> Result<(), RunError> {
     let mut endpoints = Vec::new();
-    for url in connection_urls(config)? {
-        let reader = StreamReader::new(config, &url, reporter);
+    let urls = connection_urls(config, sink.books().is_some())?;
+    let count = urls.len();
+    let publisher = sink.book_publisher(&reporter.name());
+    // An instrument has one request at a time.
+    let (requests, queue) = mpsc::channel(config.symbols.len());
+    for url in urls {
+        let mut reader = StreamReader::new(config, &url, reporter);
+        reader.books = sink.books().map(|_| {
+            let copies = FeedBooks::new(&publisher, Numbering::Venue).shared_by(count);
+            StreamBooks::new(reporter.name(), with_depth(&url, &config.symbols), copies, requests.clone())
+        });
         endpoints.push((Endpoint { url, ..Endpoint::default() }, reader));
     }
     let turns = Turns::default();
-    Ok(Connections::new(policy(config), &turns, sink, reporter).run(endpoints, rng, cancel).await?)
+    let connections = Connections::new(policy(config), &turns, sink, reporter);
+    let streams = connections.run(endpoints, rng, cancel);
+    let Some(options) = sink.books() else { return Ok(streams.await?) };
+    let refused = |problem| BinanceError::Url { url: origin(&config.url), problem: format!("books {problem}") };
+    let url = snapshot_url(config, options).map_err(refused)?;
+    let snapshots = SnapshotClient::new(url, options.snapshots_per_minute, reporter);
+    tokio::select! {
+        result = streams => Ok(result?),
+        () = Box::pin(snapshots.run(queue)) => Ok(()),
+    }
 }
 
 fn policy(config: &BinanceConfig) -> Policy {
@@ -165,15 +191,26 @@ struct StreamReader<'a> {
     replaced_until: Option<Instant>,
     /// If the venue changes its format, there can be thousands of malformed messages a second.
     log_limit: Throttle,
+    books: Option<StreamBooks>,
 }
 
 impl Protocol for StreamReader<'_> {
     fn begin(&mut self) -> Vec<String> {
         self.connections += 1;
+        if let Some(books) = &mut self.books {
+            books.begin();
+        }
         Vec::new()
     }
 
     fn read_text(&mut self, message: &[u8], burst: &mut Burst) {
+        if let Some(books) = self.books.as_mut().filter(|_| venue_depth::is_delta(message)) {
+            match books.read_delta(message, &mut burst.quotes) {
+                Ok(()) => burst.has_sign = true,
+                Err(error) => self.report_bad_message(&error.to_string(), message),
+            }
+            return;
+        }
         burst.has_shutdown |= book_ticker::is_shutdown(message);
         burst.quotes.extend(self.quote(message));
     }
@@ -186,6 +223,17 @@ impl Protocol for StreamReader<'_> {
         // No connection has the number 0, so the next trade of each instrument follows a gap.
         let traded = self.instruments.values_mut().filter_map(|instrument| instrument.last_trade.as_mut());
         traded.for_each(|last_trade| *last_trade = (None, 0));
+    }
+
+    fn books(&mut self) -> Option<&mut FeedBooks> {
+        self.books.as_mut().map(|books| &mut books.copies)
+    }
+
+    fn tick(&mut self, burst: &mut Burst) {
+        if let Some(books) = &mut self.books {
+            let ticker_id = |name: &str| self.instruments.get(name).map_or(0, |instrument| instrument.update_id);
+            books.tick(ticker_id, &mut burst.quotes);
+        }
     }
 
     fn note_overlap(&mut self) {
@@ -203,6 +251,7 @@ impl<'a> StreamReader<'a> {
             instruments: config.symbols.iter().map(instrument).collect(),
             has_all_instruments: url.contains("!bookTicker"),
             connections: 0,
+            books: None,
             replaced_until: None,
             log_limit: Throttle::lines_per(5, Duration::from_secs(60)),
         }

@@ -24,6 +24,8 @@ pub const AGE: &str = "tickwire_feed_last_message_age_seconds";
 pub(crate) const RULE_RECORDS: &str = "tickwire_feed_rule_records_total";
 /// Symbols of a `websocket` feed without a record on their current connection.
 pub(crate) const WITHOUT_DATA: &str = "tickwire_feed_symbols_without_data";
+/// Requests of a Binance feed for snapshots of order books, by `outcome`.
+pub(crate) const SNAPSHOTS: &str = "tickwire_feed_snapshots_total";
 /// The number of batches between the reader and the playback, as `queue="feed:NAME"`.
 pub const QUEUE_DEPTH: &str = "tickwire_queue_depth";
 /// The capacity of this queue.
@@ -39,6 +41,7 @@ pub fn describe() {
     describe_counter!(RESTARTS, "Restarts of a feed by its supervisor");
     describe_counter!(RECONNECTS, "Reconnects of a live feed");
     describe_counter!(RULE_RECORDS, "Valid records that a rule of a profile has read");
+    describe_counter!(SNAPSHOTS, "Requests of a feed for snapshots of order books");
     describe_gauge!(WITHOUT_DATA, "Symbols of a feed without a record on their current connection");
     describe_gauge!(UP, "1 while a feed delivers, else 0");
     describe_gauge!(AGE, Unit::Seconds, "Time since a live feed last received a valid message");

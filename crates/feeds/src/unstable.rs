@@ -1,5 +1,6 @@
 //! Items that only the crates of Tickwire use. They may change in any release.
 
+pub use crate::binance::address::snapshot_url;
 pub use crate::books::{BookFault, BookOptions, FeedBookMutation, FeedBooks, Numbering, Refusal};
 pub use crate::profile::{BUILT_IN, Event, Limits, Ping, Profile, ProfileError, Reader, Secrets};
 pub use crate::replay::{file_name::describe_file, warnings::Warnings};

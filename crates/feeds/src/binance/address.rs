@@ -2,13 +2,15 @@
 //!
 //! The rules are from the venue's documentation of July 2026.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
+use reqwest::Url;
 use tickwire_quotes::Symbol;
 use tokio_tungstenite::tungstenite::http::Uri;
 
 use super::{BinanceConfig, BinanceError};
+use crate::books::BookOptions;
 use crate::connection::origin;
 
 /// The most streams of a connection. The spot market allows 1,024, COIN-M futures allow 200.
@@ -19,9 +21,10 @@ const LIST_MAX: usize = 4_000;
 const QUOTES: &str = "bookTicker";
 /// This stream has the same volume as `trade` in half as many messages.
 const TRADES: &str = "aggTrade";
+const DEPTH: &str = "depth@100ms";
 
 /// The URLs of all connections that the configuration needs.
-pub(super) fn connection_urls(config: &BinanceConfig) -> Result<Vec<String>, BinanceError> {
+pub(super) fn connection_urls(config: &BinanceConfig, has_books: bool) -> Result<Vec<String>, BinanceError> {
     if config.symbols.is_empty() {
         return Err(BinanceError::NoSymbols);
     }
@@ -38,19 +41,54 @@ pub(super) fn connection_urls(config: &BinanceConfig) -> Result<Vec<String>, Bin
         let joint = if base.contains('?') { '&' } else { '?' };
         stream_lists(&config.symbols, kinds).iter().map(|list| format!("{base}{joint}streams={list}")).collect()
     };
-    // USDⓈ-M futures have their quotes below `/public`, and their trades below `/market`.
+    let public: &[&str] = if has_books { &[QUOTES, DEPTH] } else { &[QUOTES] };
+    // USDⓈ-M futures have their quotes and books below `/public`, and their trades below `/market`.
     if uri.host().is_some_and(is_of_venue) && uri.path() == "/public/stream" {
         let market = base.replacen("/public/", "/market/", 1);
-        return Ok([urls(&base, &[QUOTES]), urls(&market, &[TRADES])].concat());
+        return Ok([urls(&base, public), urls(&market, &[TRADES])].concat());
     }
-    Ok(urls(&base, &[QUOTES, TRADES]))
+    Ok(urls(&base, &[public, &[TRADES]].concat()))
+}
+
+/// The instruments whose deltas a connection gets, with their names in upper case.
+pub(super) fn with_depth(url: &str, symbols: &BTreeMap<String, Symbol>) -> BTreeMap<String, Symbol> {
+    let url = percent_encoding::percent_decode_str(url).decode_utf8_lossy();
+    let streams = url.split(['/', '=', '&', '?']).filter_map(|stream| stream.split_once("@depth"));
+    let deltas = streams.filter(|(_, speed)| speed.is_empty() || speed.starts_with('@'));
+    let names: BTreeSet<_> = deltas.map(|(name, _)| name.to_uppercase()).collect();
+    let symbols = symbols.iter().map(|(name, symbol)| (name.to_uppercase(), symbol.clone()));
+    symbols.filter(|(name, _)| names.contains(name)).collect()
+}
+
+/// The hosts of streams, and the snapshots of the same market.
+const SNAPSHOT_URLS: [(&str, &str); 5] = [
+    ("data-stream.binance.vision", "https://data-api.binance.vision/api/v3/depth"),
+    ("stream.binance.com", "https://api.binance.com/api/v3/depth"),
+    ("stream.binance.us", "https://api.binance.us/api/v3/depth"),
+    ("fstream.binance.com", "https://fapi.binance.com/fapi/v1/depth"),
+    ("dstream.binance.com", "https://dapi.binance.com/dapi/v1/depth"),
+];
+
+/// Checks the settings of a feed with books, and returns the address of its snapshots.
+///
+/// # Errors
+/// What the books need.
+pub fn snapshot_url(config: &BinanceConfig, options: &BookOptions) -> Result<Url, &'static str> {
+    if names_streams(&config.url) && with_depth(&config.url, &config.symbols).is_empty() {
+        return Err("needs a stream such as btcusdt@depth@100ms, because url names its streams");
+    }
+    let stream = Url::parse(&config.url).ok();
+    let known = SNAPSHOT_URLS.iter().find(|(host, _)| stream.as_ref().and_then(Url::host_str) == Some(host));
+    let url = options.snapshot_url.as_deref().or(known.map(|(_, url)| *url));
+    let url = url.and_then(|url| Url::parse(url).ok()).filter(|url| matches!(url.scheme(), "http" | "https"));
+    url.ok_or("needs an HTTP address in snapshot_url, such as \"https://api.binance.com/api/v3/depth\"")
 }
 
 /// Whether a URL already has the streams, in its query or as the path of a raw stream.
 fn names_streams(url: &str) -> bool {
     let path = url.split('?').next().unwrap_or_default();
     url.contains("streams=")
-        || ["@bookTicker", "!bookTicker", "@aggTrade", "@trade"].iter().any(|stream| path.contains(stream))
+        || ["@bookTicker", "!bookTicker", "@aggTrade", "@trade", "@depth"].iter().any(|stream| path.contains(stream))
 }
 
 /// The domains of the venue and of its test networks.
@@ -129,7 +167,25 @@ mod tests {
 
     fn urls(base: &str, names: &[&str]) -> Vec<String> {
         let symbols = names.iter().map(|name| ((*name).to_owned(), Symbol::new("A").unwrap())).collect();
-        connection_urls(&BinanceConfig { symbols, ..BinanceConfig::of(base, []) }).unwrap()
+        connection_urls(&BinanceConfig { symbols, ..BinanceConfig::of(base, []) }, false).unwrap()
+    }
+
+    #[test]
+    fn books_of_futures_use_the_public_connection_and_their_own_snapshots() {
+        let config = BinanceConfig::of("wss://fstream.binance.com", ["BTCUSDT".parse().unwrap()]);
+        let urls = connection_urls(&config, true).unwrap();
+        assert!(urls[0].ends_with("/public/stream?streams=btcusdt@bookTicker/btcusdt@depth@100ms"));
+        assert_eq!(with_depth(&urls[0], &config.symbols), config.symbols);
+        assert!(with_depth(&urls[1], &config.symbols).is_empty());
+        assert_eq!(snapshot_url(&config, &BookOptions::default()).unwrap().path(), "/fapi/v1/depth");
+    }
+
+    #[test]
+    fn books_need_deltas_and_the_snapshots_of_the_same_market() {
+        for url in ["ws://127.0.0.1:1", "wss://stream.binance.com/ws/btcusdt@depth20"] {
+            let config = BinanceConfig::of(url, ["BTCUSDT".parse().unwrap()]);
+            assert!(snapshot_url(&config, &BookOptions::default()).is_err(), "{url}");
+        }
     }
 
     #[test]

@@ -1,0 +1,94 @@
+//! The order books of one connection.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use memchr::memmem;
+use tickwire_quotes::{Quote, Symbol};
+use tickwire_timing::unstable::Throttle;
+use tokio::sync::mpsc;
+
+use super::depth::DepthSync;
+use super::snapshots::Request;
+use crate::book_ticker::MessageError;
+use crate::books::{BookFault, FeedBooks};
+use crate::metrics::count_bad_input;
+use crate::venue_depth::parse_delta;
+
+pub(super) struct StreamBooks {
+    pub(super) copies: FeedBooks,
+    /// The instruments whose depth the URL names, in upper case.
+    instruments: BTreeMap<String, (Symbol, DepthSync)>,
+    requests: mpsc::Sender<Request>,
+    faults: FaultLog,
+}
+
+impl StreamBooks {
+    pub(super) fn new(
+        feed: Arc<str>,
+        symbols: BTreeMap<String, Symbol>,
+        mut copies: FeedBooks,
+        requests: mpsc::Sender<Request>,
+    ) -> Self {
+        let mut instruments = BTreeMap::new();
+        for (name, symbol) in symbols {
+            copies.announce(symbol.clone());
+            instruments.insert(name, (symbol.clone(), DepthSync::new(symbol)));
+        }
+        let faults = FaultLog { feed, limit: Throttle::lines_per(5, Duration::from_secs(60)) };
+        Self { copies, instruments, requests, faults }
+    }
+
+    /// A connection has opened. Snapshots that were requested before are too old, and a quiet instrument sends no first delta.
+    pub(super) fn begin(&mut self) {
+        for (symbol, sync) in self.instruments.values_mut() {
+            *sync = DepthSync::new(symbol.clone());
+            sync.want_snapshot();
+        }
+    }
+
+    pub(super) fn read_delta(&mut self, message: &[u8], out: &mut Vec<Quote>) -> Result<(), MessageError> {
+        let mut delta = parse_delta(message).inspect_err(|_| self.invalidate_named(message, out))?;
+        let name = delta.instrument.take().unwrap_or_default();
+        if let Some((symbol, sync)) = self.instruments.get_mut(name.as_str()) {
+            self.faults.note(symbol, sync.read_delta(delta, &mut self.copies, out));
+        }
+        Ok(())
+    }
+
+    /// `ticker_id` gives the number of the newest best prices of an instrument.
+    pub(super) fn tick(&mut self, ticker_id: impl Fn(&str) -> u64, out: &mut Vec<Quote>) {
+        for (name, (symbol, sync)) in &mut self.instruments {
+            self.faults.note(symbol, sync.receive(&mut self.copies, out));
+            self.faults.note(symbol, sync.check_lag(ticker_id(name), &mut self.copies, out));
+            sync.request(name, &self.requests);
+        }
+    }
+
+    /// Gives up the book that a malformed delta names. The next delta would show the gap too, but may come much later.
+    fn invalidate_named(&mut self, message: &[u8], out: &mut Vec<Quote>) {
+        for (name, (symbol, sync)) in &mut self.instruments {
+            if memmem::find(message, format!("\"{name}\"").as_bytes()).is_some() {
+                self.copies.invalidate(symbol, out);
+                *sync = DepthSync::new(symbol.clone());
+                sync.want_snapshot();
+            }
+        }
+    }
+}
+
+struct FaultLog {
+    feed: Arc<str>,
+    limit: Throttle,
+}
+
+impl FaultLog {
+    fn note(&self, symbol: &Symbol, result: Result<(), BookFault>) {
+        let Err(fault) = result else { return };
+        count_bad_input(&self.feed, fault.label());
+        if let Some(suppressed) = self.limit.pass(Instant::now()) {
+            tracing::warn!(feed = &*self.feed, %symbol, %fault, suppressed, "a book needs a new snapshot");
+        }
+    }
+}

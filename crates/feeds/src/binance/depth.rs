@@ -1,0 +1,178 @@
+//! Joins the deltas of an instrument with snapshots from the REST API, and decides when it needs another snapshot.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tickwire_quotes::unstable::{Book, BookFields, BookRecord, DeltaPlace};
+use tickwire_quotes::{Quote, QuoteFields, Symbol};
+use tickwire_timing::Backoff;
+use tokio::sync::{mpsc, oneshot, oneshot::error::TryRecvError};
+use tokio::time::Instant;
+
+use super::snapshots::{LEVELS, Request};
+use crate::books::{BookFault, FeedBooks};
+use crate::unix_us;
+use crate::venue_depth::Depth;
+
+/// The memory for the deltas that wait for a snapshot: about 20 s of the busiest instrument. Beyond it, the oldest are dropped.
+const BUFFER_BYTES_MAX: usize = 1 << 20;
+/// The deltas have stopped if the best prices are ahead of an unchanged book for this long.
+const LAG_MAX: Duration = Duration::from_secs(5);
+/// The pauses after failed snapshots. An unknown instrument must not use up the requests of the others.
+const BACK_OFF: Backoff = Backoff { first: Duration::from_millis(125), cap: Duration::from_secs(60) };
+
+enum Snapshot {
+    Unneeded,
+    WantedAt(Instant),
+    Requested(oneshot::Receiver<Depth>),
+}
+
+/// The order book of one instrument on one connection.
+pub(super) struct DepthSync {
+    symbol: Symbol,
+    snapshot: Snapshot,
+    failures: u32,
+    buffer: VecDeque<BookFields>,
+    buffer_bytes: usize,
+    /// The venue's time of the last delta, in microseconds.
+    ts: Option<i64>,
+    /// The known bids and asks below which the next snapshot is needed. Zero for a complete side.
+    known_min: [usize; 2],
+    behind_since: Option<Instant>,
+}
+
+impl DepthSync {
+    /// The first delta asks for a snapshot.
+    pub(super) fn new(symbol: Symbol) -> Self {
+        Self {
+            symbol,
+            snapshot: Snapshot::Unneeded,
+            failures: 0,
+            buffer: VecDeque::new(),
+            buffer_bytes: 0,
+            ts: None,
+            known_min: [0; 2],
+            behind_since: None,
+        }
+    }
+
+    pub(super) fn want_snapshot(&mut self) {
+        if matches!(self.snapshot, Snapshot::Unneeded) {
+            self.snapshot = Snapshot::WantedAt(Instant::now());
+        }
+    }
+
+    pub(super) fn read_delta(
+        &mut self,
+        delta: Depth,
+        books: &mut FeedBooks,
+        out: &mut Vec<Quote>,
+    ) -> Result<(), BookFault> {
+        self.behind_since = None;
+        self.ts = venue_us(&delta);
+        let result = books.apply(self.fields(venue_us(&delta)), delta.book.clone(), unix_us(), out);
+        if books.book(&self.symbol).is_none_or(|book| self.is_shallow(book)) {
+            self.want_snapshot();
+        }
+        if !matches!(self.snapshot, Snapshot::Unneeded) {
+            self.keep(delta.book);
+        }
+        if matches!(result, Err(BookFault::NoSnapshot)) { Ok(()) } else { result }
+    }
+
+    /// Gives up the book if the best prices show that its deltas have stopped. The next delta asks for a snapshot.
+    pub(super) fn check_lag(
+        &mut self,
+        ticker_id: u64,
+        books: &mut FeedBooks,
+        out: &mut Vec<Quote>,
+    ) -> Result<(), BookFault> {
+        if books.book(&self.symbol).and_then(Book::seq).is_none_or(|seq| seq >= ticker_id) {
+            self.behind_since = None;
+        } else if self.behind_since.get_or_insert_with(Instant::now).elapsed() >= LAG_MAX {
+            books.invalidate(&self.symbol, out);
+            return Err(BookFault::Gap);
+        }
+        Ok(())
+    }
+
+    /// Sends the request that is due. If the queue is full, the next call tries again.
+    pub(super) fn request(&mut self, instrument: &str, requests: &mpsc::Sender<Request>) {
+        if matches!(self.snapshot, Snapshot::WantedAt(at) if at <= Instant::now())
+            && let Ok(permit) = requests.try_reserve()
+        {
+            let (answer, receiver) = oneshot::channel();
+            permit.send(Request { instrument: instrument.to_owned(), answer });
+            self.snapshot = Snapshot::Requested(receiver);
+        }
+    }
+
+    /// Applies the snapshot if it has arrived.
+    pub(super) fn receive(&mut self, books: &mut FeedBooks, out: &mut Vec<Quote>) -> Result<(), BookFault> {
+        let Snapshot::Requested(receiver) = &mut self.snapshot else { return Ok(()) };
+        match receiver.try_recv() {
+            Ok(snapshot) => self.join(snapshot, books, out).inspect_err(|_| self.retry_later())?,
+            Err(TryRecvError::Closed) => self.retry_later(),
+            Err(TryRecvError::Empty) => {}
+        }
+        Ok(())
+    }
+
+    /// Publishes the snapshot together with the deltas after it, so that a live book never goes back.
+    fn join(&mut self, snapshot: Depth, books: &mut FeedBooks, out: &mut Vec<Quote>) -> Result<(), BookFault> {
+        let ts = self.ts.max(venue_us(&snapshot));
+        let sides = [&snapshot.book.bids, &snapshot.book.asks];
+        let known_min = sides.map(|levels| if levels.len() < LEVELS { 0 } else { levels.len() / 2 });
+        let known_to = sides.map(|levels| levels.last().filter(|_| levels.len() >= LEVELS).map(|worst| worst.price));
+        let record = BookRecord::new(BookFields { is_partial: false, known_to, ..snapshot.book })?;
+        let mut book = Book::new(&record, Book::LEVELS_MAX);
+        let seq = book.seq();
+        for delta in self.buffer.iter().filter(|delta| delta.seq > seq) {
+            let delta = BookRecord::new(delta.clone())?;
+            match book.place_of(&delta) {
+                DeltaPlace::Next => book.apply(&delta),
+                DeltaPlace::AfterGap => return Err(BookFault::Gap),
+                DeltaPlace::Heartbeat | DeltaPlace::Repeated => {}
+            }
+        }
+        books.apply(self.fields(ts), book.snapshot(None).fields().clone(), unix_us(), out)?;
+        *self = Self { known_min, ..Self::new(self.symbol.clone()) };
+        Ok(())
+    }
+
+    /// The next snapshot is newer than all deltas so far. The last one stays to prove that.
+    fn retry_later(&mut self) {
+        self.trim(0);
+        self.snapshot = Snapshot::WantedAt(Instant::now() + BACK_OFF.steady_delay_at(self.failures, 0.0));
+        self.failures = self.failures.saturating_add(1);
+    }
+
+    fn is_shallow(&self, book: &Book) -> bool {
+        let [bids_min, asks_min] = self.known_min;
+        book.bids().known_count() < bids_min || book.asks().known_count() < asks_min
+    }
+
+    fn keep(&mut self, delta: BookFields) {
+        self.buffer_bytes += bytes_of(&delta);
+        self.buffer.push_back(delta);
+        self.trim(BUFFER_BYTES_MAX);
+    }
+
+    fn trim(&mut self, bytes_max: usize) {
+        while self.buffer_bytes > bytes_max && self.buffer.len() > 1 {
+            self.buffer_bytes -= self.buffer.pop_front().as_ref().map_or(0, bytes_of);
+        }
+    }
+
+    fn fields(&self, ts: Option<i64>) -> QuoteFields {
+        QuoteFields { ts, ..QuoteFields::new(self.symbol.clone()) }
+    }
+}
+
+fn venue_us(depth: &Depth) -> Option<i64> {
+    depth.venue_ns.map(|time| time.div_euclid(1_000))
+}
+
+fn bytes_of(delta: &BookFields) -> usize {
+    size_of::<BookFields>() + size_of_val(&*delta.bids) + size_of_val(&*delta.asks)
+}
