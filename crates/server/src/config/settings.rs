@@ -6,7 +6,12 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use tickwire_broker::rooms::RoomBounds;
 use tickwire_cluster::balance::BalanceRule;
-use tickwire_market::{TradesConfig, bars::BarPrices, feed::unstable::Venue, unstable::Instruments};
+use tickwire_market::{
+    TradesConfig,
+    bars::BarPrices,
+    feed::unstable::{BookOptions, Venue},
+    unstable::Instruments,
+};
 use tickwire_sinks::{log::TickLogConfig, unstable::SinkSettings};
 use tickwire_sources::SourceConfig;
 
@@ -53,6 +58,8 @@ pub(crate) struct Settings {
     pub(crate) has_channel_entries: bool,
     /// The feeds from message brokers, in the order of the file.
     pub(crate) sources: Vec<SourceConfig>,
+    /// Those of [`Config::feeds`] that publish order books, by name.
+    pub(crate) feed_books: BTreeMap<String, BookOptions>,
     /// The feeds of the kind `websocket`.
     pub(crate) venue_settings: Vec<VenueSettings>,
     /// These feeds by their names. Empty until [`with_files`](Self::with_files) has read their profiles and secrets.

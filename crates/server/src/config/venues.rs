@@ -18,6 +18,7 @@ pub(crate) struct VenueSettings {
     pub(super) secret_files: BTreeMap<String, PathBuf>,
     pub(super) silence: Duration,
     pub(super) mute_after: Duration,
+    pub(super) books: bool,
 }
 
 impl VenueSettings {

@@ -3,13 +3,14 @@
 mod past;
 mod venues;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tickwire_market::{
     Decimal, Quote, Symbol,
     feed::{
-        FeedConfig, FeedKind, FeedStatus, Feeds, Offered, QuoteSink, SinkError, simulated::SimulatedPast,
-        unstable::WebSocketFeed,
+        FeedConfig, FeedKind, FeedStatus, Feeds, Offered, QuoteSink, SinkError,
+        simulated::SimulatedPast,
+        unstable::{BookOptions, Refusal, WebSocketFeed},
     },
 };
 use tickwire_sources::Sources;
@@ -40,6 +41,7 @@ pub(crate) struct RunningFeeds {
 #[derive(Debug)]
 struct Running {
     config: FeedConfig,
+    books: Option<BookOptions>,
     feed: Feeds,
     tasks: Tasks,
 }
@@ -84,18 +86,20 @@ impl RunningFeeds {
 
     /// Runs exactly the configured feeds. Feeds with an unchanged configuration keep running. The others are stopped before new ones start.
     pub(crate) async fn replace(&self, live: &Snapshot) {
-        self.replace_local(&live.config.feeds).await;
+        self.replace_local(&live.config.feeds, &live.settings.feed_books).await;
         self.venues.replace(live).await;
         tickwire_sources::unstable::replace(&self.sources, &live.settings.sources).await;
     }
 
     /// The feeds that each node runs for itself.
-    async fn replace_local(&self, configs: &[FeedConfig]) {
+    async fn replace_local(&self, configs: &[FeedConfig], books: &BTreeMap<String, BookOptions>) {
         /// A feed stops between two quotes. A feed that hangs for longer is abandoned.
         const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+        let stays =
+            |feed: &Running| configs.contains(&feed.config) && books.get(&feed.config.name) == feed.books.as_ref();
         let ending: Vec<_> = {
             let mut running = self.running.lock();
-            running.extract_if(.., |feed| !configs.contains(&feed.config)).map(|feed| feed.tasks).collect()
+            running.extract_if(.., |feed| !stays(feed)).map(|feed| feed.tasks).collect()
         };
         let ended = futures_util::future::join_all(ending.iter().map(Tasks::end));
         if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
@@ -103,10 +107,13 @@ impl RunningFeeds {
         }
         let mut running = self.running.lock();
         let mut before = std::mem::take(&mut *running);
-        *running = configs.iter().map(|config| self.keep_or_start(config, &mut before)).collect();
+        *running = configs
+            .iter()
+            .map(|config| self.keep_or_start(config, books.get(&config.name).cloned(), &mut before))
+            .collect();
     }
 
-    fn keep_or_start(&self, config: &FeedConfig, before: &mut Vec<Running>) -> Running {
+    fn keep_or_start(&self, config: &FeedConfig, books: Option<BookOptions>, before: &mut Vec<Running>) -> Running {
         if let Some(at) = before.iter().position(|feed| feed.config == *config) {
             return before.swap_remove(at);
         }
@@ -119,9 +126,13 @@ impl RunningFeeds {
             );
         }
         let tasks = self.root.branch();
-        let sink = Arc::new(NodeSink { quotes: self.sink.of_feed(&config.name), saved: Arc::clone(&self.saved) });
+        let sink = Arc::new(NodeSink {
+            quotes: self.sink.of_feed(&config.name),
+            saved: Arc::clone(&self.saved),
+            books: books.clone(),
+        });
         let feed = Feeds::start(vec![config.clone()], &sink, tasks.tracker(), tasks.cancelled());
-        Running { config: config.clone(), feed, tasks }
+        Running { config: config.clone(), books, feed, tasks }
     }
 
     /// The status of all feeds but the [`sources`](Self::sources).
@@ -144,12 +155,28 @@ impl RunningFeeds {
 #[derive(Debug)]
 struct NodeSink {
     quotes: FeedSink,
+    books: Option<BookOptions>,
     saved: Arc<SavedMarket>,
 }
 
 impl QuoteSink for NodeSink {
     fn offer(&self, quotes: Vec<Quote>) -> impl Future<Output = Result<Offered, SinkError>> + Send {
         self.quotes.offer(quotes)
+    }
+
+    fn offer_with_books(
+        &self,
+        quotes: Vec<Quote>,
+    ) -> impl Future<Output = Result<(Offered, Vec<(Symbol, Refusal)>), SinkError>> + Send {
+        self.quotes.offer_with_books(quotes)
+    }
+
+    fn books(&self) -> Option<&BookOptions> {
+        self.books.as_ref()
+    }
+
+    fn book_publisher(&self, feed: &str) -> String {
+        format!("{}:{feed}", self.saved.quotes.peers.local().name)
     }
 
     async fn last_prices(&self, symbols: Vec<Symbol>) -> Vec<(Symbol, Decimal)> {

@@ -9,9 +9,10 @@ use std::{
 use rustix::process::{Resource, Rlimit};
 use tickwire_channels::{MountLimits, Pattern, WorkersConfig, websocket};
 use tickwire_market::{
-    AttractionConfig, Batch, Market, Quote, TRADES_PREFIX,
+    AttractionConfig, Batch, Market, Quote, Symbol, TRADES_PREFIX,
     bars::{BarPrice, BarsConfig},
-    feed::{Offered, QuoteSink, SinkError},
+    feed::{Offered, QuoteSink, SinkError, unstable::Refusal},
+    unstable::book_of,
 };
 use tickwire_timing::unstable::Throttle;
 
@@ -161,23 +162,34 @@ impl FeedSink {
 
 impl QuoteSink for FeedSink {
     async fn offer(&self, quotes: Vec<Quote>) -> Result<Offered, SinkError> {
+        Ok(self.offer_with_books(quotes).await?.0)
+    }
+
+    async fn offer_with_books(&self, quotes: Vec<Quote>) -> Result<(Offered, Vec<(Symbol, Refusal)>), SinkError> {
         // The copy is needed for retryable rejections, which the feed offers again.
         let batch = Batch::from(quotes.clone()).published_by(&self.feed);
         let traced = self.traces.as_ref().and_then(|traces| traces.feed());
         let report = traces::ingest(&self.market, batch, traced).await;
         let mut offered = Offered { accepted: report.accepted, ..Offered::default() };
         let mut quotes: Vec<_> = quotes.into_iter().map(Some).collect();
+        let mut refusals = Vec::new();
         for rejected in report.rejected {
             match quotes.get_mut(rejected.index as usize).and_then(Option::take) {
                 Some(quote) if rejected.rejection.retryable() => offered.rest.push(quote),
                 Some(quote) => {
-                    self.log_rejection(&quote, rejected.rejection.code());
+                    let code = rejected.rejection.code();
+                    let refusal = book_of(&quote).map(|_| Refusal::of_code(code));
+                    // The feed repairs a gap by itself.
+                    if refusal != Some(Refusal::Lost) {
+                        self.log_rejection(&quote, code);
+                    }
+                    refusals.extend(refusal.map(|refusal| (quote.symbol().clone(), refusal)));
                     offered.rejected += 1;
                 }
                 None => offered.rejected += 1,
             }
         }
-        Ok(offered)
+        Ok((offered, refusals))
     }
 }
 

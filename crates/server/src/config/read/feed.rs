@@ -1,6 +1,7 @@
 //! `[[feed]]`: sources of quotes other than publishers.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
+use std::num::NonZeroU32;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use tickwire_market::Symbol;
 use tickwire_market::feed::binance::BinanceConfig;
 use tickwire_market::feed::replay::{ReplayConfig, SymbolMap};
 use tickwire_market::feed::simulated::SimulatedConfig;
-use tickwire_market::feed::unstable::{Venue, WebSocketFeed};
+use tickwire_market::feed::unstable::{BookOptions, Venue, WebSocketFeed, snapshot_url};
 use tickwire_market::feed::{FeedConfig, FeedKind, RestartPolicy, Speed};
 use tickwire_market::table::{Columns, TableError};
 use tickwire_sources::SourceConfig;
@@ -28,6 +29,8 @@ const KINDS: &str = "\"replay\", \"binance\", \"websocket\", \"simulated\", \"ka
 pub(super) struct FeedEntries {
     /// Each node runs these for itself.
     pub(super) local: Vec<FeedConfig>,
+    /// Those of them that publish order books, by name.
+    pub(super) books: BTreeMap<String, BookOptions>,
     /// The nodes share the partitions of these.
     pub(super) sources: Vec<SourceConfig>,
     /// One node runs each of these.
@@ -50,9 +53,13 @@ pub(super) fn feeds(root: &Section<'_>, mut surroundings: Surroundings<'_>) -> F
         } else if let Some(broker) = kind.as_deref().and_then(BrokerKind::named) {
             feeds.sources.push(source(s, broker, name.clone(), &mut surroundings));
         } else {
+            feeds.books.extend(books(s, kind.as_deref()).map(|options| (name.clone(), options)));
             let feed = s.on_load(|| feed(s, kind, name.clone())).flatten()?;
             if let FeedKind::Binance(binance) = &feed.kind {
                 writers.add(s, &name, binance.symbols.values());
+                if let Some(Err(problem)) = feeds.books.get(&name).map(|options| snapshot_url(binance, options)) {
+                    s.problem("books", problem);
+                }
             }
             feeds.local.push(feed);
         }
@@ -103,6 +110,17 @@ fn feed(s: &Section<'_>, kind: Option<String>, name: String) -> Option<FeedConfi
         }
     };
     Some(FeedConfig { name, kind, restart: RestartPolicy::default() })
+}
+
+fn books(s: &Section<'_>, kind: Option<&str>) -> Option<BookOptions> {
+    let has_books = s.value("books", false);
+    let mut options = BookOptions::default();
+    if kind == Some("binance") {
+        options.snapshot_url = s.option("snapshot_url");
+        let per_minute = s.between("snapshots_per_minute", options.snapshots_per_minute.get(), 1, 100_000);
+        options.snapshots_per_minute = NonZeroU32::new(per_minute)?;
+    }
+    has_books.then_some(options)
 }
 
 fn replay(s: &Section<'_>) -> Option<ReplayConfig> {
@@ -174,6 +192,7 @@ fn venue(s: &Section<'_>, name: String, profile: String) -> VenueSettings {
         secret_files: s.string_map("secret_files").into_iter().map(|(name, path)| (name, path.into())).collect(),
         silence: s.between("silence", Venue::SILENCE, secs(1), HOUR),
         mute_after: s.between("mute_after", Venue::MUTE_AFTER, secs(1), DAY),
+        books: s.value("books", false),
     }
 }
 
