@@ -328,6 +328,11 @@ fuzz: ## Fuzz every decoder for MINUTES=5 each, and fail on a finding (ONLY=targ
 test-clients: runner ## Test client libraries and the browser against a debug build (ONLY=pattern)
 	@$(RUNNER) clients
 
+.PHONY: test-books
+test-books: build $(CLIENTS)/$(NODE_MODULES) ## Compare the books of the whole Binance recordings with the venue's best prices, on three nodes (DATA=path)
+	TICKWIRE_WHOLE_RECORDINGS=1 TICKWIRE_DATA="$(DATA)" TICKWIRE_BIN="$$(realpath "$(TARGET)/release/tickwire")" \
+	  tests/run-node 1 30 tests/venues/binance-recorded.test.mjs
+
 .PHONY: test-streams
 test-streams: dist broker-contract $(STREAMS)/$(NODE_MODULES) ## Test the binary that ships with real brokers at 10,000 quotes/s, and with QuestDB and Flink (DATA=path; ONLY=pattern)
 	@tests/install/streams "$(TARGET)/tools" all
