@@ -7,6 +7,7 @@ mod backoff;
 mod pause;
 mod rate_limit;
 mod throttle;
+mod units;
 #[doc(hidden)]
 pub mod unstable;
 

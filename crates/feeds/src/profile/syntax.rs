@@ -9,6 +9,7 @@ use serde::{
         value::{MapAccessDeserializer, SeqAccessDeserializer, StrDeserializer},
     },
 };
+use tickwire_timing::unstable::parse_duration;
 
 /// Longer times could overflow a clock.
 const DURATION_MAX: Duration = Duration::from_secs(1_000 * 3_600);
@@ -27,9 +28,9 @@ pub(super) fn count<'de, D: Deserializer<'de>>(reader: D) -> Result<usize, D::Er
 }
 
 pub(super) fn duration<'de, D: Deserializer<'de>>(reader: D) -> Result<Duration, D::Error> {
-    let signed = String::deserialize(reader).ok().and_then(|text| text.parse::<jiff::SignedDuration>().ok());
-    signed
-        .and_then(|signed| Duration::try_from(signed).ok())
+    String::deserialize(reader)
+        .ok()
+        .and_then(|text| parse_duration(&text))
         .filter(|time| (Duration::from_millis(1)..=DURATION_MAX).contains(time))
         .ok_or_else(|| Error::custom(r#"expected a time from "1ms" to "1000h", such as "20s""#))
 }
