@@ -3,9 +3,9 @@
 mod recording;
 mod report;
 
-use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
-use tickwire_feeds::unstable::{BUILT_IN, Profile, Secrets, Venue, listen};
+use tickwire_feeds::unstable::{BUILT_IN, FeedBooks, Numbering, Profile, Reader, Secrets, Venue, listen};
 use tickwire_quotes::Symbol;
 use tokio_util::sync::CancellationToken;
 
@@ -40,7 +40,7 @@ enum Command {
 /// Show what a profile reads, live or from a recording
 ///
 /// Records go to standard output as lines of JSON. Unmatched messages, problems and a summary go to standard error. The exit code is 1 if there
-/// was no record, or the connection has ended.
+/// was no record, a book became stale, or the connection has ended.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:
   tickwire feed try kraken --symbols BTC/USD --count 10
@@ -61,6 +61,9 @@ struct TryArgs {
     /// The file with the value of {secret.NAME}; can be repeated
     #[arg(long, value_name = "NAME=FILE", value_parser = secret_file)]
     secret_file: Vec<(String, PathBuf)>,
+    /// Leave out the rules for order books
+    #[arg(long)]
+    no_books: bool,
     /// Stop after this many records
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     count: Option<u64>,
@@ -86,33 +89,36 @@ pub(crate) async fn run(args: Args) -> Outcome {
 }
 
 async fn try_profile(args: &TryArgs) -> Outcome {
-    let profile = Profile::load(&args.profile).map_err(Failure::usage)?;
+    let mut profile = Profile::load(&args.profile).map_err(Failure::usage)?;
+    if args.no_books {
+        profile = profile.with_books(false).map_err(Failure::usage)?;
+    }
     let names = if args.symbols.is_empty() && args.recording.is_none() { &profile.symbols } else { &args.symbols };
     let symbols = names.iter().map(|name| Symbol::new(name.trim()).map(|symbol| (name.trim().to_owned(), symbol)));
     let symbols = symbols.collect::<Result<BTreeMap<_, _>, _>>().map_err(Failure::usage)?;
     let files = BTreeMap::from_iter(args.secret_file.clone());
-    let secrets = Secrets::read(&files).map_err(Failure::usage)?;
-    let mut report = Report::new(args, &profile, symbols.clone(), secrets);
-    let outcome = if let Some(path) = &args.recording {
-        recording::read(path, &mut report)
-            .map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))
-    } else if symbols.is_empty() {
+    let mut reader = Reader::new(Arc::new(profile.clone()), symbols.clone(), FeedBooks::new("try", Numbering::Own));
+    if let Some(path) = &args.recording {
+        let mut report = Report::new(args, &profile, Secrets::read(&files).map_err(Failure::usage)?);
+        let outcome = recording::read(path, &mut reader, &mut report)
+            .map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())));
+        return outcome.and(report.finish(&reader));
+    }
+    if symbols.is_empty() {
         return Err(Failure::usage("the profile has no symbols; add --symbols"));
-    } else if let Some(name) = profile.secret_names().into_iter().find(|name| !files.contains_key(*name)) {
+    }
+    if let Some(name) = profile.secret_names().into_iter().find(|name| !files.contains_key(*name)) {
         return Err(Failure::usage(format!("the profile needs a secret; add --secret-file {name}=FILE")));
-    } else {
-        let venue = Venue::new(profile.clone(), args.url.as_deref(), symbols, &files).map_err(Failure::usage)?;
-        read_live(&venue, args.duration, &mut report).await
-    };
-    outcome.and(report.finish())
+    }
+    let venue = Venue::new(profile.clone(), args.url.as_deref(), symbols, &files).map_err(Failure::usage)?;
+    let mut report = Report::new(args, &profile, venue.secrets.clone());
+    read_live(&venue, args.duration, &mut reader, &mut report).await.and(report.finish(&reader))
 }
 
-async fn read_live(venue: &Venue, duration: Option<Duration>, report: &mut Report) -> Outcome {
+async fn read_live(venue: &Venue, duration: Option<Duration>, reader: &mut Reader, report: &mut Report) -> Outcome {
     let done = CancellationToken::new();
-    let mut number = 0;
-    let connection = Box::pin(listen(venue, |message: &[u8]| {
-        number += 1;
-        report.read(&format!("message {number}"), message);
+    let connection = Box::pin(listen(venue, reader, |number, event| {
+        report.print(&format!("message {number}"), event);
         if report.is_done() {
             done.cancel();
         }

@@ -1,6 +1,8 @@
-//! Reads quotes and trades from a venue that sends JSON over WebSocket. A profile describes its messages.
+//! Reads quotes, trades and books from a venue that sends JSON over WebSocket. A profile describes its messages.
 
 mod activity;
+mod repairs;
+mod report;
 mod session;
 mod venue;
 
@@ -13,9 +15,11 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 pub use self::activity::{Activity, RuleActivity};
+use self::report::Report;
 use self::session::Session;
 pub use self::venue::{Venue, VenueError};
 use crate::connection::{Connections, Turns};
+use crate::profile::{Event, Reader};
 use crate::supervisor::{Reporter, RunError, supervise, with_age};
 use crate::{FeedState, FeedStatus, Offered, QuoteSink, RestartPolicy, SinkError, metrics as names};
 
@@ -75,9 +79,15 @@ impl WebSocketFeed {
         let runs = async {
             loop {
                 let venue = Arc::clone(&venues.borrow_and_update());
-                tokio::select! {
-                    () = self.read(&venue, sink, is_open, cancel) => break,
-                    _ = venues.changed() => {}
+                let stop = cancel.child_token();
+                // A run that is dropped could not say that its books are stale.
+                let stop_on_change = async {
+                    let _ = stop.run_until_cancelled(venues.changed()).await;
+                    stop.cancel();
+                };
+                tokio::join!(self.read(&venue, sink, is_open, &stop), stop_on_change);
+                if cancel.is_cancelled() {
+                    break;
                 }
                 tokio::time::sleep(CLOSE_GRACE).await;
             }
@@ -93,9 +103,12 @@ impl WebSocketFeed {
         *self.activity.lock() = Some(Arc::clone(activity));
         self.reporter.set_error(None);
         let run_once = |rng| async move {
+            let name = self.reporter.name();
+            let mut readers: Vec<_> = venue.groups.iter().map(|group| venue.reader(group, &name)).collect();
             let mut endpoints = Vec::new();
-            for group in &venue.groups {
-                endpoints.push((group.endpoint.clone(), Session::new(venue, group, &self.reporter, activity, is_open)));
+            for (group, reader) in venue.groups.iter().zip(&mut readers) {
+                let report = Report::new(venue, &self.reporter, activity);
+                endpoints.push((group.endpoint.clone(), Session::new(group, reader, report, is_open)));
             }
             let connections = Connections::new(venue.policy(), &self.turns, sink, &self.reporter);
             connections.run(endpoints, rng, cancel).await.map_err(RunError::from)
@@ -115,13 +128,14 @@ impl WebSocketFeed {
     }
 }
 
-/// Opens the first connection of a venue once, and calls `each` with every message, which can contain secrets. Returns why it ended.
-pub async fn listen(venue: &Venue, mut each: impl FnMut(&[u8]) + Send) -> String {
+/// Opens the first connection of a venue once, and calls `each` with every event and the number of its message. Returns why it ended.
+pub async fn listen(venue: &Venue, reader: &mut Reader, mut each: impl FnMut(u64, &Event<'_>) + Send) -> String {
     let reporter = Reporter::new(WebSocketFeed::KIND, WebSocketFeed::KIND);
     let activity = Mutex::new(Activity::new(reporter.name(), venue));
     let turns = Turns::default();
     let group = &venue.groups[0];
-    let session = Session::new(venue, group, &reporter, &activity, &|_| true).with_listener(&mut each);
+    let session =
+        Session::new(group, reader, Report::new(venue, &reporter, &activity), &|_| true).with_listener(&mut each);
     let connections = Connections::new(venue.policy(), &turns, &NullSink, &reporter);
     match Box::pin(connections.run_once(group.endpoint.clone(), session)).await {
         Ok(ended) => venue.secrets.redact(&ended.to_string()),

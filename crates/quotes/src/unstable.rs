@@ -10,7 +10,7 @@ pub use crate::{
         notes::BodyNotes,
     },
     mapping::{
-        fields::{FieldError, Fields},
+        fields::{FieldError, Fields, check_paths},
         filter::{Filter, match_pattern},
         message::{JsonMessage, json_elements, json_text},
     },

@@ -6,6 +6,7 @@ use std::{
     path::Path,
 };
 
+use tickwire_feeds::unstable::Reader;
 use tickwire_quotes::text::{ReadError, Text, split_lines, without_padding};
 
 use super::report::Report;
@@ -13,7 +14,7 @@ use super::report::Report;
 /// Room for the longest message of a venue, and for escapes in it.
 const LINE_BYTES_MAX: usize = 64 << 20;
 
-pub(super) fn read(path: &Path, report: &mut Report) -> Result<(), ReadError> {
+pub(super) fn read(path: &Path, reader: &mut Reader, report: &mut Report) -> Result<(), ReadError> {
     let mut text = if path == Path::new("-") { Text::new(std::io::stdin()) } else { Text::open(path) }?;
     let mut buffer = Vec::new();
     let mut number = 0_u64;
@@ -24,7 +25,8 @@ pub(super) fn read(path: &Path, report: &mut Report) -> Result<(), ReadError> {
         for line in split_lines(&buffer) {
             number += 1;
             if let Some(message) = received(without_padding(line).trim_ascii()) {
-                report.read(&format!("line {number}"), &message);
+                let place = format!("line {number}");
+                reader.read(&message, 0, &mut |event| report.print(&place, &event));
             }
         }
         buffer.clear();

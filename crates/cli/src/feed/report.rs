@@ -1,9 +1,9 @@
 //! Prints and counts what a profile reads.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 
 use tickwire_feeds::unstable::{Event, Profile, Reader, Secrets};
-use tickwire_quotes::Symbol;
+use tickwire_quotes::Quote;
 
 use super::TryArgs;
 use crate::{
@@ -16,12 +16,9 @@ use crate::{
 const SHOWN_MAX: u64 = 10;
 const SHOWN_CHARS_MAX: usize = 400;
 
-pub(super) struct Report {
-    reader: Reader,
-    printer: Printer,
-}
+const STALE: &str = "stale";
 
-struct Printer {
+pub(super) struct Report {
     /// The name of each rule, and the number of its records.
     rules: Vec<(String, u64)>,
     /// The numbers of the other events.
@@ -34,36 +31,26 @@ struct Printer {
 }
 
 impl Report {
-    pub(super) fn new(args: &TryArgs, profile: &Profile, symbols: BTreeMap<String, Symbol>, secrets: Secrets) -> Self {
-        let printer = Printer {
+    pub(super) fn new(args: &TryArgs, profile: &Profile, secrets: Secrets) -> Self {
+        Self {
             rules: profile.rule_names().map(|name| (name.to_owned(), 0)).collect(),
             others: BTreeMap::new(),
             records_left: args.count.unwrap_or(u64::MAX),
             shows_all: args.all,
             secrets,
             failure: None,
-        };
-        Self { reader: Reader::new(Arc::new(profile.clone()), symbols), printer }
-    }
-
-    pub(super) fn read(&mut self, place: &str, message: &[u8]) {
-        let mut out = StdoutWriter::stdout();
-        self.reader.read(message, &mut |event| self.printer.print(place, event, &mut out));
-        if let Err(failure) = out.flush() {
-            self.printer.failure = Some(failure);
         }
     }
 
-    pub(super) fn is_done(&self) -> bool {
-        self.printer.is_done()
-    }
-
     /// Prints the summary.
-    pub(super) fn finish(self) -> Outcome {
-        let Printer { rules, others, failure, .. } = self.printer;
+    pub(super) fn finish(self, reader: &Reader) -> Outcome {
+        let Self { rules, mut others, failure, .. } = self;
+        if reader.checksums() > 0 {
+            others.insert("right checksums", reader.checksums());
+        }
         failure.map_or(Ok(()), Err)?;
         for (number, (name, _)) in rules.iter().enumerate().filter(|(_, (_, count))| *count > 0) {
-            for field in self.reader.unseen_fields(number) {
+            for field in reader.unseen_fields(number) {
                 output::print_warning(format!("no record of {name} had {field}; check its path"));
             }
         }
@@ -75,23 +62,29 @@ impl Report {
         if rules.iter().all(|(_, count)| *count == 0) {
             return Err(Failure::failed("the profile has read no record"));
         }
+        if others.contains_key(STALE) {
+            return Err(Failure::failed("a book became stale; check the rules for books"));
+        }
         Ok(())
     }
-}
 
-impl Printer {
-    fn is_done(&self) -> bool {
+    pub(super) fn is_done(&self) -> bool {
         self.records_left == 0 || self.failure.is_some()
     }
 
-    fn print(&mut self, place: &str, event: Event<'_>, out: &mut StdoutWriter) {
+    pub(super) fn print(&mut self, place: &str, event: &Event<'_>) {
         match event {
             _ if self.is_done() => {}
             Event::Record { rule, quote } => {
-                self.rules[rule].1 += 1;
+                self.rules[*rule].1 += 1;
                 self.records_left -= 1;
-                self.failure = out.json(&quote_json(&quote)).err();
+                self.failure = print_record(quote).err();
             }
+            Event::Stale { symbol, reason, records } => {
+                self.failure = records.iter().try_for_each(print_record).err();
+                self.note(place, STALE, &format!("{symbol}: {reason}"));
+            }
+            Event::NoSnapshot => *self.others.entry("deltas without a snapshot").or_default() += 1,
             Event::Rejected { rule, rejection } => {
                 // The explanation has the start of a value, and a part of a secret cannot be recognised.
                 let why = if self.secrets == Secrets::default() {
@@ -99,13 +92,13 @@ impl Printer {
                 } else {
                     rejection.code().to_owned()
                 };
-                let text = format!("{}: {why}", self.rules[rule].0);
+                let text = format!("{}: {why}", self.rules[*rule].0);
                 self.note(place, "rejected", &text);
             }
             Event::Malformed(text) => self.note(place, "malformed", text),
             Event::Error(text) => self.note(place, "venue error", text),
             Event::Unmatched(text) => self.note(place, "unmatched", text),
-            Event::Reply(text) => self.note(place, "reply", &text),
+            Event::Reply(text) => self.note(place, "reply", text),
             Event::LoggedIn | Event::Ignored => *self.others.entry("ignored").or_default() += 1,
         }
     }
@@ -119,4 +112,10 @@ impl Printer {
             output::print_info(format!("{place}: {kind}: {}", output::printable(&text)));
         }
     }
+}
+
+fn print_record(quote: &Quote) -> Outcome {
+    let mut out = StdoutWriter::stdout();
+    out.json(&quote_json(quote))?;
+    out.flush()
 }

@@ -51,6 +51,8 @@ pub(crate) enum Disconnect {
     Refused(String),
     #[error("the connection has reached its lifetime")]
     Expired,
+    #[error("a book needs a new snapshot")]
+    Repair,
     #[error("the venue closed the connection{0}")]
     Closed(String),
     #[error("connection lost: {0}")]
@@ -71,6 +73,7 @@ impl Disconnect {
             Self::Silent(_) => "silent",
             Self::Mute(_) => "mute",
             Self::Refused(_) => "refused",
+            Self::Repair => "repair",
             Self::Expired => "lifetime",
             Self::Closed(_) => "closed",
             Self::Lost(_) => "lost",

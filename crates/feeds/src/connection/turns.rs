@@ -43,7 +43,7 @@ impl Pacer {
     }
 }
 
-/// The requests that a connection has yet to send: at most its login and its subscriptions.
+/// The requests that a connection has yet to send: at most its login and its subscriptions, or one repair of a book.
 pub(super) struct Outbox<'a> {
     pacer: &'a Pacer,
     interval: Duration,

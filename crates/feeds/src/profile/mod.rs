@@ -1,7 +1,11 @@
-//! Profiles: how a venue speaks JSON over WebSocket. A [`Profile`] gives the texts to send, and a [`Reader`] turns the answers into quotes.
+//! Profiles: how a venue speaks JSON over WebSocket. A [`Profile`] gives the texts to send, and a [`Reader`] turns the answers into records.
 //!
 //! Nothing here has a socket or a clock. `docs/profiles.md` describes the format.
 
+mod books;
+mod checksum;
+mod event;
+mod levels;
 mod reader;
 mod record;
 mod requests;
@@ -16,11 +20,10 @@ use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use serde::Deserialize;
 use tickwire_quotes::text::{ReadError, Text, split_lines, without_padding};
+use tickwire_quotes::unstable::BookKind;
 
-pub use self::{
-    reader::{Event, Reader},
-    secrets::Secrets,
-};
+pub(crate) use self::books::BookCounts;
+pub use self::{event::Event, reader::Reader, secrets::Secrets};
 use self::{
     rule::{Condition, Rule},
     syntax::List,
@@ -84,6 +87,9 @@ pub struct Limits {
     /// The most connections at a time.
     #[serde(deserialize_with = "syntax::count")]
     pub connections: usize,
+    /// The most requests on one connection in an hour. A repair that would exceed them waits.
+    #[serde(deserialize_with = "syntax::count")]
+    pub requests_per_hour: usize,
     /// The shortest time between two messages to the venue.
     #[serde(deserialize_with = "syntax::duration")]
     pub message_every: Duration,
@@ -101,6 +107,7 @@ impl Default for Limits {
             symbols_per_message: usize::MAX,
             symbols_per_connection: usize::MAX,
             connections: usize::MAX,
+            requests_per_hour: usize::MAX,
             message_every: Duration::from_millis(250),
             dial_every: Duration::from_secs(1),
             lifetime: None,
@@ -176,8 +183,39 @@ impl Profile {
         for rule in profile.read.iter() {
             rule.check().map_err(|problem| ProfileError(format!("[[read]] {}: {problem}", rule.name)))?;
         }
+        if profile.has_books() && !profile.book_rules().any(|rule| rule.can_read(BookKind::Snapshot)) {
+            return Err(ProfileError("deltas need a snapshot; add a [[read]] for it".to_owned()));
+        }
         profile.check_requests().map_err(ProfileError)?;
         Ok(profile)
+    }
+
+    /// Keeps or removes the rules for books.
+    ///
+    /// # Errors
+    /// If it has none to keep, or no other rule.
+    pub fn with_books(mut self, wants_books: bool) -> Result<Self, ProfileError> {
+        if wants_books && !self.has_books() {
+            return Err(ProfileError("the profile has no rule for books; turn them off".to_owned()));
+        }
+        self.read.0.retain(|rule| wants_books || !rule.is_book());
+        if self.read.is_empty() {
+            return Err(ProfileError("the profile reads only books; turn them on".to_owned()));
+        }
+        Ok(self)
+    }
+
+    pub(crate) fn has_books(&self) -> bool {
+        self.book_rules().next().is_some()
+    }
+
+    /// Without deltas, each message repairs its book.
+    pub(crate) fn has_deltas(&self) -> bool {
+        self.book_rules().any(|rule| rule.can_read(BookKind::Delta))
+    }
+
+    fn book_rules(&self) -> impl Iterator<Item = &Rule> {
+        self.read.iter().filter(|rule| rule.is_book())
     }
 
     /// The names of the rules, in the order of their numbers in an [`Event`].

@@ -1,5 +1,7 @@
 //! Turns the messages of one connection into events.
 
+mod book_records;
+
 use std::{collections::HashMap, io::Cursor, sync::Arc};
 
 use serde::de::IgnoredAny;
@@ -10,7 +12,8 @@ use tickwire_quotes::{
     unstable::{JsonMessage, json_elements, json_text, mark_gap},
 };
 
-use super::{Profile, record::Record, rule::Rule};
+use super::{Profile, books::Books, event::Event, record::Record, rule::Rule};
+use crate::books::FeedBooks;
 
 const GZIP_MAGIC: &[u8] = &[0x1f, 0x8b];
 const UNPACKED_BYTES_MAX: usize = 32 << 20;
@@ -18,39 +21,7 @@ const UNPACKED_BYTES_MAX: usize = 32 << 20;
 /// The longest name of an instrument at a venue. All records of a message can share one, so looking it up must be quick.
 const NAME_BYTES_MAX: usize = 256;
 
-/// A message, or a record in it. Its texts can be long, and can repeat secrets.
-#[derive(Debug)]
-#[allow(clippy::large_enum_variant, reason = "most events are records, and none is stored")]
-pub enum Event<'a> {
-    /// A quote or a trade.
-    Record {
-        /// The number of its rule, from 0.
-        rule: usize,
-        /// The record under our symbol.
-        quote: Quote,
-    },
-    /// An invalid record. It has changed nothing.
-    Rejected {
-        /// The number of its rule, from 0.
-        rule: usize,
-        /// The reason.
-        rejection: Rejection,
-    },
-    /// Why the message is not a JSON object.
-    Malformed(&'a str),
-    /// The venue's explanation of an error.
-    Error(&'a str),
-    /// The venue has accepted the login.
-    LoggedIn,
-    /// The venue expects this answer.
-    Reply(String),
-    /// Something that the profile ignores.
-    Ignored,
-    /// A message that the profile does not know, or a record of another symbol.
-    Unmatched(&'a str),
-}
-
-/// The reader of one connection. It remembers bid and ask of each symbol.
+/// The reader of one connection. It remembers bid, ask and book of each symbol.
 #[derive(Debug)]
 pub struct Reader {
     profile: Arc<Profile>,
@@ -59,6 +30,11 @@ pub struct Reader {
     reads_all: bool,
     /// For each rule, the fields that no record has had so far.
     unseen: Vec<Vec<String>>,
+    pub(crate) books: Books,
+    /// When the current message arrived.
+    now_us: i64,
+    /// Whether the current message may have had a book record of an unknown symbol.
+    has_lost_record: bool,
 }
 
 #[derive(Debug)]
@@ -74,16 +50,42 @@ impl Instrument {
     }
 }
 
-/// The name of an instrument that nobody has asked for.
-struct OtherSymbol(String);
+/// Why a record was not read.
+#[derive(Debug, thiserror::Error)]
+enum Unread {
+    #[error("a record of {0}, which is not in the symbols")]
+    OtherSymbol(String),
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+}
 
 impl Reader {
     /// Takes the venue's names with our symbols. Without any, it reads all instruments under their own names.
-    pub fn new(profile: Arc<Profile>, symbols: impl IntoIterator<Item = (String, Symbol)>) -> Self {
+    pub fn new(profile: Arc<Profile>, symbols: impl IntoIterator<Item = (String, Symbol)>, copies: FeedBooks) -> Self {
         let instruments: HashMap<_, _> =
             symbols.into_iter().map(|(name, symbol)| (name, Instrument::new(symbol))).collect();
         let unseen = profile.read.iter().map(|rule| rule.fields.keys().cloned().collect()).collect();
-        Self { profile, reads_all: instruments.is_empty(), instruments, unseen }
+        Self {
+            profile,
+            reads_all: instruments.is_empty(),
+            instruments,
+            unseen,
+            books: Books::new(copies),
+            now_us: 0,
+            has_lost_record: false,
+        }
+    }
+
+    /// Forgets the previous connection.
+    pub(crate) fn restart(&mut self) {
+        self.instruments.values_mut().for_each(|instrument| instrument.sides = Sides::default());
+        self.books.restart();
+    }
+
+    /// The number of checksums that matched.
+    #[must_use]
+    pub fn checksums(&self) -> u64 {
+        self.books.checksums
     }
 
     /// Lets the next trade of each symbol say that trades may be missing.
@@ -98,7 +100,8 @@ impl Reader {
     }
 
     /// Reads a text or binary message, in a time that is linear in its size.
-    pub fn read(&mut self, message: &[u8], emit: &mut dyn FnMut(Event<'_>)) {
+    pub fn read(&mut self, message: &[u8], now_us: i64, emit: &mut dyn FnMut(Event<'_>)) {
+        self.now_us = now_us;
         let result = if message.starts_with(GZIP_MAGIC) {
             let unpacked = Text::new(Cursor::new(message.to_vec())).and_then(|text| text.read_all(UNPACKED_BYTES_MAX));
             unpacked
@@ -109,6 +112,10 @@ impl Reader {
         };
         if let Err(problem) = result {
             emit(Event::Malformed(&problem));
+            self.has_lost_record = true;
+        }
+        if std::mem::take(&mut self.has_lost_record) && self.profile.has_books() {
+            self.suspect_books(message, emit);
         }
     }
 
@@ -150,7 +157,10 @@ impl Reader {
         for element in json_elements(text) {
             match JsonMessage::object(element) {
                 Ok(mut message) => self.read_message(&profile, &mut message, element, emit),
-                Err(_) => emit(Event::Malformed("an element of the array is not a JSON object")),
+                Err(_) => {
+                    emit(Event::Malformed("an element of the array is not a JSON object"));
+                    self.has_lost_record = true;
+                }
             }
         }
         Ok(())
@@ -172,8 +182,10 @@ impl Reader {
             return emit(event);
         }
         let mut is_matched = false;
+        let mut has_book = false;
         for (number, rule) in profile.read.iter().enumerate() {
-            if rule.when.matches(message) {
+            if !(has_book && rule.is_book()) && rule.when.matches(message) {
+                has_book |= rule.is_book() && rule.keep.is_empty();
                 is_matched = true;
                 self.read_records(number, rule, message, emit);
             }
@@ -195,33 +207,37 @@ impl Reader {
             if !rule.keep.matches(source) {
                 return emit(Event::Ignored);
             }
-            self.unseen[number].retain(|name| rule.fields[name].iter().any(|path| source.find(path).is_none()));
-            match Record::read(rule, source).and_then(|record| self.quote(rule, record, captured.as_deref())) {
-                Ok(Ok(quote)) => emit(Event::Record { rule: number, quote }),
-                Ok(Err(OtherSymbol(name))) => {
-                    emit(Event::Unmatched(&format!("a record of {name}, which is not in the symbols")))
-                }
-                Err(rejection) => emit(Event::Rejected { rule: number, rejection }),
+            self.unseen[number].retain(|name| !rule.finds(name, source));
+            let result = if rule.is_book() {
+                self.read_book(number, rule, source, captured.as_deref(), emit)
+            } else {
+                self.read_quote(rule, source, captured.as_deref())
+                    .map(|quote| emit(Event::Record { rule: number, quote }))
+            };
+            match result {
+                Ok(()) => {}
+                Err(Unread::Rejected(rejection)) => emit(self.reject(number, rejection)),
+                Err(other @ Unread::OtherSymbol(_)) => emit(Event::Unmatched(&other.to_string())),
             }
         });
         if !is_complete {
-            let rejection = Rejection::MissingField("the message has nothing at the path in `each`");
-            emit(Event::Rejected { rule: number, rejection });
+            emit(self.reject(number, Rejection::MissingField("the message has nothing at the path in `each`")));
         }
     }
 
-    fn quote(
+    fn reject(&mut self, rule: usize, rejection: Rejection) -> Event<'static> {
+        self.has_lost_record |= self.profile.read[rule].is_book();
+        Event::Rejected { rule, rejection }
+    }
+
+    fn read_quote<'a>(
         &mut self,
-        rule: &Rule,
-        mut record: Record<'_>,
+        rule: &'a Rule,
+        source: &mut JsonMessage<'a>,
         captured: Option<&str>,
-    ) -> Result<Result<Quote, OtherSymbol>, Rejection> {
-        let name = record.symbol().or(captured).filter(|name| (1..=NAME_BYTES_MAX).contains(&name.len()));
-        let name = name.ok_or(Rejection::MissingField("a record needs a symbol of 1 to 256 bytes"))?;
-        if self.reads_all && !self.instruments.contains_key(name) {
-            self.instruments.insert(name.to_owned(), Instrument::new(Symbol::new(name)?));
-        }
-        let Some(instrument) = self.instrument(name) else { return Ok(Err(OtherSymbol(name.to_owned()))) };
+    ) -> Result<Quote, Unread> {
+        let mut record = Record::read(rule, source)?;
+        let instrument = self.instrument(record.get("symbol").or(captured))?;
         record.complete(rule, &instrument.sides);
         let mut quote = record.into_quote(&instrument.symbol)?;
         instrument.sides = quote.sides().copied().unwrap_or(instrument.sides);
@@ -230,11 +246,20 @@ impl Reader {
         {
             mark_gap(&mut quote);
         }
-        Ok(Ok(quote))
+        Ok(quote)
+    }
+
+    fn instrument(&mut self, name: Option<&str>) -> Result<&mut Instrument, Unread> {
+        let name = name.filter(|name| (1..=NAME_BYTES_MAX).contains(&name.len()));
+        let name = name.ok_or(Rejection::MissingField("a record needs a symbol of 1 to 256 bytes"))?;
+        if self.reads_all && !self.instruments.contains_key(name) {
+            self.instruments.insert(name.to_owned(), Instrument::new(Symbol::new(name).map_err(Rejection::from)?));
+        }
+        self.find_in_any_case(name).ok_or_else(|| Unread::OtherSymbol(name.to_owned()))
     }
 
     /// Some venues take names in one case, and answer in the other.
-    fn instrument(&mut self, name: &str) -> Option<&mut Instrument> {
+    fn find_in_any_case(&mut self, name: &str) -> Option<&mut Instrument> {
         if self.instruments.contains_key(name) {
             return self.instruments.get_mut(name);
         }

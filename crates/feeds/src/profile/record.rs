@@ -9,7 +9,10 @@ use tickwire_quotes::{
     unstable::{JsonMessage, json_elements, json_text, match_pattern},
 };
 
-use super::{rule::Rule, syntax::Texts};
+use super::{
+    rule::{LEVEL_LISTS, Rule},
+    syntax::Texts,
+};
 
 /// The price and the size of each side.
 const SIDES: [[&str; 2]; 2] = [["bid", "bid_size"], ["ask", "ask_size"]];
@@ -21,7 +24,7 @@ pub(super) struct Record<'a>(BTreeMap<&'a str, Cow<'a, str>>);
 impl<'a> Record<'a> {
     pub(super) fn read(rule: &'a Rule, source: &mut JsonMessage<'a>) -> Result<Self, Rejection> {
         let mut texts = BTreeMap::new();
-        for (name, paths) in &rule.fields {
+        for (name, paths) in rule.fields.iter().filter(|(name, _)| !LEVEL_LISTS.contains(&name.as_str())) {
             if let Some(text) = joined(name, paths, rule.values.get(name), source)? {
                 texts.insert(name.as_str(), text);
             }
@@ -36,8 +39,14 @@ impl<'a> Record<'a> {
         Ok(Self(texts))
     }
 
-    pub(super) fn symbol(&self) -> Option<&str> {
-        self.0.get("symbol").map(AsRef::as_ref)
+    /// Reads only the symbol, so that an error in another field can be traced to its book.
+    pub(super) fn read_symbol(rule: &'a Rule, source: &mut JsonMessage<'a>) -> Result<Option<Cow<'a, str>>, Rejection> {
+        let found = rule.fields.get("symbol").map(|paths| joined("symbol", paths, rule.values.get("symbol"), source));
+        Ok(found.transpose()?.flatten().or_else(|| rule.defaults.0.get("symbol").map(Cow::from)))
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.0.get(name).map(|text| &**text).filter(|text| !text.is_empty())
     }
 
     /// Adds the parts of bid and ask that an update leaves out, because a quote replaces both sides.
@@ -117,7 +126,7 @@ fn text_of<'a>(name: &str, json: &'a str, values: Option<&'a Texts>) -> Result<C
 }
 
 /// The pattern that leaves the least to its `*` wins.
-fn translate<'a>(values: &'a Texts, text: &str) -> Option<&'a str> {
+pub(super) fn translate<'a>(values: &'a Texts, text: &str) -> Option<&'a str> {
     let matches = values.0.iter().filter_map(|(pattern, word)| Some((match_pattern(pattern, text)?.len(), word)));
     matches.min().map(|(_, word)| word.as_str())
 }

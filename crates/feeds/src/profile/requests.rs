@@ -6,11 +6,13 @@ use serde::de::IgnoredAny;
 
 use super::{
     Profile, ProfileError, Secrets,
+    rule::Rule,
     template::{Place, SECRET_PREFIX, Template},
 };
 
 /// Stands for all secrets in a list of allowed placeholders.
 const ANY_SECRET: &str = "secret.NAME";
+const IN_SUBSCRIPTIONS: &[&str] = &["items", "symbol", "id", ANY_SECRET];
 
 impl Profile {
     /// Replaces the address.
@@ -59,19 +61,36 @@ impl Profile {
     /// The messages that subscribe to these symbols of the venue.
     #[must_use]
     pub fn subscriptions(&self, symbols: &[String], secrets: &Secrets) -> Vec<String> {
+        let templates = self.read.iter().flat_map(|rule| rule.subscribe.iter().map(move |template| (rule, template)));
+        self.requests(templates, symbols, secrets, 1)
+    }
+
+    /// The messages that make the venue send a new snapshot of a book. If there are none, only a new connection does.
+    pub(crate) fn resubscription(&self, symbol: &str, secrets: &Secrets, first_id: usize) -> Vec<String> {
+        let templates = self.book_rules().filter(|rule| !rule.unsubscribe.is_empty()).flat_map(|rule| {
+            rule.unsubscribe.iter().chain(rule.subscribe.iter()).map(move |template| (rule, template))
+        });
+        self.requests(templates, &[symbol.to_owned()], secrets, first_id)
+    }
+
+    fn requests<'a>(
+        &self,
+        templates: impl Iterator<Item = (&'a Rule, &'a Template)>,
+        symbols: &[String],
+        secrets: &Secrets,
+        first_id: usize,
+    ) -> Vec<String> {
         let mut messages = Vec::new();
-        for rule in self.read.iter() {
-            for template in rule.subscribe.iter() {
-                let place = template.place();
-                for chunk in symbols.chunks(self.symbols_in(template)) {
-                    let id = messages.len() + 1;
-                    messages.push(template.fill(&|name| match name {
-                        "id" => id.to_string(),
-                        "symbol" => place.escape(&chunk[0]),
-                        "items" => items(rule.item.as_ref(), chunk, place).join(","),
-                        _ => secret(name, secrets, place),
-                    }));
-                }
+        for (rule, template) in templates {
+            let place = template.place();
+            for chunk in symbols.chunks(self.symbols_in(template)) {
+                let id = first_id + messages.len();
+                messages.push(template.fill(&|name| match name {
+                    "id" => id.to_string(),
+                    "symbol" => place.escape(&chunk[0]),
+                    "items" => items(rule.item.as_ref(), chunk, place).join(","),
+                    _ => secret(name, secrets, place),
+                }));
             }
         }
         messages
@@ -95,7 +114,8 @@ impl Profile {
         all.extend(self.login.iter().map(|it| ("login.text", &it.text, &[ANY_SECRET][..])));
         all.extend(self.reply.iter().map(|it| ("reply.text", &it.text, &["value"][..])));
         for rule in self.read.iter() {
-            all.extend(rule.subscribe.iter().map(|it| ("subscribe", it, &["items", "symbol", "id", ANY_SECRET][..])));
+            all.extend(rule.subscribe.iter().map(|it| ("subscribe", it, IN_SUBSCRIPTIONS)));
+            all.extend(rule.unsubscribe.iter().map(|it| ("unsubscribe", it, IN_SUBSCRIPTIONS)));
             all.extend(rule.item.iter().map(|it| ("item", it, &["symbol"][..])));
         }
         all
@@ -118,6 +138,7 @@ impl Profile {
         // Digits are valid with and without quotation marks, and some venues have numbers as symbols.
         let subscriptions = self.subscriptions(&["1".to_owned(), "2".to_owned()], &Secrets::default());
         subscriptions.iter().try_for_each(|text| check_json("subscribe with its items", text))?;
+        self.resubscription("1", &Secrets::default(), 1).iter().try_for_each(|text| check_json("unsubscribe", text))?;
         self.login(&Secrets::default()).map_or(Ok(()), |text| check_json("login.text", &text))
     }
 }

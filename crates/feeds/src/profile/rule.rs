@@ -1,22 +1,30 @@
 //! A `[[read]]` of a profile: which messages it reads, and where their fields are.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 
 use serde::Deserialize;
-use tickwire_quotes::unstable::{Fields, Filter, JsonMessage, json_text, match_pattern};
+use tickwire_quotes::unstable::{BookKind, Fields, Filter, JsonMessage, check_paths, json_text, match_pattern};
 
 use super::{
+    checksum::Checksum,
     syntax::{List, Texts},
     template::Template,
 };
 
 const SYMBOL: &str = "{symbol}";
 
+/// The fields with levels, in the order in which they apply.
+pub(super) const LEVEL_LISTS: [&str; 4] = ["removals", "changes", "bids", "asks"];
+/// The other fields that only a book has.
+const BOOK_FIELDS: [&str; 5] = ["book", "book_seq", "book_prev", "book_first", "checksum"];
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Rule {
     pub(super) name: String,
     pub(super) subscribe: List<Template>,
+    pub(super) unsubscribe: List<Template>,
     pub(super) item: Option<Template>,
     /// Chooses messages.
     pub(super) when: Condition,
@@ -26,6 +34,15 @@ pub(super) struct Rule {
     pub(super) fields: BTreeMap<String, List<String>>,
     pub(super) values: BTreeMap<String, Texts>,
     pub(super) defaults: Texts,
+    /// The paths of price and size in `bids` and `asks`.
+    pub(super) level: Option<[String; 2]>,
+    pub(super) ask_level: Option<[String; 2]>,
+    /// The paths of side, price and size in `changes` and `removals`.
+    pub(super) change: Option<[String; 3]>,
+    pub(super) level_id: Option<String>,
+    pub(super) window: Option<NonZeroU32>,
+    pub(super) checksum: Option<Checksum>,
+    pub(super) top: bool,
 }
 
 impl Rule {
@@ -33,29 +50,103 @@ impl Rule {
         self.fields.contains_key(field) || self.defaults.0.contains_key(field)
     }
 
+    fn has_any(&self, fields: &[&str]) -> bool {
+        fields.iter().any(|field| self.has(field))
+    }
+
+    fn field_names(&self) -> impl Iterator<Item = &String> {
+        self.fields.keys().chain(self.defaults.0.keys())
+    }
+
+    /// Whether a record has one of the rule's `fields`. A joined text needs all its paths, but levels only one.
+    pub(super) fn finds<'a>(&'a self, field: &str, source: &mut JsonMessage<'a>) -> bool {
+        let paths = &self.fields[field];
+        let found = paths.iter().filter_map(|path| source.find(path)).count();
+        found == paths.len() || (found > 0 && LEVEL_LISTS.contains(&field))
+    }
+
+    pub(super) fn is_book(&self) -> bool {
+        self.has("book")
+    }
+
+    /// Whether its records can be of this kind.
+    pub(super) fn can_read(&self, kind: BookKind) -> bool {
+        let default = self.defaults.0.get("book");
+        self.fields.contains_key("book") || default.is_some_and(|word| word.eq_ignore_ascii_case(kind.as_str()))
+    }
+
+    pub(super) fn has_symbol_in_each_record(&self) -> bool {
+        let paths = self.fields.get("symbol");
+        self.each.is_some() && paths.is_some_and(|paths| paths.iter().any(|path| !path.starts_with("^.")))
+    }
+
     pub(super) fn check(&self) -> Result<(), String> {
-        let paths =
-            self.fields.iter().flat_map(|(name, paths)| paths.iter().map(move |path| (name.clone(), path.clone())));
-        for (name, path) in paths.chain(self.defaults.0.keys().map(|name| (name.clone(), String::new()))) {
-            if self.each.is_none() && path.starts_with("^.") {
+        for (name, paths) in &self.fields {
+            if self.each.is_none() && paths.iter().any(|path| path.starts_with("^.")) {
                 return Err(format!("fields.{name} begins with ^. but the rule has no `each`; remove ^."));
             }
-            Fields::new([(name, path)])
-                .and_then(|it| it.with_each(self.each.clone()))
-                .map_err(|error| error.to_string())?;
+            check_paths(paths.iter().chain(&self.each)).map_err(|error| error.to_string())?;
         }
-        if let Some(name) = self.values.keys().find(|name| !self.fields.contains_key(*name)) {
+        let is_read = |name: &str| self.fields.contains_key(name) || (name == "side" && self.has_changes());
+        if let Some(name) = self.values.keys().find(|name| !is_read(name)) {
             return Err(format!("values.{name} translates nothing; add {name} to fields"));
         }
-        let has_any = |fields: &[&str]| fields.iter().any(|field| self.has(field));
+        if self.is_book() { self.check_book() } else { self.check_quote() }?;
         let problem = if !self.has("symbol") && self.when.symbol.is_none() {
             "the symbol is missing; add it to fields, or {symbol} to a pattern of `when`"
-        } else if !has_any(&["bid", "ask", "last", "action"]) {
-            "the price is missing; add bid, ask or last to fields"
-        } else if !self.has("trade") && has_any(&["side", "effect", "action", "auction"]) {
-            "a trade needs its id in fields.trade, or defaults = { trade = true }"
         } else if self.item.is_some() && !self.subscribe.iter().any(|it| it.has("items")) {
             "item is not used; add {items} to subscribe"
+        } else {
+            return Ok(());
+        };
+        Err(problem.to_owned())
+    }
+
+    fn has_changes(&self) -> bool {
+        self.has_any(&["changes", "removals"])
+    }
+
+    fn has_parts_of_book(&self) -> bool {
+        let has_layout =
+            self.level.is_some() || self.ask_level.is_some() || self.change.is_some() || self.level_id.is_some();
+        let has_options = self.window.is_some() || self.checksum.is_some() || self.top || !self.unsubscribe.is_empty();
+        has_layout || has_options || self.has_any(&LEVEL_LISTS) || self.has_any(&BOOK_FIELDS)
+    }
+
+    fn check_quote(&self) -> Result<(), String> {
+        if self.has_parts_of_book() {
+            return Err(r#"a book needs fields.book, or defaults = { book = "snapshot" } or "delta""#.to_owned());
+        }
+        Fields::new(self.field_names().map(|name| (name.clone(), String::new()))).map_err(|error| error.to_string())?;
+        let problem = if !self.has_any(&["bid", "ask", "last", "action"]) {
+            "the price is missing; add bid, ask or last to fields"
+        } else if !self.has("trade") && self.has_any(&["side", "effect", "action", "auction"]) {
+            "a trade needs its id in fields.trade, or defaults = { trade = true }"
+        } else {
+            return Ok(());
+        };
+        Err(problem.to_owned())
+    }
+
+    fn check_book(&self) -> Result<(), String> {
+        let known = [&["symbol", "ts"][..], &BOOK_FIELDS, &LEVEL_LISTS].concat();
+        if let Some(name) = self.field_names().find(|name| !known.contains(&name.as_str())) {
+            return Err(format!("{name:?} is not a field of a book; the fields are {}", known.join(", ")));
+        }
+        let problem = if !self.has_any(&LEVEL_LISTS) {
+            "the levels are missing; add bids and asks, or changes, to fields"
+        } else if LEVEL_LISTS.iter().filter_map(|name| self.defaults.0.get(*name)).any(|default| default != "[]") {
+            r#"the default of a list of levels must be "[]""#
+        } else if self.level.is_some() && !self.has_any(&["bids", "asks"]) {
+            "level is for bids and asks; for changes, set change = [side, price, size]"
+        } else if self.checksum.is_some() != self.fields.contains_key("checksum") {
+            "checksum and fields.checksum need each other"
+        } else if !self.has("book_seq") && self.has_any(&["book_prev", "book_first"]) {
+            "book_prev and book_first need book_seq"
+        } else if self.window.is_some() && !self.can_read(BookKind::Snapshot) {
+            "window belongs to the rule that reads the snapshots"
+        } else if !self.unsubscribe.is_empty() && self.subscribe.is_empty() {
+            "unsubscribe belongs to the rule that has subscribe"
         } else {
             return Ok(());
         };
@@ -68,7 +159,13 @@ pub(super) fn name_all(rules: &mut [Rule]) {
     let mut taken = BTreeSet::new();
     for (index, rule) in rules.iter_mut().enumerate() {
         if rule.name.is_empty() {
-            rule.name = String::from(if rule.has("trade") { "trades" } else { "quotes" });
+            rule.name = String::from(if rule.is_book() {
+                "books"
+            } else if rule.has("trade") {
+                "trades"
+            } else {
+                "quotes"
+            });
         }
         while !taken.insert(rule.name.clone()) {
             rule.name = format!("{}-{}", rule.name, index + 1);
@@ -112,8 +209,13 @@ impl Condition {
         self.filter.matches(message)
     }
 
+    /// The symbol in a value that matches its pattern.
+    pub(super) fn symbol_in<'a>(&self, text: &'a str) -> Option<&'a str> {
+        match_pattern(&self.symbol.as_ref()?.1, text)
+    }
+
     pub(super) fn symbol<'a>(&'a self, message: &mut JsonMessage<'a>) -> Option<String> {
-        let (path, pattern) = self.symbol.as_ref()?;
-        match_pattern(pattern, &json_text(message.find(path)?)).map(str::to_owned)
+        let (path, _) = self.symbol.as_ref()?;
+        self.symbol_in(&json_text(message.find(path)?)).map(str::to_owned)
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tickwire_quotes::Symbol;
 
 use super::*;
+use crate::books::{FeedBooks, Numbering};
 
 const PRIVATE: &str = r#"
 url = "ws://127.0.0.1/?key={secret.key}&s={items}"
@@ -53,10 +54,11 @@ fn subscriptions_keep_the_limit_of_symbols() {
 #[test]
 fn first_valid_trade_of_each_symbol_follows_the_gap() {
     let symbols = ["A", "B"].map(|name| (name.to_owned(), Symbol::new(name).unwrap()));
-    let mut reader = Reader::new(Arc::new(Profile::parse(PRIVATE).unwrap()), symbols);
+    let mut reader =
+        Reader::new(Arc::new(Profile::parse(PRIVATE).unwrap()), symbols, FeedBooks::new("test", Numbering::Own));
     reader.mark_gap();
     let mut gaps = Vec::new();
-    reader.read(br#"[{"s":"A"},{"s":"A","p":1},{"s":"A","p":1},{"s":"B","p":1}]"#, &mut |event| {
+    reader.read(br#"[{"s":"A"},{"s":"A","p":1},{"s":"A","p":1},{"s":"B","p":1}]"#, 0, &mut |event| {
         if let Event::Record { quote, .. } = event {
             gaps.push(quote.trade().unwrap().follows_gap);
         }

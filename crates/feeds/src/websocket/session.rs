@@ -1,38 +1,37 @@
 //! The dialogue on one connection: the login, the subscriptions, and then the records.
 
-use std::fmt::Display;
-use std::sync::Arc;
-use std::time::Duration;
-
-use parking_lot::Mutex;
-use tickwire_quotes::Rejection;
-use tickwire_timing::unstable::ThrottleByCode;
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::{self, http::StatusCode};
 
 use super::IsOpen;
-use super::activity::Activity;
+use super::repairs::{BookWatch, RequestLog, is_shallow};
+use super::report::Report;
 use super::venue::{SymbolGroup, Venue};
+use crate::books::FeedBooks;
 use crate::connection::{Burst, Disconnect, Protocol};
-use crate::metrics::count_bad_input;
 use crate::profile::{Event, Reader};
-use crate::supervisor::Reporter;
 
 /// The answers to a handshake that a quick second attempt makes worse.
 const REFUSALS: [StatusCode; 3] = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN, StatusCode::TOO_MANY_REQUESTS];
-/// The most characters of a venue's text in the log and the status.
-const SHOWN_CHARS_MAX: usize = 200;
-/// If the venue changes its format, there can be thousands of bad messages a second.
-const LOG_EVERY: Duration = Duration::from_secs(10);
 
-type Listener<'a> = &'a mut (dyn FnMut(&[u8]) + Send);
+/// Gets each event with the number of its message.
+type Listener<'a> = &'a mut (dyn FnMut(u64, &Event<'_>) + Send);
 
 pub(super) struct Session<'a> {
-    group: &'a SymbolGroup,
-    reader: Reader,
-    login: Login,
-    report: Report<'a>,
+    reader: &'a mut Reader,
+    dialogue: Dialogue<'a>,
     is_open: &'a IsOpen,
+    /// One for each symbol of the group.
+    watches: Vec<BookWatch>,
+}
+
+/// Acts on the events of the reader.
+struct Dialogue<'a> {
+    group: &'a SymbolGroup,
+    login: Login,
+    requests: RequestLog,
+    messages: u64,
+    report: Report<'a>,
     listener: Option<Listener<'a>>,
 }
 
@@ -46,34 +45,68 @@ enum Login {
 }
 
 impl<'a> Session<'a> {
-    pub(super) fn new(
-        venue: &'a Venue,
-        group: &'a SymbolGroup,
-        reporter: &'a Reporter,
-        activity: &'a Mutex<Activity>,
-        is_open: &'a IsOpen,
-    ) -> Self {
-        let report = Report { venue, reporter, activity, log_limit: ThrottleByCode::new(LOG_EVERY) };
-        Self { group, reader: new_reader(venue, group), login: Login::Done, report, is_open, listener: None }
+    pub(super) fn new(group: &'a SymbolGroup, reader: &'a mut Reader, report: Report<'a>, is_open: &'a IsOpen) -> Self {
+        let dialogue = Dialogue {
+            group,
+            login: Login::Done,
+            requests: RequestLog::default(),
+            messages: 0,
+            report,
+            listener: None,
+        };
+        let watches = group.symbols.iter().map(|_| BookWatch::new(Instant::now())).collect();
+        Self { reader, dialogue, is_open, watches }
     }
 
-    pub(super) fn with_listener(self, listener: Listener<'a>) -> Self {
-        Self { listener: Some(listener), ..self }
+    pub(super) fn with_listener(mut self, listener: Listener<'a>) -> Self {
+        self.dialogue.listener = Some(listener);
+        self
+    }
+
+    fn check_books(&mut self, now: Instant, burst: &mut Burst) {
+        let venue = self.dialogue.report.venue;
+        let group = self.dialogue.group;
+        let books = &mut self.reader.books;
+        for ((_, symbol), watch) in group.symbols.iter().zip(&mut self.watches) {
+            let book = books.copies.book(symbol);
+            watch.observe(book, books.counts(symbol), now);
+            let reason = if watch.is_crossed_too_long(now) && venue.profile.has_deltas() {
+                "book_crossed"
+            } else if book.is_some_and(is_shallow) {
+                "book_shallow"
+            } else if book.is_some() && watch.silence(now) >= venue.mute_after && (self.is_open)(symbol) {
+                "book_mute"
+            } else {
+                continue;
+            };
+            self.dialogue.handle(books.invalidate(symbol, reason, Vec::new()), &[], burst);
+        }
+    }
+
+    /// Asks for the snapshot of the book that has waited longest.
+    fn repair_book(&mut self, now: Instant, burst: &mut Burst) {
+        let Dialogue { group, requests, report, .. } = &mut self.dialogue;
+        let Venue { profile, secrets, .. } = report.venue;
+        let due = self.watches.iter().enumerate().filter_map(|(index, watch)| Some((watch.due_since(now)?, index)));
+        let Some((_, index)) = due.min() else { return };
+        let messages = profile.resubscription(&group.symbols[index].0, secrets, requests.queued + 1);
+        if messages.is_empty() && profile.has_deltas() {
+            self.watches[index].note_reconnect(now);
+            burst.end = Some(Disconnect::Repair);
+        } else if requests.in_last_hour(now) + messages.len() <= profile.limits.requests_per_hour {
+            self.watches[index].note_repair(now);
+            requests.queued += messages.len();
+            burst.requests.extend(messages);
+        }
     }
 }
 
-/// Trades before a connection are missing, also before the first one: another node may have run the feed until now.
-fn new_reader(venue: &Venue, group: &SymbolGroup) -> Reader {
-    let mut reader = Reader::new(Arc::clone(&venue.profile), group.symbols.iter().cloned());
-    reader.mark_gap();
-    reader
-}
-
-impl Protocol for Session<'_> {
+impl Dialogue<'_> {
     fn begin(&mut self) -> Vec<String> {
         let SymbolGroup { symbols, login, subscriptions, .. } = self.group;
         let venue = self.report.venue;
-        self.reader = new_reader(venue, self.group);
+        self.requests = RequestLog::default();
+        self.requests.queued = usize::from(login.is_some()) + subscriptions.len();
         self.report.activity.lock().await_data(symbols.iter().map(|(_, symbol)| symbol));
         if venue.profile.awaits_login() {
             self.login = Login::Awaited;
@@ -84,19 +117,17 @@ impl Protocol for Session<'_> {
         login.iter().chain(subscriptions).cloned().collect()
     }
 
-    fn read_text(&mut self, message: &[u8], burst: &mut Burst) {
-        let Self { group, reader, login, report, listener, .. } = self;
+    fn handle(&mut self, event: Event<'_>, message: &[u8], burst: &mut Burst) {
+        let Self { group, login, messages, report, listener, .. } = self;
         if let Some(listener) = listener {
-            listener(message);
+            listener(*messages, &event);
         }
-        burst.has_sign = true;
-        let now = Instant::now();
-        reader.read(message, &mut |event| match event {
+        match event {
             Event::Record { rule, quote } => {
                 if matches!(login, Login::Unconfirmed(_)) {
                     *login = Login::Done;
                 }
-                report.activity.lock().note_record(rule, quote.symbol(), now);
+                report.activity.lock().note_record(rule, quote.symbol(), Instant::now());
                 burst.quotes.push(quote);
             }
             Event::LoggedIn if *login == Login::Awaited => {
@@ -117,12 +148,49 @@ impl Protocol for Session<'_> {
                 report.refuse("message", &report.quotable(problem).unwrap_or("malformed JSON"), message)
             }
             Event::Unmatched(text) => report.bad_input("unmatched", &"no rule of the profile matches", text.as_bytes()),
-            Event::LoggedIn | Event::Ignored => {}
-        });
+            Event::Stale { symbol, reason, records } => {
+                report.stale_book(&symbol, reason);
+                burst.quotes.extend(records);
+            }
+            Event::LoggedIn | Event::Ignored | Event::NoSnapshot => {}
+        }
+    }
+}
+
+impl Protocol for Session<'_> {
+    fn begin(&mut self) -> Vec<String> {
+        self.reader.restart();
+        // Trades are also missing before the first connection: another node may have run the feed until now.
+        self.reader.mark_gap();
+        self.watches.iter_mut().for_each(|watch| watch.restart(Instant::now()));
+        self.dialogue.begin()
+    }
+
+    fn read_text(&mut self, message: &[u8], burst: &mut Burst) {
+        burst.has_sign = true;
+        self.dialogue.messages += 1;
+        self.reader.read(message, crate::unix_us(), &mut |event| self.dialogue.handle(event, message, burst));
     }
 
     fn read_binary(&mut self, message: &[u8], burst: &mut Burst) {
         self.read_text(message, burst);
+    }
+
+    fn books(&mut self) -> Option<&mut FeedBooks> {
+        self.dialogue.report.venue.profile.has_books().then_some(&mut self.reader.books.copies)
+    }
+
+    fn tick(&mut self, burst: &mut Burst) {
+        let now = Instant::now();
+        self.check_books(now, burst);
+        // One repair at a time keeps the outbox bounded.
+        if !self.dialogue.requests.has_waiting() {
+            self.repair_book(now, burst);
+        }
+    }
+
+    fn note_request_sent(&mut self) {
+        self.dialogue.requests.note_sent(Instant::now());
     }
 
     fn note_loss(&mut self) {
@@ -130,19 +198,19 @@ impl Protocol for Session<'_> {
     }
 
     fn awaits_login(&self) -> bool {
-        self.login == Login::Awaited
+        self.dialogue.login == Login::Awaited
     }
 
     fn is_established(&self) -> bool {
-        matches!(self.login, Login::Done | Login::Unconfirmed(None))
+        matches!(self.dialogue.login, Login::Done | Login::Unconfirmed(None))
     }
 
     fn expects_quotes(&self) -> bool {
-        self.group.symbols.iter().any(|(_, symbol)| (self.is_open)(symbol))
+        self.dialogue.group.symbols.iter().any(|(_, symbol)| (self.is_open)(symbol))
     }
 
     fn explain(&mut self, ended: Disconnect) -> Disconnect {
-        match (std::mem::replace(&mut self.login, Login::Done), &ended) {
+        match (std::mem::replace(&mut self.dialogue.login, Login::Done), &ended) {
             (Login::Awaited, Disconnect::Closed(detail)) => {
                 Disconnect::Refused(format!("closed during the login{detail}"))
             }
@@ -153,62 +221,10 @@ impl Protocol for Session<'_> {
     }
 
     fn redact(&self, text: &str) -> String {
-        self.report.venue.secrets.redact(text)
+        self.dialogue.report.venue.secrets.redact(text)
     }
 }
 
 fn is_refusal(error: &tungstenite::Error) -> bool {
     matches!(error, tungstenite::Error::Http(response) if REFUSALS.contains(&response.status()))
-}
-
-/// Counts and logs bad input and errors of the venue. The venue can repeat a secret in any of them.
-struct Report<'a> {
-    venue: &'a Venue,
-    reporter: &'a Reporter,
-    activity: &'a Mutex<Activity>,
-    log_limit: ThrottleByCode,
-}
-
-impl Report<'_> {
-    /// Returns the text that may be shown.
-    fn venue_error(&self, text: &str) -> String {
-        let error = shorten(&self.venue.secrets.redact(text));
-        if let Some(suppressed) = self.count("venue_error") {
-            tracing::warn!(feed = &*self.reporter.name(), error, suppressed, "the venue reports an error");
-        }
-        self.reporter.set_error(Some(error.clone()));
-        error
-    }
-
-    /// No mask finds a secret that is cut, packed or escaped in an unusual way. So a feed with secrets quotes no bad input.
-    fn quotable<T>(&self, input: T) -> Option<T> {
-        (!self.venue.has_secrets()).then_some(input)
-    }
-
-    fn refuse_record(&self, rule: usize, rejection: &Rejection, message: &[u8]) {
-        let rule = self.venue.profile.rule_names().nth(rule).unwrap_or_default();
-        let cause = self.quotable(rejection).map_or_else(|| rejection.code().to_owned(), ToString::to_string);
-        self.refuse("record", &format_args!("{rule}: {cause}"), message);
-    }
-
-    fn refuse(&self, reason: &'static str, problem: &dyn Display, message: &[u8]) {
-        self.activity.lock().refused += 1;
-        self.bad_input(reason, problem, message);
-    }
-
-    fn bad_input(&self, reason: &'static str, problem: &dyn Display, message: &[u8]) {
-        let Some(suppressed) = self.count(reason) else { return };
-        let text = self.quotable(message).map(|message| shorten(&String::from_utf8_lossy(message)));
-        tracing::warn!(feed = &*self.reporter.name(), reason, %problem, text, suppressed, "feed skips a message");
-    }
-
-    /// If a line may be logged, returns the number of lines that were left out.
-    fn count(&self, reason: &'static str) -> Option<u64> {
-        count_bad_input(&self.reporter.name(), reason);
-        self.log_limit.pass(reason, Instant::now().into_std())
-    }
-}
-
-fn shorten(text: &str) -> String {
-    text.chars().take(SHOWN_CHARS_MAX).collect()
 }

@@ -107,7 +107,7 @@ fn most_within(times: &[Instant], window: Duration) -> usize {
 
 #[tokio::test(start_paused = true)]
 async fn twenty_connections_get_no_ban_through_an_outage_of_an_hour() {
-    let mut kraken = Profile::load("kraken").unwrap();
+    let mut kraken = Profile::load("kraken").unwrap().with_books(false).unwrap();
     kraken.limits.symbols_per_connection = 1;
     let mock = Mock { outage: 60 * MINUTE, answers: vec![r#"{"method":"pong"}"#], ..Mock::default() };
     mock.run(kraken, 20, 63 * MINUTE).await;
@@ -182,4 +182,52 @@ async fn connection_without_data_does_not_keep_the_feed_down() {
     let mock = Mock { answers: vec![TRADE], ..Mock::default() };
     let status = mock.run(profile(settings), 2, 6 * MINUTE).await;
     assert_eq!((status.state, status.reconnects), (FeedState::Up, 1));
+}
+
+const BOOK_RULE: &str = r#"
+    url = "ws://127.0.0.1:1"
+    limits = { requests_per_hour = 30 }
+    [[read]]
+    subscribe = 'join {symbol}'
+    unsubscribe = 'leave {symbol}'
+    fields = { symbol = "s", book = "type", changes = "c" }
+"#;
+const SNAPSHOT: &str = r#"{"s":"S0","type":"snapshot","c":[["buy",1,1],["sell",2,1]]}"#;
+const CROSSING_DELTA: &str = r#"{"s":"S0","type":"delta","c":[["buy",3,1]]}"#;
+const MALFORMED_DELTA: &str = r#"{"s":"S0","type":"delta","c":7}"#;
+
+/// Runs a feed of two books. The venue sends nothing about the second.
+async fn run_books(rule: &str, answers: &[&'static str], seconds: u64) -> Mock {
+    let mock = Mock { answers: answers.to_vec(), ..Mock::default() };
+    mock.run(Profile::parse(rule).unwrap(), 2, Duration::from_secs(seconds)).await;
+    assert_eq!(mock.request_count("leave S1"), 0);
+    mock
+}
+
+#[tokio::test(start_paused = true)]
+async fn crossed_book_is_subscribed_again_after_five_seconds() {
+    for (seconds, repairs) in [(4, 0), (9, 1)] {
+        let mock = run_books(BOOK_RULE, &[SNAPSHOT, CROSSING_DELTA], seconds).await;
+        assert_eq!((mock.request_count("leave S0"), mock.request_count("join S0")), (repairs, repairs + 1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_snapshot_is_requested_every_ten_seconds() {
+    assert_eq!(run_books(BOOK_RULE, &[CROSSING_DELTA], 28).await.request_count("leave S0"), 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn book_that_is_always_wrong_keeps_the_limits() {
+    // Ten quick repairs are followed by pauses of 20 s, 40 s and 80 s.
+    for (requests_per_hour, repairs) in [("30", 12), ("10", 4)] {
+        let mock = run_books(&BOOK_RULE.replace("30", requests_per_hour), &[SNAPSHOT, MALFORMED_DELTA], 130).await;
+        assert_eq!((mock.dial_count(), mock.request_count("leave S0")), (1, repairs));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn profile_without_unsubscribe_repairs_by_reconnecting() {
+    let mock = run_books(&BOOK_RULE.replace("unsubscribe", "#"), &[SNAPSHOT, CROSSING_DELTA], 22).await;
+    assert_eq!(mock.dial_count(), 2);
 }

@@ -11,8 +11,9 @@ use tickwire_quotes::Symbol;
 use tokio_tungstenite::tungstenite::http::{HeaderName, HeaderValue};
 use tokio_tungstenite::tungstenite::{Message, client::IntoClientRequest};
 
+use crate::books::{FeedBooks, Numbering};
 use crate::connection::{Endpoint, Policy};
-use crate::profile::{Profile, ProfileError, Secrets};
+use crate::profile::{Profile, ProfileError, Reader, Secrets};
 use crate::supervisor::FEED_BACK_OFF;
 
 /// Some venues begin with a message of several megabytes.
@@ -26,10 +27,11 @@ const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3_600);
 pub struct Venue {
     /// A connection without any message for this long is closed.
     pub silence: Duration,
-    /// A connection without a quote or trade for this long is closed, if one of its markets is open.
+    /// A connection without a record for this long is closed, if one of its markets is open. Such a book is stale.
     pub mute_after: Duration,
     pub(super) profile: Arc<Profile>,
-    pub(super) secrets: Secrets,
+    /// What its messages can repeat.
+    pub secrets: Secrets,
     /// Never empty.
     pub(super) groups: Vec<SymbolGroup>,
 }
@@ -86,6 +88,14 @@ impl Venue {
     /// The symbols that the feed publishes.
     pub fn symbols(&self) -> impl Iterator<Item = &Symbol> {
         self.groups.iter().flat_map(|group| &group.symbols).map(|(_, symbol)| symbol)
+    }
+
+    pub(super) fn reader(&self, group: &SymbolGroup, feed: &str) -> Reader {
+        let mut copies = FeedBooks::new(feed, Numbering::Own).shared_by(self.groups.len());
+        for (_, symbol) in &group.symbols {
+            copies.announce(symbol.clone());
+        }
+        Reader::new(Arc::clone(&self.profile), group.symbols.iter().cloned(), copies)
     }
 
     pub(super) fn has_secrets(&self) -> bool {

@@ -181,7 +181,11 @@ impl Fields {
     }
 }
 
-pub(crate) fn check_paths<'a>(mut paths: impl Iterator<Item = &'a String>) -> Result<(), FieldError> {
+/// Checks the syntax of paths.
+///
+/// # Errors
+/// If one has the syntax of another tool.
+pub fn check_paths<'a>(mut paths: impl Iterator<Item = &'a String>) -> Result<(), FieldError> {
     let has_index = |path: &str| path.split('[').skip(1).any(|rest| rest.starts_with(|it: char| it.is_ascii_digit()));
     let foreign = paths.find(|path| path.starts_with("$.") || path.starts_with('/') || has_index(path));
     foreign.map_or(Ok(()), |path| Err(FieldError::Path(path.clone())))

@@ -29,6 +29,7 @@ impl VenueSettings {
     /// Reads the profile and the secrets. An error has the key to change, and the problem.
     pub(super) fn load(&self) -> Result<Venue, (&'static str, String)> {
         let profile = Profile::load(&self.profile).map_err(|error| ("profile", error.to_string()))?;
+        let profile = profile.with_books(self.books).map_err(|error| ("books", error.to_string()))?;
         let venue = Venue::new(profile, self.url.as_deref(), self.symbols.clone(), &self.secret_files);
         let mut venue = venue.map_err(|error| match error {
             VenueError::Url(problem) => ("url", problem),

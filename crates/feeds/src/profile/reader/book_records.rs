@@ -1,0 +1,67 @@
+//! Finds the book that a record is for, and the books that an unreadable message may have been for.
+
+use std::collections::HashSet;
+
+use tickwire_quotes::{Symbol, unstable::JsonMessage};
+
+use super::{NAME_BYTES_MAX, Reader, Unread};
+use crate::{
+    books::BookFault,
+    profile::{event::Event, record::Record, rule::Rule},
+};
+
+impl Reader {
+    pub(super) fn read_book<'a>(
+        &mut self,
+        number: usize,
+        rule: &'a Rule,
+        source: &mut JsonMessage<'a>,
+        captured: Option<&str>,
+        emit: &mut dyn FnMut(Event<'_>),
+    ) -> Result<(), Unread> {
+        let name = Record::read_symbol(rule, source)?;
+        let symbol = self.instrument(name.as_deref().or(captured))?.symbol.clone();
+        let mut records = Vec::new();
+        match self.books.apply(rule, &symbol, source, self.now_us, &mut records) {
+            Ok(()) => {
+                for quote in records {
+                    emit(Event::Record { rule: number, quote });
+                }
+            }
+            Err(BookFault::NoSnapshot) => emit(Event::NoSnapshot),
+            Err(fault) => {
+                let reason = fault.label();
+                if let BookFault::Invalid(rejection) = fault {
+                    emit(Event::Rejected { rule: number, rejection });
+                }
+                emit(self.books.invalidate(&symbol, reason, records));
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the books stale that may have lost a change in this message.
+    pub(super) fn suspect_books(&mut self, message: &[u8], emit: &mut dyn FnMut(Event<'_>)) {
+        let mut suspects = self.symbols_in(message);
+        let can_have_others = message.trim_ascii_start().starts_with(b"[")
+            || self.profile.book_rules().any(Rule::has_symbol_in_each_record);
+        if self.profile.has_deltas() && (suspects.is_empty() || can_have_others) {
+            suspects.extend(self.books.unnumbered());
+        }
+        for symbol in suspects {
+            if self.books.copies.book(&symbol).is_some() {
+                emit(self.books.invalidate(&symbol, "book_unreadable", Vec::new()));
+            }
+        }
+    }
+
+    /// The symbols between two quotation marks. The end of a cut message could be the start of a longer name.
+    fn symbols_in(&self, message: &[u8]) -> Vec<Symbol> {
+        let texts = message.rsplit(|byte| *byte == b'"').skip(1).filter(|text| text.len() <= NAME_BYTES_MAX);
+        let names = texts
+            .filter_map(|text| std::str::from_utf8(text).ok())
+            .flat_map(|text| self.profile.book_rules().map(move |rule| rule.when.symbol_in(text).unwrap_or(text)));
+        let symbols: HashSet<_> = names.filter_map(|name| Some(&self.instruments.get(name)?.symbol)).collect();
+        symbols.into_iter().cloned().collect()
+    }
+}
