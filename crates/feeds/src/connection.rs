@@ -1,5 +1,6 @@
 //! The connection loop of live feeds: it dials, reads, pings and reconnects. A [`Protocol`] knows the messages of the venue.
 
+mod gaps;
 mod liveness;
 mod socket;
 mod states;
@@ -21,6 +22,7 @@ use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::{self, Message};
 use tokio_util::sync::CancellationToken;
 
+use self::gaps::GapMarks;
 use self::liveness::{Due, Liveness};
 pub(crate) use self::socket::{Disconnect, Endpoint, origin};
 use self::socket::{Socket, close};
@@ -28,7 +30,7 @@ use self::states::ConnectionStates;
 use self::turns::Outbox;
 pub(crate) use self::turns::Turns;
 use crate::books::{FeedBooks, POLL_EVERY};
-use crate::delivery::{Delivery, RetryLimit, next_offer};
+use crate::delivery::{Delivery, RetryLimit, offer_size};
 use crate::supervisor::Reporter;
 use crate::{QuoteSink, SinkError, metrics as names, unix_us};
 
@@ -170,7 +172,14 @@ impl<'a, S: QuoteSink> Connections<'a, S> {
     }
 
     fn add<P>(&self, endpoint: Endpoint, protocol: P) -> Connection<'_, S, P> {
-        Connection { feed: self, index: self.states.add(), endpoint, protocol, poll_at: Instant::now() }
+        Connection {
+            feed: self,
+            index: self.states.add(),
+            endpoint,
+            protocol,
+            gaps: GapMarks::default(),
+            poll_at: Instant::now(),
+        }
     }
 }
 
@@ -189,6 +198,7 @@ struct Connection<'a, S, P> {
     index: usize,
     endpoint: Endpoint,
     protocol: P,
+    gaps: GapMarks,
     /// When the books are polled next.
     poll_at: Instant,
 }
@@ -346,12 +356,16 @@ impl<S: QuoteSink, P: Protocol> Connection<'_, S, P> {
             self.feed.states.set_delivering(self.index);
         }
         let mut quotes = quotes.into_iter();
-        while let Some(offer) = next_offer(&mut quotes) {
+        while quotes.len() > 0 {
+            let size = offer_size(quotes.as_slice());
+            let size = self.gaps.prepare(&mut quotes.as_mut_slice()[..size]);
+            let offer: Vec<_> = quotes.by_ref().take(size).collect();
             let offered = offer.len() as u64;
             let delivered = match self.protocol.books() {
                 Some(books) => self.feed.delivery.deliver_with_books(offer, books).await?,
                 None => self.feed.delivery.deliver(offer).await?,
             };
+            self.gaps.note_result(delivered.rejected > 0);
             if delivered.accepted + delivered.rejected < offered {
                 self.protocol.note_loss();
                 quotes.as_mut_slice().iter_mut().for_each(mark_gap);

@@ -144,14 +144,19 @@ impl<'a, S: QuoteSink> Delivery<'a, S> {
 
 /// Takes as many records as fit into one offer. `None` if there are none.
 pub(super) fn next_offer(quotes: &mut std::vec::IntoIter<Quote>) -> Option<Vec<Quote>> {
+    let count = offer_size(quotes.as_slice());
+    (count > 0).then(|| quotes.take(count).collect())
+}
+
+/// How many of the first records fit into one offer.
+pub(super) fn offer_size(quotes: &[Quote]) -> usize {
     let mut levels = 0;
     let fits = |quote: &&Quote| {
         let has_room = levels < OFFER_LEVELS_MAX;
         levels += level_count(quote);
         has_room
     };
-    let count = quotes.as_slice().iter().take(OFFER_RECORDS_MAX).take_while(fits).count();
-    (count > 0).then(|| quotes.take(count).collect())
+    quotes.iter().take(OFFER_RECORDS_MAX).take_while(fits).count()
 }
 
 #[cfg(test)]
