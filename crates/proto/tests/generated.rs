@@ -22,7 +22,15 @@ const COMPLETE: &str = "tickwire.v1.complete.rs";
 /// These fields would break programs that build or match the released types, so only `unstable::v1` has them.
 const ADDED_FIELDS: &[(&str, &str)] = &[
     ("SubscribeResponse", "event"),
+    ("SubscribeResponse", "book"),
     ("Quote", "auction"),
+    ("Quote", "book"),
+    ("Quote", "bids"),
+    ("Quote", "asks"),
+    ("Quote", "book_seq"),
+    ("Quote", "book_prev"),
+    ("Quote", "partial"),
+    ("Quote", "window"),
     ("Trade", "auction"),
     ("PublishResponse", "without_bar"),
     ("Statistics", "day"),
@@ -31,7 +39,7 @@ const ADDED_FIELDS: &[(&str, &str)] = &[
 ];
 
 /// The types of these fields. They must be the last messages of their file, because comments are found by position.
-const ADDED_MESSAGES: [&str; 2] = ["TradingDay", "MarketSession"];
+const ADDED_MESSAGES: [&str; 4] = ["TradingDay", "MarketSession", "Level", "Book"];
 
 #[test]
 fn bindings_match_the_proto_files() {

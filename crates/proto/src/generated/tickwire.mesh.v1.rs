@@ -139,6 +139,9 @@ pub struct Quote {
     pub follows_gap: bool,
     #[prost(enumeration = "Auction", tag = "22")]
     pub auction: i32,
+    /// an encoded BookRecord, only for nodes with the capability "books"
+    #[prost(bytes = "bytes", optional, tag = "23")]
+    pub book: ::core::option::Option<::prost::bytes::Bytes>,
 }
 /// A trade as its owner has accepted it, or as it is after a correction or cancellation. Times are microseconds since the Unix epoch.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -839,6 +842,8 @@ pub struct Handed {
     /// all remembered trades
     #[prost(message, optional, tag = "8")]
     pub trades: ::core::option::Option<Trades>,
+    #[prost(message, optional, tag = "9")]
+    pub book: ::core::option::Option<HandedBook>,
 }
 /// Nested message and enum types in `Handed`.
 pub mod handed {
@@ -898,7 +903,7 @@ pub struct DerivedResponse {}
 /// A request from one part of a node to the same part of another node.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Request {
-    #[prost(oneof = "request::Body", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "request::Body", tags = "1, 2, 3, 4, 5, 6")]
     pub body: ::core::option::Option<request::Body>,
 }
 /// Nested message and enum types in `Request`.
@@ -915,11 +920,13 @@ pub mod request {
         Derived(super::DerivedRequest),
         #[prost(message, tag = "5")]
         Trades(super::TradesRequest),
+        #[prost(message, tag = "6")]
+        Books(super::BooksRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Response {
-    #[prost(oneof = "response::Body", tags = "1, 2, 3, 4, 5")]
+    #[prost(oneof = "response::Body", tags = "1, 2, 3, 4, 5, 6")]
     pub body: ::core::option::Option<response::Body>,
 }
 /// Nested message and enum types in `Response`.
@@ -936,6 +943,8 @@ pub mod response {
         Derived(super::DerivedResponse),
         #[prost(message, tag = "5")]
         Trades(super::TradesResponse),
+        #[prost(message, tag = "6")]
+        Books(super::BooksResponse),
     }
 }
 /// Microseconds since the Unix epoch, without `to`.
@@ -979,6 +988,88 @@ pub struct BarImport {
     pub bars: ::core::option::Option<stored_bars::Series>,
     #[prost(message, optional, tag = "3")]
     pub replaced: ::core::option::Option<TimeRange>,
+}
+/// A snapshot or a delta of an order book, or the notice that it is stale.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BookRecord {
+    #[prost(string, tag = "1")]
+    pub kind: ::prost::alloc::string::String,
+    /// Six numbers for each level: the whole part, the fraction and the scale of the price, then those of the size.
+    #[prost(uint64, repeated, tag = "2")]
+    pub bids: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "3")]
+    pub asks: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub seq: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "5")]
+    pub prev: ::core::option::Option<u64>,
+    /// levels beyond this price may be missing
+    #[prost(message, optional, tag = "6")]
+    pub bids_known_to: ::core::option::Option<Decimal>,
+    #[prost(message, optional, tag = "7")]
+    pub asks_known_to: ::core::option::Option<Decimal>,
+    #[prost(uint32, tag = "8")]
+    pub window: u32,
+    #[prost(string, optional, tag = "9")]
+    pub publisher: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// An order book on its way to the next owner.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandedBook {
+    #[prost(message, optional, tag = "1")]
+    pub snapshot: ::core::option::Option<Quote>,
+    /// the reason; empty if it is live
+    #[prost(string, tag = "2")]
+    pub stale: ::prost::alloc::string::String,
+    /// since the last record
+    #[prost(uint64, tag = "3")]
+    pub age_us: u64,
+    #[prost(uint64, tag = "4")]
+    pub version: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BooksRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub queries: ::prost::alloc::vec::Vec<books_request::Query>,
+}
+/// Nested message and enum types in `BooksRequest`.
+pub mod books_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Query {
+        #[prost(bytes = "bytes", tag = "1")]
+        pub symbol: ::prost::bytes::Bytes,
+        #[prost(uint32, tag = "2")]
+        pub depth: u32,
+        #[prost(message, optional, tag = "3")]
+        pub step: ::core::option::Option<super::Decimal>,
+        /// the version that the sender has
+        #[prost(message, optional, tag = "4")]
+        pub known: ::core::option::Option<super::Stamp>,
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BooksResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub answers: ::prost::alloc::vec::Vec<books_response::Answer>,
+}
+/// Nested message and enum types in `BooksResponse`.
+pub mod books_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Answer {
+        /// the node does not own the symbol
+        #[prost(bool, tag = "1")]
+        pub moved: bool,
+        /// absent without a book
+        #[prost(message, optional, tag = "2")]
+        pub version: ::core::option::Option<super::Stamp>,
+        /// JSON without the status; empty if the version is known
+        #[prost(bytes = "bytes", tag = "3")]
+        pub view: ::prost::bytes::Bytes,
+        #[prost(string, tag = "4")]
+        pub stale: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "5")]
+        pub age_us: u64,
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -199,7 +199,7 @@ pub mod state_service_client {
 }
 /// A quote from a publisher. An empty string means that the field is absent. `bid`, `ask` and their sizes are replaced together: if a quote
 /// contains one of them, the missing ones become unknown. The same applies to `last` and `last_size`.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Quote {
     /// \[A-Za-z0-9._:/^=&-\]{1,64}
     #[prost(string, tag = "1")]
@@ -246,6 +246,25 @@ pub struct Quote {
     /// "open" or "close", if the trade is the result of an auction
     #[prost(string, tag = "16")]
     pub auction: ::prost::alloc::string::String,
+    /// Makes a record without `bid`, `ask`, `last` and `trade` a part of an order book: "snapshot", "delta" or "stale".
+    #[prost(string, tag = "17")]
+    pub book: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "18")]
+    pub bids: ::prost::alloc::vec::Vec<Level>,
+    #[prost(message, repeated, tag = "19")]
+    pub asks: ::prost::alloc::vec::Vec<Level>,
+    /// the number of the book after this record
+    #[prost(uint64, optional, tag = "20")]
+    pub book_seq: ::core::option::Option<u64>,
+    /// the number before this delta; by default one less
+    #[prost(uint64, optional, tag = "21")]
+    pub book_prev: ::core::option::Option<u64>,
+    /// whether a snapshot has only the best levels
+    #[prost(bool, tag = "22")]
+    pub partial: bool,
+    /// of a snapshot: the levels of a side that stay after each record; 0 means all
+    #[prost(uint32, tag = "23")]
+    pub window: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PublishRequest {
@@ -297,7 +316,7 @@ pub struct SubscribeResponse {
     pub topic: ::prost::alloc::string::String,
     #[prost(
         oneof = "subscribe_response::Message",
-        tags = "2, 3, 4, 5, 6, 7, 8, 10, 11, 9, 12, 15, 16"
+        tags = "2, 3, 4, 5, 6, 7, 8, 10, 11, 9, 12, 15, 16, 17"
     )]
     pub message: ::core::option::Option<subscribe_response::Message>,
 }
@@ -341,6 +360,9 @@ pub mod subscribe_response {
         /// a message of a topic without a type of its own, such as a room
         #[prost(message, tag = "16")]
         Event(super::Event),
+        /// first the current view of an order book, then each changed one
+        #[prost(message, tag = "17")]
+        Book(super::Book),
     }
 }
 /// A message as sockets get it.
@@ -796,6 +818,46 @@ pub struct MarketSession {
     /// such as "America/New_York"
     #[prost(string, tag = "3")]
     pub zone: ::prost::alloc::string::String,
+}
+/// All orders at one price.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Level {
+    #[prost(string, tag = "1")]
+    pub price: ::prost::alloc::string::String,
+    /// in a delta, 0 removes the level
+    #[prost(string, tag = "2")]
+    pub size: ::prost::alloc::string::String,
+}
+/// A whole view of an order book.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Book {
+    #[prost(string, tag = "1")]
+    pub symbol: ::prost::alloc::string::String,
+    /// the best first
+    #[prost(message, repeated, tag = "2")]
+    pub bids: ::prost::alloc::vec::Vec<Level>,
+    #[prost(message, repeated, tag = "3")]
+    pub asks: ::prost::alloc::vec::Vec<Level>,
+    #[prost(uint64, optional, tag = "4")]
+    pub book_seq: ::core::option::Option<u64>,
+    /// microseconds since the Unix epoch; 0 without a book
+    #[prost(int64, tag = "5")]
+    pub ts: i64,
+    /// "ok" or "stale"
+    #[prost(string, tag = "6")]
+    pub status: ::prost::alloc::string::String,
+    /// if it is stale: "gap", "source", "silent", "no_book" or "unreachable"
+    #[prost(string, tag = "7")]
+    pub reason: ::prost::alloc::string::String,
+    /// whether the best bid is above the best ask
+    #[prost(bool, tag = "8")]
+    pub crossed: bool,
+    /// whether the view reaches prices at which levels may be missing
+    #[prost(bool, tag = "9")]
+    pub incomplete: bool,
+    /// "simulated", or empty
+    #[prost(string, tag = "10")]
+    pub source: ::prost::alloc::string::String,
 }
 /// Generated client implementations.
 pub mod market_service_client {
