@@ -239,7 +239,7 @@ impl Decimal {
 
     /// The whole part, and the fraction scaled to 18 digits. Equal values have equal keys, and keys have the order of the values.
     #[inline]
-    fn key(self) -> (u64, u64) {
+    pub(crate) fn key(self) -> (u64, u64) {
         (self.whole(), self.fraction() * POWERS[usize::from(Self::DIGITS_MAX - self.scale())])
     }
 }

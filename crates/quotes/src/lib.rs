@@ -8,6 +8,7 @@
 mod amount;
 mod bar;
 mod batch;
+mod book;
 mod decimal;
 pub mod decode;
 mod mapping;

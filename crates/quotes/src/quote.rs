@@ -1,9 +1,11 @@
 //! Quotes: the input of publishers.
 
+use std::sync::Arc;
+
 use smol_str::{SmolStr, format_smolstr};
 use tickwire_pubsub::TraceContext;
 
-use crate::{Decimal, Field, Rejection, Symbol, TradeAction, TradeTerms};
+use crate::{Decimal, Field, Rejection, Symbol, TradeAction, TradeTerms, book::record::BookRecord};
 
 /// Bid and ask. A quote replaces both together, and a missing side becomes empty. So a quote with only a `bid` makes a one-sided market. Both
 /// sides are empty if the publisher has written that there are no orders.
@@ -137,7 +139,8 @@ impl QuoteFields {
 
 /// A valid quote. It replaces bid and ask, the last trade or both. Its prices are positive, and each size has a price.
 ///
-/// A [trade](Self::new_trade) is such a record too, so that the quotes and the trades of a batch keep their order.
+/// A [trade](Self::new_trade) is such a record too, so that the quotes and the trades of a batch keep their order. So is a record of an order
+/// book, which has neither sides nor a last trade.
 #[derive(Debug, Clone)]
 pub struct Quote {
     symbol: Symbol,
@@ -148,8 +151,15 @@ pub struct Quote {
     mark: Option<PublisherMark>,
     source: Option<Source>,
     trade: Option<TradeTerms>,
-    /// The request that has published it, if that belongs to a trace.
-    trace: Option<Box<TraceContext>>,
+    extras: Option<Arc<Extras>>,
+}
+
+/// What few records have. The others pay one pointer for it.
+#[derive(Debug, Clone, Default)]
+struct Extras {
+    /// The request that has published the record, if that belongs to a trace.
+    trace: Option<TraceContext>,
+    book: Option<BookRecord>,
 }
 
 impl Quote {
@@ -179,7 +189,7 @@ impl Quote {
             return Err(Rejection::InvalidMark("id must have 1 to 128 bytes"));
         }
         check_publisher(mark.as_ref())?;
-        Ok(Self { symbol, sides, last, ts, id, mark, source, trade: None, trace: None })
+        Ok(Self { symbol, sides, last, ts, id, mark, source, trade: None, extras: None })
     }
 
     /// Validates a trade. `last`, `last_size` and `ts` are its price, size and time, and `trade_id` is the venue's id. Without that id, a new
@@ -205,7 +215,7 @@ impl Quote {
             trade_id => trade_id,
         };
         terms.check_id(id.as_ref())?;
-        Ok(Self { symbol, sides, last, ts, id, mark, source, trade: Some(terms), trace: None })
+        Ok(Self { symbol, sides, last, ts, id, mark, source, trade: Some(terms), extras: None })
     }
 
     /// The terms, if the record is a trade, or the correction or cancellation of one.
@@ -268,13 +278,15 @@ impl Quote {
     #[inline]
     #[must_use]
     pub fn trace(&self) -> Option<TraceContext> {
-        self.trace.as_deref().copied()
+        self.extras.as_ref()?.trace
     }
 
     /// Makes the quote a part of a trace, or of none.
     #[inline]
     pub fn set_trace(&mut self, cause: Option<TraceContext>) {
-        self.trace = cause.map(Box::new);
+        if cause.is_some() || self.trace().is_some() {
+            Arc::make_mut(self.extras.get_or_insert_default()).trace = cause;
+        }
     }
 
     /// The same quote with another time, limited to the allowed range. Feeds set the time when they play a quote.
@@ -295,6 +307,25 @@ pub fn identify(quote: &mut Quote, mark: PublisherMark, id: Option<&str>) {
         quote.id = id.or_else(|| quote.trade.map(|_| format_smolstr!("{}/{}", mark.publisher, mark.pseq)));
     }
     quote.mark = Some(mark);
+}
+
+/// A book record in the form in which it travels among quotes. Of the fields, only symbol, time, mark and source apply.
+///
+/// # Errors
+/// If the time or the mark is out of range.
+pub fn book_quote(fields: QuoteFields, book: BookRecord) -> Result<Quote, Rejection> {
+    let QuoteFields { symbol, ts, mark, source, .. } = fields;
+    check_ts(ts)?;
+    check_publisher(mark.as_ref())?;
+    let extras = Some(Arc::new(Extras { trace: None, book: Some(book) }));
+    Ok(Quote { symbol, sides: None, last: None, ts, id: None, mark, source, trade: None, extras })
+}
+
+/// The book record, if this is one.
+#[inline]
+#[must_use]
+pub fn book_of(quote: &Quote) -> Option<&BookRecord> {
+    quote.extras.as_ref()?.book.as_ref()
 }
 
 /// Notes that the trades before this one may be missing.

@@ -119,7 +119,7 @@ pub enum Rejection {
     /// The shard crashed on this quote.
     #[error("internal error")]
     Internal,
-    /// The reason that the owner gave, which may have another version, or a reason that only applies to trades.
+    /// The reason that the owner gave, which may have another version, or a reason that only applies to trades or books.
     #[error("{message}")]
     Remote {
         /// The stable code.
@@ -165,6 +165,11 @@ impl Rejection {
                 b"store_not_loaded" => "store_not_loaded",
                 b"unknown_trade" => "unknown_trade",
                 b"trades_unsupported" => "trades_unsupported",
+                b"invalid_book" => "invalid_book",
+                b"book_gap" => "book_gap",
+                b"book_taken" => "book_taken",
+                b"books_full" => "books_full",
+                b"books_unsupported" => "books_unsupported",
                 _ => "remote",
             },
         }

@@ -5,6 +5,12 @@ pub use crate::table::bars::{
     BarBody, BarColumns, BarFile, BarOptions, BarTable, BarTableError, BarTimes, TableBar, read_bar_body,
 };
 pub use crate::{
+    book::{
+        Book, DeltaPlace,
+        record::{BookFields, BookKind, BookRecord, invalid_book},
+        side::{BookSide, Level},
+        view::{PriceStep, ViewShape},
+    },
     decode::{
         csv::{decode_body, decode_file},
         notes::BodyNotes,
@@ -14,7 +20,7 @@ pub use crate::{
         filter::{Filter, match_pattern},
         message::{JsonMessage, json_elements, json_text},
     },
-    quote::mark_gap,
+    quote::{book_of, book_quote, mark_gap},
     table::{
         reader::{FileFacts, FileOptions, TableReader},
         records::Records,

@@ -1,5 +1,6 @@
 //! A JSON quote or an array of quotes.
 
+mod book;
 mod numbers;
 mod plain;
 
@@ -202,7 +203,8 @@ fn plain_record(mut text: &str, unread: &mut UnreadKeys) -> Option<Result<Quote,
 }
 
 fn decode_any_record(text: &str, unread: &mut UnreadKeys) -> Result<Quote, Rejection> {
-    quote(&any_record(text)?, unread)
+    let record = any_record(text)?;
+    book::decode(text, &record).unwrap_or_else(|| quote(&record, unread))
 }
 
 fn any_record(text: &str) -> Result<Record<'_>, Rejection> {

@@ -3,6 +3,7 @@
 //! An invalid record is rejected at its index, and the others are accepted. If a body does not have the expected format or has too many
 //! records, the whole body is refused.
 
+mod book;
 pub(crate) mod csv;
 pub(crate) mod json;
 mod ndjson;

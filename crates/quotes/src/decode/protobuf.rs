@@ -3,6 +3,8 @@
 //! The parser reads a message in place. It copies no fields, and stops before it builds more quotes than a batch may have. A property test
 //! checks that it agrees with prost.
 
+mod book;
+
 use bytes::{Buf as _, Bytes};
 use prost::{
     DecodeError,
@@ -26,7 +28,9 @@ pub fn decode_publish(message: &[u8], quotes_max: usize) -> Result<Batch, BodyEr
         match field(&mut rest)? {
             (1, Value::Bytes(quote)) => {
                 let fields = Fields::read(quote)?;
-                push(&mut batch, quotes_max, || fields.quote())?;
+                push(&mut batch, quotes_max, || {
+                    if fields.is_book() { book::decode(quote, &fields) } else { fields.quote() }
+                })?;
                 fields.check_texts(&batch)?;
             }
             (1, _) => return Err(malformed("field 1 is not a message")),
@@ -55,6 +59,7 @@ struct Fields<'a> {
     pseq: u64,
     /// `None` for most quotes, which have none of these fields.
     trade: Option<TradeTexts<'a>>,
+    has_book: bool,
 }
 
 /// The value of a field.
@@ -80,6 +85,7 @@ impl<'a> Fields<'a> {
                 (14, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().effect, text)?,
                 (15, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().action, text)?,
                 (16, Value::Bytes(text)) => replace(&mut fields.trade.get_or_insert_default().auction, text)?,
+                (17, Value::Bytes(kind)) => fields.has_book = !kind.is_empty(),
                 (number @ 1..=16, _) => {
                     return Err(malformed(&format!("field {number} of a quote has the wrong type")));
                 }
@@ -87,6 +93,13 @@ impl<'a> Fields<'a> {
             }
         }
         Ok(fields)
+    }
+
+    #[inline]
+    fn is_book(&self) -> bool {
+        self.has_book
+            && self.texts[FIRST_NUMBER..TS].iter().all(|text| text.is_empty())
+            && self.trade.as_ref().is_none_or(|texts| texts.trade.is_empty())
     }
 
     /// Builds the quote. A `ts` of 0 means that it is absent.
@@ -131,6 +144,7 @@ fn replace<'a>(known: &mut &'a [u8], text: &'a [u8]) -> Result<(), BodyError> {
 }
 
 /// Parses one field. Returns its number and value.
+#[inline(always)]
 fn field<'a>(message: &mut &'a [u8]) -> Result<(u32, Value<'a>), BodyError> {
     let (number, wire_type) = decode_key(message).map_err(unreadable)?;
     let value = match wire_type {

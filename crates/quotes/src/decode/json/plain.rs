@@ -38,6 +38,10 @@ pub(super) fn read(text: &mut &str, unread: &mut UnreadKeys) -> Option<Result<Qu
         }
     }
     reader.expect(b'}')?;
+    if texts.as_ref().is_some_and(|texts| texts.trade.is_none() && bid.or(ask).or(last).is_none()) {
+        // It may be a book record without levels.
+        return None;
+    }
     let symbol = Symbol::new(symbol?).ok()?;
     let fields = QuoteFields { bid, ask, bid_size, ask_size, last, last_size, ts: time, ..QuoteFields::new(symbol) };
     *text = &text[reader.position_in(text)..];
