@@ -29,6 +29,8 @@ pub(crate) struct Capabilities {
     pub(crate) logic: bool,
     /// Reads several updates in one message, and packed replicas.
     pub(crate) batch: bool,
+    /// Keeps order books.
+    pub(crate) books: bool,
 }
 
 impl Capabilities {
@@ -46,6 +48,7 @@ impl Capabilities {
         trades: true,
         logic: true,
         batch: true,
+        books: true,
     };
 
     pub(crate) fn write(self) -> Vec<String> {
@@ -62,6 +65,7 @@ impl Capabilities {
             ("trades", self.trades),
             ("logic", self.logic),
             ("batch", self.batch),
+            ("books", self.books),
         ];
         named.into_iter().filter(|(_, is_named)| *is_named).map(|(name, _)| name.to_owned()).collect()
     }
@@ -84,6 +88,7 @@ impl Capabilities {
                 "trades" => capabilities.trades = true,
                 "logic" => capabilities.logic = true,
                 "batch" => capabilities.batch = true,
+                "books" => capabilities.books = true,
                 _ => unknown += 1,
             }
         }

@@ -276,6 +276,10 @@ impl Peers for Cluster {
         self.mesh.links.load().get(node).map(|link| link.peer.capabilities.trades)
     }
 
+    fn knows_books(&self, node: &NodeId) -> Option<bool> {
+        self.mesh.links.load().get(node).map(|link| link.peer.capabilities.books)
+    }
+
     fn keeps_scripts(&self, node: &NodeId) -> bool {
         self.mesh.links.load().get(node).is_some_and(|link| link.peer.capabilities.logic)
     }

@@ -18,10 +18,13 @@ use tickwire_pubsub::{
     Epoch, EpochTag, NodeId, Role, Stamp, Topic,
     unstable::{DenseMap, Recipients, places_of},
 };
+use tickwire_quotes::unstable::book_of;
 
+pub(crate) use self::ownership::Needs;
 use crate::{
     JoinSnapshot, Latest, MarketConfig, Moment, OutOfOrder, PublisherMark, Quote, Rejection, Resume, Sides, Since,
     State, Status, Symbol, TapUpdate, TradesConfig,
+    books::{budget::BookBudget, owned::OwnedBook},
     computed::ComputedTerms,
     dedupe::{PublisherMarks, RecentIds},
     history_share::HistoryShare,
@@ -34,6 +37,7 @@ use crate::{
 };
 
 mod attraction;
+pub(crate) mod books;
 mod computed;
 mod forgotten;
 mod ownership;
@@ -53,6 +57,8 @@ pub(crate) enum Applied {
     StampedWithoutBar(Slot),
     /// A trade was accepted. It gets no stamp of its own.
     Traded(Slot),
+    /// A book record was accepted. It does not change the ticker.
+    Booked(Slot),
     /// The quote was accepted before and changed nothing.
     Duplicate,
     /// Another node owns the symbol.
@@ -63,18 +69,19 @@ pub(crate) enum Applied {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Slot(u32);
 
-/// The number of symbols that all shards together may still add.
+/// The number of symbols that all shards together may still add, and the memory for their books.
 #[derive(Debug)]
 pub(crate) struct SymbolBudget {
     limit: usize,
     taken: AtomicUsize,
     /// While it is set, the node only takes symbols that the cluster has already.
     pub(crate) is_memory_full: AtomicBool,
+    pub(crate) books: Arc<BookBudget>,
 }
 
 impl SymbolBudget {
     pub(crate) fn new(limit: usize) -> Self {
-        Self { limit, taken: AtomicUsize::new(0), is_memory_full: AtomicBool::new(false) }
+        Self { limit, taken: AtomicUsize::new(0), is_memory_full: AtomicBool::new(false), books: Arc::default() }
     }
 
     fn take(&self) -> Result<(), Rejection> {
@@ -144,6 +151,7 @@ struct SymbolState {
     promised_to: Option<Box<NodeId>>,
     /// Set while clients must not see this epoch yet.
     withheld: Option<Box<Withheld>>,
+    book: Option<Box<OwnedBook>>,
 }
 
 impl SymbolState {
@@ -177,7 +185,7 @@ impl SymbolState {
         }
     }
 
-    /// Replaces the epoch and keeps the value.
+    /// Replaces the epoch and keeps the value. The book is dropped, because it may be half updated, or another node may have got its deltas.
     fn enter_epoch(&mut self, epoch: Epoch) {
         if self.stamp.seq > 0 {
             self.inherited = self.stamp;
@@ -185,6 +193,7 @@ impl SymbolState {
         self.stamp = Stamp { epoch, seq: 0 };
         self.tag = epoch.tag();
         self.handovers = 0;
+        self.book = None;
         self.ring = Ring::default();
         self.payload.take();
     }
@@ -405,6 +414,9 @@ impl Aggregator {
             }
             return self.apply_trade(slot, quote, terms, now, out);
         }
+        if let Some(record) = book_of(quote) {
+            return self.apply_book(slot, quote, record, now);
+        }
         let state = &self.symbols[slot as usize];
         if let Some(id) = quote.id() {
             if let Some(terms) = quote.mark().and_then(|_| ComputedTerms::read(id)) {
@@ -592,6 +604,7 @@ impl Aggregator {
             arrivals: Arrivals::Unknown,
             promised_to: None,
             withheld: None,
+            book: None,
         };
         if let Some(replica) = replica {
             state.inherit(replica, now, self.config.stale_after);

@@ -9,6 +9,7 @@
 mod aggregator;
 pub mod bars;
 mod batch;
+mod books;
 pub mod calendar;
 mod clock;
 mod computed;

@@ -1,6 +1,7 @@
 //! The market of this node and its public interface.
 
 mod attraction;
+pub(crate) mod books;
 mod cluster;
 mod derived;
 mod first_claims;

@@ -62,6 +62,13 @@ pub const TRADES_SKIPPED: &str = "tickwire_trades_skipped_total";
 /// Symbols with trades on both sides of a split of the cluster, by `outcome`.
 pub const TRADES_OVERLAPS: &str = "tickwire_trades_overlaps_total";
 
+/// The books that this node owns, by `status`: `ok` or `stale`.
+pub const BOOKS: &str = "tickwire_books";
+/// The memory of these books.
+pub const BOOKS_BYTES: &str = "tickwire_books_bytes";
+/// Books that could not move with their symbols, by `reason`.
+pub const BOOKS_DROPPED: &str = "tickwire_books_dropped_total";
+
 /// Registers the descriptions of the metrics.
 pub fn describe() {
     describe_counter!(QUOTES_INGESTED, Unit::Count, "Quotes stamped by this node");
@@ -70,6 +77,9 @@ pub fn describe() {
     describe_counter!(QUOTES_WITHOUT_BAR, Unit::Count, "Accepted quotes and trades that are in no bar");
     describe_counter!(QUOTES_AHEAD, Unit::Count, "Quotes whose time is ahead of this node's clock, by publisher");
     describe_counter!(QUOTES_FORWARDED, Unit::Count, "Quotes forwarded to the owners of their symbols");
+    describe_gauge!(BOOKS, Unit::Count, "Order books that this node owns, by status");
+    describe_gauge!(BOOKS_BYTES, Unit::Bytes, "Memory of the order books that this node owns");
+    describe_counter!(BOOKS_DROPPED, Unit::Count, "Order books that could not move with their symbols, by reason");
     describe_gauge!(INGEST_LAG, Unit::Seconds, "Longest time from the ts of a new quote to its acceptance");
     describe_gauge!(SYMBOLS, Unit::Count, "Symbols that this node owns");
     describe_gauge!(SYMBOLS_LIVE, Unit::Count, "Symbols of this node whose values are live");
@@ -128,6 +138,19 @@ pub(crate) fn ingested(handle: &OnceLock<Counter>, stamped: u64, duplicates: u64
 pub(crate) fn without_bar(count: u64) {
     if count > 0 {
         counter!(QUOTES_WITHOUT_BAR).increment(count);
+    }
+}
+
+pub(crate) fn books(live: u32, stale: u32, bytes: usize) {
+    gauge!(BOOKS, "status" => "ok").set(live);
+    gauge!(BOOKS, "status" => "stale").set(stale);
+    gauge!(BOOKS_BYTES).set(bytes as f64);
+}
+
+pub(crate) fn books_dropped(reason: &'static str, books: usize) {
+    if books > 0 {
+        counter!(BOOKS_DROPPED, "reason" => reason).increment(books as u64);
+        tracing::warn!(reason, books, "books cannot move with their symbols, and are dropped");
     }
 }
 

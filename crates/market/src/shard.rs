@@ -16,7 +16,7 @@ use tickwire_pubsub::{
     Broadcast, CrashBudget, EpochClock, Lane, NodeId, Part, Payload, Peers, PubSub, Role, SendError, Stamp, Topic,
     unstable::Checkpoint,
 };
-use tickwire_quotes::internal::Indexed;
+use tickwire_quotes::{internal::Indexed, unstable::book_of};
 use tokio::sync::Notify;
 
 use crate::{
@@ -137,7 +137,8 @@ fn try_publish(Publications { list, .. }: Publications<'_>) -> Result<(), String
 }
 
 fn offer_with_causes(tap: &dyn UpdateTap, updates: &[TapUpdate], quotes: &[Indexed], positions: &[u32]) {
-    tap.offer_with_quotes(updates, &mut positions.iter().map(|&position| &quotes[position as usize].quote));
+    let records = positions.iter().map(|&position| &quotes[position as usize].quote);
+    tap.offer_with_quotes(updates, &mut records.filter(|record| book_of(record).is_none()));
 }
 
 /// Bars skip an update without bid and ask, but still learn from it that its symbol has moved here.
@@ -292,7 +293,10 @@ impl Shard {
             }
             match applied {
                 Ok(Ok(
-                    ref applied @ (Applied::Stamped(slot) | Applied::StampedWithoutBar(slot) | Applied::Traded(slot)),
+                    ref applied @ (Applied::Stamped(slot)
+                    | Applied::StampedWithoutBar(slot)
+                    | Applied::Traded(slot)
+                    | Applied::Booked(slot)),
                 )) => {
                     report.accepted += 1;
                     match way.map(|way| aggregator.note_arrival(slot, way.entrance, now, way.stay_time)) {
@@ -300,7 +304,7 @@ impl Shard {
                         Some(Hint::Switched) => outcome.arrivals.switched += 1,
                         Some(Hint::None) | None => {}
                     }
-                    if !publisher.taps.is_empty() && !matches!(applied, Applied::Traded(_)) {
+                    if !publisher.taps.is_empty() && !matches!(applied, Applied::Traded(_) | Applied::Booked(_)) {
                         if matches!(applied, Applied::StampedWithoutBar(_)) {
                             without_bar.push(tap_updates.len());
                         }

@@ -67,5 +67,6 @@ fn show_request(bytes: Bytes, now: Moment) -> Option<(String, Option<Bytes>)> {
         Request::Handover(symbols) => (format!("{symbols:?}"), Some(wire::encode_handover(&symbols, now))),
         Request::Derived(symbols) => (format!("{symbols:?}"), Some(wire::encode_derived(symbols))),
         Request::Trades(queries) => (format!("{queries:?}"), Some(encode_queries(&queries))),
+        Request::Books(queries) => (format!("{queries:?}"), Some(crate::books::wire::encode_queries(&queries))),
     })
 }

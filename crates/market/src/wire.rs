@@ -10,12 +10,16 @@ use tickwire_pubsub::{
     TraceContext,
     wire::{WireError, stamp_from_wire, stamp_to_wire},
 };
-use tickwire_quotes::internal::Indexed;
+use tickwire_quotes::{internal::Indexed, unstable::book_of};
 
 use crate::{
     Batch, Decimal, DecimalError, Field, JoinSnapshot, Moment, PublisherMark, Quote, QuoteFields, Rejected, Rejection,
     Resume, Since, Source, State, Status, Symbol, SymbolError, bars,
     batch::FullReport,
+    books::{
+        reading::BookQuery,
+        wire::{decode_record, encode_record, query_from_wire},
+    },
     clock::event_us,
     ownership::{
         ForwardOrder, HandoverState,
@@ -41,6 +45,8 @@ pub(crate) enum Request {
     Derived(Vec<DerivedState>),
     /// Return trades for readers on the other node.
     Trades(Vec<TradeQuery>),
+    /// Return views of books.
+    Books(Vec<BookQuery>),
 }
 
 /// The state that a tap derived from the updates of a symbol.
@@ -140,7 +146,7 @@ pub(crate) fn decode_handover_response(bytes: Bytes) -> Result<Vec<u32>, WireErr
     }
 }
 
-fn encode_request(body: pb::request::Body) -> Bytes {
+pub(crate) fn encode_request(body: pb::request::Body) -> Bytes {
     pb::Request { body: Some(body) }.encode_to_vec().into()
 }
 
@@ -162,6 +168,9 @@ pub(crate) fn decode_request(bytes: Bytes, now: Moment) -> Result<Request, WireE
         }
         pb::request::Body::Derived(derived) => Ok(Request::Derived(derived_from_wire(derived)?)),
         pb::request::Body::Trades(request) => Ok(Request::Trades(queries_from_wire(request)?)),
+        pb::request::Body::Books(request) => {
+            Ok(Request::Books(request.queries.iter().map(query_from_wire).collect::<Result<_, _>>()?))
+        }
     }
 }
 
@@ -271,11 +280,12 @@ pub(crate) fn decode_snapshot(bytes: Bytes) -> Result<SnapshotResponse, WireErro
     }))
 }
 
-fn encode_response(body: pb::response::Body) -> Bytes {
+pub(crate) fn encode_response(body: pb::response::Body) -> Bytes {
     pb::Response { body: Some(body) }.encode_to_vec().into()
 }
 
-fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
+#[inline(always)]
+pub(crate) fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
     let sides = quote.sides().copied().unwrap_or_default();
     let has_no_orders = quote.sides().is_some_and(|sides| sides.bid.is_none() && sides.ask.is_none());
     let mark = quote.mark();
@@ -304,6 +314,7 @@ fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
         effect: 0,
         auction: 0,
         follows_gap: false,
+        book: book_of(quote).map(encode_record),
     };
     if let Some(terms) = quote.trade() {
         add_terms(&mut encoded, terms);
@@ -312,7 +323,8 @@ fn quote_to_wire(quote: &Quote, now: Moment) -> pb::Quote {
 }
 
 /// The sender has validated the quote, but its version may have weaker rules.
-fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
+#[inline(always)]
+pub(crate) fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
     let number = |field, number: Option<pb::Decimal>| match number {
         None => Ok(None),
         Some(number) => decimal_from_wire(&number)
@@ -341,7 +353,10 @@ fn quote_from_wire(quote: pb::Quote) -> Result<Quote, Rejection> {
             [quote.action, quote.side, quote.effect, quote.auction],
             quote.follows_gap,
         )?,
-        false => Quote::new(fields)?,
+        false => match &quote.book {
+            None => Quote::new(fields)?,
+            Some(record) => decode_record(fields, record)?,
+        },
     };
     received.set_trace(TraceContext::from_bytes(&quote.trace));
     Ok(received)

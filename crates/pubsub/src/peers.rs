@@ -154,6 +154,11 @@ pub trait Peers: Send + Sync + Debug {
         self.nodes().contains(node).then_some(false)
     }
 
+    /// Whether a node keeps order books. `None` without a link.
+    fn knows_books(&self, node: &NodeId) -> Option<bool> {
+        self.nodes().contains(node).then_some(false)
+    }
+
     /// Whether a linked node can keep the versions of scripts. Any other node might open their state to clients.
     fn keeps_scripts(&self, node: &NodeId) -> bool {
         let _ = node;

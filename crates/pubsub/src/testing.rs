@@ -531,6 +531,10 @@ impl Peers for Endpoint {
         self.network.upgrade().is_some_and(|network| (network.state.lock().hands_over_sessions)(node))
     }
 
+    fn knows_books(&self, node: &NodeId) -> Option<bool> {
+        self.knows_trades(node)
+    }
+
     fn knows_trades(&self, node: &NodeId) -> Option<bool> {
         let knows_trades = self.network.upgrade()?.state.lock().knows_trades;
         self.nodes().contains(node).then(|| knows_trades(node))

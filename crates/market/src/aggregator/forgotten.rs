@@ -13,7 +13,8 @@ use crate::{
 impl SymbolState {
     fn is_covered_by(&self, forgotten: &Forgotten) -> bool {
         // Without an update in the current epoch, the value is from the one before.
-        let stamp = if self.stamp.seq == 0 { self.inherited } else { self.stamp };
+        let has_only_book = self.book.is_some() && !self.value.is_known;
+        let stamp = if self.stamp.seq == 0 && !has_only_book { self.inherited } else { self.stamp };
         forgotten.covers(stamp, self.accepted)
     }
 }
@@ -56,9 +57,11 @@ impl Aggregator {
             || self.state(&forgotten.symbol).is_some_and(|state| state.is_covered_by(forgotten))
     }
 
-    /// The symbols of this shard that had no quote for this time.
+    /// The symbols of this shard that had no quote and no book record for this time.
     pub(crate) fn silent_for(&self, time: Duration, now: Moment) -> Vec<Symbol> {
-        let silent = self.symbols.iter().filter(|(_, state)| now.since(state.accepted) >= time);
+        let silent = self.symbols.iter().filter(|(_, state)| {
+            now.since(state.accepted) >= time && state.book.as_ref().is_none_or(|book| book.silence(now) >= time)
+        });
         silent.map(|(_, state)| state.symbol.clone()).collect()
     }
 }

@@ -15,6 +15,7 @@ use tickwire_pubsub::{Epoch, MemberState, NodeId, Stamp, View, unstable::Recipie
 use super::{Aggregator, SymbolState, attraction::Destination};
 use crate::{
     Moment, State, Status, Symbol, TakeoverMutation, TradeMutation,
+    books::BookMutation,
     ownership::{
         Arrivals, Claim, ClaimMessage, ClaimOutcome, Directory, Freshness, HandoverState, Owner, SymbolReplica,
     },
@@ -28,11 +29,21 @@ use crate::{
 const HANDOVER_SYMBOLS_MAX: usize = 256;
 const HANDOVER_UPDATES_MAX: usize = 4_096;
 
+/// This many levels of a book are as large as an update.
+const LEVELS_PER_UPDATE: usize = 6;
+
 /// After this many earlier trades of all shards for new replica nodes, further symbols wait for the next round.
 const COPIED_TRADES_MAX: usize = 10_000;
 
 /// The rounds without such trades after a link was full.
 const COPY_PAUSE_ROUNDS: u32 = 20;
+
+/// What the next owner of a symbol has to know.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Needs {
+    pub(crate) trades: bool,
+    pub(crate) books: bool,
+}
 
 /// The effects of a claim by another node.
 #[derive(Debug)]
@@ -424,11 +435,11 @@ impl Aggregator {
     }
 
     /// Removes symbols that another node should own, grouped by that node, and stops stamping them. The number is limited, so that clients
-    /// notice no pause. A symbol stays if that node does not accept its name. The flag of `accepts` is set if the node has to know trades.
+    /// notice no pause. A symbol stays if that node does not accept its name, or lacks what it needs.
     pub(crate) fn release_misplaced(
         &mut self,
         now: Moment,
-        accepts: impl Fn(&NodeId, &Symbol, bool) -> bool,
+        accepts: impl Fn(&NodeId, &Symbol, Needs) -> bool,
     ) -> BTreeMap<NodeId, Vec<HandoverState>> {
         let (mut leaving, mut serials, mut updates) = (Vec::new(), HashSet::new(), 0);
         let mut unchecked = Vec::new();
@@ -448,10 +459,15 @@ impl Aggregator {
             let state = &self.symbols[slot as usize];
             let trades = self.trades.get(&symbol).map(Ledger::len);
             let is_draining = self.directory.as_ref().and_then(Directory::state) == Some(MemberState::Draining);
-            let needs_trades = trades.is_some() && !is_draining && !mutated(TradeMutation::TradesLeftToOlderNode);
+            let levels = state.book.as_ref().map(|book| book.level_count());
+            let needs = Needs {
+                trades: trades.is_some() && !is_draining && !mutated(TradeMutation::TradesLeftToOlderNode),
+                books: levels.is_some() && !is_draining && !mutated(BookMutation::BookLeftToOlderNode),
+            };
             // A symbol that left and came back can be in the list twice.
-            if accepts(&destination.node, &symbol, needs_trades) && serials.insert(state.serial) {
+            if accepts(&destination.node, &symbol, needs) && serials.insert(state.serial) {
                 updates += state.ring.kept().len() + trades.unwrap_or_default();
+                updates += levels.unwrap_or_default() / LEVELS_PER_UPDATE;
                 leaving.push((destination, slot));
             }
         }
@@ -476,6 +492,7 @@ impl Aggregator {
                 status: state.status,
                 is_attracted: attracts,
                 trades: trades.filter(|_| !mutated(TradeMutation::TradesNotHandedOver)),
+                book: state.book.and_then(|book| book.hand_over(state.symbol)),
             };
             if mutated(Mutation::NoRing) {
                 handover.ring.clear();
@@ -602,7 +619,7 @@ impl Aggregator {
     }
 
     fn restore(&mut self, handover: HandoverState, now: Moment, out: &mut Publications<'_>) -> u32 {
-        let HandoverState { newest, handovers, ring, ids, status, is_attracted, trades } = handover;
+        let HandoverState { newest, handovers, ring, ids, status, is_attracted, trades, book } = handover;
         self.may_have_attracted |= is_attracted;
         let (symbol, stamp) = (newest.symbol, newest.stamp);
         let ring = ring.into_iter().map(|(accepted, value)| (accepted.instant, value));
@@ -632,6 +649,7 @@ impl Aggregator {
             arrivals: if is_attracted { Arrivals::Attracted(now.instant) } else { Arrivals::Unknown },
             promised_to: None,
             withheld: None,
+            book: book.and_then(|book| self.resume_book(&book)),
         };
         self.ring_bytes += state.ring.bytes();
         let slot = self.insert(state);

@@ -23,9 +23,10 @@ use tokio::sync::Notify;
 use super::{Market, derived::DerivedTransfer, listing::MovedSymbols};
 use crate::{
     Batch, JoinSnapshot, Rejection, State, Status, Symbol,
-    aggregator::Aggregator,
+    aggregator::{Aggregator, Needs},
     bars::Receipt,
     batch::FullReport,
+    books::wire::encode_answers,
     metrics,
     ownership::{
         ClaimMessage, ClaimOutcome, Entrance, ForwardOrder, HandoverState, Owner, Refusals, SymbolReplica, packed_wire,
@@ -618,6 +619,7 @@ impl Market {
                 wire::encode_derived_response()
             }
             Ok(Request::Trades(queries)) => encode_pages(&self.read_own_trades(queries)),
+            Ok(Request::Books(queries)) => encode_answers(self.read_own_books(&queries)),
             Err(error) => {
                 tracing::warn!(%from, %error, "malformed request from another node");
                 Bytes::new()
@@ -772,11 +774,14 @@ impl Market {
         now: crate::Moment,
     ) -> Vec<(impl Future<Output = Option<Vec<u32>>> + use<>, NodeId, Vec<HandoverState>)> {
         let peers = &*self.0.publisher.peers;
-        let accepts = |node: &NodeId, symbol: &Symbol, needs_trades: bool| {
-            crate::older_nodes::knows(peers, node, symbol) && (!needs_trades || peers.knows_trades(node) == Some(true))
+        let accepts = |node: &NodeId, symbol: &Symbol, needs: Needs| {
+            crate::older_nodes::knows(peers, node, symbol)
+                && (!needs.trades || peers.knows_trades(node) == Some(true))
+                && (!needs.books || peers.knows_books(node) == Some(true))
         };
         let released = aggregator.release_misplaced(now, accepts).into_iter();
-        let send = |(to, symbols): (NodeId, Vec<HandoverState>)| {
+        let send = |(to, mut symbols): (NodeId, Vec<HandoverState>)| {
+            self.drop_unsupported_books(&to, &mut symbols);
             self.0.peer_state.moved_symbols.note(&symbols, now);
             self.0.peer_state.derived_transfer.started(symbols.iter().map(|state| state.newest.symbol.clone()));
             for HandoverState { newest, .. } in &symbols {

@@ -66,6 +66,7 @@ impl Market {
         metrics::symbols(self.symbols(), live, self.unreachable(), ring_bytes);
         metrics::ingest_lag(lag_max.unwrap_or_default());
         metrics::trade_bytes(trade_bytes);
+        self.report_books();
         self.0.peer_state.moved_symbols.expire(self.0.publisher.clock.now());
         self.sweep_attracted();
         self.sweep_trade_readers();

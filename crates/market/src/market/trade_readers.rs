@@ -209,7 +209,7 @@ impl Market {
     /// If the symbol is not accepted, or its owner does not answer in time.
     pub async fn join_trades(&self, join: TradeJoin) -> Result<JoinedTrades, LatestError> {
         let TradeJoin { symbol, topic, since, limit } = join;
-        self.check_trade_symbol(&symbol)?;
+        self.check_accepted(&symbol)?;
         let (reader, shared) = self.add_trade_reader(&symbol, topic);
         let limit = limit.min(TRADES_PER_MESSAGE);
         let query = TradeQuery { symbol, since, limit, resume_limit: TRADES_PER_MESSAGE, order: ReadOrder::Newest };

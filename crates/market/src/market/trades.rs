@@ -36,7 +36,7 @@ impl Market {
     /// # Errors
     /// If the symbol is not accepted, or its owner does not answer in time.
     pub async fn trades(&self, symbol: Symbol, since: Option<Since>, limit: usize) -> Result<TradePage, LatestError> {
-        self.check_trade_symbol(&symbol)?;
+        self.check_accepted(&symbol)?;
         let query = TradeQuery { symbol, since, limit, resume_limit: limit, order: ReadOrder::Oldest };
         if let Some(page) = self.read_without_core(&query) {
             return Ok(page);
@@ -72,7 +72,7 @@ impl Market {
         wire::encode_pages(&pages)
     }
 
-    pub(super) fn check_trade_symbol(&self, symbol: &Symbol) -> Result<(), LatestError> {
+    pub(super) fn check_accepted(&self, symbol: &Symbol) -> Result<(), LatestError> {
         let is_known = self.0.config.symbols.take(symbol) && self.check_symbol(symbol).is_ok();
         is_known.then_some(()).ok_or(LatestError::UnknownSymbol)
     }

@@ -45,9 +45,10 @@ pub fn set_read(market: &Market, symbol: &Symbol) {
     market.shard(symbol).lock().set_read(symbol);
 }
 
-/// Sets the share of its updates and trades that the market keeps, and whether it refuses new symbols.
+/// Sets the share of its updates and trades that the market keeps, and whether it refuses new symbols and books.
 pub fn limit_memory(market: &Market, share: HistoryShare, is_full: bool) {
     market.0.budget.is_memory_full.store(is_full, Ordering::Relaxed);
+    market.0.budget.books.set_node_full(is_full);
     market.0.shards.iter().for_each(|shard| shard.lock().keep_history(share));
 }
 

@@ -5,7 +5,10 @@ use std::time::Duration;
 use smol_str::SmolStr;
 use tickwire_pubsub::{Broadcast, Stamp};
 
-use crate::{Latest, Moment, Status, Symbol, clock::event_us, dedupe::PublisherMarks, trades::TradeRun, value::Value};
+use crate::{
+    Latest, Moment, Status, Symbol, books::owned::HandedBook, clock::event_us, dedupe::PublisherMarks,
+    trades::TradeRun, value::Value,
+};
 
 /// The age of a value. The event time decides, and the acceptance time if there is no event time or it is equal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,6 +96,7 @@ pub(crate) struct HandoverState {
     pub(crate) is_attracted: bool,
     /// All remembered trades, if the symbol has any.
     pub(crate) trades: Option<TradeRun>,
+    pub(crate) book: Option<HandedBook>,
 }
 
 impl HandoverState {

@@ -15,6 +15,7 @@ use tickwire_pubsub::{
 use super::{Claim, ClaimMessage, Forgotten, Freshness, HandoverState, SymbolReplica, packed_wire};
 use crate::{
     LastTrade, Moment, PublisherMark, Sides, Source, State, Status, Symbol,
+    books::wire::{handed_from_wire, handed_to_wire},
     dedupe::PublisherMarks,
     trades::wire::{run_from_wire, run_to_wire},
     value::Value,
@@ -250,6 +251,7 @@ pub(crate) fn handover_to_wire(state: &HandoverState, now: Moment) -> pb::Handed
         state_age_us: u64::try_from(now.unix_us.saturating_sub(state.status.since_us)).unwrap_or_default(),
         attracted: state.is_attracted,
         trades: state.trades.as_ref().map(run_to_wire),
+        book: state.book.as_ref().map(|book| handed_to_wire(book, now)),
     }
 }
 
@@ -270,6 +272,7 @@ pub(crate) fn handover_from_wire(state: pb::Handed, now: Moment) -> Result<Hando
         },
         is_attracted: state.attracted,
         trades: state.trades.map(run_from_wire).transpose()?,
+        book: state.book.map(|book| handed_from_wire(book, now)).transpose()?,
     })
 }
 
@@ -277,7 +280,7 @@ pub(super) fn age(accepted: Moment, now: Moment) -> u64 {
     micros(now.since(accepted))
 }
 
-fn micros(time: Duration) -> u64 {
+pub(crate) fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
@@ -311,6 +314,7 @@ mod tests {
         let now = Moment::now();
         let newest = replica(now);
         let state = HandoverState {
+            book: None,
             ring: vec![(now.before(Duration::from_secs(3)), Value::default()), (newest.accepted, newest.value)],
             newest,
             handovers: 4,

@@ -57,6 +57,7 @@ fn state(name: &str, bid: u64, clock: u64) -> HandoverState {
     let newest = replica(name, bid, clock);
     let status = Status { state: State::Ok, since_us: 0 };
     HandoverState {
+        book: None,
         ring: vec![(newest.accepted, newest.value)],
         newest,
         is_attracted: false,

@@ -1,0 +1,129 @@
+//! Reads books from the owners of their symbols, and keeps book records away from owners without books.
+
+use bytes::Bytes;
+use tickwire_pubsub::{Lane, NodeId, Part, RequestError};
+use tickwire_quotes::{
+    internal::Indexed,
+    unstable::{ViewShape, book_of},
+};
+
+use super::{Market, count_rejected, trades::RETRY_PAUSE};
+use crate::{
+    LatestError, Rejected, Rejection, Symbol,
+    aggregator::books::BookCounts,
+    books::{
+        budget::BooksConfig,
+        follower::{ANSWER_TIMEOUT, BookFollower},
+        reading::{BookAnswer, BookQuery},
+        refusal, wire,
+    },
+    metrics,
+    ownership::HandoverState,
+};
+
+/// The most rows in the answer to one request, about 1 MiB.
+const ROWS_PER_REQUEST: usize = 20_000;
+
+/// Sets the limits for books. Call it once, before the first record arrives.
+pub fn limit_books(market: &Market, config: BooksConfig) {
+    market.0.budget.books.configure(config);
+}
+
+/// Asks another node, or else this one. Returns one answer for each query. [`Market::owner_elsewhere`] names the node.
+pub async fn read_books(market: &Market, owner: Option<&NodeId>, queries: &[BookQuery]) -> Vec<BookAnswer> {
+    let Some(owner) = owner else { return market.read_own_books(queries) };
+    let depth = queries.iter().map(BookQuery::depth).fold(1, usize::max);
+    let mut answers = Vec::with_capacity(queries.len());
+    for some in queries.chunks(ROWS_PER_REQUEST.div_ceil(depth)) {
+        match market.request_books(owner, some).await {
+            Ok(more) => answers.extend(more),
+            Err(answer) => {
+                answers.resize(queries.len(), answer);
+                break;
+            }
+        }
+    }
+    answers
+}
+
+/// One view as JSON, from the owner. Without a book, it has no levels and the reason `no_book`.
+///
+/// # Errors
+/// If the symbol is not accepted, or its owner does not answer in time.
+pub async fn read_book(market: &Market, symbol: Symbol, shape: ViewShape) -> Result<Bytes, LatestError> {
+    market.check_accepted(&symbol)?;
+    let asked = market.0.publisher.clock.now().instant;
+    let mut follower = BookFollower::new(symbol, shape, asked);
+    let ask = async {
+        loop {
+            let owner = market.owner_elsewhere(follower.symbol());
+            match read_books(market, owner.as_ref(), &[follower.query()]).await.pop() {
+                Some(answer @ (BookAnswer::Book(_) | BookAnswer::NoBook)) => return answer,
+                _ => tokio::time::sleep(RETRY_PAUSE).await,
+            }
+        }
+    };
+    let answer = tokio::time::timeout(market.0.config.owner_timeout, ask).await;
+    follower.apply(answer.map_err(|_| LatestError::OwnerUnreachable)?, asked);
+    Ok(follower.to_json())
+}
+
+impl Market {
+    /// The error is the answer to all queries.
+    async fn request_books(&self, owner: &NodeId, queries: &[BookQuery]) -> Result<Vec<BookAnswer>, BookAnswer> {
+        let peers = &self.0.publisher.peers;
+        if !peers.knows_books(owner).ok_or(BookAnswer::Unreachable)? {
+            return Err(BookAnswer::NoBook);
+        }
+        match peers.request(owner, Lane::Bulk, Part::Market, wire::encode_queries(queries), ANSWER_TIMEOUT).await {
+            Ok(answer) => wire::decode_answers(answer, queries.len()).map_err(|error| {
+                tracing::warn!(%owner, %error, "malformed books from the owner of a symbol");
+                BookAnswer::Unreachable
+            }),
+            Err(RequestError::Full) => Err(BookAnswer::Later),
+            Err(RequestError::Unreachable | RequestError::Timeout) => Err(BookAnswer::Unreachable),
+        }
+    }
+
+    pub(super) fn read_own_books(&self, queries: &[BookQuery]) -> Vec<BookAnswer> {
+        // After a pause of this node, another one may have newer books.
+        if self.0.peer_state.is_resyncing() {
+            return vec![BookAnswer::Later; queries.len()];
+        }
+        let now = self.0.publisher.clock.now();
+        queries.iter().map(|query| self.shard(&query.symbol).lock().read_book(query, now)).collect()
+    }
+
+    /// Removes the book records if their owner keeps no books, and returns their rejections.
+    pub(super) fn reject_unsupported_books(&self, owner: &NodeId, quotes: &mut Vec<Indexed>) -> Vec<Rejected> {
+        let rejection = match self.0.publisher.peers.knows_books(owner) {
+            Some(true) => return Vec::new(),
+            Some(false) => refusal::unsupported(&owner.name),
+            None => Rejection::OwnerUnreachable,
+        };
+        let books = quotes.extract_if(.., |indexed| book_of(&indexed.quote).is_some());
+        let rejected: Vec<_> = books.map(|book| Rejected { index: book.index, rejection: rejection.clone() }).collect();
+        count_rejected(&rejected);
+        rejected
+    }
+
+    /// A draining node must give its symbols away, also to a node that keeps no books.
+    pub(super) fn drop_unsupported_books(&self, to: &NodeId, symbols: &mut [HandoverState]) {
+        if self.0.publisher.peers.knows_books(to) == Some(false) {
+            metrics::books_dropped(
+                "books_unsupported",
+                symbols.iter_mut().filter_map(|state| state.book.take()).count(),
+            );
+        }
+    }
+
+    pub(super) fn report_books(&self) {
+        let bytes = self.0.budget.books.bytes();
+        let mut counts = BookCounts::default();
+        if bytes > 0 {
+            let now = self.0.publisher.clock.now();
+            self.0.shards.iter().for_each(|shard| shard.lock().count_books(&mut counts, now));
+        }
+        metrics::books(counts.live, counts.stale, bytes);
+    }
+}
