@@ -13,7 +13,7 @@ use tickwire_market::Symbol;
 use tickwire_pubsub::Pattern;
 use tokio::sync::watch;
 
-use self::routes::Routes;
+use self::routes::{Reserved, Routes};
 pub(crate) use self::{
     core_rules::rooms_in,
     routes::{FamilyPattern, Precedence, Route},
@@ -28,7 +28,8 @@ use crate::{
     },
     auth::{Auth, AuthError, Identity, Principal, TokenError, is_credential},
     config::{
-        Access, AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, Settings, StateConfig,
+        Access, AnonymousRights, AuthConfig, ChannelKind, ChannelRule, Config, DevKey, DocConfig, Settings,
+        StateConfig, prefixes::PrefixRule,
     },
 };
 
@@ -93,6 +94,7 @@ pub(crate) struct Snapshot {
     /// The rules of the program's own channels, in their order. Only Phoenix clients can use their topics.
     pub(crate) own_channels: Vec<ChannelRule>,
     pub(crate) fixed: FixedParts,
+    prefixes: Vec<PrefixRule>,
     routes: Routes,
     /// The rule of the room with the events of the cluster.
     events: Arc<RoomRule>,
@@ -149,6 +151,8 @@ impl Snapshot {
             rule.cloned().unwrap_or_else(|| ChannelRule::of_own_channel(pattern))
         };
         let mut own_channels: Vec<_> = fixed.own_patterns.iter().cloned().map(rule).collect();
+        let at_site = core_rules.as_deref().map(|core| core_rules::prefixes(&settings, core));
+        let prefixes = at_site.unwrap_or_else(|| settings.prefixes.clone());
         let (channels, routes) = match core_rules.as_deref() {
             None => {
                 let guards = &settings.channel_guards;
@@ -162,8 +166,8 @@ impl Snapshot {
                 let (rules, guards): (Vec<_>, Vec<_>) =
                     core_rules::channels(&config, &settings, core).into_iter().unzip();
                 let absent = core_rules::narrow_own_channels(&mut own_channels, core);
-                let routes =
-                    Routes::at_edge(&rules, &fixed.families, &own_channels, absent, core_rules::has_trade_topics(core));
+                let reserved = Reserved { trades: core_rules::has_trade_topics(core), prefixes: &prefixes };
+                let routes = Routes::at_edge(&rules, &fixed.families, &own_channels, absent, reserved);
                 (rules.iter().zip(guards).map(|(rule, guard)| ChannelSetting::new(rule, guard)).collect(), routes)
             }
         };
@@ -178,6 +182,7 @@ impl Snapshot {
             mounts,
             channels,
             own_channels,
+            prefixes,
             routes,
             events: Arc::new(EVENTS_ROOM.clone()),
         }
@@ -191,6 +196,11 @@ impl Snapshot {
     /// The entry or the part of the server that serves a topic.
     pub(crate) fn route_of(&self, topic: &str) -> Option<Route> {
         self.routes.find(topic)
+    }
+
+    /// The rule for the prefix of a topic, if its family has one.
+    pub(crate) fn prefix_of(&self, topic: &str) -> Option<&PrefixRule> {
+        self.prefixes.iter().find(|rule| rule.matches(topic))
     }
 
     /// The `[[channel]]` entry of a topic. Topics that the server or own code serves have none.
@@ -228,7 +238,7 @@ impl Snapshot {
         let entry = self.channel_of(name);
         let is_spelled_out = entry.is_some_and(|entry| entry.rule.pattern != Pattern::all());
         let route = match self.fixed.families.iter().find(|names| names.pattern.matches(plain)) {
-            Some(names) if is_spelled_out && names.precedence == Precedence::BeforeCatchAll => return None,
+            Some(names) if is_spelled_out && names.precedence != Precedence::WithTrades => return None,
             Some(names) => Route::Family(names.family),
             None if is_spelled_out || entry.is_some_and(|entry| entry.room.is_some()) => return None,
             None if self.channel_of(plain).is_some_and(|it| matches!(it.rule.kind, ChannelKind::Topic { .. })) => {
@@ -362,6 +372,13 @@ impl Snapshot {
         self.guard_of(topic) != before.guard_of(topic)
             || (is_closed(self) && !is_closed(before))
             || self.may_have_left_site(before, topic)
+            || self.has_other_owner(before, topic)
+    }
+
+    /// Whether a name has passed between a family and an entry. The clients of one must not get the messages of the other.
+    fn has_other_owner(&self, before: &Self, topic: &str) -> bool {
+        let has_family = |live: &Self| matches!(live.route_of(topic), Some(Route::Family(_)));
+        self.prefix_of(topic).is_some() && has_family(self) != has_family(before)
     }
 
     /// Whether the key of this site has lost a pattern, which a topic of a family may have needed. A new join decides that.

@@ -22,6 +22,7 @@ mod otlp;
 mod overrides;
 mod own_ports;
 mod pre_shared_keys;
+pub(crate) mod prefixes;
 mod problem;
 mod read;
 mod reader;

@@ -19,6 +19,7 @@ mod socket;
 mod source;
 mod store;
 mod tick_log;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -37,10 +38,10 @@ use super::values::Setting;
 use super::{Config, Settings};
 
 /// The sections of the file. An environment variable can set one of them as a whole, for example `TICKWIRE_FEED`.
-pub(super) const SECTIONS: [&str; 27] = [
+pub(super) const SECTIONS: [&str; 29] = [
     "node", "listen", "cluster", "edge", "auth", "limits", "drain", "balance", "demo", "examples", "socket", "channel",
-    "presence", "feed", "market", "trades", "mqtt", "coap", "store", "tick_log", "sink", "bars", "logic", "runtime",
-    "log", "otel", "app",
+    "presence", "feed", "market", "trades", "books", "topics", "mqtt", "coap", "store", "tick_log", "sink", "bars",
+    "logic", "runtime", "log", "otel", "app",
 ];
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -98,6 +99,8 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
     });
     let (reserves_trade_topics, trades) =
         root.fixed_section("trades", |s| (market::reserves_trade_topics(s, gateways, &channels), market::trades(s)));
+    let (books, books_join) = root.section("books", |s| topics::books(s, auth.anonymous));
+    let prefixes = root.fixed_section("topics", |s| topics::prefixes(s, books_join));
     let store = root.field(|it| &it.store, |root| root.fixed_section("store", store::store));
     let tick_log = root.fixed_section("tick_log", tick_log::tick_log);
     let sinks = sink::sinks(root, tick_log.is_some());
@@ -159,6 +162,8 @@ pub(super) fn config(root: &Section<'_>, mut warnings: Vec<String>) -> (Config, 
         instruments: Arc::default(),
         trades,
         reserves_trade_topics,
+        books,
+        prefixes,
         overruns_slow_clients,
         tick_log,
         sinks,

@@ -23,6 +23,7 @@ use super::{
     logic::LogicConfig,
     own_ports::OwnAddress,
     pre_shared_keys::PskEncodings,
+    prefixes::PrefixRule,
     read,
     reader::Reader,
     venues::VenueSettings,
@@ -73,6 +74,9 @@ pub(crate) struct Settings {
     pub(crate) trades: TradesConfig,
     /// `trades.topics`: whether `trades:SYMBOL` has trades even if a `[[channel]]` entry matches it.
     pub(crate) reserves_trade_topics: bool,
+    pub(crate) books: BooksConfig,
+    /// `topics.reserved` and `books.join`
+    pub(crate) prefixes: Vec<PrefixRule>,
     /// `mqtt.when_slow`: whether a slow subscriber loses messages at once.
     pub(crate) overruns_slow_clients: bool,
     /// `None` without a path.
@@ -86,6 +90,15 @@ pub(crate) struct Settings {
     pub(crate) app_threads: usize,
     /// `runtime.app_request_timeout`
     pub(crate) app_request_timeout: Duration,
+}
+
+/// The limits of `[books]`.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct BooksConfig {
+    /// Of each side of a book.
+    pub(crate) levels: usize,
+    /// Of all books of a node.
+    pub(crate) bytes: usize,
 }
 
 /// `[balance]`.

@@ -101,6 +101,18 @@ impl Catalog {
         Ok(permit)
     }
 
+    /// The same for a reader that means the family, even if an entry owns the name.
+    pub(crate) fn permit_family(
+        &self,
+        live: &Snapshot,
+        reader: Reader<'_>,
+        name: &str,
+    ) -> Result<ReadPermit, ReadError> {
+        let names = live.fixed.families.iter().find(|names| names.pattern.matches(name));
+        let route = Route::Family(names.ok_or_else(|| ReadError::unmatched(name))?.family);
+        self.permit_on(live, route, reader, name)?.with_alias()
+    }
+
     /// The same for own code. It also reads its own topics and states, and market data that no entry offers to clients.
     pub(crate) fn permit_program(&self, live: &Snapshot, name: &str) -> Result<ReadPermit, ReadError> {
         let named = live.fixed.families.iter().find(|names| names.pattern.matches(name));
@@ -152,7 +164,7 @@ impl Catalog {
             }
             (Route::Family(index), _) => match self.named[index].resolve(name)? {
                 Subject::Itself => reader.check_name(live, name),
-                Subject::Symbol(symbol) => return self.check_ticker(live, reader, &symbol.ticker_topic(), name),
+                Subject::Symbol(symbol) => return self.check_about(live, reader, &symbol, name),
                 Subject::AllSymbols => return self.check_ticker(live, reader, ALL_TICKERS, name),
             },
             (Route::Own(index), Reader::Client(client)) => {
@@ -166,6 +178,15 @@ impl Catalog {
             (Route::Occupancy | Route::Internal, _) => return Err(ReadError::unmatched(name)),
         };
         checked.map_err(|cause| ReadError::Denied { topic: shown(name), cause })
+    }
+
+    /// Checks the right to the ticker, and to `WORD:SYMBOL` if the prefix has a right of its own.
+    #[inline(never)]
+    fn check_about(&self, live: &Snapshot, reader: Reader<'_>, symbol: &Symbol, name: &str) -> Result<(), ReadError> {
+        self.check_ticker(live, reader, &symbol.ticker_topic(), name)?;
+        let Some(prefix) = live.prefix_of(name) else { return Ok(()) };
+        let topic = format!("{}:{symbol}", prefix.word);
+        reader.check_name(live, &topic).map_err(|cause| ReadError::Denied { topic, cause })
     }
 
     /// The refusal names the ticker, because the reader lacks the right to that topic.

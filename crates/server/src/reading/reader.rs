@@ -47,11 +47,10 @@ impl Reader<'_> {
 
     /// Checks the right to a topic that has no entry.
     pub(crate) fn check_name(self, live: &Snapshot, topic: &str) -> Result<(), AuthError> {
+        let usual = if live.anonymous.read { Access::Anyone } else { Access::Token };
         match self {
             Self::Client(_) if live.is_closed_to_site(topic) => Err(FORBIDDEN),
-            Self::Client(client) => {
-                client.may_join(topic, if live.anonymous.read { Access::Anyone } else { Access::Token })
-            }
+            Self::Client(client) => client.may_join(topic, live.prefix_of(topic).map_or(usual, |rule| rule.join)),
             Self::Site(site) if live.settings.site_keys.get(site).is_none_or(|key| !is_listed(&key.allow, topic)) => {
                 Err(FORBIDDEN)
             }

@@ -7,13 +7,19 @@ use tickwire_market::TRADES_PREFIX;
 use tickwire_pubsub::Pattern;
 
 use super::Snapshot;
+use crate::access::topic_names::INTERNAL_PREFIX;
 use crate::config::{
     Access, AnonymousRights, ChannelKind, ChannelRule, Config, DEFAULT_STATE, Settings, StateConfig,
     edge::{SiteKey, is_listed},
+    prefixes::PrefixRule,
 };
 
 /// The kind of the channels of own code.
 const OWN: &str = "app";
+
+/// The kinds of the entries that carry a [`PrefixRule`].
+const FAMILY: &str = "family";
+const RESERVED_FAMILY: &str = "reserved family";
 
 /// The kind of the rooms that a site reads from the core. The core applies their real settings.
 const CORE_ROOM: ChannelKind =
@@ -37,7 +43,7 @@ impl Snapshot {
         let entries = self.channels.iter();
         let entries = entries.map(|it| Channel { guard: it.guard.as_deref().map(str::to_owned), ..shown(&it.rule) });
         Rules {
-            channels: own.chain(entries).collect(),
+            channels: own.chain(entries).chain(self.prefixes.iter().map(prefix_entry)).collect(),
             anonymous_read: self.anonymous.read,
             anonymous_write: self.anonymous.write,
             rights_script: self.rights_script.as_deref().map(str::to_owned),
@@ -64,6 +70,27 @@ fn shown(rule: &ChannelRule) -> Channel {
     };
     let (join, write) = (name(rule.join), name(rule.write));
     Channel { pattern: rule.pattern.clone(), kind: kind.to_owned(), join, write, guard: None, tick, offline_messages }
+}
+
+/// Its pattern is an internal one, so sites of version 0.4.0 apply it to no topic.
+fn prefix_entry(rule: &PrefixRule) -> Channel {
+    let pattern = Pattern::Prefix(format!("{INTERNAL_PREFIX}{}:", rule.word).into());
+    let kind = if rule.is_reserved { RESERVED_FAMILY } else { FAMILY };
+    Channel { kind: kind.into(), ..shown(&ChannelRule { join: rule.join, ..ChannelRule::of_own_channel(pattern) }) }
+}
+
+/// The rules of prefixes at a site. The core or the site can reserve one.
+pub(super) fn prefixes(settings: &Settings, core: &Rules) -> Vec<PrefixRule> {
+    let narrowed = |own: &PrefixRule| {
+        let pattern = prefix_entry(own).pattern;
+        let entry = core.channels.iter().find(|entry| entry.pattern == pattern);
+        PrefixRule {
+            word: own.word,
+            is_reserved: own.is_reserved || entry.is_some_and(|entry| entry.kind == RESERVED_FAMILY),
+            join: narrower(own.join, entry.map_or(Access::Token, |entry| access(&entry.join))),
+        }
+    };
+    settings.prefixes.iter().map(narrowed).collect()
 }
 
 /// A core always has entries. A node that has never heard from it has none, and serves nothing.
@@ -114,7 +141,7 @@ pub(super) fn channels(config: &Config, settings: &Settings, core: &Rules) -> Ve
     let any = [ChannelRule { join, write, ..ChannelRule::of_own_channel(Pattern::all()) }];
     let own = if settings.has_channel_entries { &config.channels[..] } else { &any };
     let mut entries = Vec::new();
-    for channel in core.channels.iter().filter(|channel| channel.kind != OWN) {
+    for channel in core.channels.iter().filter(|channel| !matches!(&*channel.kind, OWN | FAMILY | RESERVED_FAMILY)) {
         let kind = match &*channel.kind {
             "ticker" => ChannelKind::Ticker,
             "state" => ChannelKind::State(StateConfig { tick: channel.tick, ..DEFAULT_STATE }),

@@ -5,7 +5,7 @@ use tickwire_presence::OCCUPANCY_PREFIX;
 
 use crate::{
     access::topic_names::{CLUSTER_EVENTS, DEVICE_EVENTS, INTERNAL_PREFIX, OWN_STATE_PREFIX},
-    config::{ChannelKind, ChannelRule, Config, Settings},
+    config::{ChannelKind, ChannelRule, Config, Settings, prefixes::PrefixRule},
 };
 
 /// The entry or the part of the server that serves a topic.
@@ -43,8 +43,17 @@ pub(crate) struct FamilyPattern {
 pub(crate) enum Precedence {
     /// Only an entry that spells out the first word takes the name.
     BeforeCatchAll,
-    /// Every entry takes the name, unless `trades.topics` is set. Clients may have used it before the family existed.
+    /// Every entry takes the name, unless `trades.topics` is set.
+    WithTrades,
+    /// Every entry takes the name, unless `topics.reserved` lists its first word. Clients may have used it before the family existed.
     AfterEntries,
+}
+
+/// The names that the settings take from all entries.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Reserved<'a> {
+    pub(super) trades: bool,
+    pub(super) prefixes: &'a [PrefixRule],
 }
 
 /// The routes of all topics. The first one that matches a topic applies.
@@ -59,7 +68,7 @@ impl Routes {
             families,
             own,
             absent.map(|rule| rule.pattern.clone()).collect(),
-            settings.reserves_trade_topics,
+            Reserved { trades: settings.reserves_trade_topics, prefixes: &settings.prefixes },
         )
     }
 
@@ -69,12 +78,12 @@ impl Routes {
         families: &[FamilyPattern],
         own: &[ChannelRule],
         absent: Vec<Pattern>,
-        trades: bool,
+        reserved: Reserved<'_>,
     ) -> Self {
         let mut routes = Vec::new();
         // Each room is a part of the next entry. If that is a catch-all, built-in names must come before the room too.
         let mut rooms = Vec::new();
-        for (pattern, route) in Self::of(channels, families, own, absent, trades).0 {
+        for (pattern, route) in Self::of(channels, families, own, absent, reserved).0 {
             let Route::Channel(index) = route else {
                 routes.push((pattern, route));
                 continue;
@@ -99,7 +108,7 @@ impl Routes {
         families: &[FamilyPattern],
         own: &[ChannelRule],
         absent: Vec<Pattern>,
-        reserves_trades: bool,
+        reserved: Reserved<'_>,
     ) -> Self {
         let mut routes = vec![
             (Pattern::Prefix(INTERNAL_PREFIX.into()), Route::Internal),
@@ -113,7 +122,9 @@ impl Routes {
             let names = families.iter().filter(move |names| names.precedence == precedence);
             names.map(|names| (names.pattern.clone(), Route::Family(names.family)))
         };
-        routes.extend(named(Precedence::AfterEntries).filter(|_| reserves_trades));
+        routes.extend(named(Precedence::WithTrades).filter(|_| reserved.trades));
+        let is_listed = |names: &Pattern| reserved.prefixes.iter().any(|it| it.is_reserved && it.pattern() == *names);
+        routes.extend(named(Precedence::AfterEntries).filter(|(names, _)| is_listed(names)));
         let mut built_in: Vec<_> = named(Precedence::BeforeCatchAll).collect();
         built_in.push((Pattern::Prefix(OWN_STATE_PREFIX.into()), Route::Internal));
         // Presence publishes the names of occupied topics there. Without presence, applications can use these names.
@@ -125,7 +136,7 @@ impl Routes {
             routes.push((rule.pattern.clone(), Route::Channel(index)));
         }
         routes.extend(built_in);
-        routes.extend(named(Precedence::AfterEntries));
+        routes.extend(named(Precedence::WithTrades).chain(named(Precedence::AfterEntries)));
         Self(routes)
     }
 
@@ -156,11 +167,11 @@ mod tests {
 
     fn families() -> [FamilyPattern; 5] {
         [
-            ("trades:*", Precedence::AfterEntries, 0),
+            ("trades:*", Precedence::WithTrades, 0),
             ("bars:*", Precedence::BeforeCatchAll, 1),
             ("stats:*", Precedence::BeforeCatchAll, 1),
             ("top:movers", Precedence::BeforeCatchAll, 1),
-            ("top:active", Precedence::AfterEntries, 1),
+            ("top:active", Precedence::WithTrades, 1),
         ]
         .map(|(pattern, precedence, family)| FamilyPattern {
             pattern: pattern.parse().unwrap(),
@@ -219,8 +230,13 @@ mod tests {
     #[test]
     fn room_of_a_catch_all_takes_no_built_in_name_at_a_site() {
         let entries = "channel = [{pattern = 'bars*', kind = 'room'}, {pattern = '*', kind = 'doc'}]";
-        let routes =
-            Routes::at_edge(&Config::parse("t.toml", entries).unwrap().channels, &families(), &[], Vec::new(), false);
+        let routes = Routes::at_edge(
+            &Config::parse("t.toml", entries).unwrap().channels,
+            &families(),
+            &[],
+            Vec::new(),
+            Reserved::default(),
+        );
         let found = ["bars:A:1m", "barstool", "other"].map(|topic| routes.find(topic).unwrap());
         assert_eq!(found, [DERIVED, Route::CoreRoom(0), Route::NotAtEdge]);
     }

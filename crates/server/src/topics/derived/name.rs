@@ -61,8 +61,7 @@ impl DerivedTopic {
     /// The patterns of all derived topics.
     pub(super) fn patterns() -> Vec<(Pattern, Precedence)> {
         let reserved = Self::reserved_patterns().map(|pattern| (pattern, Precedence::BeforeCatchAll));
-        let others =
-            [ACTIVE, DAY_MOVERS, DAY_ACTIVE].map(|name| (Pattern::Exact(name.into()), Precedence::AfterEntries));
+        let others = [ACTIVE, DAY_MOVERS, DAY_ACTIVE].map(|name| (Pattern::Exact(name.into()), Precedence::WithTrades));
         reserved.chain(others).collect()
     }
 
